@@ -109,7 +109,8 @@ extension TreeView {
       let answer = value(of: lookup)
       if _fastPath(answer.count >= 0), let start = answer.start {
         // Its other end: whoever reads the values in turn would wait for each.
-        nt_prefetch(start + answer.count)
+        nt_prefetch(start + answer.count - 8)
+        nt_prefetch(start + answer.count - 1)
         return UnsafeRawBufferPointer(start: start, count: answer.count)
       }
       return try rest(of: answer, key)

@@ -26,6 +26,8 @@ struct RecordHints: @unchecked Sendable {
         nil, Self.byteCount, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0),
       memory != MAP_FAILED
     else { return nil }
+    // In small pages most guesses would wait for their address to be translated.
+    madvise(memory, Self.byteCount, MADV_HUGEPAGE)
     bytes = memory.bindMemory(to: Atomic<UInt8>.self, capacity: Self.byteCount)
   }
 

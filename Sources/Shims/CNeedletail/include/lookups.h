@@ -104,7 +104,16 @@ NT_INLINE void nt_step_to_block(
   __builtin_prefetch(children + 63, 0, 3);
 }
 
-/// The child, and the lines of it that are read first.
+/// The lines that are read first of a page below a branch of `level`.
+NT_INLINE const char *_Nonnull nt_fetch_page(const struct nt_pages *_Nonnull pages, uint32_t id, int level) {
+  const char *page = (const char *)pages->base + ((uint64_t)id << pages->shift);
+  __builtin_prefetch(page, 0, 3);
+  __builtin_prefetch(page + 64, 0, 3);
+  if (level <= 2) __builtin_prefetch(page + 128, 0, 3);
+  return page;
+}
+
+/// The child.
 NT_INLINE void nt_step_to_child(
     const struct nt_pages *_Nonnull pages, struct nt_lookup *_Nonnull lookup, int level, nt_count_below _Nonnull below) {
   const uint32_t n = nt_u16((const char *)lookup->page + 20), first = lookup->place * 16, left = n - first;
@@ -113,6 +122,9 @@ NT_INLINE void nt_step_to_child(
       first + (uint32_t)below((const uint64_t *)(heads + first * 8), left < 16 ? left : 16, lookup->head);
   if (i < n && nt_u64(heads + i * 8) == lookup->head) {
     lookup->state = NT_TIED;
+    // Mostly the separator is the key itself: the child behind it comes while their tails are compared.
+    const uint32_t likely = nt_u32(heads + n * 8 + i * 4 + 4);
+    if (likely < pages->limit) nt_fetch_page(pages, likely, level);
     return;
   }
   const uint32_t id = nt_u32(heads + n * 8 + i * 4);
@@ -120,12 +132,8 @@ NT_INLINE void nt_step_to_child(
     lookup->state = NT_UNUSUAL;
     return;
   }
-  const char *page = (const char *)pages->base + ((uint64_t)id << pages->shift);
-  __builtin_prefetch(page, 0, 3);
-  __builtin_prefetch(page + 64, 0, 3);
-  if (level == 1) __builtin_prefetch(page + 128, 0, 3);
   lookup->id = id;
-  lookup->page = page;
+  lookup->page = nt_fetch_page(pages, id, level);
 }
 
 /// The record whose head is the key's.
