@@ -100,7 +100,8 @@ package struct Router: Handler {
   /// Serves calls that have waited, or tells them why nothing comes.
   private mutating func resume(_ batch: WaitingBatch, _ failure: StatusError?, _ table: inout ConnectionTable) {
     var last: ConnectionPointer?
-    for call in batch.calls {
+    for (i, call) in batch.calls.enumerated() {
+      if failure == nil, i % getGroupLimit == 0 { grpc.gets.find(&calls, batch, from: i, &table) }
       guard let connection = table.find(slot: call.slot, generation: call.generation) else { continue }
       if connection != last, let last { settle(last) }
       last = connection
@@ -113,6 +114,7 @@ package struct Router: Handler {
       case .undecided: break
       }
     }
+    grpc.gets.removeAll()
     if let last { settle(last) }
   }
 
@@ -122,7 +124,7 @@ package struct Router: Handler {
 
   // MARK: - The protocol
 
-  package static var expectedMax: Int { GetGroup.limit }
+  package static var expectedMax: Int { getGroupLimit }
 
   package mutating func expect(_ arrivals: UnsafeBufferPointer<Arrival>) { native.expect(&calls, arrivals) }
 

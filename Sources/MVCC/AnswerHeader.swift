@@ -71,6 +71,13 @@ enum AnswerTag {
 /// Most bytes that a KeyValue takes beside its key and fields: two tags and two lengths.
 let keyValueOverhead = 2 + 10 + 10
 
+/// Bytes that `writeKeyValue` writes.
+@inline(__always)
+func keyValueSize(key: Int, fields: Int) -> Int {
+  let size = 1 &+ varintSize(UInt64(key)) &+ key &+ fields
+  return 1 &+ varintSize(UInt64(size)) &+ size
+}
+
 /// Writes a KeyValue message under `tag`: the key, then the fields as they lie in the record. Room needed:
 /// `keyValueOverhead + key.count + fields.count`.
 @inline(__always)

@@ -15,6 +15,8 @@ package struct RangeQuery {
   package var target = SortTarget.key
   /// False where a part of a transaction named an order or a target that etcd doesn't know: refused by validation.
   package var hasValidSort = true
+  /// What this member has will do, whatever others know.
+  package var isSerializable = false
   package var keysOnly = false
   package var countOnly = false
   /// 0: no bound. Inclusive.

@@ -197,8 +197,7 @@ struct RangeReader {
   /// Bytes that `appendEntry` appends.
   static func size(of entry: ScanEntry, keysOnly: Bool) throws(MVCCError) -> Int {
     let fields = keysOnly ? try RecordFields(entry.fields).encodedSize(keysOnly: true) : entry.fields.count
-    let size = 1 &+ varintSize(UInt64(entry.key.count)) &+ entry.key.count &+ fields
-    return 1 &+ varintSize(UInt64(size)) &+ size
+    return keyValueSize(key: entry.key.count, fields: fields)
   }
 
   func appendEntry(

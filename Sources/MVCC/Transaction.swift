@@ -20,6 +20,12 @@ package struct Transaction {
   /// True where neither branch can change anything.
   package var isReadOnly: Bool { Transaction.isReadOnly(success) && Transaction.isReadOnly(failure) }
 
+  /// True where it has operations, and all of them are serializable ranges.
+  package var isSerializable: Bool {
+    let all = success + failure
+    return !all.isEmpty && all.allSatisfy { if case .range(let query) = $0 { query.isSerializable } else { false } }
+  }
+
   private static func isReadOnly(_ operations: [Operation]) -> Bool {
     operations.allSatisfy { operation in
       switch operation {

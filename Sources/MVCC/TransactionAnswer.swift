@@ -28,12 +28,18 @@ enum TransactionAnswer {
   /// Makes the bytes from `start` on a ResponseOp in the list of responses.
   static func wrap(_ part: Part, from start: Int, in out: inout OutBuffer) {
     let bodySize = out.count - start
-    let partSize = 1 + varintSize(UInt64(bodySize)) + bodySize
-    let prefixSize = 1 + varintSize(UInt64(partSize)) + partSize - bodySize
-    insert(prefixSize, at: start, in: &out) { p in
-      let at = writeVarint(UInt64(partSize), writeByte(responses, p))
-      _ = writeVarint(UInt64(bodySize), writeByte(part.rawValue << 3 | 2, at))
-    }
+    insert(headSize(bodySize), at: start, in: &out) { _ = writeHead(part, bodySize, $0) }
+  }
+
+  /// Bytes that stand before a part's body.
+  static func headSize(_ bodySize: Int) -> Int {
+    let inner = 1 &+ varintSize(UInt64(bodySize))
+    return 1 &+ varintSize(UInt64(inner &+ bodySize)) &+ inner
+  }
+
+  static func writeHead(_ part: Part, _ bodySize: Int, _ p: UnsafeMutableRawPointer) -> UnsafeMutableRawPointer {
+    let at = writeVarint(UInt64(1 &+ varintSize(UInt64(bodySize)) &+ bodySize), writeByte(responses, p))
+    return writeVarint(UInt64(bodySize), writeByte(part.rawValue << 3 | 2, at))
   }
 
   /// Moves what lies from `start` on `size` bytes back and has `write` fill the gap.

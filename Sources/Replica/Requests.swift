@@ -28,6 +28,7 @@ extension RangeQuery {
     self.target = target
     limit = request.limit
     revision = request.revision
+    isSerializable = request.serializable
     keysOnly = request.keysOnly
     countOnly = request.countOnly
     minModRevision = request.minModRevision

@@ -89,14 +89,21 @@ extension KVServer {
   /// Whether the call's answer must be the newest that there is in the cluster. What changes something goes by the log, which is.
   package func mustBeNewest(_ rpc: RPC, _ body: UnsafeRawBufferPointer) -> Bool {
     switch rpc {
-    case .range, .rangeStream: (try? RangeRequestView(body))?.serializable != true
-    case .txn: (try? Transaction(parsing: body, partsMax: partsMax))?.isReadOnly ?? false
+    case .range, .rangeStream:
+      !(PlainGet(body)?.isSerializable ?? ((try? RangeRequestView(body))?.serializable == true))
+    case .txn: readsTheNewest(transaction: body)
     case .memberList: (try? MemberListRequest(body))?.linearizable ?? true
     case .leader, .authStatus, .authenticate, .userGet, .userList, .roleGet, .roleList: true
     // Without a leader it is told at once.
     case .health: !isLeaderless
     default: false
     }
+  }
+
+  private func readsTheNewest(transaction body: UnsafeRawBufferPointer) -> Bool {
+    if let gets = multiGet(body) { return !gets.isSerializable }
+    guard let transaction = try? Transaction(parsing: body, partsMax: partsMax) else { return false }
+    return transaction.isReadOnly && !transaction.isSerializable
   }
 
   /// Whether nobody leads that is known of.

@@ -161,6 +161,8 @@ package final class KVServer: Sendable {
     _ body: UnsafeRawBufferPointer, pin: () -> SnapshotView, reply: ReplyAddress, by caller: Caller? = nil,
     atOnce: Int = .max, into out: inout OutBuffer
   ) throws(StatusError) -> Bool {
+    let term = status.term.load(ordering: .relaxed)
+    if let gets = multiGet(body), store.read(pin(), gets, term: term, bytesMax: atOnce, into: &out) { return true }
     let transaction: Transaction
     do {
       transaction = try Transaction(parsing: body, partsMax: partsMax)
@@ -173,7 +175,6 @@ package final class KVServer: Sendable {
     do throws(MVCCError) {
       try transaction.validate(operationsMax: txnOperationsMax, keyLimit: store.keyLimit)
       if transaction.isReadOnly {
-        let term = status.term.load(ordering: .relaxed)
         try store.readTransaction(pin(), transaction, term: term, .inline(bytesMax: atOnce), into: &out)
         return true
       }
@@ -188,6 +189,11 @@ package final class KVServer: Sendable {
     let cost = transaction.putCost
     if try admit(cost, reply: reply) { try propose(.txn, body, reply, claim: cost, by: caller) }
     return false
+  }
+
+  /// Nil also where they are more than may be looked up at once: a get counts as two records.
+  func multiGet(_ body: UnsafeRawBufferPointer) -> MultiGet? {
+    MultiGet(body, countMax: min(txnOperationsMax, store.reads.inlineRecords / 2))
   }
 
   /// `body`: a transaction that was found valid and only reads.

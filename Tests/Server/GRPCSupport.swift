@@ -204,6 +204,7 @@ final class GRPCSocket {
 enum GRPCPath {
   static let range = "/etcdserverpb.KV/Range"
   static let put = "/etcdserverpb.KV/Put"
+  static let txn = "/etcdserverpb.KV/Txn"
   static let watch = "/etcdserverpb.Watch/Watch"
   static let keepAlive = "/etcdserverpb.Lease/LeaseKeepAlive"
   static let grant = "/etcdserverpb.Lease/LeaseGrant"

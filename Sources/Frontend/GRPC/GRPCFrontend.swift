@@ -9,6 +9,7 @@ struct GRPCFrontend: Frontend {
   var openRanges = 0
   /// What a packed request holds.
   private var unpackedMessage = OutBuffer.refusable
+  var gets = ExpectedGets()
   /// When the clock is looked at next.
   var nextLook_ns: UInt64 = 0
 
@@ -20,6 +21,7 @@ struct GRPCFrontend: Frontend {
   mutating func free() {
     HTTP2Pool.destroy(http2)
     unpackedMessage.free()
+    gets.free()
   }
 
   // MARK: - Batches
@@ -81,8 +83,10 @@ struct GRPCFrontend: Frontend {
 
   private mutating func serveReady(_ calls: inout Calls, _ session: HTTP2Session) {
     while session.connection.pointee.mayAnswer, session.mayServe, let stream = session.nextReady() {
+      if gets.isEmpty, session.firstReady != nil { gets.find(&calls, session, from: stream) }
       serve(&calls, session, stream)
     }
+    gets.removeAll()
   }
 
   /// What is to be done after anything was sent or received.
@@ -118,6 +122,7 @@ struct GRPCFrontend: Frontend {
   // MARK: - Calls
 
   private mutating func serve(_ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer) {
+    let found = gets.take(stream)
     let flags = stream.pointee.flags
     if _slowPath(!flags.isDisjoint(with: [.answered, .ending])) { return }
     guard let rpc = GRPCRoutes.rpc(stream.pointee.route), session.isServable(stream) else {
@@ -135,7 +140,7 @@ struct GRPCFrontend: Frontend {
       call.body = body
       stream.pointee.flags.insert(.served)
       if _slowPath(calls.readsWait), try asksFirst(&calls, session, stream, rpc, body) { return }
-      answer(&calls, session, stream, call)
+      answer(&calls, session, stream, call, found)
       session.forgetInput(stream)
     } catch {
       session.end(stream, error.code.rawValue, error.message)
@@ -210,7 +215,7 @@ struct GRPCFrontend: Frontend {
 
   @inline(__always)
   private mutating func answer(
-    _ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ call: Call
+    _ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ call: Call, _ found: FoundGet?
   ) {
     let connection = session.connection
     var at: Int?
@@ -229,7 +234,11 @@ struct GRPCFrontend: Frontend {
         return calls.chain.finished(call, Outcome(code: .ok, answerBytes: 2), connection)
       }
       let reply = address(&calls, session, stream, call)
-      switch try calls.answer(call.rpc, call.body, cuts: session.cuts, connection, reply) {
+      let outcome =
+        if let found { try calls.answer(found, call.body, connection, stream: reply.stream) } else {
+          try calls.answer(call.rpc, call.body, cuts: session.cuts, connection, reply)
+        }
+      switch outcome {
       case .answered:
         let size = connection.pointee.output.count - start
         guard session.closeMessage(stream, start, isLast: true) else { throw StatusError.outOfMemory }

@@ -6,9 +6,9 @@ struct NativeFrontend: Frontend {
   var chunkedAnswers: [UInt32: ChunkedAnswer] = [:]
   /// The ticket of the call that is being handled, if it took one.
   private var openTicket: UInt32 = 0
-  private var gets = GetGroup()
+  private var gets = GetGroup<GetFrame>()
   /// Gets of several connections that are looked up before their turn comes.
-  private var expected = GetGroup()
+  private var expected = GetGroup<GetFrame>()
   private let bodyLimit: Int
 
   init(_ context: FrontendContext) {
@@ -72,14 +72,11 @@ struct NativeFrontend: Frontend {
   /// Looks up the gets among what `receive` will be given.
   mutating func expect(_ calls: inout Calls, _ arrivals: UnsafeBufferPointer<Arrival>) {
     expected.removeAll()
-    guard !calls.readsWait, !calls.isMemoryShort else { return }
     for arrival in arrivals where arrival.isReceivedAsIs {
-      if case .native = arrival.connection.pointee.payload { expected.take(arrival.chunk, bodyLimit: bodyLimit) }
+      guard case .native = arrival.connection.pointee.payload else { continue }
+      expected.take(arrival.chunk, bodyLimit: bodyLimit, calls.readyGets)
     }
-    // Alone it is found as fast in its turn.
-    guard expected.count > 1 else { return expected.removeAll() }
-    let view = calls.view()
-    if !expected.find(by: calls.server, view) { expected.removeAll() }
+    if !expected.find(&calls) { expected.removeAll() }
   }
 
   /// The memory of what was received is used again.
@@ -90,8 +87,8 @@ struct NativeFrontend: Frontend {
     _ calls: inout Calls, _ connection: ConnectionPointer, _ bytes: UnsafeRawBufferPointer
   ) -> Int {
     if _slowPath(connection.pointee.isProducing) { return continueChunks(&calls, connection, bytes) }
-    if expected.count > 0, !calls.readsWait, connection.pointee.mayAnswer, let i = expected.position(of: bytes) {
-      serve(&calls, connection, expected.frame(i), expected.found(i))
+    if expected.count > 0, connection.pointee.mayAnswer, let i = expected.position(of: bytes) {
+      serve(&calls, connection, expected[i].frame, expected.found(i))
       return bytes.count
     }
     var parser = FrameParser(bytes, side: .server, bodyLimit: bodyLimit)
@@ -101,7 +98,7 @@ struct NativeFrontend: Frontend {
         guard let frame = try parser.next() else { break }
         if _slowPath(calls.readsWait), mustWait(&calls, connection, frame) {
           wait(&calls, connection, frame, UnsafeRawBufferPointer(rebasing: bytes[start..<parser.consumed]))
-        } else if parser.hasMore, gets.gather(frame, at: start, &parser) {
+        } else if parser.hasMore, gets.gather(frame, at: start, &parser, calls.readyGets) {
           serveGets(&calls, connection, &parser)
         } else {
           serve(&calls, connection, frame)
@@ -116,12 +113,10 @@ struct NativeFrontend: Frontend {
   private mutating func serveGets(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ parser: inout FrameParser
   ) {
-    // First by itself: an argument before it would be retained.
-    let view = calls.view()
-    let areFound = !calls.isMemoryShort && gets.find(by: calls.server, view)
+    let areFound = gets.find(&calls)
     for i in 0..<gets.count {
-      guard connection.pointee.mayAnswer else { return parser.rewind(to: gets.offset(i)) }
-      serve(&calls, connection, gets.frame(i), areFound ? gets.found(i) : nil)
+      guard connection.pointee.mayAnswer else { return parser.rewind(to: gets[i].offset) }
+      serve(&calls, connection, gets[i].frame, areFound ? gets.found(i) : nil)
     }
   }
 
@@ -153,7 +148,9 @@ struct NativeFrontend: Frontend {
   }
 
   private func mustWait(_ calls: inout Calls, _ connection: ConnectionPointer, _ frame: Frame) -> Bool {
-    if GetGroup.isPlain(frame) { return !calls.chain.limits.isLearner }
+    if frame.header.rawMethod == Method.range.rawValue, let get = PlainGet(frame.body), !calls.asksForUsers {
+      return !get.isSerializable && !calls.chain.limits.isLearner
+    }
     guard let rpc = RPC(method: frame.header.rawMethod) else { return false }
     // The frames of a stream stay in their order.
     if rpc.isStream, rpc != .leaseKeepAlive || !frame.header.isEndOfStream { return false }
@@ -247,12 +244,7 @@ struct NativeFrontend: Frontend {
     let at = connection.pointee.output.openFrame()
     let outcome: CallOutcome
     if let found {
-      if _slowPath(calls.asksForUsers) {
-        try calls.judgeRange(frame.body, connection, stream: frame.header.stream)
-      }
-      try calls.server.append(
-        found.key, found.record, revision: found.revision, into: &connection.pointee.output)
-      outcome = .answered
+      outcome = try calls.answer(found, frame.body, connection, stream: frame.header.stream)
     } else {
       let reply = later(&calls, connection, frame.header, isPatient: rpc.isPatient)
       outcome = try calls.answer(rpc, frame.body, connection, reply)

@@ -160,6 +160,12 @@ package struct HTTP2Session {
   /// What the budget of all connections is to know.
   package var bytesInMemory: Int { state.pointee.waitingBytes &+ state.pointee.heldBytes }
 
+  /// Streams with something to serve, one by one; they stay in the queue.
+  @inline(__always)
+  package var firstReady: HTTP2StreamPointer? { state.pointee.readyFirst }
+  @inline(__always)
+  package func ready(after stream: HTTP2StreamPointer) -> HTTP2StreamPointer? { stream.pointee.next }
+
   /// The next stream with something to serve.
   @inline(__always)
   package func nextReady() -> HTTP2StreamPointer? {
