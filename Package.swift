@@ -159,9 +159,8 @@ let package = Package(
       name: "NeedletailServer",
       dependencies: [
         "CNeedletail", "NeedletailBackend", "NeedletailFrontend", "NeedletailMVCC", "NeedletailMessages",
-        "NeedletailRaft", "NeedletailReplica", "NeedletailServices", "NeedletailTLS", "NeedletailThreads",
-        "NeedletailTransport",
-        "NeedletailWAL", program("Logging", "swift-log"),
+        "NeedletailRaft", "NeedletailReplica", "NeedletailServices", "NeedletailSnapshot", "NeedletailTLS",
+        "NeedletailThreads", "NeedletailTransport", "NeedletailWAL", program("Logging", "swift-log"),
       ], path: "Sources/Server", swiftSettings: settings),
     .target(
       name: "NeedletailClient",

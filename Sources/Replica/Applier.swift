@@ -147,14 +147,44 @@ package final class Applier {
     self.usersBefore = nil
   }
 
-  /// Users and roles as of the last commit.
-  package func users() throws(MVCCError) -> UserTable {
-    if let knownUsers { return knownUsers }
+  /// Puts another member's store in the place of this one's, in one commit. Where it throws, nothing has changed.
+  package func install(_ copy: StoreCopy) throws {
+    let (before, diskID) = (try users(), members.diskID)
+    var isPublished = false
+    defer { if !isPublished { showUsers(before) } }
+    let (newMembers, newUsers) = try store.database.write { batch in
+      let after = batch.word(StoreWord.revision)
+      let members = try copy.write(to: batch, diskID: diskID)
+      let users = try UserTable(try batch.tree(named: UserTable.treeName).map(batch.view))
+      revisions = (after, batch.word(StoreWord.revision))
+      showUsers(users)
+      return (members, users)
+    }
+    isPublished = true
+    members = newMembers
+    know(newUsers)
+    writer.restartRemoval()
+  }
+
+  /// The last entry that the tree holds.
+  package func applied() throws(MVCCError) -> EntryID {
+    try reading { EntryID(term: $0.word(StoreWord.appliedTerm), index: $0.word(StoreWord.appliedIndex)) }
+  }
+
+  package func checkpoint() throws(DatabaseError) { try store.database.checkpoint() }
+
+  private func reading<Found>(_ body: (SnapshotView) throws(MVCCError) -> Found) throws(MVCCError) -> Found {
     let reader: ReaderHandle
     do { reader = try store.database.makeReader() } catch { throw .storage(error) }
     defer { reader.free() }
     defer { reader.unpin() }
-    let found = try UserTable(reader.pin())
+    return try body(reader.pin())
+  }
+
+  /// Users and roles as of the last commit.
+  package func users() throws(MVCCError) -> UserTable {
+    if let knownUsers { return knownUsers }
+    let found = try reading { (view) throws(MVCCError) in try UserTable(view) }
     know(found)
     return found
   }
@@ -328,12 +358,7 @@ package final class Applier {
 
   /// What is raised now.
   package func alarms() throws(MVCCError) -> [Alarm] {
-    let reader: ReaderHandle
-    do { reader = try store.database.makeReader() } catch { throw .storage(error) }
-    defer { reader.free() }
-    let view = reader.pin()
-    defer { reader.unpin() }
-    return try store.alarms(view)
+    try reading { (view) throws(MVCCError) in try store.alarms(view) }
   }
 
   /// Bytes of commands applied since the last call.

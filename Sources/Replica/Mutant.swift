@@ -11,6 +11,9 @@ enum Mutant: String, CaseIterable, Sendable {
   case quotaWhenApplied
   case admitsBeyondQuota
   case proposalsOfOtherTerms
+  case installWithoutLogBegin
+  case membersWithoutConfig
+  case uncommittedTailApplied
 }
 
 #if Mutants

@@ -45,6 +45,9 @@ package final class Replica {
   @exclusivity(unchecked) private var proposedTerm: UInt64 = 0
   /// Handed out for applying, and not reported yet.
   @exclusivity(unchecked) private var applying: [Message] = []
+  private var options: RaftOptions
+  /// The tree is being replaced: the leader hears that this member lives, and nothing else happens.
+  @exclusivity(unchecked) package private(set) var isInstalling = false
 
   /// `options`: storage and the way of writing are set here. `applied`: what is applied, or will be without Raft.
   package init(_ options: RaftOptions, _ log: WAL, _ entries: EntryLog, applied: UInt64) throws(RaftError) {
@@ -52,6 +55,7 @@ package final class Replica {
     options.storage = entries
     options.asyncStorageWrites = true
     options.applied = applied
+    self.options = options
     self.log = log
     self.entries = entries
     stored = entries.hardState
@@ -65,12 +69,14 @@ package final class Replica {
   // MARK: What happened
 
   package func tick() {
+    guard !isInstalling else { return }
     raft.tick()
     look()
   }
 
   package func step(_ message: Message) throws(RaftError) {
     defer { look() }
+    guard !isInstalling else { return try stepWhileInstalling(message) }
     guard message.type == .propose else { return try raft.step(message) }
     // Whoever sent it will propose it again when it hears of a later term: it must not enter the log of one by this way, too.
     guard leads(message.logTerm) || mutant(.proposalsOfOtherTerms) else { throw .proposalDropped }
@@ -87,6 +93,7 @@ package final class Replica {
 
   package func propose(_ entries: [Entry]) throws(RaftError) {
     defer { look() }
+    guard !isInstalling else { throw .proposalDropped }
     proposedTerm = standing.term
     try raft.propose(entries: entries)
   }
@@ -130,6 +137,47 @@ package final class Replica {
   /// Whether the log has all that Raft wants written, durable or not.
   package var hasWritten: Bool { unwritten.isEmpty }
 
+  // MARK: Another member's snapshot
+
+  /// False where a snapshot of the entries up to `index` is of no use. Else nothing more is handed out for applying until `endInstall`.
+  package func beginInstall(of index: UInt64) -> Bool {
+    guard !isInstalling, standing.role != .leader, index > standing.committed else { return false }
+    isInstalling = true
+    return true
+  }
+
+  private func stepWhileInstalling(_ message: Message) throws(RaftError) {
+    guard message.type == .heartbeat else { return }
+    var sign = message
+    sign.commit = 0
+    try raft.step(sign)
+  }
+
+  /// Raft begins anew behind the tree, as at a start, whether or not that was replaced; a new tree is durable. False: writes of the log
+  /// are under way, and it is to be called again.
+  ///
+  /// What was proposed before may be in the snapshot: nobody will know, and it must not be proposed again.
+  package func endInstall(applied: EntryID, members: ConfigState) throws(ReplicaError) -> Bool {
+    guard !isWriting, !raft.hasReady else { return false }
+    if (try? entries.term(at: applied.index)) != applied.term {
+      // It goes with the next group: nothing behind it is durable before it.
+      do { try log.append(snapshot: LogMark(index: applied.index, term: applied.term)) } catch { throw .log(error) }
+      entries.restart(after: applied)
+      submittedIndex = applied.index
+    }
+    if applied.term > entries.hardState.term {
+      entries.hardState = .init(term: applied.term, vote: Node.none, commit: 0)
+    }
+    entries.hardState.commit = applied.index
+    entries.members = members
+    options.applied = applied.index
+    do { raft = try Raft(options) } catch { throw .raft(error) }
+    applying = []
+    isInstalling = false
+    look()
+    return true
+  }
+
   // MARK: Work
 
   /// All that follows from what happened, until something has to be waited for. Throws `noSpace` where the log has no room:
@@ -149,6 +197,7 @@ package final class Replica {
     for message in ready.messages {
       switch message.to {
       case Node.appendThread: unwritten.append(message)
+      case Node.applyThread where isInstalling: break
       case Node.applyThread:
         applying.append(message)
         output.committed.append(message.entries)

@@ -27,13 +27,13 @@ package final class ApplyThread: @unchecked Sendable {
   /// And ends with the command whose answer makes all of its answers as large as this.
   private static let answerBytes = 16 << 20
   /// How long a full disk is given before the next try.
-  private static let stall_ms = 200
+  static let stall_ms = 200
 
   private let options: ApplyOptions
-  private let applier: Applier
-  private let status: NodeStatus
+  let applier: Applier
+  let status: NodeStatus
   private let sink: any ReplySink
-  private let quota: Quota
+  let quota: Quota
   /// Set before `start`; the node cuts both when it stops, because they hold each other.
   var leases: LeaseThread?
   var feed: EventFeed?
@@ -42,18 +42,20 @@ package final class ApplyThread: @unchecked Sendable {
   /// Where the v2 API is served; set and cut like them.
   var v2: V2Service?
   let physicalCompactions = PhysicalCompactions()
-  private let latch: Latch
-  private let checkpoints: CheckpointTrigger
-  private let logger: Logger
+  let latch: Latch
+  let checkpoints: CheckpointTrigger
+  let logger: Logger
   private let monitor = Monitor()
   private let consensusThread = ThreadOwner()
   private var inbox = ProposalList()
+  /// Comes behind all that is in the inbox.
+  private var install: Install?
   /// What it has taken out of the inbox and not begun.
   private var rest = ProposalList()
   private let timeout: RequestTimeout
   private var isStopping = false
   private var thread: Thread?
-  private var isRemoving: Bool {
+  var isRemoving: Bool {
     get { status.isRemoving.load(ordering: .relaxed) }
     set { status.isRemoving.store(newValue, ordering: .releasing) }
   }
@@ -96,6 +98,14 @@ package final class ApplyThread: @unchecked Sendable {
     }
   }
 
+  /// The consensus thread only; it hands nothing over until the job is done.
+  func hand(_ job: Install) {
+    monitor.locked {
+      install = job
+      monitor.signal()
+    }
+  }
+
   /// Applies what it was handed, then ends. The consensus thread has ended before.
   package func stop() {
     monitor.locked {
@@ -113,6 +123,7 @@ package final class ApplyThread: @unchecked Sendable {
         guard apply(&part) else { return abandon(part) }
         finish(&part)
       }
+      if list.isEmpty, let job = monitor.locked({ inbox.isEmpty ? install.take() : nil }), !run(job) { return }
       guard removeCompacted() else { return }
     }
   }
@@ -143,10 +154,11 @@ package final class ApplyThread: @unchecked Sendable {
     return part
   }
 
-  /// Waits for entries; an empty list when a part of a removal is due first; nil when stopped and nothing is left.
+  /// Waits for entries; an empty list when an install or a part of a removal is due first; nil when stopped and nothing is left.
   private func next() -> ProposalList? {
     monitor.locked {
       while inbox.isEmpty, !isStopping {
+        guard install == nil else { return ProposalList() }
         guard isRemoving else {
           monitor.wait()
           continue
@@ -252,8 +264,7 @@ package final class ApplyThread: @unchecked Sendable {
   }
 
   /// What the commit changed of alarms, before anybody is answered.
-  private func noteAlarms() throws(MVCCError) {
-    guard applier.hasChangedAlarms else { return }
+  func noteAlarms() throws(MVCCError) {
     let before = status.alarms.list
     let now = try applier.alarms()
     status.alarms.show(now)
@@ -283,7 +294,7 @@ package final class ApplyThread: @unchecked Sendable {
     status.proposalsPending.wrappingSubtract(part.count, ordering: .relaxed)
     status.proposalBytesPending.wrappingSubtract(part.byteCount, ordering: .relaxed)
     quota.settle(part.claims, used: applier.bytesInUse)
-    do { try noteAlarms() } catch { latch.fail("reading alarms: \(error)") }
+    do { if applier.hasChangedAlarms { try noteAlarms() } } catch { latch.fail("reading alarms: \(error)") }
     reports?.report(part.lastIndex, applier.memberChanges)
     if applier.hasChangedUsers { noteUsers() }
     if !applier.logins.isEmpty { status.tokens.add(applier.logins) }

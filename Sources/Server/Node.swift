@@ -38,8 +38,6 @@ package struct NodeOptions: Sendable {
   package var peerSecurity: PeerSecurity?
   /// Threads that answers go to.
   package var reactors = 1
-  /// A snapshot of another member lies ready for the next start, which is to come soon.
-  package var mustRestart: @Sendable () -> Void = {}
   /// The cluster wants nothing of this member any more, and why.
   package var isExpelled: @Sendable (String) -> Void = { _ in }
   package var snapshots = SnapshotOptions()
@@ -218,7 +216,7 @@ package final class Node: @unchecked Sendable {
     let leases = leases
     consensus.news.leads = { leases.lead($0) }
     consensus.news.isExpelled = options.isExpelled
-    let fetcher = SnapshotFetcher(install, consensus, logger: logger, isReady: options.mustRestart)
+    let fetcher = SnapshotFetcher(install.downloadPath, consensus, logger: logger)
     consensus.news.isBehind = { fetcher.offered(by: $0) }
     peerReplies.fetcher = fetcher
     logger.info(

@@ -31,6 +31,7 @@ package final class LeaseThread: WorkerService, @unchecked Sendable {
     case list(ReplyAddress)
     case applied(LeaseEvent)
     case leads(term: UInt64?)
+    case reload
   }
 
   private static let checkpointsMax = 1_000
@@ -87,6 +88,9 @@ package final class LeaseThread: WorkerService, @unchecked Sendable {
   /// The term that this member leads, if it does. Any thread; never blocks.
   package func lead(_ term: UInt64?) { worker.post(.leads(term: term)) }
 
+  /// The store was replaced. Any thread; never blocks.
+  package func reload() { worker.post(.reload) }
+
   func run() {
     guard let reader = try? store.database.makeReader() else { return latch.fail("leases: no reader slot is free") }
     defer { reader.free() }
@@ -133,6 +137,7 @@ package final class LeaseThread: WorkerService, @unchecked Sendable {
     case .list(let reply): listing.append(reply)
     case .applied(let event): note(event, now)
     case .leads(let term): takeOver(term)
+    case .reload: loadAnew()
     }
   }
 
@@ -148,7 +153,10 @@ package final class LeaseThread: WorkerService, @unchecked Sendable {
   private func takeOver(_ term: UInt64?) {
     let hadAll = ledTerm == 0
     ledTerm = term
-    guard term != nil, !hadAll else { return }
+    if term != nil, !hadAll { loadAnew() }
+  }
+
+  private func loadAnew() {
     table = LeaseTable()
     do { try load() } catch { latch.fail("leases: \(error)") }
   }

@@ -271,6 +271,11 @@ package final class WriteBatch {
     return true
   }
 
+  /// Removes all entries of all trees.
+  package func emptyTrees() throws(DatabaseError) {
+    for place in roots.indices { _ = try delete(TreeID(UInt8(place)), from: nil, to: nil) }
+  }
+
   package func word(_ i: Int) -> UInt64 { words[i] }
 
   package func setWord(_ i: Int, _ value: UInt64) {

@@ -19,19 +19,13 @@ struct ServerProcess {
   func run() -> Int32 {
     var signals = sigset_t()
     ServerProcess.blockSignals(&signals)
-    var addresses: [ListenAddress]?
-    while true {
-      do throws(ServerError) {
-        if let status = try serve(&signals, &addresses) { return status }
-      } catch {
-        logger.critical("can't serve: \(error)")
-        return 1
-      }
+    do throws(ServerError) { return try serve(&signals) } catch {
+      logger.critical("can't serve: \(error)")
+      return 1
     }
   }
 
-  /// Nil: it is to begin anew, with what lies ready.
-  private func serve(_ signals: inout sigset_t, _ addresses: inout [ListenAddress]?) throws(ServerError) -> Int32? {
+  private func serve(_ signals: inout sigset_t) throws(ServerError) -> Int32 {
     logger.info(
       "starting",
       metadata: [
@@ -53,11 +47,7 @@ struct ServerProcess {
         count: configuration.reactors, heldBytesMax: configuration.clientBufferBytes, secure: security?.listeners)
     } catch { throw .listen(error) }
     // First, since a start whose port is taken shall leave nothing behind.
-    var options = reactorOptions(security)
-    // Ports that the system has chosen stay.
-    options.addresses = addresses ?? options.addresses
-    let reactors = try ReactorThreads(options, group: group, logger: logger)
-    addresses = reactors.addresses
+    let reactors = try ReactorThreads(reactorOptions(security), group: group, logger: logger)
     let ending = ProcessEnding()
     let node = try makeNode(reactors, group, memberSecurity?.rules, ending)
     _ = nt_report_unreadable_pages(node.database.pageSize)
@@ -101,7 +91,7 @@ struct ServerProcess {
     node.stop()
     logger.info("stopped")
     guard node.latch.failure == nil else { return 1 }
-    return signal == ProcessEnding.signal ? ending.status : 0
+    return 0
   }
 
   private func makeNode(
@@ -114,8 +104,7 @@ struct ServerProcess {
       options.cluster = try start.plan(options.member.clientURLs)
       options.peerListeners = try start.listen()
       options.reactors = group.count
-      options.mustRestart = { ending.begin(.anew) }
-      options.isExpelled = { ending.begin(.expelled($0)) }
+      options.isExpelled = { ending.begin($0) }
       do throws(RecoveryError) { return try makeNode(options, group) } catch {
         guard error.isOfTree, start.replaceTree(error) else { throw .recovery(error) }
       }

@@ -6,7 +6,7 @@ package struct FaultCounts: Sendable, Equatable {
       shortLogWrite, fullLogDisk, treeError, fullTreeDisk, tornTail, logDamage, misdirectedLogWrite, treeDamage,
       misdirectedTreeWrite, damageNoticed, treeReplaced, memberReplaced, transfer, snapshotInstalled, voterAdded,
       learnerAdded, promotion, demotion, removal, leaderRemoval, jointEntry, explicitExit, leasedRead, leaseExpiry,
-      watchBlock, watchCatchUp, watchCompacted, overlappingWrite, quotaReached, secondProposal, heal
+      watchBlock, watchCatchUp, watchCompacted, overlappingWrite, quotaReached, secondProposal, installCut, heal
 
     package var name: String {
       switch self {
@@ -35,6 +35,7 @@ package struct FaultCounts: Sendable, Equatable {
       case .treeReplaced: "trees replaced"
       case .memberReplaced: "members replaced for their logs"
       case .transfer: "leadership transfers"
+      case .installCut: "power cuts in installs"
       case .snapshotInstalled: "snapshots installed"
       case .voterAdded: "voters added"
       case .learnerAdded: "learners added"

@@ -1,4 +1,4 @@
-// What members do: messages, the log, the tree, snapshots.
+// What members do: messages, the log, the tree.
 
 import NeedletailMVCC
 import NeedletailMessages
@@ -59,6 +59,7 @@ extension SimulatedCluster {
       if process.unapplied.isEmpty { applySoon(member) }
       process.unapplied.append(entries)
     }
+    try endInstall(process)
     confirm(output.reads, process)
     try answerReads(member, process)
   }
@@ -200,7 +201,7 @@ extension SimulatedCluster {
     }
   }
 
-  // MARK: Checkpoints and snapshots
+  // MARK: Checkpoints
 
   /// The tree becomes durable, and most of the log before it is forgotten.
   private func checkpoint(_ process: SimulatedMember.Process) throws {
@@ -208,61 +209,6 @@ extension SimulatedCluster {
     let applied = process.tree.applied.index
     process.replica.forget(through: applied - min(20, applied))
     try process.replica.log.recycle(through: applied - min(20, applied))
-  }
-
-  /// A copy of a member's tree for a follower, made when it is asked for. What can't be thrown from here ends the process
-  /// a little later.
-  func snapshot(of member: SimulatedMember) throws(StorageError) -> NeedletailRaft.Snapshot {
-    guard let process = member.process, process.trouble == nil else { throw .snapshotTemporarilyUnavailable }
-    let tree = process.tree
-    if let last = process.image, now_ns - last.at_ns < 50_000_000, last.snapshot.members == tree.members,
-      last.snapshot.index + 1 >= process.replica.entries.firstIndex
-    {
-      return last.snapshot
-    }
-    do {
-      // Whoever sends pages looks at them first.
-      try tree.verify()
-      try tree.checkpoint()
-    } catch {
-      process.trouble = error
-      throw .snapshotTemporarilyUnavailable
-    }
-    for (number, image) in images where now_ns - image.at_ns > 5_000_000_000 { images[number] = nil }
-    imagesMade += 1
-    images[imagesMade] = (member.pages.processCrash(), now_ns)
-    let snapshot = NeedletailRaft.Snapshot(
-      index: tree.applied.index, term: tree.applied.term, members: tree.members, data: [UInt8](number: imagesMade))
-    process.image = (snapshot, now_ns)
-    return snapshot
-  }
-
-  /// As a server does, the member fetches what it is offered, and begins anew with that.
-  private func offer(_ message: Message, to member: SimulatedMember) {
-    guard member.process != nil, let snapshot = message.snapshot else { return }
-    queue.add(.install(member.id, life: member.life, snapshot), after: random.between(1_000_000...50_000_000))
-  }
-
-  func install(_ snapshot: NeedletailRaft.Snapshot, _ member: SimulatedMember, _ life: Int) throws {
-    guard member.life == life, member.pausedUntil_ns == nil, let process = member.process,
-      snapshot.index > process.tree.applied.index, let image = images[snapshot.data.number]
-    else { return }
-    note("\(member.id) installs a snapshot at \(snapshot.index)")
-    faults[.snapshotInstalled] += 1
-    let pages = try taken(image.pages)
-    stop(member, powerCut: false, restarts: false)
-    member.pages = pages
-    member.isTreeDamaged = false
-    start(member)
-  }
-
-  /// A copy of another member's tree, on disk, behind which a log of its own begins.
-  func taken(_ image: SimulatedPageStore) throws -> SimulatedPageStore {
-    let pages = image.processCrash()
-    let tree = try TreeStack(pages, founders: nil, quotaBytes: -1)
-    defer { tree.close() }
-    try MemberTable.rewrite(tree.database) { $0.logBegin = tree.applied.index }
-    return pages
   }
 }
 

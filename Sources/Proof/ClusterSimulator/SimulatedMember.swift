@@ -17,6 +17,8 @@ final class SimulatedMember {
     var submissions: [(group: UInt64, state: NeedletailRaft.HardState, last: EntryID, proven: LogPosition)] = []
     /// What waits to be applied.
     var unapplied: [[Entry]] = []
+    /// Raft is to go on behind a snapshot.
+    var hasInstalled = false
     /// The last term that it led.
     var ledTerm: UInt64 = 0
     /// Requests whose clients wait for this process.

@@ -147,6 +147,31 @@ final class TreeStack {
     return Run(entries: entries, outcomes: outcomes, changes: applier.memberChanges, members: members)
   }
 
+  /// Takes over all that another member's tree holds, as a server does from a snapshot file.
+  func install(_ image: SimulatedPageStore) throws {
+    let other = try TreeStack(image.processCrash(), founders: nil, quotaBytes: -1)
+    defer { other.close() }
+    let view = other.reader.pin()
+    defer { other.reader.unpin() }
+    let names = view.treeNames
+    let copy = StoreCopy(trees: names, words: (0..<StoreWord.count).map(view.word)) { take in
+      for place in names.indices {
+        var cursor = view.tree(TreeID(UInt8(place))).cursor()
+        var isValid = try cursor.first()
+        while isValid {
+          let (key, value) = try cursor.entry
+          try take(place, key, value)
+          isValid = try cursor.next()
+        }
+      }
+    }
+    try applier.install(copy)
+    applied = other.applied
+    alarms = other.alarms
+    isRemoving = true
+    quota.settle(0, used: bytesInUse)
+  }
+
   /// Bytes of pages that hold live data.
   var bytesInUse: UInt64 { applier.bytesInUse }
 

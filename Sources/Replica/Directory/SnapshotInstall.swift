@@ -1,7 +1,7 @@
-// Another member's snapshot in the place of this one's tree, for a member that is too far behind for the log of the others.
+// Another member's snapshot in the place of a tree that is damaged or gone, before the member starts.
 //
-// It is made beside the tree while that is still read, and gets its name when it is whole and on disk. The next start puts it in
-// the tree's place; its table of members says where the log begins then. A crash at any moment leaves the one or the other.
+// The new tree gets its name when it is whole and on disk. The next start puts it in the old one's place; its table of members says
+// where the log begins then. A crash at any moment leaves the one or the other.
 import Glibc
 import NeedletailBackend
 import NeedletailMVCC

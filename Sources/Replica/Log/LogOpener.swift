@@ -70,7 +70,7 @@ package struct LogOpener: Sendable {
       if try replay.mustBegin(log.recovery) {
         do throws(WALError) { try log.append(snapshot: tree.applied) } catch { throw .log(error) }
       }
-      while replay.hasMore, try isAlone() { try replay.handToNextChange(take) }
+      while replay.hasMore, try isAlone() || mutant(.uncommittedTailApplied) { try replay.handToNextChange(take) }
       replay.end(log.recovery)
     } catch {
       log.close()

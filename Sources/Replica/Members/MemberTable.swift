@@ -101,9 +101,13 @@ extension MemberTable {
 
   /// What the tree has; an empty table where it has none.
   package init(_ database: Database, _ view: SnapshotView) throws(MVCCError) {
-    guard let tree = database.tree(named: MemberTable.treeName) else { return }
+    try self.init(database.tree(named: MemberTable.treeName).map(view.tree))
+  }
+
+  init(_ tree: TreeView?) throws(MVCCError) {
+    guard let tree else { return }
     do {
-      var cursor = view.tree(tree).cursor()
+      var cursor = tree.cursor()
       var isValid = try cursor.first()
       while isValid {
         try take([UInt8](try cursor.key), [UInt8](try cursor.value))
@@ -146,6 +150,7 @@ extension MemberTable {
     let rows = rows
     let oldRows = old.rows
     for row in rows where !oldRows.contains(where: { $0.name == row.name && $0.value == row.value }) {
+      if mutant(.membersWithoutConfig), row.name == Row.config, !old.records.isEmpty { continue }
       try MemberTable.with(row.name, row.value) { (name, value) throws(DatabaseError) in
         try batch.put(tree, name, value)
       }

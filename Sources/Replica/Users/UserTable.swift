@@ -47,9 +47,13 @@ extension UserTable {
 
   /// What the tree has; nobody where there is none.
   package init(_ view: SnapshotView) throws(MVCCError) {
-    guard let tree = view.tree(named: UserTable.treeName) else { return }
+    try self.init(view.tree(named: UserTable.treeName).map(view.tree))
+  }
+
+  init(_ tree: TreeView?) throws(MVCCError) {
+    guard let tree else { return }
     do {
-      var cursor = view.tree(tree).cursor()
+      var cursor = tree.cursor()
       var isValid = try cursor.first()
       while isValid {
         try take([UInt8](try cursor.key), try cursor.value)

@@ -10,7 +10,7 @@ extension ConsensusThread {
   /// The same while somebody fetches a snapshot and will need all that came meanwhile. A member that is slower than that begins with
   /// another snapshot.
   private static var fetchingBytesMax: Int { 512 << 20 }
-  private static var offerPause_ns: UInt64 { 5_000_000_000 }
+  private static var offerPause_ns: UInt64 { 200_000_000 }
 
   /// What Raft offers a member whose entries are gone. The member fetches a snapshot that is at least as new.
   func offerSnapshot() throws(StorageError) -> NeedletailRaft.Snapshot {
@@ -25,7 +25,8 @@ extension ConsensusThread {
     fetching[message.to] = snapshot.index
   }
 
-  /// Members that are too far behind for the log are offered a snapshot again and again: they may have lost the last one half way.
+  /// Members that are too far behind for the log are offered a snapshot again and again: they may have
+  /// installed the last one, or lost it half way.
   func offerSnapshots(_ now: UInt64) {
     guard replica.standing.role == .leader else {
       if !fetching.isEmpty { fetching = [:] }

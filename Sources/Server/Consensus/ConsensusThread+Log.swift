@@ -11,6 +11,7 @@ extension ConsensusThread {
       // Writes that were begun and found no room are begun again.
       if isFull { do throws(WALError) { try replica.log.submit() } catch { throw .log(error) } }
       try replica.work()
+      try endInstall()
     } catch {
       guard case .log(.noSpace(let operation, let file, let code)) = error else { throw error }
       return try becomeFull("\(operation) of \(file)", code)

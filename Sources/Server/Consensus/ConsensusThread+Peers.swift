@@ -41,6 +41,8 @@ extension ConsensusThread {
       unasked.append(AskedCall(rpc, body, reply, member: member, due_ns: due_ns(now)))
     case .answered(let address, let status, let body):
       network?.answer(PeerReplies.call(address), status: status, body)
+    case .fetched(let snapshot): beginInstall(snapshot)
+    case .installed(let applied): installed = applied
     }
   }
 
@@ -63,8 +65,11 @@ extension ConsensusThread {
   }
 
   private func step(_ message: Message) {
-    // What a follower lacks it fetches, and begins anew with that.
-    guard message.type != .snapshot else { return news.isBehind(message.from) }
+    // It only says that there is one: the follower fetches it.
+    guard message.type != .snapshot else {
+      if let index = message.snapshot?.index, index > replica.standing.committed { news.isBehind(message.from) }
+      return
+    }
     do throws(RaftError) { try replica.step(message) } catch {
       if case .proposalDropped = error, message.type == .propose { return postpone(message) }
       if case .malformed(let why) = error {

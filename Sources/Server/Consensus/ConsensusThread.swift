@@ -62,6 +62,9 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
     case ask(RPC, [UInt8], ReplyAddress, member: UInt64)
     /// A part of this server has answered another member's call.
     case answered(ReplyAddress, status: UInt32, [UInt8])
+    case fetched(FetchedSnapshot)
+    /// The apply thread has ended an install, and its tree holds all up to this entry.
+    case installed(EntryID)
   }
 
   let options: ConsensusOptions
@@ -140,6 +143,8 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
   /// Who fetches a snapshot, and the entry behind which it will go on.
   @exclusivity(unchecked) var fetching: [UInt64: UInt64] = [:]
   @exclusivity(unchecked) var offerDue_ns: UInt64 = 0
+  /// Where Raft is to go on, behind a snapshot.
+  @exclusivity(unchecked) var installed: EntryID?
 
   package init(
     _ replica: Replica, _ identity: StoreIdentity, options: ConsensusOptions, status: NodeStatus, quota: Quota,
@@ -224,7 +229,12 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
 
   /// An answer to another member's call.
   package func answered(_ address: ReplyAddress, status: UInt32, _ body: [UInt8]) {
-    mail.withLock { $0.append(.answered(address, status: status, body)) }
+    deliver(.answered(address, status: status, body))
+  }
+
+  /// What can't be refused.
+  func deliver(_ letter: Mail) {
+    mail.withLock { $0.append(letter) }
     hasMail.store(true, ordering: .sequentiallyConsistent)
     queue.wake()
   }

@@ -2,15 +2,18 @@
 // is asked for again; when the member that has the snapshot is gone, it begins anew with the next who offers one.
 import Glibc
 import Logging
+import NeedletailMVCC
 import NeedletailMessages
 import NeedletailReplica
 import NeedletailServices
+import NeedletailSnapshot
 import NeedletailThreads
 
 package final class SnapshotFetcher: @unchecked Sendable {
   // Sendable: the worker is made for it; the rest belongs to the thread.
   enum Message: Sendable {
     case offered(peer: UInt64)
+    case installEnded
     case answered(number: UInt32, status: UInt32, [UInt8])
   }
 
@@ -24,25 +27,22 @@ package final class SnapshotFetcher: @unchecked Sendable {
 
   static let reactor = InnerReactor.snapshots.rawValue
   private static let failuresMax = 10
-  private static let patience_ns: UInt64 = 10_000_000_000
+  private static let pause_ns: UInt64 = 2_000_000_000
 
-  private let install: SnapshotInstall
+  private let path: String
   private let consensus: ConsensusThread
-  private let isReady: @Sendable () -> Void
   private let logger: Logger
   let worker = Worker<Message>("snap-fetch", niceness: 10)
   private var download: Download?
   private var lastNumber: UInt32 = 0
-  private var isDone = false
+  /// No offer is taken before: not during an install, and not at once behind a fetch, which may have failed.
+  private var rest_ns: UInt64 = 0
 
-  /// `isReady`: a start of this member would begin with the snapshot.
-  package init(
-    _ install: SnapshotInstall, _ consensus: ConsensusThread, logger: Logger, isReady: @escaping @Sendable () -> Void
-  ) {
-    self.install = install
+  /// `path`: where the snapshot's bytes go as they come.
+  package init(_ path: String, _ consensus: ConsensusThread, logger: Logger) {
+    self.path = path
     self.consensus = consensus
     self.logger = logger
-    self.isReady = isReady
   }
 
   package func start() throws(ThreadError) { try worker.start { self.run() } }
@@ -53,11 +53,15 @@ package final class SnapshotFetcher: @unchecked Sendable {
   package func offered(by peer: UInt64) { worker.post(.offered(peer: peer)) }
 
   private func run() {
-    while let messages = worker.next(until_ns: download == nil ? .max : monotonicNanoseconds() + Self.patience_ns) {
-      if messages.isEmpty, download != nil { retry("no answer") }
+    // Each request is answered: by the consensus thread, where the other member does not.
+    while let messages = worker.next(until_ns: .max) {
       for message in messages {
         switch message {
-        case .offered(let peer): if download == nil, !isDone { begin(peer) }
+        case .offered(let peer):
+          // Who had it is gone, and another leads.
+          if let download, download.peer != peer, download.failures > 0 { self.download = nil }
+          if download == nil, monotonicNanoseconds() >= rest_ns { begin(peer) }
+        case .installEnded: end()
         case .answered(let number, let status, let body):
           if number == download?.number { take(status, body) }
         }
@@ -68,8 +72,9 @@ package final class SnapshotFetcher: @unchecked Sendable {
 
   private func begin(_ peer: UInt64) {
     let file: SnapshotDownload
-    do throws(PeerFrameError) { file = try SnapshotDownload(install.downloadPath) } catch {
-      return logger.error("no snapshot can be fetched", metadata: ["why": "\(error)"])
+    do throws(PeerFrameError) { file = try SnapshotDownload(path) } catch {
+      logger.error("no snapshot can be fetched", metadata: ["why": "\(error)"])
+      return end()
     }
     logger.info("fetching a snapshot from a peer", metadata: ["remote-peer-id": "\(String(peer, radix: 16))"])
     download = Download(peer: peer, file: file)
@@ -96,7 +101,11 @@ package final class SnapshotFetcher: @unchecked Sendable {
     ask()
   }
 
-  private func end() { download = nil }
+  private func end() {
+    download = nil
+    unlink(path)
+    rest_ns = monotonicNanoseconds() + Self.pause_ns
+  }
 
   private func take(_ status: UInt32, _ body: [UInt8]) {
     guard status == 0 else {
@@ -109,18 +118,18 @@ package final class SnapshotFetcher: @unchecked Sendable {
       return end()
     }
     download?.failures = 0
-    isDone = download?.file.next == nil
-    if isDone { finish() } else { ask() }
+    if download?.file.next == nil { finish() } else { ask() }
   }
 
   private func finish() {
-    end()
-    do throws(RecoveryError) { try install.prepare() } catch {
+    let index: UInt64
+    do throws(SnapshotError) { index = try SnapshotReader(path).header.words[StoreWord.appliedIndex] } catch {
       logger.error("a peer's snapshot can't be taken", metadata: ["why": "\(error)"])
-      isDone = false
-      return
+      return end()
     }
-    logger.info("fetched a snapshot: beginning anew with it")
-    isReady()
+    download = nil
+    rest_ns = .max
+    logger.info("fetched a snapshot", metadata: ["index": "\(index)"])
+    consensus.deliver(.fetched(FetchedSnapshot(path: path, index: index) { self.worker.post(.installEnded) }))
   }
 }

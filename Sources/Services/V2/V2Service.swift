@@ -29,6 +29,7 @@ package final class V2Service: WorkerService, @unchecked Sendable {
     case watch(V2Watch, ResponseStream)
     case end(ResponseStream)
     case applied([V2Event])
+    case skipped
   }
 
   private final class Watcher {
@@ -83,6 +84,9 @@ package final class V2Service: WorkerService, @unchecked Sendable {
   /// Changes that readers can see.
   package func applied(_ events: [V2Event]) { worker.post(.applied(events)) }
 
+  /// The store was replaced, and nobody was told what changed: all watches end, and their clients ask again.
+  package func skipped() { worker.post(.skipped) }
+
   // MARK: The thread
 
   func run() {
@@ -107,6 +111,9 @@ package final class V2Service: WorkerService, @unchecked Sendable {
     case .watch(let watch, let stream): begin(watch, stream, reader)
     case .end(let stream): forget(stream)
     case .applied(let events): for event in events { tell(event) }
+    case .skipped:
+      for watcher in watchers.values { send(watcher, V2Answer(status: 200, isLast: true, index: watcher.since), []) }
+      (watchers, byPath) = ([:], [:])
     }
   }
 

@@ -69,6 +69,12 @@ package final class EventFeed: Sendable {
     post(.block(block))
   }
 
+  /// The store was replaced by one at this revision: watchers read what they missed from its history.
+  package func skipped(through revision: UInt64) {
+    atomicMemoryFence(ordering: .sequentiallyConsistent)
+    if isOn.load(ordering: .relaxed) { post(.gap(through: revision)) }
+  }
+
   /// A commit has changed what users may do. Before `published`.
   package func rightsChanged() { post(.rights) }
 

@@ -1,0 +1,37 @@
+// A snapshot that was fetched from another member: Raft rests while the apply thread installs it, and goes on behind it.
+import NeedletailRaft
+import NeedletailReplica
+import NeedletailServices
+
+struct FetchedSnapshot: Sendable {
+  let path: String
+  /// The last entry that it holds.
+  let index: UInt64
+  /// Called when the file is of no more use, and another may be fetched.
+  let done: @Sendable () -> Void
+}
+
+extension ConsensusThread {
+  func beginInstall(_ snapshot: FetchedSnapshot) {
+    guard replica.beginInstall(of: snapshot.index) else { return snapshot.done() }
+    apply.hand(
+      ApplyThread.Install(path: snapshot.path) { applied in
+        self.deliver(.installed(applied))
+        snapshot.done()
+      })
+  }
+
+  /// Between two pieces of Raft's work.
+  func endInstall() throws(ReplicaError) {
+    guard let applied = installed, try replica.endInstall(applied: applied, members: status.members.table.config) else {
+      return
+    }
+    installed = nil
+    // Raft begins with a membership that has all of these changes.
+    _ = reports.take()
+    var unknown = waiting.takeAll()
+    refuse(&unknown, .timedOut)
+    // Who joins and has failed knows the others only by what they have told it.
+    if applied.index > 0 { membersChanged() }
+  }
+}
