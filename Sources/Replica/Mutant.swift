@@ -14,6 +14,8 @@ enum Mutant: String, CaseIterable, Sendable {
   case installWithoutLogBegin
   case membersWithoutConfig
   case uncommittedTailApplied
+  case termFileNotWritten
+  case lostLogKeepsTerm
 }
 
 #if Mutants

@@ -46,18 +46,23 @@ package final class Replica {
   /// Handed out for applying, and not reported yet.
   @exclusivity(unchecked) private var applying: [Message] = []
   private var options: RaftOptions
+  @exclusivity(unchecked) package private(set) var termFile: TermFile
+  /// Or has had, in this life.
+  @exclusivity(unchecked) private var hasOthers: Bool
   /// The tree is being replaced: the leader hears that this member lives, and nothing else happens.
   @exclusivity(unchecked) package private(set) var isInstalling = false
 
-  /// `options`: storage and the way of writing are set here. `applied`: what is applied, or will be without Raft.
-  package init(_ options: RaftOptions, _ log: WAL, _ entries: EntryLog, applied: UInt64) throws(RaftError) {
+  /// `options`: storage and the way of writing are set here.
+  package init(_ options: RaftOptions, _ opened: LogOpener.Opened) throws(RaftError) {
+    (log, entries, termFile) = (opened.log, opened.entries, opened.termFile)
     var options = options
     options.storage = entries
     options.asyncStorageWrites = true
-    options.applied = applied
+    options.applied = opened.handed
+    hasOthers = entries.members.everybody != [options.id]
+    // Who is left alone has nobody to keep a promise to.
+    options.promised = hasOthers ? termFile.promised.map(EntryID.init) : nil
     self.options = options
-    self.log = log
-    self.entries = entries
     stored = entries.hardState
     submittedIndex = log.last.index
     raft = try Raft(options)
@@ -122,7 +127,10 @@ package final class Replica {
   package func applied(to index: UInt64, changes: [(index: UInt64, change: ConfigChange?)]) throws(RaftError) {
     guard !changes.isEmpty || !applying.isEmpty else { return }
     defer { look() }
-    for case (_, let change?) in changes { _ = try raft.apply(change) }
+    for case (_, let change?) in changes {
+      _ = try raft.apply(change)
+      hasOthers = true
+    }
     while let first = applying.first, let last = first.entries.last, last.index <= index {
       applying.removeFirst()
       for response in first.responses { try raft.step(fromStorage: response) }
@@ -161,7 +169,7 @@ package final class Replica {
     guard !isWriting, !raft.hasReady else { return false }
     if (try? entries.term(at: applied.index)) != applied.term {
       // It goes with the next group: nothing behind it is durable before it.
-      do { try log.append(snapshot: LogMark(index: applied.index, term: applied.term)) } catch { throw .log(error) }
+      do { try log.append(snapshot: LogMark(applied)) } catch { throw .log(error) }
       entries.restart(after: applied)
       submittedIndex = applied.index
     }
@@ -214,6 +222,7 @@ package final class Replica {
   /// Has the log take what waits, begins the write, and releases what is durable already.
   private func write() throws(ReplicaError) {
     do throws(WALError) {
+      if hasOthers || termFile.exists { try keepTerm(stored.term) }
       while let message = unwritten.first, log.canSubmit {
         try append(message)
         unwritten.removeFirst()
@@ -234,6 +243,7 @@ package final class Replica {
     let state = NeedletailRaft.HardState(term: message.term, vote: message.vote, commit: message.commit)
     // Before the entries: of a log that says nothing of terms, as release 0.1.0 wrote them, all counts as committed.
     if !state.isEmpty, state.term != stored.term || state.vote != stored.vote {
+      if hasOthers || termFile.exists { try keepTerm(state.term) }
       group = try store(NeedletailRaft.HardState(term: state.term, vote: state.vote, commit: stored.commit))
       hasToSubmit = true
     }
@@ -250,6 +260,21 @@ package final class Replica {
     // group, whenever that is.
     if !state.isEmpty, state != stored { _ = try store(state) }
     storing.append((group, message.responses))
+  }
+
+  /// Has the term file say what a damaged log could not: before the log has the term, and so before anything is promised in it. It waits
+  /// for the disk, once an election.
+  private func keepTerm(_ term: UInt64) throws(WALError) {
+    var new = termFile
+    if !mutant(.termFileNotWritten) || !new.exists { new.term = max(new.term, term) }
+    if let promised = new.promised, log.durable.group > 0 {
+      let durable = EntryID(term: log.durable.term, index: log.durable.index)
+      if options.promised == nil || durable >= EntryID(promised) { new.promised = nil }
+    }
+    guard new != termFile else { return }
+    try new.write(to: log.device)
+    termFile = new
+    if new.promised == nil { (raft.promised, options.promised) = (nil, nil) }
   }
 
   private func store(_ state: NeedletailRaft.HardState) throws(WALError) -> UInt64 {

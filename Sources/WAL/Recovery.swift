@@ -130,12 +130,16 @@ struct Recovery {
 
   /// A segment that is not read. It goes with the next checkpoint.
   private func applied(_ header: SegmentHeader) throws(WALError) -> SealedSegment {
-    let file = try device.open(segmentName(header.generation))
-    defer { device.close(file) }
-    let isWhole = try device.size(file) >= header.segmentSize
+    let isWhole = try isWhole(header)
     return SealedSegment(
       generation: header.generation, maximumIndex: options.appliedIndex,
       isReusable: header.filled && isWhole && header.segmentSize == UInt64(options.segmentSize))
+  }
+
+  private func isWhole(_ header: SegmentHeader) throws(WALError) -> Bool {
+    let file = try device.open(segmentName(header.generation))
+    defer { device.close(file) }
+    return try device.size(file) >= header.segmentSize
   }
 
   private mutating func readSegment(
@@ -181,7 +185,11 @@ struct Recovery {
     if !successors.isEmpty || bad.offset < UInt64(blockSize) || !reader.isWhole { isCorrupt = true }
     if isCorrupt {
       let known = successors.isEmpty ? evidence.last : try lastKnown(successors)
-      guard options.repairs, bad.offset >= UInt64(blockSize) else { throw corruption(name, bad, known) }
+      guard options.repairs, bad.offset >= UInt64(blockSize) else {
+        // A file that was cut short may have had any number of groups more.
+        let isEndSeen = try successors.last.map(isWhole) ?? (evidence.found && reader.isWhole)
+        throw corruption(name, bad, known, isEnd: isEndSeen)
+      }
       try putAside(successors)
     }
     guard isCorrupt || bad.nature != .unwritten || evidence.found else { return nil }
@@ -235,14 +243,14 @@ struct Recovery {
     return evidence.found ? evidence.last : last.floor
   }
 
-  private func corruption(_ name: String, _ bad: SegmentReader.Bad, _ last: LogMark) -> WALError {
+  private func corruption(_ name: String, _ bad: SegmentReader.Bad, _ last: LogMark, isEnd: Bool = false) -> WALError {
     let expected = LogMark(index: state.terms.lastIndex &+ 1)
     let known = last.index >= state.terms.lastIndex ? last : state.terms.last
     let mark = bad.mark ?? expected
     return .corrupt(
       WALCorruption(
         file: name, offset: bad.offset, index: mark.index, term: mark.term, lastIndex: known.index,
-        lastTerm: known.term, reason: bad.reason))
+        lastTerm: known.term, reason: bad.reason, end: isEnd ? last : nil))
   }
 
   /// Keeps what is about to be cut, for whoever wants to look at it.

@@ -3,6 +3,7 @@
 ///   spare-000000000000000c          a segment of full size that holds nothing of worth, to be renamed
 ///   fill-000000000000000d.tmp       a spare being filled; removed on open
 ///   torn-0000000000000007-8192      what recovery cut from segment 7 at that offset
+///   term                            see `TermFile`
 func segmentName(_ generation: UInt64) -> String { hex(generation) + ".wal" }
 func spareName(_ number: UInt64) -> String { "spare-" + hex(number) }
 func fillName(_ number: UInt64) -> String { "fill-" + hex(number) + ".tmp" }

@@ -17,7 +17,7 @@ package final class WAL: @unchecked Sendable {
 
   /// What opening found.
   package let recovery: RecoveryReport
-  let device: any LogDevice
+  package let device: any LogDevice
   let options: WALOptions
   let pool: SegmentPool
   // One thread at a time has all of this, and no call comes back in before another has ended: nobody need look for that at each access.

@@ -14,6 +14,8 @@ package enum WALError: Error, Sendable, Equatable {
   case missingSegment(generation: UInt64, successor: UInt64)
   /// There is no log where there must be one.
   case missing
+  /// Neither copy in the term file can be read.
+  case termLost
   /// A segment written by another version of the format.
   case unsupportedVersion(file: String, version: UInt32)
   /// A segment of another store.
@@ -44,6 +46,8 @@ package struct WALCorruption: Sendable, Equatable {
   package var lastIndex: UInt64
   package var lastTerm: UInt64
   package var reason: String
+  /// Where the log ended, if sound groups behind the damage show that.
+  package var end: LogMark?
 }
 
 extension WALError {
@@ -70,6 +74,9 @@ extension WALError: CustomStringConvertible {
       "write-ahead log: corrupt at \(place.file) offset \(place.offset), index \(place.index), term "
         + "\(place.term == 0 ? "unknown" : String(place.term)): \(place.reason); the log held entries up to index "
         + "\(place.lastIndex), term \(place.lastTerm)"
+    case .termLost:
+      "the file `term` beside the write-ahead log is damaged, so this member does not know what it has promised to others: "
+        + "remove it from its cluster, and add it again with an empty data directory"
     case .missing: "write-ahead log: there is none where there must be one"
     case .missingSegment(let generation, let successor):
       "write-ahead log: segment \(segmentName(generation)) is missing before \(segmentName(successor))"

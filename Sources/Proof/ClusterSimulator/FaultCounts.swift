@@ -6,7 +6,8 @@ package struct FaultCounts: Sendable, Equatable {
       shortLogWrite, fullLogDisk, treeError, fullTreeDisk, tornTail, logDamage, misdirectedLogWrite, treeDamage,
       misdirectedTreeWrite, damageNoticed, treeReplaced, memberReplaced, transfer, snapshotInstalled, voterAdded,
       learnerAdded, promotion, demotion, removal, leaderRemoval, jointEntry, explicitExit, leasedRead, leaseExpiry,
-      watchBlock, watchCatchUp, watchCompacted, overlappingWrite, quotaReached, secondProposal, installCut, heal
+      watchBlock, watchCatchUp, watchCompacted, overlappingWrite, quotaReached, secondProposal, installCut, logGivenUp,
+      heal
 
     package var name: String {
       switch self {
@@ -36,6 +37,7 @@ package struct FaultCounts: Sendable, Equatable {
       case .memberReplaced: "members replaced for their logs"
       case .transfer: "leadership transfers"
       case .installCut: "power cuts in installs"
+      case .logGivenUp: "logs given up"
       case .snapshotInstalled: "snapshots installed"
       case .voterAdded: "voters added"
       case .learnerAdded: "learners added"

@@ -2,8 +2,8 @@
 //
 // Disks are damaged while their member is down, so that what it reads next is what lies there. It must notice, and the
 // cluster must lose nothing as long as a quorum is sound: at most one member is damaged at a time, in a cluster that can
-// spare it. A log that is corrupt has forgotten promises to others, so that its member can never come back under its name:
-// an operator removes it and adds another. A tree that is corrupt is replaced with one of another member's.
+// spare it. A log that is corrupt is given up and fetched again, or an operator removes its member and adds another.
+// A tree that is corrupt is replaced with one of another member's.
 //
 // Only places of the log are damaged that a later, durable group knows to be durable. Behind that, damage and a torn write
 // look the same, to any reader.
@@ -46,6 +46,10 @@ extension SimulatedCluster {
     guard isLog ? member.isLogDamaged : member.isTreeDamaged else { return false }
     note("\(member.id) has noticed that its \(isLog ? "log" : "tree") is damaged")
     faults[.damageNoticed] += 1
+    if isLog, random.chance(perMille: 800), givesUpLog(error, member) {
+      stop(member, powerCut: random.chance(perMille: 500), restarts: true)
+      return true
+    }
     member.condition = isLog ? .withoutLog : .withoutTree
     stop(member, powerCut: false, restarts: !isLog)
     return true
@@ -137,6 +141,24 @@ extension SimulatedCluster {
   }
 
   // MARK: Living on
+
+  /// As a server does. Where the device fails meanwhile, the next start goes on with it.
+  private func givesUpLog(_ error: any Error, _ member: SimulatedMember) -> Bool {
+    guard let error = error as? RecoveryError, error.isOfLog, (try? member.opener.giveUp(for: error)) != false else {
+      return false
+    }
+    faults[.logGivenUp] += 1
+    member.proven = nil
+    member.hasGivenUpLog = true
+    return true
+  }
+
+  /// Once it has again all that it may have promised, the cluster can bear the next damage.
+  func noteRefetched(_ member: SimulatedMember, _ process: SimulatedMember.Process) {
+    guard member.hasGivenUpLog, process.replica.termFile.promised == nil else { return }
+    note("\(member.id) has its entries again")
+    (member.hasGivenUpLog, member.isLogDamaged) = (false, false)
+  }
 
   /// The member begins again with the tree of another that is far enough for its log.
   func replaceTree(of member: SimulatedMember) {

@@ -74,7 +74,7 @@ extension SimulatedCluster {
   }
 
   func endInstall(_ process: SimulatedMember.Process) throws {
-    let applied = EntryID(term: process.tree.applied.term, index: process.tree.applied.index)
+    let applied = EntryID(process.tree.applied)
     guard process.hasInstalled, try process.replica.endInstall(applied: applied, members: process.tree.members) else {
       return
     }

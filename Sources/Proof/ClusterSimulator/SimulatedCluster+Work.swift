@@ -60,6 +60,7 @@ extension SimulatedCluster {
       process.unapplied.append(entries)
     }
     try endInstall(process)
+    noteRefetched(member, process)
     confirm(output.reads, process)
     try answerReads(member, process)
   }
@@ -172,9 +173,9 @@ extension SimulatedCluster {
     throw Violation("\(member.id) has \(used) bytes in use, with a quota of \(quota)")
   }
 
-  /// Whether the member has the entry on disk; of one that is down, it may.
+  /// Whether the member has the entry on disk; of one that is down or has lost its log, it may.
   private func mayHold(_ id: NodeID, _ entry: Entry) -> Bool {
-    guard let entries = member(id).process?.replica.entries else { return true }
+    guard let entries = member(id).process?.replica.entries, !member(id).hasGivenUpLog else { return true }
     return entry.index < entries.firstIndex || (try? entries.term(at: entry.index)) == entry.term
   }
 

@@ -75,7 +75,7 @@ final class SimulatedMember {
   enum Condition {
     /// It runs, or will again.
     case sound
-    /// Its log is corrupt: what it has promised to others is unknown, so it may never come back.
+    /// Its log is corrupt, and an operator replaces it.
     case withoutLog
     /// Its tree is corrupt: it comes back with one of another member's.
     case withoutTree
@@ -108,6 +108,8 @@ final class SimulatedMember {
   /// Its disk was damaged since it last came back from that: what it can't read is no surprise.
   var isLogDamaged = false
   var isTreeDamaged = false
+  /// And does not have its entries again yet.
+  var hasGivenUpLog = false
   /// Where damage of the log is surely noticed, as of the last process.
   var proven: LogPosition?
   /// Some membership had it; it never will be in another once it is removed.
@@ -145,6 +147,8 @@ final class SimulatedMember {
     return options
   }
 
+  var opener: LogOpener { LogOpener(directory: "simulated", options: SimulatedMember.logOptions) { [log] in log } }
+
   /// Starts a process from what the disks hold, and compares that with what it promised. Gives what it has applied meanwhile, as
   /// a server does before it serves anybody.
   func start(_ options: RaftOptions) throws -> [TreeStack.Run] {
@@ -155,8 +159,6 @@ final class SimulatedMember {
       var random = SimulatedRandom(tree.applied.index)
       log.isEager = { false }
       log.chooseCompletion = { random.below($0) }
-      let device = log
-      let opener = LogOpener(directory: "simulated", options: SimulatedMember.logOptions) { device }
       let beginning = LogOpener.Tree(applied: tree.applied, logBegin: tree.table.logBegin, catchUp: 20)
       var trouble: (any Error)?
       let opened = try opener.open(beginning) {
@@ -169,7 +171,7 @@ final class SimulatedMember {
       if let trouble { throw trouble }
       opened.entries.members = tree.members
       try check(opened, tree)
-      process = Process(try Replica(options, opened.log, opened.entries, applied: opened.handed), tree)
+      process = Process(try Replica(options, opened), tree)
       return replayed
     } catch {
       tree.close()
@@ -188,6 +190,10 @@ final class SimulatedMember {
       throw Violation("\(id) promised term \(promise.term) and vote \(promise.vote), and has \(state)")
     }
     let last = promise.last
+    if let promised = opened.termFile.promised {
+      guard EntryID(promised) < last, last.index < promise.replacedFrom, opened.entries.last < last else { return }
+      throw Violation("\(id) had \(last), and has given up its log as one that ended at \(promised)")
+    }
     guard last.index >= opened.entries.firstIndex, last.index < promise.replacedFrom else { return }
     // Another's tree has something of a later term before it: then it was never committed, and another entry takes its place.
     guard tree.applied.term <= last.term else { return }

@@ -30,6 +30,7 @@ package enum Mutant: String, CaseIterable, Sendable {
   case leaseFromResponse
   case missedTicksForgotten
   case preVoteBumpsTerm
+  case promiseIgnored
   case pausedPeerNeverResumed
   case snapshotPeerNeverResumed
 }

@@ -47,6 +47,9 @@ package struct RaftOptions {
   package var disableConfigChangeValidation = false
   /// A leader that is removed or demoted becomes a follower when it applies that.
   package var stepDownOnRemoval = false
+  /// The log was lost, and may have reached so far. Until it does again the member does not campaign, and votes only for logs that do: a
+  /// commit may rest on what it had. It must begin in a term later than any that it knew, so that no leader counts on the old log.
+  package var promised: EntryID?
   /// Where election timeouts come from; differs by member, or they all campaign at once.
   package var electionSeed: UInt64
   package var listener: LogListener?

@@ -71,7 +71,7 @@ extension Raft {
     let mayVote =
       vote == m.from || (vote == Node.none && leader == Node.none) || (m.type == .preVote && m.term > term)
     // Learners vote too: a member that was promoted may not know it yet, and its vote may be needed.
-    if mayVote, log.isUpToDate(candidate) {
+    if mayVote, log.isUpToDate(candidate), keepsPromise(candidate) {
       info(
         "\(hex(id)) \(position(last)) cast \(m.type) for \(hex(m.from)) [logterm: \(m.logTerm), index: \(m.index)] at "
           + "term \(term)")

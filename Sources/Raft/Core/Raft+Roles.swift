@@ -4,7 +4,13 @@ extension Raft {
   /// Can stand for election: a voter whose state is whole.
   package var isPromotable: Bool {
     guard let own = tracker.progress[id] else { return false }
-    return !own.isLearner && !log.hasSnapshotPending
+    return !own.isLearner && !log.hasSnapshotPending && keepsPromise(log.lastID)
+  }
+
+  /// Whether a log that ends there has all that this member may have acknowledged and lost.
+  func keepsPromise(_ last: EntryID) -> Bool {
+    guard let promised, !mutant(.promiseIgnored) else { return true }
+    return last >= promised
   }
 
   /// What every change of role begins with.

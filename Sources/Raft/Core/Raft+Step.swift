@@ -52,8 +52,9 @@ extension Raft {
 
   private mutating func handleLowerTerm(_ m: Message) throws(RaftError) {
     if mutant(.timerResetByStaleAppend), m.type == .append { electionElapsed = 0 }
+    let mustAnswer = options.checkQuorum || options.preVote || promised != nil
     switch m.type {
-    case .heartbeat where options.checkQuorum || options.preVote, .append where options.checkQuorum || options.preVote:
+    case .heartbeat where mustAnswer, .append where mustAnswer:
       // A leader that we outran while we were cut off: our votes are ignored, so this answer is what moves it on.
       send(Message(.appendResponse, to: m.from))
     case .preVote:

@@ -16,6 +16,8 @@ package struct Raft {
   package internal(set) var isLearner = false
 
   var log: RaftLog
+  /// See `RaftOptions.promised`. The program clears it when as much is durable again.
+  package var promised: EntryID?
   package internal(set) var tracker: Tracker
 
   /// To leave at once.
@@ -60,6 +62,7 @@ package struct Raft {
     try options.validate()
     self.options = options
     id = options.id
+    promised = options.promised
     random = options.electionSeed
     let size = options.applyingSizeMax == 0 ? options.messageSizeMax : options.applyingSizeMax
     log = RaftLog(storage: options.storage, applyingSizeMax: size, listener: options.listener)

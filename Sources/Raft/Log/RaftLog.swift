@@ -64,10 +64,7 @@ struct RaftLog {
   }
 
   /// A log that ends with `id` has all that this one has committed, or may have.
-  func isUpToDate(_ id: EntryID) -> Bool {
-    let last = lastID
-    return id.term > last.term || (id.term == last.term && id.index >= last.index)
-  }
+  func isUpToDate(_ id: EntryID) -> Bool { id >= lastID }
 
   /// Entries from `index` to the end, as many as fit.
   func entries(from index: UInt64, encodedSizeMax bytes: UInt64) throws(StorageError) -> [Entry] {

@@ -36,7 +36,7 @@ package struct Entry: Equatable, Sendable {
 }
 
 /// Where an entry stands: no two entries of one log, nor of two logs of one cluster, share it and differ.
-package struct EntryID: Equatable, Sendable {
+package struct EntryID: Comparable, Sendable {
   package var term: UInt64
   package var index: UInt64
 
@@ -44,6 +44,9 @@ package struct EntryID: Equatable, Sendable {
     self.term = term
     self.index = index
   }
+
+  /// The order in which logs that end there are up to date.
+  package static func < (a: EntryID, b: EntryID) -> Bool { (a.term, a.index) < (b.term, b.index) }
 }
 
 extension RandomAccessCollection where Element == Entry {

@@ -96,6 +96,10 @@ package final class LogCare {
   /// Cuts a corrupt log where the damage is; entries behind it that the tree has not are lost. What is cut away stays
   /// in the log's directory under other names, which the report tells.
   package func cut() throws(RecoveryError) -> RecoveryReport {
+    // In a cluster, what is cut away was promised to others.
+    if let damage = look().failure {
+      _ = try LogOpener(directory: directory.logPath, options: options).keepPromises(despite: .log(damage))
+    }
     var options = options
     options.repairs = true
     let log: WAL

@@ -34,6 +34,7 @@ package struct LogOpener: Sendable {
     /// The last entry that was given to `take`, or is in the tree.
     package var handed: UInt64
     package var report: RecoveryReport
+    package var termFile: TermFile
   }
 
   package init(directory: String, options: WALOptions, makeDevice: LogDeviceMaker? = nil) {
@@ -54,8 +55,12 @@ package struct LogOpener: Sendable {
     var replay = LogReplay(tree)
     var refusal: RecoveryError?
     let log: WAL
+    let termFile: TermFile
     do throws(WALError) {
-      log = try openLog(options) { record in
+      let device = try device()
+      termFile = try TermFile(device)
+      if termFile.promised != nil { options.mustExist = false }
+      log = try WAL.open(device: device, options: options) { record in
         do throws(RecoveryError) { try replay.read(record, take) } catch {
           refusal = error
           throw error
@@ -67,22 +72,30 @@ package struct LogOpener: Sendable {
     }
     do throws(RecoveryError) {
       // It is written with the first group, which the log's own thread begins: nothing behind it is durable before it.
-      if try replay.mustBegin(log.recovery) {
+      if try replay.mustBegin(log.recovery, wasGivenUp: termFile.promised != nil) {
         do throws(WALError) { try log.append(snapshot: tree.applied) } catch { throw .log(error) }
       }
       while replay.hasMore, try isAlone() || mutant(.uncommittedTailApplied) { try replay.handToNextChange(take) }
       replay.end(log.recovery)
+      try raiseTerm(to: termFile.term, log, replay.entries)
     } catch {
       log.close()
       throw error
     }
-    return Opened(log: log, entries: replay.entries, handed: replay.handed, report: log.recovery)
+    return Opened(log: log, entries: replay.entries, handed: replay.handed, report: log.recovery, termFile: termFile)
   }
 
-  private func openLog(
-    _ options: WALOptions, _ replay: (RecoveredRecord) throws -> Void
-  ) throws(WALError) -> WAL {
-    if let makeDevice { return try WAL.open(device: try makeDevice(), options: options, replay: replay) }
-    return try WAL.open(directory: directory, options: options, replay: replay)
+  /// The term file is written first. No vote has left in a term that the log does not have.
+  private func raiseTerm(to term: UInt64, _ log: WAL, _ entries: EntryLog) throws(RecoveryError) {
+    guard term > entries.hardState.term else { return }
+    (entries.hardState.term, entries.hardState.vote) = (term, Node.none)
+    do { try log.append(NeedletailWAL.HardState(term: term, commit: entries.hardState.commit)) } catch {
+      throw .log(error)
+    }
+  }
+
+  func device() throws(WALError) -> any LogDevice {
+    if let makeDevice { return try makeDevice() }
+    return try FileLogDevice(directory: directory, options: options)
   }
 }

@@ -103,9 +103,9 @@ struct LogReplay {
     try hand(take)
   }
 
-  /// Whether the log is to begin anew behind the tree, which came from elsewhere. Throws where it is no continuation of the
-  /// tree otherwise.
-  mutating func mustBegin(_ report: RecoveryReport) throws(RecoveryError) -> Bool {
+  /// Whether the log is to begin anew behind the tree, which came from elsewhere or has outlived a log. Throws where it is no
+  /// continuation of the tree otherwise.
+  mutating func mustBegin(_ report: RecoveryReport, wasGivenUp: Bool) throws(RecoveryError) -> Bool {
     let applied = tree.applied
     // The entry itself may lie in a segment that was not read.
     if report.floor.index == applied.index, report.floor.term != 0, entries.base.index == applied.index,
@@ -116,7 +116,7 @@ struct LogReplay {
     let term = try? entries.term(at: applied.index)
     let isContinued = report.last.index >= applied.index && (!report.created || applied.index == 0)
     if isContinued, term == nil || term == 0 || term == applied.term || applied.term == 0 { return false }
-    guard tree.logBegin == applied.index, applied.index > 0 else {
+    guard tree.logBegin == applied.index || wasGivenUp, applied.index > 0 else {
       // The tree's entries were durable in the log before they were applied: a log that ends before them lost its tail.
       guard isContinued else { throw .logEndsEarly(applied: applied.index, last: report.last.index) }
       throw .badEntry(

@@ -9,7 +9,7 @@ package struct Replayer: ~Copyable {
   private let database: Database
   private var list = ProposalList()
   /// The disk is full: what is left of the log waits in `list`.
-  private var isStuck = false
+  package private(set) var isStuck = false
   package private(set) var count: UInt64 = 0
 
   package init(_ applier: Applier, _ database: Database) {

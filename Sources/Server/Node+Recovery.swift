@@ -1,0 +1,138 @@
+// From what a member's last run left behind to its store, log and replica.
+import Glibc
+import Logging
+import NeedletailBackend
+import NeedletailMVCC
+import NeedletailRaft
+import NeedletailReplica
+import NeedletailWAL
+
+extension Node {
+  static func openDatabase(
+    _ directory: DataDirectory, _ options: NodeOptions
+  ) throws(RecoveryError) -> Database {
+    let path = directory.databasePath
+    var databaseOptions = options.database
+    // What is applied is in the log; after an error of the log nothing more may be written.
+    databaseOptions.savesAtClose = false
+    databaseOptions.mustExist = directory.identityFile.parts.contains(.tree)
+    do throws(DatabaseError) {
+      guard let makePageStore = options.makePageStore else { return try Database.open(path, databaseOptions) }
+      return try Database(store: try makePageStore(), path: path, options: databaseOptions)
+    } catch {
+      switch error {
+      case .io(_, ENOENT, _), .notADatabase: throw databaseOptions.mustExist ? .treeLost(path: path) : .database(error)
+      default: throw .database(error)
+      }
+    }
+  }
+
+  struct Recovered {
+    var store: Store
+    var applier: Applier
+    var opened: LogOpener.Opened
+    /// Where the tree stood, and how many entries came on top.
+    var start: LogMark
+    var replayed: UInt64
+    /// Entries that wait for room.
+    var rest: ProposalList
+  }
+
+  /// Opens store and log, and replays what the tree lacks.
+  static func recover(
+    _ directory: DataDirectory, _ database: Database, _ options: NodeOptions, _ logger: Logger
+  ) throws(RecoveryError) -> Recovered {
+    let store: Store
+    do {
+      store = try Store.open(
+        database, identity: directory.identity, answerLimit: options.answerLimit,
+        inlineLimit: options.inlineAnswerLimit, reads: options.reads)
+    } catch {
+      throw .store(error)
+    }
+    let founding = Founding(directory, options.cluster)
+    var members = try founding.members(database)
+    if options.forcesNewCluster { members = try founding.leftAlone(members, database) }
+    let applier = Applier(store, members)
+    let start = try applied(applier)
+    var replayer = Replayer(applier, database)
+    let opened = try openLog(directory, applier, &replayer, options, logger)
+    do throws(RecoveryError) {
+      let rest = try replayer.finish()
+      if options.forcesNewCluster { try forgetOthers(applier, rest, founding, database) }
+      try directory.markComplete()
+      return Recovered(
+        store: store, applier: applier, opened: opened, start: start, replayed: replayer.count, rest: rest)
+    } catch {
+      opened.log.close()
+      throw error
+    }
+  }
+
+  /// A log that is damaged is given up where other members vote: they have its entries.
+  private static func openLog(
+    _ directory: DataDirectory, _ applier: Applier, _ replayer: inout Replayer, _ options: NodeOptions, _ logger: Logger
+  ) throws(RecoveryError) -> LogOpener.Opened {
+    var logOptions = options.log
+    logOptions.storeID = directory.identityFile.logID
+    logOptions.mustExist = directory.identityFile.parts.contains(.log)
+    let opener = LogOpener(directory: directory.logPath, options: logOptions, makeDevice: options.makeLogDevice)
+    func isAlone() throws(RecoveryError) -> Bool {
+      try replayer.settle()
+      return options.forcesNewCluster || applier.members.config.isAlone(directory.identity.memberID)
+    }
+    func open() throws(RecoveryError) -> LogOpener.Opened {
+      let tree = LogOpener.Tree(
+        applied: try applied(applier), logBegin: applier.members.logBegin,
+        catchUp: applier.members.config.everybody.count > 1 ? options.consensus.catchUpEntries : 0)
+      return try opener.open(tree, isAlone: isAlone) { (entry) throws(RecoveryError) in try replayer.take(entry) }
+    }
+    do throws(RecoveryError) { return try open() } catch {
+      guard error.isOfLog, try !isAlone(), !replayer.isStuck else { throw error }
+      do throws(DatabaseError) { try applier.checkpoint() } catch { throw .database(error) }
+      guard try opener.giveUp(for: error) else { throw error }
+      logger.error(
+        "the write-ahead log is damaged, and was put aside: this member fetches its entries from the others, and can't lead until then",
+        metadata: ["why": "\(error)"])
+    }
+    return try open()
+  }
+
+  /// A change of the membership that the log had and the tree had not may have brought somebody back. No later start may make it again.
+  private static func forgetOthers(
+    _ applier: Applier, _ rest: ProposalList, _ founding: Founding, _ database: Database
+  ) throws(RecoveryError) {
+    guard rest.isEmpty else { throw .database(.noSpace(bytes: UInt64(rest.byteCount))) }
+    applier.replace(try founding.leftAlone(applier.members, database))
+    do throws(DatabaseError) { try database.checkpoint() } catch { throw .database(error) }
+  }
+
+  static func replica(
+    _ opened: LogOpener.Opened, _ members: MemberTable, _ identity: StoreIdentity, _ options: ConsensusOptions,
+    _ logger: Logger
+  ) throws(RecoveryError) -> Replica {
+    opened.entries.members = members.config
+    var raft = RaftOptions(id: identity.memberID, storage: opened.entries)
+    raft.electionTicks = max(2, Int(clamping: options.election_ms / max(1, options.heartbeat_ms)))
+    raft.electionSeed = UInt64.random(in: 0...UInt64.max)
+    raft.checkQuorum = true
+    raft.preVote = options.preVote
+    raft.stepDownOnRemoval = true
+    raft.sparesReadRounds = true
+    raft.applyingSizeMax = 64 << 20
+    raft.uncommittedSizeMax = 256 << 20
+    raft.inflightBytesMax = 16 << 20
+    raft.listener = { level, text in
+      if level == .info || level == .debug { logger.debug("\(text)") } else { logger.warning("\(text)") }
+    }
+    do throws(RaftError) { return try Replica(raft, opened) } catch {
+      opened.log.close()
+      throw .badEntry(index: opened.handed, why: "\(error)")
+    }
+  }
+
+  /// The last entry that the tree holds.
+  private static func applied(_ applier: Applier) throws(RecoveryError) -> LogMark {
+    do { return LogMark(try applier.applied()) } catch { throw .store(error) }
+  }
+}
