@@ -26,6 +26,7 @@ package final class Replica {
   @exclusivity(unchecked) package private(set) var standing: Standing
   package let entries: EntryLog
   package let log: WAL
+  private let retained: RetainedLog
   @exclusivity(unchecked) package var output = ReplicaOutput()
 
   /// What Raft wants written, oldest first; of the first, entries before `taken` are in the log.
@@ -56,7 +57,8 @@ package final class Replica {
   package init(_ options: RaftOptions, _ opened: LogOpener.Opened) throws(RaftError) {
     (log, entries, termFile) = (opened.log, opened.entries, opened.termFile)
     var options = options
-    options.storage = entries
+    retained = RetainedLog(entries, log)
+    options.storage = retained
     options.asyncStorageWrites = true
     options.applied = opened.handed
     hasOthers = entries.members.everybody != [options.id]
@@ -140,6 +142,10 @@ package final class Replica {
   /// The last entry that was handed out for applying.
   package var lastHanded: UInt64 { applying.last?.entries.last?.index ?? standing.applied }
 
+  /// The first entry that a follower can be sent, and how many were read from disk for followers.
+  package var firstIndex: UInt64 { retained.firstIndex }
+  package var entriesRead: Int { retained.readCount }
+
   package var isWriting: Bool { !unwritten.isEmpty || !storing.isEmpty }
 
   /// Whether the log has all that Raft wants written, durable or not.
@@ -192,6 +198,7 @@ package final class Replica {
   /// then what it did not take is tried again by the next call.
   package func work() throws(ReplicaError) {
     defer { look() }
+    retained.readsLeft = RetainedLog.readsMax
     while true {
       try write()
       let next: Ready?

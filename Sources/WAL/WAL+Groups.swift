@@ -37,6 +37,7 @@ extension WAL {
       throw latch(error)
     }
     lastGroup += 1
+    noteStretch(length: sealed.bytes.count)
     inFlight.append(
       GroupInFlight(
         number: lastGroup, buffer: group, offset: active.end, length: sealed.bytes.count, lastIndex: last.index))
@@ -195,6 +196,7 @@ extension WAL {
     let count = mutant(.recyclesTooMuch) ? sealed.count : sealed.prefix { $0.maximumIndex <= index }.count
     guard count > 0 else { return }
     let segments = sealed.prefix(count).map { (name: segmentName($0.generation), isReusable: $0.isReusable) }
+    forgetStretches(through: sealed[count - 1].generation)
     sealed.removeFirst(count)
     do { try pool.retire(segments) } catch { throw latch(error) }
   }

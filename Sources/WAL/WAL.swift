@@ -39,6 +39,9 @@ package final class WAL: @unchecked Sendable {
   /// Invariant: `durableIndex` ≤ the index of every group in flight's log end ≤ `state.terms.lastIndex`.
   @exclusivity(unchecked) var durableIndex: UInt64
   @exclusivity(unchecked) var durableGroup: UInt64 = 0
+  /// Where this life's groups lie, oldest first, and the entry behind which they hold all.
+  @exclusivity(unchecked) var stretches: [Stretch] = []
+  @exclusivity(unchecked) package internal(set) var readableAfter: UInt64
   /// Whether the last thing written is a closing mark.
   @exclusivity(unchecked) var isMarked = false
   @exclusivity(unchecked) var failure: WALError?
@@ -73,6 +76,7 @@ package final class WAL: @unchecked Sendable {
     submittedState = state
     durablePosition = LogPosition(generation: active.generation, offset: active.end)
     durableIndex = state.terms.lastIndex
+    readableAfter = state.terms.lastIndex
     let buffers = (0...min(options.groupsInFlight, device.maximumInFlight)).map {
       GroupBuffer(slot: $0, capacity: options.groupSize)
     }
@@ -206,7 +210,10 @@ package final class WAL: @unchecked Sendable {
     try check()
     let group = try add(.snapshot, mark, UnsafeRawBufferPointer(start: nil, count: 0))
     state.snapshot = mark
-    if state.terms.snapshot(mark) { supersede(from: mark.index) }
+    if state.terms.snapshot(mark) {
+      supersede(from: mark.index)
+      readableAfter = max(readableAfter, mark.index)
+    }
     return group
   }
 

@@ -17,6 +17,7 @@ struct ClusterConfiguration {
   let checksReconfiguration: Bool
   let learnersMax: Int
   let catchUpEntries: UInt64
+  let retainedBytes: Int
   let forcesNewCluster: Bool
   let comparison: ComparisonOptions
   /// What would keep a new member from starting; one that has its data starts all the same.
@@ -45,6 +46,7 @@ struct ClusterConfiguration {
     preVote = flags["pre-vote"].flatMap { Flag.boolean($0) } ?? true
     checksReconfiguration = flags["strict-reconfig-check"].flatMap { Flag.boolean($0) } ?? true
     learnersMax = try flags.integer("max-learners", in: 0...1_000) ?? 1
+    retainedBytes = (try flags.integer("experimental-log-retention-mib", in: 0...1 << 16) ?? 1024) << 20
     forcesNewCluster = flags.isOn("force-new-cluster")
     comparison = try ClusterConfiguration.comparison(flags)
     catchUpEntries = UInt64(try flags.integer("snapshot-catchup-entries", in: 1...1 << 30) ?? 100_000)

@@ -214,6 +214,7 @@ struct ServerProcess {
     options.consensus.learnersMax = configuration.cluster.learnersMax
     options.forcesNewCluster = configuration.cluster.forcesNewCluster
     options.consensus.catchUpEntries = configuration.cluster.catchUpEntries
+    options.consensus.retainedBytes = configuration.cluster.retainedBytes
     options.requestLimit = configuration.requestBytesMax
     options.autoCompaction.mode = configuration.autoCompaction
     options.comparison = configuration.cluster.comparison

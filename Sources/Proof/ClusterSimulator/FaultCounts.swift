@@ -7,6 +7,7 @@ package struct FaultCounts: Sendable, Equatable {
       misdirectedTreeWrite, damageNoticed, treeReplaced, memberReplaced, transfer, snapshotInstalled, voterAdded,
       learnerAdded, promotion, demotion, removal, leaderRemoval, jointEntry, explicitExit, leasedRead, leaseExpiry,
       watchBlock, watchCatchUp, watchCompacted, overlappingWrite, quotaReached, secondProposal, installCut, logGivenUp,
+      entryFromDisk,
       heal
 
     package var name: String {
@@ -38,6 +39,7 @@ package struct FaultCounts: Sendable, Equatable {
       case .transfer: "leadership transfers"
       case .installCut: "power cuts in installs"
       case .logGivenUp: "logs given up"
+      case .entryFromDisk: "entries read from disk for followers"
       case .snapshotInstalled: "snapshots installed"
       case .voterAdded: "voters added"
       case .learnerAdded: "learners added"

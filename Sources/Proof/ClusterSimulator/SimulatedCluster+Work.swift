@@ -60,6 +60,8 @@ extension SimulatedCluster {
       process.unapplied.append(entries)
     }
     try endInstall(process)
+    faults[.entryFromDisk] += process.replica.entriesRead - process.entriesRead
+    process.entriesRead = process.replica.entriesRead
     noteRefetched(member, process)
     confirm(output.reads, process)
     try answerReads(member, process)

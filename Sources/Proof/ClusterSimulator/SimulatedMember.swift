@@ -19,6 +19,8 @@ final class SimulatedMember {
     var unapplied: [[Entry]] = []
     /// Raft is to go on behind a snapshot.
     var hasInstalled = false
+    /// As the replica had them when they were last counted.
+    var entriesRead = 0
     /// The last term that it led.
     var ledTerm: UInt64 = 0
     /// Requests whose clients wait for this process.

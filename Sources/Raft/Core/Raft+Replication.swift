@@ -19,6 +19,9 @@ extension Raft {
     if progress.state != .replicate || !progress.inflights.isFull {
       do {
         entries = try log.entries(from: progress.next, encodedSizeMax: options.messageSizeMax)
+      } catch .temporarilyUnavailable {
+        // The follower's next answer asks again.
+        return false
       } catch {
         return sendSnapshot(to: other)
       }

@@ -5,6 +5,8 @@ package enum StorageError: Error, Equatable, Sendable, CustomStringConvertible {
   case compacted
   /// The entry is not there.
   case unavailable
+  /// Entries that are applied already have to be read from disk first; ask again.
+  case temporarilyUnavailable
   /// A snapshot is being made; ask again.
   case snapshotTemporarilyUnavailable
   /// There is a newer snapshot than the one given.
@@ -16,6 +18,7 @@ package enum StorageError: Error, Equatable, Sendable, CustomStringConvertible {
     switch self {
     case .compacted: "requested index is unavailable due to compaction"
     case .unavailable: "requested entry at index is unavailable"
+    case .temporarilyUnavailable: "requested entries are temporarily unavailable"
     case .snapshotTemporarilyUnavailable: "snapshot is temporarily unavailable"
     case .snapshotOutOfDate: "requested index is older than the existing snapshot"
     case .failed(let text): text

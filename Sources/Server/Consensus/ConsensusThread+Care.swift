@@ -7,9 +7,6 @@ extension ConsensusThread {
   private static var segmentBytesMax: Int { 256 << 20 }
   /// Of applied entries in memory, for members that are a little behind.
   private static var entriesBytesMax: Int { 64 << 20 }
-  /// The same while somebody fetches a snapshot and will need all that came meanwhile. A member that is slower than that begins with
-  /// another snapshot.
-  private static var fetchingBytesMax: Int { 512 << 20 }
   private static var offerPause_ns: UInt64 { 200_000_000 }
 
   /// What Raft offers a member whose entries are gone. The member fetches a snapshot that is at least as new.
@@ -21,7 +18,7 @@ extension ConsensusThread {
 
   /// From now on the log keeps what comes behind it.
   func noteOffer(_ message: Message) {
-    guard let snapshot = message.snapshot, fetching[message.to] == nil else { return }
+    guard let snapshot = message.snapshot, (fetching[message.to] ?? 0) + 1 < replica.firstIndex else { return }
     fetching[message.to] = snapshot.index
   }
 
@@ -46,24 +43,36 @@ extension ConsensusThread {
     for peer in fetching.keys where progress[peer] == nil { fetching[peer] = nil }
   }
 
-  /// The last entry that nobody will ask for.
+  /// The last entry that need not be in memory.
   private func dispensable(_ applied: UInt64) -> UInt64 {
     guard hasOthers else { return applied }
-    let index = applied - min(applied, options.catchUpEntries)
-    let needed = fetching.values.min()
-    // More than there is room for: the oldest go.
-    if replica.entries.byteCount > (needed == nil ? Self.entriesBytesMax : Self.fetchingBytesMax) {
-      let first = replica.entries.base.index
-      return first + (applied - min(applied, first)) / 4 + 1
+    guard replica.entries.byteCount > Self.entriesBytesMax else {
+      return applied - min(applied, options.catchUpEntries)
     }
-    return min(index, needed ?? index)
+    // More than there is room for: the oldest go.
+    let first = replica.entries.base.index
+    return first + (applied - min(applied, first)) / 4 + 1
+  }
+
+  /// The last entry that need not be on disk for others. A leader keeps what a follower lacks, or will lack behind the snapshot that it
+  /// fetches, while there is room; who is further behind gets a snapshot.
+  private var unwanted: UInt64 {
+    let kept = replica.entries.base.index
+    guard replica.standing.role == .leader, replica.log.segmentBytes <= options.retainedBytes, !isFull,
+      !status.isApplyStalled.load(ordering: .relaxed)
+    else { return kept }
+    let (progress, first) = (replica.raft.progress, replica.firstIndex)
+    return progress.ids.reduce(kept) { least, peer in
+      let has = max(fetching[peer] ?? 0, progress[peer]?.match ?? 0)
+      return has + 1 >= first ? min(least, has) : least
+    }
   }
 
   func care() throws(ReplicaError) {
     replica.forget(through: dispensable(replica.standing.applied))
     do throws(WALError) {
       let checkpointed = status.checkpointed.load(ordering: .acquiring)
-      let index = min(checkpointed, hasOthers ? replica.entries.base.index : checkpointed)
+      let index = min(checkpointed, hasOthers && checkpointed > recycledIndex ? unwanted : checkpointed)
       if index > recycledIndex {
         try replica.log.recycle(through: index)
         recycledIndex = index

@@ -35,8 +35,10 @@ package struct ConsensusOptions: Sendable {
   /// Changes that would cost the majority are refused.
   package var checksReconfiguration = true
   package var learnersMax = 1
-  /// Applied entries that are kept for members that are behind: more of them than a cut of a second misses.
+  /// Applied entries that stay in memory for members that are behind: more of them than a cut of a second misses.
   package var catchUpEntries: UInt64 = 100_000
+  /// How large the log on disk may grow for members that are further behind.
+  package var retainedBytes = 1 << 30
 
   package init() {}
 }

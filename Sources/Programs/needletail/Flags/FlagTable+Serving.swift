@@ -143,8 +143,8 @@ extension FlagTable {
         .idle("there is no downgrade"),
         "How often a downgrade is looked for."),
       Flag(
-        "snapshot-catchup-entries", .integer, "5000", aliases: ["experimental-snapshot-catchup-entries"],
-        "Entries kept for members that are behind; who needs older ones gets a snapshot."),
+        "snapshot-catchup-entries", .integer, "100000", aliases: ["experimental-snapshot-catchup-entries"],
+        "Entries kept in memory for members that are behind; older ones are read from the log."),
       Flag(
         "bootstrap-defrag-threshold-megabytes", .integer, "0",
         aliases: ["experimental-bootstrap-defrag-threshold-megabytes"],
@@ -198,6 +198,9 @@ extension FlagTable {
       Flag(
         "experimental-wal-group-kib", .integer, "1024", "KiB that one write of the log holds at most; a multiple of 4."),
       Flag("experimental-wal-depth", .integer, "4", "Writes of the log on their way at once; with pwritev2 it is one."),
+      Flag(
+        "experimental-log-retention-mib", .integer, "1024",
+        "MiB of the log that a leader keeps for members that are behind; who needs more gets a snapshot."),
       Flag(
         "experimental-scrub-rate", .integer, "8",
         "MiB of the database checked on disk a second, once an hour at most; 0 is off."),
