@@ -50,6 +50,8 @@ package final class Replica {
   @exclusivity(unchecked) package private(set) var termFile: TermFile
   /// Or has had, in this life.
   @exclusivity(unchecked) private var hasOthers: Bool
+  /// See `Raft.isUnfit`.
+  @exclusivity(unchecked) package var isUnfit = false { didSet { raft.isUnfit = isUnfit } }
   /// The tree is being replaced: the leader hears that this member lives, and nothing else happens.
   @exclusivity(unchecked) package private(set) var isInstalling = false
 
@@ -186,6 +188,7 @@ package final class Replica {
     entries.members = members
     options.applied = applied.index
     do { raft = try Raft(options) } catch { throw .raft(error) }
+    raft.isUnfit = isUnfit
     applying = []
     isInstalling = false
     look()

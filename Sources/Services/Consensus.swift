@@ -109,6 +109,8 @@ package final class NodeStatus: Sendable {
   package let slowApplies = Atomic<UInt64>(0)
   /// From a group's submission to the log until it is durable; the log thread records.
   package let logWrites = LatencyHistogram()
+  /// How long the oldest write of the log that is under way has taken.
+  package let logStall_ns = Atomic<UInt64>(0)
   /// Commits of the tree, until readers see them; the apply thread records.
   package let commits = LatencyHistogram()
   /// Bytes of entries that have become durable.

@@ -4,7 +4,7 @@ extension Raft {
   /// Can stand for election: a voter whose state is whole.
   package var isPromotable: Bool {
     guard let own = tracker.progress[id] else { return false }
-    return !own.isLearner && !log.hasSnapshotPending && keepsPromise(log.lastID)
+    return !own.isLearner && !log.hasSnapshotPending && !isUnfit && keepsPromise(log.lastID)
   }
 
   /// Whether a log that ends there has all that this member may have acknowledged and lost.

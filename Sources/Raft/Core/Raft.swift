@@ -16,6 +16,8 @@ package struct Raft {
   package internal(set) var isLearner = false
 
   var log: RaftLog
+  /// The program could not do a leader's work now: the member does not campaign.
+  package var isUnfit = false
   /// See `RaftOptions.promised`. The program clears it when as much is durable again.
   package var promised: EntryID?
   package internal(set) var tracker: Tracker

@@ -2,9 +2,10 @@
 // members agree on goes to the apply thread. A lone server is a cluster of one: it decides by its own log.
 //
 // One thread for all three, because each step of a write passes all of them: a follower's answer to an entry takes one wake-up, and
-// a question about reads two. Nothing here waits for a disk or a peer. This file has what other threads call, and the turn;
+// a question about reads two. Nothing here waits for a peer, or for a write of the log.
+// This file has what other threads call, and the turn;
 // `+Proposals` is what becomes of a proposal, `+Log` what a full disk does, `+Care` what is kept for whom, `+Members` changes of the
-// membership, `+Peers` what other members ask and answer.
+// membership, `+Peers` what other members ask and answer; `+Reads`, `+Leadership` and `+Install` are what they say.
 import CNeedletail
 import Glibc
 import Logging
@@ -93,7 +94,7 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
   @exclusivity(unchecked) var network: PeerNetwork?
   /// Answers calls of other members; cut when the node stops.
   var server: KVServer?
-  private let reactors: Int
+  let reactors: Int
 
   // What this thread alone touches, no call within another's: looking for that at each access was a seventh of what a put cost here.
 
@@ -104,28 +105,24 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
   /// Of the last entry that was handed on.
   var handedTerm: UInt64 = 0
   @exclusivity(unchecked) var waiting = WaitingProposals()
-  @exclusivity(unchecked) private var questions: ReadQuestions
-  private static let manyReads = 32
-  private static let questionsMax = 8
-  private static let askPauseMin_ns: UInt64 = 200_000
-  private static let askPauseMax_ns: UInt64 = 1_000_000
-  private var askPause_ns: UInt64 = 0
-  private var asked_ns: UInt64 = 0
+  @exclusivity(unchecked) var questions: ReadQuestions
+  var askPause_ns: UInt64 = 0
+  var asked_ns: UInt64 = 0
   /// When the next question may be asked that is put off.
-  private var askDue_ns = UInt64.max
+  var askDue_ns = UInt64.max
   /// Who leads, and since which term, as of the last look at the questions.
-  private var askedLeader: (UInt64, term: UInt64) = (nobody, 0)
+  var askedLeader: (UInt64, term: UInt64) = (nobody, 0)
   /// Groups of the log that are not yet durable, and when each was submitted.
-  @exclusivity(unchecked) private var submissions: [(group: UInt64, at_ns: UInt64)] = []
-  @exclusivity(unchecked) private var tick_ns: UInt64 = 0
-  private var ledTerm: UInt64?
+  @exclusivity(unchecked) var submissions: [(group: UInt64, at_ns: UInt64)] = []
+  @exclusivity(unchecked) var tick_ns: UInt64 = 0
+  var ledTerm: UInt64?
   /// Since when nobody leads, as far as is known; 0: somebody does.
-  private var leaderless_ns: UInt64 = 0
+  var leaderless_ns: UInt64 = 0
   /// The last election of which this member has heard.
   var elected_ns: UInt64 = 0
   /// Another member is to lead, before this one stops.
-  private let isResigning = Atomic(false)
-  private var resignDue_ns: UInt64 = 0
+  let isResigning = Atomic(false)
+  var resignDue_ns: UInt64 = 0
   @exclusivity(unchecked) private var mustTurn = false
   @exclusivity(unchecked) private var stopBy_ns = UInt64.max
   private var thread: Thread?
@@ -365,6 +362,7 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
     if isResigning.load(ordering: .relaxed) { resign(now) }
     try drive(now)
     lead(now)
+    mindDisk(now)
     expire(now)
     offerSnapshots(now)
     try care()
@@ -389,11 +387,6 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
     grant(applied)
   }
 
-  private func grant(_ applied: UInt64) {
-    guard let ticket = questions.takeGranted(applied: applied) else { return }
-    for reactor in status.reads.grant(ticket, reactors: reactors) { sink.deliver(.wakeUp, to: reactor) }
-  }
-
   /// Has the apply thread wake this one where something here waits for it.
   private func awaitReports() {
     var index = questions.awaitedIndex
@@ -406,47 +399,6 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
   }
 
   // MARK: Raft
-
-  private func ask(_ now: UInt64) {
-    guard !status.reads.isOpen.load(ordering: .relaxed) else {
-      // Those who came before this member was alone.
-      if status.reads.isWanted { grantAll() }
-      return
-    }
-    // A new leader knows nothing of what its predecessor was asked.
-    let overdue = hasNewLeader() ? questions.takeUnanswered() : questions.takeOverdue(now_ns: now)
-    askDue_ns = .max
-    var ticket = overdue
-    if status.reads.isWanted, mayAsk(now) {
-      // As long as it takes to serve them: who is served asks again.
-      askPause_ns = min(max(Self.askPauseMin_ns, UInt64(status.reads.joinedCount) * 1_000), Self.askPauseMax_ns)
-      ticket = status.reads.close()
-    }
-    guard let ticket else { return }
-    asked_ns = now
-    try? replica.readIndex(questions.ask(for: ticket, now_ns: now))
-  }
-
-  /// Few reads are asked for at once. Many share a question, and those that come meanwhile the next: each costs all members some
-  /// processor time.
-  private func mayAsk(_ now: UInt64) -> Bool {
-    guard status.reads.joinedCount >= Self.manyReads else { return questions.askedCount < Self.questionsMax }
-    guard questions.askedCount == 0 else { return false }
-    guard now < asked_ns + askPause_ns else { return true }
-    askDue_ns = asked_ns + askPause_ns
-    return false
-  }
-
-  private func hasNewLeader() -> Bool {
-    let now = (replica.standing.leader, replica.standing.term)
-    guard now.0 != nobody, now != askedLeader else { return false }
-    askedLeader = now
-    return true
-  }
-
-  private func grantAll() {
-    for reactor in status.reads.grant(status.reads.close(), reactors: reactors) { sink.deliver(.wakeUp, to: reactor) }
-  }
 
   private func drive(_ now: UInt64) throws(ReplicaError) {
     do throws(WALError) { try replica.log.reap(wait: false) } catch { throw .log(error) }
@@ -477,43 +429,6 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
       status.logWrites.record(now - min(now, first.at_ns), times: 1)
       submissions.removeFirst()
     }
-  }
-
-  /// Tells who leads.
-  private func lead(_ now: UInt64) {
-    let leader = replica.standing.leader
-    leaderless_ns = leader != nobody ? 0 : leaderless_ns == 0 ? now : leaderless_ns
-    let isLeaderless = leaderless_ns != 0 && now >= leaderless_ns + 3 * options.election_ms * 1_000_000
-    if isLeaderless != status.isLeaderless.load(ordering: .relaxed) {
-      status.isLeaderless.store(isLeaderless, ordering: .relaxed)
-    }
-    if status.leader.load(ordering: .relaxed) != leader {
-      if leader != nobody {
-        status.leaderChanges.wrappingAdd(1, ordering: .relaxed)
-        elected_ns = now
-      }
-      status.leader.store(leader, ordering: .releasing)
-      if hasOthers {
-        logger.info(
-          leader == nobody ? "lost the leader" : "elected leader",
-          metadata: ["leader-id": "\(String(leader, radix: 16))", "term": "\(replica.standing.term)"])
-      }
-    }
-    var term: UInt64? = replica.standing.role == .leader ? replica.standing.term : nil
-    if term != nil, term != ledTerm, !replica.raft.hasAppliedOwnTerm { term = nil }
-    guard term != ledTerm else { return }
-    ledTerm = term
-    news.leads(term)
-  }
-
-  /// Asks the best of the others to lead, until that is so.
-  private func resign(_ now: UInt64) {
-    guard replica.standing.role == .leader, let heir = heir() else {
-      return isResigning.store(false, ordering: .sequentiallyConsistent)
-    }
-    guard now >= resignDue_ns else { return }
-    resignDue_ns = now + options.heartbeat_ms * 1_000_000
-    replica.transferLeader(to: heir)
   }
 
   // MARK: The end

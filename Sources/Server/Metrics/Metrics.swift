@@ -59,6 +59,9 @@ extension Metric {
     },
     Metric("etcd_server_health_failures", .counter, "Times that it did not.") { $0.node.healthFailures.now },
     Metric("etcd_server_leader_changes_seen_total", .counter, "Leader changes seen.") { $0.node.leaderChanges.now },
+    Metric(
+      "needletail_log_stall_seconds", .gauge, "How long the oldest unfinished write of the log has taken.",
+      value: { .number(Double($0.node.logStall_ns.now) / 1e9) }),
     Metric("etcd_server_proposals_committed_total", .gauge, "Proposals that are durable.") { $0.node.committed.now },
     Metric("etcd_server_proposals_applied_total", .gauge, "Proposals that readers can see.") { $0.node.applied.now },
     Metric("etcd_server_proposals_pending", .gauge, "Proposals on their way.") { $0.node.proposalsPending.now },
