@@ -65,7 +65,7 @@ package final class Replica {
     options.applied = opened.handed
     hasOthers = entries.members.everybody != [options.id]
     // Who is left alone has nobody to keep a promise to.
-    options.promised = hasOthers ? termFile.promised.map(EntryID.init) : nil
+    options.promised = entries.members.isAlone(options.id) ? nil : termFile.promised.map(EntryID.init)
     self.options = options
     stored = entries.hardState
     submittedIndex = log.last.index
@@ -82,6 +82,8 @@ package final class Replica {
     raft.tick()
     look()
   }
+
+  package func tick(missed count: Int) { raft.tick(missed: count) }
 
   package func step(_ message: Message) throws(RaftError) {
     defer { look() }

@@ -119,6 +119,9 @@ extension Node {
     raft.preVote = options.preVote
     raft.stepDownOnRemoval = true
     raft.sparesReadRounds = true
+    raft.readMode = options.readsByLease ? .leaseBased : .safe
+    // A tick that is due may be taken late, here and by followers; and clocks may differ by a tenth.
+    raft.leaseDriftTicks = 2 + (raft.electionTicks + 9) / 10
     raft.applyingSizeMax = 64 << 20
     raft.uncommittedSizeMax = 256 << 20
     raft.inflightBytesMax = 16 << 20

@@ -106,6 +106,8 @@ extension KVServer {
     return transaction.isReadOnly && !transaction.isSerializable
   }
 
+  package var holdsLease: Bool { status.reads.holdsLease(applied: status.applied.load(ordering: .acquiring)) }
+
   /// Whether nobody leads that is known of.
   package var isLeaderless: Bool {
     !status.reads.isOpen.load(ordering: .relaxed) && status.leader.load(ordering: .relaxed) == 0

@@ -21,6 +21,12 @@ package final class ReadGate: Sendable {
   private let waiting = Atomic<UInt64>(0)
   /// Reads that have come since the last ticket was closed, about.
   private let count = Atomic<Int>(0)
+  /// Until when nobody else can lead, by `bootNanoseconds`, and what this leader has committed.
+  private let leaseEnd_ns = Atomic<UInt64>(0)
+  private let committed = Atomic<UInt64>(0)
+  /// Questions to the leader, and those among them that took the place of one without an answer.
+  package let rounds = Atomic<UInt64>(0)
+  package let repeatedRounds = Atomic<UInt64>(0)
   private let others = Guarded<[Waiter]>([])
   private let hasOthers = Atomic(false)
 
@@ -35,6 +41,13 @@ package final class ReadGate: Sendable {
   private static func bit(_ reactor: Int) -> UInt64 { 1 << UInt64(min(reactor, 63)) }
 
   // MARK: Reactors
+
+  /// Whether reads that have come may be served at once from a store that has `applied`. A follower may have answered a write that is
+  /// committed here and not applied yet.
+  package func holdsLease(applied: UInt64) -> Bool {
+    let end_ns = leaseEnd_ns.load(ordering: .sequentiallyConsistent)
+    return end_ns != 0 && bootNanoseconds() < end_ns && applied >= committed.load(ordering: .sequentiallyConsistent)
+  }
 
   /// Joins a ticket. True: the consensus thread is to be woken.
   package func join(_ reactor: Int) -> (ticket: UInt64, mustWake: Bool) {
@@ -82,6 +95,11 @@ package final class ReadGate: Sendable {
   }
 
   // MARK: The consensus thread
+
+  package func showLease(until_ns: UInt64, committed index: UInt64) {
+    committed.store(index, ordering: .sequentiallyConsistent)
+    leaseEnd_ns.store(until_ns, ordering: .sequentiallyConsistent)
+  }
 
   package var isWanted: Bool { wanted.load(ordering: .sequentiallyConsistent) >= ticket.load(ordering: .relaxed) }
 

@@ -1,4 +1,12 @@
 import CNeedletail
+import Glibc
 
 /// Time that never goes back, from a beginning of its own.
 package func monotonicNanoseconds() -> UInt64 { nt_nanoseconds() }
+
+/// The same, but it goes on while the machine sleeps: for what other machines count on.
+package func bootNanoseconds() -> UInt64 {
+  var time = timespec()
+  clock_gettime(CLOCK_BOOTTIME, &time)
+  return UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec)
+}

@@ -34,7 +34,7 @@ struct Calls {
 
   /// Other members may know more than this one: reads wait for word from the leader.
   private(set) var asksFirst = false
-  /// The same, but for reads that have their word already.
+  /// The same, but for reads that have their word already, or need none under a lease.
   var readsWait = false
   var waiting = WaitingCalls()
   /// What reads of this batch wait for, and how many do; 0: none does.
@@ -78,7 +78,7 @@ struct Calls {
     // Read once: what is decoded from here on was sent before.
     asksFirst = !server.status.reads.isOpen.load(ordering: .relaxed)
     asksForUsers = server.status.users.isEnabled.load(ordering: .relaxed)
-    readsWait = asksFirst
+    readsWait = asksFirst && !server.holdsLease
     chain.limits.isLearner = asksFirst && server.status.isLearner.load(ordering: .relaxed)
     chain.metrics.beginBatch(at: now_ns)
   }

@@ -14,6 +14,7 @@ struct ClusterConfiguration {
   let heartbeat_ms: UInt64
   let election_ms: UInt64
   let preVote: Bool
+  let readsByLease: Bool
   let checksReconfiguration: Bool
   let learnersMax: Int
   let catchUpEntries: UInt64
@@ -44,6 +45,7 @@ struct ClusterConfiguration {
     self.heartbeat_ms = UInt64(heartbeat_ms)
     self.election_ms = UInt64(election_ms)
     preVote = flags["pre-vote"].flatMap { Flag.boolean($0) } ?? true
+    readsByLease = flags.isOn("experimental-lease-reads")
     checksReconfiguration = flags["strict-reconfig-check"].flatMap { Flag.boolean($0) } ?? true
     learnersMax = try flags.integer("max-learners", in: 0...1_000) ?? 1
     retainedBytes = (try flags.integer("experimental-log-retention-mib", in: 0...1 << 16) ?? 1024) << 20

@@ -215,6 +215,7 @@ struct ServerProcess {
     options.forcesNewCluster = configuration.cluster.forcesNewCluster
     options.consensus.catchUpEntries = configuration.cluster.catchUpEntries
     options.consensus.retainedBytes = configuration.cluster.retainedBytes
+    options.consensus.readsByLease = configuration.cluster.readsByLease
     options.requestLimit = configuration.requestBytesMax
     options.autoCompaction.mode = configuration.autoCompaction
     options.comparison = configuration.cluster.comparison

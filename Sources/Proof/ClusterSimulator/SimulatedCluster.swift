@@ -298,7 +298,7 @@ package final class SimulatedCluster {
     member.missedMessages = []
     member.missedTicks = 0
     try guarded(member) { process in
-      for _ in 0..<ticks { process.replica.tick() }
+      process.replica.tick(missed: ticks)
       try work(member, process)
     }
     let completions = member.missedCompletions

@@ -8,10 +8,11 @@ extension Raft {
     if role == .leader { tickHeartbeat() } else { tickElection() }
   }
 
-  /// As many ticks as a pause took, before anything else is done.
+  /// As many ticks as a pause took, before anything else is done. They count for leases alone: what others have sent meanwhile has not been
+  /// looked at, so it is no reason for an election.
   package mutating func tick(missed count: Int) {
     if mutant(.missedTicksForgotten) { return }
-    for _ in 0..<count { tick() }
+    now += UInt64(count)
   }
 
   /// Stands for election now. Not with leases while a leader was heard of: it may count on our vote not being given away,

@@ -38,10 +38,15 @@ extension Raft {
   ///
   /// A quorum grants no vote for `electionTicks` of its own ticks after it heard of us. Two of these may be no time at
   /// all, one on either side, since ticks fall anywhere; the rest of the margin is the caller's.
-  package var holdsLease: Bool {
-    if role != .leader || isLeaseVoid { return false }
-    guard let start = reads.leaseStart(tracker.config.voters, leader: id, now: now) else { return false }
-    return now + 2 + UInt64(options.leaseDriftTicks) <= start + UInt64(options.electionTicks)
+  package var holdsLease: Bool { leaseTicks > 0 }
+
+  /// For how many ticks that is so, the present one included.
+  package var leaseTicks: UInt64 {
+    guard role == .leader, !isLeaseVoid, hasCommittedInTerm,
+      let start = reads.leaseStart(tracker.config.voters, leader: id, now: now)
+    else { return 0 }
+    let end = start + UInt64(options.electionTicks)
+    return end - min(end, now + 1 + UInt64(options.leaseDriftTicks))
   }
 
   /// A follower answered something of this term.

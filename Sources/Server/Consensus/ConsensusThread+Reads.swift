@@ -26,6 +26,9 @@ extension ConsensusThread {
     }
     guard let ticket else { return }
     asked_ns = now
+    status.reads.rounds.wrappingAdd(1, ordering: .relaxed)
+    if overdue != nil { status.reads.repeatedRounds.wrappingAdd(1, ordering: .relaxed) }
+    skipPause()
     try? replica.readIndex(questions.ask(for: ticket, now_ns: now))
   }
 
@@ -37,6 +40,14 @@ extension ConsensusThread {
     guard now < asked_ns + askPause_ns else { return true }
     askDue_ns = asked_ns + askPause_ns
     return false
+  }
+
+  /// Before messages leave: they tell followers of commits, or have another member lead.
+  func showLease() {
+    let ticks = replica.raft.leaseTicks
+    status.reads.showLease(
+      until_ns: ticks == 0 ? 0 : tick_ns + ticks * options.heartbeat_ms * 1_000_000,
+      committed: replica.standing.committed)
   }
 
   private func hasNewLeader() -> Bool {

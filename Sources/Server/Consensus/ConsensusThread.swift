@@ -33,6 +33,8 @@ package struct ConsensusOptions: Sendable {
   package var heartbeat_ms: UInt64 = 100
   package var election_ms: UInt64 = 1_000
   package var preVote = true
+  /// A leader that a majority has answered lately asks nobody about reads: it trusts the clocks.
+  package var readsByLease = false
   /// Changes that would cost the majority are refused.
   package var checksReconfiguration = true
   package var learnersMax = 1
@@ -288,7 +290,7 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
   @exclusivity(unchecked) var hasOthers = false
 
   private func run() {
-    tick_ns = monotonicNanoseconds()
+    tick_ns = bootNanoseconds()
     noteMembers(status.members.table)
     // Nobody else can: then it need not wait for an election's time.
     if replica.raft.isPromotable, replica.raft.config.voters.all.count == 1 { try? replica.campaign() }
@@ -333,7 +335,7 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
     var most: Int32 = isFull ? Int32(clamping: options.fullRetry_ms) : isQuiet ? -1 : 500
     if hasOthers || network?.links.isEmpty == false {
       let next_ns = tick_ns + options.heartbeat_ms * 1_000_000
-      let now = monotonicNanoseconds()
+      let now = bootNanoseconds()
       let due = next_ns <= now ? 0 : Int32(clamping: (next_ns - now) / 1_000_000 + 1)
       most = most < 0 ? due : min(most, due)
     }
@@ -346,9 +348,12 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
     // Before anything else that others may have woken this thread for: it takes their signal, too.
     let new = queue.takeAll()
     try takeReports()
-    if let network { take(network.receive(ready.dropFirst(2), now_ns: now), now) }
+    if let events = network?.receive(ready.dropFirst(2), now_ns: now), !events.isEmpty {
+      skipPause()
+      take(events, now)
+    }
     askOthers(now)
-    tick(now)
+    tick()
     if hasMail.exchange(false, ordering: .sequentiallyConsistent) {
       for letter in mail.withLock({ mail in
         defer { mail = [] }
@@ -370,14 +375,23 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
     awaitReports()
   }
 
-  /// A pause is made up for in part only: what has come meanwhile was looked at before, and goes before an election.
-  private func tick(_ now: UInt64) {
+  /// Has Raft know of all ticks that are due but one. Between the arrival of a read and its answer: no lease may outlive a pause. True: one
+  /// is left.
+  @discardableResult
+  func skipPause() -> Bool {
     let length = options.heartbeat_ms * 1_000_000
-    guard now >= tick_ns + length else { return }
-    let count = (now - tick_ns) / length
-    tick_ns += count * length
-    guard hasOthers || replica.standing.leader == nobody else { return }
-    for _ in 0..<min(count, 2) { replica.tick() }
+    let due = (bootNanoseconds() - tick_ns) / length
+    if due > 1 {
+      replica.tick(missed: Int(due - 1))
+      tick_ns += (due - 1) * length
+    }
+    return due > 0
+  }
+
+  private func tick() {
+    guard skipPause() else { return }
+    tick_ns += options.heartbeat_ms * 1_000_000
+    if hasOthers || replica.standing.leader == nobody { replica.tick() }
   }
 
   private func takeReports() throws(ReplicaError) {
@@ -411,6 +425,7 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
     for entries in output.committed { try hand(entries) }
     for read in output.reads { questions.answered(read) }
     if !output.reads.isEmpty, status.reads.isWanted { mustTurn = true }
+    if options.readsByLease { showLease() }
     var lost: Set<UInt64> = []
     for message in output.messages {
       noteOffer(message)

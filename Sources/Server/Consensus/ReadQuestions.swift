@@ -49,10 +49,11 @@ struct ReadQuestions {
     func number(_ from: Int) -> UInt64 {
       read.context[from..<from + 8].reversed().reduce(0) { $0 << 8 | UInt64($1) }
     }
-    guard number(0) == life, let question = asked.last(where: { $0.number <= number(8) }) else { return }
+    guard number(0) == life || mutant(.readsOfFormerLife), let question = asked.last(where: { $0.number <= number(8) })
+    else { return }
     // It came after all that were asked before.
     asked.removeAll { $0.number <= question.number }
-    confirmed.append((question.ticket, read.index))
+    confirmed.append((question.ticket + (mutant(.grantsLaterTickets) ? 1 : 0), read.index))
   }
 
   /// The entry that has to be applied before anything can be granted.

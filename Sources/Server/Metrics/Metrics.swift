@@ -61,7 +61,7 @@ extension Metric {
     Metric("etcd_server_leader_changes_seen_total", .counter, "Leader changes seen.") { $0.node.leaderChanges.now },
     Metric(
       "needletail_log_stall_seconds", .gauge, "How long the oldest unfinished write of the log has taken.",
-      value: { .number(Double($0.node.logStall_ns.now) / 1e9) }),
+      value: { .seconds(Double($0.node.logStall_ns.now) / 1e9) }),
     Metric("etcd_server_proposals_committed_total", .gauge, "Proposals that are durable.") { $0.node.committed.now },
     Metric("etcd_server_proposals_applied_total", .gauge, "Proposals that readers can see.") { $0.node.applied.now },
     Metric("etcd_server_proposals_pending", .gauge, "Proposals on their way.") { $0.node.proposalsPending.now },
@@ -71,8 +71,11 @@ extension Metric {
     },
     Metric(
       "etcd_server_slow_read_indexes_total", .counter,
-      "Rounds of asking other members that took long: alone, none is asked."
-    ) { _ in 0 },
+      "Questions to the leader about reads that had no answer, and were asked again."
+    ) { $0.node.reads.repeatedRounds.now },
+    Metric("needletail_read_rounds_total", .counter, "Questions to the leader, each for all reads that waited.") {
+      $0.node.reads.rounds.now
+    },
     version("etcd_server_version", "server_version", Version.compatible, "The server's version."),
     version("etcd_cluster_version", "cluster_version", Version.clusterLabel, "The cluster's version."),
     version("needletail_version", "version", Version.program, "The program's own version."),

@@ -202,6 +202,10 @@ extension FlagTable {
         "experimental-log-retention-mib", .integer, "1024",
         "MiB of the log that a leader keeps for members that are behind; who needs more gets a snapshot."),
       Flag(
+        "experimental-lease-reads", .boolean, "false",
+        "The leader answers linearizable reads without asking the others. Give it to all members; it trusts their clocks."
+      ),
+      Flag(
         "experimental-scrub-rate", .integer, "8",
         "MiB of the database checked on disk a second, once an hour at most; 0 is off."),
       Flag("stop-timeout", .integer, "5000", "Milliseconds given to requests in flight at a stop."),
