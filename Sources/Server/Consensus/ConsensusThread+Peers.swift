@@ -59,7 +59,8 @@ extension ConsensusThread {
         // It may have got the snapshot that it was sent to fetch.
         if replica.raft.progress[peer]?.state == .snapshot { replica.reportSnapshot(peer, isSent: true) }
       case .refused(let refusal, _):
-        if refusal.code == .removed || refusal.code == .wiped { news.isExpelled(refusal.text) }
+        if refusal.code == .removed { news.isExpelled(refusal.text) }
+        if refusal.code == .wiped || refusal.code == .copied { latch.fail(refusal.text) }
       }
     }
   }
@@ -72,6 +73,15 @@ extension ConsensusThread {
     }
     do throws(RaftError) { try replica.step(message) } catch {
       if case .proposalDropped = error, message.type == .propose { return postpone(message) }
+      // A leader names no commit beyond what this member has acknowledged.
+      if message.type == .heartbeat, message.commit > replica.standing.lastIndex,
+        status.members.table[message.from] != nil
+      {
+        return latch.fail(
+          "this member has acknowledged entry \(message.commit), and its log ends at \(replica.standing.lastIndex): the data "
+            + "directory is an older copy, or has lost its end. Remove this member, and add it again with an empty directory"
+        )
+      }
       if case .malformed(let why) = error {
         logger.warning(
           "a message of a peer makes no sense",

@@ -82,7 +82,7 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
   let apply: ApplyThread
   let checkpoints: CheckpointTrigger
   let sink: any ReplySink
-  private let latch: Latch
+  let latch: Latch
   let logger: Logger
   let replica: Replica
   let identity: StoreIdentity

@@ -58,6 +58,8 @@ struct PeerRefusal: Error, Equatable {
     case removed = 2
     /// Its data directory is not the one that it had.
     case wiped = 3
+    /// Another process runs on a copy of its data directory, at the member's address.
+    case copied = 4
   }
 
   var code: Code

@@ -29,6 +29,8 @@ final class PeerLink {
   var activeSince_ns: UInt64 = 0
   /// Said once, until it works again.
   var complaint = ""
+  /// Another process than the one that was reached says that it is this member, since then.
+  private var rival: (life: UInt64, since_ns: UInt64) = (0, 0)
   let figures: PeerFigures
 
   init(_ peer: UInt64, _ urls: [String]) {
@@ -38,6 +40,23 @@ final class PeerLink {
   }
 
   var isUp: Bool { lines.allSatisfy { $0.socket?.phase == .open } }
+
+  /// Why a process that says it is this member is not believed: another one was reached at the member's address. That may have ended
+  /// without a word, so the new one is sent away for good only when the old one goes on answering.
+  func objection(toLife life: UInt64, now_ns: UInt64) -> PeerRefusal? {
+    guard life != 0, let socket = lines[0].socket, socket.phase == .open, !socket.hasFailed, socket.life != life else {
+      return nil
+    }
+    if rival.life != life { rival = (life, now_ns) }
+    guard socket.answeredPing_ns > rival.since_ns else {
+      socket.ping(now_ns: now_ns)
+      return PeerRefusal(.other, "another process was this member a moment ago")
+    }
+    return PeerRefusal(
+      .copied,
+      "member \(String(peer, radix: 16)) runs elsewhere, and this data directory is a copy of its one. For a further member, use "
+        + "needletailctl member add and an empty directory")
+  }
 
   static func channel(of message: Message) -> PeerHello.Channel {
     message.entries.isEmpty || message.type == .readIndex || message.type == .readIndexResponse ? .control : .data

@@ -272,8 +272,7 @@ final class PeerNetwork {
       return
     }
     if socket.pinged_ns == 0, silence > PeerNetwork.ping_ns {
-      socket.pinged_ns = now_ns
-      socket.send(.ping) { $0.appendNumber(now_ns) }
+      socket.ping(now_ns: now_ns)
     } else if socket.pinged_ns != 0, now_ns - socket.pinged_ns > PeerNetwork.silence_ns {
       socket.fail()
     }
@@ -317,7 +316,7 @@ final class PeerNetwork {
   private func take(_ kind: PeerFrame.Kind, _ body: ArraySlice<UInt8>, _ socket: PeerSocket, _ now_ns: UInt64) throws {
     switch kind {
     case .hello: try meet(try PeerHello(body), socket, now_ns)
-    case .refusal: refused(try PeerRefusal(body), socket)
+    case .refusal where socket.isDialled: refused(try PeerRefusal(body), socket)
     case _ where socket.phase != .open: throw PeerFrameError("a frame before the other side is known")
     case .message where !socket.isDialled:
       let message = try PeerFrame.readMessage(body)
@@ -327,7 +326,7 @@ final class PeerNetwork {
       events.append(.message(message))
     case .ping: socket.send(.pong) { $0 += body }
     case .pong:
-      socket.pinged_ns = 0
+      (socket.answeredPing_ns, socket.pinged_ns) = (socket.pinged_ns, 0)
       var reader = PeerReader(body)
       links[socket.peer]?.figures.roundTrips.record(now_ns - min(now_ns, try reader.number()), times: 1)
     case .call where !socket.isDialled:
@@ -341,19 +340,21 @@ final class PeerNetwork {
       var reader = PeerReader(body)
       let (number, status) = (try reader.number(), try reader.number())
       events.append(.answer(number: number, status: UInt32(truncatingIfNeeded: status), body: body.dropFirst(16)))
-    case .message, .call, .answer: throw PeerFrameError("a frame that has no place here")
+    case .message, .call, .answer, .refusal: throw PeerFrameError("a frame that has no place here")
     }
   }
 
   private func meet(_ hello: PeerHello, _ socket: PeerSocket, _ now_ns: UInt64) throws(PeerFrameError) {
     guard socket.phase == .introduced else { throw PeerFrameError("a second introduction") }
     if socket.isDialled {
-      if let refusal = objection(to: hello) { return refused(refusal, socket) }
+      // What is wrong with the other side is no reason for this member to end.
+      if let refusal = objection(to: hello) { return refused(PeerRefusal(.other, refusal.text), socket) }
+      socket.life = hello.life
       return opened(socket, now_ns)
     }
     guard hello.channel != .question else { return answerQuestion(socket) }
     socket.peer = hello.from
-    if let refusal = objection(to: hello) {
+    if let refusal = objection(to: hello) ?? links[hello.from]?.objection(toLife: hello.life, now_ns: now_ns) {
       logger.warning(
         "refused a peer", metadata: ["remote-peer-id": "\(String(hello.from, radix: 16))", "why": "\(refusal.text)"])
       socket.send(.refusal) { $0 += refusal.bytes }

@@ -24,11 +24,15 @@ final class PeerSocket {
   var phase: Phase
   /// The member on the other side, once it is known; for a dialled one that is who was dialled.
   var peer: UInt64 = 0
+  /// Of its process, where it was dialled and has answered.
+  var life: UInt64 = 0
   var channel = PeerHello.Channel.control
   /// When anything last came.
   private(set) var heard_ns: UInt64
   /// When the last ping left that had no answer yet; 0: none is out.
   var pinged_ns: UInt64 = 0
+  /// When the last one left that was answered.
+  var answeredPing_ns: UInt64 = 0
 
   private var input: [UInt8] = []
   private var inputStart = 0
@@ -55,6 +59,14 @@ final class PeerSocket {
   /// Bytes that wait to be sent.
   var backlog: Int { output.count - outputStart + (cipher?.backlog ?? 0) }
   var wantsToSend: Bool { backlog > 0 }
+
+  /// Unless one is out.
+  func ping(now_ns: UInt64) {
+    guard pinged_ns == 0 else { return }
+    pinged_ns = now_ns
+    send(.ping) { $0.appendNumber(now_ns) }
+  }
+
   func fail() { hasFailed = true }
 
   func takeCounts() -> (sent: Int, received: Int) {
