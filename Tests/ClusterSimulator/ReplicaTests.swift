@@ -8,12 +8,17 @@ import NeedletailWAL
 import Testing
 
 @Suite struct ReplicaTests {
-  private func open(_ disk: SimulatedLogDevice) throws -> LogOpener.Opened {
+  private func opener(_ disk: SimulatedLogDevice) -> LogOpener {
     var options = WALOptions()
+    options.segmentSize = 256 << 10
+    options.groupSize = 16 << 10
     options.background = false
     options.storeID = StoreID(high: 1, low: 2)
-    let opener = LogOpener(directory: "simulated", options: options) { disk }
-    let opened = try opener.open(LogOpener.Tree(applied: LogMark())) {
+    return LogOpener(directory: "simulated", options: options) { disk }
+  }
+
+  private func open(_ disk: SimulatedLogDevice) throws -> LogOpener.Opened {
+    let opened = try opener(disk).open(LogOpener.Tree(applied: LogMark())) {
       false
     } take: {
       free($0)
@@ -22,19 +27,93 @@ import Testing
     return opened
   }
 
-  /// Its leader may lose it again: a new member's first entries are no exception, though it never had to store a vote.
-  @Test func whatAFollowerHasIsNotCommitted() throws {
-    let disk = SimulatedLogDevice()
+  private func start(_ disk: SimulatedLogDevice) throws -> Replica {
     let opened = try open(disk)
-    let replica = try Replica(
-      RaftOptions(id: 1, storage: opened.entries), opened.log, opened.entries, applied: opened.handed)
-    try replica.step(Message(.append, to: 1, from: 2, term: 5, entries: [Entry(term: 5, index: 1, data: [1])]))
+    return try Replica(RaftOptions(id: 1, storage: opened.entries), opened)
+  }
+
+  /// What it sends when all that the message leads to is durable.
+  @discardableResult
+  private func answers(_ replica: Replica, to message: Message) throws -> [Message] {
+    replica.output = ReplicaOutput()
+    try replica.step(message)
     try replica.work()
     while replica.isWriting {
       try replica.log.reap(wait: true)
       try replica.work()
     }
-    #expect(replica.output.messages.map(\.type) == [.appendResponse])
+    return replica.output.messages
+  }
+
+  /// Entries 1 to 10 of term 5, one by one, from member 2.
+  private func follow(_ replica: Replica, term: UInt64) throws {
+    for index in UInt64(1)...10 {
+      let entry = Entry(term: 5, index: index, data: [1])
+      try answers(
+        replica,
+        to: Message(
+          .append, to: 1, from: 2, term: term, logTerm: index == 1 ? 0 : 5, index: index - 1, entries: [entry]))
+    }
+  }
+
+  private func votes(_ replica: Replica, for other: NodeID, term: UInt64, last: EntryID) throws -> Bool {
+    try answers(replica, to: Message(.vote, to: 1, from: other, term: term, logTerm: last.term, index: last.index))
+      .contains { $0.type == .voteResponse && !$0.reject }
+  }
+
+  /// A member that has acknowledged ten entries and voted in term 7, and whose log is then damaged at that place and given up.
+  private func afterDamage(at offset: Int) throws -> SimulatedLogDevice {
+    let disk = SimulatedLogDevice()
+    let replica = try start(disk)
+    try follow(replica, term: 5)
+    #expect(try votes(replica, for: 2, term: 7, last: EntryID(term: 5, index: 10)))
+    disk.killProcess()
+    let name = try #require(disk.fileNames.filter { $0.hasSuffix(".wal") }.min())
+    var bytes = try #require(disk.contents(name))
+    bytes[offset] ^= 1
+    disk.overwrite(name, bytes)
+    let error = try #require(throws: RecoveryError.self) { try open(disk) }
+    #expect(error.isOfLog)
+    #expect(try opener(disk).giveUp(for: error))
+    return disk.crashImage { _ in false }
+  }
+
+  @Test func aLostLogKeepsItsPromises() throws {
+    let disk = try afterDamage(at: 4096 + 9)
+    let replica = try start(disk)
+    #expect(replica.standing.lastIndex == 0 && !replica.raft.isPromotable)
+    #expect(try !votes(replica, for: 3, term: 7, last: EntryID(term: 5, index: 10)), "it has voted in that term")
+    let told = try answers(replica, to: Message(.heartbeat, to: 1, from: 2, term: 7, commit: 10))
+    #expect(told.map(\.term) == [8], "the leader that counts on the old log steps down")
+    #expect(try !votes(replica, for: 3, term: 9, last: EntryID(term: 5, index: 9)))
+    #expect(try votes(replica, for: 2, term: 10, last: EntryID(term: 5, index: 10)))
+    try follow(replica, term: 10)
+    #expect(replica.raft.isPromotable)
+    #expect(try open(disk.crashImage { _ in false }).termFile.promised == nil)
+  }
+
+  @Test func aLogWhoseEndIsUnknownMayHaveHadAllOfItsTerm() throws {
+    let replica = try start(try afterDamage(at: 9))
+    #expect(try !votes(replica, for: 2, term: 9, last: EntryID(term: 7, index: 1_000)))
+    #expect(try votes(replica, for: 2, term: 10, last: EntryID(term: 9, index: 11)))
+  }
+
+  @Test func theTermFileOutlivesEitherCopy() throws {
+    let disk = try afterDamage(at: 9)
+    let (sound, bytes) = (try TermFile(disk), try #require(disk.contents("term")))
+    for places in [[17], [4096 + 17], [17, 4096 + 17]] {
+      var damaged = bytes
+      for place in places { damaged[place] ^= 1 }
+      disk.overwrite("term", damaged)
+      #expect((try? TermFile(disk)) == (places.count == 1 ? sound : nil))
+    }
+  }
+
+  /// Its leader may lose it again: a new member's first entries are no exception, though it never had to store a vote.
+  @Test func whatAFollowerHasIsNotCommitted() throws {
+    let disk = SimulatedLogDevice()
+    let append = Message(.append, to: 1, from: 2, term: 5, entries: [Entry(term: 5, index: 1, data: [1])])
+    #expect(try answers(try start(disk), to: append).map(\.type) == [.appendResponse])
     disk.killProcess()
     let again = try open(disk)
     #expect(again.entries.lastIndex == 1 && again.handed == 0)

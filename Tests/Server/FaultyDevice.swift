@@ -13,6 +13,8 @@ final class FaultSwitch: @unchecked Sendable {
     case broken
     /// Group writes wait.
     case stuck
+    /// Group writes begin, and nobody hears that they end.
+    case silent
     /// A write in flight ends just after the completion's signal was cleared.
     case late
   }
@@ -87,6 +89,8 @@ final class FaultyDevice: LogDevice, @unchecked Sendable {
     inFlight += 1
   }
   func takeCompletion(wait: Bool) throws(WALError) -> WriteCompletion? {
+    if fault.current == .silent, !wait { return nil }
+    while fault.current == .silent { usleep(1_000) }
     let completion = try base.takeCompletion(wait: wait || (fault.current == .late && inFlight > 0))
     if completion != nil { inFlight -= 1 }
     return completion
