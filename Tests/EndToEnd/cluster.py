@@ -6,13 +6,14 @@ put was done: that value, or the last acknowledged one, is to be found. Readers 
 read began is never missing from its answer."""
 
 import argparse
+import contextlib
 import random
-import signal
 import threading
 import time
 import urllib.request
 
-from harness import Client, Cluster, Failure, Member, Programs, Report, StatusError, eventually, main
+from harness import COMPACT, Client, Cluster, Failure, Member, Programs, Report, StatusError, eventually, main, message
+from harness.faults import Faults
 
 WRITERS, KEYS, READERS = 6, 20, 2
 
@@ -98,6 +99,9 @@ def compare(cluster: Cluster, writers: list[Writer]) -> list[str]:
     hashes = cluster.hashes()
     if len(set(hashes)) != 1:
         wrong.append(f"the members' histories differ: {hashes}")
+    # What was compared need not be hashed again.
+    with contextlib.suppress(StatusError), cluster.members[0].client() as client:
+        client.call(COMPACT, message(f1=hashes[0][0]))
     return wrong
 
 
@@ -108,32 +112,22 @@ def unanswered(member: Member) -> int:
     return next(int(line.split()[1]) for line in lines if line.startswith("etcd_server_proposals_pending "))
 
 
-def disturb(cluster: Cluster, rng: random.Random) -> str:
-    """Kills some members, or cuts one off, and puts it right again."""
-    members = rng.sample(cluster.members, rng.choice((1, 1, 1, 2, 3)))
-    names = " and ".join(sorted(member.name for member in members))
-    relay = members[0].relay
-    if len(members) == 1 and relay and rng.random() < 0.3:
-        relay.cut(True)
-        time.sleep(rng.uniform(0.3, 3))
-        relay.cut(False)
-        return f"{names} heard nobody"
-    if len(members) == 1 and rng.random() < 0.2:
-        members[0].process.send_signal(signal.SIGSTOP)
-        time.sleep(rng.uniform(0.3, 3))
-        members[0].process.send_signal(signal.SIGCONT)
-        return f"{names} stood still"
-    for member in members:
-        member.kill()
-        time.sleep(rng.choice((0, 0, rng.uniform(0, 0.5))))
-    time.sleep(rng.choice((0, rng.uniform(0, 2.5))))
-    for member in members:
+def upgrade(cluster: Cluster, program: str) -> None:
+    """The next member that has the older program stops, and starts with this one."""
+    for member in [member for member in cluster.members if member.program != program][:1]:
+        member.stop()
+        member.program = program
         cluster.start(member)
-    return f"{names} killed"
+        cluster.wait()
+        print(f"        {member.name} upgraded", flush=True)
 
 
 def run(report: Report, programs: Programs, folder: str, options: argparse.Namespace, rng: random.Random) -> None:
-    cluster = Cluster(programs.server, f"{folder}/cluster", options.members, relayed=True)
+    cluster = Cluster(
+        options.older or programs.server, f"{folder}/cluster", options.members, relayed=True,
+        more=Faults.flags(options.election))
+    faults = Faults(cluster, rng, options.election)
+    kinds = [faults.kill] * 7 + ([] if options.kills else [faults.pause, faults.deafen, faults.mute])
     ports = [member.port for member in cluster.members]
     writers = [Writer(number, ports, rng.getrandbits(32)) for number in range(WRITERS)]
     readers = [Reader(writers, ports, rng.getrandbits(32)) for _ in range(READERS)]
@@ -142,12 +136,11 @@ def run(report: Report, programs: Programs, folder: str, options: argparse.Names
     wrong: list[str] = []
     for cycle in range(1, options.cycles + 1):
         time.sleep(rng.uniform(0.1, options.seconds))
-        what = disturb(cluster, rng)
-        began = time.monotonic()
-        cluster.wait()
-        took = time.monotonic() - began
+        if cycle % max(1, options.cycles // (options.members + 1)) == 0:
+            upgrade(cluster, programs.server)
+        what = faults.strike(rng.choice(kinds))
         found = compare(cluster, writers) if cycle % options.every == 0 or cycle == options.cycles else []
-        print(f"        {cycle}: {what}, all answer after {took:.1f} s, {sum(w.count for w in writers)} puts", flush=True)
+        print(f"        {cycle}: {what}, {sum(w.count for w in writers)} puts", flush=True)
         if found:
             wrong += [f"cycle {cycle}, {what}:", *found]
             break
@@ -162,7 +155,7 @@ def run(report: Report, programs: Programs, folder: str, options: argparse.Names
     pending = eventually(lambda: not any(map(unanswered, cluster.members)), 20, 0.5)
     report.check(pending, "no member has anything pending", [unanswered(member) for member in cluster.members])
     wrong = compare(cluster, writers)
-    report.check(not wrong, "all members end with the same history", "\n".join(wrong))
+    report.check(not wrong, "etcd's 13766 and 14685: all members end with the same history", "\n".join(wrong))
     report.check(cluster.stop() == [0] * options.members, "all stop when they are told to")
     for member in cluster.members:
         is_clean, said = programs.check(member.directory)
@@ -173,6 +166,9 @@ def arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--members", type=int, default=3, help="how many there are")
     parser.add_argument("--cycles", type=int, default=12, help="how often somebody is killed or cut off")
     parser.add_argument("--seconds", type=float, default=1.5, help="at most so long between two disturbances")
+    parser.add_argument("--kills", action="store_true", help="no other disturbances")
+    parser.add_argument("--election", type=float, default=1, help="the members' election timeout in seconds")
+    parser.add_argument("--older", metavar="NEEDLETAIL", help="members begin with this program, and are upgraded one by one")
     parser.add_argument("--every", type=int, default=1, help="compare everything after so many disturbances")
 
 

@@ -72,27 +72,6 @@ def refusal(member: Member, method: str, headers: tuple = (), **fields) -> tuple
     return 0, "no error", time.monotonic() - began
 
 
-def leader_of(cluster: Cluster) -> Member:
-    """The one whom all that run take for the leader."""
-
-    def find() -> Member | None:
-        told = {member.name: ask(member, "Maintenance.Status") for member in cluster.members if member.alive()}
-        leaders = {status.get("leader", 0) for status in told.values()}
-        if len(leaders) != 1 or leaders == {0}:
-            return None
-        return next((m for m in cluster.members if m.name in told and told[m.name]["header"]["member_id"] in leaders), None)
-
-    found = eventually(find, 20)
-    if found is None:
-        raise Failure("no leader within 20 s")
-    return found
-
-
-def followers_of(cluster: Cluster) -> list[Member]:
-    leader = leader_of(cluster)
-    return [member for member in cluster.members if member is not leader and member.alive()]
-
-
 def number(member: Member) -> int:
     return ask(member, "Maintenance.Status")["header"]["member_id"]
 
@@ -154,7 +133,7 @@ class Keeper(threading.Thread):
 def new_leaders(report: Report, cluster: Cluster) -> None:
     """Leases over a leader's death, and over the return of one that stood still."""
     for what in ("killed", "stopped for six seconds"):
-        leader, others = leader_of(cluster), followers_of(cluster)
+        leader, others = cluster.leader(), cluster.followers()
         other, first = others[0], 2000 if what == "killed" else 3000
         with Caller(other) as caller:
             for lease, key in ((first, b"kept"), (first + 1, b"left")):
@@ -214,13 +193,13 @@ def queues(report: Report, cluster: Cluster) -> None:
 
 
 def moves(report: Report, programs: Programs, cluster: Cluster) -> None:
-    leader, others = leader_of(cluster), followers_of(cluster)
+    leader, others = cluster.leader(), cluster.followers()
     code, text, _ = refusal(others[0], "Maintenance.MoveLeader", targetID=number(others[0]))
     report.check((code, text) == (9, "etcdserver: not leader"), "a follower moves no leader", (code, text))
     code, text, _ = refusal(leader, "Maintenance.MoveLeader", targetID=7)
     report.check((code, text) == (9, "etcdserver: bad leader transferee"), "nor does anybody to a stranger", (code, text))
     ask(leader, "Maintenance.MoveLeader", targetID=number(others[0]))
-    report.check(leader_of(cluster) is others[0], "the leader hands over to whom it is told")
+    report.check(cluster.leader() is others[0], "the leader hands over to whom it is told")
     target = number(others[1])
     done = programs.run_ctl(others[1].port, "move-leader", f"{target:x}")
     said = (done.stdout + done.stderr).decode()
@@ -228,13 +207,13 @@ def moves(report: Report, programs: Programs, cluster: Cluster) -> None:
     done = programs.run_ctl(others[1].port, f"--endpoints={cluster.endpoints}", "move-leader", f"{target:x}")
     said = (done.stdout + done.stderr).decode()
     wanted = f"Leadership transferred from {number(others[0]):x} to {target:x}\n"
-    report.check(said == wanted and leader_of(cluster) is others[1], "move-leader finds the leader among its endpoints", said)
+    report.check(said == wanted and cluster.leader() is others[1], "move-leader finds the leader among its endpoints", said)
 
 
 def stops(report: Report, cluster: Cluster) -> None:
     """The leader is told to stop: others lead before it is gone, and writes go on."""
     for _ in range(3):
-        leader, others = leader_of(cluster), followers_of(cluster)
+        leader, others = cluster.leader(), cluster.followers()
         with Caller(others[0]) as caller:
             stamps, is_over = [time.monotonic()], threading.Event()
             stopping = threading.Timer(0.3, leader.process.send_signal, (signal.SIGTERM,))
@@ -255,8 +234,8 @@ def stops(report: Report, cluster: Cluster) -> None:
 
 
 def watches(report: Report, cluster: Cluster) -> None:
-    """A client that comes to a member behind it sees nothing of the past."""
-    behind = followers_of(cluster)[0]
+    """A client that comes to a member behind it sees nothing of the past: etcd's 15271."""
+    behind = cluster.followers()[0]
     others = [member for member in cluster.members if member is not behind]
     ask(others[0], "KV.Put", key=b"seen", value=b"0")
     behind.relay.cut(True)
@@ -298,7 +277,7 @@ def page(member: Member, path: str) -> tuple[int, str]:
 def alone(report: Report, cluster: Cluster) -> None:
     """Two of three are gone: what the last one still does, and what it says of the rest."""
     ask(cluster.members[0], "KV.Put", key=b"there", value=b"1")
-    rest = leader_of(cluster)
+    rest = cluster.leader()
     with Caller(rest) as caller:
         bound = caller.open("Watch.Watch", HAS_LEADER, create_request={"key": b"there"})
         free = caller.open("Watch.Watch", create_request={"key": b"there"})
@@ -375,7 +354,7 @@ def alone(report: Report, cluster: Cluster) -> None:
 def upkeep(report: Report, programs: Programs, folder: str) -> None:
     more = ["--auto-compaction-mode=periodic", "--auto-compaction-retention=1s", f"--quota-backend-bytes={8 << 20}"]
     cluster = Cluster(programs.server, f"{folder}/upkeep", 3, more=more)
-    leader, others = leader_of(cluster), followers_of(cluster)
+    leader, others = cluster.leader(), cluster.followers()
     with Caller(others[0]) as caller:
         for turn in range(30):
             caller("KV.Put", key=b"again", value=b"%d" % turn)

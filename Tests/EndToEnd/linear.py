@@ -1,10 +1,13 @@
-"""Concurrent clients on a real server that is killed now and then; every request and answer is recorded, and `needletail-sim
+"""Concurrent clients on a real server that is killed now and then, or on a cluster with faults of all kinds; every
+request and answer is recorded, and `needletail-sim
 check-history` says whether one copy of the store, with its revisions, versions, transactions, compactions and leases, could have
 given those answers (docs/checker.md has the format).
 
 The last checks are of the checker: the same history with one answer made stale, and with two answers' revisions exchanged, must
 not pass."""
 
+import contextlib
+import itertools
 import os
 import re
 import subprocess
@@ -12,8 +15,10 @@ import threading
 import time
 
 from harness import (
-    COMPACT, DELETE_RANGE, LEASE_GRANT, LEASE_REVOKE, LEASE_TIME_TO_LIVE, PUT, RANGE, Client, Failure, Server, StatusError,
-    fields, main, message, revision_of)
+    COMPACT, DELETE_RANGE, LEASE_GRANT, LEASE_REVOKE, LEASE_TIME_TO_LIVE, PUT, RANGE, Client, Cluster, Failure, Server,
+    StatusError, fields, main, message, revision_of)
+from harness.disks import small_disk
+from harness.faults import Faults
 
 TXN, LEASE_KEEP_ALIVE = 4, 10
 KEYS = [b"/k/%02d" % number for number in range(12)]
@@ -24,6 +29,7 @@ REFUSALS = {
     "etcdserver: requested lease not found": "lease-not-found",
     "etcdserver: lease already exists": "lease-exists",
     "etcdserver: too many requests": "refused",
+    "etcdserver: mvcc: database space exceeded": "refused",
 }
 TARGETS = {"version": (0, "f4"), "create": (1, "f5"), "mod": (2, "f6"), "value": (3, "f7"), "lease": (4, "f8")}
 SIGNS = {"=": 0, ">": 1, "<": 2, "!=": 3}
@@ -229,13 +235,13 @@ class Worker(threading.Thread):
 
     def run(self):
         try:
-            while (port := self.gate.enter(self)) is not None:
+            while (ports := self.gate.enter(self)) is not None:
                 try:
-                    with Client(port) as client:
-                        while not self.gate.is_closing:
+                    with Client(self.rng.choice(ports)) as client:
+                        while not self.gate.is_closing and self.rng.random() > 0.005:
                             self.one(client)
                 except OSError:
-                    pass
+                    time.sleep(0.01)
         except Exception as error:  # The main thread reports it.
             self.failure = error
         self.gate.leave()
@@ -268,7 +274,7 @@ class Gate:
         self.condition = threading.Condition()
         self.outside = count
         self.count = count
-        self.port = None
+        self.ports = []
         self.is_closing = True
         self.is_over = False
 
@@ -278,16 +284,16 @@ class Gate:
             self.condition.notify_all()
             self.condition.wait_for(lambda: self.is_over or not self.is_closing)
             self.outside -= 1
-            return None if self.is_over else self.port
+            return None if self.is_over else self.ports
 
     def leave(self):
         with self.condition:
             self.outside += 1
             self.condition.notify_all()
 
-    def open(self, port):
+    def open(self, ports):
         with self.condition:
-            self.port, self.is_closing = port, False
+            self.ports, self.is_closing = ports, False
             self.condition.notify_all()
 
     def close(self):
@@ -307,7 +313,52 @@ class Gate:
 # The run
 
 
-def record(report, programs, folder, options, rng, path):
+class Lone:
+    """A server, life by life."""
+
+    def __init__(self, programs, folder, options, rng):
+        self.program, self.directory, self.life, self.rng = programs.server, os.path.join(folder, "data"), options.life, rng
+
+    def start(self):
+        return [Server(self.program, self.directory)]
+
+    def live(self, seconds):
+        time.sleep(min(self.rng.uniform(min(0.3, self.life / 4), self.life), max(0.1, seconds)))
+
+
+class Several:
+    """The same of a cluster: each life has three faults, all kinds in turn. Pauses are those of etcd's 20418."""
+
+    ELECTION = 0.5
+
+    def __init__(self, programs, folder, options, rng, disks):
+        flags = [*Faults.flags(self.ELECTION), f"--experimental-lease-reads={str(options.leases).lower()}"]
+        self.cluster = Cluster(programs.server, f"{folder}/cluster", options.members, relayed=True, more=flags, disks=disks)
+        self.faults = faults = Faults(self.cluster, rng, self.ELECTION)
+        kinds = [faults.pause, faults.mute, faults.kill, faults.transfer, faults.deafen, faults.replace]
+        self.kinds = itertools.cycle(kinds + ([faults.fill_disk, faults.stall_disk] if disks else []))
+
+    def start(self):
+        for member in self.cluster.members:
+            if not member.alive():
+                self.cluster.start(member)
+        self.cluster.wait()
+        return self.cluster.members
+
+    def live(self, _seconds):
+        for kind in itertools.islice(self.kinds, 3):
+            time.sleep(0.3)
+            print(f"        {self.faults.strike(kind)}", flush=True)
+
+
+def end_life(servers):
+    for server in servers:
+        if not server.alive():
+            raise Failure(f"a server ended by itself:\n{server.log()[-2000:]}")
+        server.kill()
+
+
+def record(report, store, options, rng, path):
     recorder = Recorder(path)
     gate = Gate(options.clients)
     gate.outside = 0
@@ -315,30 +366,27 @@ def record(report, programs, folder, options, rng, path):
     for worker in workers:
         worker.start()
     gate.wait_until_empty()
-    directory = os.path.join(folder, "data")
     deadline = time.monotonic() + options.seconds
     kills = 0
     while time.monotonic() < deadline:
-        server = Server(programs.server, directory)
+        servers = store.start()
         if kills and rng.random() < 0.8:
             # The dead server's successor has recovered all there was: what was given up is over.
             recorder.note(":type :barrier")
-        gate.open(server.port)
-        time.sleep(min(rng.uniform(min(0.3, options.life / 4), options.life), max(0.1, deadline - time.monotonic())))
-        if not server.alive():
-            raise Failure(f"the server ended by itself:\n{server.log()[-2000:]}")
-        server.kill()
+        gate.open([server.port for server in servers])
+        store.live(deadline - time.monotonic())
+        end_life(servers)
         gate.close()
         gate.wait_until_empty()
         kills += 1
     gate.end()
-    server = Server(programs.server, directory)
-    with server.client() as client:
+    servers = store.start()
+    with servers[0].client() as client:
         workers[0].one(client)
         recorder.note(':type :invoke, :f :range, :key "", :end "\\x00"', options.clients)
         answer = client.call(RANGE, message(f1=b"\0", f2=b"\0"))
         recorder.note(":type :ok, " + range_answer(answer), options.clients)
-    server.kill()
+    end_life(servers)
     recorder.close()
     for worker in workers:
         worker.join(10)
@@ -397,7 +445,14 @@ def tampered(lines):
 
 def run(report, programs, folder, options, rng):
     path = os.path.join(folder, "history.edn")
-    record(report, programs, folder, options, rng, path)
+    with contextlib.ExitStack() as mounts:
+        try:
+            disks = [mounts.enter_context(small_disk("ext4", folder, 300)) for _ in range(options.members * options.disks)]
+        except PermissionError as error:
+            disks = []
+            report.skip("full and stalled disks", str(error))
+        store = Lone(programs, folder, options, rng) if options.members == 1 else Several(programs, folder, options, rng, disks)
+        record(report, store, options, rng, path)
     word, seconds, said = judge(options, path)
     report.check(word == "linearizable", f"the history is linearizable ({seconds:.1f} s)", f"{word}: {said}\n{path}")
     report.check(seconds < 60, f"judged in seconds ({seconds:.1f} s)")
@@ -420,6 +475,9 @@ def arguments(parser):
     parser.add_argument("--sim", default=".build/release/needletail-sim", help="needletail-sim")
     parser.add_argument("--seconds", type=float, default=10, help="length of the recording (10)")
     parser.add_argument("--life", type=float, default=4, help="longest life of a server (4)")
+    parser.add_argument("--members", type=int, default=1, help="of the cluster (1)")
+    parser.add_argument("--leases", action="store_true", help="its leader serves reads under a lease")
+    parser.add_argument("--disks", action="store_true", help="its disks fill up and stall, too; needs root")
     parser.add_argument("--clients", type=int, default=8, help="concurrent clients (8)")
 
 

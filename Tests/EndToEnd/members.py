@@ -115,16 +115,35 @@ def strangers(report: Report, ctl: Ctl, cluster: Cluster) -> None:
     said = ended(victim)
     report.check("remove it, and add it again" in said, "a member whose directory is gone is refused", said[-1500:])
     shutil.rmtree(victim.directory, ignore_errors=True)
-    shutil.copytree(cluster.members[0].directory, victim.directory)
-    victim.start(cluster.founders)
-    said = ended(victim, 20)
-    report.check(not victim.alive() or "refuse" in said, "a copy of another member's directory is refused", said[-1500:])
-    if victim.alive():
-        victim.kill()
-    shutil.rmtree(victim.directory, ignore_errors=True)
+    victim.start(cluster.founders, "new")
+    said = ended(victim)
+    report.check("another data directory than before" in said, "also where it founds the cluster anew", said[-1500:])
+    shutil.rmtree(victim.directory)
     os.rename(aside, victim.directory)
     cluster.start(victim)
-    report.check(eventually(victim.answers, 30), "with its own directory it is back", victim.log()[-1500:])
+    cluster.wait()
+    copies(report, cluster)
+
+
+def copies(report: Report, cluster: Cluster) -> None:
+    original, copy = cluster.followers()[0], Member(cluster.program, cluster.folder, "copy")
+    original.stop()
+    shutil.copytree(original.directory, copy.directory)
+    cluster.start(original)
+    cluster.wait()
+    copy.start(cluster.founders)
+    said = ended(copy)
+    report.check(copy.wait(0) == 1 and "is a copy" in said, "a copy of a running member's directory is refused", said[-1500:])
+    with original.client() as client:
+        client.put(b"newer", b"than the copy")
+    original.stop()
+    own, original.directory = original.directory, copy.directory
+    cluster.start(original)
+    said = ended(original)
+    report.check(original.wait(0) == 1 and "an older copy" in said, "and so is an older copy in its place", said[-1500:])
+    original.directory = own
+    cluster.start(original)
+    report.check(all(eventually(member.answers, 30) for member in cluster.members), "no sound member has ended for it")
 
 
 def damaged(report: Report, cluster: Cluster) -> None:
@@ -156,7 +175,11 @@ def other_cluster(report: Report, cluster: Cluster, folder: str) -> None:
     # The other cluster's member list is asked for, and does not have it.
     lost.start(f"m1={other.members[0].peer_url},m9={lost.peer_url}", "existing")
     said = ended(lost)
-    report.check("m9" in said or "member" in said, "whoever was not added is told so", said[-1500:])
+    report.check(lost.wait(0) == 1 and "member add" in said, "whoever was not added is told so", said[-1500:])
+    lost.start(f"m1={other.members[0].peer_url},m9={lost.peer_url}")
+    is_told = eventually(lambda: "cluster ID mismatch" in lost.log(), 20)
+    report.check(is_told and other.members[0].answers(), "a member of another cluster is refused", lost.log()[-1500:])
+    lost.kill()
     other.stop()
 
 

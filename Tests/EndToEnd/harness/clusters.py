@@ -6,16 +6,22 @@ import socket
 import threading
 from collections.abc import Callable, Sequence
 
-from .native import HASH_KV, Client, Failure, StatusError, fields, message, revision_of
+from .native import HASH_KV, STATUS, Client, Failure, StatusError, fields, message, revision_of
 from .servers import Process, Server, free_port
 from .waiting import eventually
 
 
 class Relay:
-    """Stands before a member's port for others. Cut, it lets nothing through: the member hears nobody, and is heard."""
+    """Stands before a member's port for others. Cut, it lets nothing through: the member hears nobody, and is heard. What members
+    in `deaf_to` send vanishes, and their connections stay."""
+
+    # Where the first bytes of a connection name its member.
+    SENDER = slice(33, 41)
 
     def __init__(self, target: int) -> None:
         self.target, self.is_cut, self.pairs = target, False, {}
+        self.deaf_to: set[int] = set()
+        self.senders: dict[socket.socket, int] = {}
         self.listener = socket.create_server(("127.0.0.1", 0))
         self.port = self.listener.getsockname()[1]
         self.selector = selectors.DefaultSelector()
@@ -47,6 +53,7 @@ class Relay:
             return
         for one, other in ((outer, inner), (inner, outer)):
             one.settimeout(10)
+            one.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             self.pairs[one] = other
             self.selector.register(one, selectors.EVENT_READ)
 
@@ -55,7 +62,8 @@ class Relay:
             data = one.recv(1 << 16)
             if not data or self.is_cut:
                 raise OSError("ended")
-            self.pairs[one].sendall(data)
+            if self.senders.setdefault(one, int.from_bytes(data[self.SENDER], "little")) not in self.deaf_to:
+                self.pairs[one].sendall(data)
         except OSError:
             self.end(one)
 
@@ -66,6 +74,7 @@ class Relay:
         self.pairs.pop(other, None)
         for each in (one, other):
             self.selector.unregister(each)
+            self.senders.pop(each, None)
             each.close()
 
 
@@ -96,6 +105,12 @@ class Member(Process):
     def client(self, **options) -> Client:
         return Client(self.port, **options)
 
+    def status(self) -> tuple[int, int]:
+        """Its id, and its leader's."""
+        with self.client() as client:
+            answer = dict(fields(client.call(STATUS)))
+        return dict(fields(answer[1]))[2], answer.get(4, 0)
+
     def answers(self) -> bool:
         """Whether it answers a read that the leader confirms."""
         try:
@@ -109,24 +124,42 @@ class Member(Process):
 class Cluster:
     def __init__(
         self, program: str, folder: str, count: int, relayed: bool = False,
-        more: Sequence[str] | Callable[[Member], Sequence[str]] = (), scheme: str = "http",
+        more: Sequence[str] | Callable[[Member], Sequence[str]] = (), scheme: str = "http", disks: Sequence[str] = (),
     ) -> None:
-        """`more`: further flags, of all members or of each."""
+        """`more`: further flags, of all members or of each. `disks`: a folder for each, in the place of `folder`."""
         self.program, self.folder, self.more = program, folder, more
         os.makedirs(folder, exist_ok=True)
-        self.members = [Member(program, folder, f"m{number}", relayed, scheme) for number in range(1, count + 1)]
+        self.members = [
+            Member(program, place, f"m{number}", relayed, scheme) for number, place in enumerate(disks or [folder] * count, 1)]
         self.founders = ",".join(f"{member.name}={member.peer_url}" for member in self.members)
         for member in self.members:
             self.start(member)
         self.wait()
 
-    def start(self, member: Member) -> None:
-        member.start(self.founders, more=self.more(member) if callable(self.more) else self.more)
+    def start(self, member: Member, state: str = "new") -> None:
+        member.start(self.founders, state, more=self.more(member) if callable(self.more) else self.more)
 
     def wait(self, seconds: float = 40) -> None:
         for member in self.members:
             if not eventually(member.answers, seconds, 0.05):
                 raise Failure(f"{member.name} did not answer within {seconds} s:\n{member.log()[-2000:]}")
+
+    def leader(self) -> Member:
+        """The one whom all that run take for the leader."""
+
+        def find() -> Member | None:
+            told = {member: member.status() for member in self.members if member.alive()}
+            leaders = {leader for _, leader in told.values()}
+            return next((member for member, (own, _) in told.items() if leaders == {own}), None)
+
+        found = eventually(find, 20)
+        if found is None:
+            raise Failure("no leader within 20 s")
+        return found
+
+    def followers(self) -> list[Member]:
+        leader = self.leader()
+        return [member for member in self.members if member is not leader]
 
     @property
     def endpoints(self) -> str:

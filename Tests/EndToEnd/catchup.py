@@ -1,0 +1,207 @@
+"""Members that are behind: they catch up from the leader's log, or by a snapshot while their clients stay, or after their own log was damaged."""
+
+import argparse
+import contextlib
+import glob
+import os
+import random
+import threading
+import time
+from collections.abc import Iterator
+
+from harness import (
+    COMPACT, DELETE_RANGE, LEASE_GRANT, RANGE, WATCH, Client, Cluster, Member, Programs, Report, StatusError, eventually, fields,
+    main, message)
+from harness.faults import MEMBER_ADD, Faults
+
+LEASES = 12
+FLAGS = [*Faults.flags(0.5), "--snapshot-catchup-entries=10"]
+
+
+def fill(member: Member, megabytes: int) -> None:
+    with member.client(timeout=60) as client:
+        for part in range(megabytes):
+            client.put_all({b"/fill/%06d/%03d" % (part, i): os.urandom(4096) * 2 for i in range(128)})
+
+
+def is_level(cluster: Cluster) -> bool:
+    cluster.wait()
+    return len(set(cluster.hashes())) == 1
+
+
+@contextlib.contextmanager
+def cut_off(cluster: Cluster, member: Member, forgets: bool) -> Iterator[Client]:
+    """A client of the others. `forgets`: they start anew afterwards, and then have only the last entries for it."""
+    member.relay.cut(True)
+    others = [other for other in cluster.members if other is not member]
+    with others[0].client() as client:
+        yield client
+        client.put_all({b"/more/%d" % number: b"x" for number in range(50)})
+    for other in others * forgets:
+        other.stop()
+        cluster.start(other)
+        eventually(other.answers, 30)
+    member.relay.cut(False)
+
+
+def watch(member: Member, key: bytes) -> Client:
+    client = member.client()
+    client.send(WATCH, message(f1=message(f1=key)))
+    client.receive()
+    return client
+
+
+def heard(client: Client, count: int) -> list[bytes]:
+    """The values of the next events; in their place "compacted", where the watch is told so."""
+    values: list[bytes] = []
+    while len(values) < count:
+        response = list(fields(client.receive()[4]))
+        if dict(response).get(5):
+            return [*values, b"compacted"]
+        values += [dict(fields(dict(fields(event))[2])).get(5, b"deleted") for number, event in response if number == 11]
+    return values
+
+
+def from_the_log(report: Report, cluster: Cluster) -> None:
+    behind = cluster.followers()[0]
+    leader = cluster.leader()
+    with cut_off(cluster, behind, forgets=False):
+        fill(leader, 8)
+    report.check(is_level(cluster) and "fetching a snapshot" not in behind.log(), "what memory no longer has comes from the log")
+
+
+def in_place(report: Report, cluster: Cluster) -> None:
+    behind = cluster.followers()[0]
+    with behind.client() as reader, watch(behind, b"seen") as watcher:
+        reader.put(b"gone", b"soon")
+        with cut_off(cluster, behind, forgets=True) as client:
+            for value in (b"1", b"2"):
+                client.put(b"seen", value)
+            client.call(DELETE_RANGE, message(f1=b"gone"))
+            client.call(LEASE_GRANT, message(f1=600, f2=77))
+        report.check(is_level(cluster) and "applied snapshot" in behind.log(), "who is further behind installs a snapshot")
+        report.check((reader.get(b"seen"), reader.get(b"gone")) == (b"2", None), "its clients stay, and read the new data")
+        reader.put(b"seen", b"3")
+        report.check(heard(watcher, 3) == [b"1", b"2", b"3"], "etcd's 17529: its watchers miss nothing")
+        report.check(dict(fields(reader.call(LEASES))).get(2) == message(f1=77), "it lists the leases that it has missed")
+        with cut_off(cluster, behind, forgets=True) as client:
+            client.call(DELETE_RANGE, message(f1=b"seen"))
+            client.call(COMPACT, message(f1=client.put(b"seen", b"4")))
+        is_second = is_level(cluster) and behind.log().count("applied snapshot") == 2
+        report.check(is_second, "etcd's 18055 and 20271: a second snapshot at once, beside a compaction", behind.log()[-1500:])
+        report.check(heard(watcher, 1) == [b"compacted"], "etcd's 19179: who has missed a compacted deletion is told")
+
+
+def interrupted(report: Report, cluster: Cluster) -> None:
+    for words in ("fetching a snapshot", "fetched a snapshot", "applied snapshot"):
+        behind = cluster.followers()[0]
+        before = behind.log().count(words)
+        with cut_off(cluster, behind, forgets=True):
+            pass
+        is_there = eventually(lambda member=behind, w=words, n=before: member.log().count(w) > n, 30, 0.001)
+        behind.kill()
+        cluster.start(behind)
+        report.check(is_there and is_level(cluster), f"killed at '{words}', it catches up all the same", behind.log()[-1500:])
+
+
+def damage(member: Member, what: str) -> None:
+    segments = sorted(glob.glob(f"{member.directory}/member/wal/0*.wal"))
+    if what == "gone":
+        for segment in segments:
+            os.remove(segment)
+        return
+    with open(segments[-1], "r+b") as file:
+        file.seek(0 if what == "without its header" else file.read(8 << 20).index(b"here it is damaged"))
+        file.write(b"\xff" * 64)
+
+
+def damaged_logs(report: Report, cluster: Cluster) -> None:
+    for what in ("without its header", "gone"):
+        victim = cluster.leader()
+        before = victim.log().count("was put aside")
+        victim.kill()
+        damage(victim, what)
+        cluster.start(victim)
+        is_back = is_level(cluster) and victim.log().count("was put aside") == before + 1
+        report.check(is_back, f"a member whose log is {what} rejoins", victim.log()[-1500:])
+
+
+def waits_rather_than_forgets(report: Report, cluster: Cluster) -> None:
+    """Two members have acknowledged writes. One is gone, and the other's log is damaged."""
+    leader, (victim, ignorant) = cluster.leader(), cluster.followers()
+    ignorant.kill()
+    with leader.client() as client:
+        for value in [b"here it is damaged"] + [b"acknowledged"] * 10:
+            client.put(b"promise", value)
+    leader.kill()
+    victim.kill()
+    damage(victim, "corrupt")
+    for member in (victim, ignorant):
+        cluster.start(member)
+    time.sleep(3)
+    report.check([victim.status()[1], ignorant.status()[1]] == [0, 0], "those who lack acknowledged writes elect nobody")
+    ignorant.kill()
+    cluster.start(leader)
+    eventually(victim.answers, 30)
+    with victim.client() as client:
+        report.check(client.get(b"promise") == b"acknowledged", "the damaged one votes for who has them, and gets them back")
+    cluster.start(ignorant)
+    report.check(is_level(cluster), "and all have the same history")
+
+
+def joiner(report: Report, programs: Programs, folder: str, megabytes: int) -> None:
+    """How long a learner takes for so much, and what a client of the leader notices that reads and writes."""
+    flags = ["--quota-backend-bytes=-1"]
+    cluster = Cluster(programs.server, folder, 3, more=flags)
+    leader, new = cluster.leader(), Member(programs.server, folder, "m4")
+    fill(leader, megabytes)
+    times: list[float] = []
+    is_over = threading.Event()
+
+    def use() -> None:
+        with leader.client() as client:
+            while not is_over.wait(0.001):
+                began = time.monotonic()
+                client.get(b"/fill/%06d/000" % (len(times) % megabytes))
+                times.append(time.monotonic() - began)
+                if len(times) % 4 == 0:
+                    client.put(b"/busy", b"x" * 200)
+
+    def has(key: bytes) -> bool:
+        with contextlib.suppress(OSError, StatusError), new.client() as client:
+            return 2 in dict(fields(client.call(RANGE, message(f1=key, f7=1))))
+        return False
+
+    threading.Thread(target=use, daemon=True).start()
+    time.sleep(6)
+    with leader.client() as client:
+        client.call(MEMBER_ADD, message(f1=new.peer_url.encode(), f2=1))
+        began, before = time.monotonic(), len(times)
+        new.start(f"{cluster.founders},m4={new.peer_url}", "existing", flags)
+        eventually(lambda: has(b"/busy"), 600, 0.1)
+        client.put(b"/last", b"1")
+    is_there = eventually(lambda: has(b"/last"), 120, 0.1)
+    is_over.set()
+    p99 = [sorted(some)[len(some) * 99 // 100] * 1000 for some in (times[:before], times[before:])]
+    report.check(
+        is_there, f"a learner has {megabytes} MiB after {time.monotonic() - began:.1f} s, in {new.memory('RssAnon') >> 20} MiB of memory; "
+        f"p99 of reads {p99[0]:.1f} ms before, {p99[1]:.1f} ms meanwhile", new.log()[-1500:])
+
+
+def run(report: Report, programs: Programs, folder: str, options: argparse.Namespace, rng: random.Random) -> None:
+    if options.joiner:
+        return joiner(report, programs, f"{folder}/cluster", options.joiner)
+    cluster = Cluster(programs.server, f"{folder}/cluster", 3, relayed=True, more=FLAGS)
+    for part in (from_the_log, in_place, interrupted, damaged_logs, waits_rather_than_forgets):
+        part(report, cluster)
+    report.check(cluster.stop() == [0, 0, 0], "all stop when they are told to")
+    for member in cluster.members:
+        is_clean, said = programs.check(member.directory)
+        report.check(is_clean, f"{member.name}'s files are whole", said)
+
+
+def arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--joiner", type=int, metavar="MIB", help="only this: a learner joins a cluster that has so much")
+
+
+main("members that are behind", run, arguments)
