@@ -45,7 +45,8 @@ def run_page(report, programs, folder, page, port, variables):
     os.makedirs(os.path.join(place, ".build"))
     os.mkdir(os.path.join(place, "fast"))
     os.symlink(os.path.dirname(programs.server), os.path.join(place, ".build", "release"))
-    commands = commands.replace("2379", str(port)).replace("/mnt/fast", os.path.join(place, "fast"))
+    ports = {"2379": str(port), "2380": str(free_port())}
+    commands = re.sub("2379|2380", lambda found: ports[found[0]], commands).replace("/mnt/fast", os.path.join(place, "fast"))
     path = os.path.dirname(programs.server) + os.pathsep + os.environ["PATH"]
     shell = subprocess.Popen(
         ["bash", "-c", PRELUDE + commands], cwd=place, env=environment() | variables | {"PATH": path, "ROOT": ROOT},
@@ -105,6 +106,8 @@ def run(report, programs, folder, options, rng):
         output = run_page(report, programs, folder, page, port, variables)
         if page == "README.md":
             report.check("OK\ngreeting\nhello\n" in output, "and what was put is got", output)
+    output = run_page(report, programs, folder, "docs/cluster.md", free_port(), {})
+    report.check(output.count("greeting\nhello\n") == 2, "and both ways back from a lost majority keep the data", output)
     with Server(programs.server, os.path.join(folder, "data"), more=["--enable-v2"]) as server:
         for page in BESIDE_A_SERVER:
             if "etcdctl " in read(page) and subprocess.run(["which", "etcdctl"], capture_output=True).returncode:
