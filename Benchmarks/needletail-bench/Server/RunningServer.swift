@@ -14,6 +14,8 @@ protocol MeasuredServer: AnyObject {
   func processorTime() throws -> UInt64?
   /// The end of what the server said, if anybody heard it.
   var lastWords: String { get }
+  /// Ends what this program has started.
+  func stop()
 }
 
 extension MeasuredServer {
@@ -38,4 +40,5 @@ final class RunningServer: MeasuredServer {
   }
   func processorTime() -> UInt64? { nil }
   var lastWords: String { "" }
+  func stop() {}
 }

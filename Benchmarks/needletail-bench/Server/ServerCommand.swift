@@ -57,8 +57,13 @@ struct ServerCommand: ParsableCommand {
   @Option(help: "Shape of the records: \(RecordShape.allCases.map(\.rawValue).joined(separator: ", ")).")
   var shape = RecordShape.pods
   @Option(
-    help: "Reads are linearizable or serializable; native ones are linearizable when left out, gRPC's serializable.")
+    help:
+      "Reads are linearizable, serializable, or both in turns; native ones are linearizable when left out, gRPC's serializable."
+  )
   var reads: String?
+  @Option(help: "Members of each server's cluster, all on this machine; their processor time is added up.")
+  var members = 1
+  @Option(help: "Which member of a cluster is asked.") var ask = ServerCluster.Asked.leader
   @Flag(help: "Measure gets beside a client that puts at full speed.") var writer = false
   @Option(help: "Seconds of each measurement.") var seconds = 3.0
   @Option(help: "Repetitions.") var reps = 3
@@ -78,10 +83,16 @@ struct ServerCommand: ParsableCommand {
       throw ValidationError("etcd2 needs --etcd2 PATH")
     }
     if csv, out == nil { throw ValidationError("--csv writes beside --out: name that") }
-    if let reads, ServerName.isStrict(reads) == nil {
+    if let reads, reads != "both" || target != nil, ServerName.isStrict(reads) == nil {
       throw ValidationError("--reads is linearizable or serializable, not '\(reads)'")
     }
     let named = try parsedServers().map(\.base) + [running()?.name].compactMap { $0 }
+    guard (1...7).contains(members), members > 1 || ask == .leader else {
+      throw ValidationError("--members must be 1 … 7, and more than 1 for a follower")
+    }
+    if members > 1, named.contains(.redis) {
+      throw ValidationError("--members is for needletail and etcd, not for redis")
+    }
     if shape == .value16k, named.contains(where: { $0.face == "grpc" }) {
       throw ValidationError("over gRPC values are measured up to 1 KiB, --shape value1k")
     }
@@ -92,11 +103,15 @@ struct ServerCommand: ParsableCommand {
 
   private func parsedServers() throws -> [Setup<ServerName>] {
     if target != nil, servers == nil, with.isEmpty { return [] }
-    let usual = (try? ServerName.redis.program(nil)) == nil ? [ServerName.needletail] : [.needletail, .redis]
-    return try setups(servers, with, usual: usual, "server").map { setup in
-      var setup = setup
-      setup.isStrict = reads.flatMap(ServerName.isStrict)
-      return setup
+    let usual =
+      members > 1 || (try? ServerName.redis.program(nil)) == nil ? [ServerName.needletail] : [.needletail, .redis]
+    return try setups(servers, with, usual: usual, "server").flatMap { setup in
+      let isTwice = reads == "both" && setup.base != .redis
+      return (isTwice ? ["serializable", "linearizable"] : [reads ?? ""]).map { kind in
+        var one = isTwice ? setup.renamed("\(setup.label) \(kind)") : setup
+        one.isStrict = ServerName.isStrict(kind)
+        return one
+      }
     }
   }
 
@@ -136,13 +151,13 @@ struct ServerCommand: ParsableCommand {
     var machine = Machine.describe(suite: "server", directory: folder.path)
     machine.add("programs", contestants.programs)
     try output.result(machine)
-    if servers == nil, with.isEmpty, contestants.count == 1 {
+    if servers == nil, with.isEmpty, members == 1, contestants.count == 1 {
       output.progress("redis-server is not installed: left out")
     }
     let pinning = noPin || running != nil ? nil : Pinning()
     try pinning?.pinClient()
 
-    let processes = try contestants.start(in: folder.path, pinning: pinning)
+    let processes = try start(contestants, in: folder.path, pinning)
     defer { for process in processes { process.stop() } }
     let measured = try plannedLoads()
     let setups = contestants.map(\.setup) + (running.map { [Setup($0.name)] } ?? [])
@@ -157,6 +172,14 @@ struct ServerCommand: ParsableCommand {
     }
     suite.printTable(measured, processes.map(\.label) + (running.map { [$0.label] } ?? []))
     try output.finish(table: csv)
+  }
+
+  private func start(_ contestants: [Contestant], in folder: String, _ pinning: Pinning?) throws -> [any MeasuredServer]
+  {
+    guard members > 1 else { return try contestants.start(in: folder, pinning: pinning) }
+    return try contestants.map {
+      try ServerCluster($0, count: members, asking: ask, folder: folder, processors: pinning?.servers)
+    }
   }
 
   private func plannedLoads() throws -> [ServerLoad] {

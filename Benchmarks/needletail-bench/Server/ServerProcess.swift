@@ -25,7 +25,7 @@ enum ServerName: String, CaseIterable {
     switch self {
     case .needletail, .needletailGRPC: "defaults but no quota, durable puts"
     case .redis: "appendonly yes, appendfsync always, save none"
-    case .etcd, .etcd2: "defaults but a quota of 8 GiB, one member, durable puts"
+    case .etcd, .etcd2: "defaults but a quota of 8 GiB, durable puts"
     }
   }
 
@@ -50,26 +50,25 @@ enum ServerName: String, CaseIterable {
   /// Ready later than it listens; its `/health` tells when.
   var answersHealth: Bool { self != .redis }
 
-  fileprivate func command(program: String, port: UInt16, peerPort: UInt16, folder: String) -> [String] {
+  fileprivate func command(program: String, _ place: ServerPlace, folder: String) -> [String] {
+    let port = place.port
     let url = "http://127.0.0.1:\(port)"
     switch self {
     case .needletail, .needletailGRPC:
       return [
         program, "--data-dir", folder + "/data",
         "--listen-client-urls", url, "--advertise-client-urls", url, "--quota-backend-bytes", "-1",
-      ]
+      ] + (place.peerPorts.count > 1 ? place.clusterFlags : [])
     case .redis:
       return [
         program, "--port", "\(port)", "--bind", "127.0.0.1", "--dir", folder, "--save", "",
         "--appendonly", "yes", "--appendfsync", "always", "--daemonize", "no",
       ]
     case .etcd, .etcd2:
-      let peer = "http://127.0.0.1:\(peerPort)"
       return [
         program, "--data-dir", folder + "/data", "--listen-client-urls", url, "--advertise-client-urls", url,
-        "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", "default=" + peer,
         "--quota-backend-bytes", "\(8 << 30)",
-      ]
+      ] + place.clusterFlags
     }
   }
 
@@ -96,9 +95,20 @@ final class ServerProcess: MeasuredServer {
     try self.init(Setup(name), program: name.program(program), folder: folder, processors: processors)
   }
 
-  init(_ setup: Setup<ServerName>, program: String, folder: String, processors: String?) throws {
+  convenience init(_ setup: Setup<ServerName>, program: String, folder: String, processors: String?) throws {
+    let ports = try Self.freePorts(2)
+    try self.init(
+      starting: setup, program: program, folder: folder, processors: processors,
+      place: ServerPlace(port: ports[0], peerPorts: [ports[1]]))
+    try waitUntilReady()
+  }
+
+  /// Does not wait until it is ready.
+  init(starting setup: Setup<ServerName>, program: String, folder: String, processors: String?, place: ServerPlace)
+    throws
+  {
     (name, label, flags, isStrict) = (setup.base, setup.label, setup.words, setup.isStrict)
-    port = try Self.freePort()
+    port = place.port
     log = folder + "/log"
     try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
     guard FileManager.default.createFile(atPath: log, contents: nil), let output = FileHandle(forWritingAtPath: log)
@@ -108,20 +118,22 @@ final class ServerProcess: MeasuredServer {
     var command = ["setpriv", "--pdeathsig", "KILL"]
     if let processors { command += ["taskset", "-c", processors] }
     command += setup.wrapper
-    command += name.command(program: program, port: port, peerPort: try Self.freePort(), folder: folder) + flags
+    command += name.command(program: program, place, folder: folder) + flags
     process.executableURL = URL(fileURLWithPath: "/usr/bin/env")
     process.arguments = command
     process.standardInput = FileHandle.nullDevice
     process.standardOutput = output
     process.standardError = output
     try process.run()
-    do { try waitUntilReady() } catch {
-      stop()
-      throw error
-    }
   }
 
   deinit { stop() }
+
+  static func freePorts(_ count: Int) throws -> [UInt16] {
+    var ports: Set<UInt16> = []
+    while ports.count < count { ports.insert(try freePort()) }
+    return Array(ports)
+  }
 
   private static func freePort() throws -> UInt16 {
     let socket = try openSocket()
@@ -137,7 +149,7 @@ final class ServerProcess: MeasuredServer {
     return UInt16(bigEndian: address.sin_port)
   }
 
-  private func waitUntilReady() throws {
+  func waitUntilReady() throws {
     for _ in 0..<10_000 {
       guard process.isRunning else { throw BenchError("\(label) ended at once:\n\(lastWords)") }
       if name.answersHealth ? isHealthy : isListening { return }
@@ -152,15 +164,20 @@ final class ServerProcess: MeasuredServer {
     return true
   }
 
-  private var isHealthy: Bool {
-    guard let socket = try? connectToLoopback(port: port) else { return false }
+  private var isHealthy: Bool { page("/health").contains("\"health\":\"true\"") }
+
+  var leads: Bool { page("/metrics").contains("etcd_server_is_leader 1") }
+
+  /// Empty where there is no answer.
+  private func page(_ path: String) -> String {
+    guard let socket = try? connectToLoopback(port: port) else { return "" }
     defer { close(socket) }
-    let request = "GET /health HTTP/1.1\r\nHost: 127.0.0.1\r\nConnection: close\r\n\r\n"
-    guard send(socket, request, request.utf8.count, Int32(MSG_NOSIGNAL)) == request.utf8.count else { return false }
+    let request = "GET \(path) HTTP/1.0\r\nHost: 127.0.0.1\r\nConnection: close\r\n\r\n"
+    guard send(socket, request, request.utf8.count, Int32(MSG_NOSIGNAL)) == request.utf8.count else { return "" }
     var answer: [UInt8] = []
     var some = [UInt8](repeating: 0, count: 4096)
     while case let count = recv(socket, &some, some.count, 0), count > 0 { answer += some.prefix(count) }
-    return String(decoding: answer, as: UTF8.self).contains("\"health\":\"true\"")
+    return String(decoding: answer, as: UTF8.self)
   }
 
   /// The end of what the server said.
