@@ -4,7 +4,7 @@
 //   1. writes the changed bitmap pages of the meta slot it will use — the slot that the durable checkpoint does not use
 //   2. fdatasync: pages of S (published with plain writes) and the bitmap are on disk
 //   3. writes that slot's meta page
-//   4. fdatasync: from here on, S is what a crash leaves
+//   4. syncs that page: from here on, S is what a crash leaves
 // Until 4 returns, the old meta page names an old checkpoint none of whose pages were touched: its pages are kept
 // by the reclamation rule (its epoch is pinned), its bitmap area is the other one. So steps 1 and 2 need no sync between
 // them, and a crash anywhere finds one complete checkpoint.
@@ -101,8 +101,13 @@ extension Database {
       var meta = work.meta
       meta.bitmap = try writeBitmap(work)
       if !mutant(.metaBeforeData) { try store.sync() }
-      try Self.writeMeta(meta, slot: work.slot, store: store, pageSize: geometry.pageSize)
-      if !mutant(.lastSyncMissing) { try store.sync() }
+      try Self.writeMeta(meta, slot: work.slot, store: store, pageSize: geometry.pageSize) {
+        (page) throws(DatabaseError) in
+        guard !mutant(.lastSyncMissing) else { return }
+        // What a writer has published meanwhile is the next checkpoint's: much of it will be written over before that.
+        let isOvertaken = readers.current.pointee.transaction.load(ordering: .relaxed) != work.meta.transaction
+        if isOvertaken { try store.sync(page) } else { try store.sync() }
+      }
     } catch {
       withWriter { writer in
         if case .noSpace = error { return giveUp(work, &writer) }
@@ -163,13 +168,16 @@ extension Database {
   }
 
   static func writeMeta(
-    _ meta: Meta, slot: Int, store: any PageStore, pageSize: Int
+    _ meta: Meta, slot: Int, store: any PageStore, pageSize: Int,
+    then: (PageRun) throws(DatabaseError) -> Void = { _ in }
   ) throws(DatabaseError) {
     let page = UnsafeMutableRawPointer.allocate(byteCount: metaSize, alignment: 64)
     defer { page.deallocate() }
     meta.encode(into: page, pageSize: pageSize)
     let offset = UInt64(slot * FileLayout.metaStride(pageSize: pageSize))
-    try store.write([PageRun(offset: offset, bytes: .init(start: page, count: metaSize))])
+    let run = PageRun(offset: offset, bytes: .init(start: page, count: metaSize))
+    try store.write([run])
+    try then(run)
   }
 
   // MARK: Creating

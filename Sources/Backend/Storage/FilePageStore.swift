@@ -258,6 +258,15 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     syncs.wrappingAdd(1, ordering: .relaxed)
   }
 
+  /// Linux syncs a range only with a write. Any error may be that of other pages, and is told only once: none is `noSpace`.
+  func sync(_ run: PageRun) throws(DatabaseError) {
+    guard let bytes = run.bytes.baseAddress else { return }
+    let written = nt_pwrite_dsync(descriptor, bytes, run.bytes.count, Int64(run.offset))
+    guard written == run.bytes.count else {
+      throw .io(operation: "pwritev2", errno: written < 0 ? Int32(-written) : EIO, offset: run.offset)
+    }
+  }
+
   func grow(to newSize: UInt64) throws(DatabaseError) {
     guard newSize > size else { return }
     guard newSize <= capacity else { throw .noSpace(bytes: newSize - size) }

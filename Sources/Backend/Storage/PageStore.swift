@@ -35,6 +35,8 @@ package protocol PageStore: AnyObject, Sendable {
   /// `write` for the writer's batches of pages, in whatever way is cheapest for them.
   func publish(_ runs: [PageRun]) throws(DatabaseError)
   func sync() throws(DatabaseError)
+  /// The same of one run alone, which was written before and is within one page.
+  func sync(_ run: PageRun) throws(DatabaseError)
   /// Makes the store at least `size` bytes long, the new ones zeros with space behind them. Throws `noSpace` and
   /// leaves the store as it was when there is none.
   func grow(to size: UInt64) throws(DatabaseError)
@@ -52,6 +54,7 @@ extension PageStore {
   package var refusesOverwrites: Bool { false }
   package var isWrittenAside: Bool { false }
   package func publish(_ runs: [PageRun]) throws(DatabaseError) { try write(runs) }
+  package func sync(_ run: PageRun) throws(DatabaseError) { try sync() }
 
   /// A file has no use for the hint: its pages are reused soon.
   package func release(offset: UInt64, count: UInt64) {}

@@ -133,6 +133,15 @@ package final class SimulatedPageStore: PageStore, @unchecked Sendable {
     pending.removeSubrange(..<count)
   }
 
+  package func sync(_ run: PageRun) throws(DatabaseError) {
+    let fault = begin()
+    observer?(.sync)
+    if fault != nil { throw .io(operation: "pwritev2", errno: fault == .noSpace ? ENOSPC : EIO, offset: run.offset) }
+    func isOfRun(_ change: Change) -> Bool { if case .write(Int(run.offset), _) = change { true } else { false } }
+    for change in pending.filter(isOfRun) { persist(change) }
+    pending.removeAll(where: isOfRun)
+  }
+
   package func grow(to newSize: UInt64) throws(DatabaseError) {
     guard newSize > size else { return }
     guard newSize <= capacity else { throw .noSpace(bytes: newSize - size) }
