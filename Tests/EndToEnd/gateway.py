@@ -3,6 +3,7 @@ the answers compared but for ids, times, sizes and versions; then the client lib
 
 import base64
 import hashlib
+import gzip
 import http.client
 import json
 import os
@@ -11,7 +12,7 @@ import socket
 import subprocess
 import sys
 
-from harness import Server, main
+from harness import Report, Server, main
 from harness.servers import VENV, debian_etcd
 
 
@@ -212,6 +213,23 @@ def metrics(report, ours, theirs):
     report.check(not other, f"{len(mine.keys() & etcds.keys())} metrics of etcd have its types", other)
 
 
+def packed_requests(report: Report, port: int) -> None:
+    put = gzip.compress(json.dumps({"key": b64("packed"), "value": b64("v" * 300_000)}).encode())
+    for name, path, body, status, part, count in [
+        ("a put", "kv/put", put, 200, "revision", 1),
+        ("a put in chunks", "kv/put", iter([put[:7], put[7:]]), 200, "revision", 1),
+        ("a range", "kv/range", gzip.compress(json.dumps({"key": b64("packed")}).encode()), 200, b64("v" * 300_000), 1),
+        ("no body", "maintenance/status", b"", 200, "raftTerm", 1),
+        ("a stream", "lease/keepalive", gzip.compress(b'{"ID":987}' * 300), 200, '"987"', 300),
+        ("a body that is cut", "kv/put", put[:-9], 400, "gzip: invalid data", 2),
+        ("a body that is not packed", "watch", b"{}", 400, "gzip: invalid data", 2),
+        ("a body beyond the limit", "kv/put", gzip.compress(b" " * (8 << 20)), 400, "too large", 2),
+        ("a stream beyond the limit", "watch", gzip.compress(b" " * (65 << 10)), 400, "too large", 2),
+    ]:
+        found, text, _ = ask(port, "POST", f"/v3/{path}", body, {"Content-Encoding": "gzip"})
+        report.check((found, text.decode().count(part)) == (status, count), f"gzip: {name}", f"{found} {text[:300]}")
+
+
 def transport(report, port):
     """What only a raw connection shows."""
     def raw(data, parts=1 << 20):
@@ -244,7 +262,8 @@ def transport(report, port):
         ("a length and chunks", head + b"Content-Length: 3\r\nTransfer-Encoding: chunked\r\n\r\n", b" 400 "),
         ("a length beyond all limits", head + b"Content-Length: 999999999999\r\n\r\n", b" 400 "),
         ("a chunk beyond all limits", head + b"Transfer-Encoding: chunked\r\n\r\n7fffffff\r\n" + b"a" * (5 << 20), b" 400 "),
-        ("another coding", head + b"Content-Length: 3\r\nContent-Encoding: gzip\r\n\r\nabc", b" 501 "),
+        ("another coding", head + b"Content-Length: 3\r\nContent-Encoding: br\r\n\r\nabc", b" 501 "),
+        ("another coding in chunks", head + b"Content-Encoding: br\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n", b" 501 "),
         ("deep nesting", head + b"Content-Length: 200000\r\n\r\n" + b"[" * 200000, b" 400 "),
         ("a body for a page", b"POST /health HTTP/1.1\r\nHost: x\r\nContent-Length: 3\r\n\r\nabc", b" 405 "),
     ]:
@@ -362,6 +381,7 @@ def run(report, programs, folder, options, rng):
     else:
         report.skip("etcd's answers", "Debian's etcd-server is not installed: make deps-test")
     transport(report, server.port)
+    packed_requests(report, server.port)
     health(report, server.port)
     library(report, folder, servers)
     report.check(server.alive() and server.stop() == 0, "the server is well, and stops well", server.log()[-2000:])

@@ -73,6 +73,8 @@ final class HTTPExchange {
   var reader: HTTPBodyReader
   /// What of the body came and is not read yet.
   var text = OutBuffer.refusable
+  /// `text` is packed by gzip.
+  var isPacked = false
   /// The answer's head is out.
   var hasBegun = false
   /// What the client proves by who it is, where that is asked for.
@@ -103,4 +105,18 @@ final class HTTPExchange {
   }
 
   deinit { text.free() }
+
+  /// What the packed text holds, at most `limit` bytes. The caller frees it.
+  func unpacked(limit: Int) throws(StatusError) -> OutBuffer {
+    var plain = OutBuffer.refusable
+    var failure = StatusError.outOfMemory
+    do {
+      try Gunzip.unpack(text.bytes, limit: limit, into: &plain)
+      if !plain.isRefused { return plain }
+    } catch {
+      failure = error == .tooLarge ? .requestTooLarge : StatusError(.invalidArgument, "gzip: invalid data")
+    }
+    plain.free()
+    throw failure
+  }
 }

@@ -37,11 +37,12 @@ extension HTTPFrontend {
     state.lastNumber &+= 1
     let exchange = HTTPExchange(state.lastNumber, route, manner, head.body, startedAt_ns: calls.now_ns)
     state.exchange = exchange
+    exchange.isPacked = head.isPacked && !exchange.reader.isComplete
     if calls.asksForUsers { exchange.token = Array(head.authorization) }
     if head.expectsContinue, !exchange.reader.isComplete {
       connection.pointee.output.append("HTTP/1.1 100 Continue\r\n\r\n")
     }
-    if exchange.reader.isComplete || route.style == .stream {
+    if exchange.reader.isComplete || (route.style == .stream && !exchange.isPacked) {
       begin(&calls, connection, exchange)
     } else {
       connection.pointee.isUnfinished = true
@@ -90,13 +91,7 @@ extension HTTPFrontend {
       message.free()
       reply.free()
     }
-    do throws(JSONError) {
-      let outcome = try JSONToProto.convert(exchange.text.bytes, exchange.route.request, into: &message)
-      if outcome == .incomplete { throw .truncated }
-    } catch {
-      return fail(connection, exchange, StatusError(.invalidArgument, error.description), closing: false)
-    }
-    if message.isRefused { return fail(connection, exchange, .outOfMemory, closing: false) }
+    do { try decode(exchange, into: &message) } catch { return fail(connection, exchange, error, closing: false) }
     if _slowPath(calls.readsWait), calls.mustWait(exchange.rpc, message.bytes, connection, stream: exchange.number) {
       exchange.phase = .waiting
       do throws(StatusError) { try calls.wait(connection, stream: exchange.number) } catch {
@@ -128,6 +123,19 @@ extension HTTPFrontend {
       fail(connection, exchange, error, closing: false)
       calls.chain.finished(call, Outcome(code: error.code, answerBytes: error.message.utf8.count), connection)
     }
+  }
+
+  /// A packed text stays packed, so that a call that waits holds no more memory than its client has sent.
+  private func decode(_ exchange: HTTPExchange, into message: inout OutBuffer) throws(StatusError) {
+    var plain = exchange.isPacked ? try exchange.unpacked(limit: textMax) : nil
+    defer { plain?.free() }
+    do throws(JSONError) {
+      let outcome = try JSONToProto.convert((plain ?? exchange.text).bytes, exchange.route.request, into: &message)
+      if outcome == .incomplete { throw .truncated }
+    } catch {
+      throw StatusError(.invalidArgument, error.description)
+    }
+    if message.isRefused { throw .outOfMemory }
   }
 
   mutating func resume(

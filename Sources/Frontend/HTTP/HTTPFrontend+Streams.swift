@@ -11,7 +11,14 @@ extension HTTPFrontend {
 
   mutating func openStream(_ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange) {
     let call = Call(exchange.rpc, requestBytes: 0, startedAt_ns: exchange.startedAt_ns)
-    do throws(StatusError) { try calls.chain.admit(call) } catch {
+    do throws(StatusError) {
+      try calls.chain.admit(call)
+      if exchange.isPacked {
+        let plain = try exchange.unpacked(limit: HTTPFrontend.messageTextMax)
+        exchange.text.free()
+        (exchange.text, exchange.isPacked) = (plain, false)
+      }
+    } catch {
       fail(connection, exchange, error, closing: true)
       return calls.chain.finished(call, Outcome(code: error.code, answerBytes: 0), connection)
     }

@@ -21,6 +21,8 @@ package struct HTTPRequestHead {
   package var contentType = UnsafeRawBufferPointer(start: nil, count: 0)
   /// What the client proves by who it is.
   package var authorization = UnsafeRawBufferPointer(start: nil, count: 0)
+  /// The body is packed by gzip.
+  package var isPacked = false
   /// Bodies in a form that is not read here.
   package var hasUnknownCoding = false
   /// Bytes from the request's start to the end of its empty line.
@@ -102,9 +104,13 @@ package struct HTTPRequestHead {
       // With a length besides, two readers could see two different requests.
       guard body == .none, minorVersion == 1 else { return false }
       body = .chunked
-      hasUnknownCoding = !HTTPRequestHead.equal(value, "chunked")
+      if !HTTPRequestHead.equal(value, "chunked") { hasUnknownCoding = true }
     } else if HTTPRequestHead.equal(name, "content-encoding") {
-      if !HTTPRequestHead.equal(value, "identity") { hasUnknownCoding = true }
+      if HTTPRequestHead.equal(value, "gzip"), !isPacked {
+        isPacked = true
+      } else if !HTTPRequestHead.equal(value, "identity") {
+        hasUnknownCoding = true
+      }
     } else if HTTPRequestHead.equal(name, "expect") {
       expectsContinue = HTTPRequestHead.equal(value, "100-continue")
     } else if HTTPRequestHead.equal(name, "host") {
