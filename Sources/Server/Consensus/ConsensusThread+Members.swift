@@ -63,7 +63,7 @@ extension ConsensusThread {
       }
       member.peerURLs = request.peerURLs
       member.isLearner = request.isLearner
-      member.id = MemberID.of(request.peerURLs, salt: "\(time(nil))")
+      member.id = rules(now).unusedID(request.peerURLs, now_s: time(nil))
       try rules(now).checkAdding(member)
       try propose(member, request.isLearner ? .addLearner : .addVoter, call, now)
     case .memberRemove:
@@ -81,6 +81,7 @@ extension ConsensusThread {
         throw StatusError.badMemberURLs
       }
       (member.id, member.peerURLs) = (request.id, request.peerURLs)
+      try rules(now).checkURLs(of: member)
       try propose(member, .update, call, now)
     case .moveLeader: try move(call)
     default: throw StatusError(.internal, "needletail: \(call.rpc.name) changes no membership")
@@ -122,8 +123,25 @@ extension ConsensusThread {
     let table = status.members.table
     showPeers(table)
     noteMembers(table)
+    answerRemovals(table)
     guard table.removed.contains(identity.memberID) else { return }
     news.isExpelled("the member has been permanently removed from the cluster")
+  }
+
+  /// Removing the leader, or this member, ends the connection that the leader's answer would come by. The table shows
+  /// that it was done.
+  private func answerRemovals(_ table: MemberTable) {
+    for (number, call) in asked where call.rpc == .memberRemove {
+      guard let id = call.body.withUnsafeBytes({ try? MemberUpdateRequest($0).id }), table.removed.contains(id),
+        id == call.asked || id == identity.memberID
+      else { continue }
+      asked[number] = nil
+      var answer = MemberResponse()
+      answer.header = ResponseHeader(
+        clusterID: identity.clusterID, memberID: identity.memberID, raftTerm: replica.standing.term)
+      answer.members = table.members
+      sink.answer(call.reply, answer)
+    }
   }
 
   func noteMembers(_ table: MemberTable) {

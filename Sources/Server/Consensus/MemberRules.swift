@@ -24,12 +24,26 @@ struct MemberRules {
 
   private func isStarted(_ id: UInt64) -> Bool { table[id]?.member.name.isEmpty == false }
 
+  /// The id is made of the URLs and the time in seconds; a member that is replaced within one second needs another.
+  func unusedID(_ peerURLs: [String], now_s: Int) -> UInt64 {
+    var second = now_s
+    while true {
+      let id = MemberID.of(peerURLs, salt: "\(second)")
+      if table[id] == nil, !table.removed.contains(id) { return id }
+      second += 1
+    }
+  }
+
+  func checkURLs(of member: Member) throws(StatusError) {
+    let others = table.members.filter { $0.id != member.id }.flatMap(\.peerURLs)
+    guard Set(others).isDisjoint(with: member.peerURLs) else { throw StatusError.peerURLExists }
+  }
+
   func checkAdding(_ member: Member) throws(StatusError) {
     guard table[member.id] == nil, !table.removed.contains(member.id) else {
       throw StatusError(.failedPrecondition, "etcdserver: member ID already exist")
     }
-    let taken = table.records.contains { !Set($0.member.peerURLs).isDisjoint(with: member.peerURLs) }
-    if taken { throw StatusError.peerURLExists }
+    try checkURLs(of: member)
     if member.isLearner {
       guard table.config.learners.count < learnersMax else { throw MemberRules.tooManyLearners }
       return
