@@ -41,33 +41,15 @@ extension KVServer {
     try consensus.change(rpc, body, reply: reply)
   }
 
-  /// Judges a change that came by the v2 API, which makes none: throws why, but where nothing would change.
-  package func judgeMemberChange(_ rpc: RPC, _ body: UnsafeRawBufferPointer) throws(StatusError) {
-    let all = status.members.table.members
-    func check(_ urls: [String], of id: UInt64) throws(StatusError) {
-      guard !urls.isEmpty, urls.allSatisfy(PeerURL.isOne) else { throw StatusError.badMemberURLs }
-      guard !all.contains(where: { $0.id != id && !Set($0.peerURLs).isDisjoint(with: urls) }) else {
-        throw StatusError.peerURLExists
-      }
-    }
-    if rpc == .memberAdd {
-      let request: MemberAddRequest
-      do { request = try MemberAddRequest(body) } catch { throw malformed("MemberAddRequest", error) }
-      try check(request.peerURLs, of: 0)
-    } else {
-      let request: MemberUpdateRequest
-      do { request = try MemberUpdateRequest(body) } catch { throw malformed(rpc.row.request, error) }
-      guard let known = all.first(where: { $0.id == request.id }) else { throw StatusError.memberNotFound }
-      if rpc == .memberUpdate, request.peerURLs == known.peerURLs { return }
-      if rpc == .memberUpdate { try check(request.peerURLs, of: request.id) }
-    }
-    throw StatusError(.unimplemented, "needletail: members are changed by the v3 API: needletailctl member")
-  }
+  package func wasRemoved(_ id: UInt64) -> Bool { status.members.table.removed.contains(id) }
 
   func isMember(_ id: UInt64) -> Bool { status.members.table[id] != nil }
 
   /// Whether this member keeps the time of leases: the leader's to do.
-  var leads: Bool { status.leads(store.identity) }
+  package var leads: Bool { status.leads(store.identity) }
+
+  /// 0 where no leader is known.
+  package var leaderID: UInt64 { leads ? store.identity.memberID : status.leader.load(ordering: .relaxed) }
 
   /// Answers a call that another member passes on.
   package func answer(

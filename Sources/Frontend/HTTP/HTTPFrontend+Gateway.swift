@@ -146,6 +146,9 @@ extension HTTPFrontend {
     if let page = HTTPConnection.of(connection)?.page, page.number == number {
       return resume(&calls, connection, page.request, failure)
     }
+    if let exchange = HTTPConnection.of(connection)?.v2, exchange.number == number {
+      return resume(&calls, connection, exchange, failure)
+    }
     guard let exchange = HTTPConnection.of(connection)?.exchange, exchange.number == number else { return }
     if let failure { return fail(connection, exchange, failure, closing: false) }
     serve(&calls, connection, exchange)

@@ -19,7 +19,7 @@ extension HTTPFrontend {
     }
     var isLarge = false
     if case .bytes(let count) = head.body { isLarge = count > textMax }
-    guard !isLarge, !head.hasUnknownCoding else {
+    guard !isLarge, !head.hasUnknownCoding, !head.isPacked else {
       manner.keepsAlive = false
       let (code, text) = isLarge ? (413, "the request is too large\n") : (501, "the body's coding is not read here\n")
       return answer(connection, manner, code, text)
@@ -99,8 +99,7 @@ extension HTTPFrontend {
   private mutating func serve(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: V2Exchange, _ request: V2KeyRequest
   ) throws(V2Failure) {
-    let reply = calls.address(
-      connection, method: 0, stream: exchange.number, requestBytes: 0, startedAt_ns: exchange.startedAt_ns)
+    let reply = address(&calls, connection, exchange)
     exchange.phase = .waiting
     do throws(StatusError) {
       switch request {
@@ -109,8 +108,9 @@ extension HTTPFrontend {
         exchange.phase = .watching(stream)
         calls.server.v2?.watch(watch, on: stream)
         return
-      case .get(let query):
+      case .get(let query, let isQuorum):
         exchange.kind = .gets
+        if isQuorum, calls.readsWait { return try calls.wait(connection, stream: exchange.number) }
         var out = OutBuffer.refusable
         defer { out.free() }
         if try calls.server.getV2(calls.view(), query, reply: reply, into: &out) {
@@ -126,6 +126,18 @@ extension HTTPFrontend {
     } catch {
       throw V2Failure(.raft, error.message)
     }
+  }
+
+  /// The leader has confirmed a quorum read, or none will. Its path and query have all that it asks for.
+  mutating func resume(
+    _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: V2Exchange, _ failure: StatusError?
+  ) {
+    if let failure { return fail(&calls, connection, exchange, V2Failure(.raft, failure.message)) }
+    serve(&calls, connection, exchange)
+  }
+
+  func address(_ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: V2Exchange) -> ReplyAddress {
+    calls.address(connection, method: 0, stream: exchange.number, requestBytes: 0, startedAt_ns: exchange.startedAt_ns)
   }
 
   // MARK: - Answers
@@ -195,6 +207,7 @@ extension HTTPFrontend {
     _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: V2Exchange, _ mail: UnsafeMutablePointer<Mail>
   ) {
     guard exchange.number == mail.pointee.address.stream else { return }
+    if let name = exchange.changedMember { return completeChange(&calls, connection, exchange, name, mail) }
     if mail.pointee.status == 0 { return end(&calls, connection, exchange, mail.body) }
     fail(&calls, connection, exchange, V2Failure(.raft, String(decoding: mail.body, as: UTF8.self)))
   }

@@ -6,7 +6,7 @@ final class V2Exchange {
   enum Phase {
     /// The body is not whole.
     case body
-    /// Another thread answers.
+    /// Another thread answers, or the leader confirms a read.
     case waiting
     /// Changes come as they happen.
     case watching(ResponseStream)
@@ -27,6 +27,8 @@ final class V2Exchange {
   var kind: V2Figures.Kind?
   /// Its answer names the action alone.
   var isSilent = false
+  /// Of a change of the membership: the member as the path names it.
+  var changedMember: String?
   /// The answer's head is out.
   var hasBegun = false
   /// Bytes of a watch that have not left the connection's buffers.

@@ -5,7 +5,8 @@ import NeedletailServices
 enum V2KeyRequest {
   static let methods = ["HEAD", "GET", "PUT", "POST", "DELETE"]
 
-  case get(V2Query)
+  /// `isQuorum`: it must see all that the cluster has acknowledged.
+  case get(V2Query, isQuorum: Bool)
   case watch(V2Watch)
   /// `isSilent`: the answer names the action alone.
   case change(V2Command, isSilent: Bool)
@@ -16,7 +17,7 @@ enum V2KeyRequest {
     switch method {
     case "GET", "HEAD":
       guard fields.waits else {
-        self = .get(V2Query(path, isRecursive: fields.isRecursive, now_ns: now_ns))
+        self = .get(V2Query(path, isRecursive: fields.isRecursive, now_ns: now_ns), isQuorum: fields.isQuorum)
         return
       }
       var watch = V2Watch(path)
@@ -51,6 +52,7 @@ private struct Fields {
   let isRecursive: Bool
   let waits: Bool
   let isDirectory: Bool
+  let isQuorum: Bool
   let isStream: Bool
   let prevValue: [UInt8]
   let isSilent: Bool
@@ -66,8 +68,7 @@ private struct Fields {
     _ = try form.flag("sorted")
     waits = try form.flag("wait") ?? false
     isDirectory = try form.flag("dir") ?? false
-    // Every read of one member is one.
-    _ = try form.flag("quorum")
+    isQuorum = try form.flag("quorum") ?? false
     isStream = try form.flag("stream") ?? false
     guard !waits || method == "GET" else {
       throw V2Failure(.invalidField, "\"wait\" can only be used with GET requests")
