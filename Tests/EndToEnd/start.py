@@ -7,7 +7,7 @@ import re
 import socket
 import subprocess
 
-from harness import Failure, Process, eventually, free_port, main
+from harness import Failure, Process, Report, eventually, free_port, main
 from harness.servers import environment
 
 LINES = ["enabled capabilities for version", "published", "ready to serve client requests"]
@@ -109,9 +109,34 @@ def addresses(report, programs, folder):
         report.check(got.stdout == value + b"\n", "10 MB are one request where that is allowed", put.stderr.decode()[:500])
 
 
+def wrong_combinations(report: Report, program: str, folder: str) -> None:
+    """What etcd refuses keeps a new member from starting, but not one that has its data."""
+    port, peer = free_port(), f"http://127.0.0.1:{free_port()}"
+    common = ["--listen-client-urls", f"http://127.0.0.1:{port}", "--listen-peer-urls", peer]
+    old, new = os.path.join(folder, "existing"), os.path.join(folder, "never")
+    with Started(program, folder, *common, "--data-dir", old) as server:
+        server.stop()
+    for flag, advice in [
+        # An empty label: no name server is asked for it.
+        ("--listen-peer-urls=http://no..name:2380", "use an address of this machine"),
+        ("--advertise-client-urls=foo", "give the URL that clients reach"),
+        ("--initial-cluster-state=bogus", "use existing to join"),
+        (f"--initial-cluster=other={peer}", "set --name to one of"),
+        (f"--initial-cluster=default={peer}", "give both the same URLs"),
+        ("--auth-token=bogus", "use simple"),
+    ]:
+        refused(report, program, folder, [*common, "--data-dir", new, flag], 1, advice)
+        with Started(program, folder, *common, "--data-dir", old, flag) as server:
+            warned = any(" warn " in line and advice in line for line in server.log().splitlines())
+            report.check(warned and get(port, "/health") == 200, "… and an existing member serves, with a warning", server.log())
+    report.check(not os.path.exists(new), "none of these refusals leaves a directory")
+    refused(report, program, folder, [*common, "--data-dir", old, "--auth-token=jwt"], 1, "invalid auth options")
+
+
 def run(report, programs, folder, options, rng):
     program = os.path.abspath(programs.server)
     addresses(report, programs, folder)
+    wrong_combinations(report, program, folder)
     refused(report, program, folder, ["--bogus-thing"], 2, "flag provided but not defined: -bogus-thing", "Usage:")
     refused(report, program, folder, ["--data-dri=x"], 2, "did you mean --data-dir?")
     refused(report, program, folder, ["--max-txn-ops", "x"], 2, 'invalid value "x" for flag -max-txn-ops: parse error')

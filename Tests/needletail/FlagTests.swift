@@ -90,7 +90,7 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
   @Test func whatCannotBeKeptIsRefused() {
     for (words, part) in [
       (["--initial-cluster", "a=http://x:2380,b=http://x:2380"], "duplicate url"),
-      (["--listen-peer-urls", "http://name:2380"], "expected IP"),
+      (["--listen-peer-urls", "name"], "neither http"),
       (["--listen-client-urls", "https://127.0.0.1:2379"], "TLS"), (["--proxy", "on"], "proxy"),
       (["--discovery-srv", "example.org", "--initial-cluster", "a=http://h:1"], "Choose one of"),
       (["--experimental-enable-v2v3", "/v2"], "v2"),

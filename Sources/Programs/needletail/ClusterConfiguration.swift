@@ -22,7 +22,7 @@ struct ClusterConfiguration {
   let forcesNewCluster: Bool
   let comparison: ComparisonOptions
   /// What would keep a new member from starting; one that has its data starts all the same.
-  let objection: String?
+  let objections: [String]
 
   static let standardListener = ListenAddress.tcp(host: "localhost", port: 2380)
 
@@ -52,8 +52,20 @@ struct ClusterConfiguration {
     forcesNewCluster = flags.isOn("force-new-cluster")
     comparison = try ClusterConfiguration.comparison(flags)
     catchUpEntries = UInt64(try flags.integer("snapshot-catchup-entries", in: 1...1 << 30) ?? 100_000)
-    let badURL = (flags.list("advertise-client-urls") ?? []).first { !PeerURL.isOne($0) && !$0.hasPrefix("unix") }
-    objection = badURL.map { "--advertise-client-urls: '\($0)' is not http://host:port" } ?? plan.objection
+    objections = ClusterConfiguration.objections(flags, listenAddresses ?? []) + [plan.objection].compactMap { $0 }
+  }
+
+  private static func objections(_ flags: FlagValues, _ listeners: [ListenURL]) -> [String] {
+    var found = listeners.filter(\.hasHostName).map {
+      "--listen-peer-urls: expected IP in URL for binding (\($0.texts[0])): use an address of this machine, or 0.0.0.0"
+    }
+    for url in flags.list("advertise-client-urls") ?? [] where !PeerURL.isOne(url) && !url.hasPrefix("unix") {
+      found.append("--advertise-client-urls: '\(url)' is not http://host:port: give the URL that clients reach")
+    }
+    if let state = flags["initial-cluster-state"], state != "new", state != "existing" {
+      found.append("--initial-cluster-state is one of new, existing, not '\(state)': use existing to join a cluster")
+    }
+    return found
   }
 
   private static func comparison(_ flags: FlagValues) throws(FlagError) -> ComparisonOptions {
@@ -69,11 +81,8 @@ struct ClusterConfiguration {
     guard let urls else { return nil }
     var addresses: [ListenURL] = []
     for url in urls {
-      guard let address = ListenURL(url), case .tcp(let host, _) = address.address else {
+      guard let address = ListenURL(url), case .tcp = address.address else {
         throw FlagError(description: "--listen-peer-urls: '\(url)' is neither http://host:port nor https://host:port")
-      }
-      guard isNumeric(host) else {
-        throw FlagError(description: "--listen-peer-urls: expected IP in URL for binding (\(url))")
       }
       guard !addresses.contains(where: { $0.address == address.address && $0.mode != address.mode }) else {
         throw FlagError(
@@ -83,9 +92,12 @@ struct ClusterConfiguration {
     }
     return addresses
   }
+}
 
+extension ListenURL {
   /// etcd binds to addresses alone, since a name may become another's.
-  private static func isNumeric(_ host: String) -> Bool {
-    host.isEmpty || host == "localhost" || host.contains(":") || host.allSatisfy { $0.isNumber || $0 == "." }
+  var hasHostName: Bool {
+    guard case .tcp(let host, _) = address else { return false }
+    return host != "localhost" && !host.contains(":") && !host.allSatisfy { $0.isNumber || $0 == "." }
   }
 }

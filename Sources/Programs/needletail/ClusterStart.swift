@@ -22,11 +22,11 @@ struct ClusterStart {
     var plan = cluster.plan
     plan.clientURLs = clientURLs
     guard !DataDirectory.isMade(configuration.dataDirectory) else {
-      if let objection = cluster.objection { logger.warning("\(objection)") }
+      for objection in configuration.objections { logger.warning("\(objection)") }
       return plan
     }
     try discover(&plan)
-    if let objection = cluster.objection ?? plan.objection { throw .cluster(JoinError(objection)) }
+    if let objection = configuration.objections.first ?? plan.objection { throw .cluster(JoinError(objection)) }
     guard cluster.joins else { return plan }
     let others = ClusterStart.otherURLs(plan)
     guard !others.isEmpty else { throw .recovery(.nothingToJoin(path: configuration.dataDirectory)) }
@@ -77,16 +77,24 @@ struct ClusterStart {
       }
     }
     var sockets: [PeerListener] = []
+    var served: [String] = []
     for url in addresses {
       do throws(ReactorError) {
         sockets += try url.address.listen().map { PeerListener($0, isSecure: url.mode == .tls) }
+        served += url.texts
       } catch {
+        // Only a member that has its data may start with a name, and it is not kept from its clients for that.
+        if url.hasHostName {
+          logger.warning("other members can't reach this one at \(url.texts[0])", metadata: ["why": "\(error)"])
+          continue
+        }
         for socket in sockets { close(socket.descriptor) }
         throw .listen(error)
       }
     }
-    logger.info(
-      "serving peer traffic", metadata: ["address": "\(addresses.flatMap(\.texts).joined(separator: ","))"])
+    if !served.isEmpty {
+      logger.info("serving peer traffic", metadata: ["address": "\(served.joined(separator: ","))"])
+    }
     return sockets
   }
 }

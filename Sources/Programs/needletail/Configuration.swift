@@ -21,6 +21,8 @@ struct Configuration {
   /// Nil: the client addresses.
   let advertisedURLs: [String]?
   let cluster: ClusterConfiguration
+  /// What keeps a new member from starting. One that has its data may have run with it for long, and is only warned.
+  let objections: [String]
   let log: LogConfiguration
   let http: HTTPOptions
   let http2: HTTP2Limits
@@ -67,9 +69,9 @@ struct Configuration {
       flags,
       urls: clientAddresses.map { ("listen-client-urls", $0) } + httpAddresses.map { ("listen-client-http-urls", $0) }
         + metricsAddresses.map { ("listen-metrics-urls", $0) })
-    users = try UserConfiguration(flags)
+    var objections: [String] = []
+    users = try Configuration.users(flags, &objections)
     advertisedURLs = flags.list("advertise-client-urls")
-    _ = try flags.choice("initial-cluster-state", ClusterState.self)
     log = try LogConfiguration(flags)
     http = try Configuration.http(flags)
     txnOperationsMax = try flags.integer("max-txn-ops", in: 1...1 << 20) ?? 128
@@ -88,6 +90,7 @@ struct Configuration {
     requestTimeout_ms = 5_000 + 2 * election.timeout_ms
     cluster = try ClusterConfiguration(
       flags, name: name, heartbeat_ms: election.heartbeat_ms, election_ms: election.timeout_ms)
+    self.objections = objections + cluster.objections
     reactors = try flags.integer("reactors", in: 1...64) ?? min(Processors.count, 4)
     reactorKind = try flags.choice("reactor", ReactorKind.self) ?? .auto
     walPath = try flags.choice("wal-io", WALOptions.Path.self) ?? .auto
@@ -120,6 +123,15 @@ struct Configuration {
   static let bufferBytesMin = 16 << 20
   static let clientBufferBytesMax = 512 << 20
   static let watchBufferBytesMax = 256 << 20
+
+  private static func users(_ flags: FlagValues, _ objections: inout [String]) throws(FlagError) -> UserConfiguration {
+    do { return try UserConfiguration(flags) } catch {
+      // Whoever asks for signed tokens must not get others.
+      guard flags["auth-token"]?.hasPrefix("jwt") == false else { throw error }
+      objections.append("\(error.description): use simple, which is the default, or jwt")
+      return try UserConfiguration(flags.without("auth-token"))
+    }
+  }
 
   private static func addresses(_ flag: String, _ text: String?) throws(FlagError) -> [ListenURL]? {
     guard let text else { return nil }
@@ -215,10 +227,6 @@ struct Configuration {
 
 private enum HeadSearch: String, CaseIterable {
   case auto, scalar
-}
-
-private enum ClusterState: String, CaseIterable {
-  case new, existing
 }
 
 extension ListenAddress {

@@ -25,7 +25,8 @@ package struct ClusterPlan: Sendable, Equatable {
 
   package init() {}
 
-  private var everybody: [Founder] {
+  /// The founders, also where this member is the only one.
+  package var everybody: [Founder] {
     founders.isEmpty ? [Founder(name: name, peerURLs: peerURLs)] : founders
   }
 
@@ -66,11 +67,12 @@ package struct ClusterPlan: Sendable, Equatable {
     }
     guard !founders.isEmpty else { return nil }
     guard let own = founders.first(where: { $0.name == name }) else {
-      return "couldn't find local name \"\(name)\" in the initial cluster configuration"
+      return "couldn't find local name \"\(name)\" in the initial cluster configuration: "
+        + "set --name to one of the names in --initial-cluster"
     }
     guard Set(own.peerURLs) != Set(peerURLs) else { return nil }
     return "--initial-cluster has \(name)=\(own.peerURLs.joined(separator: ",")) but missing from "
-      + "--initial-advertise-peer-urls=\(peerURLs.joined(separator: ","))"
+      + "--initial-advertise-peer-urls=\(peerURLs.joined(separator: ",")): give both the same URLs"
   }
 }
 

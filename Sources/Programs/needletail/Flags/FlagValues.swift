@@ -22,6 +22,13 @@ struct FlagValues {
 
   subscript(name: String) -> String? { values[name] }
 
+  /// As if that flag had not been given.
+  func without(_ name: String) -> FlagValues {
+    var rest = self
+    rest.values[name] = nil
+    return rest
+  }
+
   /// `arguments` without the program's name; `environment` is all variables; `load` reads a configuration file's text.
   init(
     _ arguments: [String], environment: [String: String], table: FlagTable,
