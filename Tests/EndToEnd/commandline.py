@@ -177,12 +177,17 @@ def snapshots(report, client, folder):
     report.check(b'"Keys" : 5\n' in done.stdout, "snapshot status counts versions", done)
     done = client("snapshot", "restore", path, "--data-dir", data, "--skip-hash-check", "--wal-dir", data + "-wal")
     report.check(done.returncode == 0, "snapshot restore takes etcdctl's flags", done)
+    report.check(b"added member default [http://localhost:2380]" in done.stderr, "… and names the members", done)
     with open(path, "r+b") as file:
         file.seek(-40, os.SEEK_END)
         file.write(b"damage")
     done = client("snapshot", "restore", path, "--data-dir", data + "-2")
     told = re.search(rb"expected sha256 \w{64}, got \w{64}", done.stderr)
     report.check(done.returncode == 1 and told, "snapshot restore of a damaged file", done)
+    with open(path, "r+b") as file:
+        file.write(bytes(512))
+    done = client("snapshot", "restore", path, "--data-dir", data + "-2")
+    report.check(done.returncode == 1 and b"expected sha256" in done.stderr, "… and of one whose start is damaged", done)
 
 
 def run(report, programs, folder, options, rng):

@@ -1,5 +1,6 @@
 // snapshot restore: a server's data directory of a snapshot file.
 
+import Glibc
 import NeedletailReplica
 import NeedletailSnapshot
 
@@ -14,7 +15,7 @@ extension Command {
       killed leaves DIR.restoring-…, which can be removed.
 
       FILE may be a snapshot of etcd 3.4 to 3.6: keys, revisions, versions, leases and what the file has of the history
-      are as they were. Users and roles are not taken over. With --skip-hash-check it may also be a stopped etcd's
+      are as they were, and so are users and roles. With --skip-hash-check it may also be a stopped etcd's
       database, member/snap/db.
       """,
     flags: [
@@ -44,13 +45,28 @@ extension Command {
       }
     } catch {
       bar.end()
-      guard case .snapshot(.damaged) = error, let digest = try? FileDigest(path), digest.expected != digest.found else {
-        throw Failure.message("\(error)")
-      }
-      throw Failure.message("\(digest.difference): \(error)")
+      throw failure(error, path)
     }
     bar.end()
+    // etcdctl's words, which scripts look for.
+    for member in options.cluster.everybody {
+      StandardError.write("added member \(member.name) [\(member.peerURLs.joined(separator: " "))]\n")
+    }
     StandardOutput.write("Snapshot of revision \(revision) restored to \(directory)\n")
+  }
+
+  private static func failure(_ error: RecoveryError, _ path: String) -> Failure {
+    switch error {
+    // A snapshot whose first bytes are damaged looks like any other file. A device may have no end to read to.
+    case .snapshot(.damaged), .snapshot(.notASnapshot):
+      var file = stat()
+      guard stat(path, &file) == 0, file.st_mode & S_IFMT == S_IFREG, let digest = try? FileDigest(path),
+        digest.expected != digest.found
+      else { break }
+      return .message("\(digest.difference): \(error)")
+    default: break
+    }
+    return .message("\(error)")
   }
 
   private static func restoreOptions(_ line: ParsedLine) throws(Failure) -> RestoreOptions {
