@@ -236,7 +236,8 @@ let package = Package(
       path: "Tests/Transport",
       swiftSettings: settings),
     .testTarget(
-      name: "ClientTests", dependencies: ["NeedletailClient", "NeedletailTransport", "FakeServer", "TestSupport"],
+      name: "ClientTests",
+      dependencies: ["NeedletailClient", "NeedletailMessages", "NeedletailTransport", "FakeServer", "TestSupport"],
       path: "Tests/Client", swiftSettings: settings),
     .testTarget(
       name: "needletailctlTests",

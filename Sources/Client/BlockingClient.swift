@@ -100,6 +100,14 @@ package final class BlockingClient {
     return answers
   }
 
+  /// The endpoints, a healthy one first: for work that needs a connection of its own.
+  package func rankedEndpoints() -> [Endpoint] {
+    var ranked: [Endpoint] = []
+    dispatcher.rankEndpoints(isSerializable: false, deadline: deadline) { ranked = $0 }
+    while ranked.isEmpty { dispatcher.step(until: .never) }
+    return ranked
+  }
+
   var deadline: Instant { timeout.map { Instant.now + $0 } ?? .never }
 
   func call(_ method: Method, _ body: [UInt8], _ kind: Operation.Kind) throws(ClientError) -> [UInt8] {

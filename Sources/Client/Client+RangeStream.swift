@@ -50,11 +50,16 @@ extension Client {
   ///     for try await pairs in client.rangeStream(RangeRequest(.prefix(key))) { … }
   public func rangeStream(_ request: RangeRequest) -> RangePieces {
     let channel = BoundedChannel<[KeyValue]>(bytesMax: 1 << 20)
-    let download = RangeDownload(
-      endpoints, request, timeout: timeout, dialTimeout: dialTimeout, first: Int.random(in: endpoints.indices))
-    if !RangeThread.start(download, channel) {
-      channel.finish(throwing: ClientError.unreachable("no thread is to be had"))
+    let start: @Sendable ([Endpoint]) -> Void = { [timeout, dialTimeout] endpoints in
+      if !RangeThread.start(RangeDownload(endpoints, request, timeout: timeout, dialTimeout: dialTimeout), channel) {
+        channel.finish(throwing: ClientError.unreachable("no thread is to be had"))
+      }
     }
+    let deadline = Instant.now + timeout
+    let isTaken = driver.run {
+      $0.dispatcher.rankEndpoints(isSerializable: request.serializable, deadline: deadline, start)
+    }
+    if !isTaken { start(endpoints) }
     return RangePieces(RangeHandle(channel))
   }
 }

@@ -14,7 +14,7 @@ import NeedletailThreads
 ///     try await client.put("greeting", "hello")
 ///     let pair = try await client.get("greeting")
 ///
-/// Calls may be made from any task, many at once. Requests go round-robin over the endpoints; reads are tried again
+/// Calls may be made from any task, many at once. Requests go round-robin over the healthy endpoints; reads are tried again
 /// elsewhere when a server is unavailable, writes only when they were surely not executed.
 public final class Client: Sendable {
   let driver: ClientDriver
@@ -29,7 +29,7 @@ public final class Client: Sendable {
   public convenience init(
     endpoints: [Endpoint], timeout: Duration = .seconds(5), dialTimeout: Duration = .seconds(2)
   ) throws(ClientError) {
-    try self.init(secured: endpoints, timeout, dialTimeout)
+    try self.init(endpoints: endpoints, routing: Routing(), timeout: timeout, dialTimeout: dialTimeout)
   }
 
   /// The same with connections that are secured by TLS, but for endpoints that begin with `http://`.
@@ -39,11 +39,8 @@ public final class Client: Sendable {
     endpoints: [Endpoint], security: TLSConfiguration, timeout: Duration = .seconds(5),
     dialTimeout: Duration = .seconds(2)
   ) throws(ClientError) {
-    let made: ClientSecurity
-    do throws(TLSFileError) {
-      made = try ClientSecurity(security, flags: ("authorities", "certificate", "key"))
-    } catch { throw .unreachable(error.description) }
-    try self.init(secured: endpoints.map { $0.secured(by: made) }, timeout, dialTimeout)
+    try self.init(
+      endpoints: endpoints, routing: Routing(), security: security, timeout: timeout, dialTimeout: dialTimeout)
   }
 
   /// The same for servers that ask for users. With `security`, connections are secured by TLS.
@@ -54,18 +51,30 @@ public final class Client: Sendable {
     endpoints: [Endpoint], credentials: Credentials, security: TLSConfiguration? = nil, timeout: Duration = .seconds(5),
     dialTimeout: Duration = .seconds(2)
   ) throws(ClientError) {
-    let identity = ClientIdentity(credentials)
-    let endpoints = endpoints.map { $0.called(by: identity) }
-    if let security {
-      try self.init(endpoints: endpoints, security: security, timeout: timeout, dialTimeout: dialTimeout)
-    } else {
-      try self.init(endpoints: endpoints, timeout: timeout, dialTimeout: dialTimeout)
-    }
+    try self.init(
+      endpoints: endpoints, routing: Routing(), credentials: credentials, security: security, timeout: timeout,
+      dialTimeout: dialTimeout)
   }
 
-  private init(secured endpoints: [Endpoint], _ timeout: Duration, _ dialTimeout: Duration) throws(ClientError) {
+  /// The same with a say in which member gets which request.
+  public init(
+    endpoints: [Endpoint], routing: Routing, credentials: Credentials? = nil, security: TLSConfiguration? = nil,
+    timeout: Duration = .seconds(5), dialTimeout: Duration = .seconds(2)
+  ) throws(ClientError) {
+    var endpoints = endpoints
+    if let credentials {
+      let identity = ClientIdentity(credentials)
+      endpoints = endpoints.map { $0.called(by: identity) }
+    }
+    if let security {
+      do throws(TLSFileError) {
+        let made = try ClientSecurity(security, flags: ("authorities", "certificate", "key"))
+        endpoints = endpoints.map { $0.secured(by: made) }
+      } catch { throw .unreachable(error.description) }
+    }
     guard !endpoints.isEmpty else { throw .unreachable("no endpoints are given") }
     var options = DispatcherOptions()
+    options.routing = routing
     options.dialTimeout = dialTimeout
     self.timeout = timeout
     self.dialTimeout = dialTimeout

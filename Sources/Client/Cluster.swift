@@ -23,8 +23,8 @@ extension Client {
 }
 
 extension BlockingClient {
-  package func members() throws(ClientError) -> MemberResponse {
-    let body = try call(.memberList, MemberListRequest(linearizable: true).encoded(), .read)
+  package func members(linearizable: Bool = true) throws(ClientError) -> MemberResponse {
+    let body = try call(.memberList, MemberListRequest(linearizable: linearizable).encoded(), .read)
     return try decode(body) { bytes throws(ProtoError) in try MemberResponse(bytes) }
   }
 

@@ -74,6 +74,8 @@ extension Dispatcher {
       if error.wantsLogin, !call.hasRenewedLogin, renewsLogin(at, call.frameEnd, now) {
         call.hasRenewedLogin = true
         openAgain(call, now)
+      } else if call.endpoint == nil, passesOverLearner(error, at) {
+        end(call, .disconnected(error.message), now)
       } else {
         end(call, .server(error), now)
       }
@@ -95,6 +97,15 @@ extension Dispatcher {
     slots[place.slot].streams[place.stream] = nil
     openAgain(call, now)
     return true
+  }
+
+  /// Ends a stream where it is, as if its connection were lost.
+  func move(_ call: StreamCall, because why: String, _ now: Instant) {
+    guard let place = call.place else { return }
+    slots[place.slot].connection?.endStream(place.stream, call.method)
+    slots[place.slot].streams[place.stream] = nil
+    call.place = nil
+    end(call, .disconnected(why), now)
   }
 
   private func openAgain(_ call: StreamCall, _ now: Instant) {

@@ -1,10 +1,10 @@
-// Sends operations to whichever server answers: round-robin, failover, retry. All rules of that are here, and nothing
-// of threads: whoever owns a dispatcher calls `submit`, and `step` again and again.
+// Sends operations to whichever server answers: round-robin, failover, retry. It knows nothing of
+// threads: whoever owns a dispatcher calls `submit`, and `step` again and again.
 //
 // The rules are those of etcd's client. Reads go again, to another server, when one is unavailable. A write goes again
-// only when it was surely not executed: the end of its frame has not left this process, or what answered was no server of
-// ours. Otherwise its caller is told that the outcome is unknown. What was refused for its token had no effect: it goes again
-// once, after a login.
+// only when it was surely not executed: the end of its frame has not left this process, or what answered was a learner or
+// no server of ours. Otherwise its caller is told that the outcome is unknown. What was refused for its token had no effect:
+// it goes again once, after a login.
 
 import Glibc
 import NeedletailMessages
@@ -19,6 +19,11 @@ package struct DispatcherOptions: Sendable {
   package var longestPause = Duration.seconds(1)
   /// Endpoint to begin with; nil = any, so that many clients spread.
   package var startIndex: Int?
+  /// False: requests stay with one endpoint as long as it is healthy.
+  package var takesTurns = true
+  /// How often servers are asked for their status; nil = never, and each that was given counts as healthy.
+  package var checkInterval: Duration? = .seconds(1)
+  package var routing = Routing()
 
   package init() {}
 }
@@ -34,13 +39,24 @@ package final class Dispatcher {
     var lastFailure: ClientError?
     var inFlight: [UInt32: Operation] = [:]
     var streams: [UInt32: StreamCall] = [:]
+    var health = EndpointHealth()
+    /// False where the cluster was asked for its members, and did not name this address.
+    var isListed = true
 
     var isOpen: Bool { connection?.isReady ?? false }
   }
 
-  private let options: DispatcherOptions
+  let options: DispatcherOptions
   var slots: [Slot]
-  private var turn: Int
+  /// The first slots are the caller's endpoints.
+  let givenCount: Int
+  var turn: Int
+  /// When health is checked next, and whether an operation came since the last time.
+  var checkAt = Instant(nanoseconds: 0)
+  var wasUsed = false
+  /// When the members are asked for next, and the cluster that they belong to.
+  var syncAt: Instant
+  var clusterID: UInt64?
   private var waiting: [Operation] = []
   var waitingStreams: [StreamCall] = []
   /// No operation's time runs out before this. May lie too early, never too late.
@@ -53,6 +69,8 @@ package final class Dispatcher {
     precondition(!endpoints.isEmpty, "a dispatcher needs an endpoint")
     self.options = options
     slots = endpoints.map { Slot(endpoint: $0) }
+    givenCount = endpoints.count
+    syncAt = options.routing.syncEvery == nil ? .never : .now
     turn = (options.startIndex ?? Int.random(in: 0..<endpoints.count)) % endpoints.count
   }
 
@@ -60,6 +78,10 @@ package final class Dispatcher {
   package var pendingCount: Int { slots.reduce(waiting.count) { $0 + $1.inFlight.count } }
 
   package func submit(_ operation: Operation) {
+    if options.routing.hasPreference, operation.method == .range {
+      operation.isSerializable = operation.body.withUnsafeBytes { (try? RangeRequestView($0))?.serializable ?? false }
+    }
+    wasUsed = true
     operation.waitingSince = .now
     waiting.append(operation)
     nextExpiry = min(nextExpiry, operation.deadline)
@@ -69,6 +91,7 @@ package final class Dispatcher {
   package func step(until deadline: Instant, wake: Int32 = -1) {
     var now = Instant.now
     hasNews = false
+    syncMembers(now)
     expire(now)
     assign(now)
     var polls: [pollfd] = []
@@ -86,6 +109,7 @@ package final class Dispatcher {
       for (entry, at) in zip(polls, polled) where entry.revents != 0 { serve(at, entry.revents, now) }
     }
     dropSlowDials(now)
+    checkHealth(now)
     expire(now)
     assign(now)
   }
@@ -125,7 +149,7 @@ package final class Dispatcher {
     for operation in candidates where !operation.isFinished {
       if operation.notBefore > now {
         stillWaiting.append(operation)
-      } else if let at = openSlot(endpoint: operation.endpoint, now) {
+      } else if let at = openSlot(endpoint: operation.endpoint, for: operation, now) {
         if isTooEarly(operation, at) { stillWaiting.append(operation) } else { send(operation, at, now) }
       } else if let why = unreachable(endpoint: operation.endpoint, since: operation.waitingSince, now) {
         finish(operation, .failure(why))
@@ -140,29 +164,10 @@ package final class Dispatcher {
     }
   }
 
-  /// The next open connection in turn. Starts to connect where that serves this operation or the next ones.
-  func openSlot(endpoint: Int?, _ now: Instant) -> Int? {
-    if let at = endpoint {
-      if slots[at].connection == nil { dial(at, now) }
-      return slots[at].isOpen ? at : nil
-    }
-    let order = slots.indices.map { (turn + $0) % slots.count }
-    guard let open = order.first(where: { slots[$0].isOpen }) else {
-      let dialing = order.filter { slots[$0].connection != nil }
-      if dialing.allSatisfy({ slots[$0].dialedAt + options.patience <= now }) {
-        for at in order where slots[at].connection == nil && dial(at, now) { break }
-      }
-      return nil
-    }
-    // Whoever was skipped because it is not connected gets its connection now, for a later turn.
-    if order[0] != open { dial(order[0], now) }
-    turn = (order[0] + 1) % slots.count
-    return open
-  }
-
   @discardableResult
-  private func dial(_ at: Int, _ now: Instant) -> Bool {
-    guard slots[at].connection == nil, slots[at].retryAt <= now else { return false }
+  func dial(_ at: Int, _ now: Instant) -> Bool {
+    guard slots[at].connection == nil, slots[at].retryAt <= now, !isRetired(at) else { return false }
+    slots[at].health = EndpointHealth()
     slots[at].dialedAt = now
     do {
       slots[at].connection = try ClientConnection(to: slots[at].endpoint)
@@ -190,6 +195,7 @@ package final class Dispatcher {
       connection.submit(operation.method, encoded: $0, deadlineMS: left)
     }
     operation.frameEnd = connection.submittedBytes
+    operation.slot = at
     operation.attempts += 1
     slots[at].inFlight[stream] = operation
   }
@@ -197,7 +203,7 @@ package final class Dispatcher {
   /// Why an operation has waited long enough for a server, or nil if it shall go on waiting.
   func unreachable(endpoint: Int?, since: Instant, _ now: Instant) -> ClientError? {
     guard since + options.dialTimeout <= now else { return nil }
-    let tried = endpoint.map { [slots[$0]] } ?? slots
+    let tried = endpoint.map { [slots[$0]] } ?? slots.indices.filter { !isRetired($0) }.map { slots[$0] }
     var whys: [String] = []
     for slot in tried {
       guard slot.connection == nil, let failure = slot.lastFailure else { return nil }
@@ -210,6 +216,8 @@ package final class Dispatcher {
 
   private func serve(_ at: Int, _ events: Int16, _ now: Instant) {
     guard let connection = slots[at].connection else { return }
+    // A probe's answer may be queued behind a large one: any bytes show that the server is there.
+    if events & Int16(POLLIN) != 0 { slots[at].health.silentChecks = 0 }
     var failure: ClientError?
     do { try connection.advance(events) } catch { failure = error }
     // Whatever arrived before the end of a connection still counts.
@@ -224,16 +232,21 @@ package final class Dispatcher {
   private func take(_ answer: Answer, _ at: Int, _ now: Instant) {
     slots[at].failuresInRow = 0
     slots[at].lastFailure = nil
-    if takeForStream(answer, at, now) { return }
+    defer { if answer.code == .unavailable { slots[at].health.wasUnavailable = true } }
+    if takeForProbe(answer, at, now) || takeForStream(answer, at, now) { return }
     // The answer to an operation whose time ran out has no taker any more.
     guard let operation = slots[at].inFlight.removeValue(forKey: answer.stream) else { return }
     guard let error = answer.error else { return finish(operation, .success([UInt8](answer.body))) }
     if error.wantsLogin, !operation.hasRenewedLogin, renewsLogin(at, operation.frameEnd, now) {
       operation.hasRenewedLogin = true
       retry(operation, after: .zero, now)
-    } else if error.code == .unavailable && operation.kind == .read {
+    } else if error.code == .unavailable && operation.kind == .read
+      || operation.endpoint == nil && passesOverLearner(error, at)
+    {
       operation.lastFailure = error.message
-      retry(operation, after: pause(operation.attempts), now)
+      // Varied, so that the clients of a server that failed don't all come back at once.
+      let pause = min(options.longestPause, options.firstPause * operation.attempts) * Double.random(in: 0.9...1.1)
+      retry(operation, after: pause, now)
     } else if error.code == .deadlineExceeded {
       // The server's clock was a little ahead of ours.
       finish(operation, .failure(.deadlineExceeded(operation.lastFailure)))
@@ -264,7 +277,7 @@ package final class Dispatcher {
       }
     }
     loseStreams(at, error, now)
-    if case .server = error { refuse(at, error, now) }
+    if case .server(let refusal) = error { refuse(at, refusal, now) }
   }
 
   /// Whether a request that was refused for its token can be made again after a login, which is under way then.
@@ -276,8 +289,9 @@ package final class Dispatcher {
   }
 
   /// The login was refused, and would be again: who waits for this server, or for any while none is open, is told.
-  private func refuse(_ at: Int, _ error: ClientError, _ now: Instant) {
-    let isOnly = !slots.contains(where: \.isOpen)
+  private func refuse(_ at: Int, _ refusal: StatusError, _ now: Instant) {
+    let error = ClientError.server(refusal)
+    let isOnly = !slots.contains(where: \.isOpen) && !passesOverLearner(refusal, at)
     func isRefused(_ endpoint: Int?) -> Bool { endpoint.map { $0 == at } ?? isOnly }
     let operations = waiting.filter { isRefused($0.endpoint) }
     waiting.removeAll { isRefused($0.endpoint) }
@@ -285,7 +299,7 @@ package final class Dispatcher {
     refuseStreams(error, now, where: isRefused)
   }
 
-  private func retry(_ operation: Operation, after pause: Duration, _ now: Instant) {
+  func retry(_ operation: Operation, after pause: Duration, _ now: Instant) {
     operation.waitingSince = now
     operation.notBefore = now + pause
     waiting.append(operation)
@@ -342,7 +356,7 @@ package final class Dispatcher {
 
   /// When there is something to do even if no socket says so.
   private func nextEvent(_ now: Instant) -> Instant {
-    var next = nextExpiry
+    var next = min(nextExpiry, nextCheck, syncAt)
     for slot in slots where slot.connection?.state == .connecting {
       next = min(next, slot.dialedAt + options.dialTimeout)
     }

@@ -25,6 +25,10 @@ package final class Operation {
   var waitingSince = Instant.now
   var notBefore = Instant(nanoseconds: 0)
   var attempts = 0
+  /// Any member may answer from what it has.
+  var isSerializable = false
+  /// Where it was sent last.
+  var slot: Int?
   /// While in flight: the connection's `submittedBytes` at the end of the request.
   var frameEnd: UInt64 = 0
   /// It was refused for its token once, and has been made again.

@@ -12,19 +12,18 @@ struct RangeDownload {
   private let timeout: Duration?
   private let dialTimeout: Duration
   private var request: RangeRequest
-  private var at: Int
+  private var at = 0
   /// What the first answer said: of the whole range.
   private var total: RangeResponse?
   private var given: Int64 = 0
   private var failuresInRow = 0
 
   /// - Parameter timeout: for each piece.
-  init(_ endpoints: [Endpoint], _ request: RangeRequest, timeout: Duration?, dialTimeout: Duration, first: Int) {
+  init(_ endpoints: [Endpoint], _ request: RangeRequest, timeout: Duration?, dialTimeout: Duration) {
     self.endpoints = endpoints
     self.request = request
     self.timeout = timeout
     self.dialTimeout = dialTimeout
-    at = first % endpoints.count
   }
 
   private enum Step {
@@ -53,6 +52,9 @@ struct RangeDownload {
   private func passes(_ error: ClientError) -> Bool {
     switch error {
     case .disconnected, .unreachable, .outcomeUnknown: true
+    case .server(.notForLearners): true
+    // This member is behind the one where the reading began.
+    case .server(.futureRevision): total != nil
     case .server(let status):
       status.code == .unavailable || status.wantsLogin && endpoints[at].identity?.canLogIn == true
     default: false
@@ -150,8 +152,7 @@ extension BlockingClient {
   /// bounds is each piece, not the whole.
   @discardableResult
   package func readRange(_ request: RangeRequest, _ take: ([KeyValue]) -> Bool) throws(ClientError) -> RangeResponse? {
-    var download = RangeDownload(
-      endpoints, request, timeout: timeout, dialTimeout: dialTimeout, first: Int.random(in: endpoints.indices))
+    var download = RangeDownload(rankedEndpoints(), request, timeout: timeout, dialTimeout: dialTimeout)
     return try download.run(take)
   }
 }

@@ -10,6 +10,8 @@ private func makeClient(_ servers: [FakeServer], timeout: Duration = .seconds(20
   options.dialTimeout = .milliseconds(300)
   options.patience = .milliseconds(50)
   options.startIndex = 0
+  // These servers fail every request: a check of their health would keep the calls away that are to meet the failure.
+  options.checkInterval = nil
   return BlockingClient(servers.map(\.endpoint), timeout: timeout, options: options)
 }
 
@@ -129,6 +131,7 @@ private func put(_ key: String, _ value: String) -> PutRequest { PutRequest(key:
     var options = DispatcherOptions()
     options.startIndex = 0
     options.dialTimeout = .milliseconds(300)
+    options.checkInterval = nil
     let dispatcher = Dispatcher([deaf.endpoint, alive.endpoint], options)
     let deadline = Instant.now + .seconds(20)
     // Connect to the deaf one first, so that all go there.

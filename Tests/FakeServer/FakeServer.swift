@@ -40,6 +40,8 @@ package final class FakeServer: @unchecked Sendable {
   private var requests: [Request] = []
   private var connections: [Int32] = []
   private var clientURL = "http://127.0.0.1:2379"
+  private var listed: [Member]?
+  private var editStatus: @Sendable (inout StatusResponse) -> Void = { _ in }
   private let alarms: [AlarmMember]
   private var isStopped = false
   private var isListenerClosed = false
@@ -86,6 +88,12 @@ package final class FakeServer: @unchecked Sendable {
 
   /// Where the one member that has started says that it is: for whoever is to go there.
   package func advertise(_ url: String) { locked { clientURL = url } }
+
+  /// The members that it names from now on.
+  package func list(_ members: [Member]) { locked { listed = members } }
+
+  /// Changes what it says of itself, which is otherwise what a leader says.
+  package func onStatus(_ edit: @escaping @Sendable (inout StatusResponse) -> Void) { locked { editStatus = edit } }
 
   /// Who may call, and with which tokens. As it starts, anybody.
   @discardableResult
@@ -381,7 +389,7 @@ package final class FakeServer: @unchecked Sendable {
     other.id = 0xF1
     other.peerURLs = ["http://127.0.0.1:2381"]
     other.isLearner = true
-    answer.members = [one, other]
+    answer.members = listed ?? [one, other]
     return answer
   }
 
@@ -448,6 +456,7 @@ package final class FakeServer: @unchecked Sendable {
     response.raftTerm = 2
     response.raftAppliedIndex = 23
     response.dbSizeInUse = 16_384
+    editStatus(&response)
     return response
   }
 

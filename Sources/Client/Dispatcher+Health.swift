@@ -1,0 +1,69 @@
+// Checking on servers. One that is frozen or cut off from its cluster keeps its connections open, so only asking finds it
+// out. A client with one endpoint has no choice to make, and an idle one no need: neither asks.
+
+import NeedletailMessages
+
+extension Dispatcher {
+  var checksHealth: Bool { slots.count > 1 && options.checkInterval != nil }
+
+  var nextCheck: Instant {
+    guard checksHealth else { return .never }
+    let hasStreams = !waitingStreams.isEmpty || slots.contains { !$0.streams.isEmpty }
+    return wasUsed || hasStreams || pendingCount > 0 ? checkAt : .never
+  }
+
+  func checkHealth(_ now: Instant) {
+    guard checksHealth, let interval = options.checkInterval else { return }
+    if nextCheck <= now {
+      checkAt = now + interval
+      wasUsed = false
+      for at in slots.indices where slots[at].connection != nil { check(at, now) }
+    }
+    for at in slots.indices where slots[at].health.standing == nil { probe(at) }
+  }
+
+  private func check(_ at: Int, _ now: Instant) {
+    if slots[at].health.probe != nil || !slots[at].isOpen { slots[at].health.silentChecks += 1 }
+    if slots[at].health.isCutOff || isRetired(at) { leave(at, now) }
+    if isRetired(at), slots[at].inFlight.isEmpty, slots[at].streams.isEmpty { slots[at].connection = nil }
+    probe(at)
+  }
+
+  private func probe(_ at: Int) {
+    guard let connection = slots[at].connection, connection.isReady, slots[at].health.probe == nil else { return }
+    let stream = connection.submit(.status, encoded: UnsafeRawBufferPointer(start: nil, count: 0))
+    slots[at].health.probe = (stream, connection.submittedBytes, .now)
+  }
+
+  /// False where the answer is to something else.
+  func takeForProbe(_ answer: Answer, _ at: Int, _ now: Instant) -> Bool {
+    guard let probe = slots[at].health.probe, probe.stream == answer.stream else { return false }
+    slots[at].health.answered(answer.error == nil ? try? StatusResponse(answer.body) : nil, after: now - probe.sentAt)
+    // A login that fails ends the connection, which a probe must not cost anybody's stream.
+    if answer.error?.wantsLogin == true, slots[at].streams.isEmpty { _ = renewsLogin(at, probe.frameEnd, now) }
+    return true
+  }
+
+  /// Moves reads and streams to a healthy server, once there is one. Writes stay: they may yet be executed.
+  private func leave(_ at: Int, _ now: Instant) {
+    let reads = slots[at].inFlight.filter { $0.value.kind == .read && $0.value.endpoint == nil }
+    let streams = slots[at].streams.values.filter { $0.endpoint == nil }
+    guard !reads.isEmpty || !streams.isEmpty else { return }
+    for other in slots.indices { dial(other, now) }
+    guard slots.indices.contains(where: { standing($0) ?? .silent <= .reserve }) else { return }
+    let why = "\(slots[at].endpoint) is cut off from its cluster"
+    for (stream, operation) in reads {
+      slots[at].inFlight[stream] = nil
+      operation.lastFailure = why
+      retry(operation, after: .zero, now)
+    }
+    for call in streams { move(call, because: why, now) }
+  }
+
+  /// Whether a refusal is a learner's, which executed nothing, and another endpoint may do better.
+  func passesOverLearner(_ error: StatusError, _ at: Int) -> Bool {
+    guard error == .notForLearners else { return false }
+    slots[at].health.isLearner = true
+    return slots.indices.contains { !isRetired($0) && !slots[$0].health.isLearner }
+  }
+}
