@@ -32,10 +32,10 @@ final class CheckDriver: @unchecked Sendable {
   func run(_ load: CheckLoad, prefix: [UInt8], keyBytes: Int, valueBytes: Int) throws(Failure) -> CheckReport {
     let started = Instant.now
     var threads: [Thread] = []
-    for _ in 0..<clients {
+    for number in 0..<clients {
       do {
         threads.append(
-          try Thread("client") { self.work(prefix, keyBytes: keyBytes, valueBytes: valueBytes) })
+          try Thread("client") { self.work(number, prefix, keyBytes: keyBytes, valueBytes: valueBytes) })
       } catch {
         end(threads)
         throw .message("\(error)")
@@ -103,8 +103,8 @@ final class CheckDriver: @unchecked Sendable {
     }
   }
 
-  private func work(_ prefix: [UInt8], keyBytes: Int, valueBytes: Int) {
-    let client = options.makeClient()
+  private func work(_ number: Int, _ prefix: [UInt8], keyBytes: Int, valueBytes: Int) {
+    let client = options.makeClient(number: number)
     var key = prefix + [UInt8](repeating: 0, count: keyBytes)
     let value = [UInt8](repeating: 0, count: valueBytes)
     while take() {

@@ -19,7 +19,7 @@ extension Command {
       Flag("print-value-only", "only write values when using the simple output format"),
       Flag("sort-by", value: "TARGET", "CREATE, KEY, MODIFY, VALUE or VERSION"),
       Flag("order", value: "ORDER", "ASCEND or DESCEND (ASCEND)"),
-      Flag("consistency", value: "l|s", "linearizable (l) or serializable (s) (l)"),
+      GetCommand.consistency,
     ]
   ) { line throws(Failure) in try GetCommand.run(line) }
 }
@@ -67,12 +67,18 @@ enum GetCommand {
     }
     request.sortOrder = try sortOrder(line.text("order") ?? "")
     request.sortTarget = try sortTarget(line.text("sort-by") ?? "")
+    request.serializable = try isSerializable(line)
+    return request
+  }
+
+  static let consistency = Flag("consistency", value: "l|s", "linearizable (l) or serializable (s) (l)")
+
+  static func isSerializable(_ line: ParsedLine) throws(Failure) -> Bool {
     switch line.text("consistency") ?? "l" {
-    case "l": request.serializable = false
-    case "s": request.serializable = true
+    case "l": return false
+    case "s": return true
     case let other: throw .feature("unknown consistency flag \"\(other)\"")
     }
-    return request
   }
 
   private static func sortOrder(_ text: String) throws(Failure) -> SortOrder {

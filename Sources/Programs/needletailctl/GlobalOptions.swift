@@ -99,12 +99,22 @@ struct GlobalOptions {
     return BlockingClient(endpoints, timeout: commandTimeout, options: options)
   }
 
+  /// One of many that share the endpoints evenly: it keeps to its own as long as that is healthy.
+  func makeClient(number: Int) -> BlockingClient {
+    var options = DispatcherOptions()
+    options.dialTimeout = dialTimeout
+    options.startIndex = number
+    options.takesTurns = false
+    return BlockingClient(endpoints, timeout: commandTimeout, options: options)
+  }
+
   /// A client of the endpoints that were given; with --cluster of all members that they know.
   func makeClient(forAll line: ParsedLine) throws(Failure) -> BlockingClient {
     let client = makeClient()
     guard line.isOn("cluster") else { return client }
     do {
-      let urls = try client.members().members.flatMap(\.clientURLs)
+      // A cluster without a leader is when people most need to look at its members.
+      let urls = try client.members(linearizable: false).members.flatMap(\.clientURLs)
       return makeClient(of: try Endpoint.list(urls.joined(separator: ",")), as: identity)
     } catch {
       throw .client(error)

@@ -53,12 +53,13 @@ enum LoadCommand {
     throw failure
   }
 
-  /// The first server that accepts. Goes on asking as long as a server may take to accept.
+  /// A healthy server, or else the first that accepts. Goes on asking as long as a server may take to accept.
   private static func connect(_ options: GlobalOptions) throws(Failure) -> ClientConnection {
     let start = Instant.now
+    let endpoints = options.makeClient().rankedEndpoints()
     while true {
       var whys: [String] = []
-      for endpoint in options.endpoints {
+      for endpoint in endpoints {
         do {
           return try ClientConnection.connect(to: endpoint, deadline: Instant.now + options.dialTimeout)
         } catch {

@@ -9,7 +9,8 @@ extension Command {
     details: """
       When --write-out is set to simple, this command prints out comma-separated member lists for each endpoint.
       The items in the lists are ID, Status, Name, Peer Addrs, Client Addrs, Is Learner.
-      """
+      """,
+    flags: [GetCommand.consistency]
   ) { line throws(Failure) in try MemberCommand.list(line) }
 
   private static let peerURLs = Flag(
@@ -49,8 +50,9 @@ enum MemberCommand {
   static func list(_ line: ParsedLine) throws(Failure) {
     let options = try GlobalOptions(line, protobuf: true)
     let client = options.makeClient()
+    let isSerializable = try GetCommand.isSerializable(line)
     do {
-      let answer = try client.members()
+      let answer = try client.members(linearizable: !isSerializable)
       if !options.showsMessage(of: client) { MemberOutput(format: options.format).list(answer) }
     } catch {
       throw .client(error)
