@@ -288,7 +288,8 @@ package final class ApplyThread: @unchecked Sendable {
 
   private func finish(_ part: inout ProposalList) {
     // Published: from here on a read sees it, so its answer may go out.
-    // The members first: whoever waited for this entry may ask for them.
+    // Tokens and members first: whoever waited for this entry may ask for them.
+    if !applier.logins.isEmpty { status.tokens.add(applier.logins) }
     if applier.hasChangedMembers { status.members.show(applier.members) }
     status.applied.store(part.lastIndex, ordering: .releasing)
     status.proposalsPending.wrappingSubtract(part.count, ordering: .relaxed)
@@ -297,7 +298,6 @@ package final class ApplyThread: @unchecked Sendable {
     do { if applier.hasChangedAlarms { try noteAlarms() } } catch { latch.fail("reading alarms: \(error)") }
     reports?.report(part.lastIndex, applier.memberChanges)
     if applier.hasChangedUsers { noteUsers() }
-    if !applier.logins.isEmpty { status.tokens.add(applier.logins) }
     // Before the answers: who has one finds the change on its way.
     feed?.published(applier)
     if let v2, !applier.v2Events.isEmpty { v2.applied(applier.v2Events) }
