@@ -1,4 +1,4 @@
-// Every call × what it may touch × who makes it × how it comes in, with and without an alarm. A call without a sample doesn't compile.
+// Every call × what it may touch × who makes it × how it comes in × each alarm. A call without a sample doesn't compile.
 import Foundation
 import NeedletailFrontend
 import NeedletailMVCC
@@ -11,6 +11,10 @@ import Testing
 
 private enum Who: String, CaseIterable {
   case nobody, bare, reader, writer, both, root
+}
+
+private enum RaisedAlarm: Int, CaseIterable {
+  case none, noSpace, corrupt
 }
 
 /// Who may make a call.
@@ -73,6 +77,8 @@ private func ranges() -> [Sample] {
     Sample(field(1, "m/1"), readers), Sample(field(1, "m") + field(2, "n"), readers), Sample(field(1, "x"), roots),
     Sample(field(1, "l"), roots), Sample(field(1, "n"), roots), Sample(field(1, "m") + field(2, "n\0"), roots),
     Sample(field(1, "m") + field(2, "\0"), roots), Sample(field(1, "\0") + field(2, "\0"), roots),
+    // That a revision is yet to come is told only to who may read.
+    Sample(field(1, "x") + [32, 0xff, 0xff, 0x7f], roots),
   ]
 }
 
@@ -157,7 +163,7 @@ private final class GuardedServer {
   let server: RunningServer
   private(set) var tokens: [Who: String] = [:]
 
-  init(isFull: Bool) throws {
+  init(alarm: RaisedAlarm) throws {
     server = try RunningServer(.auto) { $0.users.bcryptCost = 4 }
     let first = try UserSession(server)
     for (role, kind) in [("reading", Permission.Kind.read), ("writing", .write)] {
@@ -179,8 +185,9 @@ private final class GuardedServer {
     }
     #expect(try first.ask(.authEnable).status == 0)
     for who in Who.allCases where who != .nobody { tokens[who] = try first.become(who.rawValue, "secret") }
-    guard isFull else { return }
-    let request = AlarmRequest(.activate, AlarmMember(memberID: server.node.store.identity.memberID, alarm: 1))
+    guard alarm != .none else { return }
+    let request = AlarmRequest(
+      .activate, AlarmMember(memberID: server.node.store.identity.memberID, alarm: .init(alarm.rawValue)))
     #expect(try first.ask(.alarm, request).status == 0)
   }
 
@@ -203,7 +210,7 @@ private final class GuardedServer {
   }
 
   func json(_ rpc: RPC, _ body: [UInt8], _ who: Who) throws -> String? {
-    guard let path = rpc.row.paths.first, rpc != .observe, rpc != .watch, rpc != .snapshot,
+    guard let path = rpc.row.paths.first,
       let shape = MessageTable.services.message(rpc.row.request)
     else { return nil }
     var text = OutBuffer()
@@ -214,26 +221,25 @@ private final class GuardedServer {
     let head =
       "POST /v3/\(path) HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\(token)Content-Length: \(text.count)\r\n\r\n"
     try socket.send(Array(head.utf8) + Array(text.bytes))
-    return try socket.text()
+    // These last: their first line tells.
+    return rpc == .watch || rpc == .observe ? try socket.text(upTo: "}\n\r\n") : try socket.text()
   }
 }
 
 @Suite struct AccessMatrixTests {
-  @Test(arguments: [false, true]) func whoMayDoWhat(isFull: Bool) throws {
-    let guarded = try GuardedServer(isFull: isFull)
+  @Test(arguments: RaisedAlarm.allCases) private func whoMayDoWhat(alarm: RaisedAlarm) throws {
+    let guarded = try GuardedServer(alarm: alarm)
     defer { guarded.server.stop() }
     var count = 0
     for rpc in RPC.allCases {
       for (number, sample) in samples(rpc).enumerated() {
         for who in Who.allCases where who != .root || !sample.skipsRoot {
           for (way, ask) in [("native", guarded.native), ("gRPC", guarded.grpc), ("JSON", guarded.json)] {
-            // The ways differ before a request is one; deep transactions take only the first.
-            if rpc == .txn, number > 10, way != "native" { continue }
             guard let text = try ask(rpc, sample.body, who) else { continue }
             count += 1
-            // A full store refuses some before the log has judged them.
-            let isDone =
-              !isRefused(text) && !(isFull && text.contains("space exceeded") && !sample.allowed.contains(who))
+            // An alarm refuses some before the log has judged them.
+            let isAlarm = alarm != .none && text.contains(alarm == .noSpace ? "space exceeded" : "corrupt cluster")
+            let isDone = !isRefused(text) && !(isAlarm && !sample.allowed.contains(who))
             #expect(isDone == sample.allowed.contains(who), "\(rpc) \(number) of \(who) by \(way): \(text.prefix(200))")
           }
         }

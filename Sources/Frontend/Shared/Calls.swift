@@ -257,6 +257,7 @@ struct Calls {
     _ body: UnsafeRawBufferPointer, _ form: RangeStream.Form, _ connection: ConnectionPointer, _ id: UInt32, open: Int,
     openMax: Int
   ) throws(StatusError) -> RangeStream {
+    if asksForUsers { _ = try judge(.rangeStream, body, connection, stream: id) }
     let stream = try server.rangeStream(body, form)
     // It reads a snapshot of its own, which may be newer than what others of the batch read.
     if server.status.users.isEnabled.load(ordering: .acquiring) {
