@@ -48,9 +48,9 @@ extension KVServer {
     do { return UserTable.Name(try AuthNameRequest(body).name.utf8) } catch { throw malformed(rpc.row.request, error) }
   }
 
-  /// Has a change made, or a token. The answer comes through the reply sink.
+  /// Has a change made, or a token. The answer comes through the reply sink. `source`: the client's address.
   package func changeUsers(
-    _ rpc: RPC, _ body: UnsafeRawBufferPointer, reply: ReplyAddress, by caller: Caller?
+    _ rpc: RPC, _ body: UnsafeRawBufferPointer, reply: ReplyAddress, by caller: Caller?, from source: UInt64 = 0
   ) throws(StatusError) {
     switch rpc {
     case .userAdd:
@@ -78,7 +78,7 @@ extension KVServer {
       guard status.users.isEnabled.load(ordering: .relaxed) else { throw StatusError.authenticationNotEnabled }
       let request: AuthenticateRequest
       do { request = try AuthenticateRequest(body) } catch { throw malformed(rpc.row.request, error) }
-      try passwords.post(reply) { (reply) throws(StatusError) in try self.logIn(request, reply) }
+      try passwords.post(reply, from: source) { (reply) throws(StatusError) in try self.logIn(request, reply) }
     default:
       guard let tag = CommandTag(changingUsers: rpc) else {
         throw StatusError(.internal, "needletail: \(rpc.name) changes no users")
@@ -147,6 +147,8 @@ extension KVServer {
       }
     }
   }
+
+  package var wrongTokensMax: Int { users.tokens.wrongOnesMax }
 
   /// What a token stands for; nil where it is none that this member knows.
   package func session(_ token: UnsafeRawBufferPointer) -> TokenSession? {

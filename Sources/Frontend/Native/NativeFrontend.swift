@@ -212,7 +212,7 @@ struct NativeFrontend: Frontend {
     do {
       let token = Array(try CredentialRequest(frame.body).token.utf8)
       NativeStreams.made(for: connection).token = token
-      if calls.asksForUsers, !calls.mayKnow(token) { refusal = .invalidAuthToken }
+      if calls.asksForUsers, !calls.mayKnow(token, connection) { refusal = .invalidAuthToken }
     } catch {
       refusal = calls.server.malformed("CredentialRequest", error)
     }

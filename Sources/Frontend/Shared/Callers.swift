@@ -38,14 +38,14 @@ final class Pass {
 struct Callers {
   /// By a token's last letters, which are random in both kinds.
   private var known = [Pass?](repeating: nil, count: 256)
+  /// By the same letters: tokens that share a place in `known` are not verified each time they take turns.
+  private var verified: [UInt64: Pass] = [:]
   private var certificates: [[UInt8]: Pass] = [:]
   private var rights = RightsBook(UserTable())
   private var version: UInt64 = 0
   private static let certificatesMax = 1_024
-  /// Tokens that are none are found out at some cost: no more of them in a second.
-  private static let strangersMax = 2_000
-  private var strangers = 0
-  private var second: UInt64 = 0
+  private static let tokensMax = 8_192
+  private var wrongTokens = WrongTokens()
 
   /// Behind the snapshot's pin.
   @inline(__always)
@@ -64,44 +64,58 @@ struct Callers {
   /// "Bearer " may stand before the token.
   @inline(__always)
   mutating func pass(
-    _ token: UnsafeRawBufferPointer, _ server: KVServer, now_ns: UInt64
+    _ token: UnsafeRawBufferPointer, from source: UInt64, _ server: KVServer, now_ns: UInt64
   ) throws(StatusError) -> Pass {
     let bare = _slowPath(token.count > 7 && token[6] == 0x20) ? Callers.bare(token) : token
     let place = Callers.place(of: bare)
     if let pass = known[place], pass.version == version, pass.isOf(bare), pass.session?.use(now_ns: now_ns) ?? false {
       return pass
     }
-    return try find(bare, place, server, now_ns: now_ns)
+    let pass = try find(bare, source, server, now_ns: now_ns)
+    known[place] = pass
+    return pass
   }
 
   private static func bare(_ token: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer {
-    let isBearer = zip(token, Array("bearer ".utf8)).allSatisfy { $0 | 0x20 == $1 }
+    let isBearer = zip(token, "bearer ".utf8).allSatisfy { $0 | 0x20 == $1 }
     return isBearer ? UnsafeRawBufferPointer(rebasing: token[7...]) : token
   }
 
   @inline(never)
   private mutating func find(
-    _ token: UnsafeRawBufferPointer, _ place: Int, _ server: KVServer, now_ns: UInt64
+    _ token: UnsafeRawBufferPointer, _ source: UInt64, _ server: KVServer, now_ns: UInt64
   ) throws(StatusError) -> Pass {
-    var session: TokenSession?
-    if let pass = known[place], pass.isOf(token) { session = pass.session }
-    if session == nil || session?.use(now_ns: now_ns) == false {
-      if second != now_ns / 1_000_000_000 { (second, strangers) = (now_ns / 1_000_000_000, 0) }
-      strangers += 1
-      guard strangers <= Callers.strangersMax else { throw StatusError.tooManyRequests }
-      session = server.session(token)
+    if let pass = verified[Callers.tail(of: token)], pass.isOf(token), let session = pass.session {
+      guard session.use(now_ns: now_ns) else { throw StatusError.invalidAuthToken }
+      return pass.version == version ? pass : try remember(token, session)
     }
-    guard let session, session.use(now_ns: now_ns) else { throw StatusError.invalidAuthToken }
+    guard wrongTokens.admits(source, allowance: server.wrongTokensMax, now_ns: now_ns) else {
+      throw StatusError.tooManyRequests
+    }
+    guard let session = server.session(token), session.use(now_ns: now_ns), let pass = try? remember(token, session)
+    else {
+      wrongTokens.count(source)
+      throw StatusError.invalidAuthToken
+    }
+    return pass
+  }
+
+  private mutating func remember(_ token: UnsafeRawBufferPointer, _ session: TokenSession) throws(StatusError) -> Pass {
     let pass = Pass(Array(token), session, try rights.standing(of: session.caller), version: version)
-    known[place] = pass
+    // Most have ended by then; the others are verified once more.
+    if verified.count >= Callers.tokensMax { verified = [:] }
+    verified[Callers.tail(of: token)] = pass
     return pass
   }
 
   @inline(__always)
+  private static func tail(of token: UnsafeRawBufferPointer) -> UInt64 {
+    token.count >= 8 ? token.loadUnaligned(fromByteOffset: token.count &- 8, as: UInt64.self) : 0
+  }
+
+  @inline(__always)
   private static func place(of token: UnsafeRawBufferPointer) -> Int {
-    guard token.count >= 8 else { return 0 }
-    let last = token.loadUnaligned(fromByteOffset: token.count &- 8, as: UInt64.self)
-    return Int(truncatingIfNeeded: (last &* 0x9e37_79b9_7f4a_7c15) &>> 56)
+    Int(truncatingIfNeeded: (tail(of: token) &* 0x9e37_79b9_7f4a_7c15) &>> 56)
   }
 
   /// A certificate says by itself whose it is, so that it is never older than users and roles.

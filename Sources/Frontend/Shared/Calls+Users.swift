@@ -41,15 +41,17 @@ extension Calls {
     var mayBeCertificate = true
     switch connection.pointee.payload {
     case .native:
-      if let token = NativeStreams.of(connection)?.token, !token.isEmpty { return try pass(token) }
+      if let token = NativeStreams.of(connection)?.token, !token.isEmpty { return try pass(token, connection) }
     case .grpc(let session):
       guard let stream = session.stream(stream) else { return nil }
       if !stream.pointee.token.isEmpty {
-        return try callers.pass(stream.pointee.token.bytes, server, now_ns: now_ns)
+        return try callers.pass(stream.pointee.token.bytes, from: connection.pointee.source, server, now_ns: now_ns)
       }
       mayBeCertificate = !stream.pointee.isPassedOn
     case .http:
-      if let token = HTTPConnection.of(connection)?.exchange?.token, !token.isEmpty { return try pass(token) }
+      if let token = HTTPConnection.of(connection)?.exchange?.token, !token.isEmpty {
+        return try pass(token, connection)
+      }
       mayBeCertificate = false
     case .undecided: return nil
     }
@@ -58,10 +60,12 @@ extension Calls {
   }
 
   @inline(__always)
-  private mutating func pass(_ token: [UInt8]) throws(StatusError) -> Pass {
+  private mutating func pass(_ token: [UInt8], _ connection: ConnectionPointer) throws(StatusError) -> Pass {
     var failure = StatusError.invalidAuthToken
     let found: Pass? = token.withUnsafeBytes { token in
-      do throws(StatusError) { return try callers.pass(token, server, now_ns: now_ns) } catch {
+      do throws(StatusError) {
+        return try callers.pass(token, from: connection.pointee.source, server, now_ns: now_ns)
+      } catch {
         failure = error
         return nil
       }
@@ -71,11 +75,11 @@ extension Calls {
   }
 
   /// Whether the token may be good: where others decide, too, this member may not have heard of it yet.
-  mutating func mayKnow(_ token: [UInt8]) -> Bool {
+  mutating func mayKnow(_ token: [UInt8], _ connection: ConnectionPointer) -> Bool {
     if token.isEmpty || asksFirst { return true }
     _ = view()
     callers.refresh(server.status.users)
-    return (try? pass(token)) != nil
+    return (try? pass(token, connection)) != nil
   }
 
   // MARK: - Messages of streams

@@ -212,7 +212,7 @@ struct Calls {
       return .answered
     case .authEnable, .authDisable, .authenticate, .userAdd, .userDelete, .userChangePassword, .userGrantRole,
       .userRevokeRole, .roleAdd, .roleDelete, .roleGrantPermission, .roleRevokePermission:
-      try server.changeUsers(rpc, body, reply: reply, by: caller)
+      try server.changeUsers(rpc, body, reply: reply, by: caller, from: connection.pointee.source)
     case .range, .rangeStream, .watch, .observe, .healthWatch, .reflect, .reflectAlpha:
       throw StatusError(.internal, "needletail: \(rpc.name) is no call of one answer")
     }

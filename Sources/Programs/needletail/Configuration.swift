@@ -47,6 +47,8 @@ struct Configuration {
   let pageBytes: Int
   let searchesOneByOne: Bool
   let connectionsMax: Int?
+  /// 0: any number.
+  let connectionsOfAddress: Int
   let stop_ms: Int32
   let scrubRate_mib: Int
   let quotaBytes: Int64
@@ -105,6 +107,7 @@ struct Configuration {
     }
     searchesOneByOne = try flags.choice("experimental-head-search", HeadSearch.self) == .scalar
     connectionsMax = try flags.integer("max-connections", in: 1...1 << 20)
+    connectionsOfAddress = try flags.integer("max-connections-per-address", in: 0...1 << 20) ?? 0
     scrubRate_mib = try flags.integer("experimental-scrub-rate", in: 0...1 << 20) ?? 8
     quotaBytes = Int64(try flags.integer("quota-backend-bytes", in: Int.min...Int.max) ?? 0)
     watchProgress_ms = try flags.milliseconds("watch-progress-notify-interval") ?? 600_000

@@ -7,6 +7,9 @@ package struct UserOptions: Sendable {
     case jwt(JWTKeys)
     /// Certificates alone.
     case none
+
+    /// Wrong ones that a reactor looks at for one address in a second. Checking a signature takes up to a millisecond.
+    package var wrongOnesMax: Int { if case .jwt = self { 50 } else { 2_000 } }
   }
 
   package var tokens = Tokens.simple

@@ -96,7 +96,8 @@ package struct ConnectionTable {
   /// A record for an accepted socket, or nil (the socket is closed) when even the room for refusals is taken.
   mutating func open(_ accepted: AcceptedSocket) -> ConnectionPointer? {
     let descriptor = accepted.descriptor
-    guard count < capacity, stopDeadline_ms == nil else {
+    let source = nt_peer_source(descriptor)
+    guard count < capacity, stopDeadline_ms == nil, admit(source) else {
       refuse(descriptor)
       group.release(index)
       return nil
@@ -115,6 +116,7 @@ package struct ConnectionTable {
     connection.initialize(
       to: ReactorConnection(
         descriptor: descriptor, slot: UInt32(slot), generation: generations[slot], limits: limits))
+    connection.pointee.source = source
     connection.pointee.deadline_ms = now_ms + limits.greeting_ms
     if isMemoryShort { connection.pointee.limitBacklog(to: backlogLimit) }
     if count >= limits.connections {
@@ -129,6 +131,15 @@ package struct ConnectionTable {
     nt_tune_stream(descriptor)
     if accepted.security != 0 { secure(connection, accepted.security) }
     return connection
+  }
+
+  private func isLimited(_ source: UInt64) -> Bool { limits.connectionsOfAddress > 0 && source != 0 }
+
+  /// An address beyond its limit is not told so: that would let it take the room for refusals as well.
+  private mutating func admit(_ source: UInt64) -> Bool {
+    guard isLimited(source), !group.addresses.admit(source, limit: limits.connectionsOfAddress) else { return true }
+    post(.connectionLimit(limits.connectionsOfAddress))
+    return false
   }
 
   /// Closes a socket for which there is no room.
@@ -162,6 +173,7 @@ package struct ConnectionTable {
   package mutating func release(_ connection: ConnectionPointer) {
     let slot = Int(connection.pointee.slot)
     assert(live[slot] && connection.pointee.flags.contains(.dead))
+    if isLimited(connection.pointee.source) { group.addresses.release(connection.pointee.source) }
     close(connection.pointee.descriptor)
     if connection.pointee.countedBytes > 0 { group.memory.add(-connection.pointee.countedBytes) }
     connection.pointee.freeBuffers()

@@ -105,6 +105,8 @@ package struct ReactorConnection {
   var interest: UInt32 = 0
   /// What it has for TLS, where it speaks that; its record holds it.
   var secure: Unmanaged<SecureConnection>?
+  /// What limits by address count it under: the peer's IPv4 address or IPv6 network; 0 for unix sockets and ::1.
+  package internal(set) var source: UInt64 = 0
 
   init(descriptor: Int32, slot: UInt32, generation: UInt32, limits: ReactorLimits) {
     self.descriptor = descriptor

@@ -16,6 +16,8 @@ package struct ReactorGroup: @unchecked Sendable {
   private let securing: Unmanaged<SecureListeners>?
   /// Nil: all listeners are plain.
   package var secure: SecureListeners? { securing?.takeUnretainedValue() }
+  private let addressCounts = Unmanaged.passRetained(AddressCounts())
+  var addresses: AddressCounts { addressCounts.takeUnretainedValue() }
 
   /// `heldBytesMax`: what unfinished requests and untaken answers may hold.
   package init(
@@ -90,6 +92,7 @@ package struct ReactorGroup: @unchecked Sendable {
     }
     memory.free()
     securing?.release()
+    addressCounts.release()
     mailboxes.deallocate()
     counterSets.deallocate()
     loads.deallocate()

@@ -7,6 +7,8 @@ package struct ReactorLimits: Sendable {
   package var connections = 16384
   /// and how many more are accepted only to be told that there are too many. What is beyond is closed at once.
   package var refusals = 64
+  /// Connections from one address, on all reactors together; 0 = any number.
+  package var connectionsOfAddress = 0
   /// Answer bytes a connection may leave untaken before its next requests wait.
   package var outputBacklog = 1 << 20
   /// Answer bytes left untaken at which a handler that waits for it hears that they have drained.

@@ -184,6 +184,9 @@ extension FlagTable {
       Flag("wal-io", .text, "auto", "How the log is written: auto, io_uring or pwritev2."),
       Flag("max-connections", .integer, "16384 for each reactor", "Client connections at once."),
       Flag(
+        "max-connections-per-address", .integer, "0",
+        "Client connections at once from one IPv4 address or IPv6 network of 64 bits; 0 is any number."),
+      Flag(
         "max-client-buffer-bytes", .integer, "a sixteenth of the memory, 16 MiB to 512 MiB",
         "Bytes that unfinished requests and untaken answers of all clients may hold; 64 KiB of each are not counted."),
       Flag(

@@ -1,0 +1,81 @@
+// What one address may cost before it has said who it is, by a clock that the tests set.
+import Testing
+
+@testable import NeedletailFrontend
+@testable import NeedletailServices
+
+private let second: UInt64 = 1_000_000_000
+
+extension PasswordQueue<Int> {
+  /// Returns those that there was no room for.
+  fileprivate mutating func add(all jobs: Range<Int>, from source: UInt64?, at now_ns: UInt64 = 0) -> [Int] {
+    jobs.compactMap { add($0, from: source, now_ns: now_ns) }
+  }
+
+  /// Runs all that may run at that time.
+  fileprivate mutating func run(at now_ns: UInt64 = 0, failing: Bool) -> (done: [Int], dropped: [Int]) {
+    var (done, dropped): ([Int], [Int]) = ([], [])
+    while let (job, source) = take(now_ns: now_ns) {
+      done.append(job)
+      dropped += finish(source, hasFailed: failing, now_ns: now_ns)
+    }
+    return (done, dropped)
+  }
+}
+
+@Suite struct PasswordQueueTests {
+  @Test func addressesTakeTurnsAndTheLongestMakesRoom() {
+    var queue = PasswordQueue<Int>()
+    #expect(queue.add(all: 0..<257, from: 1) == [256])
+    #expect(queue.add(all: 900..<902, from: 2) == [255, 254])
+    let done = queue.run(failing: false).done
+    #expect(done.starts(with: [0, 900, 1, 901, 2, 3]) && done.count == 256 && queue.isEmpty)
+  }
+
+  @Test func tenFailuresSlowTheirAddressAlone() {
+    var queue = PasswordQueue<Int>()
+    #expect(queue.add(all: 0..<30, from: 1) == [])
+    let (done, dropped) = queue.run(failing: true)
+    #expect(done == Array(0..<10) && dropped == Array(26..<30))
+    #expect(queue.add(all: 30..<31, from: 1) == [30])
+    #expect(queue.add(all: 40..<41, from: 2) == [])
+    #expect(queue.add(all: 50..<51, from: nil) == [])
+    #expect(queue.run(at: second - 1, failing: false).done == [40, 50])
+    #expect(queue.run(at: second, failing: true).done == [10])
+    // Right passwords cost no pause, but forgive nothing either.
+    #expect(queue.run(at: 2 * second, failing: false).done == Array(11..<26))
+    #expect(queue.add(all: 0..<5, from: 1, at: 2 * second) == [])
+    #expect(queue.run(at: 2 * second, failing: true).done == [0])
+    // Several threads give it no more tries than one.
+    let taken = (0..<2).map { _ in queue.take(now_ns: 3 * second)?.job }
+    #expect(taken == [1, nil])
+    #expect(queue.removeAll() == [2, 3, 4])
+  }
+
+  @Test func failuresAreForgottenInAMinute() {
+    var queue = PasswordQueue<Int>()
+    for source in 1...20 as ClosedRange<UInt64> { #expect(queue.add(all: 0..<10, from: source) == []) }
+    #expect(queue.run(failing: true).done.count == 200)
+    #expect(queue.add(all: 0..<11, from: 1, at: 60 * second) == [])
+    #expect(queue.run(at: 60 * second, failing: true).done.count == 10)
+    #expect(queue.sourceCount == 1)
+  }
+}
+
+@Suite struct WrongTokenTests {
+  @Test func eachAddressHasItsOwnAllowance() {
+    var tokens = WrongTokens()
+    func lookedAt(_ source: UInt64, at now_ns: UInt64 = 0) -> Int {
+      var count = 0
+      while count < 100, tokens.admits(source, allowance: 10, now_ns: now_ns) {
+        tokens.count(source)
+        count += 1
+      }
+      return count
+    }
+    let counts = (1...600).map { lookedAt($0) }
+    #expect(counts.starts(with: [10, 10, 10, 10, 10, 1, 1]))
+    #expect(counts.firstIndex(of: 0) == 512)
+    #expect(lookedAt(1, at: second) == 10)
+  }
+}
