@@ -152,6 +152,7 @@ package final class TLSPolicy: @unchecked Sendable {
     }
     let serials = (0..<nt_tls_sent_count(chain)).compactMap { nt_tls_sent(chain, $0).map(PeerCertificate.serial) }
     stream?.serials = serials
+    guard let ssl = nt_tls_judged(chain), TicketSerials.keep(serials, in: ssl) else { return false }
     guard let serial = firstRevoked(serials) else { return true }
     stream?.refusal = TLSPolicy.text(revoked: serial)
     X509_STORE_CTX_set_error(chain, X509_V_ERR_CERT_REVOKED)

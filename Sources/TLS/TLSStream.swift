@@ -90,7 +90,7 @@ package final class TLSStream: @unchecked Sendable {
     if policy.options.side == .client { noteProtocol() }
     // A ticket may outlive the certificate that it was given for.
     guard isResumed, let certificate = SSL_get0_peer_certificate(ssl) else { return .open }
-    serials = [PeerCertificate.serial(of: certificate)]
+    serials = TicketSerials.of(ssl)
     guard nt_tls_seconds_until(X509_get0_notAfter(certificate)) > 0 else {
       return .failed(
         TLSFailure("tls: failed to verify certificate: x509: certificate has expired or is not yet valid"))

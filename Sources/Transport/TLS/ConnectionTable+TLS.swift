@@ -22,7 +22,7 @@ extension ConnectionTable {
       stream: 0, startedAt_ns: 0)
     let secure = SecureConnection(
       listeners[number], pool: listeners.handshakes, mailbox: group.mailbox(index), address: address,
-      source: nt_peer_source(connection.pointee.descriptor))
+      source: connection.pointee.source)
     connection.pointee.secure = Unmanaged.passRetained(secure)
     connection.pointee.flags.insert(.secure)
   }
@@ -157,7 +157,11 @@ extension ConnectionTable {
   /// Hands are shaken; the first request may have come with the last of it.
   private mutating func begin(_ connection: ConnectionPointer, _ secure: SecureConnection) {
     secure.stage = .open
-    secure.judgedBy = secure.listener.endpoint.generation.load(ordering: .acquiring)
+    // The handshake went by the policy that it began with; a newer one may have come since.
+    if isRevoked(connection) {
+      secure.pool.failed.wrappingAdd(1, ordering: .relaxed)
+      return kill(connection)
+    }
     secure.pool.succeeded.wrappingAdd(1, ordering: .relaxed)
     if secure.stream?.isResumed == true { secure.pool.resumed.wrappingAdd(1, ordering: .relaxed) }
     connection.pointee.deadline_ms = now_ms + limits.greeting_ms

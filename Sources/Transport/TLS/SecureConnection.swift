@@ -30,7 +30,7 @@ final class SecureConnection: @unchecked Sendable {
   /// Enciphered bytes that are sent next.
   var wire = OutBuffer.refusable
   /// The endpoint's policy that its certificates were last held against.
-  var judgedBy = 0
+  var judgedBy: Int?
 
   // Of who has it.
   var stream: TLSStream?
