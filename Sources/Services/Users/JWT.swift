@@ -24,10 +24,11 @@ package final class JWTKeys: @unchecked Sendable {
     "RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA", "HS256", "HS384", "HS512",
   ]
   private static let tokenMax = 8_192
+  /// `oneof` keeps a zero, which would otherwise read as a token without an end.
   private static let shapes = MessageTable(
     """
     Head: string alg 1
-    Claims: string username 1, uint64 revision 2, int64 exp 3, int64 nbf 4
+    Claims: string username 1, uint64 revision 2, oneof int64 exp 3, int64 nbf 4
     """)
 
   private let method: String
@@ -91,12 +92,17 @@ package final class JWTKeys: @unchecked Sendable {
     text.append("{\"exp\":\(time(nil) + ttl_s),\"revision\":\(revision),\"username\":")
     JSONText.append(name, to: &text)
     text.append("}")
-    let head = JWTKeys.encoded(Array("{\"alg\":\"\(method)\",\"typ\":\"JWT\"}".utf8))
-    let signed = head + [UInt8(ascii: ".")] + JWTKeys.encoded(Array(text.bytes))
-    guard let signature = signature(of: signed) else {
+    let head = Array("{\"alg\":\"\(method)\",\"typ\":\"JWT\"}".utf8)
+    guard let token = signed(head: head, claims: Array(text.bytes)) else {
       throw StatusError(.unknown, "auth: token signing attempted with verify-only key")
     }
-    return String(decoding: signed + [UInt8(ascii: ".")] + JWTKeys.encoded(signature), as: UTF8.self)
+    return String(decoding: token, as: UTF8.self)
+  }
+
+  /// Nil without a private key.
+  func signed(head: [UInt8], claims: [UInt8]) -> [UInt8]? {
+    let text = JWTKeys.encoded(head) + [UInt8(ascii: ".")] + JWTKeys.encoded(claims)
+    return signature(of: text).map { text + [UInt8(ascii: ".")] + JWTKeys.encoded($0) }
   }
 
   private func signature(of signed: [UInt8]) -> [UInt8]? {
@@ -126,10 +132,10 @@ package final class JWTKeys: @unchecked Sendable {
     func value(_ number: Int) -> UInt64? { fields.last { $0.0 == number }?.1 }
     let now = UInt64(clamping: time(nil))
     guard text(1) == Array(method.utf8), let name = text(11), let revision = value(12), revision > 0 else { return nil }
-    if let before = value(14), before > now { return nil }
+    if let before = value(14), Int64(bitPattern: before) > now { return nil }
     var left_s = UInt64(1) << 30
     if let end = value(13) {
-      guard end > now else { return nil }
+      guard Int64(bitPattern: end) > now else { return nil }
       left_s = min(left_s, end - now)
     }
     return TokenSession(
