@@ -36,6 +36,13 @@ import Testing
     #expect(try tokens(blocks, isAsked: false) == [String](repeating: "", count: 8))
   }
 
+  @Test func headsThatAreRememberedKeepTheirOwn() throws {
+    let without: [UInt8] = [0x83, 0x86, 0xc1, 0xc0]
+    let (a, b) = (without + [0xbf], without + [0xbe])
+    let blocks = [plain + kept("token", "a") + kept("token", "b"), a, a, b, b, a, without, without]
+    #expect(try tokens(blocks) == ["a", "a", "a", "b", "b", "a", "", ""])
+  }
+
   @Test func etcdsOwnNameCountsMore() throws {
     let (own, others) = (literal("token", "own"), literal("authorization", "other"))
     #expect(try tokens([plain + own + others, plain + others + own, plain + others]) == ["own", "own", "other"])

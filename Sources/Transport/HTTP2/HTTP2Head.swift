@@ -16,12 +16,12 @@ struct HTTP2Head {
   /// Bytes of data that it announces; -1 = it does not say.
   var contentBytes = -1
 
-  /// It says who calls: that is read each time.
+  /// It says who calls: `HTTP2KnownHeads` has the token.
   var hasToken = false
   var isPassedOn = false
 
-  /// Whether it is all of what was kept: a path that leads nowhere lies with its stream, and so does a token.
-  var isPlain: Bool { route.number != 0 && !hasToken && !flags.contains(.headTooLarge) }
+  /// Whether it is all of what was kept: a path that leads nowhere lies with its stream.
+  var isPlain: Bool { route.number != 0 && !flags.contains(.headTooLarge) }
 }
 
 struct HTTP2KnownHeads {
@@ -36,6 +36,8 @@ struct HTTP2KnownHeads {
   private var entries = InlineArray<4, Entry>(repeating: Entry())
   private var next = 0
   private var isEmpty = true
+  /// Of all entries that have one: most connections are one user's. It came from the connection's table, which bounds its size.
+  private(set) var token = OutBuffer()
 
   /// The words that the bytes begin and end with, which overlap: with their number they are all of them. Four fields are the least
   /// that a request has.
@@ -64,15 +66,28 @@ struct HTTP2KnownHeads {
     return nil
   }
 
-  /// A block was decoded. `head`: what it says, if it was a request's, and sound.
-  mutating func decoded(_ block: UnsafeRawBufferPointer, _ head: HTTP2Head?) {
+  /// A block was decoded. `head`: what it says, if it was a request's, and sound. `token`: what was kept of that.
+  mutating func decoded(_ block: UnsafeRawBufferPointer, _ head: HTTP2Head?, token: UnsafeRawBufferPointer?) {
     // One byte for a whole field: 0x80 names none, and 0xff has more bytes behind it. Any other may change the table.
     guard block.allSatisfy({ $0 > 0x80 && $0 < 0xff }) else { return forgetAll() }
     guard let head, head.isPlain, let (first, last) = HTTP2KnownHeads.words(block) else { return }
+    if head.hasToken {
+      guard let token, !token.isEmpty else { return }
+      keep(token)
+    }
     entries[next] = Entry(count: block.count, first: first, last: last, head: head)
     next = (next + 1) % entries.count
     isEmpty = false
   }
+
+  private mutating func keep(_ other: UnsafeRawBufferPointer) {
+    if token.bytes.elementsEqual(other) { return }
+    forgetAll()
+    token.removeAll()
+    token.append(other)
+  }
+
+  mutating func free() { token.free() }
 
   mutating func forgetAll() {
     if isEmpty { return }

@@ -12,7 +12,10 @@ extension HTTP2Session {
     let isEnd = head.has(HTTP2Flag.endStream)
     if head.has(HTTP2Flag.endHeaders), let known = state.pointee.heads.find(fragment) {
       // Fields behind the data never are what a head was.
-      if let stream, !stream.pointee.flags.contains(.hasHead) { return began(stream, known, isEnd: isEnd) }
+      if let stream, !stream.pointee.flags.contains(.hasHead) {
+        if _slowPath(known.hasToken) { stream.pointee.token.append(state.pointee.heads.token.bytes) }
+        return began(stream, known, isEnd: isEnd)
+      }
     }
     state.pointee.block = HTTP2Block(stream: head.stream, isEnd: isEnd, isIgnored: stream == nil)
     try decode(fragment, isWhole: head.has(HTTP2Flag.endHeaders), isFirst: true)
@@ -106,7 +109,7 @@ extension HTTP2Session {
     let isRequest = stream.map { !$0.pointee.flags.contains(.hasHead) } ?? false
     let isSound = !block.isMalformed && (!isRequest || block.isComplete)
     if isFirst {
-      state.pointee.heads.decoded(fragment, isRequest && isSound ? block.head : nil)
+      state.pointee.heads.decoded(fragment, isRequest && isSound ? block.head : nil, token: stream?.pointee.token.bytes)
     } else {
       state.pointee.heads.forgetAll()
     }

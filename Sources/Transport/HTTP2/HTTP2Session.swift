@@ -139,6 +139,7 @@ package struct HTTP2Session {
     if let next = state.pointee.next { next.pointee.previous = state.pointee.previous }
     if pool.pointee.firstSession == state { pool.pointee.firstSession = state.pointee.next }
     nghttp2_hd_inflate_del(state.pointee.inflater)
+    state.pointee.heads.free()
     state.pointee.reading.rest.free()
     state.pointee.streams.free()
     state.deinitialize(count: 1)
