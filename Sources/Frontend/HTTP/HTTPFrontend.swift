@@ -94,6 +94,9 @@ struct HTTPFrontend: Frontend {
       manner.keepsAlive = false
       return answer(connection, manner, 421, "the request is for a host that --host-whitelist does not name\n")
     }
+    if manner.allowedOrigin == nil, isCallFromAnotherSite(head) {
+      return refuse(connection, 403, "the request comes from an origin that --cors does not name\n")
+    }
     if let path = CleanPath.of(head.path) {
       if head.hasBody { manner.keepsAlive = false }
       let query = head.query.isEmpty ? "" : "?" + String(decoding: head.query, as: UTF8.self)
@@ -125,6 +128,14 @@ struct HTTPFrontend: Frontend {
       manner.allowedOrigin = "*"
     }
     return manner
+  }
+
+  /// A browser sends a form's POST without asking first: hiding the answer from the page would not undo the write.
+  private func isCallFromAnotherSite(_ head: HTTPRequestHead) -> Bool {
+    if head.origin.isEmpty || ["GET", "HEAD", "OPTIONS"].contains(where: { head.method.elementsEqual($0.utf8) }) {
+      return false
+    }
+    return !["http://", "https://"].contains { head.origin.elementsEqual(Array($0.utf8) + head.host) }
   }
 
   /// The host's name without its port.
