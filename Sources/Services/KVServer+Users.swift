@@ -57,7 +57,7 @@ extension KVServer {
       var request: UserAddRequest
       do { request = try UserAddRequest(body) } catch { throw malformed(rpc.row.request, error) }
       guard !request.name.isEmpty else { throw StatusError.emptyUserName }
-      let password = request.options?.noPassword == true ? "" : request.password
+      let password = request.options?.noPassword == true ? "" : try newPassword(request.password)
       (request.password, request.hashedPassword) = ("", "")
       try propose(.userAdd, password, reply, caller) { [request] (hash) in
         var hashed = request
@@ -67,7 +67,7 @@ extension KVServer {
     case .userChangePassword:
       var request: UserChangePasswordRequest
       do { request = try UserChangePasswordRequest(body) } catch { throw malformed(rpc.row.request, error) }
-      let password = request.password
+      let password = try newPassword(request.password)
       (request.password, request.hashedPassword) = ("", "")
       try propose(.userChangePassword, password, reply, caller) { [request] (hash) in
         var hashed = request
@@ -85,6 +85,13 @@ extension KVServer {
       }
       try propose(tag, body, reply, by: caller)
     }
+  }
+
+  private func newPassword(_ password: String) throws(StatusError) -> String {
+    guard password.utf8.count >= users.passwordBytesMin else {
+      throw StatusError(.invalidArgument, "needletail: the password is shorter than \(users.passwordBytesMin) bytes")
+    }
+    return password
   }
 
   /// Proposes a change with a password's hash; the password itself goes nowhere. An empty one is none.

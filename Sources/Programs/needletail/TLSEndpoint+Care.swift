@@ -1,5 +1,4 @@
 // An endpoint's files as whoever runs the server hears of them.
-import Glibc
 import Logging
 import NeedletailServer
 import NeedletailTLS
@@ -9,11 +8,7 @@ extension TLSEndpoint {
   /// At a start: a file that can't be used ends it.
   func load(_ logger: Logger) throws(ServerError) {
     do throws(TLSFileError) { try load() } catch { throw .security(error) }
-    var status = stat()
-    guard let key = options.key, stat(key.path, &status) == 0, status.st_mode & 0o077 != 0 else { return }
-    logger.warning(
-      "others than the server's user may read the private key",
-      metadata: ["path": "\(key.path)", "mode": "\(String(status.st_mode & 0o777, radix: 8))"])
+    if let key = options.key { FileModes.check(privateKey: key.path, logger) }
   }
 
   /// Takes over files that have changed. `who` are the certificates for.

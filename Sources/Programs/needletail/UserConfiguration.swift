@@ -7,6 +7,8 @@ struct UserConfiguration: Sendable {
   private(set) var warnings: [FlagValues.Warning] = []
   /// The common name of a client's certificate is its user's.
   let usesCertificates: Bool
+  /// Of the key that signs tokens.
+  private(set) var privateKeyPath: String?
 
   init(_ flags: FlagValues) throws(FlagError) {
     usesCertificates = flags.isOn("client-cert-auth")
@@ -21,20 +23,23 @@ struct UserConfiguration: Sendable {
           message: "use default bcrypt cost instead of the invalid given cost", name: "--bcrypt-cost",
           why: "\(cost) is not from \(UserOptions.costs.lowerBound) to \(UserOptions.costs.upperBound)"))
     }
-    options.tokens = try UserConfiguration.tokens(flags["auth-token"] ?? "simple")
+    options.passwordBytesMin = try flags.integer("auth-min-password-length", in: 0...72) ?? 0
+    options.tokens = try tokens(flags["auth-token"] ?? "simple")
   }
 
-  private static func tokens(_ text: String) throws(FlagError) -> UserOptions.Tokens {
+  private mutating func tokens(_ text: String) throws(FlagError) -> UserOptions.Tokens {
     let parts = text.split(separator: ",", omittingEmptySubsequences: false).map(String.init)
     var given: [String: String] = [:]
     for part in parts.dropFirst() {
       let sides = part.split(separator: "=", omittingEmptySubsequences: false).map(String.init)
-      guard sides.count == 2, given.updateValue(sides[1], forKey: sides[0]) == nil else { throw invalid }
+      guard sides.count == 2, given.updateValue(sides[1], forKey: sides[0]) == nil else { throw Self.invalid }
     }
     switch parts[0] {
     case "": return .none
     case "simple": return .simple
-    case "jwt": return .jwt(try keys(given))
+    case "jwt":
+      privateKeyPath = given["priv-key"]
+      return .jwt(try Self.keys(given))
     default: throw FlagError(description: "--auth-token: unknown token type '\(parts[0])'")
     }
   }

@@ -38,6 +38,7 @@ func start() throws(FlagError) -> Int32 {
     print(Versions.text(startedAs: words.first ?? ""), terminator: "")
     return 0
   }
+  CoreDumps.forbid(unless: variables())
   let configuration = try Configuration(flags)
   let logger = try configuration.log.start()
   if let path = flags.configFile {
@@ -48,6 +49,7 @@ func start() throws(FlagError) -> Int32 {
       """, metadata: ["path": "\(path)"])
   }
   for warning in flags.warnings { warning.log(logger) }
+  FileModes.check(configuration, logger)
   return ServerProcess(configuration: configuration, logger: logger).run()
 }
 

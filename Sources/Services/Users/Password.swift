@@ -32,7 +32,8 @@ enum Password {
   /// An empty password, or one that was never stored, matches nothing; that takes as long.
   static func matches(_ password: String, _ stored: [UInt8], cost: Int) -> Bool {
     var setting = stored
-    let isReal = stored.count == 60 && stored.starts(with: "$2".utf8) && !password.isEmpty
+    // libxcrypt stops at a zero byte, and would take what stands before it for the password.
+    let isReal = stored.count == 60 && stored.starts(with: "$2".utf8) && !password.isEmpty && !password.utf8.contains(0)
     if !isReal { setting = Array("$2b$\(cost < 10 ? "0" : "")\(cost)$CCCCCCCCCCCCCCCCCCCCC.".utf8) }
     setting[variant] = UInt8(ascii: "b")
     guard let hash = hash(password, setting: setting.map { CChar(bitPattern: $0) } + [0]), isReal else { return false }

@@ -17,6 +17,8 @@ package struct UserOptions: Sendable {
   package var tokenTTL = 300
   /// Of bcrypt: each step doubles the work.
   package var bcryptCost = UserOptions.standardCost
+  /// Of new passwords.
+  package var passwordBytesMin = 0
   package static let standardCost = 10
   package static let costs = 4...31
 

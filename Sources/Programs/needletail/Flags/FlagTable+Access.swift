@@ -66,6 +66,7 @@ extension FlagTable {
         "What users are given who log in: simple, or jwt,sign-method=M,pub-key=FILE,priv-key=FILE,ttl=5m."),
       Flag("auth-token-ttl", .integer, "300", "Seconds that a simple token lives without being used."),
       Flag("bcrypt-cost", .integer, "10", "The cost of hashing passwords, 4 to 31: each step doubles the work."),
+      Flag("auth-min-password-length", .integer, "0", "Bytes that a new password must have, up to 72."),
     ])
 
   static let monitoring = Group(
