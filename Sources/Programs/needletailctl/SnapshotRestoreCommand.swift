@@ -53,6 +53,9 @@ extension Command {
       StandardError.write("added member \(member.name) [\(member.peerURLs.joined(separator: " "))]\n")
     }
     StandardOutput.write("Snapshot of revision \(revision) restored to \(directory)\n")
+    if (try? UserTable.read(directory: directory))?.isEnabled == true {
+      StandardOutput.write("Authentication is enabled: clients need the users and passwords of the snapshot\n")
+    }
   }
 
   private static func failure(_ error: RecoveryError, _ path: String) -> Failure {
