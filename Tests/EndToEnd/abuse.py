@@ -103,7 +103,7 @@ def flood(suite, attacker, piece):
     return count
 
 
-def rapid_reset(suite, store):
+def cve_2023_44487_rapid_reset(suite, store):
     """CVE-2023-44487: calls that are cancelled at once."""
     with Attacker(store.port) as attacker:
         def piece(count):
@@ -127,8 +127,8 @@ def reset_by_fault(suite, store):
         return f"{count} faults, {outcome}", outcome in ENDED
 
 
-def continuation_flood(suite, store):
-    """A header block without an end."""
+def cve_2023_45288_continuation_flood(suite, store):
+    """CVE-2023-45288, CVE-2024-27316: a header block without an end."""
     with Attacker(store.port) as attacker:
         attacker.send(frame(HEADERS, 0, 1, request_headers(RANGE)))
         junk = b"".join(literal(b"x-%d" % n, b"y" * 100) for n in range(100))
@@ -387,7 +387,8 @@ def many_streams(suite, store):
 
 
 ATTACKS = [
-    rapid_reset, reset_by_fault, continuation_flood, empty_continuations, settings_flood, ping_flood, empty_data_flood, priority_flood,
+    cve_2023_44487_rapid_reset, reset_by_fault, cve_2023_45288_continuation_flood,
+    empty_continuations, settings_flood, ping_flood, empty_data_flood, priority_flood,
     window_flood, header_bomb, large_headers, bad_headers, huge_messages, truncated_messages, cut_off, garbage, wrong_frames,
     half_open, slow_reader, no_window, slow_watcher, many_streams,
 ]

@@ -78,9 +78,12 @@ class Connection:
     blocks = {}  # header block → fields
     paths = {}
 
-    def __init__(self, port, timeout=60, host="127.0.0.1"):
+    def __init__(self, port, timeout=60, host="127.0.0.1", context=None):
         self.socket = socket.create_connection((host, port), timeout=timeout)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if context:
+            context.set_alpn_protocols(["h2"])
+            self.socket = context.wrap_socket(self.socket, server_hostname=host)
         self.input, self.output = bytearray(), bytearray()
         self.streams, self.next = {}, 1
         self.window, self.stream_window, self.max_frame, self.taken = 65535, 65535, 16384, 0
