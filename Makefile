@@ -173,6 +173,7 @@ soak: deps-test build .build-test/release/needletail-sim ## Long runs: many fres
 	for round in 1 2 3 4 5; do NEEDLETAIL_SEED=$$(($(FRESH) + round)) python3 Tests/EndToEnd/badinput.py --programs $(PRODUCTS) || exit 1; done
 	$(PEERS) Tests/EndToEnd/differential.py --server $(PRODUCTS)/needletail --requests 1000000
 	$(PEERS) Tests/EndToEnd/differential.py --server $(PRODUCTS)/needletail --requests 300000 --peer pip
+	$(PEERS) Tests/EndToEnd/differential.py --server $(PRODUCTS)/needletail --requests 100000 --profile users
 	$(PEERS) Tests/EndToEnd/kubernetes.py --server $(PRODUCTS)/needletail --objects 100000 --operations 20000 --disk
 	$(PEERS) Tests/EndToEnd/abuse.py --server $(PRODUCTS)/needletail --seconds 10
 

@@ -119,20 +119,20 @@ GUARDED = [
 ]
 
 
-def etcdctl(port, user, words, data=None, more=()):
+def etcdctl(port, user, words, data=None, more=(), program="etcdctl"):
     """Exit code, output, and the error without the client's own log."""
     words = ["" if word == "{}" else word for word in words.split()]
     done = subprocess.run(
-        ["etcdctl", "--endpoints", f"127.0.0.1:{port}", "--dial-timeout=3s", "--command-timeout=5s", *more,
+        [program, "--endpoints", f"127.0.0.1:{port}", "--dial-timeout=3s", "--command-timeout=5s", *more,
          *([f"--user={user}"] if user else []), *words],
         input=data, capture_output=True, text=True, timeout=30, env=environment() | {"ETCDCTL_API": "3"})
     errors = [line for line in done.stderr.splitlines() if not line.startswith("{")]
     return done.returncode, done.stdout, "\n".join(errors)
 
 
-def compare(report, servers, steps, more=()):
+def compare(report, servers, steps, more=(), program="etcdctl"):
     for user, words, *data in steps:
-        ours, theirs = (etcdctl(server.port, user, words, *data, more=more) for server in servers)
+        ours, theirs = (etcdctl(server.port, user, words, *data, more=more, program=program) for server in servers)
         report.check(ours == theirs, f"{user or 'nobody'}: {words}", f"needletail {ours}\netcd       {theirs}")
 
 
@@ -227,7 +227,7 @@ def restart(report, programs, folder):
             etcdctl(server.port, user, words, *data)
         shown = etcdctl(server.port, ROOT_USER, "role get root")
         # As etcd 3.5; before that it listed nothing.
-        report.check("[, <open ended>" in shown[1] or shown[0], "the role root has all keys", shown)
+        report.check("[, <open ended>" in shown[1], "the role root has all keys", shown)
         closed_calls(report, server)
         leases(report, server)
         server.stop()

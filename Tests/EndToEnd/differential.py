@@ -3,6 +3,7 @@
 
 usage: differential.py [--requests 1000000 | --seconds 30] [--seed N] [--peer PATH] [--server PATH]
        differential.py --seed N --round R [--profile NAME]    one round again
+       differential.py --profile users                        with authentication on, and rights that change
        differential.py --replay FILE                          a program that a failing run has written
 
 Each round is a program of random requests (peers/generator.py) on fresh stores; its seed and number are all there is to it. A
@@ -29,6 +30,7 @@ with optional_packages():
     from peers.executor import Difference, Executor
     from peers.generator import PROFILES, Generator, Rev
     from peers.minimise import minimise
+    from peers.users import UserExecutor, UserGenerator
 
 ROUND = 6000  # requests
 
@@ -37,7 +39,7 @@ class Pair:
     """Fresh stores of both kinds, started at once."""
 
     def __init__(self, options):
-        self.stores = [Store(options.server), Store(options.peer)]
+        self.stores = [Store(program, ["--bcrypt-cost=4"]) for program in (options.server, options.peer)]
 
     def __enter__(self):
         for store in self.stores:
@@ -66,7 +68,8 @@ def run(program, pair, schema, version):
     """One program on one pair of stores."""
     result = Result()
     with pair as (server, peer):
-        executor = Executor(schema, server, peer, version)
+        has_users = any(operation[0] in ("as", "login", "may watch") for operation in program)
+        executor = (UserExecutor if has_users else Executor)(schema, server, peer, version)
         try:
             executor.run(program)
         except Difference as difference:
@@ -82,6 +85,8 @@ def run(program, pair, schema, version):
 
 def program_of(seed, number, count, profile=None):
     """The program of a round, and its profile's name."""
+    if profile == "users":
+        return UserGenerator(f"{seed}/{number}").program(count), profile
     generator = Generator(f"{seed}/{number}", profile or sorted(PROFILES)[(seed + number) % len(PROFILES)])
     return generator.program(count), generator.profile
 
@@ -221,7 +226,7 @@ def arguments(parser):
     parser.add_argument("--seconds", type=float, default=0, help="instead of a number of requests")
     parser.add_argument("--round", type=int, help="this round alone")
     parser.add_argument("--per-round", type=int, default=ROUND, help="requests of a round")
-    parser.add_argument("--profile", choices=sorted(PROFILES))
+    parser.add_argument("--profile", choices=[*sorted(PROFILES), "users"])
     parser.add_argument("--replay", metavar="FILE")
     add_peer(parser)
     add_server(parser)

@@ -15,6 +15,9 @@ NOT_SENT = {
     "a nested transaction while there is no space": "etcd's quota counts the puts of the outermost one alone and lets nested "
     "ones through; Needletail refuses them, so the stores would go separate ways.",
     "a transaction's range with both sort target and limit": "see `ties`: which pairs are left out could not be judged.",
+    "two permissions of a role with the same first key": "etcd sorts them by that key alone; Needletail by their ends, too.",
+    "with users: nested transactions, prev_kv and leases of a transaction's puts, watches from a key on, and calls about leases and "
+    "the cluster without a right to them": "these two let them through, as their advisories say; Needletail refuses them.",
 }
 
 # What is not waited for:

@@ -67,6 +67,8 @@ class Executor:
         self.ends = [grpc.Connection(server.port), grpc.Connection(peer.port)]
         self.members = [self.member(end) for end in self.ends]
         self.prefixes = [None, None]
+        # What each store is told of who calls.
+        self.headers = [(), ()]
         self.revisions = {}
         self.revision, self.compacted, self.compactions = 1, 0, set()
         self.requests = self.reads = 0
@@ -115,7 +117,8 @@ class Executor:
         both = [bodies, bodies]
         if batch[0][1][1] == "Maintenance.Alarm":
             both = [[self.prepare(operation, member) for _, operation in batch] for member in self.members]
-        flights = [[end.start(path, body) for path, body in calls] for end, calls in zip(self.ends, both)]
+        flights = [[end.start(path, body, headers=headers) for path, body in calls]
+                   for end, calls, headers in zip(self.ends, both, self.headers)]
         for end in self.ends:
             end.flush()
         for end, streams in zip(self.ends, flights):
@@ -158,7 +161,7 @@ class Executor:
     def compare_pieces(self, index, operation, body, whole):
         if operation[2].get("sort_target", 0) or operation[2].get("sort_order", 0) not in (0, 1, 2):
             return
-        stream = self.ends[0].start(self.pieces, body)
+        stream = self.ends[0].start(self.pieces, body, headers=self.headers[0])
         self.ends[0].wait([stream])
         merged = {}
         for message in stream.messages:
