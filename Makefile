@@ -31,6 +31,8 @@ FUZZED ?= \
   fuzz-log \
   fuzz-snapshot \
   fuzz-step \
+  fuzz-tls \
+  fuzz-tokens \
   fuzz-words
 SOAK_IMAGES ?= 100000
 SOAK_TALLY ?=

@@ -48,6 +48,8 @@ let package = Package(
         "CNeedletail", "CNghttp2", "CUring", "CZlib", "NeedletailMessages", "NeedletailTLS", "NeedletailThreads",
       ],
       path: "Modules/Transport", swiftSettings: settings),
+    .target(name: "NeedletailBolt", path: "Modules/Bolt", swiftSettings: settings),
+    .target(name: "NeedletailNames", dependencies: ["CNames"], path: "Modules/Names", swiftSettings: settings),
     .target(name: "NeedletailRaft", path: "Modules/Raft", swiftSettings: settings),
     .target(
       name: "NeedletailWAL", dependencies: ["CNeedletail", "CUring", "NeedletailThreads"], path: "Modules/WAL",
@@ -69,8 +71,8 @@ let package = Package(
     .target(
       name: "NeedletailReplica",
       dependencies: [
-        "CNeedletail", "NeedletailBackend", "NeedletailBytes", "NeedletailMVCC", "NeedletailMessages",
-        "NeedletailSnapshot", "NeedletailWAL",
+        "CNeedletail", "COpenSSL", "NeedletailBackend", "NeedletailBolt", "NeedletailBytes", "NeedletailMVCC",
+        "NeedletailMessages", "NeedletailRaft", "NeedletailSnapshot", "NeedletailWAL",
       ], path: "Modules/Replica", swiftSettings: settings),
     .target(
       name: "NeedletailServices",
@@ -102,13 +104,13 @@ let package = Package(
       dependencies: [
         "CArguments", "CNeedletail", "CProcessor", "NeedletailBackend", "NeedletailFrontend", "NeedletailReplica",
         "NeedletailServer", "NeedletailServices", "NeedletailSnapshot", "NeedletailTLS", "NeedletailTransport",
-        "NeedletailWAL", "NeedletailYAML", .product(name: "Logging", package: "swift-log"),
+        "NeedletailNames", "NeedletailWAL", "NeedletailYAML", .product(name: "Logging", package: "swift-log"),
       ], path: "Modules/needletail", exclude: ["main.swift"], swiftSettings: settings),
     .target(
       name: "needletailctl",
       dependencies: [
-        "CArguments", "CNames", "NeedletailClient", "NeedletailMessages", "NeedletailReplica", "NeedletailSnapshot",
-        "NeedletailTLS", "NeedletailThreads",
+        "CArguments", "NeedletailClient", "NeedletailMessages", "NeedletailNames", "NeedletailReplica",
+        "NeedletailSnapshot", "NeedletailTLS", "NeedletailThreads",
       ],
       path: "Modules/needletailctl", exclude: ["main.swift"], swiftSettings: settings),
     .target(
@@ -122,6 +124,12 @@ let package = Package(
       path: "Sources/FuzzSnapshot", swiftSettings: settings, linkerSettings: linked),
     .executableTarget(
       name: "fuzz-step", dependencies: ["FuzzInput", "NeedletailRaft"], path: "Sources/FuzzStep",
+      swiftSettings: settings, linkerSettings: linked),
+    .executableTarget(
+      name: "fuzz-tls", dependencies: ["FuzzInput", "NeedletailBytes", "NeedletailTLS"], path: "Sources/FuzzTLS",
+      swiftSettings: settings, linkerSettings: linked),
+    .executableTarget(
+      name: "fuzz-tokens", dependencies: ["FuzzInput", "NeedletailServices"], path: "Sources/FuzzTokens",
       swiftSettings: settings, linkerSettings: linked),
     .executableTarget(
       name: "fuzz-log", dependencies: ["FuzzInput", "NeedletailSimulator", "NeedletailWAL"], path: "Sources/FuzzLog",
