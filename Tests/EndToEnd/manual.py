@@ -86,7 +86,7 @@ def anchors(page):
 
 
 def check_links(report):
-    pages = ["README.md", "CONTRIBUTING.md", *(f"docs/{name}" for name in sorted(os.listdir(os.path.join(ROOT, "docs"))) if name.endswith(".md"))]
+    pages = ["README.md", "CONTRIBUTING.md", "SECURITY.md", *(f"docs/{name}" for name in sorted(os.listdir(os.path.join(ROOT, "docs"))) if name.endswith(".md"))]
     broken = []
     for page in pages:
         for link in re.findall(r"\]\(([^)\s]+)\)", read(page)):

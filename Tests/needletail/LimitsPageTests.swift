@@ -121,6 +121,8 @@ private func constant(_ name: String, in file: String) throws -> UInt64 {
     let handshakes = HandshakePool.Limits(threads: 1)
     return [
       "connections of each reactor thread": count(reactor.connections),
+      "connections from one IPv4 address or IPv6 network of 64 bits": "none",
+      "logins that wait": count(try constant("waitingMax", in: "Services/Users/PasswordQueue")),
       "TLS handshake": time(reactor.greeting_ms),
       "TLS handshakes under way, from one IPv4 address or IPv6 network of 64 bits": count(handshakes.pendingOfSource),
       "TLS handshakes under way": count(handshakes.pending),
