@@ -201,7 +201,7 @@ let package = Package(
       swiftSettings: settings + [.enableExperimentalFeature("SuppressedAssociatedTypes")]),
 
     // One folder of tests per module, and what they share.
-    .target(name: "TestSupport", path: "Tests/Support", swiftSettings: settings),
+    .target(name: "TestSupport", path: "Tests/Support", exclude: ["certificates.sh"], swiftSettings: settings),
     .testTarget(
       name: "ThreadsTests", dependencies: ["CNeedletail", "NeedletailThreads"], path: "Tests/Threads",
       swiftSettings: settings),

@@ -100,7 +100,8 @@ import Testing
       if isFirstRelease {
         let identity = try #require(try IdentityFile.load(path + "/member")).store
         try remove(path + "/member/db")
-        try Database.restore(snapshot, to: path + "/member/db", pageSize: nil, progress: nil, check: nil) { header in
+        _ = try Database.restore(snapshot, to: path + "/member/db", pageSize: nil, progress: nil, check: nil) {
+          header in
           var words = header.words
           (words[StoreWord.clusterID], words[StoreWord.memberID]) = (identity.clusterID, identity.memberID)
           (words[StoreWord.appliedIndex], words[StoreWord.appliedTerm]) = (0, 0)
