@@ -6,18 +6,6 @@
 import NeedletailRaft
 import NeedletailWAL
 
-/// What is to be done outside.
-package struct ReplicaOutput {
-  /// For other members.
-  package var messages: [Message] = []
-  /// To apply, in order. `Replica.applied` is told of each.
-  package var committed: [[Entry]] = []
-  /// Reads that may be answered when their index is applied.
-  package var reads: [ReadState] = []
-
-  package init() {}
-}
-
 package final class Replica {
   // One thread has it all, and no call comes back in before another has ended: nobody need look for that at each access, which was a
   // fifth of what a write cost here.
@@ -224,8 +212,8 @@ package final class Replica {
       case _ where message.type == .propose:
         var bound = message
         bound.logTerm = proposedTerm
-        output.messages.append(bound)
-      default: output.messages.append(message)
+        output.send(bound)
+      default: output.send(message)
       }
     }
     output.reads += ready.readStates
@@ -303,7 +291,7 @@ package final class Replica {
       let responses = storing.removeFirst().responses
       for response in responses {
         guard response.to == raft.id else {
-          output.messages.append(response)
+          output.send(response)
           continue
         }
         // Whoever was removed meanwhile counts for nothing.

@@ -78,6 +78,17 @@ import Testing
     return disk.crashImage { _ in false }
   }
 
+  @Test func oneAcknowledgementIsForAllBeforeItButRefusals() throws {
+    let replica = try start(SimulatedLogDevice())
+    try follow(replica, term: 5)
+    func append(after index: UInt64) -> Message {
+      Message(.append, to: 1, from: 2, term: 5, logTerm: 5, index: index, entries: [Entry(term: 5, index: index + 1)])
+    }
+    for index: UInt64 in [20, 10, 11] { try replica.step(append(after: index)) }
+    let sent = try answers(replica, to: append(after: 12))
+    #expect(sent.map(\.index) == [20, 13] && sent.map(\.reject) == [true, false])
+  }
+
   @Test func aLostLogKeepsItsPromises() throws {
     let disk = try afterDamage(at: 4096 + 9)
     let replica = try start(disk)

@@ -58,8 +58,9 @@ final class PeerLink {
         + "needletailctl member add and an empty directory")
   }
 
+  /// An append without entries must not overtake those with: the follower would refuse it, and get them all again.
   static func channel(of message: Message) -> PeerHello.Channel {
-    message.entries.isEmpty || message.type == .readIndex || message.type == .readIndexResponse ? .control : .data
+    message.type == .append || message.type == .propose ? .data : .control
   }
 
   /// False: it is lost.

@@ -90,6 +90,10 @@ final class PeerSocket {
       // A burst's memory isn't kept.
       output.removeAll(keepingCapacity: output.capacity < 1 << 20)
       outputStart = 0
+    } else if outputStart > max(1 << 20, output.count / 2) {
+      // A peer that is always a little behind never takes all.
+      output.removeFirst(outputStart)
+      outputStart = 0
     }
     if phase == .ending, backlog == 0 { hasFailed = true }
   }

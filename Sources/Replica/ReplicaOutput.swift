@@ -1,0 +1,34 @@
+import NeedletailRaft
+
+/// What is to be done outside.
+package struct ReplicaOutput {
+  /// For other members.
+  package var messages: [Message] = []
+  /// To apply, in order. `Replica.applied` is told of each.
+  package var committed: [[Entry]] = []
+  /// Reads that may be answered when their index is applied.
+  package var reads: [ReadState] = []
+
+  package init() {}
+
+  /// Takes the place of the last message to that member, where that says nothing else.
+  mutating func send(_ message: Message) {
+    guard let last = messages.lastIndex(where: { $0.to == message.to }), message.contains(messages[last]) else {
+      return messages.append(message)
+    }
+    messages[last] = message
+  }
+}
+
+extension Message {
+  fileprivate func contains(_ earlier: Message) -> Bool {
+    guard type == earlier.type, term == earlier.term, !reject, !earlier.reject,
+      earlier.context.isEmpty || context == earlier.context
+    else { return false }
+    return switch type {
+    case .append: earlier.entries.isEmpty && index == earlier.index
+    case .appendResponse: index >= earlier.index
+    default: false
+    }
+  }
+}
