@@ -29,6 +29,8 @@ package enum RecoveryError: Error, Equatable, Sendable {
   case logGap(applied: UInt64, found: UInt64)
   /// The log ends before what the tree has applied: its end is lost.
   case logEndsEarly(applied: UInt64, last: UInt64)
+  /// A part of the log was given up, and the rest knows of no other voter, though the member has been in a cluster.
+  case membersUnknown
   /// An entry of the log that this program cannot apply.
   case badEntry(index: UInt64, why: String)
 }
@@ -75,6 +77,9 @@ extension RecoveryError: CustomStringConvertible {
     case .logEndsEarly(let applied, let last):
       "the write-ahead log ends at entry \(last), but the tree has applied entries up to \(applied): the log's end is "
         + "missing, as in a copy of a running server's files; put it back, or restore the data directory from a snapshot"
+    case .membersUnknown:
+      "this member has been in a cluster, and what was cut from its log may have named other members. If they run, remove this one "
+        + "and add it again with an empty data directory; if it is alone, start it once with --force-new-cluster"
     case .badEntry(let index, let why): "entry \(index) of the write-ahead log can't be applied: \(why)"
     }
   }

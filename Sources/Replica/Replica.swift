@@ -52,7 +52,7 @@ package final class Replica {
     options.asyncStorageWrites = true
     options.applied = opened.handed
     hasOthers = entries.members.everybody != [options.id]
-    // Who is left alone has nobody to keep a promise to.
+    // Who was told to go on alone has nobody to keep a promise to.
     options.promised = entries.members.isAlone(options.id) ? nil : termFile.promised.map(EntryID.init)
     self.options = options
     stored = entries.hardState
@@ -222,8 +222,9 @@ package final class Replica {
   /// Has the log take what waits, begins the write, and releases what is durable already.
   private func write() throws(ReplicaError) {
     do throws(WALError) {
-      if hasOthers || termFile.exists { try keepTerm(stored.term) }
       while let message = unwritten.first, log.canSubmit {
+        // The term file is waited for: not on a disk that has yet to show that it answers.
+        if hasOthers, message.term > termFile.term, log.groupsInFlight > 0 { break }
         try append(message)
         unwritten.removeFirst()
         taken = 0
@@ -233,6 +234,7 @@ package final class Replica {
         submittedIndex = log.last.index
         hasToSubmit = false
       }
+      if hasOthers || termFile.exists { try keepTerm(stored.term) }
     } catch {
       throw .log(error)
     }
@@ -263,9 +265,10 @@ package final class Replica {
   }
 
   /// Has the term file say what a damaged log could not: before the log has the term, and so before anything is promised in it. It waits
-  /// for the disk, once an election.
+  /// for the disk, once an election and once a segment.
   private func keepTerm(_ term: UInt64) throws(WALError) {
     var new = termFile
+    new.generation = log.durableEnd.generation
     if !mutant(.termFileNotWritten) || !new.exists { new.term = max(new.term, term) }
     if let promised = new.promised, log.durable.group > 0 {
       let durable = EntryID(term: log.durable.term, index: log.durable.index)

@@ -297,6 +297,8 @@ package final class ApplyThread: @unchecked Sendable {
     quota.settle(part.claims, used: applier.bytesInUse)
     do { if applier.hasChangedAlarms { try noteAlarms() } } catch { latch.fail("reading alarms: \(error)") }
     reports?.report(part.lastIndex, applier.memberChanges)
+    // Should the log be damaged, the tree has to know who else has its entries.
+    if !applier.memberChanges.isEmpty { checkpoints.ask() }
     if applier.hasChangedUsers { noteUsers() }
     // Before the answers: who has one finds the change on its way.
     feed?.published(applier)

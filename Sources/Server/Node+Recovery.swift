@@ -59,7 +59,11 @@ extension Node {
     let opened = try openLog(directory, applier, &replayer, options, logger)
     do throws(RecoveryError) {
       let rest = try replayer.finish()
-      if options.forcesNewCluster { try forgetOthers(applier, rest, founding, database) }
+      if options.forcesNewCluster {
+        try forgetOthers(applier, rest, founding, database)
+      } else if opened.termFile.promised != nil, applier.members.config.isAlone(directory.identity.memberID) {
+        throw .membersUnknown
+      }
       try directory.markComplete()
       return Recovered(
         store: store, applier: applier, opened: opened, start: start, replayed: replayer.count, rest: rest)
@@ -88,11 +92,18 @@ extension Node {
       return try opener.open(tree, isAlone: isAlone) { (entry) throws(RecoveryError) in try replayer.take(entry) }
     }
     do throws(RecoveryError) { return try open() } catch {
-      guard error.isOfLog, try !isAlone(), !replayer.isStuck else { throw error }
+      guard error.isOfLog, try !isAlone() || (options.forcesNewCluster && error.isOfLogsEnd), !replayer.isStuck else {
+        throw error
+      }
       do throws(DatabaseError) { try applier.checkpoint() } catch { throw .database(error) }
       guard try opener.giveUp(for: error) else { throw error }
+      let outlook =
+        options.forcesNewCluster
+        ? "writes that the database does not have are lost"
+        : "this member can't lead until a leader has sent it the entries. If the others can elect none without it, start one of "
+          + "them with --force-new-cluster"
       logger.error(
-        "the write-ahead log is damaged, and was put aside: this member fetches its entries from the others, and can't lead until then",
+        "the write-ahead log is damaged, and was put aside: \(outlook)",
         metadata: ["why": "\(error)"])
     }
     return try open()

@@ -52,6 +52,7 @@ struct Recovery {
         place.generation = headers[i].generation
       }
     }
+    guard place.generation >= options.generationMin else { throw .endMissing(generation: options.generationMin) }
     let report = RecoveryReport(
       storeID: store, created: false, hardState: state.hardState, snapshot: state.snapshot, metadata: state.metadata,
       floor: floor, last: state.terms.last, segments: headers.count, records: records, torn: torn,
@@ -62,7 +63,7 @@ struct Recovery {
 
   /// A log that does not exist yet.
   private func begin(_ spares: [String], _ nextSpare: UInt64) throws(WALError) -> Outcome {
-    if options.mustExist { throw .missing }
+    if options.mustExist || options.generationMin > 0 { throw .missing }
     let store: StoreID
     if let given = options.storeID { store = given } else { store = try StoreID.random() }
     let report = RecoveryReport(
@@ -187,8 +188,9 @@ struct Recovery {
       let known = successors.isEmpty ? evidence.last : try lastKnown(successors)
       guard options.repairs, bad.offset >= UInt64(blockSize) else {
         // A file that was cut short may have had any number of groups more.
+        let newest = successors.last?.generation ?? reader.generation
         let isEndSeen = try successors.last.map(isWhole) ?? (evidence.found && reader.isWhole)
-        throw corruption(name, bad, known, isEnd: isEndSeen)
+        throw corruption(name, bad, known, isEnd: isEndSeen && newest >= options.generationMin)
       }
       try putAside(successors)
     }

@@ -1,4 +1,5 @@
-/// What a member of a cluster must still know when its log is damaged: a small file beside the segments, written when the term changes.
+/// What a member of a cluster must still know when its log is damaged: a small file beside the segments, written when the term changes
+/// or a segment begins.
 ///
 /// It has the same record in two blocks, so that one write that tears, or one sector that rots, loses nothing.
 package struct TermFile: Equatable, Sendable {
@@ -6,12 +7,14 @@ package struct TermFile: Equatable, Sendable {
   package var term: UInt64 = 0
   /// The log was given up, and may have reached so far; nil once it does again.
   package var promised: LogMark?
+  /// The log has a segment of this generation, or a later one: without it, the one before looks like the log's end.
+  package var generation: UInt64 = 0
   /// Counts writes; 0: there is no file.
   private var number: UInt64 = 0
 
   private static let name = "term"
   private static let magic: UInt64 = 0x3130_4D52_4554_544E  // NTTERM01
-  private static let checkedSize = 40
+  private static let checkedSize = 48
 
   package var exists: Bool { number > 0 }
 
@@ -35,7 +38,7 @@ package struct TermFile: Equatable, Sendable {
       [8, 16].allSatisfy({ bytes.u64($0) < 1 << 60 }),
       bytes.u32(Self.checkedSize) == checksum(0, UnsafeRawBufferPointer(rebasing: block[..<Self.checkedSize]))
     else { return }
-    (number, term) = (bytes.u64(8), bytes.u64(16))
+    (number, term, generation) = (bytes.u64(8), bytes.u64(16), bytes.u64(40))
     promised = bytes.u64(32) == 0 ? nil : LogMark(index: bytes.u64(32), term: bytes.u64(24))
   }
 
@@ -45,7 +48,9 @@ package struct TermFile: Equatable, Sendable {
     defer { blocks.deallocate() }
     blocks.initializeMemory(as: UInt8.self, repeating: 0)
     for start in [0, blockSize] {
-      for (i, word) in [Self.magic, number + 1, term, promised?.term ?? 0, promised?.index ?? 0].enumerated() {
+      for (i, word) in [Self.magic, number + 1, term, promised?.term ?? 0, promised?.index ?? 0, generation]
+        .enumerated()
+      {
         blocks.storeBytes(of: word.littleEndian, toByteOffset: start + 8 * i, as: UInt64.self)
       }
       let sum = checksum(0, UnsafeRawBufferPointer(rebasing: blocks[start..<start + Self.checkedSize]))

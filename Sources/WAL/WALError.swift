@@ -14,6 +14,8 @@ package enum WALError: Error, Sendable, Equatable {
   case missingSegment(generation: UInt64, successor: UInt64)
   /// There is no log where there must be one.
   case missing
+  /// The newest segment is absent.
+  case endMissing(generation: UInt64)
   /// Neither copy in the term file can be read.
   case termLost
   /// A segment written by another version of the format.
@@ -74,6 +76,9 @@ extension WALError: CustomStringConvertible {
       "write-ahead log: corrupt at \(place.file) offset \(place.offset), index \(place.index), term "
         + "\(place.term == 0 ? "unknown" : String(place.term)): \(place.reason); the log held entries up to index "
         + "\(place.lastIndex), term \(place.lastTerm)"
+    case .endMissing(let generation):
+      "the write-ahead log's newest segment, \(segmentName(generation)), is missing: put it back, or go on without its writes by "
+        + "--force-new-cluster"
     case .termLost:
       "the file `term` beside the write-ahead log is damaged, so this member does not know what it has promised to others: "
         + "remove it from its cluster, and add it again with an empty data directory"

@@ -30,6 +30,8 @@ package struct WALOptions: Sendable {
   package var appliedIndex: UInt64 = 0
   /// The log is known to exist: where it is missing it was lost, and no new one begins.
   package var mustExist = false
+  /// The log is known to have had a segment of this generation.
+  package var generationMin: UInt64 = 0
   /// Where a log is corrupt, cut it there instead of refusing to open: acknowledged records are lost. What follows the
   /// place is kept under other names. For a repair that an operator asked for, never by default.
   package var repairs = false

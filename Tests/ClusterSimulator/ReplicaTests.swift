@@ -45,9 +45,9 @@ import Testing
     return replica.output.messages
   }
 
-  /// Entries 1 to 10 of term 5, one by one, from member 2.
-  private func follow(_ replica: Replica, term: UInt64) throws {
-    for index in UInt64(1)...10 {
+  /// The first entries, of term 5, one by one, from member 2.
+  private func follow(_ replica: Replica, term: UInt64, count: UInt64 = 10) throws {
+    for index in 1...count {
       let entry = Entry(term: 5, index: index, data: [1])
       try answers(
         replica,
@@ -107,6 +107,31 @@ import Testing
     let replica = try start(try afterDamage(at: 9))
     #expect(try !votes(replica, for: 2, term: 9, last: EntryID(term: 7, index: 1_000)))
     #expect(try votes(replica, for: 2, term: 10, last: EntryID(term: 9, index: 11)))
+  }
+
+  @Test func aLogWithoutItsNewestSegmentIsNoticed() throws {
+    let disk = SimulatedLogDevice()
+    let replica = try start(disk)
+    try follow(replica, term: 5, count: 200)
+    disk.killProcess()
+    try disk.remove(try #require(disk.fileNames.filter { $0.hasSuffix(".wal") }.max()))
+    let error = try #require(throws: RecoveryError.self) { try open(disk) }
+    #expect(error == .log(.endMissing(generation: replica.termFile.generation)))
+    #expect(try opener(disk).giveUp(for: error))
+    #expect(try open(disk).termFile.promised == LogMark(index: .max, term: 5))
+  }
+
+  @Test func noTermIsWrittenToADiskThatDoesNotAnswer() throws {
+    let disk = SimulatedLogDevice()
+    let replica = try start(disk)
+    disk.isEager = { false }
+    for term: UInt64 in [5, 6] {
+      try replica.step(Message(.heartbeat, to: 1, from: 2, term: term))
+      try replica.work()
+    }
+    #expect(replica.termFile.term == 5)
+    try answers(replica, to: Message(.heartbeat, to: 1, from: 2, term: 6))
+    #expect(replica.termFile.term == 6)
   }
 
   @Test func theTermFileOutlivesEitherCopy() throws {

@@ -5,6 +5,8 @@ import contextlib
 import glob
 import os
 import random
+import shutil
+import subprocess
 import threading
 import time
 from collections.abc import Iterator
@@ -110,9 +112,12 @@ def damage(member: Member, what: str) -> None:
         for segment in segments:
             os.remove(segment)
         return
-    with open(segments[-1], "r+b") as file:
-        file.seek(0 if what == "without its header" else file.read(8 << 20).index(b"here it is damaged"))
-        file.write(b"\xff" * 64)
+    for segment in reversed(segments):
+        with open(segment, "r+b") as file:
+            if (place := 0 if what == "without its header" else file.read().find(b"here it is damaged")) >= 0:
+                file.seek(place)
+                file.write(b"\xff" * 64)
+                return
 
 
 def damaged_logs(report: Report, cluster: Cluster) -> None:
@@ -147,6 +152,31 @@ def waits_rather_than_forgets(report: Report, cluster: Cluster) -> None:
         report.check(client.get(b"promise") == b"acknowledged", "the damaged one votes for who has them, and gets them back")
     cluster.start(ignorant)
     report.check(is_level(cluster), "and all have the same history")
+
+
+def never_alone_by_accident(report: Report, programs: Programs, folder: str) -> None:
+    """A lone server has got a second member, and only the damaged part of its log says so."""
+    cluster = Cluster(programs.server, folder, 1, more=FLAGS)
+    founder, new = cluster.members[0], Member(programs.server, folder, "second")
+    founder.stop()
+    shutil.copy(f"{founder.directory}/member/db", f"{folder}/alone.db")
+    cluster.start(founder)
+    cluster.wait()
+    with founder.client() as client:
+        for value in (b"here it is damaged", b"1", b"2"):
+            client.put(b"key", value)
+        client.call(MEMBER_ADD, message(f1=new.peer_url.encode()))
+    eventually(lambda: os.path.exists(f"{founder.directory}/member/wal/term"), 10)
+    founder.kill()
+    shutil.copy(f"{folder}/alone.db", f"{founder.directory}/member/db")
+    damage(founder, "corrupt")
+    subprocess.run([programs.server, "wal", "repair", founder.directory, "--lose-entries"], check=True, capture_output=True)
+    cluster.start(founder)
+    report.check(founder.wait(10) == 1 and "has been in a cluster" in founder.log(), "who may have lost others does not lead alone")
+    damage(founder, "gone")
+    founder.start(cluster.founders, more=["--force-new-cluster"])
+    report.check(eventually(founder.answers, 10), "unless it is told to, with a log or without", founder.log()[-1500:])
+    founder.stop()
 
 
 def joiner(report: Report, programs: Programs, folder: str, megabytes: int) -> None:
@@ -198,6 +228,7 @@ def run(report: Report, programs: Programs, folder: str, options: argparse.Names
     for member in cluster.members:
         is_clean, said = programs.check(member.directory)
         report.check(is_clean, f"{member.name}'s files are whole", said)
+    never_alone_by_accident(report, programs, f"{folder}/grown")
 
 
 def arguments(parser: argparse.ArgumentParser) -> None:

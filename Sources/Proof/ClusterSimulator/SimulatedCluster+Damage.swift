@@ -46,7 +46,7 @@ extension SimulatedCluster {
     guard isLog ? member.isLogDamaged : member.isTreeDamaged else { return false }
     note("\(member.id) has noticed that its \(isLog ? "log" : "tree") is damaged")
     faults[.damageNoticed] += 1
-    if isLog, random.chance(perMille: 800), givesUpLog(error, member) {
+    if isLog, !member.seemsAlone, random.chance(perMille: 800), givesUpLog(error, member) {
       stop(member, powerCut: random.chance(perMille: 500), restarts: true)
       return true
     }

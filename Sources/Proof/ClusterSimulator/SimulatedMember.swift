@@ -112,6 +112,8 @@ final class SimulatedMember {
   var isTreeDamaged = false
   /// And does not have its entries again yet.
   var hasGivenUpLog = false
+  /// By its last checkpoint nobody else votes.
+  private(set) var seemsAlone = false
   /// Where damage of the log is surely noticed, as of the last process.
   var proven: LogPosition?
   /// Some membership had it; it never will be in another once it is removed.
@@ -155,6 +157,7 @@ final class SimulatedMember {
   /// a server does before it serves anybody.
   func start(_ options: RaftOptions) throws -> [TreeStack.Run] {
     let tree = try TreeStack(pages, founders: founders, quotaBytes: quotaBytes)
+    seemsAlone = tree.members.isAlone(id)
     do {
       var replayed: [TreeStack.Run] = []
       // Writes that are under way at once complete one by one, in any order.

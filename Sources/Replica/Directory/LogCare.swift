@@ -54,6 +54,7 @@ package final class LogCare {
     }
     var options = WALOptions()
     options.storeID = directory.identityFile.logID
+    options.mustExist = directory.identityFile.parts.contains(.log)
     // Only what is asked for happens to the directory.
     options.background = false
     self.options = options

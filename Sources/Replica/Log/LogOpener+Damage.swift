@@ -10,7 +10,15 @@ extension RecoveryError {
   /// The log is gone or damaged.
   package var isOfLog: Bool {
     switch self {
-    case .logLost, .logEndsEarly, .log(.corrupt), .log(.missingSegment): true
+    case .log(.corrupt), .log(.missingSegment): true
+    default: isOfLogsEnd
+    }
+  }
+
+  /// Its end is gone, and all that there is of it could be read.
+  package var isOfLogsEnd: Bool {
+    switch self {
+    case .logLost, .logEndsEarly, .log(.endMissing): true
     default: false
     }
   }
@@ -42,6 +50,7 @@ extension LogOpener {
       if case .log(.corrupt(let damage)) = error, let seen = damage.end, seen.index > 0 { end = EntryID(seen) }
       file.promised = LogMark(max(end, file.promised.map(EntryID.init) ?? end))
       if !mutant(.lostLogKeepsTerm) { file.term += 1 }
+      file.generation = 0
       try file.write(to: device)
       return true
     } catch {

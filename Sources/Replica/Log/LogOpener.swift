@@ -59,6 +59,7 @@ package struct LogOpener: Sendable {
     do throws(WALError) {
       let device = try device()
       termFile = try TermFile(device)
+      options.generationMin = termFile.generation
       if termFile.promised != nil { options.mustExist = false }
       log = try WAL.open(device: device, options: options) { record in
         do throws(RecoveryError) { try replay.read(record, take) } catch {
