@@ -14,10 +14,10 @@ from collections.abc import Iterator
 from harness import (
     COMPACT, DELETE_RANGE, LEASE_GRANT, RANGE, WATCH, Client, Cluster, Member, Programs, Report, StatusError, eventually, fields,
     main, message)
-from harness.faults import MEMBER_ADD, Faults
+from harness.faults import MEMBER_ADD, MOVE_LEADER, Faults
 
 LEASES = 12
-FLAGS = [*Faults.flags(0.5), "--snapshot-catchup-entries=10"]
+FLAGS = [*Faults.flags(0.5), "--snapshot-catchup-entries=10", "--strict-reconfig-check=false"]
 
 
 def fill(member: Member, megabytes: int) -> None:
@@ -154,6 +154,22 @@ def waits_rather_than_forgets(report: Report, cluster: Cluster) -> None:
     report.check(is_level(cluster), "and all have the same history")
 
 
+def unknown_leader(report: Report, cluster: Cluster) -> None:
+    away, new = cluster.followers()[0], Member(cluster.program, cluster.folder, "m4")
+    away.stop()
+    leader = cluster.leader()
+    with leader.client() as client:
+        client.call(MEMBER_ADD, message(f1=new.peer_url.encode()))
+    cluster.founders += f",m4={new.peer_url}"
+    cluster.members.append(new)
+    cluster.start(new, "existing")
+    eventually(new.answers, 30)
+    with cluster.leader().client() as client:
+        client.call(MOVE_LEADER, message(f1=new.status()[0]))
+    cluster.start(away)
+    report.check(is_level(cluster), "a member catches up with a leader that joined while it was away")
+
+
 def never_alone_by_accident(report: Report, programs: Programs, folder: str) -> None:
     """A lone server has got a second member, and only the damaged part of its log says so."""
     cluster = Cluster(programs.server, folder, 1, more=FLAGS)
@@ -222,9 +238,9 @@ def run(report: Report, programs: Programs, folder: str, options: argparse.Names
     if options.joiner:
         return joiner(report, programs, f"{folder}/cluster", options.joiner)
     cluster = Cluster(programs.server, f"{folder}/cluster", 3, relayed=True, more=FLAGS)
-    for part in (from_the_log, in_place, interrupted, damaged_logs, waits_rather_than_forgets):
+    for part in (from_the_log, in_place, interrupted, damaged_logs, waits_rather_than_forgets, unknown_leader):
         part(report, cluster)
-    report.check(cluster.stop() == [0, 0, 0], "all stop when they are told to")
+    report.check(cluster.stop() == [0, 0, 0, 0], "all stop when they are told to")
     for member in cluster.members:
         is_clean, said = programs.check(member.directory)
         report.check(is_clean, f"{member.name}'s files are whole", said)

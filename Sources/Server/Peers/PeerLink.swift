@@ -24,6 +24,8 @@ final class PeerLink {
 
   let peer: UInt64
   var urls: [String]
+  /// Where it has said that it is, which may be newer than this member's table.
+  var toldURLs: [String] = []
   var lines = [Line](repeating: Line(), count: 2)
   /// Since when both directions work; 0: they don't.
   var activeSince_ns: UInt64 = 0
@@ -78,13 +80,14 @@ final class PeerLink {
 
   /// The address to dial for a connection that is missing; nil where nothing is due.
   func nextURL(_ channel: Int, now_ns: UInt64) -> String? {
-    guard lines[channel].socket == nil, !lines[channel].isDialling, !urls.isEmpty,
+    guard lines[channel].socket == nil, !lines[channel].isDialling, !urls.isEmpty || !toldURLs.isEmpty,
       now_ns >= lines[channel].dialledAt_ns + lines[channel].pause_ns
     else { return nil }
     lines[channel].isDialling = true
     lines[channel].dialledAt_ns = now_ns
     lines[channel].turn += 1
-    return urls[(lines[channel].turn - 1) % urls.count]
+    let all = urls + toldURLs.filter { !urls.contains($0) }
+    return all[(lines[channel].turn - 1) % all.count]
   }
 
   func connected(_ channel: Int) { lines[channel].pause_ns = PeerLink.firstPause_ns }

@@ -54,6 +54,7 @@ final class PeerNetwork {
   }
 
   private static let socketsMax = 64
+  private static let strangersMax = 8
   private static let greeting_ns: UInt64 = 5_000_000_000
   private static let ping_ns: UInt64 = 1_000_000_000
   /// Without a word for so long, a connection is dead.
@@ -94,6 +95,8 @@ final class PeerNetwork {
       }
     }
     for id in links.keys.sorted() where !others.contains(where: { $0.id == id }) {
+      // The log may have yet to tell of it.
+      if links[id]?.urls.isEmpty == true, !table.removed.contains(id) { continue }
       for line in links[id]?.lines ?? [] { if let socket = line.socket { end(socket) } }
       links[id] = nil
     }
@@ -364,7 +367,7 @@ final class PeerNetwork {
     (answer.channel, answer.life, answer.diskID) = (hello.channel, life, diskID)
     socket.send(.hello) { $0 += answer.bytes }
     socket.phase = .open
-    if table.records.isEmpty { learn(hello.members) }
+    learn(from: hello)
     links[hello.from]?.dialSoon()
     if hello.channel == .data { events.append(.met(hello.from)) }
   }
@@ -386,10 +389,16 @@ final class PeerNetwork {
     return list.encoded()
   }
 
-  /// A member that has nothing yet can't fetch it before it knows where the others are: whoever reaches it tells.
-  private func learn(_ members: [UInt8]) {
-    guard let list = members.withUnsafeBytes({ try? MemberResponse($0) }) else { return }
-    show(MemberTable(founders: list.members.map { MemberRecord($0) }))
+  /// A member that has nothing yet, or was away while the leader joined or moved, can't catch up before it knows where to answer: whoever
+  /// reaches it tells.
+  private func learn(from hello: PeerHello) {
+    guard let list = hello.members.withUnsafeBytes({ try? MemberResponse($0) }) else { return }
+    if table.records.isEmpty { return show(MemberTable(founders: list.members.map { MemberRecord($0) })) }
+    guard hello.from != identity.memberID, let own = list.members.first(where: { $0.id == hello.from }) else { return }
+    if links[own.id] == nil, links.count < table.records.count + PeerNetwork.strangersMax {
+      links[own.id] = PeerLink(own.id, [])
+    }
+    links[own.id]?.toldURLs = own.peerURLs
   }
 
   private func answerQuestion(_ socket: PeerSocket) {
