@@ -24,6 +24,8 @@ extension ApplyThread {
         try showInstalled()
         guard try makeDurable() else { return false }
       }
+      // What follows the next one gives back the old log, and the space of the tree that is not used.
+      checkpoints.ask()
       job.done(try applier.applied())
       return true
     } catch {
@@ -73,8 +75,6 @@ extension ApplyThread {
         usleep(UInt32(ApplyThread.stall_ms) * 1_000)
         continue
       }
-      // What follows the next one gives back the old tree's space, and the old log.
-      checkpoints.ask()
       return true
     }
   }

@@ -8,16 +8,16 @@ struct FetchedSnapshot: Sendable {
   /// The last entry that it holds.
   let index: UInt64
   /// Called when the file is of no more use, and another may be fetched.
-  let done: @Sendable () -> Void
+  let done: @Sendable (_ hasFailed: Bool) -> Void
 }
 
 extension ConsensusThread {
   func beginInstall(_ snapshot: FetchedSnapshot) {
-    guard replica.beginInstall(of: snapshot.index) else { return snapshot.done() }
+    guard replica.beginInstall(of: snapshot.index) else { return snapshot.done(false) }
     apply.hand(
       ApplyThread.Install(path: snapshot.path) { applied in
         self.deliver(.installed(applied))
-        snapshot.done()
+        snapshot.done(applied.index < snapshot.index)
       })
   }
 

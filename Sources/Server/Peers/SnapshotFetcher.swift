@@ -13,7 +13,7 @@ package final class SnapshotFetcher: @unchecked Sendable {
   // Sendable: the worker is made for it; the rest belongs to the thread.
   enum Message: Sendable {
     case offered(peer: UInt64)
-    case installEnded
+    case installEnded(hasFailed: Bool)
     case answered(number: UInt32, status: UInt32, [UInt8])
   }
 
@@ -27,7 +27,7 @@ package final class SnapshotFetcher: @unchecked Sendable {
 
   static let reactor = InnerReactor.snapshots.rawValue
   private static let failuresMax = 10
-  private static let pause_ns: UInt64 = 2_000_000_000
+  private static let pauses_ns: ClosedRange<UInt64> = 2_000_000_000...60_000_000_000
 
   private let path: String
   private let consensus: ConsensusThread
@@ -37,6 +37,7 @@ package final class SnapshotFetcher: @unchecked Sendable {
   private var lastNumber: UInt32 = 0
   /// No offer is taken before: not during an install, and not at once behind a fetch, which may have failed.
   private var rest_ns: UInt64 = 0
+  private var pause_ns = pauses_ns.lowerBound
 
   /// `path`: where the snapshot's bytes go as they come.
   package init(_ path: String, _ consensus: ConsensusThread, logger: Logger) {
@@ -61,7 +62,7 @@ package final class SnapshotFetcher: @unchecked Sendable {
           // Who had it is gone, and another leads.
           if let download, download.peer != peer, download.failures > 0 { self.download = nil }
           if download == nil, monotonicNanoseconds() >= rest_ns { begin(peer) }
-        case .installEnded: end()
+        case .installEnded(let hasFailed): end(hasFailed: hasFailed)
         case .answered(let number, let status, let body):
           if number == download?.number { take(status, body) }
         }
@@ -101,10 +102,12 @@ package final class SnapshotFetcher: @unchecked Sendable {
     ask()
   }
 
-  private func end() {
+  /// `hasFailed`: here, as for lack of room. The next one is likely to, and each costs the leader all of its store.
+  private func end(hasFailed: Bool = false) {
+    pause_ns = hasFailed ? min(2 * pause_ns, Self.pauses_ns.upperBound) : Self.pauses_ns.lowerBound
     download = nil
     unlink(path)
-    rest_ns = monotonicNanoseconds() + Self.pause_ns
+    rest_ns = monotonicNanoseconds() + pause_ns
   }
 
   private func take(_ status: UInt32, _ body: [UInt8]) {
@@ -115,7 +118,7 @@ package final class SnapshotFetcher: @unchecked Sendable {
     }
     do throws(PeerFrameError) { try download?.file.take(body) } catch {
       logger.error("a snapshot can't be written down", metadata: ["why": "\(error)"])
-      return end()
+      return end(hasFailed: true)
     }
     download?.failures = 0
     if download?.file.next == nil { finish() } else { ask() }
@@ -130,6 +133,7 @@ package final class SnapshotFetcher: @unchecked Sendable {
     download = nil
     rest_ns = .max
     logger.info("fetched a snapshot", metadata: ["index": "\(index)"])
-    consensus.deliver(.fetched(FetchedSnapshot(path: path, index: index) { self.worker.post(.installEnded) }))
+    consensus.deliver(
+      .fetched(FetchedSnapshot(path: path, index: index) { self.worker.post(.installEnded(hasFailed: $0)) }))
   }
 }
