@@ -59,6 +59,8 @@ package final class Replica {
     submittedIndex = log.last.index
     raft = try Raft(options)
     standing = raft.standing()
+    // The log was opened behind a snapshot: as in `endInstall`.
+    if hasOthers, log.hasOpenGroup { (group, hasToSubmit) = (log.durable.group + 1, true) }
   }
 
   private func look() { standing = raft.standing() }
@@ -166,8 +168,9 @@ package final class Replica {
   package func endInstall(applied: EntryID, members: ConfigState) throws(ReplicaError) -> Bool {
     guard !isWriting, !raft.hasReady else { return false }
     if (try? entries.term(at: applied.index)) != applied.term {
-      // It goes with the next group: nothing behind it is durable before it.
-      do { try log.append(snapshot: LogMark(applied)) } catch { throw .log(error) }
+      // Acknowledgements wait for it: a tree whose newest checkpoint rots goes back to the one before, and only the log can tell.
+      do { group = try log.append(snapshot: LogMark(applied)) } catch { throw .log(error) }
+      hasToSubmit = true
       entries.restart(after: applied)
       submittedIndex = applied.index
     }

@@ -89,6 +89,17 @@ import Testing
     #expect(sent.map(\.index) == [20, 13] && sent.map(\.reject) == [true, false])
   }
 
+  @Test func aSnapshotIsAcknowledgedWhenTheLogKnowsOfIt() throws {
+    let disk = SimulatedLogDevice()
+    let replica = try start(disk)
+    try answers(replica, to: Message(.heartbeat, to: 1, from: 2, term: 5))
+    #expect(replica.beginInstall(of: 9))
+    #expect(try replica.endInstall(applied: EntryID(term: 5, index: 9), members: ConfigState(voters: [1, 2, 3])))
+    let sent = try answers(replica, to: Message(.append, to: 1, from: 2, term: 5, logTerm: 5, index: 9))
+    #expect(sent.map(\.index) == [9])
+    #expect(throws: RecoveryError.logGap(applied: 0, found: 10)) { try open(disk.crashImage { _ in false }) }
+  }
+
   @Test func aLostLogKeepsItsPromises() throws {
     let disk = try afterDamage(at: 4096 + 9)
     let replica = try start(disk)
