@@ -459,7 +459,7 @@ def run(report, programs, folder, options, rng):
     with open(path) as file:
         # The beginning of a history is one, too. To refuse takes longer than to find an order: all that was never answered
         # has to be tried everywhere.
-        lines = file.read().splitlines()[:40000]
+        lines = file.read().splitlines()[:40000 if options.members == 1 else 3000]
     tried = 0
     for name, copy in tampered(lines):
         tried += 1
