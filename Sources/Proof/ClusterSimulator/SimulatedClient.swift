@@ -1,13 +1,43 @@
 // A client of the simulated cluster: one request at a time, to a member of its choice, noted in a history.
 
+import NeedletailMessages
 import NeedletailSimulator
 
 /// What clients asked and were answered, in the format of docs/checker.md.
 struct ClusterHistory {
-  private(set) var text = "{:history :needletail, :version 1}\n"
+  private var lines: [(client: Int, time_ns: Int64, words: String)] = []
+  /// What came of commands when they were first applied, by their ids.
+  private var outcomes: [UInt64: Result<[UInt8], StatusError>] = [:]
+  /// Commands that were given up before that: their clients as they were, and the processes that the history has for them.
+  private var open: [UInt64: (client: SimulatedClient, process: Int)] = [:]
 
-  mutating func note(_ client: Int, _ time_ns: Int64, _ words: String) {
-    text += "{:process \(client), :time \(time_ns), \(words)}\n"
+  mutating func note(_ client: Int, _ time_ns: Int64, _ words: String) { lines.append((client, time_ns, words)) }
+
+  /// The client waits no longer for its command, and a process of its own does in its place. Commands whose outcome is unknown would be
+  /// tried in every order, and the checker would not come to an end.
+  mutating func givesUp(_ id: UInt64, _ client: SimulatedClient, _ time_ns: Int64) throws {
+    guard let line = lines.lastIndex(where: { $0.client == client.number }) else { return }
+    lines[line].client = 100 + line
+    open[id] = (client, 100 + line)
+    if let outcome = outcomes[id] { try applied(id, outcome, time_ns) }
+  }
+
+  mutating func applied(_ id: UInt64, _ outcome: Result<[UInt8], StatusError>, _ time_ns: Int64) throws {
+    outcomes[id] = outcome
+    if let (client, process) = open.removeValue(forKey: id) {
+      note(process, time_ns, try client.answerWords(outcome).0)
+    }
+  }
+
+  /// What no member has applied counts as refused.
+  var text: String {
+    var lines = lines
+    for process in open.values.map(\.process).sorted() {
+      lines.append((process, lines.last?.time_ns ?? 0, ":type :fail, :error :refused"))
+    }
+    return lines.reduce(into: "{:history :needletail, :version 1}\n") {
+      $0 += "{:process \($1.client), :time \($1.time_ns), \($1.words)}\n"
+    }
   }
 }
 

@@ -89,14 +89,18 @@ extension SimulatedCluster {
     finish(number, ":type :fail, :error :refused", isAnswered: false)
   }
 
-  func timeout(_ number: Int, _ id: UInt64) {
+  func timeout(_ number: Int, _ id: UInt64) throws {
     guard clients[number].id == id else { return }
     for member in members { member.process?.giveUp(id) }
-    finish(number, ":type :info", isAnswered: false)
+    guard case .command = clients[number].request, clients[number].requestWords != nil else {
+      return finish(number, ":type :info", isAnswered: false)
+    }
+    try history.givesUp(id, clients[number], now_ns)
+    finish(number, nil, isAnswered: false)
   }
 
-  private func finish(_ number: Int, _ words: String, isAnswered: Bool) {
-    if clients[number].requestWords != nil { history.note(number, now_ns, words) }
+  private func finish(_ number: Int, _ words: String?, isAnswered: Bool) {
+    if let words, clients[number].requestWords != nil { history.note(number, now_ns, words) }
     clients[number].finish(isAnswered: isAnswered)
     queue.add(.turn(client: number), after: random.between(0...10_000_000))
   }

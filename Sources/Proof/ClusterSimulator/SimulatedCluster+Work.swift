@@ -153,6 +153,7 @@ extension SimulatedCluster {
       try invariants.check(outcome: digest.value, of: outcome.index, at: member.id)
       try invariants.check(command: outcome.number, at: outcome.index)
       let command = commands[outcome.number]
+      try history.applied(command.id, outcome.answer, now_ns)
       try oracle.apply(command, at: outcome.index, answer: outcome.answer)
       hash.add(digest.value)
       note(command, (try? outcome.answer.get()) != nil, member, process)

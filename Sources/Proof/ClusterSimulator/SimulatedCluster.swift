@@ -160,7 +160,7 @@ package final class SimulatedCluster {
     case .resume(let id, let life): try resume(member(id), life)
     case .restart(let id, let life): restart(member(id), life)
     case .turn(let client): try turn(client)
-    case .timeout(let client, let id): timeout(client, id)
+    case .timeout(let client, let id): try timeout(client, id)
     case .fault(let number): if isHostile { try injectFault(number) }
     case .heal:
       network.heal()
