@@ -152,7 +152,7 @@ def revocation(report: Report, programs: Programs, folder: str, files: Certifica
             report.check(wire.refusal() is None and wire.tls.session_reused == bool(session), f"{name} is served")
             session = wire.tls.session
         other.refusal()
-        # Its last flight, with the certificate, stays here for now.
+        # Its last flight, with the certificate, is held back until after the revocation.
         begun = Wire(server.port, context)
         begun.drive(begun.tls.do_handshake)
         shutil.copy(files["middle.crl"], path)
