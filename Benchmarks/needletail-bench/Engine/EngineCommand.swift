@@ -8,7 +8,7 @@ struct EngineCommand: ParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "engine", abstract: "Workload W on the engine and its peers, interleaved in one process.",
     discussion: """
-      Tests: load bulk get getfresh multiget zipf miss scan100 full count ow1000 churn commit1 commit100.
+      Tests: load bulk get getfresh multiget zipf miss scan100 full count ow1000 churn commit1 commit100; only by name ow1000sync churnzipf churnseq.
       Some have the names of RocksDB's db_bench, too: \(DBBenchTest.summary).
       Engines: backend lmdb lmdb-writemap rocksdb; and hash, a table in memory: the limit for the reading tests. With options they are configurations of your own, each under its name:
       --with 'large=backend page-size=16384' --with 'cold=lmdb MDB_NORDAHEAD' --with 'rocks=rocksdb write_buffer_size=268435456'.
@@ -57,7 +57,7 @@ struct EngineCommand: ParsableCommand {
   }
 
   private var testNames: [String] {
-    guard let tests else { return WriteTest.allCases.map(\.rawValue) + ReadTest.allCases.map(\.rawValue) }
+    guard let tests else { return WriteTest.usual.map(\.rawValue) + ReadTest.allCases.map(\.rawValue) }
     return list(tests).map { DBBenchTest(rawValue: $0)?.name ?? $0 }
   }
 

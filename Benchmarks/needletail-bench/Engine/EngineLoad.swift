@@ -24,8 +24,8 @@ extension WriteTest {
     switch self {
     case .load: 0.2 + Double(n) * 10e-6
     case .bulk: 0.2 + Double(n) * 2e-6
-    case .ow1000: 1.5
-    case .churn: 10
+    case .ow1000, .ow1000sync, .churnseq: 1.5
+    case .churn, .churnzipf: 10
     case .commit1, .commit100: 6
     }
   }

@@ -112,7 +112,7 @@ final class Slot<Store: Engine>: EngineSlot {
   func write(_ test: WriteTest, seed: UInt64) throws -> Measurement {
     let store = try opened()
     warmMemory()
-    let device = test == .churn ? Device(of: folder) : nil
+    let device = test.countsDeviceBytes ? Device(of: folder) : nil
     let before = device?.writtenBytes
     var result = try test.run(store, n: n, seed: seed)
     if let before, let after = device?.writtenBytes { result.deviceBytes = after - before }

@@ -61,7 +61,7 @@ struct EngineSuite {
         for (setup, slot) in slots where !slot.onlyReads {
           try measure(test, setup, slot, repetition) { [directory] in
             // The other engines' pages would reach the disk meanwhile.
-            if test == .churn { syncFiles(below: directory) }
+            if test.countsDeviceBytes { syncFiles(below: directory) }
             return try slot.write(test, seed: Self.seed(test.rawValue))
           }
         }

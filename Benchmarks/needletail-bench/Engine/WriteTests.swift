@@ -4,14 +4,20 @@
 import Histogram
 
 enum WriteTest: String, CaseIterable {
-  case load, bulk, ow1000, churn, commit1, commit100
+  case load, bulk, ow1000, ow1000sync, churn, churnzipf, churnseq, commit1, commit100
+
+  /// The others run where they are named.
+  static let usual: [WriteTest] = [.load, .bulk, .ow1000, .churn, .commit1, .commit100]
+
+  /// Whether all that it writes reaches the disk while the clock runs, and is counted there.
+  var countsDeviceBytes: Bool { [.ow1000sync, .churn, .churnzipf, .churnseq].contains(self) }
 
   var isLoad: Bool { self == .load || self == .bulk }
 
   /// Records of a batch.
   private var batch: Int {
     switch self {
-    case .load, .ow1000, .churn: 1_000
+    case .load, .ow1000, .ow1000sync, .churn, .churnzipf, .churnseq: 1_000
     case .bulk: 10_000
     case .commit1: 1
     case .commit100: 100
@@ -21,8 +27,8 @@ enum WriteTest: String, CaseIterable {
   private func batches(_ n: UInt64) -> Int {
     switch self {
     case .load, .bulk: (Int(n) + batch - 1) / batch
-    case .ow1000: 100
-    case .churn: 300
+    case .ow1000, .ow1000sync: 100
+    case .churn, .churnzipf, .churnseq: 300
     case .commit1: 1_000
     case .commit100: 200
     }
@@ -35,8 +41,8 @@ enum WriteTest: String, CaseIterable {
     switch self {
     case .load: return try load(store, n: n)
     case .bulk: return try bulk(store, n: n)
-    case .ow1000: return try overwrite(store, n: n, seed: seed, durable: false)
-    case .churn: return try churn(store, n: n, seed: seed)
+    case .ow1000, .ow1000sync: return try overwrite(store, n: n, seed: seed, durable: false)
+    case .churn, .churnzipf, .churnseq: return try churn(store, n: n, seed: seed)
     case .commit1, .commit100: return try overwrite(store, n: n, seed: seed, durable: true)
     }
   }
@@ -98,11 +104,12 @@ enum WriteTest: String, CaseIterable {
     _ store: Store, n: UInt64, seed: UInt64, durable: Bool
   ) throws -> Measurement {
     let records = RecordBlock(capacity: batch)
-    var rng = Rng(seed: seed)
+    let next = choices(n: n, seed: seed)
     var result = Measurement()
+    if self == .ow1000sync { try store.sync() }
     for _ in 0..<batches(n) {
       records.removeAll()
-      for _ in 0..<batch { records.append(id: rng.below(n)) }
+      for _ in 0..<batch { records.append(id: next()) }
       let before = nanoseconds()
       try store.write(records, durable: durable)
       let elapsed = nanoseconds() &- before
@@ -110,18 +117,40 @@ enum WriteTest: String, CaseIterable {
       result.operations += durable ? 1 : UInt64(batch)
       _ = result.latencies.record(elapsed)
     }
-    result.checksum = try Self.overwritten(store, n: n, seed: seed, count: batches(n) * batch)
+    if self == .ow1000sync {
+      let before = nanoseconds()
+      try store.sync()
+      result.nanoseconds += nanoseconds() &- before
+    }
+    result.checksum = try overwritten(store, n: n, seed: seed)
     return result
   }
 
   private func churn<Store: Engine>(_ store: Store, n: UInt64, seed: UInt64) throws -> Measurement {
-    var rng = Rng(seed: seed)
+    let next = choices(n: n, seed: seed)
     var result = try churn(store, batches: batches(n)) { records in
       records.removeAll()
-      for _ in 0..<batch { records.append(id: rng.below(n)) }
+      for _ in 0..<batch { records.append(id: next()) }
     }
-    result.checksum = try Self.overwritten(store, n: n, seed: seed, count: batches(n) * batch)
+    result.checksum = try overwritten(store, n: n, seed: seed)
     return result
+  }
+
+  /// The records that are overwritten, one a call.
+  private func choices(n: UInt64, seed: UInt64) -> () -> UInt64 {
+    var rng = Rng(seed: seed)
+    switch self {
+    case .churnzipf:
+      let (zipf, scatter) = (Zipf(count: n, theta: 0.99), Permutation(count: n))
+      return { scatter(zipf.rank(&rng)) }
+    case .churnseq:
+      var last = rng.below(n)
+      return {
+        last = (last + 1) % n
+        return last
+      }
+    default: return { rng.below(n) }
+    }
   }
 
   /// The sum over the whole store; a load that lost a record is an error, whatever the others did.
@@ -134,16 +163,14 @@ enum WriteTest: String, CaseIterable {
     return sum
   }
 
-  private static func overwritten<Store: Engine>(
-    _ store: Store, n: UInt64, seed: UInt64, count: Int
-  ) throws -> UInt64 {
+  private func overwritten<Store: Engine>(_ store: Store, n: UInt64, seed: UInt64) throws -> UInt64 {
     var reader = try store.makeReader()
     let key = KeyBlock(capacity: 1)
-    var rng = Rng(seed: seed)
+    let next = choices(n: n, seed: seed)
     return try reader.transaction { transaction in
       var sum: UInt64 = 0
-      for _ in 0..<count {
-        key.set(0, number: 2 * rng.below(n))
+      for _ in 0..<batches(n) * batch {
+        key.set(0, number: 2 * next())
         guard let digest = try transaction.get(key.key(0)) else { throw BenchError("an overwritten record is missing") }
         sum &+= digest
       }
