@@ -19,6 +19,8 @@ struct ChecksumTests {
         let offset = random.below(10)
         let seed = UInt32(truncatingIfNeeded: random.next())
         #expect(nt_crc32c(seed, start + offset, length) == nt_crc32c_soft(seed, start + offset, length), "\(length)")
+        let nowhere = UnsafeRawPointer(bitPattern: 64)
+        #expect(nt_crc32c_fetching(seed, start, length, start, nowhere) == nt_crc32c(seed, start, length))
       }
     }
   }

@@ -10,7 +10,7 @@ struct BackendOptions {
 
   private static let names = [
     "page-size", "readers-max", "reservation", "verifies-reads", "membarrier", "huge-pages", "record-hints",
-    "head-search", "prefetch",
+    "head-search", "prefetch", "slack-percent",
   ]
 
   init(_ words: [String]) throws {
@@ -27,6 +27,7 @@ struct BackendOptions {
       case "page-size": database.pageSize = Int(try number(value))
       case "readers-max": database.readersMax = Int(try number(value))
       case "reservation": database.reservation = try number(value)
+      case "slack-percent": database.slack = value == "0" ? 0 : Double(try number(value)) / 100
       case "verifies-reads": database.verifiesReads = try isOn()
       case "membarrier": database.membarrier = try isOn()
       case "huge-pages": database.hugePages = try isOn()

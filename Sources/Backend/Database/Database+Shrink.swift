@@ -59,7 +59,13 @@ extension Database {
     func report(_ outcome: ShrinkReport.Outcome) -> ShrinkReport {
       ShrinkReport(outcome: outcome, before: before, after: withWriter { $0.isClosed ? 0 : store.size })
     }
-    defer { withWriter { _ = $0.free.allowAll() } }
+    withWriter { $0.isShrinking = true }
+    defer {
+      withWriter {
+        $0.isShrinking = false
+        $0.free.allowAll()
+      }
+    }
     // What only the last checkpoint needs is in the way.
     try checkpoint()
     var outcome = ShrinkReport.Outcome.compact

@@ -30,6 +30,7 @@ public final class Database: @unchecked Sendable {
     /// The checkpoint that was found on opening, until `settle` has made it safe to write.
     var unsettled: Meta?
     var isClosed = false
+    var isShrinking = false
     /// The last transaction whose snapshot says that the store is mapped where it no longer is.
     var lastElsewhere: UInt64 = 0
     var bytesSinceCheckpoint: UInt64 = 0
@@ -48,8 +49,10 @@ public final class Database: @unchecked Sendable {
   let home = HomeProcess.mark()
   /// Set when opening is done.
   private(set) var savesAtClose = false
+  let slack: Double
   let closeFailed: @Sendable (DatabaseError) -> Void
-  var writer: Writer
+  /// Unchecked: looking for overlapping access would be done several times for each page.
+  @exclusivity(unchecked) var writer: Writer
   let writerLock = Lock()
   let checkpointLock = Lock()
   let queue = CheckpointQueue()
@@ -61,7 +64,7 @@ public final class Database: @unchecked Sendable {
   let noted = Guarded(DatabaseStatistics())
   /// Whether the file could not grow when it last had to.
   let isFull = Atomic(false)
-  private var batch: WriteBatch!
+  @exclusivity(unchecked) private var batch: WriteBatch!
 
   // MARK: Opening
 
@@ -91,6 +94,7 @@ public final class Database: @unchecked Sendable {
     self.store = store
     self.path = path
     closeFailed = options.closeFailed
+    slack = options.slack
     let isNew = mutant(.unfinishedCreationKept) ? store.size == 0 : Self.isUnfinished(store)
     if isNew, options.mustExist { throw .notADatabase(path: path) }
     if isNew, !options.readOnly { try Self.format(store, pageSize: options.pageSize) }
@@ -336,6 +340,7 @@ public final class Database: @unchecked Sendable {
   // MARK: Space
 
   private func allocatePages(_ count: Int, leaving spare: Int) throws(DatabaseError) -> [PageID] {
+    try addSlack(for: count)
     while true {
       if count + spare <= writer.free.available, let numbers = writer.free.allocate(count) { return numbers }
       if writer.free.allowAll() { continue }
@@ -344,7 +349,7 @@ public final class Database: @unchecked Sendable {
   }
 
   /// Grows the file by at least `count` pages, in steps of 2 MiB or a 32nd of the file, at most 8 MiB more than asked.
-  private func grow(by count: Int) throws(DatabaseError) {
+  func grow(by count: Int) throws(DatabaseError) {
     try checkHome()
     try land()
     let step: UInt64 = 2 << 20
@@ -373,8 +378,8 @@ public final class Database: @unchecked Sendable {
   deinit { free() }
 }
 
-extension Database: PageAllocator {
-  /// Called by the open batch, under the writer lock.
+// What the open batch calls, under the writer lock.
+extension Database {
   func allocateRun(_ count: Int) throws(DatabaseError) -> PageID {
     if count > writer.free.layout.runMax { writer.free.widen() }
     defer { writer.free.narrow() }
@@ -388,19 +393,23 @@ extension Database: PageAllocator {
 
   func releaseRun(_ first: PageID, count: Int) { release(first, count: count, &writer) }
 
+  /// Whether the published snapshot reaches the page, or the batch has spilled it; and the batch has not replaced it.
   func isLive(_ id: PageID) -> Bool { writer.free.isLive(id) || isHeld(id) }
 
+  /// Whether the batch has spilled it, and not replaced it.
   func isHeld(_ id: PageID) -> Bool { writer.free.isHeld(id) }
 
+  /// The batch replaces these pages; false, and nothing is done, where one of them is not live.
   func retire(_ first: PageID, count: Int) -> Bool {
     isHeld(first) ? writer.free.letGo(first, count: count) : writer.free.retire(first, count: count)
   }
 
+  /// The batch does not replace them after all.
   func revive(_ first: PageID, count: Int, isHeld: Bool) {
     if isHeld { writer.free.hold(first, count: count) } else { writer.free.becameLive(first, count: count) }
   }
 
-  /// The pages go where they would at publication, and are used from there as published ones are. No snapshot, meta page or
+  /// Empties the batch's memory. The pages go where they would at publication, and are used from there as published ones are. No snapshot, meta page or
   /// bitmap knows them: after a crash, or when the batch fails, they are free.
   func spill() throws(DatabaseError) {
     try checkHome()

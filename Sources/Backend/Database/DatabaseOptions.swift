@@ -24,6 +24,9 @@ public struct DatabaseOptions: Sendable {
   /// Keep the file in the page cache in pieces of 2 MiB, which the kernel maps as huge pages: random gets take 15–30 % less
   /// time. On ext4 a durable commit of few pages pays for it: each call walks all 512 blocks of the piece it writes to.
   public var hugePages = true
+  /// Free space that the file may grow by for speed, as a part of the data. Only large updates all over a large database, with syncs
+  /// between them, make it grow so: they become about twice as fast. With 0 it grows only when it has no free page.
+  public var slack = 1.0
 
   /// Guess where records lie (`RecordHints`). Off: for comparison.
   package var guessesRecords = true

@@ -40,6 +40,7 @@ enum Mutant: String, CaseIterable, Sendable {
   case emptyChildOfAnyPrefix
   case appendPositionKept
   case appendsUnsorted
+  case stalePlaceUsed
   case cutAfterOneCheckpoint
   case endForgottenUnderReaders
   case folioDirtyAfterSync
@@ -58,6 +59,8 @@ enum Mutant: String, CaseIterable, Sendable {
   case abandonedSpillsKept
   case spillsNotAwaited
   case spillsHideDamage
+  case slackIsNeeded
+  case slackWhileShrinking
 }
 
 #if Mutants

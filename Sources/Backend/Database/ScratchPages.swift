@@ -57,6 +57,9 @@ final class ScratchPages {
     return PageID(used - 1) | dirtyBit
   }
 
+  /// Where the page after the next one is likely to be.
+  var upcoming: UnsafeRawPointer? { used + 1 < capacity ? UnsafeRawPointer(table[used + 1]) : nil }
+
   private func addSlab() {
     add(slab: .allocate(byteCount: pageSize * Self.slabPages, alignment: 4096))
   }
@@ -127,13 +130,9 @@ final class ScratchPages {
       let page = table[index]
       MutablePageHeader(page).setID(assigned[index])
       if PageHeader(page).level > 0 {
-        let editor = BranchEditor(page, pageSize: pageSize)
-        for i in 0...editor.view.count {
-          let child = editor.view.child(i)
-          if child & dirtyBit != 0 { editor.setChild(i, assigned[Int(child & ~dirtyBit)]) }
-        }
+        BranchEditor(page, pageSize: pageSize).renumberScratchChildren { assigned[Int($0 & ~dirtyBit)] }
       }
-      MutablePageHeader(page).seal(pageSize: pageSize)
+      MutablePageHeader(page).seal(pageSize: pageSize, fetching: index + 1 < used ? table[index + 1] : nil)
       body(assigned[index], page)
     }
     number = assigned

@@ -4,22 +4,6 @@
 import CNeedletail
 import Glibc
 
-/// Where a batch gets page numbers for overflow runs; the database implements it.
-protocol PageAllocator: AnyObject {
-  func allocateRun(_ count: Int) throws(DatabaseError) -> PageID
-  func releaseRun(_ first: PageID, count: Int)
-  /// Whether the published snapshot reaches the page, or the batch has spilled it; and the batch has not replaced it.
-  func isLive(_ id: PageID) -> Bool
-  /// Whether the batch has spilled it, and not replaced it.
-  func isHeld(_ id: PageID) -> Bool
-  /// The batch replaces these pages; false, and nothing is done, where one of them is not live.
-  func retire(_ first: PageID, count: Int) -> Bool
-  /// The batch does not replace them after all.
-  func revive(_ first: PageID, count: Int, isHeld: Bool)
-  /// Writes the batch's pages to their places in the file, and empties its memory.
-  func spill() throws(DatabaseError)
-}
-
 /// The edits of one `Database.write` call. Used by one thread, and only inside that call: kept longer, its methods
 /// throw `batchClosed`. Every method either does the whole edit or throws and changes nothing a reader of the batch
 /// can see.
@@ -34,7 +18,8 @@ package final class WriteBatch {
 
   let geometry: PageGeometry
   let scratch: ScratchPages
-  private unowned let allocator: any PageAllocator
+  /// Not counted, which would cost each page several atomic steps: it is used only while the batch is open, within a call of its.
+  private unowned(unsafe) let allocator: Database
   @exclusivity(unchecked) private var base: UnsafeRawPointer
   private let verified: VerifiedPages?
   @exclusivity(unchecked) private(set) var isOpen = false
@@ -81,11 +66,15 @@ package final class WriteBatch {
   let highBuffer: UnsafeMutableRawPointer
   /// The leaf and index of the last insertion: a run of ascending keys in the middle of a tree splits like an append.
   @exclusivity(unchecked) var lastInsert: (leaf: PageID, index: Int) = (0, -1)
-  /// Where `append` goes on.
+  /// Moves on whenever `path` and the pages along it may change.
+  @exclusivity(unchecked) var descents: UInt64 = 0
+  @exclusivity(unchecked) var expected = ExpectedLeaves()
+  /// Where `append` goes on, and the branches above that.
+  let appendPath = UnsafeMutablePointer<PathStep>.allocate(capacity: depthLimit)
   @exclusivity(unchecked) var appendPosition: AppendPosition?
 
   init(
-    geometry: PageGeometry, allocator: any PageAllocator, base: UnsafeRawPointer, verified: VerifiedPages?,
+    geometry: PageGeometry, allocator: Database, base: UnsafeRawPointer, verified: VerifiedPages?,
     bytesMax: Int
   ) {
     pagesMax = bytesMax / geometry.pageSize
@@ -106,6 +95,7 @@ package final class WriteBatch {
 
   deinit {
     path.deallocate()
+    appendPath.deallocate()
     pageBuffer.deallocate()
     siblingBuffer.deallocate()
     separatorBuffer.deallocate()
@@ -134,7 +124,13 @@ package final class WriteBatch {
     version = FormatVersion.first
     failure = nil
     lastInsert = (0, -1)
+    forgetPositions()
+  }
+
+  /// Pages have gone otherwise than by a descent.
+  func forgetPositions() {
     appendPosition = nil
+    descents &+= 1
   }
 
   /// Nothing is replaced: the batch is not published.
@@ -145,6 +141,7 @@ package final class WriteBatch {
 
   func close() {
     isOpen = false
+    forgetPositions()
     freed.removeAll(keepingCapacity: freed.count <= Self.keptFreedMax)
     freedPages = 0
     foreignFreed = 0
@@ -197,7 +194,7 @@ package final class WriteBatch {
     // What is in the file must become live, or free.
     changed()
     lastInsert = (0, -1)
-    appendPosition = nil
+    forgetPositions()
     raiseLimit(to: limit, base: base)
     self.limit = PageID(min(UInt64(limit), flight.firstOffset >> geometry.shift))
   }
@@ -288,9 +285,13 @@ package final class WriteBatch {
 
   /// The tree as the batch left it; any edit makes it invalid.
   package func view(_ tree: TreeID) throws(DatabaseError) -> TreeView {
+    try checkOpen(tree)
+    return TreeView(source: source, root: roots[Int(tree.raw)])
+  }
+
+  @inline(__always) func checkOpen(_ tree: TreeID) throws(DatabaseError) {
     guard isOpen else { throw .batchClosed }
     guard Int(tree.raw) < roots.count else { throw .noSuchTree("#\(tree.raw)") }
-    return TreeView(source: source, root: roots[Int(tree.raw)])
   }
 
   var source: PageSource {

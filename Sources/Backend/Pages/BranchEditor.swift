@@ -18,6 +18,22 @@ struct BranchEditor {
     page.setU32(BranchPage.childrenOffset(view.count) &+ i &* 4, child)
   }
 
+  /// Gives the children that are a batch's own their numbers in the file.
+  @inline(__always) func renumberScratchChildren(_ number: (PageID) -> PageID) {
+    let children = page + BranchPage.childrenOffset(view.count)
+    let count = view.count + 1
+    // Most are not: eight are looked at in one go.
+    for first in stride(from: 0, to: count, by: 8) {
+      let some = UnsafeRawPointer(children + 4 &* first)
+      let both = UInt64(dirtyBit) << 32 | UInt64(dirtyBit)
+      if first &+ 8 <= count, (some.u64(0) | some.u64(8) | some.u64(16) | some.u64(24)) & both == 0 { continue }
+      for i in first..<min(first &+ 8, count) {
+        let child = UnsafeRawPointer(children).u32(4 &* i)
+        if child & dirtyBit != 0 { children.setU32(4 &* i, number(child)) }
+      }
+    }
+  }
+
   @inline(__always) func setLiveCount(_ i: Int, _ value: UInt64) {
     let offset = BranchPage.countsOffset(view.count)
     switch view.level {

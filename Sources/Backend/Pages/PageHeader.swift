@@ -73,7 +73,10 @@ struct PageHeader {
     level == 0 ? Int(PageType.leaf.rawValue) : Int(PageType.branch.rawValue) | level << 8
   }
 
-  func checksum(pageSize: Int) -> UInt32 { nt_crc32c(0, page + 4, pageSize - 4) }
+  /// Meanwhile up to two pages that are needed next come into the caches.
+  func checksum(pageSize: Int, fetching one: UnsafeRawPointer? = nil, _ other: UnsafeRawPointer? = nil) -> UInt32 {
+    nt_crc32c_fetching(0, page + 4, pageSize - 4, one, other)
+  }
   /// An overflow run's header vouches for itself alone; the value's checksum stands in the leaf.
   var overflowChecksum: UInt32 { nt_crc32c(0, page + 4, headerSize - 4) }
   var isOverflowIntact: Bool { overflowChecksum == crc }
@@ -101,7 +104,9 @@ struct MutablePageHeader {
   @inline(__always) func setPrefixLength(_ length: Int) { page.setU16(22, length) }
   @inline(__always) func setUpper(_ upper: Int) { page.setU32(24, UInt32(truncatingIfNeeded: upper)) }
   @inline(__always) func setGarbage(_ bytes: Int) { page.setU32(28, UInt32(truncatingIfNeeded: bytes)) }
-  func seal(pageSize: Int) { page.setU32(0, nt_crc32c(0, page + 4, pageSize - 4)) }
+  func seal(pageSize: Int, fetching next: UnsafeRawPointer? = nil) {
+    page.setU32(0, PageHeader(page).checksum(pageSize: pageSize, fetching: next))
+  }
 }
 
 /// Limits that follow from the page size alone.

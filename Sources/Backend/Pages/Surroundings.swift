@@ -27,11 +27,12 @@ extension PageGeometry {
     guard live == place.live else { return .count }
     guard place.prefix.contains(header.prefixLength) else { return .prefix }
     let stored = level == 0 ? LeafPage(page).prefix : BranchPage(page).prefix
-    for case let fence? in [place.low, place.high] {
-      guard let bytes = fence.baseAddress, fence.count >= header.prefixLength,
-        equalBytes(bytes, stored, header.prefixLength)
-      else { return .prefix }
+    func begins(_ fence: UnsafeRawBufferPointer?) -> Bool {
+      guard let fence else { return true }
+      guard let bytes = fence.baseAddress, fence.count >= header.prefixLength else { return false }
+      return equalBytes(bytes, stored, header.prefixLength)
     }
+    guard begins(place.low), begins(place.high) else { return .prefix }
     return header.count == 0 || areKeysInside(page, level: level, place) ? nil : .fences
   }
 

@@ -34,7 +34,7 @@ struct Bitmap {
     return bits
   }
 
-  func contains(_ bit: Int) -> Bool { levels[0][bit >> 6] >> UInt64(bit & 63) & 1 == 1 }
+  @inline(__always) func contains(_ bit: Int) -> Bool { levels[0][bit >> 6] >> UInt64(bit & 63) & 1 == 1 }
 
   mutating func insert(_ bit: Int) {
     var bit = bit

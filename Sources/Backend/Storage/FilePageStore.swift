@@ -22,17 +22,17 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   let descriptor: Int32
   private var mapping: FileMapping
   /// The same bytes, to be written; nil where only calls write.
-  private var stores: FileMapping?
+  @exclusivity(unchecked) private var stores: FileMapping?
   /// Where readers may still look at what the file held when it was smaller.
   private var outgrown: [FileMapping] = []
   var hasMoved: Bool { !outgrown.isEmpty }
-  private var dirty = DirtyFolios()
+  @exclusivity(unchecked) private var dirty = DirtyFolios()
   private let syncs = Atomic<UInt64>(0)
   private let foundNoRoom = Atomic<Bool>(false)
   var refusesOverwrites: Bool { foundNoRoom.load(ordering: .relaxed) }
   var isWrittenAside: Bool { true }
   /// Bytes that went through the writable mapping, for tests and reports.
-  private(set) var storedBytes: UInt64 = 0
+  @exclusivity(unchecked) private(set) var storedBytes: UInt64 = 0
 
   /// Size of the pieces that the page cache is to hold the file in; divides `FileMapping.alignment`.
   private let folio: Int
@@ -128,7 +128,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
 
   func write(_ runs: [PageRun]) throws(DatabaseError) {
     try forEachFolio(runs) { (_, group, end) throws(DatabaseError) in
-      let offset = group[group.startIndex].offset
+      let offset = group[0].offset
       if try !writeFresh(group, offset, end) { try writeAll(group, at: offset) }
     }
   }
@@ -136,9 +136,16 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   func publish(_ runs: [PageRun]) throws(DatabaseError) {
     dirty.noteSyncs(syncs.load(ordering: .relaxed))
     let isSmall = size <= MemoryLimit.bytes / 4
+    // All first: what this batch alone makes dense needs no call.
+    for run in runs { dirty.add(UInt64(run.bytes.count), to: Int(run.offset >> folio.trailingZeroBitCount)) }
+    // Once: a lock between two stores would wait for the first to reach the memory.
+    var filled = extent.withLock { $0.filled }
     try forEachFolio(runs) { (number, group, end) throws(DatabaseError) in
-      let offset = group[group.startIndex].offset
-      if try writeFresh(group, offset, end) { return dirty.fill(number) }
+      let offset = group[0].offset
+      if end > filled {
+        defer { filled = extent.withLock { $0.filled } }
+        if try writeFresh(group, offset, end) { return dirty.fill(number) }
+      }
       if let stores, isSmall, end - offset < Self.callBytes, dirty.isDense(number) {
         for run in group {
           guard let bytes = run.bytes.baseAddress else { continue }
@@ -148,7 +155,6 @@ final class FilePageStore: PageStore, @unchecked Sendable {
       } else {
         try writeAll(group, at: offset)
       }
-      dirty.add(end - offset, to: number)
     }
     // What was stored past the caches must be seen before the snapshot that names it.
     nt_store_fence()
@@ -159,19 +165,21 @@ final class FilePageStore: PageStore, @unchecked Sendable {
 
   /// Calls `body` with the contiguous runs that begin in one large folio, so that a call can fill one.
   private func forEachFolio(
-    _ runs: [PageRun], _ body: (Int, ArraySlice<PageRun>, UInt64) throws(DatabaseError) -> Void
+    _ runs: [PageRun], _ body: (Int, UnsafeBufferPointer<PageRun>, UInt64) throws(DatabaseError) -> Void
   ) throws(DatabaseError) {
-    var i = 0
-    while i < runs.count {
-      let first = i
-      let number = runs[i].offset / UInt64(folio)
-      let folioEnd = (number + 1) * UInt64(folio)
-      var end = runs[i].offset
-      while i < runs.count, runs[i].offset == end, end < folioEnd, i - first < Self.vectorsMax - 2 {
-        end += UInt64(runs[i].bytes.count)
-        i += 1
+    try runs.withUnsafeBufferPointer { (runs) throws(DatabaseError) in
+      var i = 0
+      while i < runs.count {
+        let first = i
+        let number = runs[i].offset / UInt64(folio)
+        let folioEnd = (number + 1) * UInt64(folio)
+        var end = runs[i].offset
+        while i < runs.count, runs[i].offset == end, end < folioEnd, i - first < Self.vectorsMax - 2 {
+          end += UInt64(runs[i].bytes.count)
+          i += 1
+        }
+        try body(Int(number), UnsafeBufferPointer(rebasing: runs[first..<i]), end)
       }
-      try body(Int(number), runs[first..<i], end)
     }
   }
 
@@ -184,7 +192,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   ///
   /// Under the lock, because a checkpoint's bitmap pages are written beside the writer.
   private func writeFresh(
-    _ runs: ArraySlice<PageRun>, _ offset: UInt64, _ end: UInt64
+    _ runs: UnsafeBufferPointer<PageRun>, _ offset: UInt64, _ end: UInt64
   ) throws(DatabaseError) -> Bool {
     let result: Result<Bool, DatabaseError> = extent.withLock { extent in
       guard extent.filled < min(end, extent.size) else { return .success(false) }
@@ -210,7 +218,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     return try result.get()
   }
 
-  private func writeAll(_ runs: ArraySlice<PageRun>, at offset: UInt64) throws(DatabaseError) {
+  private func writeAll(_ runs: UnsafeBufferPointer<PageRun>, at offset: UInt64) throws(DatabaseError) {
     try write(runs.map { iovec($0.bytes) }, at: offset)
   }
 

@@ -102,6 +102,8 @@ struct FreeSpace {
     return ids
   }
 
+  func hasRoomTogether(for count: Int) -> Bool { regions.hasRoom(for: count) }
+
   /// Takes so many pages at most, lowest first.
   private mutating func take(_ count: Int, of range: Range<Int>, _ ids: inout [PageID]) {
     var (position, left) = (range.lowerBound, count)
@@ -261,8 +263,7 @@ struct FreeSpace {
 
   private mutating func touch(_ page: Int) {
     let group = page / groupPages
-    changedGroups[0][group] = true
-    changedGroups[1][group] = true
+    for area in 0...1 where !changedGroups[area][group] { changedGroups[area][group] = true }
   }
 
   // MARK: Persisting

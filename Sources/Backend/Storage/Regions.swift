@@ -3,14 +3,14 @@
 // A checkpoint writes what has changed since the last one, and the disk likes that to be few long pieces. So pages fill one
 // region before they begin the next. Regions that were written since the last checkpoint come first: they are to be
 // written anyway. Taken lowest first, the pages of random overwrites lie all over the file: twice the bytes reached the
-// disk. A longer file, so that there are emptier regions, brought nothing more.
+// disk.
 
 /// How many free pages each region has, and which are being filled. Used by the writer only.
 struct Regions {
   /// What the page cache holds in one piece, if it can (`FilePageStore`).
   private static let bytes = 2 << 20
 
-  /// Pages of a region.
+  /// Pages of a region: a power of two.
   let length: Int
   private var free: [Int32] = []
   /// Whether pages of it were given out since the last checkpoint.
@@ -21,7 +21,7 @@ struct Regions {
   init(pageSize: Int) { length = max(1, Self.bytes / pageSize) }
 
   mutating func add(_ page: Int, _ count: Int32) {
-    let region = page / length
+    let region = page &>> length.trailingZeroBitCount
     while region >= free.count {
       free.append(0)
       isTouched.append(false)
@@ -49,6 +49,16 @@ struct Regions {
       }
       guard choose(0..<min(count, free.count)) else { return nil }
     }
+  }
+
+  /// Whether so many pages are free in regions that are written anyway, or are mostly free.
+  func hasRoom(for count: Int) -> Bool {
+    var room = 0
+    for region in free.indices where free[region] >= (isTouched[region] ? length / 16 : length * 7 / 10) {
+      room += Int(free[region])
+      if room >= count { return true }
+    }
+    return false
   }
 
   /// What comes back to a region that was filled is no reason to go on with it.

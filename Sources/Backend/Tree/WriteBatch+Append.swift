@@ -3,9 +3,10 @@
 import CNeedletail
 import Glibc
 
-/// The tree's last leaf, and with `WriteBatch.path` the way to it. Any descent makes it void.
+/// The tree's last leaf, and with `WriteBatch.appendPath` the way to it. Any descent in that tree makes it void.
 struct AppendPosition {
   var tree: TreeID
+  var id: PageID
   var page: UnsafeMutableRawPointer
 }
 
@@ -18,9 +19,10 @@ extension WriteBatch {
   ) throws(DatabaseError) {
     var isBehind = false
     if let position = appendPosition, position.tree == tree {
-      switch try append(at: position, key, value) {
+      switch append(at: position, key, value) {
       case .done: return
       case .isBehind: isBehind = true
+      case .isNotBehind: throw .unsorted
       case .unknown: break
       }
     }
@@ -28,27 +30,44 @@ extension WriteBatch {
       let view = try view(tree)
       guard try view.rank(key) == view.count, try view.get(key) == nil else { throw .unsorted }
     }
+    try putNotingEnd(tree, key, value)
+  }
+
+  /// `put`, as cheap as `append` where the key is greater than all.
+  package func putLast(
+    _ tree: TreeID, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer
+  ) throws(DatabaseError) {
+    if let position = appendPosition, position.tree == tree, append(at: position, key, value) == .done { return }
+    try putNotingEnd(tree, key, value)
+  }
+
+  private func putNotingEnd(
+    _ tree: TreeID, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer
+  ) throws(DatabaseError) {
     try put(tree, key, value)
-    // The put's last descent ended at the leaf it put the entry into, which is the last of the tree.
-    guard let page = scratch.page(lastInsert.leaf) else { return }
-    appendPosition = AppendPosition(tree: tree, page: UnsafeMutableRawPointer(mutating: page))
+    // The put's last descent ended at the leaf that has the entry.
+    guard isRightmost else { return }
+    let id = depth == 0 ? roots[Int(tree.raw)].page : BranchPage(path[depth - 1].page).child(path[depth - 1].index)
+    appendPath.update(from: path, count: depth)
+    appendPosition = AppendPosition(tree: tree, id: id, page: scratch[id])
   }
 
   private enum Attempt {
     case done
     /// Nothing was done: the key is greater than all, but its entry does not go into the last leaf as that is.
     case isBehind
+    case isNotBehind
     case unknown
   }
 
   private func append(
     at position: AppendPosition, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer
-  ) throws(DatabaseError) -> Attempt {
+  ) -> Attempt {
     let leaf = LeafEditor(position.page, pageSize: geometry.pageSize)
     let prefix = leaf.view.prefixLength
     let length = key.count
     let n = leaf.view.count
-    guard n > 0, let bytes = key.baseAddress, length >= prefix, length <= geometry.keyMax,
+    guard n > 0, let bytes = key.baseAddress, length >= max(1, prefix), length <= geometry.keyMax,
       equalBytes(leaf.view.prefix, bytes, prefix)
     else { return .unknown }
     let head = keyHead(bytes, prefix, length)
@@ -57,7 +76,7 @@ extension WriteBatch {
       mutant(.appendsUnsorted) || head > last
         || head == last
           && leaf.view.compare(n - 1, bytes, length, prefix: prefix, count: n, pageSize: geometry.pageSize) > 0
-    else { throw .unsorted }
+    else { return .isNotBehind }
     let rest = length - prefix
     let tail = max(0, rest - 8)
     guard leafEntryOverhead + length + value.count <= geometry.entryMax,
@@ -65,8 +84,8 @@ extension WriteBatch {
     else { return .isBehind }
     leaf.insert(
       at: n, head: head, rest: rest, tail: bytes + (length - tail), value: StoredValue(bytes: value, isOverflow: false))
-    addLive(position.tree, +1)
-    lastInsert.index = n
+    addLive(position.tree, +1, along: appendPath, depth: Int(roots[Int(position.tree.raw)].level))
+    lastInsert = (position.id, n)
     changed()
     return .done
   }

@@ -25,7 +25,7 @@ extension WriteBatch {
     guard low < high else { return 0 }
     let removed = high - low
     guard removed <= view.count else { throw .corrupt(page: view.root.page, reason: .count) }
-    appendPosition = nil
+    forgetPositions()
     if removed == view.count {
       try clear(tree)
     } else {

@@ -12,6 +12,8 @@ extension WriteBatch {
 
   /// The root of a tree that is not empty, as a scratch page: copied at most once per batch.
   func writableRoot(_ tree: TreeID) throws(DatabaseError) -> (id: PageID, page: UnsafeMutableRawPointer) {
+    descents &+= 1
+    if appendPosition?.tree == tree, !mutant(.appendPositionKept) { appendPosition = nil }
     let root = roots[Int(tree.raw)]
     if root.page & dirtyBit != 0 { return (root.page, scratch[root.page]) }
     let published = try source.page(root.page, level: Int(root.level))
@@ -22,10 +24,17 @@ extension WriteBatch {
   }
 
   /// The child that `path[step]` says, as a scratch page.
-  func writableChild(_ step: Int) throws(DatabaseError) -> (id: PageID, page: UnsafeMutableRawPointer) {
+  @inline(__always) func writableChild(_ step: Int) throws(DatabaseError) -> (id: PageID, page: UnsafeMutableRawPointer)
+  {
     let branch = BranchEditor(path[step].page, pageSize: geometry.pageSize)
     let child = branch.view.child(path[step].index)
     if child & dirtyBit != 0 { return (child, scratch[child]) }
+    return try takeUp(child, of: branch, step)
+  }
+
+  private func takeUp(
+    _ child: PageID, of branch: BranchEditor, _ step: Int
+  ) throws(DatabaseError) -> (id: PageID, page: UnsafeMutableRawPointer) {
     let published = try source.page(child, level: branch.view.level - 1)
     try check(published, childOf: step)
     let copy = try copied(published)
@@ -76,7 +85,7 @@ extension WriteBatch {
     let header = PageHeader(page)
     guard header.transaction <= newest(header.id) else { throw .corrupt(page: header.id, reason: .transaction) }
     guard isLive(header.id) else { throw .corrupt(page: header.id, reason: .freePage) }
-    guard header.checksum(pageSize: geometry.pageSize) == header.crc || mutant(.editsUnchecked) else {
+    guard checksum(of: header) == header.crc || mutant(.editsUnchecked) else {
       throw .corrupt(page: header.id, reason: .checksum)
     }
     if !isJudged(header.id), let reason = geometry.fault(in: page, level: level) {

@@ -7,11 +7,12 @@ extension WriteBatch {
   /// tree's — those on both spines, having an infinite fence — are rewritten with the part that is shared. Pages inside
   /// have prefixes from two finite fences, which no key changes.
   func admit(_ tree: TreeID, _ key: UnsafeRawBufferPointer) throws(DatabaseError) {
-    let view = TreeView(source: source, root: roots[Int(tree.raw)])
-    let root = try source.root(view.root)
-    let prefix = try view.treePrefix(root)
-    let shared = commonPrefix(key, prefix)
-    if shared == prefix.count { return }
+    let root = PageHeader(try writableRoot(tree).page)
+    let prefix = root.level == 0 ? LeafPage(root.page).prefix : BranchPage(root.page).prefix
+    if let bytes = key.baseAddress, root.prefixLength <= key.count, equalBytes(prefix, bytes, root.prefixLength) {
+      return
+    }
+    let shared = commonPrefix(key, UnsafeRawBufferPointer(start: prefix, count: root.prefixLength))
     // Both spines or none: a damaged page must show before anything has changed.
     for rightSpine in [false, true] { try copySpine(tree, right: rightSpine) }
     for rightSpine in [false, true] where !(rightSpine && mutant(.rightSpineKeepsPrefix)) {

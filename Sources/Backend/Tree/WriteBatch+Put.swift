@@ -2,18 +2,49 @@
 
 import Glibc
 
+/// Where a key is or belongs, in a leaf that the batch has taken up.
+package struct EntryPlace {
+  fileprivate let id: PageID
+  fileprivate let page: UnsafeMutableRawPointer
+  fileprivate let index: Int
+  fileprivate let isFound: Bool
+  fileprivate let descent: UInt64
+}
+
 extension WriteBatch {
+  /// `get` of a key that is put next, with its place: that saves the put its descent, unless another edit comes between. It counts as an
+  /// edit for all that was read before.
+  package func locate(
+    _ tree: TreeID, _ key: UnsafeRawBufferPointer
+  ) throws(DatabaseError) -> (value: UnsafeRawBufferPointer?, place: EntryPlace?) {
+    try checkOpen(tree)
+    guard key.count >= 1, key.count <= geometry.keyMax, roots[Int(tree.raw)].page != 0 else {
+      return (try get(tree, key), nil)
+    }
+    changed()
+    try admit(tree, key)
+    let place = try find(tree, key)
+    return (place.isFound ? try source.value(of: LeafPage(place.page), place.index) : nil, place)
+  }
+
+  private func find(_ tree: TreeID, _ key: UnsafeRawBufferPointer) throws(DatabaseError) -> EntryPlace {
+    // Nobody gives an empty key.
+    let bytes = key.baseAddress.unsafelyUnwrapped
+    let (id, page) = try descend(tree, bytes, key.count)
+    let (index, isFound) = LeafPage(page).search(bytes, key.count, pageSize: geometry.pageSize)
+    return EntryPlace(id: id, page: page, index: index, isFound: isFound, descent: descents)
+  }
+
   /// Sets `key` to `value`. O(log n) page copies at most, none where the batch has touched the path before.
   ///
   /// Throws `keyLength`, `valueLength`, `noSpace` (a large value found no room), `corrupt`.
   package func put(
-    _ tree: TreeID, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer
+    _ tree: TreeID, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, at place: EntryPlace? = nil
   ) throws(DatabaseError) {
-    _ = try view(tree)
-    if !mutant(.appendPositionKept) { appendPosition = nil }
+    try checkOpen(tree)
     guard key.count >= 1 else { throw .keyLength(0, maximum: longKeyMax) }
     if _fastPath(key.count <= geometry.keyMax) {
-      try putStored(tree, key, value)
+      try putStored(tree, key, value, at: place)
     } else {
       try putLong(tree, key, value)
     }
@@ -21,7 +52,7 @@ extension WriteBatch {
 
   /// An entry as pages hold it.
   func putStored(
-    _ tree: TreeID, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer
+    _ tree: TreeID, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, at place: EntryPlace? = nil
   ) throws(DatabaseError) {
     // 16 bytes for an overflow reference, as two words on the stack.
     var reference: (UInt64, UInt64) = (0, 0)
@@ -30,7 +61,7 @@ extension WriteBatch {
       let memory = buffer.baseAddress.unsafelyUnwrapped
       let stored = try store(value, keyLength: key.count, tree: tree, reference: memory)
       do throws(DatabaseError) {
-        try insert(tree, key, stored)
+        try insert(tree, key, stored, at: place)
       } catch {
         undo(stored)
         throw error
@@ -40,19 +71,23 @@ extension WriteBatch {
   }
 
   func insert(
-    _ tree: TreeID, _ whole: UnsafeRawBufferPointer, _ value: StoredValue
+    _ tree: TreeID, _ whole: UnsafeRawBufferPointer, _ value: StoredValue, at located: EntryPlace? = nil
   ) throws(DatabaseError) {
     // Nobody gives an empty key.
     let key = whole.baseAddress.unsafelyUnwrapped
     let length = whole.count
-    if roots[Int(tree.raw)].page == 0 { plant(tree, key, length) }
-    try admit(tree, whole)
+    var known = located?.descent == descents || mutant(.stalePlaceUsed) ? located : nil
+    descents &+= 1
+    if known == nil {
+      if roots[Int(tree.raw)].page == 0 { plant(tree, key, length) }
+      try admit(tree, whole)
+    }
     var hasRedistributed = false
     while true {
-      let (id, page) = try descend(tree, key, length)
-      let leaf = LeafEditor(page, pageSize: geometry.pageSize)
-      let (index, found) = leaf.view.search(key, length, pageSize: geometry.pageSize)
-      if found {
+      let place = if let place = known.take() { place } else { try find(tree, whole) }
+      let (id, index) = (place.id, place.index)
+      let leaf = LeafEditor(place.page, pageSize: geometry.pageSize)
+      if place.isFound {
         try discardOverflow(leaf.view, index)
         if leaf.replaceInPlace(at: index, value: value) { return }
         leaf.remove(at: index)
@@ -90,7 +125,6 @@ extension WriteBatch {
     _ tree: TreeID, _ key: UnsafeRawPointer, _ length: Int
   ) throws(DatabaseError) -> (PageID, UnsafeMutableRawPointer) {
     let slot = Int(tree.raw)
-    if !mutant(.appendPositionKept) { appendPosition = nil }
     depth = Int(roots[slot].level)
     // Room for the root that one split may add.
     guard depth < depthLimit - 1 else { throw .corrupt(page: roots[slot].page, reason: .depth) }
@@ -108,7 +142,9 @@ extension WriteBatch {
   }
 
   /// One entry more or less under every branch of `path`, and in the tree.
-  func addLive(_ tree: TreeID, _ delta: Int64) {
+  func addLive(_ tree: TreeID, _ delta: Int64) { addLive(tree, delta, along: path, depth: depth) }
+
+  func addLive(_ tree: TreeID, _ delta: Int64, along path: UnsafePointer<PathStep>, depth: Int) {
     for step in 0..<depth where !mutant(.countsInLowestBranchOnly) || step == depth - 1 {
       BranchEditor(path[step].page, pageSize: geometry.pageSize).addLiveCount(path[step].index, delta)
     }

@@ -45,7 +45,7 @@ extension WriteBatch {
     return index == n && (isRightmost || lastInsert == (id, n - 1))
   }
 
-  private var isRightmost: Bool {
+  var isRightmost: Bool {
     for step in 0..<depth where path[step].index < BranchPage(UnsafeRawPointer(path[step].page)).count { return false }
     return true
   }
