@@ -134,6 +134,11 @@ package final class StoreWriter {
     }
   }
 
+  /// These keys are changed next.
+  package func expect(_ batch: WriteBatch, _ keys: UnsafeBufferPointer<UnsafeRawBufferPointer>) {
+    batch.prefetch(store.current, keys)
+  }
+
   /// Appends a PutResponse body to `out`.
   package func put(
     _ batch: WriteBatch, _ command: PutCommand, term: UInt64, into out: inout OutBuffer
@@ -154,7 +159,9 @@ package final class StoreWriter {
   func put(
     _ batch: WriteBatch, _ command: PutCommand, scope: AnswerHeader.Scope, into out: inout OutBuffer
   ) throws(MVCCError) {
-    let latest = try find(batch, store.current, command.key)
+    let latest: UnsafeRawBufferPointer?
+    let place: EntryPlace?
+    do { (latest, place) = try batch.locate(store.current, command.key) } catch { throw .storage(error) }
     let old = try latest.map { (bytes) throws(MVCCError) in try RecordFields(try Version(record: bytes).fields) }
     let version = old?.version ?? 0
     guard version < StoreCheck.numberMax else { throw .corrupt("a pair in version \(version)") }
@@ -177,7 +184,7 @@ package final class StoreWriter {
       lease: command.ignoreLease ? old?.lease ?? 0 : UInt64(bitPattern: command.lease))
     let oldLease = Int64(bitPattern: old?.lease ?? 0)
     let newLease = Int64(bitPattern: fields.lease)
-    try replace(batch, command.key, latest: latest, with: fields, main: main)
+    try replace(batch, command.key, latest: latest, with: fields, main: main, at: place)
     try attach(batch, command.key, from: oldLease, to: newLease)
   }
 
@@ -249,7 +256,7 @@ package final class StoreWriter {
   /// Makes `fields` the key's latest version. What it replaces, living or dead, moves into the log row.
   func replace(
     _ batch: WriteBatch, _ key: UnsafeRawBufferPointer, latest: UnsafeRawBufferPointer?, with fields: RecordFields,
-    main: UInt64
+    main: UInt64, at place: EntryPlace? = nil
   ) throws(MVCCError) {
     let tombstone = latest == nil ? try find(batch, store.graveyard, key) : nil
     let replaced: Version?
@@ -271,9 +278,9 @@ package final class StoreWriter {
     }
 
     // From the first edit on, nothing that points into pages is used any more.
+    do { try batch.put(store.current, key, version.bytes, at: place) } catch { throw .storage(error) }
     try appendRow(batch, main)
     if isRevival { try remove(batch, store.graveyard, key) }
-    try put(batch, store.current, key, version.bytes)
     sub += 1
   }
 
@@ -350,7 +357,7 @@ package final class StoreWriter {
   /// Writes the row that was built at (main, sub).
   private func appendRow(_ batch: WriteBatch, _ main: UInt64) throws(MVCCError) {
     try LogKey(Revision(main: main, sub: sub)).withBytes { (name) throws(MVCCError) in
-      try put(batch, store.log, name, row.bytes)
+      do throws(DatabaseError) { try batch.putLast(store.log, name, row.bytes) } catch { throw .storage(error) }
     }
   }
 }

@@ -45,7 +45,7 @@ package struct MultiGet {
 extension UnsafeRawBufferPointer {
   /// Takes the field with this number from the front, if it stands there with a length of one or two bytes.
   @inlinable @inline(__always)
-  mutating func takeShortField(_ number: UInt8) -> UnsafeRawBufferPointer? {
+  package mutating func takeShortField(_ number: UInt8) -> UnsafeRawBufferPointer? {
     guard count > 2, let bytes = baseAddress, self[0] == number &<< 3 | 2 else { return nil }
     var (start, length) = (2, Int(self[1]))
     if length >= 0x80 {

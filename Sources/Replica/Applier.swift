@@ -113,6 +113,7 @@ package final class Applier {
         var last: (index: UInt64, term: UInt64) = (0, 0)
         (count, byteCount) = (0, 0)
         while let entry = next, count == 0 || answers.count < answersMax {
+          if count % Applier.expectedMax == 0, entry.pointee.next != nil { expect(from: entry, batch) }
           if !mutant(.refusalEndsCommit) || !wasRefused { try apply(entry, batch) }
           try batch.relieve()
           last = (entry.pointee.index, entry.pointee.term)
@@ -137,6 +138,21 @@ package final class Applier {
     revisions.through = writer.revision
     appliedBytes += byteCount
     return count
+  }
+
+  private static var expectedMax: Int { 16 }
+
+  /// Has the pages of the next puts fetched together.
+  private func expect(from first: UnsafeMutablePointer<Proposal>, _ batch: WriteBatch) {
+    withUnsafeTemporaryAllocation(of: UnsafeRawBufferPointer.self, capacity: Applier.expectedMax) { keys in
+      var count = 0
+      for entry in sequence(first: first, next: { $0.pointee.next }).prefix(Applier.expectedMax) {
+        guard let key = Command.key(ofPut: entry.bytes) else { continue }
+        keys.initializeElement(at: count, to: key)
+        count += 1
+      }
+      if count > 1 { writer.expect(batch, UnsafeBufferPointer(rebasing: keys[..<count])) }
+    }
   }
 
   private func endCommit(isPublished: Bool, _ membersBefore: MemberTable) {

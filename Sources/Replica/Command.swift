@@ -124,6 +124,16 @@ package struct Command {
     return ProposalName(UnsafeRawBufferPointer(rebasing: bytes[headSize...]))
   }
 
+  /// Without decoding the entry; nil where it is no put, or not one as clients' encoders write it.
+  package static func key(ofPut bytes: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
+    guard bytes.count > namedSize, bytes[0] & namedBit != 0 else { return nil }
+    var (tag, request) = (bytes[1], UnsafeRawBufferPointer(rebasing: bytes[namedSize...]))
+    if tag == CommandTag.called.rawValue, let (_, inner, rest) = Proposer.read(request) {
+      (tag, request) = (inner.rawValue, rest)
+    }
+    return tag == CommandTag.put.rawValue ? request.takeShortField(1) : nil
+  }
+
   /// Applies it and appends the answer's body. The outcome is a function of the store and the bytes alone: every
   /// member, and every replay, comes to the same.
   package func apply(
