@@ -18,6 +18,8 @@ package enum Mutant: String, CaseIterable, Sendable {
   case asyncAppendABA
   case readsBeforeTermCommits
   case readPositionReused
+  case askerOfOtherTermCounted
+  case askerIsQuorum
   case quorumOverIncomingOnly
   case learnersCounted
   case selfCountedTwice

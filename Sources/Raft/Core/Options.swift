@@ -38,6 +38,7 @@ package struct RaftOptions {
   package var preVote = false
   package var readMode = ReadMode.safe
   /// Rounds for reads ask no more followers than a quorum needs. Should one of them be gone, the next heartbeat asks all.
+  /// A follower that is a quorum with its leader gets its answer without one.
   package var sparesReadRounds = false
   /// Ticks that a lease ends early, for clocks that differ.
   package var leaseDriftTicks = 2

@@ -30,8 +30,18 @@ extension Raft {
 
   private mutating func startRead(_ m: Message) {
     if options.readMode == .leaseBased, holdsLease { return answerRead(m, index: log.committed) }
+    if makesQuorum(m) { return answerRead(m, index: log.committed) }
     reads.add(m, commit: log.committed)
     answerConfirmedReads()
+  }
+
+  /// A follower's question says in which term it was after its reads arrived: all that its answer in a round would say. Where it and this
+  /// leader are a quorum, no round is needed.
+  private func makesQuorum(_ m: Message) -> Bool {
+    guard options.sparesReadRounds, m.from != id, m.logTerm == term || mutant(.askerOfOtherTermCounted) else {
+      return false
+    }
+    return tracker.config.voters.voteResult { $0 == id || $0 == m.from } == .won || mutant(.askerIsQuorum)
   }
 
   /// Whether nobody else can have been elected yet, as far as clocks can be trusted.
@@ -98,7 +108,9 @@ extension Raft {
       if leader == Node.none {
         info("\(hex(id)) no leader at term \(term); dropping index reading msg")
       } else {
-        send(Message(.readIndex, to: leader, entries: entries))
+        var question = Message(.readIndex, to: leader, entries: entries)
+        if options.sparesReadRounds { question.logTerm = term }
+        send(question)
       }
     }
   }

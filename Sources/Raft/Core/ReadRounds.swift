@@ -29,8 +29,7 @@ struct ReadRounds {
     }
 
     var context: [UInt8] {
-      (0..<8).map { UInt8(truncatingIfNeeded: read >> UInt64($0 * 8)) }
-        + (0..<8).map { UInt8(truncatingIfNeeded: tick >> UInt64($0 * 8)) }
+      withUnsafeBytes(of: (read.littleEndian, tick.littleEndian)) { [UInt8]($0) }
     }
   }
 

@@ -26,8 +26,8 @@ package struct Entry: Equatable, Sendable {
 
   /// Bytes that the limits on messages and on applying count: those of etcd's encoding.
   package var encodedSize: UInt64 {
-    var size = 2 + 1 + varintSize(term) + 1 + varintSize(index)
-    if !data.isEmpty { size += 1 + varintSize(UInt64(data.count)) + data.count }
+    var size = 4 &+ varintSize(term) &+ varintSize(index)
+    if !data.isEmpty { size &+= 1 &+ varintSize(UInt64(data.count)) &+ data.count }
     return UInt64(size)
   }
 
@@ -50,7 +50,7 @@ package struct EntryID: Comparable, Sendable {
 }
 
 extension RandomAccessCollection where Element == Entry {
-  var encodedSize: UInt64 { reduce(0) { $0 + $1.encodedSize } }
+  var encodedSize: UInt64 { reduce(0) { $0 &+ $1.encodedSize } }
   var payloadSize: UInt64 { reduce(0) { $0 + $1.payloadSize } }
 }
 
@@ -69,4 +69,5 @@ extension ArraySlice<Entry> {
   }
 }
 
-func varintSize(_ value: UInt64) -> Int { max(1, (64 - value.leadingZeroBitCount + 6) / 7) }
+/// A byte for seven bits: 9/64 is near enough to 1/7.
+func varintSize(_ value: UInt64) -> Int { ((64 &- (value | 1).leadingZeroBitCount) &* 9 &+ 64) &>> 6 }
