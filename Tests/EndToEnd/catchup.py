@@ -82,6 +82,8 @@ def in_place(report: Report, cluster: Cluster) -> None:
             client.call(DELETE_RANGE, message(f1=b"gone"))
             client.call(LEASE_GRANT, message(f1=600, f2=77))
         report.check(is_level(cluster) and "applied snapshot" in behind.log(), "who is further behind installs a snapshot")
+        is_let_go = eventually(lambda: any("snapshot taken" in member.log() for member in cluster.members), 10)
+        report.check(is_let_go, "and tells the leader, which keeps no pages for it any more")
         report.check((reader.get(b"seen"), reader.get(b"gone")) == (b"2", None), "its clients stay, and read the new data")
         reader.put(b"seen", b"3")
         report.check(heard(watcher, 3) == [b"1", b"2", b"3"], "etcd's 17529: its watchers miss nothing")

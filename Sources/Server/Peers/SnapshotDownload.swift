@@ -6,6 +6,15 @@ final class SnapshotDownload {
   private let descriptor: Int32
   /// What to ask for next; nil: it is whole.
   private(set) var next: SnapshotRequest? = SnapshotRequest()
+  private var snapshotID: UInt64 = 0
+
+  /// Has the other member let go of the snapshot, for which it keeps all pages that are replaced; nil where it has begun none.
+  var last: SnapshotRequest? {
+    guard snapshotID != 0 else { return nil }
+    var request = SnapshotRequest()
+    (request.snapshotID, request.isFinished) = (snapshotID, true)
+    return request
+  }
 
   init(_ path: String) throws(PeerFrameError) {
     descriptor = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
@@ -20,6 +29,7 @@ final class SnapshotDownload {
       guard let part = try? SnapshotResponseView(bytes) else {
         return .failure(PeerFrameError("a part that makes no sense"))
       }
+      snapshotID = part.snapshotID
       guard write(part.blob, at: part.offset) else {
         return .failure(PeerFrameError("write: \(String(cString: strerror(errno)))"))
       }

@@ -84,12 +84,21 @@ package final class SnapshotFetcher: @unchecked Sendable {
 
   private func ask() {
     guard let peer = download?.peer, let request = download?.file.next else { return }
-    lastNumber &+= 1
+    guard send(request, to: peer) else { return end() }
     download?.number = lastNumber
+  }
+
+  private func letGo() {
+    guard let download = download.take(), let last = download.file.last else { return }
+    _ = send(last, to: download.peer)
+  }
+
+  private func send(_ request: SnapshotRequest, to peer: UInt64) -> Bool {
+    lastNumber &+= 1
     let reply = ReplyAddress(
       reactor: SnapshotFetcher.reactor, method: RPC.snapshot.methodNumber, slot: 0, generation: 0, stream: lastNumber,
       startedAt_ns: 0)
-    do throws(StatusError) { try consensus.ask(peer, .snapshot, request.encoded(), reply: reply) } catch { end() }
+    return (try? consensus.ask(peer, .snapshot, request.encoded(), reply: reply)) != nil
   }
 
   private func retry(_ why: String) {
@@ -105,7 +114,7 @@ package final class SnapshotFetcher: @unchecked Sendable {
   /// `hasFailed`: here, as for lack of room. The next one is likely to, and each costs the leader all of its store.
   private func end(hasFailed: Bool = false) {
     pause_ns = hasFailed ? min(2 * pause_ns, Self.pauses_ns.upperBound) : Self.pauses_ns.lowerBound
-    download = nil
+    letGo()
     unlink(path)
     rest_ns = monotonicNanoseconds() + pause_ns
   }
@@ -130,7 +139,7 @@ package final class SnapshotFetcher: @unchecked Sendable {
       logger.error("a peer's snapshot can't be taken", metadata: ["why": "\(error)"])
       return end()
     }
-    download = nil
+    letGo()
     rest_ns = .max
     logger.info("fetched a snapshot", metadata: ["index": "\(index)"])
     consensus.deliver(

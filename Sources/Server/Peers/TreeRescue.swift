@@ -54,14 +54,17 @@ package struct TreeRescue {
     talk.socket.phase = .open
     let download = try SnapshotDownload(path)
     var (number, failures) = (UInt64(0), 0)
-    while let request = download.next {
+    func ask(_ request: SnapshotRequest) throws(PeerFrameError) -> (part: ArraySlice<UInt8>?, refusal: String) {
       number += 1
       talk.socket.send(.call) { out in
         out.appendNumber(number)
         out.appendNumber(UInt64(RPC.snapshot.methodNumber))
         out += request.encoded()
       }
-      let body = try answer(talk, number)
+      return try answer(talk, number)
+    }
+    while let request = download.next {
+      let body = try ask(request)
       if let part = body.part {
         try download.take(part)
         failures = 0
@@ -71,6 +74,7 @@ package struct TreeRescue {
       guard failures < TreeRescue.failuresMax else { throw PeerFrameError(body.refusal) }
       usleep(200_000)
     }
+    if let last = download.last { _ = try? ask(last) }
   }
 
   private func answer(
