@@ -1,31 +1,37 @@
 // Virtual time: what is to happen, and when. Nothing passes but by taking the next event.
 
 /// A heap by time. Events of one time come in the order in which they were added, so that a seed decides everything.
+/// Inlinable: unspecialised it takes a seventh of a simulation.
+@usableFromInline
 package struct EventQueue<Event> {
   /// Small and trivial: the heap moves these, and events stay where they are.
-  private struct Entry {
-    var time_ns: Int64
-    var number: UInt64
-    var slot: Int
+  @usableFromInline struct Entry {
+    @usableFromInline var time_ns: Int64
+    @usableFromInline var number: UInt64
+    @usableFromInline var slot: Int
 
-    func isBefore(_ other: Entry) -> Bool {
+    @inlinable init(time_ns: Int64, number: UInt64, slot: Int) {
+      (self.time_ns, self.number, self.slot) = (time_ns, number, slot)
+    }
+
+    @inlinable func isBefore(_ other: Entry) -> Bool {
       time_ns != other.time_ns ? time_ns < other.time_ns : number < other.number
     }
   }
 
-  private var heap: [Entry] = []
-  private var events: [Event?] = []
-  private var free: [Int] = []
-  private var added: UInt64 = 0
+  @usableFromInline var heap: [Entry] = []
+  @usableFromInline var events: [Event?] = []
+  @usableFromInline var free: [Int] = []
+  @usableFromInline var added: UInt64 = 0
   /// The time of the last event taken; never goes back.
-  package private(set) var now_ns: Int64 = 0
+  @usableFromInline package internal(set) var now_ns: Int64 = 0
 
   package init() {}
 
   package var isEmpty: Bool { heap.isEmpty }
 
   /// O(log n).
-  package mutating func add(_ event: Event, after delay_ns: Int64) {
+  @inlinable package mutating func add(_ event: Event, after delay_ns: Int64) {
     assert(delay_ns >= 0)
     let slot = free.popLast() ?? events.count
     if slot == events.count { events.append(event) } else { events[slot] = event }
@@ -41,7 +47,7 @@ package struct EventQueue<Event> {
   }
 
   /// The next event, with the clock set to its time. O(log n).
-  package mutating func next() -> Event? {
+  @inlinable package mutating func next() -> Event? {
     guard let first = heap.first, let last = heap.popLast() else { return nil }
     now_ns = first.time_ns
     if !heap.isEmpty { sink(last) }
@@ -51,7 +57,7 @@ package struct EventQueue<Event> {
     return event
   }
 
-  private mutating func sink(_ entry: Entry) {
+  @inlinable mutating func sink(_ entry: Entry) {
     var at = 0
     while 2 * at + 1 < heap.count {
       var child = 2 * at + 1
