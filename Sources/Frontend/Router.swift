@@ -59,7 +59,9 @@ package struct Router: Handler {
 
   package var wakeBy_ns: UInt64 {
     guard deliveries.isEmpty, calls.changed.isEmpty else { return 0 }
-    return min(calls.deadlines.lookBy_ns, http.queue.lookBy_ns, calls.waiting.wakeBy_ns(calls.now_ns))
+    return min(
+      calls.deadlines.lookBy_ns, http.queue.lookBy_ns,
+      min(calls.waiting.wakeBy_ns(calls.now_ns), calls.pacing.wakeBy_ns))
   }
 
   package mutating func turn(_ table: inout ConnectionTable) {
@@ -84,6 +86,7 @@ package struct Router: Handler {
         calls.waiting.giveBack(batch)
       }
     } while calls.waiting.hasTickets && reads.waitOn(Int(calls.reactor), seen: granted)
+    calls.pacing.served(through: granted)
     for var batch in calls.waiting.takePostponed() {
       calls.beginAsked()
       resume(batch, nil, &table)

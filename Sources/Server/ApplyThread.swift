@@ -1,5 +1,5 @@
 // The apply thread: the only writer of the tree. Everything that was agreed on since the last round is one commit; its
-// answers go out once readers can see it.
+// answers go out once readers can see it. While it rests, the consensus thread may do its work: see `applyHere`.
 import Glibc
 import Logging
 import NeedletailMVCC
@@ -33,6 +33,9 @@ package final class ApplyThread: @unchecked Sendable {
   let applier: Applier
   let status: NodeStatus
   private let sink: any ReplySink
+  /// Where `sink` brings what is for none of the server's own threads.
+  private let clients: any ReplySink
+  @exclusivity(unchecked) private var answers: [Applier.Answer] = []
   let quota: Quota
   /// Set before `start`; the node cuts both when it stops, because they hold each other.
   var leases: LeaseThread?
@@ -51,9 +54,11 @@ package final class ApplyThread: @unchecked Sendable {
   /// Comes behind all that is in the inbox.
   private var install: Install?
   /// What it has taken out of the inbox and not begun.
-  private var rest = ProposalList()
+  @exclusivity(unchecked) private var rest = ProposalList()
   private let timeout: RequestTimeout
   private var isStopping = false
+  /// The thread touches nothing until it is handed something.
+  private var isResting = false
   private var thread: Thread?
   var isRemoving: Bool {
     get { status.isRemoving.load(ordering: .relaxed) }
@@ -69,7 +74,8 @@ package final class ApplyThread: @unchecked Sendable {
   private var removalRows = 64
 
   package init(
-    _ applier: Applier, status: NodeStatus, sink: any ReplySink, latch: Latch, checkpoints: CheckpointTrigger,
+    _ applier: Applier, status: NodeStatus, sink: any ReplySink, clients: any ReplySink, latch: Latch,
+    checkpoints: CheckpointTrigger,
     quota: Quota, options: ApplyOptions, requestTimeout_ms: Int, logger: Logger
   ) {
     timeout = RequestTimeout(limit_ms: requestTimeout_ms, status: status, sink: sink)
@@ -78,6 +84,7 @@ package final class ApplyThread: @unchecked Sendable {
     self.applier = applier
     self.status = status
     self.sink = sink
+    self.clients = clients
     self.latch = latch
     self.checkpoints = checkpoints
     self.logger = logger
@@ -95,6 +102,23 @@ package final class ApplyThread: @unchecked Sendable {
     monitor.locked {
       inbox.append(list)
       monitor.signal()
+    }
+  }
+
+  /// As `hand`, but a few small puts are applied by the caller where this thread rests: waking it would cost more than they do.
+  func applyHere(_ list: ProposalList) {
+    guard list.areFewPuts, monitor.locked({ isResting && inbox.isEmpty && install == nil }) else { return hand(list) }
+    var part = list
+    do {
+      try commit(&part, answersMax: .max, begun: monotonicNanoseconds())
+      finish(&part)
+    } catch .storage(.noSpace) {
+      hand(part)
+    } catch {
+      fail(part, error)
+      part.freeAll()
+      // Nothing may be applied behind the gap.
+      stop()
     }
   }
 
@@ -160,7 +184,9 @@ package final class ApplyThread: @unchecked Sendable {
       while inbox.isEmpty, !isStopping {
         guard install == nil else { return ProposalList() }
         guard isRemoving else {
+          isResting = true
           monitor.wait()
+          isResting = false
           continue
         }
         let now = monotonicNanoseconds()
@@ -211,25 +237,7 @@ package final class ApplyThread: @unchecked Sendable {
     let begun = monotonicNanoseconds()
     while true {
       do {
-        feed?.prepare(applier)
-        let count = try applier.commit(part, answersMax: ApplyThread.answerBytes)
-        if count < part.count {
-          var late = part.removeAll(after: count)
-          late.append(rest)
-          rest = late
-        }
-        if applier.hasCompacted { isRemoving = true }
-        if status.isApplyStalled.exchange(false, ordering: .relaxed), hasToldOfStall {
-          hasToldOfStall = false
-          logger.notice("disk has room again: applying")
-        }
-        let took_ns = monotonicNanoseconds() - begun
-        status.commits.record(took_ns, times: 1)
-        let took_ms = took_ns / 1_000_000
-        if took_ms > options.slow_ms {
-          status.slowApplies.wrappingAdd(1, ordering: .relaxed)
-          logger.warning("apply took too long", metadata: ["took_ms": "\(took_ms)", "entries": "\(part.count)"])
-        }
+        try commit(&part, answersMax: ApplyThread.answerBytes, begun: begun)
         return true
       } catch .storage(.noSpace) {
         if !status.isApplyStalled.exchange(true, ordering: .relaxed) {
@@ -243,10 +251,36 @@ package final class ApplyThread: @unchecked Sendable {
         }
         guard waitForRoom(part) else { return false }
       } catch {
-        let index = applier.failedIndex > 0 ? applier.failedIndex : part.first?.pointee.index ?? 0
-        latch.fail("applying entry \(index): \(error)")
+        fail(part, error)
         return false
       }
+    }
+  }
+
+  private func fail(_ part: ProposalList, _ error: MVCCError) {
+    let index = applier.failedIndex > 0 ? applier.failedIndex : part.first?.pointee.index ?? 0
+    latch.fail("applying entry \(index): \(error)")
+  }
+
+  private func commit(_ part: inout ProposalList, answersMax: Int, begun: UInt64) throws(MVCCError) {
+    feed?.prepare(applier)
+    let count = try applier.commit(part, answersMax: answersMax)
+    if count < part.count {
+      var late = part.removeAll(after: count)
+      late.append(rest)
+      rest = late
+    }
+    if applier.hasCompacted { isRemoving = true }
+    if status.isApplyStalled.exchange(false, ordering: .relaxed), hasToldOfStall {
+      hasToldOfStall = false
+      logger.notice("disk has room again: applying")
+    }
+    let took_ns = monotonicNanoseconds() - begun
+    status.commits.record(took_ns, times: 1)
+    let took_ms = took_ns / 1_000_000
+    if took_ms > options.slow_ms {
+      status.slowApplies.wrappingAdd(1, ordering: .relaxed)
+      logger.warning("apply took too long", metadata: ["took_ms": "\(took_ms)", "entries": "\(part.count)"])
     }
   }
 
@@ -315,9 +349,21 @@ package final class ApplyThread: @unchecked Sendable {
     applier.forEachAnswer { answer in
       if let revision = answer.physicalRevision {
         physicalCompactions.add(revision, answer.address, answer.body)
+      } else if answer.address.reactor < InnerReactor.first {
+        answers.append(answer)
       } else {
         sink.reply(to: answer.address, status: answer.status, body: answer.body)
       }
     }
+    clients.reply(answers)
+    answers.removeAll(keepingCapacity: true)
+  }
+}
+
+extension ProposalList {
+  /// Other commands may take long however short they are.
+  fileprivate var areFewPuts: Bool {
+    guard let first, count <= 8, byteCount <= 32 << 10 else { return false }
+    return sequence(first: first) { $0.pointee.next }.allSatisfy { Command.key(ofPut: $0.bytes) != nil }
   }
 }

@@ -61,6 +61,8 @@ package struct NodeOptions: Sendable {
 
   package init(dataDirectory: String) {
     self.dataDirectory = dataDirectory
+    // The log needs the same disk, and operators watch the file's size.
+    database.slack = 0
   }
 }
 
@@ -138,7 +140,8 @@ package final class Node: @unchecked Sendable {
     status.reads.isOpen.store(applier.members.config.isAlone(directory.identity.memberID), ordering: .relaxed)
     let status = status
     applier.showUsers = { status.users.show($0) }
-    peerReplies = PeerReplies(sink)
+    let clients = sink
+    peerReplies = PeerReplies(clients)
     let logins = LoginSink(peerReplies)
     let sink = RecipeSink(logins)
     latch = Latch(logger) { reason in
@@ -151,7 +154,7 @@ package final class Node: @unchecked Sendable {
     quota = Quota(options.quota, used: applier.bytesInUse)
     do { status.alarms.show(try applier.alarms()) } catch { throw .store(error) }
     apply = ApplyThread(
-      applier, status: status, sink: sink, latch: latch, checkpoints: checkpoints, quota: quota,
+      applier, status: status, sink: sink, clients: clients, latch: latch, checkpoints: checkpoints, quota: quota,
       options: options.apply, requestTimeout_ms: options.consensus.requestTimeout_ms, logger: logger)
     apply.hand(recovered.rest)
     consensus = try ConsensusThread(

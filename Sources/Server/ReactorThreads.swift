@@ -3,6 +3,7 @@ import CNeedletail
 import Glibc
 import Logging
 import NeedletailFrontend
+import NeedletailReplica
 import NeedletailServices
 import NeedletailThreads
 import NeedletailTransport
@@ -15,6 +16,15 @@ package final class ReactorSink: ReplySink {
 
   package func reply(to address: ReplyAddress, status: UInt32, body: UnsafeRawBufferPointer) {
     group.reply(to: address, status: status, body: body)
+  }
+
+  package func reply(_ answers: [Applier.Answer]) {
+    // A bit each: there are at most 64.
+    var asleep: UInt64 = 0
+    for answer in answers where group.leave(answer.address, status: answer.status, body: answer.body) {
+      asleep |= 1 << UInt64(answer.address.reactor % 64)
+    }
+    for reactor in 0..<group.count where asleep >> UInt64(reactor % 64) & 1 == 1 { group.mailbox(reactor).wake() }
   }
 
   package func deliver(_ delivery: StreamDelivery, to reactor: UInt16) {

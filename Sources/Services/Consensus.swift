@@ -10,11 +10,18 @@ package protocol ReplySink: AnyObject, Sendable {
   /// `status` 0: `body` is the answer's message; else the error's text. The bytes are valid during the call only.
   func reply(to address: ReplyAddress, status: UInt32, body: UnsafeRawBufferPointer)
 
+  /// The answers of a commit: each reactor is woken once, when it has all of its.
+  func reply(_ answers: [Applier.Answer])
+
   /// Messages on streams of one reactor.
   func deliver(_ delivery: StreamDelivery, to reactor: UInt16)
 }
 
 extension ReplySink {
+  package func reply(_ answers: [Applier.Answer]) {
+    for answer in answers { reply(to: answer.address, status: answer.status, body: answer.body) }
+  }
+
   package func refuse(_ address: ReplyAddress, _ error: StatusError) {
     var text = error.message
     text.withUTF8 { reply(to: address, status: error.code.rawValue, body: UnsafeRawBufferPointer($0)) }
@@ -33,9 +40,9 @@ package protocol Consensus: AnyObject, Sendable {
   /// where nobody waits. Throws where it was surely not queued. Any thread; never blocks.
   ///
   /// `claim`: what the command has claimed of the quota, which is given back when its cost is known. Where this throws,
-  /// the claim is still the caller's.
+  /// the claim is still the caller's. Without `wakes` the caller calls `wake` soon.
   func propose(
-    _ tag: CommandTag, _ request: UnsafeRawBufferPointer, reply: ReplyAddress?, claim: Int
+    _ tag: CommandTag, _ request: UnsafeRawBufferPointer, reply: ReplyAddress?, claim: Int, wakes: Bool
   ) throws(StatusError)
 
   /// The same as the leader of this term, or not at all: nobody else proposes it, and nobody waits for its answer.
@@ -48,13 +55,13 @@ package protocol Consensus: AnyObject, Sendable {
   /// Has the leader answer a call in this member's place. The same.
   func askLeader(_ rpc: RPC, _ request: UnsafeRawBufferPointer, reply: ReplyAddress) throws(StatusError)
 
-  /// Somebody waits to read: see `ReadGate`.
+  /// Somebody has proposed, or waits to read: see `ReadGate`.
   func wake()
 }
 
 extension Consensus {
   func propose(_ tag: CommandTag, _ request: UnsafeRawBufferPointer, reply: ReplyAddress?) throws(StatusError) {
-    try propose(tag, request, reply: reply, claim: 0)
+    try propose(tag, request, reply: reply, claim: 0, wakes: true)
   }
 
   /// A command that no client has asked for: nobody waits for its answer, and no user need be allowed it. `term`: of the leader that

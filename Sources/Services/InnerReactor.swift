@@ -4,4 +4,7 @@
 package enum InnerReactor: UInt16 {
   case logins = 0xfffb
   case comparison, snapshots, members, recipes
+
+  /// Real ones have lower numbers.
+  package static var first: UInt16 { logins.rawValue }
 }

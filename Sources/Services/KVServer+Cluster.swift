@@ -102,10 +102,6 @@ extension KVServer {
     if status.reads.join(now_ns: monotonicNanoseconds(), { body($0 ? nil : .timedOut) }) { consensus.wake() }
   }
 
-  /// Joins the reads that wait for word from the leader.
-  package func askToRead(_ reactor: UInt16) -> UInt64 {
-    let (ticket, mustWake) = status.reads.join(Int(reactor))
-    if mustWake { consensus.wake() }
-    return ticket
-  }
+  /// A ticket of the gate is wanted, or a put was told to wake nobody.
+  package func wakeConsensus() { consensus.wake() }
 }

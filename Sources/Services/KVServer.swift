@@ -134,14 +134,17 @@ package final class KVServer: Sendable {
 
   /// Judges a put and proposes it; `body` is the request message. The answer comes through the reply sink. `caller`, here as in all
   /// that is proposed: the user who asks for it. While users are asked for, the log does nothing for nobody.
-  package func put(_ body: UnsafeRawBufferPointer, reply: ReplyAddress, by caller: Caller? = nil) throws(StatusError) {
+  /// Without `wakes` nothing may come of it, nor of others' proposals, before `wakeConsensus`.
+  package func put(
+    _ body: UnsafeRawBufferPointer, reply: ReplyAddress, by caller: Caller? = nil, wakes: Bool = true
+  ) throws(StatusError) {
     let request: PutRequestView
     do { request = try PutRequestView(body) } catch { throw malformed("PutRequest", error) }
     let command = PutCommand(request)
     do throws(MVCCError) { try command.validate(keyLimit: store.keyLimit) } catch { throw StatusError(error) }
     let cost = Transaction.cost(of: command)
     guard try admit(cost, reply: reply) else { return }
-    try propose(.put, body, reply, claim: cost, by: caller)
+    try propose(.put, body, reply, claim: cost, by: caller, wakes: wakes)
   }
 
   /// Judges a delete and proposes it.
@@ -247,22 +250,23 @@ package final class KVServer: Sendable {
 
   /// The size is judged last, as in etcd: who sends what is wrong besides hears of that.
   func propose(
-    _ tag: CommandTag, _ body: UnsafeRawBufferPointer, _ reply: ReplyAddress?, claim: Int = 0, by caller: Caller? = nil
+    _ tag: CommandTag, _ body: UnsafeRawBufferPointer, _ reply: ReplyAddress?, claim: Int = 0, by caller: Caller? = nil,
+    wakes: Bool = true
   ) throws(StatusError) {
     do throws(StatusError) {
       guard Command.headSize + body.count <= requestLimit else { throw StatusError.requestTooLarge }
-      if let caller { return try propose(signed: Proposer.user(caller).signed(tag, body), reply, claim: claim) }
-      try consensus.propose(tag, body, reply: reply, claim: claim)
+      if let caller { return try propose(signed: Proposer.user(caller).signed(tag, body), reply, claim, wakes: wakes) }
+      try consensus.propose(tag, body, reply: reply, claim: claim, wakes: wakes)
     } catch {
       quota.release(claim)
       throw error
     }
   }
 
-  private func propose(signed bytes: [UInt8], _ reply: ReplyAddress?, claim: Int) throws(StatusError) {
+  private func propose(signed bytes: [UInt8], _ reply: ReplyAddress?, _ claim: Int, wakes: Bool) throws(StatusError) {
     let refusal: StatusError? = bytes.withUnsafeBytes { bytes in
       do throws(StatusError) {
-        try consensus.propose(.called, bytes, reply: reply, claim: claim)
+        try consensus.propose(.called, bytes, reply: reply, claim: claim, wakes: wakes)
         return nil
       } catch {
         return error

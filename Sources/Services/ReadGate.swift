@@ -14,13 +14,11 @@ package final class ReadGate: Sendable {
   package let isOpen = Atomic<Bool>(true)
   /// The ticket that reads join now.
   private let ticket = Atomic<UInt64>(1)
-  /// The last one that anybody has joined.
+  /// The last one that anybody wants asked for.
   private let wanted = Atomic<UInt64>(0)
   private let granted = Atomic<UInt64>(0)
   /// Reactors with calls that wait, a bit each; all beyond the 63rd share one.
   private let waiting = Atomic<UInt64>(0)
-  /// Reads that have come since the last ticket was closed, about.
-  private let count = Atomic<Int>(0)
   /// Until when nobody else can lead, by `bootNanoseconds`, and what this leader has committed.
   private let leaseEnd_ns = Atomic<UInt64>(0)
   private let committed = Atomic<UInt64>(0)
@@ -49,14 +47,14 @@ package final class ReadGate: Sendable {
     return end_ns != 0 && bootNanoseconds() < end_ns && applied >= committed.load(ordering: .sequentiallyConsistent)
   }
 
-  /// Joins a ticket. True: the consensus thread is to be woken.
-  package func join(_ reactor: Int) -> (ticket: UInt64, mustWake: Bool) {
+  /// Joins a ticket. Nobody asks for it before somebody wants it.
+  package func join(_ reactor: Int) -> UInt64 {
     waiting.bitwiseOr(ReadGate.bit(reactor), ordering: .sequentiallyConsistent)
-    let mine = ticket.load(ordering: .sequentiallyConsistent)
-    return (mine, want(mine))
+    return ticket.load(ordering: .sequentiallyConsistent)
   }
 
-  private func want(_ mine: UInt64) -> Bool {
+  /// True: the consensus thread is to be woken.
+  package func want(_ mine: UInt64) -> Bool {
     var seen = wanted.load(ordering: .relaxed)
     while seen < mine {
       let (exchanged, original) = wanted.compareExchange(
@@ -66,9 +64,6 @@ package final class ReadGate: Sendable {
     }
     return false
   }
-
-  /// So many reads wait more.
-  package func joined(_ reads: Int) { count.wrappingAdd(reads, ordering: .relaxed) }
 
   /// Calls of the reactor wait for tickets beyond `seen`: it is to hear of them, too. True: there is news already.
   package func waitOn(_ reactor: Int, seen: UInt64) -> Bool {
@@ -103,13 +98,10 @@ package final class ReadGate: Sendable {
 
   package var isWanted: Bool { wanted.load(ordering: .sequentiallyConsistent) >= ticket.load(ordering: .relaxed) }
 
-  package var joinedCount: Int { count.load(ordering: .relaxed) }
-
   /// Closes the ticket: the question that follows is for all that joined it.
   package func close() -> UInt64 {
     let closed = ticket.load(ordering: .relaxed)
     ticket.store(closed + 1, ordering: .sequentiallyConsistent)
-    count.store(0, ordering: .relaxed)
     return closed
   }
 
@@ -118,7 +110,7 @@ package final class ReadGate: Sendable {
     granted.store(ticket, ordering: .sequentiallyConsistent)
     end(isNewest: true) { $0.ticket <= ticket }
     let bits = waiting.exchange(0, ordering: .sequentiallyConsistent)
-    return (0..<reactors).filter { bits & ReadGate.bit($0) != 0 }.map { UInt16($0) }
+    return (0..<UInt16(reactors)).filter { bits & ReadGate.bit(Int($0)) != 0 }
   }
 
   /// Gives up those among others that have waited since then.

@@ -17,9 +17,7 @@
 //     the push. A wake-up, of whatever kind, ends the wait that is under way, or the next one; and after each wait the
 //     consumer takes the stack. A push that this exchange misses finds the stack empty, and wakes the consumer again.
 //
-// The kinds of wake-up: `Parker`; an eventfd that is watched for edges and never read; an eventfd that is read after
-// the wait and before the exchange. (Read after the exchange, it might swallow the wake-up of a message that has just
-// come.)
+// The kinds of wake-up: `Parker`; an eventfd that is watched for edges and never read.
 import Synchronization
 
 /// Trivial handle; copies name the same queue. Sendable: the only shared state is atomic.

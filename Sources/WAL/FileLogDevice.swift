@@ -140,6 +140,10 @@ package final class FileLogDevice: LogDevice, @unchecked Sendable {
     return LogFile(descriptor: descriptor, name: name)
   }
 
+  package func bypassCache(_ file: LogFile) {
+    if direct { _ = fcntl(file.descriptor, F_SETFL, NT_O_DIRECT) }
+  }
+
   package func close(_ file: LogFile) { Glibc.close(file.descriptor) }
 
   package func size(_ file: LogFile) throws(WALError) -> UInt64 {
@@ -222,8 +226,6 @@ package final class FileLogDevice: LogDevice, @unchecked Sendable {
   }
 
   package func takeCompletion(wait: Bool) throws(WALError) -> WriteCompletion? { try writer.take(wait: wait) }
-
-  package func clearSignal() { nt_signal_clear(signal) }
 
   package func shutdown() { writer.shutdown() }
 }

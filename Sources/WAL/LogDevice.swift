@@ -7,7 +7,7 @@
 package protocol LogDevice: AnyObject, Sendable {
   /// The path chosen, in words for the log line.
   var summary: String { get }
-  /// An eventfd that becomes readable when a group write completes, or -1.
+  /// An eventfd that is signalled when a group write completes, or -1.
   var completionDescriptor: Int32 { get }
   /// Group writes that may be in flight at once at most.
   var maximumInFlight: Int { get }
@@ -20,6 +20,8 @@ package protocol LogDevice: AnyObject, Sendable {
   func open(_ name: String) throws(WALError) -> LogFile
   /// Opens for group writes and `writeDurable` of aligned blocks.
   func openForGroups(_ name: String) throws(WALError) -> LogFile
+  /// From now on whole blocks are written to the file, which nobody will read soon.
+  func bypassCache(_ file: LogFile)
   func close(_ file: LogFile)
   func size(_ file: LogFile) throws(WALError) -> UInt64
   /// Allocates the blocks up to `size` and makes the file that long.
@@ -45,10 +47,12 @@ package protocol LogDevice: AnyObject, Sendable {
   func beginWrite(_ file: LogFile, _ bytes: UnsafeRawBufferPointer, at offset: UInt64, slot: Int) throws(WALError)
   /// Takes a completion, in any order; nil when there is none yet (never with `wait` while a write is in flight).
   func takeCompletion(wait: Bool) throws(WALError) -> WriteCompletion?
-  /// Clears the completion descriptor; completions that come later raise it again.
-  func clearSignal()
   /// Gives everything back. No group write is in flight.
   func shutdown()
+}
+
+extension LogDevice {
+  package func bypassCache(_ file: LogFile) {}
 }
 
 /// An open file of a device.

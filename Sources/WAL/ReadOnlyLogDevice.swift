@@ -93,7 +93,6 @@ package final class ReadOnlyLogDevice: LogDevice {
 
   package func adopt(buffers: [UnsafeMutableRawBufferPointer]) {}
   package func takeCompletion(wait: Bool) throws(WALError) -> WriteCompletion? { nil }
-  package func clearSignal() {}
   package func shutdown() {}
 }
 

@@ -1,5 +1,6 @@
 import Glibc
 import NeedletailThreads
+import Synchronization
 
 /// Spare segments: filled with zeros ahead of need, or retired segments under a new name. Writing into blocks that were
 /// written before costs half of what a fresh extent costs at every sync.
@@ -26,6 +27,8 @@ final class SegmentPool: @unchecked Sendable {
   private var counter: UInt64
   /// A background failure that is no mere lack of space; the log throws it at its next call.
   private var failure: WALError?
+  /// Asked for each entry, without the lock.
+  private let hasFailed = Atomic(false)
   /// Whether a spare is to be filled where there is none.
   private var wanted = false
   private var stopping = false
@@ -61,6 +64,7 @@ final class SegmentPool: @unchecked Sendable {
 
   /// The failure of the helper thread, if any.
   func check() throws(WALError) {
+    guard hasFailed.load(ordering: .acquiring) else { return }
     monitor.lock()
     defer { monitor.unlock() }
     if let failure { throw failure }
@@ -182,6 +186,7 @@ final class SegmentPool: @unchecked Sendable {
   private func fail(_ error: WALError) {
     monitor.lock()
     failure = error
+    hasFailed.store(true, ordering: .releasing)
     monitor.unlock()
   }
 
@@ -221,6 +226,7 @@ final class SegmentPool: @unchecked Sendable {
     let zeros = UnsafeMutableRawBufferPointer.allocate(byteCount: piece, alignment: blockSize)
     defer { zeros.deallocate() }
     zeros.initializeMemory(as: UInt8.self, repeating: 0)
+    device.bypassCache(file)
     var at: UInt64 = 0
     while at < segmentSize && !(background && isStopping()) {
       let count = Int(min(UInt64(piece), segmentSize - at))

@@ -78,7 +78,6 @@ extension WAL {
   package func reap(wait: Bool) throws(WALError) -> DurablePoint {
     owner.assertHere()
     try check()
-    device.clearSignal()
     let before = durableGroup
     try takeCompletions(wait: false)
     while wait, durableGroup == before, !inFlight.isEmpty { try takeCompletions(wait: true) }

@@ -145,8 +145,7 @@ package final class WAL: @unchecked Sendable {
 
   /// How groups reach the disk, in words for the log line.
   package var summary: String { device.summary }
-  /// Becomes readable when a group write completes; `reap` clears it. A write that completes while `reap` runs is taken
-  /// with it and may leave this readable: whoever polls it calls `reap` each time, whether or not a group is in flight.
+  /// An eventfd that is signalled when `reap` may have news. The log never reads it: watch it for edges.
   package var completionDescriptor: Int32 { device.completionDescriptor }
   /// The last appended entry.
   package var last: LogMark { state.terms.last }

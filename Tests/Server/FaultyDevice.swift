@@ -15,21 +15,12 @@ final class FaultSwitch: @unchecked Sendable {
     case stuck
     /// Group writes begin, and nobody hears that they end.
     case silent
-    /// A write in flight ends just after the completion's signal was cleared.
-    case late
   }
 
   private let monitor = Monitor()
   private var state = State.working
 
-  private var signal: Int32 = -1
-
   func set(_ new: State) { monitor.locked { state = new } }
-  /// The device's completion descriptor.
-  var completionDescriptor: Int32 {
-    get { monitor.locked { signal } }
-    set { monitor.locked { signal = newValue } }
-  }
   var current: State { monitor.locked { state } }
 }
 
@@ -37,13 +28,10 @@ final class FaultSwitch: @unchecked Sendable {
 final class FaultyDevice: LogDevice, @unchecked Sendable {
   private let base: any LogDevice
   private let fault: FaultSwitch
-  /// The log thread's.
-  private var inFlight = 0
 
   init(_ base: any LogDevice, _ fault: FaultSwitch) {
     self.base = base
     self.fault = fault
-    fault.completionDescriptor = base.completionDescriptor
   }
 
   private func checkRoom(_ operation: String, _ file: String) throws(WALError) {
@@ -86,20 +74,11 @@ final class FaultyDevice: LogDevice, @unchecked Sendable {
     if fault.current == .broken { throw .system(operation: "write", file: file.name, code: 5) }
     while fault.current == .stuck { usleep(1_000) }
     try base.beginWrite(file, bytes, at: offset, slot: slot)
-    inFlight += 1
   }
   func takeCompletion(wait: Bool) throws(WALError) -> WriteCompletion? {
     if fault.current == .silent, !wait { return nil }
     while fault.current == .silent { usleep(1_000) }
-    let completion = try base.takeCompletion(wait: wait || (fault.current == .late && inFlight > 0))
-    if completion != nil { inFlight -= 1 }
-    return completion
-  }
-  func clearSignal() {
-    base.clearSignal()
-    guard fault.current == .late, inFlight > 0 else { return }
-    var one: UInt64 = 1
-    _ = Glibc.write(completionDescriptor, &one, 8)
+    return try base.takeCompletion(wait: wait)
   }
   func shutdown() { base.shutdown() }
 }

@@ -190,31 +190,6 @@ import Testing
     again.node.stop()
   }
 
-  /// A write may end between the clearing of its signal and the look for what has ended. Then the signal stays behind with
-  /// nothing in flight, and the log thread must clear it, or it polls without sleeping until the next write.
-  @Test func aCompletionAfterTheClearedSignalLeavesTheLogThreadAsleep() throws {
-    let directory = try TemporaryDirectory()
-    let disk = FaultSwitch()
-    let running = try RunningNode(directory.path) { options in
-      let log = options.log
-      let path = directory.path + "/member/wal"
-      options.makeLogDevice = { () throws(WALError) in
-        FaultyDevice(try FileLogDevice(directory: path, options: log), disk)
-      }
-    }
-    disk.set(.late)
-    for i in 0..<10 { _ = try running.put([UInt8(i)], [1]) }
-    var isReadable = true
-    for _ in 0..<5_000 where isReadable {
-      var entry = pollfd(fd: disk.completionDescriptor, events: Int16(POLLIN), revents: 0)
-      isReadable = poll(&entry, 1, 0) > 0
-      if isReadable { usleep(1_000) }
-    }
-    #expect(!isReadable)
-    running.node.stop()
-    #expect(running.failures.all.isEmpty)
-  }
-
   @Test func aFailingDiskStopsTheNodeOnce() throws {
     let directory = try TemporaryDirectory()
     let disk = FaultSwitch()

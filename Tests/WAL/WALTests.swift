@@ -60,6 +60,8 @@ import Testing
             while wal.durable.index < index {
               var descriptor = pollfd(fd: wal.completionDescriptor, events: Int16(POLLIN), revents: 0)
               guard poll(&descriptor, 1, 5000) == 1 else { throw WALError.closed }
+              var signals: UInt64 = 0
+              _ = Glibc.read(descriptor.fd, &signals, 8)
               try wal.reap(wait: false)
             }
           }

@@ -20,7 +20,7 @@ struct ExpectedGets {
   /// Looks up `first` and the gets that are ready right behind it.
   mutating func find(_ calls: inout Calls, _ session: HTTP2Session, from first: HTTP2StreamPointer) {
     removeAll()
-    guard add(session, first, calls.readyGets) else { return }
+    guard !calls.isMemoryShort, add(session, first, calls.readyGets) else { return }
     var following = session.firstReady
     while let stream = following, add(session, stream, calls.readyGets) { following = session.ready(after: stream) }
     if !group.find(&calls) { removeAll() }

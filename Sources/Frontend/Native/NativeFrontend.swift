@@ -97,7 +97,9 @@ struct NativeFrontend: Frontend {
         let start = parser.consumed
         guard let frame = try parser.next() else { break }
         if _slowPath(calls.readsWait), mustWait(&calls, connection, frame) {
-          wait(&calls, connection, frame, UnsafeRawBufferPointer(rebasing: bytes[start..<parser.consumed]))
+          let count = 1 + skipGets(like: frame, &parser)
+          let frames = UnsafeRawBufferPointer(rebasing: bytes[start..<parser.consumed])
+          wait(&calls, connection, frames, count: count, wait_ms: frame.header.status)
         } else if parser.hasMore, gets.gather(frame, at: start, &parser, calls.readyGets) {
           serveGets(&calls, connection, &parser)
         } else {
@@ -157,13 +159,33 @@ struct NativeFrontend: Frontend {
     return calls.mustWait(rpc, frame.body, connection, stream: frame.header.stream)
   }
 
-  /// `bytes`: all of the frame.
-  private func wait(
-    _ calls: inout Calls, _ connection: ConnectionPointer, _ frame: Frame, _ bytes: UnsafeRawBufferPointer
-  ) {
-    do throws(StatusError) { try calls.wait(connection, bytes, wait_ms: frame.header.status) } catch {
-      refuse(connection, frame.header, error)
+  /// Goes past the linearizable gets behind a frame that waits, whose client is as patient for them; returns how many there are.
+  private func skipGets(like first: Frame, _ parser: inout FrameParser) -> Int {
+    var count = 0
+    while parser.hasMore, count < 4 * getGroupLimit {
+      let start = parser.consumed
+      guard let frame = try? parser.next(), frame.header.rawMethod == Method.range.rawValue,
+        frame.header.status == first.header.status, PlainGet(frame.body)?.isSerializable == false
+      else {
+        parser.rewind(to: start)
+        break
+      }
+      count += 1
     }
+    return count
+  }
+
+  private func wait(
+    _ calls: inout Calls, _ connection: ConnectionPointer, _ frames: UnsafeRawBufferPointer, count: Int, wait_ms: UInt32
+  ) {
+    do throws(StatusError) { try calls.wait(connection, frames, count: count, wait_ms: wait_ms) } catch {
+      refuse(connection, frames, error)
+    }
+  }
+
+  private func refuse(_ connection: ConnectionPointer, _ frames: UnsafeRawBufferPointer, _ error: StatusError) {
+    var parser = FrameParser(frames, side: .server, bodyLimit: bodyLimit)
+    while let frame = try? parser.next() { refuse(connection, frame.header, error) }
   }
 
   private func refuse(_ connection: ConnectionPointer, _ header: FrameHeader, _ error: StatusError) {
@@ -179,11 +201,7 @@ struct NativeFrontend: Frontend {
     _ failure: StatusError?
   ) {
     let frames = batch.frames(of: call)
-    if let failure {
-      var parser = FrameParser(frames, side: .server, bodyLimit: bodyLimit)
-      while let frame = try? parser.next() { refuse(connection, frame.header, failure) }
-      return
-    }
+    if let failure { return refuse(connection, frames, failure) }
     // An answer can't stand within one that is being sent in chunks.
     let served = connection.pointee.isProducing ? 0 : receive(&calls, connection, frames)
     guard served < frames.count, !connection.pointee.isFinishing || connection.pointee.isProducing else { return }

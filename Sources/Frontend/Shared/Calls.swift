@@ -37,9 +37,11 @@ struct Calls {
   /// The same, but for reads that have their word already, or need none under a lease.
   var readsWait = false
   var waiting = WaitingCalls()
-  /// What reads of this batch wait for, and how many do; 0: none does.
+  /// What reads of this batch wait for; 0: none does.
   var ticket: UInt64 = 0
-  var joinedCount = 0
+  var pacing = ReadPacing()
+  /// The consensus thread is woken once, for all that the batch has for it.
+  private var mustWake = false
 
   /// Calls need a user who may make them: see Calls+Users.swift. As of the batch's snapshot, once that is pinned.
   private(set) var asksForUsers = false
@@ -85,9 +87,13 @@ struct Calls {
 
   mutating func endBatch() {
     unpin()
-    if _slowPath(ticket != 0) {
-      server.status.reads.joined(joinedCount)
-      (ticket, joinedCount) = (0, 0)
+    ticket = 0
+    if _slowPath(!pacing.isIdle), let due = pacing.endBatch(now_ns: now_ns), server.status.reads.want(due) {
+      mustWake = true
+    }
+    if _slowPath(mustWake) {
+      mustWake = false
+      server.wakeConsensus()
     }
     chain.metrics.endBatch()
   }
@@ -166,7 +172,9 @@ struct Calls {
     if rpc == .txn || rpc == .leader || rpc == .alarm { _ = view() }
     let caller = _slowPath(asksForUsers) ? try judge(rpc, body, connection, stream: reply.stream) : nil
     switch rpc {
-    case .put: try server.put(body, reply: reply, by: caller)
+    case .put:
+      try server.put(body, reply: reply, by: caller, wakes: false)
+      mustWake = true
     case .deleteRange: try server.deleteRange(body, reply: reply, by: caller)
     case .compact: try server.compact(body, reply: reply, by: caller)
     case .leaseGrant: try server.grantLease(body, reply: reply, by: caller)

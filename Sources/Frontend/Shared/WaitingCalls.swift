@@ -235,21 +235,21 @@ extension Calls {
     connection.pointee.deferAnswer()
   }
 
-  /// The same of a frame; no longer than its client waits.
+  /// The same of `count` frames; no longer than their client waits.
   mutating func wait(
-    _ connection: ConnectionPointer, _ frame: UnsafeRawBufferPointer, wait_ms: UInt32
+    _ connection: ConnectionPointer, _ frames: UnsafeRawBufferPointer, count: Int, wait_ms: UInt32
   ) throws(StatusError) {
-    guard !isMemoryShort || frame.count < 1 << 10 else { throw .tooManyRequests }
+    guard !isMemoryShort || frames.count < count << 10 else { throw .tooManyRequests }
     let patience = wait_ms == 0 ? Calls.patience_ns : min(Calls.patience_ns, UInt64(wait_ms) * 1_000_000)
-    if try waiting.add(connection, frame, until_ns: now_ns + patience, ticket: joinedTicket()) {
+    if try waiting.add(connection, frames, until_ns: now_ns + patience, ticket: joinedTicket(reads: count)) {
       connection.pointee.deferAnswer()
     }
   }
 
   /// All that came in this batch was sent before: one ticket is for all.
-  private mutating func joinedTicket() -> UInt64 {
-    if ticket == 0 { ticket = server.askToRead(reactor) }
-    joinedCount += 1
+  private mutating func joinedTicket(reads: Int = 1) -> UInt64 {
+    if ticket == 0 { ticket = server.status.reads.join(Int(reactor)) }
+    pacing.joined(ticket, reads: reads)
     return ticket
   }
 

@@ -33,6 +33,7 @@ struct Configuration {
   let checkpointBytes: Int
   /// 0: by their size alone.
   let checkpointEntries: Int
+  let slack: Double
   let slowRequest_ms: UInt64
   let slowApply_ms: UInt64
   let compactionBatch: Int
@@ -82,6 +83,8 @@ struct Configuration {
     requestBytesMax = try flags.integer("max-request-bytes", in: 1...HTTP2Limits.requestBytesMax) ?? 1_572_864
     http2 = try Configuration.http2(flags, requestBytes: requestBytesMax)
     checkpointBytes = (try flags.integer("checkpoint-mib", in: 1...1 << 20) ?? 64) << 20
+    // More would be taken for worth shrinking.
+    slack = Double(try flags.integer("experimental-backend-slack-percent", in: 0...100) ?? 0) / 100
     checkpointEntries = try flags.integer("snapshot-count", in: 0...Int.max) ?? 0
     slowRequest_ms = try flags.milliseconds("warning-unary-request-duration") ?? 300
     slowApply_ms = try flags.milliseconds("warning-apply-duration") ?? 100

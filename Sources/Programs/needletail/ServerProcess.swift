@@ -203,6 +203,7 @@ struct ServerProcess {
     options.walDirectory = configuration.walDirectory
     options.checkpoint.bytes = configuration.checkpointBytes
     options.checkpoint.entries = configuration.checkpointEntries
+    options.database.slack = configuration.slack
     options.apply.slow_ms = configuration.slowApply_ms
     options.apply.removalRows = configuration.compactionBatch
     options.leases.ttlMin = configuration.leaseTTLMin

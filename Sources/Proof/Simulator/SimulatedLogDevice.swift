@@ -291,7 +291,6 @@ package final class SimulatedLogDevice: LogDevice, @unchecked Sendable {
   // MARK: Groups
 
   package func adopt(buffers: [UnsafeMutableRawBufferPointer]) {}
-  package func clearSignal() {}
 
   package func beginWrite(
     _ handle: LogFile, _ bytes: UnsafeRawBufferPointer, at offset: UInt64, slot: Int

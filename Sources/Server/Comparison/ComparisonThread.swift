@@ -138,8 +138,8 @@ package final class ComparisonThread: @unchecked Sendable {
 
   /// False where no majority says that this member leads.
   private func waitForConfirmation() -> Bool {
-    let (ticket, mustWake) = status.reads.join(0)
-    if mustWake { consensus.wake() }
+    let ticket = status.reads.join(0)
+    if status.reads.want(ticket) { consensus.wake() }
     let deadline_ns = monotonicNanoseconds() + Self.patience_ns
     while status.reads.grantedTicket < ticket {
       guard monotonicNanoseconds() < deadline_ns, worker.pause(ns: 5_000_000) else { return false }

@@ -159,7 +159,7 @@ extension ConsensusThread {
     ownRecord.diskID = diskID
     let queue = queue
     network = PeerNetwork(
-      identity, life: life, diskID: diskID, listeners: listeners, security: security, logger: logger
+      identity, life: life, diskID: diskID, listeners: listeners, security: security, poller: poller, logger: logger
     ) { queue.wake() }
     showPeers(status.members.table)
   }
@@ -197,7 +197,7 @@ extension ConsensusThread {
     guard now >= proposedRecord_ns + Self.publishPause_ns || proposedRecord_ns == 0 else { return }
     proposedRecord_ns = now
     ownRecord.bytes.withUnsafeBytes { body in
-      do throws(StatusError) { try propose(.memberAttributes, body, reply: nil, claim: 0) } catch {}
+      do throws(StatusError) { try propose(.memberAttributes, body, reply: nil, claim: 0, wakes: true) } catch {}
     }
   }
 

@@ -166,6 +166,7 @@ extension ConsensusThread {
     switch rpc {
     case .memberAdd, .memberRemove, .memberPromote, .memberUpdate:
       memberCalls.append(MemberCall(rpc: rpc, body: Array(body), reply: reply, due_ns: due_ns(now)))
+      mustTurn = true
     default:
       guard let server else { return sink.refuse(reply, .stopped) }
       let refusal: StatusError? = body.withUnsafeBytes { body in

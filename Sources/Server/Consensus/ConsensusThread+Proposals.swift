@@ -28,6 +28,7 @@ extension ConsensusThread {
     if held.isEmpty { return true }
     var batch = ProposalList()
     var entries: [Entry] = []
+    entries.reserveCapacity(min(held.count, 4096))
     while let proposal = held.first, batch.isEmpty || batch.byteCount + proposal.pointee.byteCount <= Self.batchBytes,
       // Another one's is looked at by itself.
       batch.isEmpty || proposal.pointee.term == 0
@@ -82,7 +83,8 @@ extension ConsensusThread {
     }
     status.logBytes.wrappingAdd(UInt64(list.byteCount), ordering: .relaxed)
     status.committed.store(list.lastIndex, ordering: .releasing)
-    apply.hand(list)
+    // Not where others wait for this thread's heartbeats: the tree's disk may hang.
+    if hasOthers { apply.hand(list) } else { apply.applyHere(list) }
     guard let term = entries.last?.term, term > handedTerm else { return }
     handedTerm = term
     proposeAgain(before: term)

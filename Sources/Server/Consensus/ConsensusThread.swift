@@ -74,6 +74,7 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
 
   let options: ConsensusOptions
   let queue: ProposalQueue
+  let poller: Poller
   private let mail = Guarded<[Mail]>([])
   private let hasMail = Atomic(false)
   let status: NodeStatus
@@ -103,29 +104,25 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
   /// Nobody leads, or too much is under way.
   @exclusivity(unchecked) var held = ProposalList()
   /// Other members' proposals that this leader can't take now.
-  var postponed: [Message] = []
+  @exclusivity(unchecked) var postponed: [Message] = []
   /// Of the last entry that was handed on.
-  var handedTerm: UInt64 = 0
+  @exclusivity(unchecked) var handedTerm: UInt64 = 0
   @exclusivity(unchecked) var waiting = WaitingProposals()
   @exclusivity(unchecked) var questions: ReadQuestions
-  var askPause_ns: UInt64 = 0
-  var asked_ns: UInt64 = 0
-  /// When the next question may be asked that is put off.
-  var askDue_ns = UInt64.max
   /// Who leads, and since which term, as of the last look at the questions.
-  var askedLeader: (UInt64, term: UInt64) = (nobody, 0)
+  @exclusivity(unchecked) var askedLeader: (UInt64, term: UInt64) = (nobody, 0)
   /// Groups of the log that are not yet durable, and when each was submitted.
   @exclusivity(unchecked) var submissions: [(group: UInt64, at_ns: UInt64)] = []
   @exclusivity(unchecked) var tick_ns: UInt64 = 0
-  var ledTerm: UInt64?
+  @exclusivity(unchecked) var ledTerm: UInt64?
   /// Since when nobody leads, as far as is known; 0: somebody does.
-  var leaderless_ns: UInt64 = 0
+  @exclusivity(unchecked) var leaderless_ns: UInt64 = 0
   /// The last election of which this member has heard.
   var elected_ns: UInt64 = 0
   /// Another member is to lead, before this one stops.
   let isResigning = Atomic(false)
   var resignDue_ns: UInt64 = 0
-  @exclusivity(unchecked) private var mustTurn = false
+  @exclusivity(unchecked) var mustTurn = false
   @exclusivity(unchecked) private var stopBy_ns = UInt64.max
   private var thread: Thread?
 
@@ -165,6 +162,10 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
     self.logger = logger
     questions = ReadQuestions(life: life)
     let queue = try ProposalQueue()
+    do { poller = try Poller(signals: [queue.eventDescriptor, replica.log.completionDescriptor]) } catch {
+      queue.free()
+      throw error
+    }
     self.queue = queue
     reports = ApplyReports(applied: status.applied.load(ordering: .relaxed)) { queue.wake() }
     replica.entries.makeSnapshot = { [unowned self] () throws(StorageError) in try offerSnapshot() }
@@ -181,15 +182,15 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
   // MARK: Any thread
 
   package func propose(
-    _ tag: CommandTag, _ request: UnsafeRawBufferPointer, reply: ReplyAddress?, claim: Int
-  ) throws(StatusError) { try propose(tag, request, reply: reply, claim: claim, term: 0) }
+    _ tag: CommandTag, _ request: UnsafeRawBufferPointer, reply: ReplyAddress?, claim: Int, wakes: Bool
+  ) throws(StatusError) { try propose(tag, request, reply: reply, claim: claim, term: 0, wakes: wakes) }
 
   package func propose(
     _ tag: CommandTag, _ request: UnsafeRawBufferPointer, leading term: UInt64
-  ) throws(StatusError) { try propose(tag, request, reply: nil, claim: 0, term: term) }
+  ) throws(StatusError) { try propose(tag, request, reply: nil, claim: 0, term: term, wakes: true) }
 
   private func propose(
-    _ tag: CommandTag, _ request: UnsafeRawBufferPointer, reply: ReplyAddress?, claim: Int, term: UInt64
+    _ tag: CommandTag, _ request: UnsafeRawBufferPointer, reply: ReplyAddress?, claim: Int, term: UInt64, wakes: Bool
   ) throws(StatusError) {
     do { try admit(Command.headSize + request.count) } catch {
       status.proposalsFailed.wrappingAdd(1, ordering: .relaxed)
@@ -200,7 +201,7 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
     proposal.pointee.term = term
     status.proposalsPending.wrappingAdd(1, ordering: .relaxed)
     status.proposalBytesPending.wrappingAdd(proposal.pointee.byteCount, ordering: .relaxed)
-    queue.push(proposal)
+    queue.push(proposal, wakes: wakes)
   }
 
   private func admit(_ byteCount: Int) throws(StatusError) {
@@ -296,7 +297,7 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
     if replica.raft.isPromotable, replica.raft.config.voters.all.count == 1 { try? replica.campaign() }
     mustTurn = true
     while true {
-      let ready = wait()
+      let ready = poller.wait(atMost_ms: sleep_ms)
       let isStopping = status.isStopping.load(ordering: .acquiring)
       do throws(ReplicaError) { try turn(ready) } catch { return latch.fail("\(error)") }
       if isStopping, hasFinished() { break }
@@ -311,23 +312,7 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
     replica.log.close()
   }
 
-  /// Until a proposal, a completion or a peer's bytes come, or something is due.
-  private func wait() -> [pollfd] {
-    var descriptors = [
-      pollfd(fd: queue.eventDescriptor, events: Int16(POLLIN), revents: 0),
-      pollfd(fd: replica.log.completionDescriptor, events: Int16(POLLIN), revents: 0),
-    ]
-    network?.appendDescriptors(to: &descriptors)
-    var limit_ns = Int64(sleep_ms) * 1_000_000
-    if askDue_ns != .max, limit_ns != 0 {
-      let now = monotonicNanoseconds()
-      let pause_ns = Int64(clamping: askDue_ns - min(now, askDue_ns))
-      limit_ns = limit_ns < 0 ? pause_ns : min(limit_ns, pause_ns)
-    }
-    _ = nt_poll(&descriptors, descriptors.count, limit_ns)
-    return descriptors
-  }
-
+  /// Until something is due.
   private var sleep_ms: Int32 {
     if mustTurn { return 0 }
     if status.isStopping.load(ordering: .relaxed) { return waiting.isEmpty || isFull ? 0 : 10 }
@@ -342,17 +327,15 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
     return most
   }
 
-  private func turn(_ ready: [pollfd]) throws(ReplicaError) {
+  private func turn(_ ready: UnsafeBufferPointer<epoll_event>) throws(ReplicaError) {
     mustTurn = false
     let now = monotonicNanoseconds()
-    // Before anything else that others may have woken this thread for: it takes their signal, too.
     let new = queue.takeAll()
     try takeReports()
-    if let events = network?.receive(ready.dropFirst(2), now_ns: now), !events.isEmpty {
+    if let events = network?.receive(ready, now_ns: now), !events.isEmpty {
       skipPause()
       take(events, now)
     }
-    askOthers(now)
     tick()
     if hasMail.exchange(false, ordering: .sequentiallyConsistent) {
       for letter in mail.withLock({ mail in
@@ -361,6 +344,8 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
       }) { take(letter, now) }
     }
     changeMembers(now)
+    // Behind all that makes calls: one that is left would wait for the next heartbeat.
+    askOthers(now)
     takePostponed()
     propose(new, now)
     ask(now)
@@ -426,14 +411,15 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
     for read in output.reads { questions.answered(read) }
     if !output.reads.isEmpty, status.reads.isWanted { mustTurn = true }
     if options.readsByLease { showLease() }
-    var lost: Set<UInt64> = []
-    for message in output.messages {
+    var lost: [UInt64] = []
+    // Raft passes on what was meant for a leader. No member speaks in another's name: who asked does so again.
+    for message in output.messages where message.from == identity.memberID {
       noteOffer(message)
       guard network?.send(message) != true else { continue }
-      lost.insert(message.to)
+      if !lost.contains(message.to) { lost.append(message.to) }
       if message.type == .propose { takeBack(message.entries) }
     }
-    for peer in lost.sorted() { replica.reportUnreachable(peer) }
+    for peer in lost { replica.reportUnreachable(peer) }
     grant(status.applied.load(ordering: .acquiring))
     status.term.store(replica.standing.term, ordering: .relaxed)
   }

@@ -4,7 +4,7 @@ import Glibc
 import NeedletailReplica
 import NeedletailThreads
 
-/// An `MPSCQueue` with an eventfd, which is read before the queue is taken. Trivial handle; whoever made it frees it.
+/// An `MPSCQueue` with an eventfd, which is watched for edges and never read. Trivial handle; whoever made it frees it.
 struct ProposalQueue: Sendable {
   private let queue = MPSCQueue()
   let eventDescriptor: Int32
@@ -20,8 +20,8 @@ struct ProposalQueue: Sendable {
   }
 
   /// Any thread; never waits.
-  func push(_ proposal: UnsafeMutablePointer<Proposal>) {
-    if queue.push(proposal) { wake() }
+  func push(_ proposal: UnsafeMutablePointer<Proposal>, wakes: Bool) {
+    if queue.push(proposal), wakes { wake() }
   }
 
   /// Makes the taker look, proposals or not.
@@ -31,8 +31,6 @@ struct ProposalQueue: Sendable {
 
   /// Everything pushed so far, oldest first. The taker's thread only.
   func takeAll() -> ProposalList {
-    var signals: eventfd_t = 0
-    eventfd_read(eventDescriptor, &signals)
     var list = ProposalList()
     var next = queue.takeAll()
     while let proposal = next {

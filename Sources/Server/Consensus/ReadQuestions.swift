@@ -29,7 +29,7 @@ struct ReadQuestions {
   mutating func ask(for ticket: UInt64, now_ns: UInt64) -> [UInt8] {
     last += 1
     asked.append(Question(number: last, ticket: ticket, asked_ns: now_ns))
-    return [life, last].flatMap { number in (0..<8).map { UInt8(truncatingIfNeeded: number >> (8 * UInt64($0))) } }
+    return withUnsafeBytes(of: (life.littleEndian, last.littleEndian)) { [UInt8]($0) }
   }
 
   /// The newest ticket whose question has had no answer for long; it is to be asked for again.
@@ -57,12 +57,11 @@ struct ReadQuestions {
   }
 
   /// The entry that has to be applied before anything can be granted.
-  var awaitedIndex: UInt64? { confirmed.map(\.index).min() }
+  var awaitedIndex: UInt64? { confirmed.lazy.map { $0.index }.min() }
 
   /// The newest ticket that may be granted when `applied` is.
   mutating func takeGranted(applied: UInt64) -> UInt64? {
-    let due = confirmed.filter { $0.index <= applied }
-    guard let ticket = due.map(\.ticket).max() else { return nil }
+    guard let ticket = confirmed.lazy.filter({ $0.index <= applied }).map({ $0.ticket }).max() else { return nil }
     confirmed.removeAll { $0.ticket <= ticket }
     return ticket
   }

@@ -39,7 +39,7 @@ enum PeerFrame {
   /// Appends a frame whose body `write` appends.
   static func append(_ kind: Kind, _ number: UInt32, to out: inout [UInt8], _ write: (inout [UInt8]) -> Void) {
     let start = out.count
-    out += [UInt8](repeating: 0, count: headSize)
+    out += repeatElement(0, count: headSize)
     write(&out)
     let length = out.count - start - headSize
     let sum = checksum(out, from: start + headSize)
@@ -64,7 +64,7 @@ enum PeerFrame {
   ) throws(PeerFrameError) -> (kind: Kind, body: Range<Int>)? {
     guard bytes.count - start >= headSize else { return nil }
     func word(_ offset: Int) -> UInt32 {
-      bytes[start + offset..<start + offset + 4].reversed().reduce(0) { $0 << 8 | UInt32($1) }
+      bytes.withUnsafeBytes { UInt32(littleEndian: $0.loadUnaligned(fromByteOffset: start + offset, as: UInt32.self)) }
     }
     let length = Int(word(0))
     guard length <= bodyMax else { throw PeerFrameError("a frame of \(length) bytes") }
@@ -98,17 +98,19 @@ struct PeerReader {
     return bytes[at..<at + count]
   }
 
-  mutating func byte() throws(PeerFrameError) -> UInt8 { try take(1).first ?? 0 }
-
-  mutating func number() throws(PeerFrameError) -> UInt64 {
-    try take(8).withUnsafeBytes { UInt64(littleEndian: $0.loadUnaligned(as: UInt64.self)) }
+  private mutating func integer<Number: FixedWidthInteger & BitwiseCopyable>() throws(PeerFrameError) -> Number {
+    guard MemoryLayout<Number>.size <= bytes.endIndex - at else { throw PeerFrameError("a body is cut short") }
+    let offset = at - bytes.startIndex
+    at += MemoryLayout<Number>.size
+    return bytes.withUnsafeBytes { Number(littleEndian: $0.loadUnaligned(fromByteOffset: offset, as: Number.self)) }
   }
+
+  mutating func byte() throws(PeerFrameError) -> UInt8 { try integer() }
+
+  mutating func number() throws(PeerFrameError) -> UInt64 { try integer() }
 
   /// A length, and so many bytes.
-  mutating func field() throws(PeerFrameError) -> ArraySlice<UInt8> {
-    let count = try take(4).withUnsafeBytes { UInt32(littleEndian: $0.loadUnaligned(as: UInt32.self)) }
-    return try take(Int(count))
-  }
+  mutating func field() throws(PeerFrameError) -> ArraySlice<UInt8> { try take(Int(try integer() as UInt32)) }
 
   mutating func text() throws(PeerFrameError) -> String { String(decoding: try field(), as: UTF8.self) }
 }
@@ -127,11 +129,12 @@ extension [UInt8] {
 // Raft's messages.
 extension PeerFrame {
   static func write(_ message: Message, to out: inout [UInt8]) {
-    out += [message.type.rawValue, message.reject ? 1 : 0]
-    let numbers = [
+    out.append(message.type.rawValue)
+    out.append(message.reject ? 1 : 0)
+    let numbers: InlineArray = [
       message.from, message.to, message.term, message.logTerm, message.index, message.commit, message.rejectHint,
     ]
-    for number in numbers { out.appendNumber(number) }
+    for i in numbers.indices { out.appendNumber(numbers[i]) }
     out.appendField(message.context)
     out.appendNumber(UInt64(message.entries.count))
     for entry in message.entries {

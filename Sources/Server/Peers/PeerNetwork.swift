@@ -36,23 +36,21 @@ final class PeerNetwork {
   private var listeners: [PeerListener]
   private let security: PeerSecurity?
   private let greeter: PeerGreeter?
-  private var sockets: [UInt64: PeerSocket] = [:]
+  @exclusivity(unchecked) private var sockets: [UInt64: PeerSocket] = [:]
   private var lastSocket: UInt64 = 0
-  private(set) var links: [UInt64: PeerLink] = [:]
+  @exclusivity(unchecked) private(set) var links: [UInt64: PeerLink] = [:]
   private(set) var table = MemberTable()
   private let arrivals: PeerArrivals
   private let room = UnsafeMutableRawBufferPointer.allocate(byteCount: 256 << 10, alignment: 4096)
-  private var events: [PeerEvent] = []
-  /// As `poll` was asked for them.
-  private var polled: [(descriptor: Int32, place: Polled)] = []
-  private var isPolledStale = true
+  @exclusivity(unchecked) private var events: [PeerEvent] = []
+  private let poller: Poller
+  /// When connections are next looked after; 0 where there is somebody to dial.
+  @exclusivity(unchecked) private var careDue_ns: UInt64 = 0
   var pages = PeerPages()
 
-  private enum Polled {
-    case listener(isSecure: Bool)
-    case socket(PeerSocket)
-  }
-
+  /// Sockets are known by their ids, listeners by the numbers from here on.
+  private static let firstListener: UInt64 = 1 << 63
+  private static let care_ns: UInt64 = 10_000_000
   private static let socketsMax = 64
   private static let strangersMax = 8
   private static let greeting_ns: UInt64 = 5_000_000_000
@@ -62,7 +60,7 @@ final class PeerNetwork {
 
   init(
     _ identity: StoreIdentity, life: UInt64, diskID: UInt64, listeners: [PeerListener], security: PeerSecurity?,
-    logger: Logger, wake: @escaping @Sendable () -> Void
+    poller: Poller, logger: Logger, wake: @escaping @Sendable () -> Void
   ) {
     self.identity = identity
     self.life = life
@@ -72,7 +70,12 @@ final class PeerNetwork {
     greeter = security.map(PeerGreeter.init)
     self.logger = logger
     arrivals = PeerArrivals(wake: wake)
-    for listener in listeners { _ = nt_set_blocking(listener.descriptor, 0) }
+    self.poller = poller
+    for (place, listener) in listeners.enumerated() {
+      _ = nt_set_blocking(listener.descriptor, 0)
+      guard !poller.add(listener.descriptor, tag: PeerNetwork.firstListener + UInt64(place)) else { continue }
+      logger.error("a peer address can't be served: memory is short, or fs.epoll.max_user_watches is too low")
+    }
   }
 
   deinit {
@@ -86,6 +89,7 @@ final class PeerNetwork {
   /// Who is to be reached, and where.
   func show(_ table: MemberTable) {
     self.table = table
+    careDue_ns = 0
     let others = table.records.map(\.member).filter { $0.id != identity.memberID }
     for member in others {
       if let link = links[member.id] {
@@ -136,35 +140,37 @@ final class PeerNetwork {
 
   // MARK: Turns
 
-  /// What `poll` is to look at besides.
-  func appendDescriptors(to list: inout [pollfd]) {
-    if isPolledStale {
-      polled = listeners.map { ($0.descriptor, .listener(isSecure: $0.isSecure)) }
-      polled += sockets.values.map { ($0.descriptor, .socket($0)) }
-    }
-    isPolledStale = false
-    for (descriptor, place) in polled {
-      var wanted = POLLIN
-      if case .socket(let socket) = place, socket.wantsToSend { wanted |= POLLOUT }
-      list.append(pollfd(fd: descriptor, events: Int16(wanted), revents: 0))
-    }
-  }
-
-  /// Everything that has come; `ready` has the answers of `poll` in the order of `appendDescriptors`.
-  func receive(_ ready: ArraySlice<pollfd>, now_ns: UInt64) -> [PeerEvent] {
-    events = []
+  /// Everything that has come.
+  func receive(_ ready: UnsafeBufferPointer<epoll_event>, now_ns: UInt64) -> [PeerEvent] {
+    events.removeAll(keepingCapacity: true)
     takeArrivals(now_ns)
-    for (polled, state) in zip(polled, ready) where state.revents != 0 {
-      switch polled.place {
-      case .socket(let socket): read(socket, now_ns)
-      case .listener(let isSecure): accept(polled.descriptor, isSecure: isSecure)
+    for event in ready where event.data.u64 != Poller.signal {
+      if event.data.u64 >= PeerNetwork.firstListener {
+        let listener = listeners[Int(event.data.u64 - PeerNetwork.firstListener)]
+        accept(listener.descriptor, isSecure: listener.isSecure)
+      } else if let socket = sockets[event.data.u64] {
+        read(socket, now_ns)
       }
     }
     return events
   }
 
-  /// Sends what waits, dials what is missing, and ends what is dead.
+  /// Sends what waits, and ends what is dead.
   func finishTurn(now_ns: UInt64) {
+    if now_ns >= careDue_ns { care(now_ns) }
+    for socket in sockets.values where !socket.isSettled {
+      socket.flush()
+      if socket.awaitsRoom != socket.wantsToSend {
+        socket.awaitsRoom.toggle()
+        if !poller.set(socket.descriptor, tag: socket.id, awaitsRoom: socket.awaitsRoom) { socket.fail() }
+      }
+      if socket.hasFailed { end(socket) }
+    }
+  }
+
+  /// Dials what is missing, and finds what is dead.
+  private func care(_ now_ns: UInt64) {
+    careDue_ns = now_ns + PeerNetwork.care_ns
     for (id, link) in links {
       for channel in link.lines.indices {
         if let url = link.nextURL(channel, now_ns: now_ns) { dial(id, channel, url) }
@@ -172,9 +178,7 @@ final class PeerNetwork {
     }
     for socket in sockets.values {
       look(socket, now_ns)
-      socket.flush()
       count(socket)
-      if socket.hasFailed { end(socket) }
     }
   }
 
@@ -222,7 +226,7 @@ final class PeerNetwork {
     lastSocket += 1
     let socket = PeerSocket(id: lastSocket, connection, isDialled: isDialled)
     sockets[lastSocket] = socket
-    isPolledStale = true
+    if !poller.add(socket.descriptor, tag: socket.id) { socket.fail() }
     return socket
   }
 
@@ -253,7 +257,8 @@ final class PeerNetwork {
 
   private func end(_ socket: PeerSocket) {
     sockets[socket.id] = nil
-    isPolledStale = true
+    poller.remove(socket.descriptor)
+    count(socket)
     guard socket.isDialled, let link = links[socket.peer] else { return }
     // With TLS 1.3 whoever dials has finished before the other side judges its certificate.
     let why = socket.cipher?.failure?.description ?? (link.activeSince_ns != 0 ? "the connection ended" : nil)
@@ -369,6 +374,7 @@ final class PeerNetwork {
     socket.phase = .open
     learn(from: hello)
     links[hello.from]?.dialSoon()
+    careDue_ns = 0
     if hello.channel == .data { events.append(.met(hello.from)) }
   }
 

@@ -19,35 +19,36 @@ final class PeerSocket {
   let id: UInt64
   private let connection: PeerConnection
   var descriptor: Int32 { connection.descriptor }
-  var cipher: PeerCipher? { connection.cipher }
+  let cipher: PeerCipher?
   let isDialled: Bool
-  var phase: Phase
+  @exclusivity(unchecked) var phase: Phase
   /// The member on the other side, once it is known; for a dialled one that is who was dialled.
-  var peer: UInt64 = 0
+  @exclusivity(unchecked) var peer: UInt64 = 0
   /// Of its process, where it was dialled and has answered.
   var life: UInt64 = 0
   var channel = PeerHello.Channel.control
   /// When anything last came.
-  private(set) var heard_ns: UInt64
+  @exclusivity(unchecked) private(set) var heard_ns: UInt64
   /// When the last ping left that had no answer yet; 0: none is out.
   var pinged_ns: UInt64 = 0
   /// When the last one left that was answered.
   var answeredPing_ns: UInt64 = 0
 
-  private var input: [UInt8] = []
-  private var inputStart = 0
-  private var framesIn: UInt32 = 0
-  private var output: [UInt8] = []
-  private var outputStart = 0
-  private var framesOut: UInt32 = 0
-  private(set) var hasFailed = false
+  @exclusivity(unchecked) private var input: [UInt8] = []
+  @exclusivity(unchecked) private var inputStart = 0
+  @exclusivity(unchecked) private var framesIn: UInt32 = 0
+  @exclusivity(unchecked) private var output: [UInt8] = []
+  @exclusivity(unchecked) private var outputStart = 0
+  @exclusivity(unchecked) private var framesOut: UInt32 = 0
+  @exclusivity(unchecked) private(set) var hasFailed = false
   /// Since they were last counted.
-  private var receivedBytes = 0
-  private var sentBytes = 0
+  @exclusivity(unchecked) private var receivedBytes = 0
+  @exclusivity(unchecked) private var sentBytes = 0
 
   init(id: UInt64, _ connection: PeerConnection, isDialled: Bool) {
     self.id = id
     self.connection = connection
+    cipher = connection.cipher
     self.isDialled = isDialled
     phase = isDialled ? .introduced : .unknown
     heard_ns = monotonicNanoseconds()
@@ -59,6 +60,10 @@ final class PeerSocket {
   /// Bytes that wait to be sent.
   var backlog: Int { output.count - outputStart + (cipher?.backlog ?? 0) }
   var wantsToSend: Bool { backlog > 0 }
+  /// Whether the poller tells when it can.
+  @exclusivity(unchecked) var awaitsRoom = false
+  /// Nothing is to be sent or ended.
+  var isSettled: Bool { !wantsToSend && !awaitsRoom && !hasFailed && phase != .ending }
 
   /// Unless one is out.
   func ping(now_ns: UInt64) {

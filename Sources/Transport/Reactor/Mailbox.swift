@@ -59,6 +59,13 @@ package struct Mailbox: @unchecked Sendable {
     post(kind: .reply, status: status, number: 0, address: address, body: body)
   }
 
+  /// The same, and the reactor is not woken. True: the caller must `wake` it.
+  func leave(_ address: ReplyAddress, status: UInt32, body: UnsafeRawBufferPointer) -> Bool {
+    push(kind: .reply, status: status, number: 0, address: address, body: body, object: nil)
+  }
+
+  package func wake() { nt_eventfd_signal(eventDescriptor) }
+
   /// Hands over an accepted socket. Any thread.
   func adopt(_ accepted: AcceptedSocket) {
     post(
@@ -90,6 +97,13 @@ package struct Mailbox: @unchecked Sendable {
     kind: MailKind, status: UInt32, number: Int32, address: ReplyAddress, body: UnsafeRawBufferPointer,
     object: UnsafeMutableRawPointer? = nil
   ) {
+    if push(kind: kind, status: status, number: number, address: address, body: body, object: object) { wake() }
+  }
+
+  private func push(
+    kind: MailKind, status: UInt32, number: Int32, address: ReplyAddress, body: UnsafeRawBufferPointer,
+    object: UnsafeMutableRawPointer?
+  ) -> Bool {
     let size = MemoryLayout<Mail>.size + body.count
     guard let memory = malloc(size) else { fatalError("out of memory: \(size) bytes for a message") }
     let mail = memory.bindMemory(to: Mail.self, capacity: 1)
@@ -100,7 +114,7 @@ package struct Mailbox: @unchecked Sendable {
     if let source = body.baseAddress, body.count > 0 {
       memcpy(memory + MemoryLayout<Mail>.size, source, body.count)
     }
-    if queue.push(memory) { nt_eventfd_signal(eventDescriptor) }
+    return queue.push(memory)
   }
 
   /// Everything posted so far, oldest first; the caller walks it with `next(after:)`, which frees. Reactor thread only.

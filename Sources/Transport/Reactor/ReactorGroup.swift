@@ -50,14 +50,19 @@ package struct ReactorGroup: @unchecked Sendable {
   /// The answer of a request, from any thread. One that is larger than any client takes, or than there is memory for, is an
   /// error in its place.
   package func reply(to address: ReplyAddress, status: UInt32, body: UnsafeRawBufferPointer) {
+    if leave(address, status: status, body: body) { mailbox(Int(address.reactor)).wake() }
+  }
+
+  /// The same, and the reactor is not woken. True: the caller must wake its mailbox.
+  package func leave(_ address: ReplyAddress, status: UInt32, body: UnsafeRawBufferPointer) -> Bool {
     let mailbox = mailbox(Int(address.reactor))
     let isTooLarge = body.count > FrameLimits.answerBodyBytes
     guard isTooLarge || !memory.admits(body.count) else {
-      return mailbox.reply(to: address, status: status, body: body)
+      return mailbox.leave(address, status: status, body: body)
     }
     let refusal = isTooLarge ? StatusError.answerTooLarge(body.count) : .tooManyAnswers
     var text = refusal.message
-    text.withUTF8 { mailbox.reply(to: address, status: refusal.code.rawValue, body: UnsafeRawBufferPointer($0)) }
+    return text.withUTF8 { mailbox.leave(address, status: refusal.code.rawValue, body: UnsafeRawBufferPointer($0)) }
   }
 
   /// Asks every reactor to stop within the time given.

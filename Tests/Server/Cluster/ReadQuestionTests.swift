@@ -35,12 +35,13 @@ import Testing
 
   @Test func aClosedTicketIsForThoseBeforeTheQuestion() {
     let gate = ReadGate()
-    let (first, mustWake) = gate.join(0)
-    let (same, wakesAgain) = gate.join(3)
+    let (first, same) = (gate.join(0), gate.join(3))
+    #expect(!gate.isWanted)
+    let (mustWake, wakesAgain) = (gate.want(first), gate.want(same))
     #expect(first == same && mustWake && !wakesAgain && gate.isWanted)
     let closed = gate.close()
     #expect(closed == first && !gate.isWanted)
-    #expect(gate.join(1).ticket == first + 1)
+    #expect(gate.join(1) == first + 1)
     #expect(gate.grant(closed, reactors: 4) == [0, 1, 3] && gate.grantedTicket == first)
   }
 

@@ -179,6 +179,9 @@ extension FlagTable {
     flags: [
       Flag(
         "checkpoint-mib", .integer, "64", "Checkpoint the database after this many MiB of writes at most."),
+      Flag(
+        "experimental-backend-slack-percent", .integer, "0",
+        "Free space that the database's file may grow by, so that heavy writes lie together; 100: as much as the data."),
       Flag("reactors", .integer, "its processors, 4 at most", "Threads that serve connections."),
       Flag("reactor", .text, "auto", "I/O method of these threads: auto, io_uring or epoll."),
       Flag("wal-io", .text, "auto", "How the log is written: auto, io_uring or pwritev2."),

@@ -125,11 +125,6 @@ static inline void nt_signal_raise(int fd) {
   ssize_t ignored = write(fd, &one, sizeof one);
   (void)ignored;
 }
-static inline void nt_signal_clear(int fd) {
-  uint64_t count;
-  ssize_t ignored = read(fd, &count, sizeof count);
-  (void)ignored;
-}
 
 /// Has btrfs overwrite this new, empty file in place, so that what is reserved stays enough when the disk is full. Its own
 /// checksums go with that; ours are in the files. Other file systems know no such flag.

@@ -102,12 +102,6 @@ static inline int nt_accept(int listener) {
   return fd < 0 ? -errno : fd;
 }
 
-/// As poll, with a limit in nanoseconds; below 0: none.
-static inline int nt_poll(struct pollfd *_Nullable list, size_t count, int64_t limit_ns) {
-  struct timespec limit = {limit_ns / 1000000000, limit_ns % 1000000000};
-  return (int)syscall(SYS_ppoll, list, count, limit_ns < 0 ? NULL : &limit, NULL, (size_t)0);
-}
-
 /// Bytes received, 0 at the end of the stream, or -errno; never blocks.
 static inline long nt_receive(int fd, void *_Nonnull bytes, size_t count) {
   ssize_t n;
