@@ -161,8 +161,8 @@ soak: deps-test build .build-test/release/needletail-sim ## Long runs: many fres
 	python3 Tests/EndToEnd/cluster.py --programs $(PRODUCTS) --cycles $(SOAK_CLUSTER_CYCLES) --every 10 --members 5
 	python3 Tests/EndToEnd/cluster.py --programs $(PRODUCTS) --cycles 1000 --kills --election 0.2 --seconds 0.3
 	python3 Tests/EndToEnd/catchup.py --programs $(PRODUCTS) --joiner 2048
-	for reads in "" --leases; do python3 Tests/EndToEnd/linear.py --programs $(PRODUCTS) \
-	  --sim .build-test/release/needletail-sim --seconds 300 --members 3 --disks $$reads || exit 1; done
+	for more in "" --leases --hosts "--hosts --leases"; do python3 Tests/EndToEnd/linear.py --programs $(PRODUCTS) \
+	  --sim .build-test/release/needletail-sim --seconds 300 --members 3 --disks $$more || exit 1; done
 	python3 Tests/EndToEnd/recovery.py --programs $(PRODUCTS) --kills 100
 	.build-test/release/needletail-sim run --seeds 10000 --from $(FRESH)
 	.build-test/release/needletail-sim run --seeds 100000 --from $(FRESH) --seconds 0.5

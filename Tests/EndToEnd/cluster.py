@@ -155,7 +155,7 @@ def run(report: Report, programs: Programs, folder: str, options: argparse.Names
     pending = eventually(lambda: not any(map(unanswered, cluster.members)), 20, 0.5)
     report.check(pending, "no member has anything pending", [unanswered(member) for member in cluster.members])
     wrong = compare(cluster, writers)
-    report.check(not wrong, "etcd's 13766 and 14685: all members end with the same history", "\n".join(wrong))
+    report.check(not wrong, "etcd's 13766: all members end with the same history", "\n".join(wrong))
     report.check(cluster.stop() == [0] * options.members, "all stop when they are told to")
     for member in cluster.members:
         is_clean, said = programs.check(member.directory)

@@ -15,10 +15,11 @@ import threading
 import time
 
 from harness import (
-    COMPACT, DELETE_RANGE, LEASE_GRANT, LEASE_REVOKE, LEASE_TIME_TO_LIVE, PUT, RANGE, Client, Cluster, Failure, Server,
+    COMPACT, DELETE_RANGE, LEASE_GRANT, LEASE_REVOKE, LEASE_TIME_TO_LIVE, PUT, RANGE, Cluster, Failure, Server,
     StatusError, fields, main, message, revision_of)
 from harness.disks import small_disk
 from harness.faults import Faults
+from harness.hosts import make_hosts
 
 TXN, LEASE_KEEP_ALIVE = 4, 10
 KEYS = [b"/k/%02d" % number for number in range(12)]
@@ -235,9 +236,9 @@ class Worker(threading.Thread):
 
     def run(self):
         try:
-            while (ports := self.gate.enter(self)) is not None:
+            while (servers := self.gate.enter(self)) is not None:
                 try:
-                    with Client(self.rng.choice(ports)) as client:
+                    with self.rng.choice(servers).client() as client:
                         while not self.gate.is_closing and self.rng.random() > 0.005:
                             self.one(client)
                 except OSError:
@@ -274,7 +275,7 @@ class Gate:
         self.condition = threading.Condition()
         self.outside = count
         self.count = count
-        self.ports = []
+        self.servers = []
         self.is_closing = True
         self.is_over = False
 
@@ -284,16 +285,16 @@ class Gate:
             self.condition.notify_all()
             self.condition.wait_for(lambda: self.is_over or not self.is_closing)
             self.outside -= 1
-            return None if self.is_over else self.ports
+            return None if self.is_over else self.servers
 
     def leave(self):
         with self.condition:
             self.outside += 1
             self.condition.notify_all()
 
-    def open(self, ports):
+    def open(self, servers):
         with self.condition:
-            self.ports, self.is_closing = ports, False
+            self.servers, self.is_closing = servers, False
             self.condition.notify_all()
 
     def close(self):
@@ -331,11 +332,14 @@ class Several:
 
     ELECTION = 0.5
 
-    def __init__(self, programs, folder, options, rng, disks):
+    def __init__(self, programs, folder, options, rng, disks, hosts):
         flags = [*Faults.flags(self.ELECTION), f"--experimental-lease-reads={str(options.leases).lower()}"]
-        self.cluster = Cluster(programs.server, f"{folder}/cluster", options.members, relayed=True, more=flags, disks=disks)
+        self.cluster = Cluster(
+            programs.server, f"{folder}/cluster", options.members, relayed=not hosts, more=flags, disks=disks, hosts=hosts)
         self.faults = faults = Faults(self.cluster, rng, self.ELECTION)
         kinds = [faults.pause, faults.mute, faults.kill, faults.transfer, faults.deafen, faults.replace]
+        if hosts:
+            kinds = [faults.isolate, faults.lose_packets, faults.kill, faults.lose_packets, faults.pause, faults.transfer]
         self.kinds = itertools.cycle(kinds + ([faults.fill_disk, faults.stall_disk] if disks else []))
 
     def start(self):
@@ -373,7 +377,7 @@ def record(report, store, options, rng, path):
         if kills and rng.random() < 0.8:
             # The dead server's successor has recovered all there was: what was given up is over.
             recorder.note(":type :barrier")
-        gate.open([server.port for server in servers])
+        gate.open(servers)
         store.live(deadline - time.monotonic())
         end_life(servers)
         gate.close()
@@ -445,13 +449,17 @@ def tampered(lines):
 
 def run(report, programs, folder, options, rng):
     path = os.path.join(folder, "history.edn")
+    try:
+        hosts = make_hosts(options.members) if options.hosts else []
+    except PermissionError as error:
+        return report.skip("members on hosts of their own", str(error))
     with contextlib.ExitStack() as mounts:
         try:
             disks = [mounts.enter_context(small_disk("ext4", folder, 300)) for _ in range(options.members * options.disks)]
         except PermissionError as error:
             disks = []
             report.skip("full and stalled disks", str(error))
-        store = Lone(programs, folder, options, rng) if options.members == 1 else Several(programs, folder, options, rng, disks)
+        store = Lone(programs, folder, options, rng) if options.members == 1 else Several(programs, folder, options, rng, disks, hosts)
         record(report, store, options, rng, path)
     word, seconds, said = judge(options, path)
     report.check(word == "linearizable", f"the history is linearizable ({seconds:.1f} s)", f"{word}: {said}\n{path}")
@@ -478,6 +486,7 @@ def arguments(parser):
     parser.add_argument("--members", type=int, default=1, help="of the cluster (1)")
     parser.add_argument("--leases", action="store_true", help="its leader serves reads under a lease")
     parser.add_argument("--disks", action="store_true", help="its disks fill up and stall, too; needs root")
+    parser.add_argument("--hosts", action="store_true", help="its members have a network namespace each, and lose packets; needs root")
     parser.add_argument("--clients", type=int, default=8, help="concurrent clients (8)")
 
 

@@ -6,6 +6,7 @@ import socket
 import threading
 from collections.abc import Callable, Sequence
 
+from .hosts import Host
 from .native import HASH_KV, STATUS, Client, Failure, StatusError, fields, message, revision_of
 from .servers import Process, Server, free_port
 from .waiting import eventually
@@ -82,28 +83,30 @@ class Member(Process):
     """One needletail of a cluster."""
 
     def __init__(
-        self, program: str, folder: str, name: str, relayed: bool = False, scheme: str = "http"
+        self, program: str, folder: str, name: str, relayed: bool = False, scheme: str = "http", host: Host | None = None
     ) -> None:
         super().__init__(os.path.join(Server.log_folder, f"{name}.log"))
         self.program, self.name, self.directory = program, name, os.path.join(folder, name)
         self.port, self.peer_port = free_port(), free_port()
-        self.url = f"http://127.0.0.1:{self.port}"
+        self.host, self.address = host, host.address if host else "127.0.0.1"
+        self.url = f"http://{self.address}:{self.port}"
         self.relay = Relay(self.peer_port) if relayed else None
         self.peer_scheme = scheme
-        self.peer_url = f"{scheme}://127.0.0.1:{self.relay.port if self.relay else self.peer_port}"
+        self.peer_url = f"{scheme}://{self.address}:{self.relay.port if self.relay else self.peer_port}"
 
     def start(self, cluster: str, state: str = "new", more: Sequence[str] = ()) -> None:
         """`cluster`: as --initial-cluster has it."""
         self.launch([
+            *(self.host.prefix if self.host else []),
             self.program, "--name", self.name, "--data-dir", self.directory, "--listen-client-urls", self.url,
             "--advertise-client-urls", self.url, "--listen-peer-urls",
-            f"{self.peer_scheme}://127.0.0.1:{self.peer_port}",
+            f"{self.peer_scheme}://{self.address}:{self.peer_port}",
             "--initial-advertise-peer-urls", self.peer_url, "--initial-cluster", cluster,
             "--initial-cluster-state", state, *more,
         ])
 
     def client(self, **options) -> Client:
-        return Client(self.port, **options)
+        return Client(self.port, address=self.address, **options)
 
     def status(self) -> tuple[int, int]:
         """Its id, and its leader's."""
@@ -125,12 +128,14 @@ class Cluster:
     def __init__(
         self, program: str, folder: str, count: int, relayed: bool = False,
         more: Sequence[str] | Callable[[Member], Sequence[str]] = (), scheme: str = "http", disks: Sequence[str] = (),
+        hosts: Sequence[Host] = (),
     ) -> None:
         """`more`: further flags, of all members or of each. `disks`: a folder for each, in the place of `folder`."""
         self.program, self.folder, self.more = program, folder, more
         os.makedirs(folder, exist_ok=True)
         self.members = [
-            Member(program, place, f"m{number}", relayed, scheme) for number, place in enumerate(disks or [folder] * count, 1)]
+            Member(program, place, f"m{number}", relayed, scheme, hosts[number - 1] if hosts else None)
+            for number, place in enumerate(disks or [folder] * count, 1)]
         self.founders = ",".join(f"{member.name}={member.peer_url}" for member in self.members)
         for member in self.members:
             self.start(member)
@@ -163,7 +168,7 @@ class Cluster:
 
     @property
     def endpoints(self) -> str:
-        return ",".join(f"127.0.0.1:{member.port}" for member in self.members)
+        return ",".join(f"{member.address}:{member.port}" for member in self.members)
 
     def hashes(self) -> list[tuple[int, ...]]:
         """What HashKV says of each member at one revision."""

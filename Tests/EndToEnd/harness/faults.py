@@ -10,6 +10,7 @@ from collections.abc import Callable
 
 from .clusters import Cluster, Member
 from .disks import run_tool, take_space
+from .hosts import losing
 from .native import Failure, StatusError, message
 from .waiting import eventually
 
@@ -102,6 +103,26 @@ class Faults:
 
         if not eventually(attempt, 40, 0.3):
             raise Failure(f"the membership was not changed by method {method}")
+
+    # For members that have a host each.
+
+    def lose_packets(self, member: Member) -> str:
+        others = self.others(member)
+        some = self.rng.sample(others, self.rng.randint(1, len(others)))
+        way = self.rng.choice(("to", "from"))
+        with losing([(member.host, other.host) if way == "to" else (other.host, member.host) for other in some]):
+            self.last()
+        return f"{member.name} lost its packets {way} {' and '.join(other.name for other in some)}"
+
+    def isolate(self, _: Member) -> str:
+        """The leader, until another leads. Its clients still reach it."""
+        leader = self.cluster.leader()
+        number, others = leader.status()[0], self.others(leader)
+        with losing([(leader.host, other.host) for other in others]):
+            if not eventually(lambda: all(other.status()[1] not in (0, number) for other in others), 30):
+                raise Failure(f"nobody took the place of {leader.name}, whose packets were lost")
+            self.last()
+        return f"{leader.name} led, and lost all its packets"
 
     # For members that have a file system each.
 
