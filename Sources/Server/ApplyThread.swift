@@ -6,6 +6,7 @@ import NeedletailMVCC
 import NeedletailReplica
 import NeedletailServices
 import NeedletailThreads
+import Synchronization
 
 package struct ApplyOptions: Sendable {
   /// Commits that take longer are logged and counted.
@@ -59,6 +60,8 @@ package final class ApplyThread: @unchecked Sendable {
   private var isStopping = false
   /// The thread touches nothing until it is handed something.
   private var isResting = false
+  /// Since when the consensus thread is in `applyHere`; 0: it is not.
+  private let borrowed_ns = Atomic<UInt64>(0)
   private var thread: Thread?
   var isRemoving: Bool {
     get { status.isRemoving.load(ordering: .relaxed) }
@@ -109,8 +112,11 @@ package final class ApplyThread: @unchecked Sendable {
   func applyHere(_ list: ProposalList) {
     guard list.areFewPuts, monitor.locked({ isResting && inbox.isEmpty && install == nil }) else { return hand(list) }
     var part = list
+    let begun = monotonicNanoseconds()
+    borrowed_ns.store(begun, ordering: .relaxed)
+    defer { borrowed_ns.store(0, ordering: .relaxed) }
     do {
-      try commit(&part, answersMax: .max, begun: monotonicNanoseconds())
+      try commit(&part, answersMax: .max, begun: begun)
       finish(&part)
     } catch .storage(.noSpace) {
       hand(part)
@@ -120,6 +126,12 @@ package final class ApplyThread: @unchecked Sendable {
       // Nothing may be applied behind the gap.
       stop()
     }
+  }
+
+  /// Any thread: whether `applyHere` hangs, so that all proposals wait for the tree, agreed on or not.
+  var holdsConsensusUp: Bool {
+    let begun = borrowed_ns.load(ordering: .relaxed)
+    return begun != 0 && monotonicNanoseconds() > begun + 20_000_000
   }
 
   /// The consensus thread only; it hands nothing over until the job is done.

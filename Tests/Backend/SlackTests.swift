@@ -66,6 +66,9 @@ struct SlackTests {
     loaded.store.spaceLimit = loaded.store.size
     try loaded.churn(batches: 10)
     #expect(try loaded.database.check().isClean)
+    loaded.store.spaceLimit = .max
+    try loaded.churn(batches: 12)
+    #expect(loaded.ratio > 1.35, "room is taken when it is back")
   }
 
   @Test func itIsGivenBackBesideAWriter() throws {

@@ -190,6 +190,24 @@ import Testing
     again.node.stop()
   }
 
+  /// Whichever thread it is that waits for the tree.
+  @Test func writesAreRefusedWhileTheTreeHangs() throws {
+    let directory = try TemporaryDirectory()
+    let running = try RunningNode(directory.path) { $0.consensus.applyLagLimit = 10 }
+    defer { running.node.stop() }
+    for i in 0..<20 { _ = try running.put([UInt8(i)], [1]) }
+    var taken: [ReplyAddress] = []
+    #expect(throws: StatusError.tooManyRequests) {
+      try running.node.database.write { _ in
+        for _ in 0..<500 {
+          taken.append(try running.propose(put: [1], [2]))
+          usleep(10_000)
+        }
+      }
+    }
+    #expect(taken.allSatisfy { running.sink.wait(for: $0)?.status == 0 })
+  }
+
   @Test func aFailingDiskStopsTheNodeOnce() throws {
     let directory = try TemporaryDirectory()
     let disk = FaultSwitch()

@@ -31,6 +31,7 @@ public final class Database: @unchecked Sendable {
     var unsettled: Meta?
     var isClosed = false
     var isShrinking = false
+    var slackRefusedAt: UInt64?
     /// The last transaction whose snapshot says that the store is mapped where it no longer is.
     var lastElsewhere: UInt64 = 0
     var bytesSinceCheckpoint: UInt64 = 0

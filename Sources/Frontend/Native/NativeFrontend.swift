@@ -97,7 +97,7 @@ struct NativeFrontend: Frontend {
         let start = parser.consumed
         guard let frame = try parser.next() else { break }
         if _slowPath(calls.readsWait), mustWait(&calls, connection, frame) {
-          let count = 1 + skipGets(like: frame, &parser)
+          let count = calls.isMemoryShort ? 1 : 1 + skipGets(like: frame, &parser)
           let frames = UnsafeRawBufferPointer(rebasing: bytes[start..<parser.consumed])
           wait(&calls, connection, frames, count: count, wait_ms: frame.header.status)
         } else if parser.hasMore, gets.gather(frame, at: start, &parser, calls.readyGets) {

@@ -2,7 +2,7 @@
 //
 // Few reads are asked for as soon as their batch ends. While many wait for their word, those that come meanwhile are put off until the
 // many have been answered and a batch brings no more of their clients' next reads: then one question is for all. Nobody is put off for much longer than
-// serving the many takes, which he would have to wait for anyway.
+// serving the many takes, which he would have to wait for anyway; where no word comes, the reactor's timer adds up to a millisecond.
 
 struct ReadPacing {
   private static var many: Int { 32 }

@@ -239,7 +239,7 @@ extension Calls {
   mutating func wait(
     _ connection: ConnectionPointer, _ frames: UnsafeRawBufferPointer, count: Int, wait_ms: UInt32
   ) throws(StatusError) {
-    guard !isMemoryShort || frames.count < count << 10 else { throw .tooManyRequests }
+    guard !isMemoryShort || frames.count < 1 << 10 else { throw .tooManyRequests }
     let patience = wait_ms == 0 ? Calls.patience_ns : min(Calls.patience_ns, UInt64(wait_ms) * 1_000_000)
     if try waiting.add(connection, frames, until_ns: now_ns + patience, ticket: joinedTicket(reads: count)) {
       connection.pointee.deferAnswer()

@@ -212,6 +212,7 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
     let applied = status.applied.load(ordering: .relaxed)
     let committed = status.committed.load(ordering: .relaxed)
     guard committed <= applied || committed - applied <= options.applyLagLimit,
+      status.proposalsPending.load(ordering: .relaxed) <= options.applyLagLimit || !apply.holdsConsensusUp,
       status.proposalBytesPending.load(ordering: .relaxed) + byteCount <= options.pendingBytesLimit
     else { throw StatusError.tooManyRequests }
   }
