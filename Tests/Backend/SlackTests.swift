@@ -72,14 +72,17 @@ struct SlackTests {
   }
 
   @Test func itIsGivenBackBesideAWriter() throws {
-    let loaded = try Loaded(slack: 1)
+    let loaded = try Loaded(slack: 3)
     try loaded.churn(batches: 12)
     #expect(loaded.ratio > 1.35)
-    var batches = 3
+    let before = loaded.store.size
+    var sizes: [UInt64] = []
     let report = try loaded.database.shrink {
-      batches -= 1
-      return batches < 0 || (try? loaded.churn(batches: 1)) != nil
+      if sizes.isEmpty { #expect(throws: Never.self) { try loaded.churn(batches: 1, of: 4_000) } }
+      sizes.append(loaded.store.size)
+      return true
     }
+    #expect(sizes.max() == before)
     #expect(report.outcome == .shrunk && loaded.ratio < 1.25)
   }
 

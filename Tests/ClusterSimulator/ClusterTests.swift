@@ -37,6 +37,13 @@ import Testing
     #expect(SimulationReport.run(seed: seed).failure == nil)
   }
 
+  /// One member keeps what was compacted for long, while another has room and takes writes.
+  @Test func whatIsCompactedDoesNotCountAgainstAMember() {
+    var settings = ClusterSettings()
+    settings.seconds = 0.5
+    #expect(SimulationReport.run(seed: 392_560, settings: settings).failure == nil)
+  }
+
   @Test func aSeedDecidesEverything() {
     var hashes: Set<UInt64> = []
     var settings = ClusterSettings()

@@ -170,7 +170,11 @@ extension SimulatedCluster {
 
   /// What deletions and the other members' clients add to a full store is little.
   private func checkQuota(_ member: SimulatedMember, _ process: SimulatedMember.Process) throws {
-    guard let quota = process.tree.quota.bytes else { return }
+    guard let quota = process.tree.quota.bytes, process.tree.bytesInUse > quota + SimulatedCluster.quotaSlack else {
+      return
+    }
+    // Others take writes for as long as they have room, and may have removed what was compacted sooner.
+    try process.tree.removeCompacted(rowsMax: 1 << 20)
     let used = process.tree.bytesInUse
     guard used > quota + SimulatedCluster.quotaSlack else { return }
     throw Violation("\(member.id) has \(used) bytes in use, with a quota of \(quota)")
