@@ -1,5 +1,6 @@
 // Which streams make a group of gets: those that are ready behind each other on a connection, or have waited together for word
 // from the leader.
+import CNeedletail
 import NeedletailTransport
 
 /// Emptied by whoever filled it, before more is received or the snapshot goes.
@@ -31,12 +32,19 @@ struct ExpectedGets {
     removeAll()
     for i in first..<min(first + getGroupLimit, batch.calls.count) where batch.calls[i].stream != 0 {
       let call = batch.calls[i]
+      if i + getGroupLimit < batch.calls.count { prefetch(batch.calls[i + getGroupLimit].memory) }
       guard let connection = table.find(slot: call.slot, generation: call.generation),
         case .grpc(let session) = connection.pointee.payload, let stream = session.stream(call.stream)
       else { continue }
       _ = add(session, stream, .all)
     }
     if !group.find(&calls) { removeAll() }
+  }
+
+  private func prefetch(_ memory: CallMemory) {
+    guard let state = memory.state, let request = memory.request else { return }
+    for line in stride(from: 0, to: MemoryLayout<HTTP2StreamPointer.Pointee>.size, by: 64) { nt_prefetch(state + line) }
+    nt_prefetch(request)
   }
 
   @inline(__always)

@@ -157,7 +157,8 @@ struct GRPCFrontend: Frontend {
     if wantsLeader, calls.server.isLeaderless { throw StatusError.noLeader }
     let id = stream.pointee.id
     guard calls.mustWait(rpc, body, session.connection, stream: id) else { return false }
-    try calls.wait(session.connection, stream: id, wantsLeader: wantsLeader || rpc == .health)
+    let memory = CallMemory(state: stream, request: body.baseAddress)
+    try calls.wait(session.connection, stream: id, wantsLeader: wantsLeader || rpc == .health, memory)
     return true
   }
 

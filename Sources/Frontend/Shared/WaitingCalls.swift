@@ -20,6 +20,13 @@ struct WaitingCall {
   /// Frames in the batch's bytes.
   let start: Int
   var end: Int
+  var memory = CallMemory()
+}
+
+/// Where a frontend keeps a call and its request, which leave the caches while they wait. Only to be prefetched: both may be gone.
+struct CallMemory {
+  var state: UnsafeRawPointer?
+  var request: UnsafeRawPointer?
 }
 
 /// The calls of one ticket, oldest first. Whoever takes one out frees it, or gives it back.
@@ -66,10 +73,11 @@ struct WaitingCalls {
   // MARK: Adding
 
   mutating func add(
-    _ connection: ConnectionPointer, stream: UInt32, wantsLeader: Bool, until_ns: UInt64, ticket: UInt64
+    _ connection: ConnectionPointer, stream: UInt32, wantsLeader: Bool, until_ns: UInt64, ticket: UInt64,
+    _ memory: CallMemory
   ) throws(StatusError) {
     try begin(ticket, until_ns)
-    append(connection, stream: stream, wantsLeader: wantsLeader, until_ns: until_ns, end: open.bytes.count)
+    append(connection, stream: stream, wantsLeader: wantsLeader, until_ns: until_ns, end: open.bytes.count, memory)
   }
 
   /// False where the frame waits with the one before it.
@@ -105,12 +113,13 @@ struct WaitingCalls {
   }
 
   private mutating func append(
-    _ connection: ConnectionPointer, stream: UInt32, wantsLeader: Bool, until_ns: UInt64, end: Int
+    _ connection: ConnectionPointer, stream: UInt32, wantsLeader: Bool, until_ns: UInt64, end: Int,
+    _ memory: CallMemory = CallMemory()
   ) {
     open.calls.append(
       WaitingCall(
         slot: connection.pointee.slot, generation: connection.pointee.generation, stream: stream,
-        wantsLeader: wantsLeader, until_ns: until_ns, start: end, end: end))
+        wantsLeader: wantsLeader, until_ns: until_ns, start: end, end: end, memory: memory))
     count += 1
   }
 
@@ -228,10 +237,13 @@ extension Calls {
   }
 
   /// Has a call wait whose request the frontend keeps.
-  mutating func wait(_ connection: ConnectionPointer, stream: UInt32, wantsLeader: Bool = false) throws(StatusError) {
+  mutating func wait(
+    _ connection: ConnectionPointer, stream: UInt32, wantsLeader: Bool = false, _ memory: CallMemory = CallMemory()
+  ) throws(StatusError) {
     // So that nobody's client has to be asked all the time whether it still hears from a leader.
     let until_ns = now_ns + Calls.patience_ns
-    try waiting.add(connection, stream: stream, wantsLeader: wantsLeader, until_ns: until_ns, ticket: joinedTicket())
+    try waiting.add(
+      connection, stream: stream, wantsLeader: wantsLeader, until_ns: until_ns, ticket: joinedTicket(), memory)
     connection.pointee.deferAnswer()
   }
 
