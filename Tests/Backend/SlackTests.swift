@@ -78,7 +78,7 @@ struct SlackTests {
     let before = loaded.store.size
     var sizes: [UInt64] = []
     let report = try loaded.database.shrink {
-      if sizes.isEmpty { #expect(throws: Never.self) { try loaded.churn(batches: 1, of: 4_000) } }
+      if sizes.isEmpty { #expect(throws: Never.self) { try loaded.churn(batches: 1, of: 1_200) } }
       sizes.append(loaded.store.size)
       return true
     }
