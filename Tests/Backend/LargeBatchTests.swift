@@ -34,7 +34,7 @@ struct LargeBatchTests {
 
   /// What lies behind pages that are on their way to the file is judged as ever when it is first read.
   @Test func damageIsSeen() throws {
-    let patient = try Patient(pageSize: 512)
+    let patient = try Patient(pageSize: 512, gap: 100)
     for id in patient.find(.leaf).suffix(8) {
       let victim = patient.copy()
       let byte = victim.page(id).byte(500) ^ 1
@@ -49,6 +49,7 @@ struct LargeBatchTests {
             try batch.put(other, [UInt8(i)], [UInt8](repeating: 1, count: 100))
             try batch.relieve()
           }
+          #expect(batch.limit <= id)
           let tree = try #require(batch.tree(named: "t"))
           for (key, value) in patient.entries {
             do {

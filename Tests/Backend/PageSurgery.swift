@@ -12,14 +12,15 @@ struct Patient {
   let pageSize: Int
   let entries: [[UInt8]: [UInt8]]
 
-  /// A tree of three levels with overflow values, checkpointed, closed.
-  init(pageSize: Int, count: Int = 400) throws {
+  /// A tree of three levels with overflow values, checkpointed, closed. `gap`: free pages before it.
+  init(pageSize: Int, count: Int = 400, gap: Int = 0) throws {
     self.pageSize = pageSize
     store = SimulatedPageStore()
     let database = try Database(store: store, path: "patient", options: options(pageSize: pageSize))
     var entries: [[UInt8]: [UInt8]] = [:]
     try database.write { batch in
       let tree = try batch.openTree("t")
+      if gap > 0 { try batch.put(batch.openTree("gap"), [0], [UInt8](repeating: 0, count: gap * pageSize)) }
       for i in 0..<count {
         let shape: KeyShape = i % 5 == 0 ? .noPrefix : i % 2 == 0 ? .equalHeads : .sharedPrefix
         let key = shape.key(i &* 7919 % 10_000, keyMax: database.geometry.keyMax)
@@ -28,6 +29,7 @@ struct Patient {
         entries[key] = value
       }
     }
+    if gap > 0 { _ = try database.write { try $0.dropTree(named: "gap") } }
     try database.checkpoint()
     try database.expectSound()
     database.close()
