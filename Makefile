@@ -165,7 +165,7 @@ soak: deps-test build .build-test/release/needletail-sim ## Long runs: many fres
 	  --sim .build-test/release/needletail-sim --seconds 300 --members 3 --disks $$more || exit 1; done
 	python3 Tests/EndToEnd/recovery.py --programs $(PRODUCTS) --kills 100
 	.build-test/release/needletail-sim run --seeds 10000 --from $(FRESH)
-	.build-test/release/needletail-sim run --seeds 100000 --from $(FRESH) --seconds 0.5
+	.build-test/release/needletail-sim run --seeds 50000 --from $(FRESH) --seconds 1
 	.build-test/release/needletail-sim run --seeds 300 --from $(FRESH) --seconds 10
 	$(MAKE) fuzz FUZZ_SECONDS=300
 	for clients in 4 8 16; do NEEDLETAIL_SEED=$$(($(FRESH) + clients)) python3 Tests/EndToEnd/linear.py --programs $(PRODUCTS) \
