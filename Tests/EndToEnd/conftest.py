@@ -7,8 +7,13 @@ from collections.abc import Generator
 from pathlib import Path
 
 import pytest
+from harness.catalog import DIRECTORY, SCRIPTS
+from harness.skips import skip_error
 
-ROOT = Path(__file__).resolve().parents[2]
+ROOT = DIRECTORY.parents[1]
+SCRIPT_MODULE = DIRECTORY / "test_scripts.py"
+# Scripts use much CPU and their deadlines assume this limit. Further workers run only the other tests, which mostly wait.
+CONCURRENT_SCRIPTS = 2
 RUN_LOCK = pytest.StashKey[int]()
 
 
@@ -18,9 +23,41 @@ def pytest_addoption(parser: pytest.Parser) -> None:
                     help="shipping build: needletail and needletailctl (default: .build/release)")
     group.addoption("--tools", metavar="DIR", default=str(ROOT / ".build-test/release"),
                     help="optimised build with assertions: all four binaries (default: .build-test/release)")
+    group.addoption("--scripts", metavar="NAMES", default="",
+                    help="run only these scripts, test modules or test directories, separated by spaces")
+    group.addoption("--list", action="store_true", help="list the names that --scripts accepts, and run nothing")
+
+
+def module_names(path: Path) -> set[str]:
+    """The names that select a test module: its own and those of its subdirectories."""
+    return {path.stem, *path.relative_to(DIRECTORY).parts[:-1]}
+
+
+def all_module_names() -> set[str]:
+    return {name for path in DIRECTORY.rglob("test_*.py") for name in module_names(path)}
+
+
+def selected_names(config: pytest.Config) -> set[str]:
+    return {Path(name).name.removesuffix(".py") for name in config.getoption("--scripts").split()}
+
+
+def pytest_cmdline_main(config: pytest.Config) -> int | None:
+    if not config.getoption("--list"):
+        return None
+    for script in SCRIPTS:
+        arguments = script.arguments.format(programs=".build/release", tools=".build-test/release")
+        print(f"{script.name:18} {script.description}{' (runs alone)' if script.alone else ''}")
+        print(f"{'':18} needs: {script.needs}")
+        print(f"{'':18} {script.path.relative_to(ROOT)} {arguments}")
+    print("\nTest modules and directories:", *sorted(all_module_names()), sep="\n  ")
+    return 0
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    if unknown := selected_names(config) - {script.name for script in SCRIPTS} - all_module_names():
+        raise pytest.UsageError(f"unknown test name: {', '.join(sorted(unknown))}; `make list-end-to-end` lists the names")
+    # The harness turns SIGTERM into SystemExit. pytest would count that as one failed test and continue.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     # A shell starts background jobs with these signals ignored, and every child process would inherit that.
     for number, default in ((signal.SIGINT, signal.default_int_handler), (signal.SIGQUIT, signal.SIG_DFL)):
         if signal.getsignal(number) == signal.SIG_IGN:
@@ -53,7 +90,27 @@ def runs_alone(item: pytest.Item) -> bool:
     return item.get_closest_marker("alone") is not None
 
 
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+def script_name(item: pytest.Item) -> str | None:
+    if isinstance(item, pytest.Function) and item.path == SCRIPT_MODULE:
+        return item.callspec.id
+    return None
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Leaves unselected modules unimported, so that they cannot fail or skip a run of other tests."""
+    names = selected_names(config)
+    if names and collection_path.match("test_*.py") and collection_path != SCRIPT_MODULE:
+        return None if names & module_names(collection_path) else True
+    return None
+
+
+# xdist reads the group markers in its own implementation of this hook.
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    if names := selected_names(config):
+        items[:] = [item for item in items if script_name(item) in names or names & module_names(item.path)]
+    for index, item in enumerate(item for item in items if script_name(item) and not runs_alone(item)):
+        item.add_marker(pytest.mark.xdist_group(f"lane{index % CONCURRENT_SCRIPTS}"))
     # A worker that waits for the exclusive lock is idle, so all parallel tests come first.
     items.sort(key=runs_alone)
 
@@ -72,3 +129,39 @@ def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> 
         # The lock is kept between parallel tests, because servers of module fixtures keep running there.
         if runs_alone(item) or nextitem is None or runs_alone(nextitem):
             fcntl.flock(lock, fcntl.LOCK_UN)
+
+
+def fail_unexpected_skip(report: pytest.TestReport | pytest.CollectReport) -> None:
+    # pytest also reports an expected failure as skipped, but without this tuple of file, line and reason.
+    if report.skipped and isinstance(report.longrepr, tuple):
+        if error := skip_error(report.longrepr[2].removeprefix("Skipped: ")):
+            report.outcome = "failed"
+            report.longrepr = error
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    report = yield
+    fail_unexpected_skip(report)
+    return report
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_make_collect_report() -> Generator[None, pytest.CollectReport, pytest.CollectReport]:
+    report = yield
+    fail_unexpected_skip(report)
+    return report
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    """Prints each script's summary line and skipped checks, because pytest counts a whole script as one test."""
+    summaries = [
+        str(value)
+        for outcome in ("passed", "skipped", "failed")
+        for report in terminalreporter.stats.get(outcome, [])
+        for key, value in getattr(report, "user_properties", [])
+        if key == "script_summary"
+    ]
+    if summaries:
+        terminalreporter.section("checks in scripts")
+        terminalreporter.line("\n".join(summaries))

@@ -55,7 +55,7 @@ class Report:
             print(f"  {'FAIL' if failed else 'ok  '}  {name}: {passed} right, {failed} wrong", flush=True)
 
     def close(self) -> NoReturn:
-        """The line that .ci/run and Tests/EndToEnd/run look for, and the end of the script."""
+        """Prints the summary line that test_scripts.py checks, and exits."""
         skipped = f", {self.skipped} skipped" if self.skipped else ""
         print(f"{self.passed} passed, {self.failed} failed{skipped}", flush=True)
         sys.exit(1 if self.failed or not self.passed + self.skipped else 0)
