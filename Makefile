@@ -7,10 +7,14 @@ PRODUCTS  = .build/release
 # With Swift's runtime in them, the programs run where no Swift is. A folder of its own: the flag compiles everything anew.
 STATIC    = --scratch-path .build-static -c release --static-swift-stdlib
 # Tests run optimised, in a build folder of their own: -enable-testing would replace the product's objects.
-TESTBUILD = --scratch-path .build-test -c release -Xswiftc -enable-testing
+# An optimised build omits `assert` unless -assert-config says otherwise.
+TESTFLAGS = -c release -Xswiftc -enable-testing -Xswiftc -assert-config -Xswiftc Debug
+TESTBUILD = --scratch-path .build-test $(TESTFLAGS)
+# The suites of `make quick`. Each must be fast in a debug build.
+QUICK     = ThreadsTests
 # Optimised, with assertions: unoptimised and sanitized the tests would take hours. Leaks are looked for in the engine's tests of
 # damage and errors alone: tests that crash logs and servers drop them without closing them.
-SANITIZED = -c release -Xswiftc -enable-testing -Xswiftc -assert-config -Xswiftc Debug
+SANITIZED = $(TESTFLAGS)
 LEAKS     = ASAN_OPTIONS=detect_leaks=1 LSAN_OPTIONS=suppressions=$(CURDIR)/.ci/lsan-suppressions
 LEAKFREE  = (Embedding|Corruption|ErrorInjection|Scrub|VerifiedRead|Folio|Shrink)Tests
 TSAN      = TSAN_OPTIONS=suppressions=$(CURDIR)/.ci/tsan-suppressions
@@ -19,8 +23,10 @@ THREADED  = (ServerTests|ClientTests|TransportTests|WALTests|SnapshotTests|MVCCT
 SOAK_CYCLES ?= 200
 # Members killed and cut off, of three and of five.
 SOAK_CLUSTER_CYCLES ?= 300
-# Python with the packages of Tests/EndToEnd/requirements.txt; without it the tests that need them say so and skip.
-PEERS     = $(shell test -x .venv-test/bin/python && echo .venv-test/bin/python || echo python3)
+# Python with the packages of Tests/EndToEnd/requirements.txt.
+PYTHON    = .venv-test/bin/python
+# pytest workers. Cluster tests mostly wait, so there are more workers than two cores could keep busy.
+JOBS     ?= 4
 FUZZ_SECONDS ?= 60
 # Each is a program of Fuzz/Package.swift.
 FUZZED ?= \
@@ -49,7 +55,14 @@ FRESH    := $(or $(NEEDLETAIL_SEED),$(shell od -An -N4 -tu4 /dev/urandom | tr -d
 # Python's sets in the same order each time.
 export PYTHONHASHSEED = 0
 
-.PHONY: help deps deps-test build static install deb serve cluster test test-unit test-released test-end-to-end test-speed bench check lint docs messages sanitize soak soak-crowd mutants fuzz
+# A shell starts background jobs with SIGINT and SIGQUIT ignored, and child processes inherit that. Tests send these signals, so
+# every recipe restores them. The option needs coreutils 8.31; a build must also work without it.
+ifeq ($(shell env --default-signal=INT,QUIT echo supported 2>/dev/null),supported)
+SHELL := /usr/bin/env --default-signal=INT,QUIT /bin/sh
+endif
+
+.PHONY: help deps deps-python deps-test build build-tests build-released static install deb serve cluster quick test test-unit \
+        test-released test-end-to-end list-end-to-end test-speed bench check lint docs messages sanitize soak soak-crowd mutants fuzz
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -57,13 +70,23 @@ help: ## Show this list
 deps: ## Install what a build of the server needs (Debian packages, only those missing)
 	@bash .ci/dependencies build
 
-deps-test: deps ## Install what tests and benchmarks need besides (peers are never started or enabled)
-	@bash .ci/dependencies test
+deps-python:
+	@bash .ci/dependencies python
 	@bash .ci/test-venv
+
+deps-test: deps deps-python ## Install the tools of tests and benchmarks; starts no service (OFFLINE=1: install nothing)
+	@bash .ci/dependencies test
 
 build: deps ## Build the server and the command line client, optimised
 	$(SWIFT) build -c release --product needletail
 	$(SWIFT) build -c release --product needletailctl
+
+# Builds the unit tests and all four binaries. Building a single product in this directory would recompile every module.
+build-tests: deps-test
+	$(SWIFT) build $(TESTBUILD) --build-tests
+
+build-released: deps-test
+	.ci/previous-release .build-released
 
 static: deps ## Build both programs so that they run where no Swift is, for `make install`
 	$(SWIFT) build $(STATIC) --product needletail
@@ -83,14 +106,17 @@ cluster: deps ## Build and run three members in this terminal, to try a cluster 
 	$(SWIFT) build -c release --product needletail
 	$(PRODUCTS)/needletail cluster $(SERVE)
 
+quick: ## Build in debug mode and run the fast unit tests; installs nothing (FILTER=regex: other suites and tests)
+	$(SWIFT) build --scratch-path .build-quick --build-tests
+	bash .ci/unit-tests $(SWIFT) test --scratch-path .build-quick --skip-build --filter '$(or $(FILTER),$(QUICK))'
+
 test: test-unit test-released test-end-to-end test-speed ## Everything a change must pass: unit tests, what was released, the real programs end to end, what requests may cost
 
-test-unit: deps-test ## The Swift tests alone (FILTER=regex: those suites and tests)
-	$(SWIFT) build $(TESTBUILD) --build-tests
+test-unit: build-tests ## The Swift tests, optimised and with assertions (FILTER=regex: those suites and tests)
 	bash .ci/unit-tests $(SWIFT) test $(TESTBUILD) --skip-build --no-parallel $(if $(FILTER),--filter '$(FILTER)')
 
 # All four programs in one folder, and a user's program, which is built unoptimised as users do while they write it.
-test-released: deps-test build .build-test/release/needletail-bench .build-test/release/needletail-sim ## What release 0.1.0 stored, offered, and was programmed against; the libraries as a user's program has them
+test-released: build build-tests ## Compatibility with the data, interfaces and Swift API of releases 0.1.0 and 0.2.0
 	mkdir -p .build-test/programs
 	ln -sf $(CURDIR)/$(PRODUCTS)/needletail $(CURDIR)/$(PRODUCTS)/needletailctl \
 	  $(CURDIR)/.build-test/release/needletail-bench $(CURDIR)/.build-test/release/needletail-sim .build-test/programs
@@ -99,15 +125,20 @@ test-released: deps-test build .build-test/release/needletail-bench .build-test/
 	Tests/Released/consumer/run.sh . .build-consumer
 	Tests/Embedding/run.sh .build-consumer
 	.ci/docs .build-consumer/debug .build-consumer/docs
+	Tests/Released/0.2.0/check.py .build-test/programs
+	.ci/api .build-consumer/debug
 
-test-end-to-end: deps-test build .build-test/release/needletail-bench .build-test/release/needletail-sim ## The real programs alone (SCRIPTS="names": those; Tests/EndToEnd/run --list has them): killed under load, with bad input, on full disks, beside etcd and with its clients
-	Tests/EndToEnd/run --programs $(PRODUCTS) --tools .build-test/release $(SCRIPTS)
+# The previous release takes minutes to build, and only one test module runs it.
+test-end-to-end: $(if $(SCRIPTS),$(if $(findstring test_mixed_versions,$(SCRIPTS)),build-released),build-released)
+test-end-to-end: build build-tests ## The binaries end to end, with pytest (SCRIPTS="names": those tests; JOBS=n: workers)
+	$(PYTHON) -m pytest Tests/EndToEnd -v --numprocesses=$(JOBS) --programs=$(PRODUCTS) --tools=.build-test/release \
+	  --scripts='$(SCRIPTS)'
+
+list-end-to-end: deps-python ## List the names that SCRIPTS accepts
+	@$(PYTHON) -m pytest --list
 
 test-speed: deps-test build ## What requests cost in instructions, allocations and locks, against perf/thresholds.json
 	perf/count-calls --server $(PRODUCTS)/needletail
-
-.build-test/release/needletail-%:
-	$(SWIFT) build $(TESTBUILD) --product needletail-$*
 
 bench: deps-test build ## Which server reads fastest at which load, in ten minutes; results in perf/results (MATRIX=engine and others ask more)
 	$(SWIFT) build -c release --product needletail-bench
@@ -116,9 +147,10 @@ bench: deps-test build ## Which server reads fastest at which load, in ten minut
 check: deps-test lint build ## What takes two minutes: style, generated files, a build
 	python3 .ci/messages --check
 
-lint: ## Check the style of every Swift file, Python for mistakes, and that imports go downwards
+lint: deps-python ## Check Swift style, Python mistakes and types, and that imports go downwards
 	$(SWIFT) format lint -s -p -r $(SOURCES)
 	.ci/ruff check
+	.ci/mypy
 	.ci/imports
 
 docs: deps ## Write the reference of the three libraries to .build/docs, as web pages
@@ -143,9 +175,8 @@ sanitize: deps-test ## The Swift tests under the address sanitizer, those with t
 # More seeds and operations for the tests that take them, then the real programs. A failing line names its own seed, which repeats
 # that one test.
 soak: export NEEDLETAIL_SEED = $(FRESH)
-soak: deps-test build .build-test/release/needletail-sim ## Long runs: many fresh seeds (NEEDLETAIL_SEED=n repeats them), SOAK_IMAGES crash images, SOAK_CYCLES kills under load, SOAK_CLUSTER_CYCLES in clusters (counted in the file SOAK_TALLY), random corruption
+soak: build build-tests ## Long runs: many fresh seeds (NEEDLETAIL_SEED=n repeats them), SOAK_IMAGES crash images, SOAK_CYCLES kills under load, SOAK_CLUSTER_CYCLES in clusters (counted in the file SOAK_TALLY), random corruption
 	@echo "soak: NEEDLETAIL_SEED=$(FRESH) make soak repeats this"
-	$(SWIFT) build $(TESTBUILD) --build-tests
 	NEEDLETAIL_SEEDS=10 NEEDLETAIL_OPS=100000 NEEDLETAIL_SECONDS=60 \
 	  bash .ci/unit-tests $(SWIFT) test $(TESTBUILD) --skip-build --no-parallel
 	Tests/Embedding/package.sh $(PRODUCTS)
@@ -170,21 +201,21 @@ soak: deps-test build .build-test/release/needletail-sim ## Long runs: many fres
 	$(MAKE) fuzz FUZZ_SECONDS=300
 	for clients in 4 8 16; do NEEDLETAIL_SEED=$$(($(FRESH) + clients)) python3 Tests/EndToEnd/linear.py --programs $(PRODUCTS) \
 	  --sim .build-test/release/needletail-sim --seconds 100 --life 12 --clients $$clients || exit 1; done
-	$(PEERS) Tests/EndToEnd/quota.py --server $(PRODUCTS)/needletail --all
+	$(PYTHON) Tests/EndToEnd/quota.py --server $(PRODUCTS)/needletail --all
 	python3 Tests/EndToEnd/lostfiles.py --programs $(PRODUCTS) --stride 1
 	for round in 1 2 3 4 5; do NEEDLETAIL_SEED=$$(($(FRESH) + round)) python3 Tests/EndToEnd/badinput.py --programs $(PRODUCTS) || exit 1; done
-	$(PEERS) Tests/EndToEnd/differential.py --server $(PRODUCTS)/needletail --requests 1000000
-	$(PEERS) Tests/EndToEnd/differential.py --server $(PRODUCTS)/needletail --requests 300000 --peer pip
-	$(PEERS) Tests/EndToEnd/differential.py --server $(PRODUCTS)/needletail --requests 100000 --profile users
-	$(PEERS) Tests/EndToEnd/kubernetes.py --server $(PRODUCTS)/needletail --objects 100000 --operations 20000 --disk
-	$(PEERS) Tests/EndToEnd/abuse.py --server $(PRODUCTS)/needletail --seconds 10
+	$(PYTHON) Tests/EndToEnd/differential.py --server $(PRODUCTS)/needletail --requests 1000000
+	$(PYTHON) Tests/EndToEnd/differential.py --server $(PRODUCTS)/needletail --requests 300000 --peer pip
+	$(PYTHON) Tests/EndToEnd/differential.py --server $(PRODUCTS)/needletail --requests 100000 --profile users
+	$(PYTHON) Tests/EndToEnd/kubernetes.py --server $(PRODUCTS)/needletail --objects 100000 --operations 20000 --disk
+	$(PYTHON) Tests/EndToEnd/abuse.py --server $(PRODUCTS)/needletail --seconds 10
 
 soak-crowd: deps-test build ## Ten minutes of greedy, slow and broken clients beside an ordinary one, whose latencies are judged
 	python3 Tests/EndToEnd/crowd.py --programs $(PRODUCTS) --seconds 600 --scale 1 --judge
 
 # --build-tests makes the programs, too; a build of one product besides would compile every module a second time.
 mutants: deps ## Tests and simulations against each seeded bug (MUTANTS="names": those alone), in a build of their own; prints what caught it
-	$(SWIFT) build --build-tests --traits default,Mutants --scratch-path .build-mutants -c release -Xswiftc -enable-testing
+	$(SWIFT) build --build-tests --traits default,Mutants --scratch-path .build-mutants $(TESTFLAGS)
 	.ci/mutants .build-mutants $(MUTANTS)
 
 # A package of its own (Fuzz/Package.swift says why), with the address sanitizer. What is found lands in .build-fuzz.
