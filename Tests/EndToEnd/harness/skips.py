@@ -7,6 +7,7 @@ import re
 # Only limits of the kernel or the container belong here. A missing tool does not: `make deps-test` must install it.
 ALLOWED_SKIPS = {
     "the kernel lacks the file system, or mounting is denied": r"a full (tmpfs|ext4|xfs|btrfs): cannot be mounted here: mount ",
+    "mounting is denied": r"cannot mount a file system: mount ",
     "network namespaces, veth or routing rules are unavailable": r"members on hosts of their own: (unshare:|ip |nsenter |sh -ec )",
     "mount namespaces are unavailable": r"a start without /proc: no mounts of its own",
 }
