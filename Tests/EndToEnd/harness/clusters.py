@@ -4,6 +4,7 @@ import os
 import selectors
 import socket
 import threading
+import time
 from collections.abc import Callable, Sequence
 
 from .hosts import Host
@@ -14,7 +15,8 @@ from .waiting import eventually
 
 class Relay:
     """Stands before a member's port for others. Cut, it lets nothing through: the member hears nobody, and is heard. What members
-    in `deaf_to` send vanishes, and their connections stay."""
+    in `deaf_to` send vanishes, and their connections stay. Connections opened by members in `rejected` are closed. `rate` limits each
+    direction of each connection, in bytes per second; 0 is unlimited."""
 
     # Where the first bytes of a connection name its member.
     SENDER = slice(33, 41)
@@ -22,7 +24,12 @@ class Relay:
     def __init__(self, target: int) -> None:
         self.target, self.is_cut, self.pairs = target, False, {}
         self.deaf_to: set[int] = set()
+        self.rejected: frozenset[int] = frozenset()
+        self.rate, self.bytes_carried, self.is_closed = 0, 0, False
         self.senders: dict[socket.socket, int] = {}
+        self.accepted: set[socket.socket] = set()
+        # Sockets that have used up their rate, with the time at which they are read again.
+        self.paused: dict[socket.socket, float] = {}
         self.listener = socket.create_server(("127.0.0.1", 0))
         self.port = self.listener.getsockname()[1]
         self.selector = selectors.DefaultSelector()
@@ -32,16 +39,30 @@ class Relay:
     def cut(self, is_cut: bool) -> None:
         self.is_cut = is_cut
 
+    def close(self) -> None:
+        self.is_cut = self.is_closed = True
+
     def run(self) -> None:
-        while True:
+        while not self.is_closed:
             for key, _ in self.selector.select(0.05):
                 if key.fileobj is self.listener:
                     self.accept()
                 elif key.fileobj in self.pairs:
                     self.forward(key.fileobj)
-            if self.is_cut:
-                for end in list(self.pairs):
+            for end in list(self.pairs):
+                if self.is_cut or self.is_rejected(end):
                     self.end(end)
+            for end, until in list(self.paused.items()):
+                if until <= time.monotonic():
+                    del self.paused[end]
+                    self.selector.register(end, selectors.EVENT_READ)
+        for end in list(self.pairs):
+            self.end(end)
+        self.selector.close()
+        self.listener.close()
+
+    def is_rejected(self, one: socket.socket) -> bool:
+        return one in self.accepted and self.senders.get(one) in self.rejected
 
     def accept(self) -> None:
         outer, _ = self.listener.accept()
@@ -52,6 +73,7 @@ class Relay:
         except OSError:
             outer.close()
             return
+        self.accepted.add(outer)
         for one, other in ((outer, inner), (inner, outer)):
             one.settimeout(10)
             one.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -63,8 +85,15 @@ class Relay:
             data = one.recv(1 << 16)
             if not data or self.is_cut:
                 raise OSError("ended")
-            if self.senders.setdefault(one, int.from_bytes(data[self.SENDER], "little")) not in self.deaf_to:
+            sender = self.senders.setdefault(one, int.from_bytes(data[self.SENDER], "little"))
+            if self.is_rejected(one):
+                raise OSError("rejected")
+            if sender not in self.deaf_to:
                 self.pairs[one].sendall(data)
+                self.bytes_carried += len(data)
+            if rate := self.rate:
+                self.selector.unregister(one)
+                self.paused[one] = time.monotonic() + len(data) / rate
         except OSError:
             self.end(one)
 
@@ -74,7 +103,9 @@ class Relay:
             return
         self.pairs.pop(other, None)
         for each in (one, other):
-            self.selector.unregister(each)
+            if self.paused.pop(each, None) is None:
+                self.selector.unregister(each)
+            self.accepted.discard(each)
             self.senders.pop(each, None)
             each.close()
 
