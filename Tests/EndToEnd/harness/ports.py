@@ -1,0 +1,30 @@
+"""TCP ports that stay reserved while their server is down."""
+
+import contextlib
+import random
+import socket
+
+# Below the ephemeral range and below the ports of `free_port` and Tests/Released, which do not see these reservations.
+RESERVABLE = range(15_000, 20_000)
+
+
+class Ports:
+    """Reserves each port by binding an abstract Unix socket named after it.
+
+    All processes in the network namespace see that name, and the kernel releases it when its owner dies.
+    """
+
+    def __init__(self) -> None:
+        self._locks = contextlib.ExitStack()
+
+    def reserve(self) -> int:
+        for port in random.SystemRandom().sample(RESERVABLE, 500):
+            with contextlib.suppress(OSError), contextlib.ExitStack() as attempt, socket.socket() as probe:
+                attempt.enter_context(socket.socket(socket.AF_UNIX)).bind(f"\0needletail-test-port-{port}")
+                probe.bind(("127.0.0.1", port))
+                self._locks.push(attempt.pop_all())
+                return port
+        raise OSError(f"no free port from {RESERVABLE.start} to {RESERVABLE.stop - 1}")
+
+    def close(self) -> None:
+        self._locks.close()

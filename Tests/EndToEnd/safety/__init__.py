@@ -1,0 +1,1 @@
+"""Regression tests for split brain, access without credentials and silent loss of data."""
