@@ -1,0 +1,70 @@
+"""Membership changes keep a quorum, and a removed member stops."""
+
+from harness.testbed import NO_RECONFIG_CHECK, TIMEOUT, Node, Testbed, wait_for
+
+
+def wait_until_disconnected(node: Node, peer: Node) -> None:
+    wait_for(f"{node} to notice that {peer} is down", lambda: not node.is_connected_to(peer))
+
+
+def test_remove_leader_of_two(testbed: Testbed) -> None:
+    """The remaining member is the only voter, but it still has to elect itself."""
+    testbed.flags.append(NO_RECONFIG_CHECK)
+    leader, survivor = testbed.bootstrap(2)
+    wait_for("the removal", lambda: leader.call("cluster/member/remove", {"ID": leader.id}) or not leader.alive())
+
+    wait_for("the remaining member to lead", survivor.is_leader, 30)
+    survivor.write(b"key")
+    assert [int(member["ID"]) for member in survivor.members()] == [survivor.id]
+    wait_for("a healthy member", lambda: '"health":"true"' in survivor.page("/health"))
+    assert survivor.stop() == 0
+
+
+def test_removal_keeps_quorum(testbed: Testbed) -> None:
+    """One of three members is down. Another has just reconnected, and the quorum depends on it."""
+    leader, restarted, dead = testbed.bootstrap(3)
+    restarted.kill()
+    wait_until_disconnected(leader, restarted)
+    restarted.start()
+    restarted.write(b"back")
+    wait_for("connections", lambda: all(a.is_connected_to(b) for a in (leader, restarted) for b in testbed.nodes if a is not b))
+    dead.kill()
+    for node in (leader, restarted):
+        wait_until_disconnected(node, dead)
+
+    removal = leader.call("cluster/member/remove", {"ID": restarted.id})
+    assert not removal, "the removal leaves one live member of two"
+    leader.write(b"key")
+    assert len(leader.members()) == 3
+
+
+def test_dead_learner_is_not_promoted(testbed: Testbed) -> None:
+    """The learner's log is complete, but as a voter it would cost the cluster its quorum."""
+    (leader,) = testbed.bootstrap(1)
+    learner = testbed.add(leader, learner=True)
+    learner.start()
+    wait_for("the learner to publish its name", lambda: all(member.get("name") for member in leader.members()))
+    leader.write(b"joined")
+    wait_for("the learner to catch up", lambda: learner.read_local(b"joined").value and leader.is_connected_to(learner))
+    learner.kill()
+    wait_until_disconnected(leader, learner)
+
+    promotion = leader.call("cluster/member/promote", {"ID": learner.id})
+    assert not promotion, "a learner that is down became a voter"
+    leader.write(b"key")
+    assert [int(member["ID"]) for member in leader.members() if member.get("isLearner")] == [learner.id]
+
+
+def test_removed_member_exits(testbed: Testbed) -> None:
+    """The member never receives its removal from the log, and the connections that it opened stay up."""
+    testbed.flags.append(NO_RECONFIG_CHECK)
+    leader, removed, other = testbed.bootstrap(3)
+    wait_for("connections", lambda: removed.is_connected_to(leader) and removed.is_connected_to(other))
+    removed.relay.cut(True)
+    leader.retry("cluster/member/remove", {"ID": removed.id}, done="member not found")
+    other.write(b"after")
+    testbed.heal()
+    assert removed.wait(30) == 0, "the removed member keeps serving stale data"
+
+    removed.start()
+    assert removed.wait(TIMEOUT) == 0, "the removed member came back"
