@@ -1,0 +1,96 @@
+"""A rolling upgrade from release 0.2.0."""
+
+import base64
+import contextlib
+import itertools
+import threading
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from harness.testbed import NO_RECONFIG_CHECK, Node, Testbed, leader_first, wait_for
+
+
+@contextlib.contextmanager
+def writing(testbed: Testbed) -> Iterator[list[bytes]]:
+    """Writes new keys through all members in turn, and yields the growing list of acknowledged keys."""
+    acknowledged: list[bytes] = []
+    stop = threading.Event()
+
+    def write(writer: int) -> None:
+        for number in itertools.count():
+            if stop.wait(0.01):
+                return
+            key = b"load/%d/%d" % (writer, number)
+            if testbed.nodes[number % len(testbed.nodes)].put(key, key, timeout=5):
+                acknowledged.append(key)
+
+    with ThreadPoolExecutor() as pool:
+        writers = [pool.submit(write, writer) for writer in range(3)]
+        try:
+            yield acknowledged
+        finally:
+            stop.set()
+        for writer in writers:
+            writer.result()
+
+
+def serve_under(leader: Node, nodes: list[Node], acknowledged: list[bytes]) -> None:
+    """Transfers leadership, and checks that every member then serves writes, reads and forwarded lease requests."""
+
+    def transfer() -> bool:
+        leader_first(nodes)[0].call("maintenance/transfer-leadership", {"targetID": leader.id})
+        return leader.is_leader()
+
+    wait_for(f"{leader} to lead", transfer)
+    for node, reader in zip(nodes, nodes[1:] + nodes[:1], strict=True):
+        lease = int(node.retry("lease/grant", {"TTL": 600}).body["ID"])
+        key = b"leased/%d" % lease
+        node.write(key, key, lease)
+        acknowledged.append(key)
+        assert reader.read(key) == key
+        assert reader.retry("lease/keepalive", {"ID": lease}).body["TTL"] == "600"
+    count = len(acknowledged)
+    wait_for("more acknowledged writes", lambda: len(acknowledged) >= count + 20)
+
+
+def test_rolling_upgrade(testbed: Testbed, previous_release: Path) -> None:
+    testbed.flags.append(NO_RECONFIG_CHECK)
+    first, second, third = nodes = testbed.bootstrap(3, previous_release)
+
+    def upgrade(node: Node, is_killed: bool = False) -> None:
+        if is_killed:
+            node.kill()
+        else:
+            assert node.stop() == 0
+        node.program = testbed.program
+        node.start()
+        node.read(b"any")
+
+    with writing(testbed) as acknowledged:
+        serve_under(first, nodes, acknowledged)
+        # A killed member leaves a directory without a checkpoint, and so without a member table.
+        upgrade(second, is_killed=True)
+        serve_under(second, nodes, acknowledged)
+        serve_under(third, nodes, acknowledged)
+
+        # The new release fetches its first snapshot from a leader of the old one.
+        joiner = testbed.add(third)
+        joiner.start()
+        joiner.read(b"any")
+        nodes.append(joiner)
+        serve_under(joiner, nodes, acknowledged)
+
+        for node in (first, third):
+            serve_under(node, nodes, acknowledged)
+            upgrade(node)
+        serve_under(third, nodes, acknowledged)
+
+    revision = first.write(b"end").body["header"]["revision"]
+    hashes = set()
+    for node in nodes:
+        pairs = node.read_all().body["kvs"]
+        stored = {base64.b64decode(pair["key"]): base64.b64decode(pair["value"]) for pair in pairs}
+        assert not [key for key in acknowledged if stored.get(key) != key], f"{node} lost acknowledged writes"
+        hashes.add(node.retry("maintenance/hashkv", {"revision": revision}).body["hash"])
+    assert len(hashes) == 1
