@@ -1,8 +1,5 @@
 """One anonymous request for every RPC of proto/rpcs.toml on every frontend, and for every path of the v2 API."""
 
-# The gRPC and native clients and the schema have no annotations.
-# mypy: allow-untyped-calls
-
 import contextlib
 import http.client
 import json
