@@ -30,9 +30,6 @@ package struct CipherSuite: Equatable, Sendable {
     return SSL_CTX_set_cipher_list(context, nameOfOpenSSL) == 1
   }
 
-  /// HTTP/2 wants one of these.
-  package var isForHTTP2: Bool { isOfTLS13 || name.hasSuffix("_WITH_AES_128_GCM_SHA256") && name.contains("ECDHE") }
-
   static let standard = all.prefix(6)
 
   private static let all = [

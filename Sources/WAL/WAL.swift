@@ -157,8 +157,6 @@ package final class WAL: @unchecked Sendable {
   package var canSubmit: Bool { !free.isEmpty }
   /// Whether records wait for `submit`.
   package var hasOpenGroup: Bool { !open.isEmpty }
-  /// Bytes gathered for the next group.
-  package var openBytes: Int { open.isEmpty ? 0 : open.used }
   /// Where the durable prefix of the log ends. A group that is submitted now knows it, so that once that group is durable
   /// too, damage before this place is told from a torn tail.
   package var durableEnd: LogPosition { durablePosition }

@@ -136,12 +136,6 @@ struct BranchPage {
 
   // MARK: Separators
 
-  /// Rest length (bytes after the prefix) of separator i.
-  func restLength(_ i: Int) -> Int {
-    let slot = page.u16(Self.slotsOffset(count, level: level) + i * 2)
-    return slot < headerSize ? slot : page.u16(slot)
-  }
-
   /// The whole separator, prefix included, to `out`, which has room for any key and 8 bytes more. Returns its length.
   func copySeparator(_ i: Int, to out: UnsafeMutableRawPointer) -> Int {
     let n = count

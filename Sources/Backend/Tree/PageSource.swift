@@ -35,11 +35,6 @@ struct PageSource {
     base + Int(truncatingIfNeeded: UInt64(id) &<< shift)
   }
 
-  /// Whether a read may trust the page's bytes without looking at their checksum.
-  @inline(__always) func isVerified(_ id: PageID) -> Bool {
-    if let verified { verified.contains(id) } else { true }
-  }
-
   /// A page by its number. Checked: the reference lies in the file, the page is the one referred to, of the level expected.
   /// One cache line, which the search needs anyway. Descents ask for a `root` and for a `child`: those are judged whole
   /// when they are first read.

@@ -23,8 +23,6 @@ struct ClusterInvariants {
 
   init(_ founders: ConfigState) { memberships = [(1, founders)] }
 
-  var committedCount: Int { committed.count }
-
   /// The newest membership that anyone has applied.
   var membership: ConfigState { memberships.last?.state ?? ConfigState() }
 

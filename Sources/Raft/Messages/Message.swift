@@ -47,9 +47,6 @@ package enum MessageType: UInt8, CaseIterable, Sendable {
     }
   }
 
-  /// What a storage thread answers with.
-  var isStorageResponse: Bool { self == .storageAppendResponse || self == .storageApplyResponse }
-
   /// Requests that followers hand on to the leader. They belong to no term.
   var isForwarded: Bool { self == .propose || self == .readIndex }
 

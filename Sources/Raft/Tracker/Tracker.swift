@@ -37,9 +37,6 @@ package struct Tracker: Equatable, Sendable {
       learnersNext: config.learnersNext.ids, autoLeave: config.autoLeave)
   }
 
-  /// One voter alone decides everything.
-  var isSingleton: Bool { config.voters.incoming.count == 1 && config.voters.outgoing.isEmpty }
-
   /// The largest index that the voters' logs share, by what they acknowledged.
   var committed: UInt64 {
     if mutant(.learnersCounted) {
