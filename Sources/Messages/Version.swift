@@ -1,7 +1,7 @@
 /// Versions as clients and operators see them.
 package enum Version {
   /// This package's: the server's and its tools'.
-  package static let program = "0.1.0"
+  package static let program = "0.3.0"
   /// The etcd release whose client-visible behaviour the server follows.
   package static let compatible = "3.5.0"
   /// The same, as a cluster version.

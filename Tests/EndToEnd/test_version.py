@@ -1,0 +1,13 @@
+"""Both binaries report the release's version."""
+
+import subprocess
+from pathlib import Path
+
+VERSION = "0.3.0"
+
+
+def test_version(programs: Path) -> None:
+    server = subprocess.check_output([programs / "needletail", "--version"], text=True, timeout=60)
+    client = subprocess.check_output([programs / "needletailctl", "version"], text=True, timeout=60)
+    assert f"Needletail Version: {VERSION}\n" in server
+    assert f"needletailctl version: {VERSION}\n" in client
