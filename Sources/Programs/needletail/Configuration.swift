@@ -11,6 +11,7 @@ import NeedletailWAL
 struct Configuration {
   let name: String
   let dataDirectory: String
+  let usesDefaultDataDirectory: Bool
   let walDirectory: String?
   let clientAddresses: [ListenURL]
   /// Of HTTP/1 alone; with them the client addresses serve none of it.
@@ -62,6 +63,7 @@ struct Configuration {
     name = flags["name"] ?? "default"
     guard !name.isEmpty, !name.contains("/") else { throw FlagError(description: "--name must be a plain word") }
     dataDirectory = flags["data-dir"] ?? "./\(name).needletail"
+    usesDefaultDataDirectory = flags["data-dir"] == nil
     guard !dataDirectory.isEmpty else { throw FlagError(description: "--data-dir must not be empty") }
     walDirectory = flags["wal-dir"].flatMap { $0.isEmpty ? nil : $0 }
     clientAddresses =

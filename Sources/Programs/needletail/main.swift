@@ -40,6 +40,8 @@ func start() throws(FlagError) -> Int32 {
   }
   CoreDumps.forbid(unless: variables())
   let configuration = try Configuration(flags)
+  // Before the log is opened, because that may create a file.
+  try EtcdDirectory.check(configuration)
   let logger = try configuration.log.start()
   if let path = flags.configFile {
     logger.info(

@@ -15,8 +15,8 @@ extension Command {
       killed leaves DIR.restoring-…, which can be removed.
 
       FILE may be a snapshot of etcd 3.4 to 3.6: keys, revisions, versions, leases and what the file has of the history
-      are as they were, and so are users and roles. With --skip-hash-check it may also be a stopped etcd's
-      database, member/snap/db.
+      are as they were, and so are users and roles. Create it with `etcdctl snapshot save`. Do not restore etcd's
+      member/snap/db: it lacks the newest acknowledged writes if etcd was killed or is running.
       """,
     flags: [
       Flag("data-dir", value: "DIR", "the directory to make (./NAME.needletail)"),
@@ -48,6 +48,7 @@ extension Command {
       throw failure(error, path)
     }
     bar.end()
+    if options.skipsHashCheck, EtcdSnapshot.isDatabaseCopy(path) { StandardError.write(databaseCopyWarning(path)) }
     // etcdctl's words, which scripts look for.
     for member in options.cluster.everybody {
       StandardError.write("added member \(member.name) [\(member.peerURLs.joined(separator: " "))]\n")
@@ -56,6 +57,16 @@ extension Command {
     if (try? UserTable.read(directory: directory))?.isEnabled == true {
       StandardOutput.write("Authentication is enabled: clients need the users and passwords of the snapshot\n")
     }
+  }
+
+  /// The file does not record whether etcd shut down cleanly, so every copy gets the warning.
+  private static func databaseCopyWarning(_ path: String) -> String {
+    """
+    Warning: \(path) is a copy of etcd's database, not a snapshot. Acknowledged writes may be missing.
+    If etcd was killed or is running, its newest writes are only in its WAL, which this command does not read.
+    To keep them, start etcd, run `etcdctl snapshot save`, and restore that file instead.
+
+    """
   }
 
   private static func failure(_ error: RecoveryError, _ path: String) -> Failure {

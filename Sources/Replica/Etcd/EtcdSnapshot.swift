@@ -38,6 +38,13 @@ package struct EtcdSnapshot {
     } catch { throw EtcdSnapshot.error(error, path) }
   }
 
+  /// Whether the file is an etcd database without a digest, as member/snap/db is.
+  package static func isDatabaseCopy(_ path: String) -> Bool {
+    var status = stat()
+    return stat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFREG && status.st_size % 512 != Digest.size
+      && isOne(path)
+  }
+
   /// `etcdctl snapshot save` puts a digest behind the pages. A copy of etcd's database has none, and may be one of a
   /// moment when it was written to.
   package static func checkDigest(_ path: String) throws(SnapshotError) {
@@ -45,8 +52,9 @@ package struct EtcdSnapshot {
     guard stat(path, &status) == 0 else { throw .io(operation: "read", path: path, errno: errno) }
     guard status.st_size % 512 == Digest.size, let digest = try FileDigest(path) else {
       throw .library(
-        "\(path) ends without a sha256, as the database of a stopped etcd does: restore it with --skip-hash-check"
-      )
+        "\(path) ends without a sha256: it is a truncated snapshot or a copy of etcd's member/snap/db. "
+          + "Start etcd and create a snapshot with `etcdctl snapshot save`. "
+          + "--skip-hash-check accepts member/snap/db, but loses acknowledged writes if etcd was killed or is running")
     }
     guard digest.expected == digest.found else { throw .library(digest.difference) }
   }
