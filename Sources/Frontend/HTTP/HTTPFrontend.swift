@@ -81,7 +81,7 @@ struct HTTPFrontend: Frontend {
 
   private mutating func begin(_ calls: inout Calls, _ connection: ConnectionPointer, _ head: HTTPRequestHead) {
     var manner = manner(&calls, of: head)
-    let gateway = GatewayRoute.find(head.path)
+    let gateway = calls.context.http.servesGateway ? GatewayRoute.find(head.path) : nil
     let isV2 = gateway == nil && isV2(&calls, head)
     // A page's request has no body to speak of: whoever sends one finds the connection closed behind the answer.
     if head.hasBody, !isV2, gateway == nil || !head.method.elementsEqual("POST".utf8) { manner.keepsAlive = false }

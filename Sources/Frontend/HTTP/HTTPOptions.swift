@@ -8,6 +8,8 @@ package struct HTTPOptions: Sendable {
   package var hosts: [String]?
   /// /metrics has a histogram of handling times for each method.
   package var showsHandlingTimes = true
+  /// False: the paths of the JSON gateway return 404.
+  package var servesGateway = true
   package var roles = ListenerRoles()
   /// Of the gateway's calls; nil = as many as come.
   package var places: GatewayPlaces?

@@ -178,6 +178,7 @@ struct Configuration {
 
   private static func http(_ flags: FlagValues) throws(FlagError) -> HTTPOptions {
     var options = HTTPOptions()
+    options.servesGateway = flags["enable-grpc-gateway"].flatMap { Flag.boolean($0) } ?? true
     if let origins = flags.list("cors"), !origins.isEmpty, !origins.contains("*") { options.origins = origins }
     if let hosts = flags.list("host-whitelist"), !hosts.isEmpty, !hosts.contains("*") {
       options.hosts = hosts.map { $0.lowercased() }

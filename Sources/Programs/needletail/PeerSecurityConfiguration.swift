@@ -14,7 +14,8 @@ struct PeerSecurityConfiguration: Sendable {
   /// `others`: URLs that this member and others are reached at.
   init(_ flags: FlagValues, listeners: [ListenURL], others: [String]) throws(FlagError) {
     checksOrigins = !flags.isOn("peer-skip-client-san-verification")
-    warnAboutPlain(flags, listeners)
+    let isDefault = flags["listen-peer-urls"] == nil
+    warnAboutPlain(flags, isDefault ? [ListenURL(ClusterConfiguration.standardListener)] : listeners)
     guard listeners.contains(where: { $0.mode != .plain }) || others.contains(where: { $0.hasPrefix("https:") }) else {
       return
     }
@@ -53,6 +54,12 @@ struct PeerSecurityConfiguration: Sendable {
         warn(
           "scheme is HTTP while --peer-client-cert-auth is enabled; ignoring client cert auth for this URL",
           "--listen-peer-urls", "peer-url \(url.texts[0])")
+      }
+      let rules = [
+        "peer-trusted-ca-file", "peer-crl-file", "peer-cert-allowed-cn", "peer-cert-allowed-hostname", "peer-auto-tls",
+      ]
+      for rule in rules where flags.isSet(rule) {
+        warn("flag has no effect on a peer URL without TLS", "--\(rule)", "peer-url \(url.texts[0])")
       }
     }
   }

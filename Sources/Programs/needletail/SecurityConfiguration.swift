@@ -33,6 +33,7 @@ struct SecurityConfiguration: Sendable {
     options.trusted = file("trusted-ca-file")
     options.revoked = file("client-crl-file")
     options.hosts = flags.list("client-cert-allowed-hostname") ?? []
+    options.commonNames = flags.list("client-cert-allowed-cn") ?? []
     options.verifies = options.trusted != nil
     self.options = options
     warnAboutPlain(flags, urls)
@@ -40,7 +41,7 @@ struct SecurityConfiguration: Sendable {
 
   private static let files = [
     "cert-file", "key-file", "client-cert-auth", "trusted-ca-file", "client-crl-file", "client-cert-allowed-hostname",
-    "auto-tls",
+    "client-cert-allowed-cn", "auto-tls",
   ]
 
   /// Nothing is promised to anybody where no URL has TLS.
@@ -77,7 +78,7 @@ struct SecurityConfiguration: Sendable {
     guard !asksForCertificates || !(flags["trusted-ca-file"] ?? "").isEmpty else {
       throw FlagError(description: "--client-cert-auth needs --trusted-ca-file: it says whose certificates are good")
     }
-    let rules = ["client-crl-file", "client-cert-allowed-hostname"].filter { !(flags[$0] ?? "").isEmpty }
+    let rules = ["client-crl-file", "client-cert-allowed-hostname", "client-cert-allowed-cn"].filter(flags.isSet)
     if let rule = rules.first, (flags["trusted-ca-file"] ?? "").isEmpty {
       throw FlagError(description: "--\(rule) needs --trusted-ca-file: without it clients have no certificates")
     }
@@ -92,7 +93,8 @@ struct SecurityConfiguration: Sendable {
             message: "scheme is http or unix while key and cert files are present; ignoring key and cert files",
             name: "--\(flag)", why: "client-url \(text)"))
       }
-      if flags.isOn("client-cert-auth") {
+      // --trusted-ca-file requires client certificates too, and --auto-tls has no warning above.
+      if flags.isOn("client-cert-auth") || (isAutomatic && flags.isSet("trusted-ca-file")) {
         warnings.append(
           FlagValues.Warning(
             message:

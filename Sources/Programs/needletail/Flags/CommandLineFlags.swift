@@ -46,7 +46,9 @@ struct CommandLineFlags {
         "invalid \(flag.isSwitch ? "boolean value" : "value") \"\(value)\" for \(flag.isSwitch ? "" : "flag ")-\(name): "
           + "parse error")
     }
-    values[flag.name] = value
+    // etcd merges repeated --feature-gates. For every other flag the last value counts.
+    let earlier = flag.name == "feature-gates" ? values[flag.name] : nil
+    values[flag.name] = earlier.map { $0 + "," + value } ?? value
   }
 
   private static func isOn(_ name: String, _ value: String?) throws(FlagError) -> Bool {

@@ -44,12 +44,13 @@ struct ConfigFile: Equatable {
       throw FlagError(description: "the file is no mapping of names to values")
     }
     for pair in pairs {
-      switch (pair.name, pair.node) {
+      // etcd matches keys without regard to case.
+      switch (pair.name.lowercased(), pair.node) {
       case ("client-transport-security", .mapping(let security)):
-        for pair in security { try add(ConfigFile.flag(pair.name, of: "client"), pair.node) }
+        for pair in security { try add(ConfigFile.flag(pair.name.lowercased(), of: "client"), pair.node) }
       case ("peer-transport-security", .mapping(let security)):
-        for pair in security { try add(ConfigFile.flag(pair.name, of: "peer"), pair.node) }
-      default: try add(pair.name, pair.node)
+        for pair in security { try add(ConfigFile.flag(pair.name.lowercased(), of: "peer"), pair.node) }
+      default: try add(pair.name.lowercased(), pair.node)
       }
     }
   }

@@ -26,6 +26,8 @@ extension FlagTable {
       Flag(
         "client-cert-allowed-hostname", .text, "",
         "Hosts that clients' certificates may be for, separated by commas; one of them is enough."),
+      Flag(
+        "client-cert-allowed-cn", .text, "", "Common names that client certificates may have, separated by commas."),
       Flag("trusted-ca-file", .text, "", "Who signs clients' certificates. With it clients must have one."),
       Flag("auto-tls", .boolean, "false", "Make a certificate for clients, in the data directory."),
       Flag(
@@ -68,6 +70,15 @@ extension FlagTable {
       Flag("bcrypt-cost", .integer, "10", "The cost of hashing passwords, 4 to 31: each step doubles the work."),
       Flag("auth-min-password-length", .integer, "0", "Bytes that a new password must have, up to 72."),
     ])
+
+  /// Whether the flag restricts access or detects corruption. Such a setting is never dropped without a warning.
+  static func isProtective(_ flag: Flag) -> Bool {
+    let others = [
+      "enable-grpc-gateway", "feature-gates", "initial-corrupt-check", "corrupt-check-time",
+      "compact-hash-check-enabled", "listen-client-urls", "listen-client-http-urls", "listen-peer-urls",
+    ]
+    return others.contains(flag.name) || (security.flags + auth.flags).contains { $0.name == flag.name }
+  }
 
   static let monitoring = Group(
     title: "Profiling and monitoring",

@@ -31,6 +31,7 @@ extension FlagTable {
       Flag(
         "listen-client-http-urls",
         "Addresses for HTTP alone: the JSON gateway, health and metrics. The client URLs then serve no HTTP/1."),
+      Flag("enable-grpc-gateway", .boolean, "true", "Serve the JSON gateway below /v3/. If false, it returns 404."),
       Flag(
         "max-snapshots", .integer, "5", .idle("the database's file is checkpointed in place: no files pile up"),
         "Snapshot files to keep."),
@@ -160,7 +161,10 @@ extension FlagTable {
         "txn-mode-write-with-shared-buffer", .boolean, "true",
         aliases: ["experimental-txn-mode-write-with-shared-buffer"], .idle("there are no such buffers"),
         "Share the buffer of writing transactions."),
-      Flag("feature-gates", .text, "", .idle("features have flags of their own here"), "Switches, name=true|false."),
+      Flag(
+        "feature-gates", .text, "",
+        "etcd's feature gates as NAME=true|false, separated by commas. InitialCorruptCheck sets --initial-corrupt-check. "
+          + "CompactHashCheck sets --compact-hash-check-enabled."),
     ])
 
   static let unsafe = Group(

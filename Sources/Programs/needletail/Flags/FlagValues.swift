@@ -48,11 +48,23 @@ struct FlagValues {
       for name in line.values.keys.sorted() {
         warn("flag is ignored: the configuration file stands for all", "--\(name)", "--config-file is given")
       }
+      warnAboutProtective(environment)
     } else {
       values = line.values
       try take(environment, shadowedBy: line.values)
     }
     try judge()
+    let gates = try FeatureGates(values["feature-gates"] ?? "")
+    try gates.apply(to: &values)
+    warnings += gates.warnings
+  }
+
+  /// A configuration file replaces all environment variables, as in etcd.
+  private mutating func warnAboutProtective(_ environment: [String: String]) {
+    for variable in environment.keys.sorted() where environment[variable] != "" {
+      guard let flag = table.flag(variable: variable), FlagTable.isProtective(flag) else { continue }
+      warn("environment variable is ignored: set it in the configuration file", variable, "--config-file is given")
+    }
   }
 
   private mutating func warn(_ message: String, _ name: String, _ why: String) {
