@@ -65,15 +65,11 @@ extension KVServer {
         return hashed.encoded()
       }
     case .userChangePassword:
-      var request: UserChangePasswordRequest
+      let request: UserChangePasswordRequest
       do { request = try UserChangePasswordRequest(body) } catch { throw malformed(rpc.row.request, error) }
-      let password = try newPassword(request.password)
-      (request.password, request.hashedPassword) = ("", "")
-      try propose(.userChangePassword, password, reply, caller) { [request] (hash) in
-        var hashed = request
-        hashed.hashedPassword = hash
-        return hashed.encoded()
-      }
+      try changePassword(request, reply, caller)
+    case .roleGrantPermission: try changePermission(.roleGrantPermission, body, reply, caller)
+    case .roleRevokePermission: try changePermission(.roleRevokePermission, body, reply, caller)
     case .authenticate:
       guard status.users.isEnabled.load(ordering: .relaxed) else { throw StatusError.authenticationNotEnabled }
       let request: AuthenticateRequest
@@ -84,6 +80,43 @@ extension KVServer {
         throw StatusError(.internal, "needletail: \(rpc.name) changes no users")
       }
       try propose(tag, body, reply, by: caller)
+    }
+  }
+
+  /// As in etcd, `hashedPassword` is used only if `password` is empty.
+  private func changePassword(
+    _ request: UserChangePasswordRequest, _ reply: ReplyAddress, _ caller: Caller?
+  ) throws(StatusError) {
+    let command: @Sendable (String) -> [UInt8] = { [name = request.name] hash in
+      var hashed = UserChangePasswordRequest()
+      (hashed.name, hashed.hashedPassword) = (name, hash)
+      return hashed.encoded()
+    }
+    guard request.password.isEmpty, !request.hashedPassword.isEmpty else {
+      return try propose(.userChangePassword, try newPassword(request.password), reply, caller, command)
+    }
+    guard users.passwordBytesMin == 0 else {
+      throw StatusError(
+        .invalidArgument,
+        "needletail: hashedPassword cannot be checked against --auth-min-password-length=\(users.passwordBytesMin): "
+          + "send password instead")
+    }
+    try propose(.userChangePassword, command(try Password.hash(fromBase64: request.hashedPassword)), reply, caller)
+  }
+
+  /// Proposes a grant or revoke, preceded by one revoke for each duplicate that would keep the old access.
+  private func changePermission(
+    _ tag: CommandTag, _ body: UnsafeRawBufferPointer, _ reply: ReplyAddress, _ caller: Caller?
+  ) throws(StatusError) {
+    let revokes = status.users.table.revokesNeeded(before: tag, body)
+    guard !revokes.isEmpty else { return try propose(tag, body, reply, by: caller) }
+    let commands = revokes.map { (CommandTag.roleRevokePermission, $0.encoded()) } + [(tag, [UInt8](body))]
+    let change = PermissionChange(entries: commands.count, client: reply, sink: passwords.sink)
+    for (tag, body) in commands {
+      let address = passwords.logins.intercept(reply) { change.record(status: $0, body: [UInt8]($1)) }
+      do throws(StatusError) { try propose(tag, body, address, caller) } catch {
+        passwords.logins.refuse(address, error)
+      }
     }
   }
 

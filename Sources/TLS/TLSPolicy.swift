@@ -76,11 +76,11 @@ package final class TLSPolicy: @unchecked Sendable {
     guard let key = keys.first else {
       throw file.error("there is no private key in it that could be read (PEM, without a password)")
     }
-    guard SSL_CTX_use_PrivateKey(context, key) == 1 else {
-      let isOther = [X509_R_KEY_VALUES_MISMATCH, X509_R_KEY_TYPE_MISMATCH].contains(
-        ERR_GET_REASON(ERR_peek_last_error()))
-      throw file.error(isOther ? "tls: private key does not match public key" : TLSPolicy.reason)
+    // OpenSSL keeps one certificate and key per algorithm, so it would accept a key of another algorithm unchecked.
+    if let certificate = SSL_CTX_get0_certificate(context), X509_check_private_key(certificate, key) != 1 {
+      throw file.error("tls: private key does not match public key")
     }
+    guard SSL_CTX_use_PrivateKey(context, key) == 1 else { throw file.error(TLSPolicy.reason) }
   }
 
   /// Each certificate of the file is trusted by itself, as Go trusts it: it need not be the last of its chain.

@@ -237,7 +237,7 @@ extension UserAddRequest: ProtoEncodable {
 package struct UserChangePasswordRequest: Equatable, Sendable {
   package var name = ""
   package var password = ""
-  /// The server's own, as in AuthUserAddRequest.
+  /// A base64-encoded bcrypt hash. Used only if `password` is empty.
   package var hashedPassword = ""
 
   package init() {}

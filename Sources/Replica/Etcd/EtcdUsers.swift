@@ -67,7 +67,7 @@ extension UserTable {
         role.permissions.append(permission)
       }
     }
-    role.permissions.sort(by: comes)
+    role.permissions = mergingDuplicates(role.permissions.sorted(by: comes))
     return role
   }
 }

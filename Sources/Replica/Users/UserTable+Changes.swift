@@ -191,7 +191,7 @@ extension UserTable {
   }
 
   /// Decoding makes another kind of one that it doesn't know.
-  private static func hasKnownKind(_ body: UnsafeRawBufferPointer) throws(ProtoError) -> Bool {
+  static func hasKnownKind(_ body: UnsafeRawBufferPointer) throws(ProtoError) -> Bool {
     var isKnown = true
     var reader = ProtoReader(body)
     while let tag = try reader.nextTag() {

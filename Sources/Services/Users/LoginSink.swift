@@ -1,12 +1,15 @@
 // A token goes to its user and nowhere else: the log's answer says only that it is good, and here it is put in.
+// Other Auth requests that must see the log's result before their client does use the same route.
 import CXCrypt
 import NeedletailMessages
 import NeedletailThreads
 
 package final class LoginSink: ReplySink {
+  typealias Handler = @Sendable (_ status: UInt32, _ body: UnsafeRawBufferPointer) -> Void
+
   private struct Waiting {
     var last: UInt32 = 0
-    var answers: [UInt32: (client: ReplyAddress, token: String)] = [:]
+    var answers: [UInt32: Handler] = [:]
   }
 
   private let others: any ReplySink
@@ -17,13 +20,24 @@ package final class LoginSink: ReplySink {
 
   /// Where the log's answer is to go.
   func expect(_ token: String, for client: ReplyAddress) -> ReplyAddress {
+    intercept(client) { [others] status, body in
+      guard status == 0 else { return others.reply(to: client, status: status, body: body) }
+      var answer = AuthenticateResponse()
+      answer.header = (try? HeaderResponse(body).header) ?? ResponseHeader()
+      answer.token = token
+      others.answer(client, answer)
+    }
+  }
+
+  /// An address whose one reply goes to `handler` instead of the client.
+  func intercept(_ client: ReplyAddress, _ handler: @escaping Handler) -> ReplyAddress {
     let number = waiting.withLock { waiting in
       repeat { waiting.last &+= 1 } while waiting.answers[waiting.last] != nil
-      waiting.answers[waiting.last] = (client, token)
+      waiting.answers[waiting.last] = handler
       return waiting.last
     }
     return ReplyAddress(
-      reactor: LoginSink.reactor, method: Method.authenticate.rawValue, slot: 0, generation: 0, stream: number,
+      reactor: LoginSink.reactor, method: client.method, slot: 0, generation: 0, stream: number,
       startedAt_ns: client.startedAt_ns)
   }
 
@@ -32,12 +46,8 @@ package final class LoginSink: ReplySink {
 
   package func reply(to address: ReplyAddress, status: UInt32, body: UnsafeRawBufferPointer) {
     guard address.reactor == LoginSink.reactor else { return others.reply(to: address, status: status, body: body) }
-    guard let (client, token) = waiting.withLock({ $0.answers.removeValue(forKey: address.stream) }) else { return }
-    guard status == 0 else { return others.reply(to: client, status: status, body: body) }
-    var answer = AuthenticateResponse()
-    answer.header = (try? HeaderResponse(body).header) ?? ResponseHeader()
-    answer.token = token
-    others.answer(client, answer)
+    let handler = waiting.withLock { $0.answers.removeValue(forKey: address.stream) }
+    handler?(status, body)
   }
 
   package func deliver(_ delivery: StreamDelivery, to reactor: UInt16) { others.deliver(delivery, to: reactor) }

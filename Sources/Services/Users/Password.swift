@@ -4,6 +4,7 @@
 // passwords beyond ASCII.
 import CXCrypt
 import Glibc
+import NeedletailBytes
 import NeedletailMessages
 
 enum Password {
@@ -27,6 +28,31 @@ enum Password {
     else { throw StatusError(.internal, "needletail: the password can't be hashed") }
     hash[variant] = UInt8(ascii: "a")
     return String(decoding: hash, as: UTF8.self)
+  }
+
+  /// The text that is stored for a hash that the client computed. One that no password can match would lock the user out.
+  static func hash(fromBase64 text: String) throws(StatusError) -> String {
+    var decoded = OutBuffer()
+    defer { decoded.free() }
+    let isBase64 = Array(text.utf8).withUnsafeBytes { (try? Base64.decode($0, into: &decoded)) != nil }
+    guard isBase64, isBcrypt([UInt8](decoded.bytes)) else {
+      throw StatusError(
+        .invalidArgument,
+        "needletail: invalid hashedPassword: expected the base64 encoding of a $2a$, $2b$ or $2y$ bcrypt hash")
+    }
+    return String(decoding: decoded.bytes, as: UTF8.self)
+  }
+
+  /// "$2a$", two digits of cost, "$", then 22 digits of salt and 31 of digest in bcrypt's own base64.
+  private static func isBcrypt(_ hash: [UInt8]) -> Bool {
+    let alphabet = Array("./ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789".utf8)
+    guard hash.count == 60, ["$2a$", "$2b$", "$2y$"].contains(where: { hash.starts(with: $0.utf8) }),
+      hash[4] != UInt8(ascii: "+"), let cost = Int(String(decoding: hash[4..<6], as: UTF8.self)),
+      UserOptions.costs.contains(cost), hash[6] == UInt8(ascii: "$")
+    else { return false }
+    let digits = hash[7...].compactMap(alphabet.firstIndex)
+    // The last digits of salt and digest have unused bits. libxcrypt clears them, so a hash with one set never matches.
+    return digits.count == 53 && digits[21] % 16 == 0 && digits[52] % 4 == 0
   }
 
   /// An empty password, or one that was never stored, matches nothing; that takes as long.
