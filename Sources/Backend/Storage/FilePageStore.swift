@@ -20,6 +20,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   let capacity: UInt64
   private(set) var size: UInt64
   let descriptor: Int32
+  private let lock: FileLock
   private var mapping: FileMapping
   /// The same bytes, to be written; nil where only calls write.
   @exclusivity(unchecked) private var stores: FileMapping?
@@ -48,6 +49,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   private var isClosed = false
   /// The kernel takes no more pieces in one call (UIO_MAXIOV).
   private static let vectorsMax = 1024
+  private static let openAttemptsMax = 8
 
   /// Opens `path`, creating it when `create`; takes the lock that keeps a second writer out.
   static func open(
@@ -55,6 +57,31 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   ) throws(DatabaseError) -> FilePageStore {
     // The system would open what stands before the zero.
     guard !path.utf8.contains(0) else { throw .io(operation: "open \(path)", errno: EINVAL, offset: 0) }
+    for _ in 0..<openAttemptsMax {
+      let (descriptor, created) = try openFile(path, create: create, readOnly: readOnly)
+      var lock: FileLock?
+      do throws(DatabaseError) {
+        lock = try takeLock(path, of: descriptor, readOnly: readOnly)
+        if let lock {
+          if created { try syncDirectory(of: path) }
+          return try FilePageStore(
+            descriptor: descriptor, lock: lock, path: path, readOnly: readOnly, reservation: reservation,
+            hugePages: hugePages)
+        }
+      } catch {
+        Glibc.close(descriptor)
+        lock?.release()
+        throw error
+      }
+      Glibc.close(descriptor)
+    }
+    // Another process keeps replacing the file.
+    throw .inUse(path: path)
+  }
+
+  private static func openFile(
+    _ path: String, create: Bool, readOnly: Bool
+  ) throws(DatabaseError) -> (descriptor: Int32, created: Bool) {
     var created = false
     var descriptor = Glibc.open(path, (readOnly ? O_RDONLY : O_RDWR) | O_CLOEXEC)
     if descriptor < 0, errno == ENOENT, create, !readOnly {
@@ -63,27 +90,35 @@ final class FilePageStore: PageStore, @unchecked Sendable {
       if descriptor >= 0 { nt_overwrite_in_place(descriptor) }
     }
     guard descriptor >= 0 else { throw .io(operation: "open \(path)", errno: errno, offset: 0) }
-    do throws(DatabaseError) {
-      guard flock(descriptor, (readOnly ? LOCK_SH : LOCK_EX) | LOCK_NB) == 0 else {
-        throw errno == EWOULDBLOCK ? .inUse(path: path) : .io(operation: "flock \(path)", errno: errno, offset: 0)
-      }
-      if created { try syncDirectory(of: path) }
-      return try FilePageStore(
-        descriptor: descriptor, path: path, readOnly: readOnly, reservation: reservation, hugePages: hugePages)
+    return (descriptor, created)
+  }
+
+  /// Nil if the file was replaced or removed after `descriptor` was opened: the lock would protect another file.
+  private static func takeLock(_ path: String, of descriptor: Int32, readOnly: Bool) throws(DatabaseError) -> FileLock?
+  {
+    do {
+      let lock = try FileLock.acquire(path, readOnly ? .shared : .exclusive, access: readOnly ? O_RDONLY : O_RDWR)
+      if lock.covers(descriptor) { return lock }
+      lock.release()
+      return nil
     } catch {
-      Glibc.close(descriptor)
-      throw error
+      switch error {
+      case .busy: throw .inUse(path: path)
+      case .system(_, ENOENT): return nil
+      case .system(let operation, let code): throw .io(operation: "\(operation) \(path)", errno: code, offset: 0)
+      }
     }
   }
 
   private init(
-    descriptor: Int32, path: String, readOnly: Bool, reservation: UInt64, hugePages: Bool
+    descriptor: Int32, lock: FileLock, path: String, readOnly: Bool, reservation: UInt64, hugePages: Bool
   ) throws(DatabaseError) {
     var status = stat()
     guard fstat(descriptor, &status) == 0 else { throw .io(operation: "fstat \(path)", errno: errno, offset: 0) }
     guard status.st_mode & S_IFMT == S_IFREG else { throw .notADatabase(path: path) }
     size = UInt64(status.st_size)
     self.descriptor = descriptor
+    self.lock = lock
     folio = hugePages ? FileMapping.alignment : 64 << 10
     let stores =
       hugePages && !readOnly && FileMapping.addressSpaceLimit == nil && Self.hasItsBlocks(descriptor, size)
@@ -328,6 +363,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     mapping.unmap()
     forgetOldPlaces()
     Glibc.close(descriptor)
+    lock.release()
   }
 }
 
