@@ -26,6 +26,13 @@ enum RecordShape: String, CaseIterable {
     }
   }
 
+  var hasPodKeys: Bool {
+    switch self {
+    case .pods, .value16, .value1k, .value16k: true
+    case .random8, .paths, .uuid, .ycsb: false
+    }
+  }
+
   var valueLength: Int {
     switch self {
     case .value16: 16

@@ -93,7 +93,7 @@ enum Record {
   /// Chosen once, before any store is opened and any thread started. Hence unsafe: nothing guards it.
   nonisolated(unsafe) static var shape = RecordShape.pods {
     didSet {
-      keyLength = shape.keyLength
+      keyLength = addedPrefix.utf8CodeUnitCount + shape.keyLength
       valueLength = shape.valueLength
       length = keyLength + valueLength
     }
@@ -101,11 +101,21 @@ enum Record {
   nonisolated(unsafe) private(set) static var keyLength = 24
   nonisolated(unsafe) private(set) static var valueLength = 256
   nonisolated(unsafe) private(set) static var length = 24 + 256
+  nonisolated(unsafe) private static var addedPrefix: StaticString = ""
+
+  /// Sets `shape` and puts all its keys under `prefix`. Pod keys keep their length, because `prefix` replaces theirs.
+  static func use(_ shape: RecordShape, under prefix: StaticString) {
+    precondition(prefix.utf8CodeUnitCount == RecordShape.podPrefix.utf8CodeUnitCount)
+    if shape.hasPodKeys { RecordShape.podPrefix = prefix } else { addedPrefix = prefix }
+    self.shape = shape
+  }
 
   /// Writes the key of `number`: an even number is stored, an odd one is missing.
   @inline(__always)
   static func writeKey(number: UInt64, to destination: UnsafeMutableRawPointer) {
-    shape.writeKey(number, destination)
+    let added = addedPrefix.utf8CodeUnitCount
+    if added > 0 { destination.copyMemory(from: addedPrefix.utf8Start, byteCount: added) }
+    shape.writeKey(number, destination + added)
   }
 
   static func writeValue(id: UInt64, to destination: UnsafeMutableRawPointer) {

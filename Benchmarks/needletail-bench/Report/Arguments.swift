@@ -27,6 +27,18 @@ func number(_ text: String) throws -> UInt64 {
   return whole
 }
 
+/// A positive size: `500k`, `500kB` or `64MiB`.
+func byteCount(_ text: String) throws -> Int {
+  let binary = ["KiB": 0x1p10, "MiB": 0x1p20, "GiB": 0x1p30][String(text.suffix(3))]
+  let value =
+    binary.map { scale in Double(text.dropLast(3)).map { $0 * scale } }
+    ?? (try? number(text.hasSuffix("B") ? String(text.dropLast()) : text)).map { Double($0) }
+  guard let bytes = value.flatMap({ Int(exactly: $0.rounded(.down)) }), bytes > 0 else {
+    throw ValidationError("expected a positive size such as 500000, 500k or 64MiB")
+  }
+  return bytes
+}
+
 /// What is compared: an engine or a server as it is, or with words of its own and under another name.
 struct Setup<Base: RawRepresentable<String>> {
   private(set) var label: String

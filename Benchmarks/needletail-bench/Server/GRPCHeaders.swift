@@ -25,6 +25,12 @@ struct GRPCHeaders {
   private var known = Self.none
   private static let none = (get: [UInt8](), put: [UInt8](), remove: [UInt8]())
 
+  /// The first block of a connection, for a `path` of less than 127 bytes.
+  static func literalBlock(_ path: String) -> [UInt8] {
+    let start: [UInt8] = [0x83, 0x86, 0x44, UInt8(path.utf8.count)]
+    return start + path.utf8 + [Field.authority, .type, .trailers].flatMap(\.literal)
+  }
+
   mutating func block(_ test: ServerTest) -> [UInt8] {
     let block = test == .get ? known.get : test == .put ? known.put : known.remove
     return block.isEmpty ? make(test) : block

@@ -82,6 +82,14 @@ struct GRPCWire: ServerWire {
     return length + count + 5
   }
 
+  /// A call of any method, as the only one of a new connection.
+  mutating func firstCall(_ path: String, _ message: [UInt8]) -> [UInt8] {
+    precondition(nextStream == 1)
+    (streams[0], slots[0], nextStream) = (1, 0, 3)
+    return Self.frame(Frame.headers, flags: Frame.endHeaders, stream: 1, GRPCHeaders.literalBlock(path))
+      + Self.frame(Frame.data, flags: Frame.endStream, stream: 1, [0] + Self.bytes(UInt32(message.count)) + message)
+  }
+
   // MARK: Answers
 
   /// One frame at a time; the last of a stream is the answer.

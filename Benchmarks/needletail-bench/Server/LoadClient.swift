@@ -11,6 +11,8 @@ struct LoadResult {
   var latencies = makeLatencies()
   /// Of an open loop.
   var open: OpenResult?
+  /// A target's write limit ended the run before its time.
+  var reachedWriteLimit = false
 }
 
 /// How the loop ends, and which records it asks for.
@@ -30,10 +32,15 @@ final class LoadClient<Wire: ServerWire> {
   let records: UInt64
   let poll: Int32
   private var rng: Rng
+  let gate: TargetGate?
+  /// Puts that this client leaves to later runs, of those that the gate would admit.
+  var reservedPuts = 0
 
   init(
-    _ address: Address, connections count: Int, depth: Int, records: UInt64, seed: UInt64, isStrict: Bool? = nil
+    _ address: Address, connections count: Int, depth: Int, records: UInt64, seed: UInt64, isStrict: Bool? = nil,
+    gate: TargetGate? = nil
   ) throws {
+    self.gate = gate
     self.depth = depth
     self.records = records
     rng = Rng(seed: seed)
@@ -81,6 +88,7 @@ final class LoadClient<Wire: ServerWire> {
     /// Puts the next request into a free slot; the time is that of the send that follows.
     func issueNext(_ number: Int, slot: Int) throws {
       guard let id = nextRecord() else { return }
+      guard admits(test) else { return result.reachedWriteLimit = true }
       try issue(test, id: id, number, slot: slot, at: now)
       inFlight += 1
     }
@@ -115,6 +123,13 @@ final class LoadClient<Wire: ServerWire> {
     guard inFlight == 0 else { throw BenchError("the server closed a connection with requests in flight") }
     result.nanoseconds = now &- started
     return result
+  }
+
+  /// Whether one more request may be sent. An admitted put counts towards a target's write limit.
+  @inline(__always)
+  func admits(_ test: ServerTest) -> Bool {
+    guard let gate else { return true }
+    return (test != .put || gate.remainingPuts > reservedPuts) && gate.admits(test)
   }
 
   /// Writes a request into a free slot of a connection; it leaves with the next flush.

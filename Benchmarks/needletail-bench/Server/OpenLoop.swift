@@ -22,17 +22,22 @@ private struct Schedule {
   private var rng: Rng
   private let gap: Double
   private(set) var due: UInt64
-  let end: UInt64
+  let start: UInt64
+  private(set) var end: UInt64
 
   init(rate: Double, nanoseconds length: UInt64, seed: UInt64) {
     rng = Rng(seed: seed)
     gap = 1e9 / rate
-    due = nanoseconds()
+    start = nanoseconds()
+    due = start
     end = due &+ length
     advance()
   }
 
   var isOver: Bool { due >= end }
+
+  /// Ends the schedule before the request that is due next.
+  mutating func stop() { end = min(end, due) }
 
   mutating func advance() {
     let uniform = (Double(rng.next() >> 11) + 1) * 0x1p-53
@@ -69,7 +74,14 @@ struct OpenLoop<Wire: ServerWire> {
     defer { events.deallocate() }
     while !schedule.isOver || answered < due.count {
       let now = nanoseconds()
+      // After a signal the backlog is not sent.
+      if client.gate?.isClosed == true { break }
       while !schedule.isOver, schedule.due <= now {
+        guard client.admits(test) else {
+          result.reachedWriteLimit = true
+          schedule.stop()
+          break
+        }
         due.append(schedule.due)
         _ = open.late.record(now &- schedule.due)
         schedule.advance()
@@ -83,7 +95,7 @@ struct OpenLoop<Wire: ServerWire> {
     }
     open.offered = due.count
     result.requests = due.count - open.unanswered
-    result.nanoseconds = length
+    result.nanoseconds = schedule.end &- schedule.start
     result.open = open
     return result
   }
@@ -92,6 +104,7 @@ struct OpenLoop<Wire: ServerWire> {
   mutating func drain() throws {
     let events = UnsafeMutableBufferPointer<epoll_event>.allocate(capacity: client.connections.count)
     defer { events.deallocate() }
+    schedule.stop()
     let start = nanoseconds()
     while free.count < client.connections.count * client.depth {
       let now = nanoseconds()

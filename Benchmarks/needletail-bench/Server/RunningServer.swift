@@ -14,24 +14,29 @@ protocol MeasuredServer: AnyObject {
   func processorTime() throws -> UInt64?
   /// The end of what the server said, if anybody heard it.
   var lastWords: String { get }
+  /// Limits the requests to a target; nil for a server that this program started.
+  var gate: TargetGate? { get }
   /// Ends what this program has started.
   func stop()
 }
 
 extension MeasuredServer {
+  var gate: TargetGate? { nil }
+
   /// A server that is alone answers both from what it has; clusters ask the others for linearizable ones.
   var reads: String { isStrict ?? (name.face != "grpc") ? "linearizable" : "serializable" }
 }
 
 /// One that somebody else started, perhaps on another machine.
-final class RunningServer: MeasuredServer {
+final class RunningServer: MeasuredServer, Sendable {
   let name: ServerName
   let address: Address
   let flags: [String] = []
   let isStrict: Bool?
+  let gate: TargetGate?
 
-  init(_ name: ServerName, _ address: Address, isStrict: Bool?) {
-    (self.name, self.address, self.isStrict) = (name, address, isStrict)
+  init(_ name: ServerName, _ address: Address, isStrict: Bool?, gate: TargetGate? = nil) {
+    (self.name, self.address, self.isStrict, self.gate) = (name, address, isStrict, gate)
   }
 
   var label: String { "\(name.rawValue) at \(address)" }

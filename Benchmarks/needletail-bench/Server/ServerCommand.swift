@@ -31,8 +31,9 @@ struct ServerCommand: ParsableCommand {
       more of them unanswered when time is over fell behind: its latencies grow with --seconds.
 
       --target HOST:PORT measures a server that runs already; its processor time is then unknown. It must take plain connections without a password.
-      The records have the keys /bench-records/000000000 and on, as many even numbers as --n says. They are removed at the end, one by one, but
-      an interrupt leaves them, and etcd keeps their history until its next compaction.
+      All keys are under /bench-records/, which must be empty. They are deleted at the end, also after SIGINT, SIGTERM or SIGHUP.
+      Writes stop at half of the target's free quota, or earlier at --max-write-bytes. The target is never compacted, so it keeps
+      the history of the records until its next compaction.
       """)
 
   @Option(
@@ -49,6 +50,11 @@ struct ServerCommand: ParsableCommand {
   @Option(help: ArgumentHelp("A server that runs already. Writes records: see above.", valueName: "host:port"))
   var target: String?
   @Option(help: "What the target speaks: etcd, redis or native (needletail's own).") var `protocol`: String?
+  @Option(
+    help: ArgumentHelp(
+      "Most bytes of keys and values to put on the target, as 500k or 64MiB. Half of a reported free quota still applies.",
+      valueName: "size"), transform: byteCount)
+  var maxWriteBytes: Int?
   @Option(help: "Tests, comma-separated: get, put.") var tests = "get,put"
   @Option(help: "Connections x requests in flight on each, comma-separated.") var loads = "1x1,8x1,64x16"
   @Option(help: "Requests/s of an open loop, comma-separated, as 500,20k; a closed loop when left out.") var rates:
@@ -119,6 +125,7 @@ struct ServerCommand: ParsableCommand {
   private func running() throws -> RunningServer? {
     guard let target else {
       if self.protocol != nil { throw ValidationError("--protocol is for a --target") }
+      if maxWriteBytes != nil { throw ValidationError("--max-write-bytes requires --target") }
       return nil
     }
     guard let address = Address(target) else { throw ValidationError("--target is HOST:PORT, not '\(target)'") }
@@ -143,8 +150,8 @@ struct ServerCommand: ParsableCommand {
     let programs = ServerPrograms(needletail: needletail, etcd: etcd, etcd2: etcd2, against: against)
     let contestants = try programs.contestants(try parsedServers())
     let running = try running()
-    Record.shape = shape
-    if running != nil { RecordShape.podPrefix = "/bench-records/" }
+    if running == nil { Record.shape = shape } else { Record.use(shape, under: TargetRecords.prefix) }
+    let targetRecords = try running.map { try TargetRecords(on: $0, count: n, maxWriteBytes: maxWriteBytes) }
     let folder = try TemporaryFolder(in: dir)
     defer { folder.remove() }
     let output = try Output(path: out)
@@ -164,12 +171,11 @@ struct ServerCommand: ParsableCommand {
     var suite = ServerSuite(
       records: n, pinned: pinning?.description ?? "not pinned", output: output,
       pace: Pace(expected: ServerSuite.seconds(measured, setups, records: n)))
-    for process in processes { try suite.load(process) }
-    if let running {
-      try suite.visit(running) { suite in try suite.run(processes + [running], measured) }
-    } else {
-      try suite.run(processes, measured)
+    func measure(_ suite: inout ServerSuite) throws {
+      for process in processes { try suite.load(process) }
+      try suite.run(processes + (targetRecords.map { [$0.server] } ?? []), measured)
     }
+    if let targetRecords { try suite.visit(targetRecords, measure) } else { try measure(&suite) }
     suite.printTable(measured, processes.map(\.label) + (running.map { [$0.label] } ?? []))
     try output.finish(table: csv)
   }

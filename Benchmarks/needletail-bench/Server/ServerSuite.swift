@@ -19,6 +19,8 @@ struct ServerSuite {
   private var rates: [String: [String: [Double]]] = [:]
   private var medians: [String: [String: [Double]]] = [:]
   private var costs: [String: [String: [Double]]] = [:]
+  /// Measurements that a target's write limit shortened or prevented.
+  private var limitedMeasurements = 0
 
   init(records: UInt64, pinned: String, output: Output, pace: Pace) {
     self.records = records
@@ -37,22 +39,21 @@ struct ServerSuite {
     output.progress("\(server.label): loaded, \(readable(result.rate)) puts/s")
   }
 
-  /// Somebody's server: what is put there is taken away again, whatever becomes of the run.
-  mutating func visit(_ server: RunningServer, _ body: (inout ServerSuite) throws -> Void) throws {
-    let label = server.label
-    let interrupt = Interrupt.add {
-      FileHandle.standardError.write(Data("\(label) still has the records /bench-records/…\n".utf8))
-    }
+  /// Loads a target's records, runs `body` and deletes them again.
+  mutating func visit(_ target: TargetRecords, _ body: (inout ServerSuite) throws -> Void) throws {
+    let (label, limit) = (target.server.label, target.gate.limit)
     output.progress("\(label) was not started here: its processor time is unknown")
-    let outcome = Result {
-      try load(server)
+    output.progress("\(label): the write limit is \(limit.source)")
+    try target.removing {
+      try load(target.server)
       try body(&self)
     }
-    let removal = Result { try driver.all(.remove, server) }
-    Interrupt.cancel(interrupt)
-    try outcome.get()
-    _ = try removal.get()
-    output.progress("\(label): the records are removed again")
+    guard limitedMeasurements > 0 else { return }
+    let warning =
+      "\(label): the write limit of \(limit.puts) puts shortened or skipped \(limitedMeasurements) of the measurements; "
+      + "lower --seconds, --reps or --rates, or \(limit.remedy)"
+    guard !rates.isEmpty else { throw BenchError(warning) }
+    output.progress(warning)
   }
 
   /// Ends early, after a whole repetition, where the next one would not fit into the budget.
@@ -100,10 +101,19 @@ struct ServerSuite {
   }
 
   private mutating func measure(_ load: ServerLoad, _ server: any MeasuredServer, _ repetition: Int) throws {
+    if load.test == .put || load.besideWriter, server.gate?.remainingPuts == 0 {
+      limitedMeasurements += 1
+      return pace.expect(-load.expected)
+    }
     let before = pace.elapsed
     let driven = try measured(load, server, seed: UInt64(repetition))
     pace.finish(load.expected, took: (pace.elapsed - before) / Double(driven.tries))
     let (result, usage) = (driven.result, driven.usage)
+    if result.reachedWriteLimit {
+      limitedMeasurements += 1
+      // Gets that continued after their writer stopped would look too fast.
+      if load.besideWriter || result.requests == 0 { return }
+    }
     let cost = usage.server.map { Double($0) / 1e3 / Double(max(1, result.requests)) } ?? .nan
     try output.result(line(load, server, repetition, driven, cost: cost))
     let latency = result.open?.fellBehind == true ? "fell behind" : result.latencies.summary
@@ -111,7 +121,8 @@ struct ServerSuite {
       padded(pace.text, 10) + padded("  \(repetition)/\(load.repetitions) \(load.name)", -30)
         + padded(server.label, -16) + padded(readable(result.rate), 10)
         + " requests/s   \(latency)" + (cost.isNaN ? "" : "   server CPU \(JSONLine.figure(cost)) µs a request")
-        + (driven.tries > 1 ? "   (the quietest of \(driven.tries))" : ""))
+        + (driven.tries > 1 ? "   (the quietest of \(driven.tries))" : "")
+        + (result.reachedWriteLimit ? "   (stopped at the write limit)" : ""))
     rates[load.name, default: [:]][server.label, default: []].append(result.rate)
     medians[load.name, default: [:]][server.label, default: []].append(Double(result.latencies.valueAtPercentile(50)))
     costs[load.name, default: [:]][server.label, default: []].append(cost)
@@ -151,6 +162,7 @@ struct ServerSuite {
     line.add("client_cpu", figure: usage.clientShare)
     line.add("foreign_cpu", figure: usage.foreign)
     if let written = driven.written { line.add("written_beside", written) }
+    if result.reachedWriteLimit { line.add("stopped_by", "write limit") }
     line.add("config", "\(server.configuration); \(server.reads) reads; \(pinned)")
     return line
   }

@@ -1,0 +1,77 @@
+// How many puts a run may send to a target: half of the free quota, or `--max-write-bytes`, whichever allows fewer.
+//
+// The limit is computed once, from an upper estimate of what a put stores. Polling the target's size would disturb the
+// measurement, and etcd reports its size only after a batch is committed.
+
+struct WriteLimit {
+  /// Including the puts that load the records.
+  let puts: Int
+  /// What sets the limit, for messages.
+  let source: String
+  let remedy: String
+
+  private static let assumedQuota = 2 << 30
+  /// Left free in any case: stores allocate whole pages, so a few small puts can take more than their estimate.
+  private static let reserve = 256 << 10
+
+  /// Throws if the limit does not allow loading `records` records.
+  static func plan(_ space: TargetSpace, maxWriteBytes: Int?, records: Int) throws -> WriteLimit {
+    if space.hasNoSpaceAlarm {
+      throw BenchError("the target has a NOSPACE alarm; free some space and disarm the alarm first")
+    }
+    let explicit = maxWriteBytes.map {
+      WriteLimit(
+        puts: $0 / Record.length, source: "--max-write-bytes \(readable(bytes: $0))", remedy: "raise --max-write-bytes")
+    }
+    let limit: WriteLimit
+    switch space.quota {
+    case .bytes(let quota):
+      let half = halfOfFree(
+        space, quota: quota, records: records, "quota of \(readable(bytes: quota))",
+        remedy: space.keepsHistory ? "compact and defragment the target, or raise its quota" : "raise maxmemory")
+      limit = explicit.flatMap { $0.puts < half.puts ? $0 : nil } ?? half
+    case .unknown:
+      let name = "assumed quota of \(readable(bytes: assumedQuota))"
+      limit =
+        explicit ?? halfOfFree(space, quota: assumedQuota, records: records, name, remedy: "set --max-write-bytes")
+    case .unlimited:
+      // The disk or the memory is finite all the same.
+      let source = "\(readable(bytes: assumedQuota / 2)), because the target has no quota"
+      let puts = puts(within: assumedQuota / 2, space, records: records)
+      limit = explicit ?? WriteLimit(puts: puts, source: source, remedy: "set --max-write-bytes")
+    }
+    guard limit.puts >= records else {
+      throw BenchError(
+        "cannot load \(records) records of \(Record.length) bytes: the write limit is \(limit.source); "
+          + "lower --n or \(limit.remedy)")
+    }
+    return limit
+  }
+
+  private static func halfOfFree(
+    _ space: TargetSpace, quota: Int, records: Int, _ name: String, remedy: String
+  ) -> WriteLimit {
+    let free = max(0, quota - space.usedBytes)
+    return WriteLimit(
+      puts: puts(within: min(free / 2, free - reserve), space, records: records),
+      source: "half of the \(readable(bytes: free)) free in the \(name)", remedy: remedy)
+  }
+
+  private static func puts(within bytes: Int, _ space: TargetSpace, records: Int) -> Int {
+    let put = storedBytes(Record.length)
+    guard space.keepsHistory else { return bytes / put >= records ? .max : 0 }
+    // Deleting the records at the end adds a tombstone for each.
+    return max(0, (bytes - records * storedBytes(Record.keyLength)) / put)
+  }
+
+  /// 64 bytes allow for the metadata of a revision, and the factor for partly filled pages.
+  private static func storedBytes(_ length: Int) -> Int { (length + 64) * 3 / 2 }
+}
+
+/// 1572864 as `1.5 MiB`.
+private func readable(bytes: Int) -> String {
+  for (shift, unit) in [(30, "GiB"), (20, "MiB"), (10, "KiB")] where bytes >= 1 << shift {
+    return JSONLine.figure((Double(bytes) / Double(1 << shift) * 10).rounded() / 10) + " " + unit
+  }
+  return "\(bytes) bytes"
+}
