@@ -21,6 +21,10 @@ package enum RecoveryError: Error, Equatable, Sendable {
   case directoryNotEmpty(path: String)
   /// The cluster is said to exist, and the directory has nothing of it.
   case nothingToJoin(path: String)
+  /// The first start ended before the member table was durable, and the flags do not match the directory's identity.
+  case bootstrapInterrupted(path: String)
+  /// --force-new-cluster on a joining member that has no data yet.
+  case neverJoined(path: String)
   /// The directory's store was complete, and its tree is gone.
   case treeLost(path: String)
   /// The directory's store was complete, and its log is gone.
@@ -29,7 +33,7 @@ package enum RecoveryError: Error, Equatable, Sendable {
   case logGap(applied: UInt64, found: UInt64)
   /// The log ends before what the tree has applied: its end is lost.
   case logEndsEarly(applied: UInt64, last: UInt64)
-  /// A part of the log was given up, and the rest knows of no other voter, though the member has been in a cluster.
+  /// The term file shows that the member has been in a cluster, but the database and the log name no other voter.
   case membersUnknown
   /// An entry of the log that this program cannot apply.
   case badEntry(index: UInt64, why: String)
@@ -65,6 +69,13 @@ extension RecoveryError: CustomStringConvertible {
     case .nothingToJoin(let path):
       "\(path) holds no store, and --initial-cluster-state existing says that there is one, but --initial-cluster names nobody else "
         + "to join. Check --data-dir, name the other members, or begin an empty store with --initial-cluster-state new"
+    case .bootstrapInterrupted(let path):
+      "the first start on \(path) was interrupted before it stored the cluster's members, and the current flags describe a "
+        + "different cluster. Start with the same --name, --initial-cluster, --initial-cluster-token and --initial-cluster-state "
+        + "as the first time. Otherwise remove the member from its cluster and add it again with an empty data directory"
+    case .neverJoined(let path):
+      "\(path) has not received the cluster's data yet, so --force-new-cluster would serve an empty store. Use the flag on "
+        + "another member, or restore a snapshot"
     case .treeLost(let path):
       "\(path) is missing or holds no database, but this directory held a store: to start would be to serve an empty one. "
         + "Put the file back if you can. \(RecoveryError.remedy)"
@@ -78,7 +89,7 @@ extension RecoveryError: CustomStringConvertible {
       "the write-ahead log ends at entry \(last), but the tree has applied entries up to \(applied): the log's end is "
         + "missing, as in a copy of a running server's files; put it back, or restore the data directory from a snapshot"
     case .membersUnknown:
-      "this member has been in a cluster, and what was cut from its log may have named other members. If they run, remove this one "
+      "this member has been in a cluster, but its database and log no longer name the other members. If they run, remove this one "
         + "and add it again with an empty data directory; if it is alone, start it once with --force-new-cluster"
     case .badEntry(let index, let why): "entry \(index) of the write-ahead log can't be applied: \(why)"
     }

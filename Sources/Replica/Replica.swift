@@ -142,9 +142,6 @@ package final class Replica {
 
   package var isWriting: Bool { !unwritten.isEmpty || !storing.isEmpty }
 
-  /// Whether the log has all that Raft wants written, durable or not.
-  package var hasWritten: Bool { unwritten.isEmpty }
-
   // MARK: Another member's snapshot
 
   /// False where a snapshot of the entries up to `index` is of no use. Else nothing more is handed out for applying until `endInstall`.
@@ -248,7 +245,7 @@ package final class Replica {
     let state = NeedletailRaft.HardState(term: message.term, vote: message.vote, commit: message.commit)
     // Before the entries: of a log that says nothing of terms, as release 0.1.0 wrote them, all counts as committed.
     if !state.isEmpty, state.term != stored.term || state.vote != stored.vote {
-      if hasOthers || termFile.exists { try keepTerm(state.term) }
+      if recordsTerms { try keepTerm(state.term) }
       group = try store(NeedletailRaft.HardState(term: state.term, vote: state.vote, commit: stored.commit))
       hasToSubmit = true
     }
@@ -267,12 +264,14 @@ package final class Replica {
     storing.append((group, message.responses))
   }
 
+  private var recordsTerms: Bool { hasOthers || termFile.hasHadPeers }
+
   /// Has the term file say what a damaged log could not: before the log has the term, and so before anything is promised in it. It waits
   /// for the disk, once an election and once a segment.
   private func keepTerm(_ term: UInt64) throws(WALError) {
     var new = termFile
     new.generation = log.durableEnd.generation
-    if !mutant(.termFileNotWritten) || !new.exists { new.term = max(new.term, term) }
+    if recordsTerms, !mutant(.termFileNotWritten) || !new.exists { new.term = max(new.term, term) }
     if let promised = new.promised, log.durable.group > 0 {
       let durable = EntryID(term: log.durable.term, index: log.durable.index)
       if options.promised == nil || durable >= EntryID(promised) { new.promised = nil }

@@ -51,19 +51,26 @@ extension Node {
       throw .store(error)
     }
     let founding = Founding(directory, options.cluster)
-    var members = try founding.members(database)
-    if options.forcesNewCluster { members = try founding.leftAlone(members, database) }
-    let applier = Applier(store, members)
+    let (members, isTableNew) = try founding.members(database)
+    let applier = Applier(store, options.forcesNewCluster ? try founding.leftAlone(members, database) : members)
     let start = try applied(applier)
     var replayer = Replayer(applier, database)
-    let opened = try openLog(directory, applier, &replayer, options, logger)
+    var opened: LogOpener.Opened
+    do throws(RecoveryError) { opened = try openLog(directory, applier, &replayer, options, logger) } catch {
+      // The log of an initial member does not fit the empty table of a joining one.
+      if case .logGap = error, isTableNew, members.records.isEmpty { throw .bootstrapInterrupted(path: directory.path) }
+      throw error
+    }
     do throws(RecoveryError) {
       let rest = try replayer.finish()
       if options.forcesNewCluster {
         try forgetOthers(applier, rest, founding, database)
-      } else if opened.termFile.promised != nil, applier.members.config.isAlone(directory.identity.memberID) {
+      } else if lacksPeers(applier.members, isNew: isTableNew, opened.termFile, directory.identity) {
         throw .membersUnknown
       }
+      // After the replay, which on a full disk needs the pages that a checkpoint would pin.
+      let isTableDurable = isTableNew ? try founding.checkpoint(database) : true
+      if isTableDurable { try opened.createTermFile() }
       try directory.markComplete()
       return Recovered(
         store: store, applier: applier, opened: opened, start: start, replayed: replayer.count, rest: rest)
@@ -71,6 +78,14 @@ extension Node {
       opened.log.close()
       throw error
     }
+  }
+
+  /// Whether the term file is evidence of other members that the table does not show.
+  private static func lacksPeers(
+    _ table: MemberTable, isNew: Bool, _ termFile: TermFile, _ identity: StoreIdentity
+  ) -> Bool {
+    guard table.config.isAlone(identity.memberID) else { return false }
+    return termFile.promised != nil || (isNew && termFile.hasHadPeers && table.records.count + table.removed.count == 1)
   }
 
   /// A log that is damaged is given up where other members vote: they have its entries.

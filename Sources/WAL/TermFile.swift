@@ -1,5 +1,5 @@
-/// What a member of a cluster must still know when its log is damaged: a small file beside the segments, written when the term changes
-/// or a segment begins.
+/// What a member must still know when its log is damaged: a small file beside the segments, written when the term changes or a
+/// segment begins. A member that has never had peers records only the segment.
 ///
 /// It has the same record in two blocks, so that one write that tears, or one sector that rots, loses nothing.
 package struct TermFile: Equatable, Sendable {
@@ -17,6 +17,9 @@ package struct TermFile: Equatable, Sendable {
   private static let checkedSize = 48
 
   package var exists: Bool { number > 0 }
+
+  /// Whether the member may have voted or acknowledged entries to another member.
+  package var hasHadPeers: Bool { term > 0 }
 
   package init(_ device: any LogDevice) throws(WALError) {
     guard try device.list().contains(Self.name) else { return }

@@ -81,7 +81,7 @@ extension WALError: CustomStringConvertible {
         + "--force-new-cluster"
     case .termLost:
       "the file `term` beside the write-ahead log is damaged, so this member does not know what it has promised to others: "
-        + "remove it from its cluster, and add it again with an empty data directory"
+        + "remove it from its cluster, and add it again with an empty data directory. If it is the only member, delete the file"
     case .missing: "write-ahead log: there is none where there must be one"
     case .missingSegment(let generation, let successor):
       "write-ahead log: segment \(segmentName(generation)) is missing before \(segmentName(successor))"

@@ -21,6 +21,7 @@ struct ClusterStart {
     let cluster = configuration.cluster
     var plan = cluster.plan
     plan.clientURLs = clientURLs
+    plan.joins = cluster.joins
     guard !DataDirectory.isMade(configuration.dataDirectory) else {
       for objection in configuration.objections { logger.warning("\(objection)") }
       return plan
@@ -46,6 +47,12 @@ struct ClusterStart {
     do throws(JoinError) { plan.founders = try discovery.founders(plan) } catch { throw .cluster(error) }
     let found = plan.founders.flatMap { founder in founder.peerURLs.map { "\(founder.name)=\($0)" } }
     logger.info("got bootstrap from DNS", metadata: ["initial-cluster": "\(found.joined(separator: ","))"])
+  }
+
+  /// Repeats DNS discovery for an interrupted first start. False if discovery is not configured.
+  func rediscover(_ plan: inout ClusterPlan) throws(ServerError) -> Bool {
+    try discover(&plan)
+    return configuration.cluster.discovery != nil
   }
 
   /// Where the tree can't be used, other members have the same data. False: they can't be asked, and nothing has changed.

@@ -106,7 +106,11 @@ struct ServerProcess {
       options.reactors = group.count
       options.isExpelled = { ending.begin($0) }
       do throws(RecoveryError) { return try makeNode(options, group) } catch {
-        guard error.isOfTree, start.replaceTree(error) else { throw .recovery(error) }
+        if case .bootstrapInterrupted = error {
+          guard try start.rediscover(&options.cluster) else { throw .recovery(error) }
+        } else {
+          guard error.isOfTree, start.replaceTree(error) else { throw .recovery(error) }
+        }
       }
       do throws(RecoveryError) { return try makeNode(options, group) } catch { throw .recovery(error) }
     } catch {

@@ -46,6 +46,13 @@ package struct IdentityFile: Sendable {
     logID = StoreID(high: store.clusterID, low: store.memberID)
     diskID = max(1, store.clusterID ^ store.memberID)
   }
+
+  /// Whether the directory was created as a single-member cluster. A cluster's ID is a hash of its initial members' IDs, so the
+  /// identity records this decision atomically. Release 0.1.0 had random IDs and no clusters.
+  var beganAsSingleMember: Bool {
+    store.clusterID == MemberID.ofCluster([store.memberID])
+      || logID == StoreID(high: store.clusterID, low: store.memberID)
+  }
 }
 
 // Bytes.

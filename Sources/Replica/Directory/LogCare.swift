@@ -82,7 +82,10 @@ package final class LogCare {
   package func look() -> LogFindings {
     var findings = LogFindings(applied: applied)
     do throws(WALError) {
-      findings.report = try WAL.inspect(device: ReadOnlyLogDevice(directory.logPath), options: options) { record in
+      let device = ReadOnlyLogDevice(directory.logPath)
+      var options = options
+      options.generationMin = try TermFile(device).generation
+      findings.report = try WAL.inspect(device: device, options: options) { record in
         guard case .entry(let index, let term, _) = record else { return }
         if findings.entries == 0 { findings.first = LogMark(index: index, term: term) }
         findings.entries += 1
@@ -97,9 +100,8 @@ package final class LogCare {
   /// Cuts a corrupt log where the damage is; entries behind it that the tree has not are lost. What is cut away stays
   /// in the log's directory under other names, which the report tells.
   package func cut() throws(RecoveryError) -> RecoveryReport {
-    // In a cluster, what is cut away was promised to others.
     if let damage = look().failure {
-      _ = try LogOpener(directory: directory.logPath, options: options).keepPromises(despite: .log(damage))
+      try LogOpener(directory: directory.logPath, options: options).prepareRepair(of: .log(damage))
     }
     var options = options
     options.repairs = true

@@ -38,8 +38,25 @@ extension LogOpener {
     return true
   }
 
+  /// Call before an operator's repair truncates the log, which may remove the newest segment.
+  func prepareRepair(of error: RecoveryError) throws(RecoveryError) {
+    do throws(WALError) {
+      let device = try device()
+      defer { device.shutdown() }
+      var file = try TermFile(device)
+      if file.exists, !file.hasHadPeers {
+        file.generation = 0
+        return try file.write(to: device)
+      }
+    } catch {
+      throw .log(error)
+    }
+    // In a cluster, the truncated entries were acknowledged to other members.
+    _ = try keepPromises(despite: error)
+  }
+
   /// Has the term file say what the log promised, before anything of the log goes. False where there is none.
-  func keepPromises(despite error: RecoveryError) throws(RecoveryError) -> Bool {
+  private func keepPromises(despite error: RecoveryError) throws(RecoveryError) -> Bool {
     do throws(WALError) {
       let device = try device()
       defer { device.shutdown() }

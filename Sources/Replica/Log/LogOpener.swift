@@ -35,6 +35,12 @@ package struct LogOpener: Sendable {
     package var handed: UInt64
     package var report: RecoveryReport
     package var termFile: TermFile
+
+    /// Without a term file, a log that has lost its newest segment looks complete. On a full disk the next start creates it.
+    package mutating func createTermFile() throws(RecoveryError) {
+      guard !termFile.exists else { return }
+      do { try termFile.write(to: log.device) } catch .noSpace {} catch { throw .log(error) }
+    }
   }
 
   package init(directory: String, options: WALOptions, makeDevice: LogDeviceMaker? = nil) {

@@ -20,6 +20,8 @@ package struct ClusterPlan: Sendable, Equatable {
   package var token = "etcd-cluster"
   /// All founders, this member among them. Empty: it is alone.
   package var founders: [Founder] = []
+  /// `--initial-cluster-state existing`.
+  package var joins = false
   /// Ids that others have given this member: it joins them.
   package var joined: StoreIdentity?
 

@@ -15,30 +15,45 @@ package struct Founding {
 
   private var diskID: UInt64 { directory.identityFile.diskID }
 
-  /// What the tree has; where it has no table yet, that is made. On a full disk what a lone server needs is known without.
-  package func members(_ database: Database) throws(RecoveryError) -> MemberTable {
+  /// The member table that the database has. A missing one is created, and `isNew` is true: the caller must checkpoint it
+  /// before the member takes part in a cluster.
+  package func members(_ database: Database) throws(RecoveryError) -> (table: MemberTable, isNew: Bool) {
     let found = try read(database)
     // Releases before the first cluster had no table, and no disk was said to be its own.
-    if found.diskID == diskID { return found }
+    if found.diskID == diskID { return (found, false) }
     guard found.diskID == 0 else {
       throw .badIdentity(
         path: directory.databasePath,
         why: "it belongs to another data directory: put the right one back, or restore a snapshot")
     }
-    var table = found == MemberTable() ? founded : found
+    var table = found == MemberTable() ? try initialTable() : found
     table.diskID = diskID
-    do throws(DatabaseError) {
-      try save(table, replacing: found, database)
-    } catch {
-      guard case .noSpace = error else { throw .database(error) }
+    do throws(DatabaseError) { try save(table, replacing: found, database) } catch {
+      guard tolerates(error) else { throw .database(error) }
     }
-    return table
+    return (table, true)
+  }
+
+  /// Makes a new table durable. False if the disk is full and the next start can derive the table from the identity again.
+  package func checkpoint(_ database: Database) throws(RecoveryError) -> Bool {
+    do throws(DatabaseError) { try database.checkpoint() } catch {
+      guard tolerates(error) else { throw .database(error) }
+      return false
+    }
+    return try read(database).diskID == diskID
+  }
+
+  /// A single member's existing data must stay readable on a full disk.
+  private func tolerates(_ error: DatabaseError) -> Bool {
+    guard case .noSpace = error else { return false }
+    return directory.identityFile.beganAsSingleMember
   }
 
   /// The table without all others: none of them ever comes back.
   package func leftAlone(_ table: MemberTable, _ database: Database) throws(RecoveryError) -> MemberTable {
     let id = directory.identity.memberID
     guard !table.config.isAlone(id) else { return table }
+    guard !table.records.isEmpty else { throw .neverJoined(path: directory.path) }
     var alone = table
     alone.removed = (table.removed + table.records.map(\.member.id)).filter { $0 != id }
     alone.records = table.records.filter { $0.member.id == id }
@@ -63,10 +78,20 @@ package struct Founding {
     if case .failure(let error as DatabaseError) = result { throw error }
   }
 
-  /// Who joins others knows nobody before it has their data.
-  private var founded: MemberTable {
+  /// The identity decides whether this is a single member. The flags only supply the other members, and must agree with it.
+  private func initialTable() throws(RecoveryError) -> MemberTable {
     let identity = directory.identity
-    if plan.joined != nil { return MemberTable() }
+    let joins = plan.joins || plan.joined != nil
+    if directory.identityFile.beganAsSingleMember {
+      // Flags of a cluster are ignored only once the directory may hold data.
+      guard directory.identityFile.parts.contains(.tree) || (plan.founders.count <= 1 && !joins) else {
+        throw .bootstrapInterrupted(path: directory.path)
+      }
+    } else if plan.founders.count <= 1 || plan.identity != identity || plan.joined != nil {
+      guard joins else { throw .bootstrapInterrupted(path: directory.path) }
+      // A joining member knows no members until it has installed a snapshot.
+      return MemberTable()
+    }
     return MemberTable(founding: plan, identity, diskID: diskID)
   }
 }

@@ -13,10 +13,10 @@ package struct MemberChange: Equatable, Sendable {
   }
 
   /// A learner gets a vote: nothing else of it changes, and nothing else is said of it.
-  var isPromotion: Bool { member.peerURLs.isEmpty }
+  package var isPromotion: Bool { member.peerURLs.isEmpty }
 
   /// Nil where the change has no such part: Raft makes some itself.
-  init?(_ change: ConfigChange) {
+  package init?(_ change: ConfigChange) {
     let context = change.context
     guard context.count >= ProposalName.size else { return nil }
     let member = context[ProposalName.size...].withUnsafeBytes { try? Member($0) }

@@ -149,7 +149,8 @@ extension MemberTable {
     let tree = try batch.openTree(MemberTable.treeName)
     let rows = rows
     let oldRows = old.rows
-    for row in rows where !oldRows.contains(where: { $0.name == row.name && $0.value == row.value }) {
+    // Unchanged rows too: after a start on a full disk the tree may not have `old`.
+    for row in rows {
       if mutant(.membersWithoutConfig), row.name == Row.config, !old.records.isEmpty { continue }
       try MemberTable.with(row.name, row.value) { (name, value) throws(DatabaseError) in
         try batch.put(tree, name, value)
