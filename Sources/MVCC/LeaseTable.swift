@@ -60,8 +60,11 @@ package struct LeaseTable {
   package mutating func checkpointed(_ id: Int64, remaining: Int64) { leases[id]?.remaining = remaining }
 
   /// Renews a lease: the TTL it has again, or nil if there is none to renew; and whether a checkpoint must be undone.
-  package mutating func renew(_ id: Int64, now_ns: UInt64) -> (ttl: Int64, hadCheckpoint: Bool)? {
-    guard var lease = leases[id], !lease.isRevoking, lease.expiry_ns > now_ns else { return nil }
+  /// A renewal that has waited for a quorum counts if it was received before the lease expired.
+  package mutating func renew(
+    _ id: Int64, received_ns: UInt64? = nil, now_ns: UInt64
+  ) -> (ttl: Int64, hadCheckpoint: Bool)? {
+    guard var lease = leases[id], !lease.isRevoking, lease.expiry_ns > received_ns ?? now_ns else { return nil }
     let hadCheckpoint = lease.remaining > 0
     lease.remaining = 0
     lease.expiry_ns = LeaseTable.time(after: lease.ttl, from: now_ns)
@@ -85,6 +88,9 @@ package struct LeaseTable {
     /// Those that expire first in front.
     package var ids: [Int64] { all.sorted { ($0.at_ns, $0.id) < ($1.at_ns, $1.id) }.map(\.id) }
   }
+
+  /// False if `expired` would find nothing.
+  package func mayHaveExpired(now_ns: UInt64) -> Bool { heap.first.map { $0.at_ns <= now_ns } ?? false }
 
   /// At most `most` leases that have run out and whose revocation is to be proposed now.
   package mutating func expired(now_ns: UInt64, most: Int) -> [Int64] {

@@ -56,7 +56,9 @@ extension KVServer {
     _ rpc: RPC, _ body: UnsafeRawBufferPointer, forPeer reply: ReplyAddress
   ) throws(StatusError) {
     switch rpc {
-    case .leaseKeepAlive: try askLeases(.keepAlive(leaseRequest("LeaseKeepAliveRequest", body).id, reply), reply)
+    case .leaseKeepAlive:
+      let id = try leaseRequest("LeaseKeepAliveRequest", body).id
+      try askLeases(.keepAlive(id, received_ns: monotonicNanoseconds(), reply), reply)
     case .leaseTimeToLive:
       let request = try leaseRequest("LeaseTimeToLiveRequest", body)
       try askLeases(.timeToLive(request.id, withKeys: request.keys, reply), reply)

@@ -2,6 +2,7 @@
 import NeedletailMVCC
 import NeedletailMessages
 import NeedletailReplica
+import NeedletailThreads
 
 extension KVServer {
   /// Chooses the id, where the client leaves it open, and raises the TTL to the least there is; then proposes.
@@ -40,7 +41,7 @@ extension KVServer {
   package func keepLeaseAlive(_ body: UnsafeRawBufferPointer, reply: ReplyAddress) throws(StatusError) {
     let id = try leaseRequest("LeaseKeepAliveRequest", body).id
     guard leads else { return try consensus.askLeader(.leaseKeepAlive, body, reply: reply) }
-    try askLeases(.keepAlive(id, reply), reply)
+    try askLeases(.keepAlive(id, received_ns: monotonicNanoseconds(), reply), reply)
   }
 
   package func leaseTimeToLive(_ body: UnsafeRawBufferPointer, reply: ReplyAddress) throws(StatusError) {

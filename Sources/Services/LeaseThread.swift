@@ -26,12 +26,14 @@ package struct LeaseOptions: Sendable {
 /// Sendable: the worker is made for it; the rest belongs to the thread.
 package final class LeaseThread: WorkerService, @unchecked Sendable {
   enum Message: Sendable {
-    case keepAlive(Int64, ReplyAddress)
+    case keepAlive(Int64, received_ns: UInt64, ReplyAddress)
     case timeToLive(Int64, withKeys: Bool, ReplyAddress)
     case list(ReplyAddress)
     case applied(LeaseEvent)
     case leads(term: UInt64?)
     case reload
+    /// The outcome of a ReadIndex request that began at `since_ns`, while this member led `term`.
+    case confirmation(term: UInt64, since_ns: UInt64, isConfirmed: Bool)
   }
 
   private static let checkpointsMax = 1_000
@@ -48,6 +50,7 @@ package final class LeaseThread: WorkerService, @unchecked Sendable {
   private var table = LeaseTable()
   /// The leader alone ends leases, by word of its own term. 0: a lone member's, which has not said its term yet.
   private var ledTerm: UInt64?
+  private var isConfirming = false
   /// Who wants to know all leases: answered together.
   private var listing: [ReplyAddress] = []
 
@@ -99,7 +102,7 @@ package final class LeaseThread: WorkerService, @unchecked Sendable {
     while true {
       let now = monotonicNanoseconds()
       if now >= tick_ns {
-        if ledTerm != nil { revokeExpired(now) }
+        if let ledTerm { checkExpiry(now, term: ledTerm) }
         tick_ns = now + options.tick_ms * 1_000_000
       }
       if now >= checkpoint_ns {
@@ -129,15 +132,18 @@ package final class LeaseThread: WorkerService, @unchecked Sendable {
   private func handle(_ message: Message, _ reader: ReaderHandle) {
     let now = monotonicNanoseconds()
     switch message {
-    case .keepAlive(let id, let reply) where ledTerm == nil: passOn(.leaseKeepAlive, LeaseRequest(id), reply)
+    case .keepAlive(let id, _, let reply) where ledTerm == nil: passOn(.leaseKeepAlive, LeaseRequest(id), reply)
     case .timeToLive(let id, let withKeys, let reply) where ledTerm == nil:
       passOn(.leaseTimeToLive, LeaseRequest(id, keys: withKeys), reply)
-    case .keepAlive(let id, let reply): keepAlive(id, now, reply, reader)
+    case .keepAlive(let id, let received_ns, let reply): keepAlive(id, received_ns: received_ns, now, reply, reader)
     case .timeToLive(let id, let withKeys, let reply): timeToLive(id, withKeys: withKeys, now, reply, reader)
     case .list(let reply): listing.append(reply)
     case .applied(let event): note(event, now)
     case .leads(let term): takeOver(term)
     case .reload: loadAnew()
+    case .confirmation(let term, let since_ns, let isConfirmed):
+      isConfirming = false
+      if isConfirmed, term == ledTerm { revokeExpired(since_ns) }
     }
   }
 
@@ -204,7 +210,9 @@ package final class LeaseThread: WorkerService, @unchecked Sendable {
   // no older than what the table was told.
 
   /// A lease that is gone, or is going, is answered with no time.
-  private func keepAlive(_ id: Int64, _ now: UInt64, _ reply: ReplyAddress, _ reader: ReaderHandle) {
+  private func keepAlive(
+    _ id: Int64, received_ns: UInt64, _ now: UInt64, _ reply: ReplyAddress, _ reader: ReaderHandle
+  ) {
     let view = reader.pin()
     defer { reader.unpin() }
     var answer = LeaseResponse()
@@ -215,7 +223,7 @@ package final class LeaseThread: WorkerService, @unchecked Sendable {
         if !table.contains(id) {
           // Its time begins when the table hears of it, which is no earlier than now.
           answer.ttl = record.ttl
-        } else if let (ttl, hadCheckpoint) = table.renew(id, now_ns: now) {
+        } else if let (ttl, hadCheckpoint) = table.renew(id, received_ns: received_ns, now_ns: now) {
           answer.ttl = ttl
           // After a restart it shall have all of its time again.
           if hadCheckpoint { propose([(id, 0)]) }
@@ -283,6 +291,19 @@ package final class LeaseThread: WorkerService, @unchecked Sendable {
   }
 
   // MARK: Proposals
+
+  /// Renewals wait for a quorum, so revocations must too. ReadIndex requests complete in order: when this one does, every
+  /// renewal that was received before it is ahead of it in the inbox.
+  private func checkExpiry(_ now: UInt64, term: UInt64) {
+    guard !isConfirming, table.mayHaveExpired(now_ns: now) else { return }
+    guard !status.reads.isOpen.load(ordering: .relaxed) else { return revokeExpired(now) }
+    isConfirming = true
+    let worker = worker
+    let mustWake = status.reads.join(now_ns: now) {
+      worker.post(.confirmation(term: term, since_ns: now, isConfirmed: $0))
+    }
+    if mustWake { consensus.wake() }
+  }
 
   private func revokeExpired(_ now: UInt64) {
     for id in table.expired(now_ns: now, most: options.revocationsPerTick) {

@@ -1,5 +1,5 @@
-// Questions to the leader whether reads may be answered, and up to which entry. Each is asked once: where no answer comes, a new
-// one takes its place, and an answer that comes late is nobody's.
+// Questions to the leader whether reads may be answered, and up to which entry. A request without a response is
+// retried. The earlier attempts stay valid, so a round trip may take longer than the retry interval.
 import NeedletailRaft
 
 struct ReadQuestions {
@@ -14,11 +14,14 @@ struct ReadQuestions {
   private let life: UInt64
   private var last: UInt64 = 0
   private var asked: [Question] = []
+  /// Earlier attempts, oldest first.
+  private var retried: [Question] = []
   /// May be granted when the entry is applied.
   private var confirmed: [(ticket: UInt64, index: UInt64)] = []
 
   /// How long an answer is waited for before the question is asked anew.
   private static let patience_ns: UInt64 = 500_000_000
+  private static let retriedMax = 64
 
   init(life: UInt64) { self.life = life }
 
@@ -41,18 +44,24 @@ struct ReadQuestions {
   /// The newest ticket that was asked for in vain, if there is one; the same.
   mutating func takeUnanswered() -> UInt64? {
     defer { asked.removeAll() }
+    retried = (retried + asked).suffix(ReadQuestions.retriedMax)
     return asked.last?.ticket
   }
+
+  mutating func removeAll() { (asked, retried, confirmed) = ([], [], []) }
 
   mutating func answered(_ read: ReadState) {
     guard read.context.count == 16 else { return }
     func number(_ from: Int) -> UInt64 {
       read.context[from..<from + 8].reversed().reduce(0) { $0 << 8 | UInt64($1) }
     }
-    guard number(0) == life || mutant(.readsOfFormerLife), let question = asked.last(where: { $0.number <= number(8) })
+    func isAnswered(_ question: Question) -> Bool { question.number <= number(8) }
+    guard number(0) == life || mutant(.readsOfFormerLife),
+      let question = asked.last(where: isAnswered) ?? retried.last(where: isAnswered)
     else { return }
     // It came after all that were asked before.
     asked.removeAll { $0.number <= question.number }
+    if !retried.isEmpty { retried.removeAll { $0.number <= question.number } }
     confirmed.append((question.ticket + (mutant(.grantsLaterTickets) ? 1 : 0), read.index))
   }
 

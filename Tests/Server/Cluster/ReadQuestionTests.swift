@@ -18,7 +18,7 @@ import Testing
     #expect(questions.takeGranted(applied: 20) == 2 && !questions.isWaiting)
   }
 
-  @Test func answersOfOthersAndLateOnesAreNobodys() {
+  @Test func aLateResponseConfirmsOnlyItsOwnTicket() {
     var questions = ReadQuestions(life: 1)
     var earlier = ReadQuestions(life: 2)
     let old = questions.ask(for: 1, now_ns: 0)
@@ -28,7 +28,7 @@ import Testing
     #expect(questions.takeOverdue(now_ns: 500_000_000) == 1)
     let new = questions.ask(for: 3, now_ns: 500_000_000)
     questions.answered(ReadState(index: 5, context: old))
-    #expect(questions.takeGranted(applied: 100) == nil, "the question was given up")
+    #expect(questions.takeGranted(applied: 100) == 1, "a retry does not invalidate the earlier attempt")
     questions.answered(ReadState(index: 6, context: new))
     #expect(questions.takeGranted(applied: 100) == 3)
   }
