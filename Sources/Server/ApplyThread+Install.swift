@@ -19,11 +19,18 @@ extension ApplyThread {
 
   /// False when the store failed for good, or the server stops before the new tree is durable.
   func run(_ job: Install) -> Bool {
+    let (users, show) = (status.users, applier.showUsers)
+    applier.showUsers = { table in
+      if table != users.table { users.isProvisional.store(true, ordering: .sequentiallyConsistent) }
+      show(table)
+    }
+    defer { applier.showUsers = show }
     do {
       if try replaceStore(by: job.path) {
         try showInstalled()
         guard try makeDurable() else { return false }
       }
+      users.isProvisional.store(false, ordering: .releasing)
       // What follows the next one gives back the old log, and the space of the tree that is not used.
       checkpoints.ask()
       job.done(try applier.applied())

@@ -1,4 +1,5 @@
 // Users and roles as all threads see them.
+import NeedletailMessages
 import NeedletailReplica
 import NeedletailThreads
 import Synchronization
@@ -10,10 +11,17 @@ package final class UserBoard: @unchecked Sendable {
   package let isEnabled = Atomic<Bool>(false)
   /// Rises with each table that is shown.
   package let version = Atomic<UInt64>(0)
+  /// The table may be missing or older than one enforced before the start: see `AuthRecovery`. The consensus thread clears it.
+  package let isRecovering = Atomic<Bool>(false)
+  /// The table came with a snapshot that is not durable yet, so a crash would bring the old one back. The apply thread writes.
+  package let isProvisional = Atomic<Bool>(false)
   private let monitor = Monitor()
   private var known = UserTable()
 
   package init() {}
+
+  /// While true, nothing that needs authorization is served. Read it before `isEnabled`, which is current once this is false.
+  package var isUntrusted: Bool { isRecovering.load(ordering: .acquiring) || isProvisional.load(ordering: .acquiring) }
 
   package var table: UserTable { monitor.locked { known } }
 
@@ -22,4 +30,9 @@ package final class UserBoard: @unchecked Sendable {
     version.wrappingAdd(1, ordering: .sequentiallyConsistent)
     isEnabled.store(table.isEnabled, ordering: .sequentiallyConsistent)
   }
+}
+
+extension StatusError {
+  package static let catchingUp = StatusError(
+    .unavailable, "needletail: this member is catching up with the cluster: retry, or use another endpoint")
 }

@@ -28,7 +28,7 @@ struct GRPCFrontend: Frontend {
 
   func beginBatch(_ calls: inout Calls) {
     http2.pointee.now_ns = calls.now_ns
-    http2.pointee.keepsTokens = calls.asksForUsers
+    http2.pointee.keepsTokens = calls.keepsTokens
   }
 
   func endBatch(_ calls: inout Calls) {

@@ -38,7 +38,7 @@ extension HTTPFrontend {
     let exchange = HTTPExchange(state.lastNumber, route, manner, head.body, startedAt_ns: calls.now_ns)
     state.exchange = exchange
     exchange.isPacked = head.isPacked && !exchange.reader.isComplete
-    if calls.asksForUsers { exchange.token = Array(head.authorization) }
+    if calls.keepsTokens { exchange.token = Array(head.authorization) }
     if head.expectsContinue, !exchange.reader.isComplete {
       connection.pointee.output.append("HTTP/1.1 100 Continue\r\n\r\n")
     }

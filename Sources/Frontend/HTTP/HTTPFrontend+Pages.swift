@@ -66,6 +66,7 @@ extension HTTPFrontend {
     if illness == nil, request.readsTheNewest, let failure {
       illness = failure == .noLeader ? "RAFT NO LEADER" : "RANGE ERROR:\(failure.message)"
     }
+    if illness == nil, calls.isAuthUntrusted { illness = StatusError.catchingUp.message }
     let status = calls.server.status
     if illness == nil {
       status.healthSuccesses.wrappingAdd(1, ordering: .relaxed)
@@ -86,7 +87,9 @@ extension HTTPFrontend {
     var lines = ""
     var isWell = true
     for check in checks where !excluded.contains(check.rawValue) {
-      if let failure = self.failure(&calls, of: check, failure) {
+      // A member that is catching up is alive: a failing /livez would get it killed during its snapshot transfer.
+      let isUnready = check == .serializableRead && calls.isAuthUntrusted && request.path.hasPrefix("/readyz")
+      if let failure = isUnready ? StatusError.catchingUp.message : self.failure(&calls, of: check, failure) {
         isWell = false
         lines += "[-]\(check.rawValue) failed: \(failure)\n"
       } else {

@@ -9,6 +9,8 @@ package struct LimitsInterceptor: Interceptor {
   package private(set) var writesInFlight = 0
   /// Set at each batch.
   package var isLearner = false
+  /// Set at each batch: see `UserBoard.isUntrusted`. Every RPC of every frontend passes this check.
+  package var isAuthUntrusted = false
 
   package init(writesMax: Int) { self.writesMax = writesMax }
 
@@ -17,7 +19,13 @@ package struct LimitsInterceptor: Interceptor {
     // Counted first: a refused write is finished, too.
     if call.rpc.isWrite { writesInFlight &+= 1 }
     if _slowPath(writesInFlight > writesMax) { throw StatusError.tooManyRequests }
-    if _slowPath(isLearner), !LimitsInterceptor.servesLearner(call) { throw StatusError.notForLearners }
+    if _slowPath(isLearner || isAuthUntrusted) { try admitRestricted(call) }
+  }
+
+  @inline(never)
+  private func admitRestricted(_ call: Call) throws(StatusError) {
+    if isLearner, !LimitsInterceptor.servesLearner(call) { throw StatusError.notForLearners }
+    if isAuthUntrusted, call.rpc.access != .nobody { throw StatusError.catchingUp }
   }
 
   /// What a learner knows may be old, and nobody counts on it yet.

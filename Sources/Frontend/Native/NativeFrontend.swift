@@ -150,7 +150,7 @@ struct NativeFrontend: Frontend {
   }
 
   private func mustWait(_ calls: inout Calls, _ connection: ConnectionPointer, _ frame: Frame) -> Bool {
-    if frame.header.rawMethod == Method.range.rawValue, let get = PlainGet(frame.body), !calls.asksForUsers {
+    if frame.header.rawMethod == Method.range.rawValue, let get = PlainGet(frame.body), !calls.keepsTokens {
       return !get.isSerializable && !calls.chain.limits.isLearner
     }
     guard let rpc = RPC(method: frame.header.rawMethod) else { return false }

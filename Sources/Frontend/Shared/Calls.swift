@@ -78,12 +78,24 @@ struct Calls {
   mutating func beginBatch() {
     now_ns = nt_nanoseconds()
     // Read once: what is decoded from here on was sent before.
-    asksFirst = !server.status.reads.isOpen.load(ordering: .relaxed)
-    asksForUsers = server.status.users.isEnabled.load(ordering: .relaxed)
+    asksFirst = !server.status.reads.isOpen.load(ordering: .acquiring)
+    loadAuthState()
     readsWait = asksFirst && !server.holdsLease
     chain.limits.isLearner = asksFirst && server.status.isLearner.load(ordering: .relaxed)
     chain.metrics.beginBatch(at: now_ns)
   }
+
+  @inline(__always)
+  mutating func loadAuthState() {
+    // The only voter has applied everything that was ever committed.
+    chain.limits.isAuthUntrusted = asksFirst && server.status.users.isUntrusted
+    asksForUsers = server.status.users.isEnabled.load(ordering: .relaxed)
+  }
+
+  var isAuthUntrusted: Bool { chain.limits.isAuthUntrusted }
+
+  /// A request that waits for the authentication state may need its token afterwards.
+  var keepsTokens: Bool { asksForUsers || isAuthUntrusted }
 
   mutating func endBatch() {
     unpin()

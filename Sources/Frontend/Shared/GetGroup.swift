@@ -67,7 +67,7 @@ struct GetGroup<Request> {
 
 extension Calls {
   /// Where users are asked for, any may have to wait: see `mustWait`.
-  var readyGets: ReadyGets { !readsWait ? .all : asksForUsers ? .none : .serializable }
+  var readyGets: ReadyGets { !readsWait ? .all : keepsTokens ? .none : .serializable }
 
   /// As `answer`, for a get of a group.
   @inline(__always)

@@ -18,7 +18,7 @@ struct WaitingCall {
   /// Beyond this its client is told that no answer came.
   var until_ns: UInt64
   /// Frames in the batch's bytes.
-  let start: Int
+  var start: Int
   var end: Int
   var memory = CallMemory()
 }
@@ -40,6 +40,19 @@ struct WaitingBatch {
   }
 
   mutating func free() { bytes.free() }
+
+  /// Releases the bytes of removed calls. It waits until they are half of all, so each byte is copied about once.
+  fileprivate mutating func compact() {
+    guard bytes.count > 0, 2 * calls.reduce(0, { $0 + $1.end - $1.start }) <= bytes.count else { return }
+    var kept = OutBuffer()
+    for i in calls.indices {
+      let start = kept.count
+      kept.append(frames(of: calls[i]))
+      (calls[i].start, calls[i].end) = (start, kept.count)
+    }
+    bytes.free()
+    bytes = kept
+  }
 }
 
 /// Those of one reactor.
@@ -48,6 +61,8 @@ struct WaitingCalls {
   private static let bytesMax = 64 << 20
   /// How often it is looked for those that have waited for too long.
   private static let look_ns: UInt64 = 50_000_000
+  /// Frames wait as one call, with the earlier deadline, only if their deadlines are this close.
+  private static let merge_ns: UInt64 = 1_000_000
 
   /// Of the ticket that was joined last.
   private var open = WaitingBatch()
@@ -85,17 +100,21 @@ struct WaitingCalls {
     _ connection: ConnectionPointer, _ frame: UnsafeRawBufferPointer, until_ns: UInt64, ticket: UInt64
   ) throws(StatusError) -> Bool {
     try begin(ticket, until_ns)
+    let start = open.bytes.count
     open.bytes.append(frame)
     byteCount += frame.count
     let last = open.calls.count - 1
+    // After an expiry, another connection's frames may lie between the last call's and this one.
     if last >= 0, open.calls[last].slot == connection.pointee.slot,
-      open.calls[last].generation == connection.pointee.generation, open.calls[last].stream == 0
+      open.calls[last].generation == connection.pointee.generation, open.calls[last].stream == 0,
+      open.calls[last].end == start,
+      max(open.calls[last].until_ns, until_ns) - min(open.calls[last].until_ns, until_ns) <= WaitingCalls.merge_ns
     {
       open.calls[last].end = open.bytes.count
       open.calls[last].until_ns = min(open.calls[last].until_ns, until_ns)
       return false
     }
-    append(connection, stream: 0, wantsLeader: false, until_ns: until_ns, end: open.bytes.count - frame.count)
+    append(connection, stream: 0, wantsLeader: false, until_ns: until_ns, end: start)
     open.calls[last + 1].end = open.bytes.count
     return true
   }
@@ -193,6 +212,7 @@ struct WaitingCalls {
     guard now_ns >= lookBy_ns, hasTickets else { return [] }
     lookBy_ns = now_ns + WaitingCalls.look_ns
     var expired: [(WaitingBatch, StatusError)] = []
+    var released = 0
     func look(_ batch: inout WaitingBatch) {
       let bytes = batch.bytes.bytes
       batch.calls.removeAll { call in
@@ -204,11 +224,23 @@ struct WaitingCalls {
         expired.append((one, isVain ? .noLeader : .timedOut))
         return true
       }
+      batch.compact()
+      released += bytes.count - batch.bytes.count
     }
     for at in closed.indices { look(&closed[at]) }
     look(&open)
+    for var batch in closed where batch.calls.isEmpty { batch.free() }
+    closed.removeAll { $0.calls.isEmpty }
     count -= expired.count
+    byteCount -= released
+    assert(countersMatch)
     return expired
+  }
+
+  private var countersMatch: Bool {
+    let all = closed + postponed + [open]
+    return count == all.reduce(0) { $0 + $1.calls.count } && byteCount == all.reduce(0) { $0 + $1.bytes.count }
+      && (count > 0 || byteCount == 0)
   }
 }
 
@@ -232,6 +264,8 @@ extension Calls {
   ) -> Bool {
     guard !chain.limits.isLearner else { return false }
     if server.mustBeNewest(rpc, body) { return true }
+    // A confirmed read implies a current authentication state.
+    if isAuthUntrusted { return rpc.access != .nobody }
     // Whoever is refused here may have got his token, or his rights, from another member a moment ago.
     return asksForUsers && (try? judge(rpc, body, connection, stream: stream)) == nil
   }
@@ -274,6 +308,7 @@ extension Calls {
   /// What is served from here on has its word. What was pinned before may be older than that.
   mutating func beginAsked() {
     unpin()
+    loadAuthState()
     readsWait = false
   }
 

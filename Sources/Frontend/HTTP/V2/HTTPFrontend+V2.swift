@@ -12,10 +12,9 @@ extension HTTPFrontend {
     _ calls: inout Calls, _ connection: ConnectionPointer, _ head: HTTPRequestHead, _ manner: HTTPManner
   ) {
     var manner = manner
-    // It has no users: nobody may use it while they are asked for.
-    if calls.asksForUsers {
+    if let (code, text) = v2Rejection(&calls) {
       if head.hasBody { manner.keepsAlive = false }
-      return answer(connection, manner, 401, "{\"message\":\"Insufficient credentials\"}", type: HTTPFrontend.json)
+      return answer(connection, manner, code, text, type: HTTPFrontend.json)
     }
     var isLarge = false
     if case .bytes(let count) = head.body { isLarge = count > textMax }
@@ -31,6 +30,14 @@ extension HTTPFrontend {
     if exchange.reader.isComplete { return serve(&calls, connection, exchange) }
     if head.expectsContinue { connection.pointee.output.append("HTTP/1.1 100 Continue\r\n\r\n") }
     connection.pointee.isUnfinished = true
+  }
+
+  /// The v2 API has no users, so it is served only while authentication is known to be disabled.
+  private func v2Rejection(_ calls: inout Calls) -> (code: Int, text: String)? {
+    if calls.isAuthUntrusted { return (503, "{\"message\":\(quoted([StatusError.catchingUp.message]))}") }
+    // Pinning reloads the setting: the request must not read data newer than it.
+    _ = calls.view()
+    return calls.asksForUsers ? (401, "{\"message\":\"Insufficient credentials\"}") : nil
   }
 
   /// Goes on with the request under way. Nil where it takes nothing more now.
@@ -67,6 +74,8 @@ extension HTTPFrontend {
 
   private mutating func serve(_ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: V2Exchange) {
     connection.pointee.isUnfinished = false
+    // Authentication may have been enabled while the body arrived, or while a quorum read waited.
+    if let (code, text) = v2Rejection(&calls) { return end(connection, exchange, code, text, type: HTTPFrontend.json) }
     var wrong: ArraySlice<UInt8> = []
     guard let path = V2Form.unescaped(exchange.path, wrong: &wrong) else {
       return end(connection, exchange, 400, "400 Bad Request", type: HTTPFrontend.plainText)

@@ -43,8 +43,6 @@ extension HTTPFrontend {
   private func changeMembers(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: V2Exchange, _ name: String
   ) throws(Refusal) {
-    // Users may have been turned on while the body came.
-    guard !calls.asksForUsers else { throw Refusal(code: 401, message: "Insufficient credentials") }
     let rpc: RPC = exchange.method == "POST" ? .memberAdd : exchange.method == "PUT" ? .memberUpdate : .memberRemove
     var message = OutBuffer.refusable
     defer { message.free() }
