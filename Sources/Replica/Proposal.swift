@@ -17,6 +17,8 @@ package struct Proposal {
   package var claim = 0
   /// When the log thread took it.
   package var since_ns: UInt64 = 0
+  /// Its client has stopped waiting, so it must not be proposed again after a leader change.
+  package var isAbandoned = false
 
   /// A new command. It is named when it gets its place among others.
   package static func make(
@@ -43,7 +45,7 @@ package struct Proposal {
   }
 
   private static func allocate(_ byteCount: Int, reply: ReplyAddress?) -> UnsafeMutablePointer<Proposal>? {
-    guard let memory = malloc(MemoryLayout<Proposal>.size + byteCount) else { return nil }
+    guard let memory = malloc(MemoryLayout<Proposal>.stride + byteCount) else { return nil }
     let proposal = memory.bindMemory(to: Proposal.self, capacity: 1)
     proposal.initialize(to: Proposal(next: nil, reply: reply, index: 0, term: 0, byteCount: byteCount))
     return proposal
@@ -51,7 +53,7 @@ package struct Proposal {
 }
 
 extension UnsafeMutablePointer where Pointee == Proposal {
-  package var payload: UnsafeMutableRawPointer { UnsafeMutableRawPointer(self) + MemoryLayout<Proposal>.size }
+  package var payload: UnsafeMutableRawPointer { UnsafeMutableRawPointer(self) + MemoryLayout<Proposal>.stride }
 
   package var bytes: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: payload, count: pointee.byteCount) }
 

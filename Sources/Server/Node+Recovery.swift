@@ -36,6 +36,16 @@ extension Node {
     var replayed: UInt64
     /// Entries that wait for room.
     var rest: ProposalList
+
+    /// Nil for the only voter: it has applied its whole log.
+    var authRecovery: AuthRecovery? {
+      guard !applier.members.config.isAlone(store.identity.memberID) else { return nil }
+      // The initial members of a cluster start at index 1, with data only if they were restored from a snapshot.
+      let hasState = opened.handed > 1 || store.database.durableWords[StoreWord.revision] > Store.firstRevision
+      return AuthRecovery(
+        opened.entries, handed: opened.handed, discarded: opened.termFile.promised.map(EntryID.init), hasState: hasState
+      )
+    }
   }
 
   /// Opens store and log, and replays what the tree lacks.

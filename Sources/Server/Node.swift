@@ -164,6 +164,7 @@ package final class Node: @unchecked Sendable {
     let consensus = consensus
     consensus.meet(
       options.peerListeners, options.peerSecurity, options.cluster, diskID: directory.identityFile.diskID)
+    if let recovery = recovered.authRecovery { consensus.awaitAuthState(recovery) }
     apply.reports = consensus.reports
     peerReplies.consensus = consensus
     let physicalCompactions = apply.physicalCompactions

@@ -55,6 +55,9 @@ package protocol Consensus: AnyObject, Sendable {
   /// Has the leader answer a call in this member's place. The same.
   func askLeader(_ rpc: RPC, _ request: UnsafeRawBufferPointer, reply: ReplyAddress) throws(StatusError)
 
+  /// Drops the requests that have not reached a log or the leader yet. Their responses still come, once. The same.
+  func abandon(_ notice: AbandonedCalls.Notice)
+
   /// Somebody has proposed, or waits to read: see `ReadGate`.
   func wake()
 }

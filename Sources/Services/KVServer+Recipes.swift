@@ -105,11 +105,12 @@ extension KVServer {
     recipes.post(.cancel(CallName(reply)))
   }
 
-  /// Nobody waits for the call's answer. What it changes it changes all the same; what it reads is not read any further.
+  /// Nobody waits for the call's answer. A read stops, and a write that still waits for a leader is dropped.
   package func stopReading(for reply: ReplyAddress) {
     let name = CallName(reply)
     reads.calls.cancel(name)
     hashes.calls.cancel(name)
+    if !status.reads.isOpen.load(ordering: .relaxed) { consensus.abandon(.call(reply)) }
   }
 
   /// The same for all calls of a connection.
@@ -117,6 +118,7 @@ extension KVServer {
     let connection = CallName(reply).connection
     reads.calls.connectionLost(connection)
     hashes.calls.connectionLost(connection)
+    if !status.reads.isOpen.load(ordering: .relaxed) { consensus.abandon(.connection(reply)) }
   }
 
   /// A connection with parked calls is gone: they are given up.

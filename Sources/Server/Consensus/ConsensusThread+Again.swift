@@ -8,8 +8,6 @@ import NeedletailRaft
 import NeedletailReplica
 
 extension ConsensusThread {
-  private static var postponedBytesMax: Int { 64 << 20 }
-
   /// `term`: of an entry that was committed.
   func proposeAgain(before term: UInt64) {
     var lost = waiting.takeAll(before: term)
@@ -17,7 +15,7 @@ extension ConsensusThread {
     var (again, over) = (ProposalList(), ProposalList())
     while let proposal = lost.removeFirst() {
       // Nobody waits for it any more, or it was judged by what was true then.
-      if proposal.pointee.reply == nil || proposal.isMemberChange {
+      if proposal.pointee.reply == nil || proposal.pointee.isAbandoned || proposal.isMemberChange {
         over.append(proposal)
       } else {
         again.append(proposal)
@@ -51,18 +49,37 @@ extension ConsensusThread {
   }
 
   /// A leader that hands over, or has too much under way, takes no proposals: those of others wait here, as its own do.
-  func postpone(_ message: Message) {
-    guard replica.leads(message.logTerm) else { return }
-    postponed.append(message)
-    let byteCount = postponed.reduce(0) { $1.entries.reduce($0) { $0 + $1.data.count } }
-    if byteCount > Self.postponedBytesMax { postponed.removeLast() }
+  func postpone(_ message: Message, since_ns: UInt64) {
+    if replica.leads(message.logTerm) { postponed.append(message, since_ns: since_ns) }
   }
 
-  func takePostponed() {
+  func takePostponed(_ now: UInt64) {
     guard !postponed.isEmpty else { return }
-    let messages = postponed
-    postponed = []
-    for message in messages { do { try replica.step(message) } catch { postpone(message) } }
+    for (message, since_ns) in postponed.takeAll() where since_ns + requestTimeout_ns > now {
+      do { try replica.step(message) } catch { postpone(message, since_ns: since_ns) }
+    }
+  }
+}
+
+/// Other members' proposals that the leader cannot take now. Beyond the limit they are dropped, and their clients time out.
+struct PostponedProposals {
+  private static let bytesMax = 64 << 20
+
+  private var messages: [(message: Message, since_ns: UInt64)] = []
+  private var byteCount = 0
+
+  var isEmpty: Bool { messages.isEmpty }
+
+  mutating func append(_ message: Message, since_ns: UInt64) {
+    let total = message.entries.reduce(byteCount) { $0 + $1.data.count }
+    guard total <= Self.bytesMax else { return }
+    messages.append((message, since_ns))
+    byteCount = total
+  }
+
+  mutating func takeAll() -> [(message: Message, since_ns: UInt64)] {
+    defer { self = PostponedProposals() }
+    return messages
   }
 }
 

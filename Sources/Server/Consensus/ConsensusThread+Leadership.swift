@@ -31,6 +31,16 @@ extension ConsensusThread {
     news.leads(term)
   }
 
+  /// Being the only voter is not being the leader. Reads need no confirmation once this member leads, and has applied
+  /// everything that a former voter may have acknowledged to a client.
+  func checkSoleLeadership() {
+    guard let last = soleVoterAfter, ledTerm != nil, replica.standing.applied >= last else { return }
+    soleVoterAfter = nil
+    endAuthRecovery()
+    status.reads.isOpen.store(true, ordering: .sequentiallyConsistent)
+    mustTurn = true
+  }
+
   /// Asks the best of the others to lead, until that is so.
   func resign(_ now: UInt64) {
     guard replica.standing.role == .leader, let heir = heir() else {

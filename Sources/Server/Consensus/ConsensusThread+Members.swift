@@ -9,6 +9,7 @@ struct MemberCall {
   var rpc: RPC
   var body: [UInt8]
   var reply: ReplyAddress
+  let since_ns: UInt64
   var due_ns: UInt64
   /// Of a transfer: who shall lead.
   var target: UInt64 = 0
@@ -29,7 +30,9 @@ extension ConsensusThread {
         sink.refuse(call.reply, .timedOut)
         continue
       }
-      guard replica.standing.leader != nobody, !replica.standing.isChangingMembers else { return }
+      guard replica.standing.leader != nobody, !replica.standing.isChangingMembers, !awaitsLiveness(call, now) else {
+        return
+      }
       memberCalls.removeFirst()
       do throws(StatusError) {
         if replica.standing.role == .leader {
@@ -45,15 +48,27 @@ extension ConsensusThread {
     }
   }
 
-  private func rules(_ now: UInt64) -> MemberRules {
-    MemberRules(
-      table: status.members.table,
-      connected: network?.connected(for_ns: Self.health_ns, now_ns: now) ?? [identity.memberID],
+  /// A hung member's connections stay open for seconds, so only a message received after the request shows that a member is
+  /// live. Members respond to each heartbeat; a silent one is given an election timeout.
+  private func awaitsLiveness(_ call: MemberCall, _ now: UInt64) -> Bool {
+    guard let network, options.checksReconfiguration, replica.standing.role == .leader,
+      [.memberAdd, .memberRemove, .memberPromote].contains(call.rpc),
+      now < call.since_ns + options.election_ms * 1_000_000
+    else { return false }
+    return network.live(since_ns: call.since_ns) != network.connected(for_ns: 0, now_ns: now)
+  }
+
+  private func rules(for call: MemberCall, _ now: UInt64) -> MemberRules {
+    let live = network?.live(since_ns: call.since_ns) ?? [identity.memberID]
+    return MemberRules(
+      table: status.members.table, live: live,
+      stable: live.intersection(network?.connected(for_ns: Self.health_ns, now_ns: now) ?? live),
       progress: replica.raft.progress, leader: identity.memberID, learnersMax: options.learnersMax,
       isStrict: options.checksReconfiguration)
   }
 
   private func begin(_ call: MemberCall, _ now: UInt64) throws(StatusError) {
+    let rules = rules(for: call, now)
     var member = Member()
     switch call.rpc {
     case .memberAdd:
@@ -63,16 +78,16 @@ extension ConsensusThread {
       }
       member.peerURLs = request.peerURLs
       member.isLearner = request.isLearner
-      member.id = rules(now).unusedID(request.peerURLs, now_s: time(nil))
-      try rules(now).checkAdding(member)
+      member.id = rules.unusedID(request.peerURLs, now_s: time(nil))
+      try rules.checkAdding(member)
       try propose(member, request.isLearner ? .addLearner : .addVoter, call, now)
     case .memberRemove:
       member.id = try parsed(call) { try MemberUpdateRequest($0) }.id
-      try rules(now).checkRemoving(member.id)
+      try rules.checkRemoving(member.id)
       try propose(member, .remove, call, now)
     case .memberPromote:
       member.id = try parsed(call) { try MemberUpdateRequest($0) }.id
-      try rules(now).checkPromoting(member.id)
+      try rules.checkPromoting(member.id)
       try propose(member, .addVoter, call, now)
     case .memberUpdate:
       let request = try parsed(call) { try MemberUpdateRequest($0) }
@@ -81,7 +96,7 @@ extension ConsensusThread {
         throw StatusError.badMemberURLs
       }
       (member.id, member.peerURLs) = (request.id, request.peerURLs)
-      try rules(now).checkURLs(of: member)
+      try rules.checkURLs(of: member)
       try propose(member, .update, call, now)
     case .moveLeader: try move(call)
     default: throw StatusError(.internal, "needletail: \(call.rpc.name) changes no membership")
@@ -122,24 +137,35 @@ extension ConsensusThread {
   func membersChanged() {
     let table = status.members.table
     showPeers(table)
+    answerRemovals(of: table.removed)
     noteMembers(table)
-    answerRemovals(table)
-    guard table.removed.contains(identity.memberID) else { return }
-    news.isExpelled("the member has been permanently removed from the cluster")
   }
 
-  /// Removing the leader, or this member, ends the connection that the leader's answer would come by. The table shows
-  /// that it was done.
-  private func answerRemovals(_ table: MemberTable) {
+  func log(_ change: ConfigChange) {
+    for one in change.changes where one.node != nobody {
+      let what =
+        switch one.kind {
+        case .addVoter: MemberChange(change)?.isPromotion == true ? "promoted member" : "added member"
+        case .addLearner: "added learner member"
+        case .remove: "removed member"
+        case .update: "updated member"
+        }
+      logger.info("\(what)", metadata: ["member-id": "\(String(one.node, radix: 16))"])
+    }
+  }
+
+  /// Removing the leader, or this member, ends the connection that the leader's answer would come by.
+  /// `removed` shows that it was done.
+  func answerRemovals(of removed: [UInt64]) {
     for (number, call) in asked where call.rpc == .memberRemove {
-      guard let id = call.body.withUnsafeBytes({ try? MemberUpdateRequest($0).id }), table.removed.contains(id),
+      guard let id = call.body.withUnsafeBytes({ try? MemberUpdateRequest($0).id }), removed.contains(id),
         id == call.asked || id == identity.memberID
       else { continue }
       asked[number] = nil
       var answer = MemberResponse()
       answer.header = ResponseHeader(
         clusterID: identity.clusterID, memberID: identity.memberID, raftTerm: replica.standing.term)
-      answer.members = table.members
+      answer.members = status.members.table.members.filter { $0.id != id }
       sink.answer(call.reply, answer)
     }
   }
@@ -147,8 +173,17 @@ extension ConsensusThread {
   func noteMembers(_ table: MemberTable) {
     let isAlone = table.config.isAlone(identity.memberID)
     status.isLearner.store(table.config.learners.contains(identity.memberID), ordering: .relaxed)
-    status.reads.isOpen.store(isAlone, ordering: .sequentiallyConsistent)
     hasOthers = !isAlone || !table.config.learners.isEmpty
+    if !isAlone {
+      soleVoterAfter = nil
+      status.reads.isOpen.store(false, ordering: .sequentiallyConsistent)
+    } else if !status.reads.isOpen.load(ordering: .relaxed) {
+      soleVoterAfter = replica.standing.lastIndex
+    }
+    // No other member can win an election, so there is no reason to wait for the timeout.
+    if isAlone, replica.standing.role != .leader, replica.raft.isPromotable { try? replica.campaign() }
+    guard table.removed.contains(identity.memberID) else { return }
+    news.isExpelled("the member has been permanently removed from the cluster")
   }
 
   /// Before `start`: where others reach this member, and what it says of itself.

@@ -27,7 +27,7 @@ struct AskedCall {
 extension ConsensusThread {
   private static var askedMax: Int { 16_384 }
 
-  private func due_ns(_ now: UInt64) -> UInt64 { now + UInt64(options.requestTimeout_ms) * 1_000_000 }
+  private func due_ns(_ now: UInt64) -> UInt64 { now + requestTimeout_ns }
 
   func take(_ letter: Mail, _ now: UInt64) {
     switch letter {
@@ -35,7 +35,7 @@ extension ConsensusThread {
       sink.refuse(reply, MemberRules.notLeader)
     case .change(let rpc, let body, let reply):
       guard memberCalls.count < 16 else { return sink.refuse(reply, .tooManyRequests) }
-      memberCalls.append(MemberCall(rpc: rpc, body: body, reply: reply, due_ns: due_ns(now)))
+      memberCalls.append(MemberCall(rpc: rpc, body: body, reply: reply, since_ns: now, due_ns: due_ns(now)))
     case .ask(let rpc, let body, let reply, let member):
       guard asked.count + unasked.count < Self.askedMax else { return sink.refuse(reply, .tooManyRequests) }
       unasked.append(AskedCall(rpc, body, reply, member: member, due_ns: due_ns(now)))
@@ -43,13 +43,16 @@ extension ConsensusThread {
       network?.answer(PeerReplies.call(address), status: status, body)
     case .fetched(let snapshot): beginInstall(snapshot)
     case .installed(let applied): installed = applied
+    case .abandoned(let notice): abandoned.add(notice)
     }
   }
 
   func take(_ events: [PeerEvent], _ now: UInt64) {
     for event in events {
       switch event {
-      case .message(let message): step(message)
+      case .message(let message):
+        step(message, now)
+        if authRecovery != nil { noteLeaderCommit(in: message) }
       case .call(let address, let method, let body): serve(address, method, body, now)
       case .answer(let number, let status, let body):
         guard let call = asked.removeValue(forKey: number) else { continue }
@@ -59,20 +62,23 @@ extension ConsensusThread {
         // It may have got the snapshot that it was sent to fetch.
         if replica.raft.progress[peer]?.state == .snapshot { replica.reportSnapshot(peer, isSent: true) }
       case .refused(let refusal, _):
-        if refusal.code == .removed { news.isExpelled(refusal.text) }
+        if refusal.code == .removed {
+          answerRemovals(of: [identity.memberID])
+          news.isExpelled(refusal.text)
+        }
         if refusal.code == .wiped || refusal.code == .copied { latch.fail(refusal.text) }
       }
     }
   }
 
-  private func step(_ message: Message) {
+  private func step(_ message: Message, _ now: UInt64) {
     // It only says that there is one: the follower fetches it.
     guard message.type != .snapshot else {
       if let index = message.snapshot?.index, index > replica.standing.committed { news.isBehind(message.from) }
       return
     }
     do throws(RaftError) { try replica.step(message) } catch {
-      if case .proposalDropped = error, message.type == .propose { return postpone(message) }
+      if case .proposalDropped = error, message.type == .propose { return postpone(message, since_ns: now) }
       // A leader names no commit beyond what this member has acknowledged.
       if message.type == .heartbeat, message.commit > replica.standing.lastIndex,
         status.members.table[message.from] != nil
@@ -165,7 +171,7 @@ extension ConsensusThread {
   private func answerHere(_ rpc: RPC, _ body: ArraySlice<UInt8>, _ reply: ReplyAddress, _ now: UInt64) {
     switch rpc {
     case .memberAdd, .memberRemove, .memberPromote, .memberUpdate:
-      memberCalls.append(MemberCall(rpc: rpc, body: Array(body), reply: reply, due_ns: due_ns(now)))
+      memberCalls.append(MemberCall(rpc: rpc, body: Array(body), reply: reply, since_ns: now, due_ns: due_ns(now)))
       mustTurn = true
     default:
       guard let server else { return sink.refuse(reply, .stopped) }

@@ -16,10 +16,42 @@ extension ConsensusThread {
       proposal.pointee.since_ns = now
       next = proposal.pointee.next
     }
+    dropExpired(now)
     held.append(new)
     guard !held.isEmpty else { return }
     if isFull { return refuse(&held, .noSpace) }
     while !held.isEmpty, replica.standing.leader != nobody { guard proposeBatch() else { return } }
+  }
+
+  var requestTimeout_ns: UInt64 { UInt64(options.requestTimeout_ms) * 1_000_000 }
+
+  /// A write that has timed out before it reached a log is never proposed: it could overwrite its client's later writes.
+  private func dropExpired(_ now: UInt64) {
+    guard let oldest = held.first?.pointee.since_ns, oldest + requestTimeout_ns <= now else { return }
+    var expired = ProposalList()
+    while let first = held.first, first.pointee.since_ns + requestTimeout_ns <= now, let taken = held.removeFirst() {
+      expired.append(taken)
+    }
+    refuse(&expired, unknownOutcome(since_ns: oldest, now))
+  }
+
+  /// The same for writes whose clients have set a shorter deadline, or have disconnected.
+  func dropAbandoned() {
+    defer { abandoned = AbandonedCalls() }
+    var (kept, dropped) = (ProposalList(), ProposalList())
+    while let proposal = held.removeFirst() {
+      if abandoned.contains(proposal.pointee.reply) { dropped.append(proposal) } else { kept.append(proposal) }
+    }
+    held = kept
+    refuse(&dropped, .cancelled)
+    waiting.forEach { _, proposal in
+      if abandoned.contains(proposal.pointee.reply) { proposal.pointee.isAbandoned = true }
+      return true
+    }
+    for call in memberCalls where abandoned.contains(call.reply) { sink.refuse(call.reply, .cancelled) }
+    memberCalls.removeAll { abandoned.contains($0.reply) }
+    for call in unasked where abandoned.contains(call.reply) { sink.refuse(call.reply, .cancelled) }
+    unasked.removeAll { abandoned.contains($0.reply) }
   }
 
   /// False where Raft takes none now.
@@ -107,10 +139,7 @@ extension ConsensusThread {
   /// Tells those who have waited for too long. What was given to another member may never come back, nor what another leader's
   /// entry took the place of; what is in the own log and waits for its turn will.
   func expire(_ now: UInt64) {
-    let limit_ns = UInt64(options.requestTimeout_ms) * 1_000_000
-    if let oldest = held.first, oldest.pointee.since_ns + limit_ns <= now {
-      timeout.answerOverdue(in: held, unknownOutcome(since_ns: oldest.pointee.since_ns, now))
-    }
+    let limit_ns = requestTimeout_ns
     status.reads.expire(since_ns: now - min(now, limit_ns))
     var lost: [UInt64] = []
     let handed = replica.lastHanded

@@ -10,7 +10,7 @@ extension ConsensusThread {
   func ask(_ now: UInt64) {
     guard !status.reads.isOpen.load(ordering: .relaxed) else {
       // Those who came before this member was alone.
-      if status.reads.isWanted { grantAll() }
+      if status.reads.isWanted || questions.isWaiting { grantAll() }
       return
     }
     // A new leader knows nothing of what its predecessor was asked.
@@ -39,11 +39,15 @@ extension ConsensusThread {
   }
 
   private func grantAll() {
+    questions.removeAll()
     for reactor in status.reads.grant(status.reads.close(), reactors: reactors) { sink.deliver(.wakeUp, to: reactor) }
   }
 
   func grant(_ applied: UInt64) {
-    guard let ticket = questions.takeGranted(applied: applied) else { return }
+    // Until a new tree is durable, the reactors may have to reject the requests that this would release.
+    guard !replica.isInstalling, let ticket = questions.takeGranted(applied: applied) else { return }
+    // This member has now applied everything that was committed before it started.
+    if authRecovery != nil { endAuthRecovery() }
     for reactor in status.reads.grant(ticket, reactors: reactors) { sink.deliver(.wakeUp, to: reactor) }
   }
 }

@@ -70,6 +70,7 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
     case fetched(FetchedSnapshot)
     /// The apply thread has ended an install, and its tree holds all up to this entry.
     case installed(EntryID)
+    case abandoned(AbandonedCalls.Notice)
   }
 
   let options: ConsensusOptions
@@ -104,7 +105,12 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
   /// Nobody leads, or too much is under way.
   @exclusivity(unchecked) var held = ProposalList()
   /// Other members' proposals that this leader can't take now.
-  @exclusivity(unchecked) var postponed: [Message] = []
+  @exclusivity(unchecked) var postponed = PostponedProposals()
+  @exclusivity(unchecked) var abandoned = AbandonedCalls()
+  /// Nil once the authentication state can be trusted.
+  @exclusivity(unchecked) var authRecovery: AuthRecovery?
+  /// For a member that has become the only voter: the last entry that the former voters may have committed.
+  @exclusivity(unchecked) var soleVoterAfter: UInt64?
   /// Of the last entry that was handed on.
   @exclusivity(unchecked) var handedTerm: UInt64 = 0
   @exclusivity(unchecked) var waiting = WaitingProposals()
@@ -230,6 +236,11 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
     try post(.ask(rpc, request, reply, member: member))
   }
 
+  package func abandon(_ notice: AbandonedCalls.Notice) {
+    // Best effort: the request timeout drops the proposal in any case.
+    try? post(.abandoned(notice))
+  }
+
   /// An answer to another member's call.
   package func answered(_ address: ReplyAddress, status: UInt32, _ body: [UInt8]) {
     deliver(.answered(address, status: status, body))
@@ -294,8 +305,6 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
   private func run() {
     tick_ns = bootNanoseconds()
     noteMembers(status.members.table)
-    // Nobody else can: then it need not wait for an election's time.
-    if replica.raft.isPromotable, replica.raft.config.voters.all.count == 1 { try? replica.campaign() }
     mustTurn = true
     while true {
       let ready = poller.wait(atMost_ms: sleep_ms)
@@ -319,7 +328,7 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
     if status.isStopping.load(ordering: .relaxed) { return waiting.isEmpty || isFull ? 0 : 10 }
     let isQuiet = waiting.isEmpty && held.isEmpty && memberCalls.isEmpty && asked.isEmpty && unasked.isEmpty
     var most: Int32 = isFull ? Int32(clamping: options.fullRetry_ms) : isQuiet ? -1 : 500
-    if hasOthers || network?.links.isEmpty == false {
+    if hasOthers || soleVoterAfter != nil || network?.links.isEmpty == false {
       let next_ns = tick_ns + options.heartbeat_ms * 1_000_000
       let now = bootNanoseconds()
       let due = next_ns <= now ? 0 : Int32(clamping: (next_ns - now) / 1_000_000 + 1)
@@ -347,12 +356,15 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
     changeMembers(now)
     // Behind all that makes calls: one that is left would wait for the next heartbeat.
     askOthers(now)
-    takePostponed()
+    takePostponed(now)
+    if !abandoned.isEmpty { dropAbandoned() }
     propose(new, now)
     ask(now)
     if isResigning.load(ordering: .relaxed) { resign(now) }
     try drive(now)
     lead(now)
+    if authRecovery != nil { checkAuthRecovery() }
+    if soleVoterAfter != nil { checkSoleLeadership() }
     mindDisk(now)
     expire(now)
     offerSnapshots(now)
@@ -377,22 +389,26 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
   private func tick() {
     guard skipPause() else { return }
     tick_ns += options.heartbeat_ms * 1_000_000
-    if hasOthers || replica.standing.leader == nobody { replica.tick() }
+    if hasOthers || replica.standing.role != .leader { replica.tick() }
   }
 
   private func takeReports() throws(ReplicaError) {
     let (applied, changes) = reports.take()
     do throws(RaftError) { try replica.applied(to: applied, changes: changes) } catch { throw .raft(error) }
-    if !changes.isEmpty { membersChanged() }
+    if !changes.isEmpty {
+      for case (_, let change?) in changes { log(change) }
+      membersChanged()
+    }
     grant(applied)
   }
 
   /// Has the apply thread wake this one where something here waits for it.
   private func awaitReports() {
-    var index = questions.awaitedIndex
+    var index = replica.isInstalling ? nil : questions.awaitedIndex
     let handed = replica.lastHanded
     let isStuck =
       !held.isEmpty || replica.standing.committed > handed || (replica.standing.role == .leader && ledTerm == nil)
+      || authRecovery != nil || soleVoterAfter != nil
     if isStuck, handed > replica.standing.applied { index = min(index ?? .max, handed) }
     reports.await(index)
     if let index, status.applied.load(ordering: .sequentiallyConsistent) >= index { mustTurn = true }
@@ -437,11 +453,11 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
 
   /// Whether a stop may go on: nothing of this member's is under way, and somebody else leads, if there is anybody.
   private func hasFinished() -> Bool {
-    guard hasOthers else { return isIdle }
     let now = monotonicNanoseconds()
     if stopBy_ns == .max {
-      stopBy_ns = now + options.election_ms * 1_000_000
-      isResigning.store(true, ordering: .relaxed)
+      // A single member waits only for its disk, and for as long as its clients do.
+      stopBy_ns = now + (hasOthers ? options.election_ms : UInt64(options.requestTimeout_ms)) * 1_000_000
+      isResigning.store(hasOthers, ordering: .relaxed)
       mustTurn = true
       return false
     }

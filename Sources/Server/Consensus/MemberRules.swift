@@ -5,8 +5,10 @@ import NeedletailReplica
 
 struct MemberRules {
   let table: MemberTable
-  /// Members, the leader among them, that have been connected for a while.
-  let connected: Set<UInt64>
+  /// Members, the leader among them, that have been heard from since the request arrived.
+  let live: Set<UInt64>
+  /// The live members that have also been connected for a while.
+  let stable: Set<UInt64>
   /// How far each has come with the log.
   let progress: ProgressMap
   let leader: UInt64
@@ -53,7 +55,7 @@ struct MemberRules {
     let all = voters.count + 1
     // One that is added to one is not there yet, and the first can't wait for it.
     guard started >= all / 2 + 1 || (started == 1 && all == 2) else { throw StatusError.notEnoughStarted }
-    guard voters.count == 1 || connected.intersection(voters).count >= all / 2 + 1 else { throw MemberRules.unhealthy }
+    guard voters.count == 1 || stable.intersection(voters).count >= all / 2 + 1 else { throw MemberRules.unhealthy }
   }
 
   func checkRemoving(_ id: UInt64) throws(StatusError) {
@@ -63,9 +65,9 @@ struct MemberRules {
     guard isStrict else { return }
     let rest = voters.filter { $0 != id }
     guard rest.count(where: isStarted) >= rest.count / 2 + 1 else { throw StatusError.notEnoughStarted }
-    // One that is away takes nothing with it.
-    guard connected.contains(id) || id == leader else { return }
-    guard connected.intersection(rest).count >= rest.count / 2 + 1 else { throw MemberRules.unhealthy }
+    // Removing a member that is down costs no vote, so it need not wait for the others to be stable.
+    let counted = live.contains(id) ? stable : live
+    guard counted.intersection(rest).count >= rest.count / 2 + 1 else { throw MemberRules.unhealthy }
   }
 
   func checkPromoting(_ id: UInt64) throws(StatusError) {
@@ -74,7 +76,10 @@ struct MemberRules {
     let (mine, its) = (progress[leader]?.match ?? 0, progress[id]?.match ?? 0)
     guard its > 0, its >= mine / 10 * 9 else { throw MemberRules.learnerNotReady }
     guard isStrict else { return }
-    let started = voters.count(where: isStarted) + (isStarted(id) ? 1 : 0)
-    guard started >= (voters.count + 1) / 2 + 1 else { throw StatusError.notEnoughStarted }
+    // In an idle cluster, a learner that is down still matches the leader's log.
+    guard live.contains(id) else { throw MemberRules.learnerNotReady }
+    let all = voters + [id]
+    guard all.count(where: isStarted) >= all.count / 2 + 1 else { throw StatusError.notEnoughStarted }
+    guard live.intersection(all).count >= all.count / 2 + 1 else { throw MemberRules.unhealthy }
   }
 }

@@ -1,5 +1,5 @@
-// etcd's answer to a write whose outcome is not known in time: "request timed out". It is made durable and applied all
-// the same, as soon as that is possible.
+// etcd's answer to a write whose outcome is not known in time: "request timed out". A write that has reached a log may
+// still be applied.
 import NeedletailMessages
 import NeedletailReplica
 import NeedletailServices
@@ -19,12 +19,12 @@ struct RequestTimeout: Sendable {
 
   /// Answers everybody in the list who has waited for too long. Nobody waits for those proposals any more: an answer
   /// comes once.
-  func answerOverdue(in list: ProposalList, _ error: StatusError = .timedOut) {
+  func answerOverdue(in list: ProposalList) {
     let now = monotonicNanoseconds()
     var next = list.first
     // In the order in which they came.
     while let proposal = next, proposal.pointee.since_ns + limit_ns <= now {
-      answer(proposal, error)
+      answer(proposal)
       next = proposal.pointee.next
     }
   }

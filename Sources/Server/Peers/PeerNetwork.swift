@@ -104,6 +104,11 @@ final class PeerNetwork {
       for line in links[id]?.lines ?? [] { if let socket = line.socket { end(socket) } }
       links[id] = nil
     }
+    // A removed member that is behind never gets the entry. It redials, and the handshake tells it.
+    for socket in sockets.values where !socket.isDialled && socket.phase == .open && table.removed.contains(socket.peer)
+    {
+      end(socket)
+    }
   }
 
   /// False: the message is lost.
@@ -136,6 +141,12 @@ final class PeerNetwork {
       found.insert(id)
     }
     return found
+  }
+
+  /// Members, this one among them, that are connected and have sent something after that time.
+  func live(since_ns: UInt64) -> Set<UInt64> {
+    let heard = sockets.values.filter { $0.phase == .open && $0.heard_ns > since_ns }.map(\.peer)
+    return Set(heard.filter { links[$0]?.activeSince_ns ?? 0 != 0 } + [identity.memberID])
   }
 
   // MARK: Turns

@@ -48,15 +48,22 @@ import Testing
     return MemberRecord(member)
   }
 
-  private func rules(_ records: [MemberRecord], connected: Set<UInt64>) -> MemberRules {
+  private func rules(_ records: [MemberRecord], connected: Set<UInt64>, reconnected: Set<UInt64> = []) -> MemberRules {
     MemberRules(
-      table: MemberTable(founders: records), connected: connected, progress: ProgressMap(), leader: 1, learnersMax: 1,
-      isStrict: true)
+      table: MemberTable(founders: records), live: connected.union(reconnected), stable: connected,
+      progress: ProgressMap(), leader: 1, learnersMax: 1, isStrict: true)
   }
 
   private func refusal(_ body: () throws(StatusError) -> Void) -> String? {
     do throws(StatusError) { try body() } catch { return error.message }
     return nil
+  }
+
+  @Test func aRemovalLeavesAQuorumOfLiveMembers() {
+    let rules = rules([member(1), member(2), member(3)], connected: [1], reconnected: [2])
+    #expect(refusal { () throws(StatusError) in try rules.checkRemoving(2) } == MemberRules.unhealthy.message)
+    #expect(refusal { () throws(StatusError) in try rules.checkRemoving(1) } == MemberRules.unhealthy.message)
+    #expect(refusal { () throws(StatusError) in try rules.checkRemoving(3) } == nil)
   }
 
   /// What would cost the majority is refused, in etcd's words.
