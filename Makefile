@@ -128,8 +128,8 @@ test-released: build build-tests ## Compatibility with the data, interfaces and 
 	Tests/Released/0.2.0/check.py .build-test/programs
 	.ci/api .build-consumer/debug
 
-# The previous release takes minutes to build, and only one test module runs it.
-test-end-to-end: $(if $(SCRIPTS),$(if $(findstring test_mixed_versions,$(SCRIPTS)),build-released),build-released)
+# The previous release takes minutes to build, and only these tests run it.
+test-end-to-end: $(if $(SCRIPTS),$(if $(filter safety test_mixed_versions test_old_directories,$(SCRIPTS)),build-released),build-released)
 test-end-to-end: build build-tests ## The binaries end to end, with pytest (SCRIPTS="names": those tests; JOBS=n: workers)
 	$(PYTHON) -m pytest Tests/EndToEnd -v --numprocesses=$(JOBS) --programs=$(PRODUCTS) --tools=.build-test/release \
 	  --scripts='$(SCRIPTS)'
