@@ -50,10 +50,14 @@ package final class AtomicFile {
 
   /// Whether somebody has this file open as a database, under whatever name: it may be what is being copied.
   private static func isInUse(_ path: String) -> Bool {
-    let descriptor = Glibc.open(path, O_RDONLY | O_CLOEXEC)
-    guard descriptor >= 0 else { return false }
-    defer { Glibc.close(descriptor) }
-    return flock(descriptor, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK
+    do {
+      // A plain `flock` would outlive this call in a child that another thread forks meanwhile.
+      try FileLock.acquire(path, .exclusive, access: O_RDONLY).release()
+      return false
+    } catch {
+      if case .busy = error { return true }
+      return false
+    }
   }
 
   package func write(_ bytes: UnsafeRawBufferPointer) throws(SnapshotError) {

@@ -24,7 +24,7 @@ import Testing
   @Test func aThousandAtOnce() throws {
     var files = rlimit()
     #expect(getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &files) == 0)
-    files.rlim_cur = min(files.rlim_max, max(files.rlim_cur, 2000))
+    files.rlim_cur = min(files.rlim_max, max(files.rlim_cur, 4000))
     #expect(setrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &files) == 0)
     let directory = try TemporaryDirectory()
     let paths = (0..<1000).map { directory.file("db\($0)") }

@@ -16,6 +16,8 @@ enum OpenDatabases {
   static func add(_ database: Database) {
     _ = registration
     all.withLock {
+      // In a forked child these belong to the parent. `remove` skips them, so they may have been freed.
+      if !home.isHere { $0.removeAll() }
       home = database.home
       $0[ObjectIdentifier(database)] = Unmanaged.passUnretained(database)
     }

@@ -15,6 +15,7 @@ struct Embedding {
     ("fork-then-close", forkThenClose),
     ("fork-then-kill", forkThenKill),
     ("fork-child-closes", forkChildCloses),
+    ("fork-child-reopens", forkChildReopens),
     ("fork-during-open", forkDuringOpen),
     ("replacing-during-open", replacingDuringOpen),
     ("reading-beside-an-update", readingBesideAnUpdate),

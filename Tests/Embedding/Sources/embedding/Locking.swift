@@ -54,6 +54,24 @@ func forkChildCloses(_ folder: String, _ checks: Checks) throws {
   database?.close()
 }
 
+/// `exit` saves the open databases. It must not touch those that the child inherited and released.
+func forkChildReopens(_ folder: String, _ checks: Checks) throws {
+  var inherited = try (0..<4).map { try open("\(folder)/\($0)") }
+  // The child would otherwise print the buffered output again.
+  fflush(nil)
+  let status = inChild {
+    let own = try open(folder + "/own")
+    inherited = []
+    // Overwrites the memory of the released databases.
+    let filler = (1..<2_000).map { [UInt8](repeating: 0x55, count: $0) }
+    try own.set("key")
+    withExtendedLifetime((own, filler)) { exit(0) }
+  }
+  checks.equal(status, 0, "wait status of a child that exits with its own database open")
+  checks.equal(try count(at: folder + "/own"), 1, "entries that the child left")
+  for database in inherited { database.close() }
+}
+
 /// One thread opens and closes while another forks. The owner then exits with the database open.
 func forkDuringOpen(_ folder: String, _ checks: Checks) throws {
   let path = folder + "/db"
