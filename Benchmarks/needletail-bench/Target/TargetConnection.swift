@@ -1,4 +1,5 @@
 // A blocking connection to a target, for the few requests that are not measured.
+import CNeedletail
 import Glibc
 
 final class TargetConnection {
