@@ -10,8 +10,9 @@ STATIC    = --scratch-path .build-static -c release --static-swift-stdlib
 # An optimised build omits `assert` unless -assert-config says otherwise.
 TESTFLAGS = -c release -Xswiftc -enable-testing -Xswiftc -assert-config -Xswiftc Debug
 TESTBUILD = --scratch-path .build-test $(TESTFLAGS)
-# The suites of `make quick`. Each must be fast in a debug build.
-QUICK     = ThreadsTests
+# The suites of `make quick`, and two simulator seeds. Each must be fast in a debug build.
+QUICK_SERVER = AuthRecovery|Command|EtcdFault|ForcedCluster|Identity|LogCare|Member|NativeFrontend|Read[A-Za-z]+|Stop|User|V2
+QUICK     = ThreadsTests|ConformanceTests|needletailTests|ReplicaTests|membersFindTheirLogs|ServerTests\.($(QUICK_SERVER))Tests
 # Optimised, with assertions: unoptimised and sanitized the tests would take hours. Leaks are looked for in the engine's tests of
 # damage and errors alone: tests that crash logs and servers drop them without closing them.
 SANITIZED = $(TESTFLAGS)
