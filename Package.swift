@@ -190,8 +190,8 @@ let package = Package(
     .executableTarget(
       name: "needletail-bench",
       dependencies: [
-        "CLMDB", "CRocksDB", "CNeedletail", "CProcessor", "CZlib", "NeedletailBackend", "NeedletailThreads",
-        "NeedletailTransport", "NeedletailYAML",
+        "CLMDB", "CRocksDB", "CNeedletail", "CNghttp2", "CProcessor", "CZlib", "NeedletailBackend", "NeedletailBytes",
+        "NeedletailTLS", "NeedletailThreads", "NeedletailTransport", "NeedletailYAML",
         program("ArgumentParser", "swift-argument-parser"),
         program("Histogram", "hdrhistogram-swift"),
       ], path: "Benchmarks/needletail-bench",
