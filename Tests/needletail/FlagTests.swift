@@ -277,11 +277,19 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
     #expect(throws: FlagError.self) { try given("--debug=yes") }
   }
 
+  @Test func aliasesAndMergeKeysAreResolved() throws {
+    let short = "client-transport-security: &tls {cert-file: &a a, key-file: b}\n"
+    let aliased = try ConfigFile(Array((short + "peer-transport-security: {<<: *tls, key-file: c}\nname: *a").utf8))
+    let plain = try ConfigFile(Array((short + "peer-transport-security: {cert-file: a, key-file: c}\nname: a").utf8))
+    #expect(aliased == plain)
+  }
+
   @Test func brokenFilesAreRefused() {
     for (text, part) in [
       ("a: [1", "yaml: line"), ("- a", "no mapping"), ("a: {b: 1}", "is a mapping"), ("a: [[1]]", "plain values"),
-      ("a: &x 1\nb: *x", "aliases"), ("? [a]\n: 1", "a name is expected"), ("\u{1}", "yaml"),
+      ("a: 1\nb: *x", "line 2: alias *x has no anchor"), ("? [a]\n: 1", "a name is expected"), ("\u{1}", "yaml"),
       (String(repeating: "a: {", count: 40), "deeply"), ("a:\n\t- b", "yaml"),
+      ("a: &x [*x]", "recursive"), ("a: 1\n---\nb: 2", "line 2: a second YAML document"),
     ] {
       var why = "taken"
       do { _ = try ConfigFile(Array(text.utf8)) } catch { why = "\(error)" }
