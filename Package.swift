@@ -167,11 +167,16 @@ let package = Package(
       dependencies: ["CNeedletail", "NeedletailMessages", "NeedletailTLS", "NeedletailThreads"], path: "Sources/Client",
       swiftSettings: settings),
 
+    // The commit of the build. A module of its own, so that a new commit recompiles nothing else.
+    .plugin(name: "EmbedCommit", capability: .buildTool(), path: "Plugins/EmbedCommit", exclude: ["generate"]),
+    .target(name: "NeedletailCommit", path: "Sources/Commit", swiftSettings: settings, plugins: ["EmbedCommit"]),
+
     // The programs.
     .executableTarget(
       name: "needletail",
       dependencies: [
-        "CArguments", "CNeedletail", "CProcessor", "NeedletailBackend", "NeedletailFrontend", "NeedletailNames",
+        "CArguments", "CNeedletail", "CProcessor", "NeedletailBackend", "NeedletailCommit", "NeedletailFrontend",
+        "NeedletailNames",
         "NeedletailReplica", "NeedletailServer", "NeedletailServices", "NeedletailSnapshot", "NeedletailTLS",
         "NeedletailThreads", "NeedletailTransport", "NeedletailWAL", "NeedletailYAML", program("Logging", "swift-log"),
       ], path: "Sources/Programs/needletail", swiftSettings: settings),
@@ -191,7 +196,7 @@ let package = Package(
       name: "needletail-bench",
       dependencies: [
         "CLMDB", "CRocksDB", "CNeedletail", "CNghttp2", "CProcessor", "CZlib", "NeedletailBackend", "NeedletailBytes",
-        "NeedletailTLS", "NeedletailThreads", "NeedletailTransport", "NeedletailYAML",
+        "NeedletailCommit", "NeedletailTLS", "NeedletailThreads", "NeedletailTransport", "NeedletailYAML",
         program("ArgumentParser", "swift-argument-parser"),
         program("Histogram", "hdrhistogram-swift"),
       ], path: "Benchmarks/needletail-bench",

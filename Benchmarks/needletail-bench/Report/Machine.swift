@@ -1,5 +1,6 @@
 // What a figure holds for: the machine, its kernel, and this program's commit and compiler. The first line of every result.
 import Foundation
+import NeedletailCommit
 
 enum Machine {
   static func describe(suite: String, directory: String) -> JSONLine {
@@ -15,7 +16,7 @@ enum Machine {
     line.add("kernel", contents("/proc/sys/kernel/osrelease") ?? "unknown")
     line.add("filesystem", output("stat", ["-f", "-c", "%T", directory]) ?? "unknown")
     line.add("huge_pages", contents("/sys/kernel/mm/transparent_hugepage/enabled") ?? "unknown")
-    line.add("commit", Binary.own.map { commit(of: $0.path) } ?? "unknown")
+    line.add("commit", buildCommit())
     line.add("program_sha256", Binary.own.flatMap { sha256($0.path) } ?? "unknown")
     line.add("compiler", Binary.own?.compiler ?? "unknown")
     #if DEBUG
@@ -27,15 +28,11 @@ enum Machine {
     return line
   }
 
-  /// Of the repository that a program lies in, wherever one stands: what was checked out when the program was made.
+  /// The commit that a needletail binary prints with `--version`. Releases up to 0.2.0 print none.
   static func commit(of path: String) -> String {
-    guard let made = try? FileManager.default.attributesOfItem(atPath: path)[.modificationDate] as? Date
-    else { return "unknown" }
-    let folder = URL(fileURLWithPath: path).deletingLastPathComponent().path
-    let then = "HEAD@{\(Int(made.timeIntervalSince1970))}"
-    guard let revision = output("git", ["-C", folder, "rev-parse", "--short=12", then]) else { return "unknown" }
-    let changed = output("git", ["-C", folder, "status", "--porcelain", "--untracked-files=no", ":/"]) ?? ""
-    return changed.isEmpty ? revision : revision + " with changes"
+    let prefix = "Git SHA: "
+    let line = output(path, ["--version"])?.split(separator: "\n").first { $0.hasPrefix(prefix) }
+    return line.map { String($0.dropFirst(prefix.count)) } ?? "unknown"
   }
 
   static func sha256(_ path: String) -> String? {

@@ -3,6 +3,7 @@ import CArguments
 import CNeedletail
 import Glibc
 import Logging
+import NeedletailCommit
 
 func variables() -> [String: String] {
   var found: [String: String] = [:]
@@ -35,7 +36,7 @@ func start() throws(FlagError) -> Int32 {
     return 0
   }
   if flags.wantsVersion {
-    print(Versions.text(startedAs: words.first ?? ""), terminator: "")
+    print(Versions.text(startedAs: words.first ?? "") + "Git SHA: \(buildCommit())")
     return 0
   }
   CoreDumps.forbid(unless: variables())
