@@ -137,14 +137,16 @@ final class MVCCSuite {
       removal.end(outcome.map { _ in nanoseconds() &- started })
     }
     thread.start()
+    var rates: [Double] = []
     while removal.outcome == nil {
       let result = try drive(.get, length, connections: 8, depth: 1, seed: UInt64(busy.count + 100))
       busy.append(Double(result.latencies.valueAtPercentile(99)) / 1e3)
+      rates.append(Double(result.requests) * 1e9 / Double(result.nanoseconds))
     }
     // A slice that began before the end may have run on behind it.
     if busy.count > 1 { busy.removeLast() }
     let took = Double(try removal.outcome?.get() ?? 0) / 1e9
-    var line = begin(.compact, repetition)
+    var line = begin(.compact, repetition, rate: median(Array(rates.prefix(busy.count))))
     line.add("removal_s", figure: took)
     line.add("p99_us_without", figure: median(quiet))
     line.add("p99_us", figure: median(busy))
@@ -215,14 +217,19 @@ final class MVCCSuite {
     return timed
   }
 
-  private func begin(_ test: MVCCTest, _ repetition: Int) -> JSONLine {
+  /// `rate` is nil for tests that measure no throughput; their `ops_per_s` is null.
+  private func begin(_ test: MVCCTest, _ repetition: Int, rate: Double? = nil) -> JSONLine {
     var line = JSONLine()
     line.add("suite", "mvcc")
     line.add("server", ServerName.needletail.rawValue)
+    line.add("label", ServerName.needletail.rawValue)
     line.add("face", ServerName.needletail.face)
     line.add("test", test.rawValue)
     line.add("n", Int(records))
+    line.add("value_bytes", Record.valueLength)
     line.add("rep", repetition)
+    line.add("ops_per_s", figure: rate ?? .nan)
+    line.add("errors", 0)
     line.add("config", ServerName.needletail.configuration)
     return line
   }
@@ -231,7 +238,7 @@ final class MVCCSuite {
     _ test: MVCCTest, _ repetition: Int, _ timed: Timed, _ more: (inout JSONLine) -> Void = { _ in }
   ) throws {
     let rate = Double(timed.requests) / timed.seconds
-    var line = begin(test, repetition)
+    var line = begin(test, repetition, rate: rate)
     line.add("requests", timed.requests)
     line.add("requests_per_s", figure: rate)
     line.add(timed.latencies, microseconds: true)
