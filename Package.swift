@@ -189,9 +189,9 @@ let package = Package(
       ],
       path: "Sources/Programs/needletailctl", swiftSettings: settings),
 
-    // The benchmarks, and the peers' C libraries, which nothing else needs.
-    .systemLibrary(name: "CLMDB", path: "Benchmarks/CLMDB"),
-    .systemLibrary(name: "CRocksDB", path: "Benchmarks/CRocksDB"),
+    // The benchmarks. They load LMDB and RocksDB at run time, so the build needs neither.
+    .target(name: "CLMDB", path: "Benchmarks/CLMDB"),
+    .target(name: "CRocksDB", path: "Benchmarks/CRocksDB"),
     .executableTarget(
       name: "needletail-bench",
       dependencies: [

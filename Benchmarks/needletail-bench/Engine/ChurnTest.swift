@@ -34,7 +34,7 @@ extension WriteTest {
   func churn<Store: Engine>(_ store: Store, batches: Int, _ fill: (RecordBlock) -> Void) throws -> Measurement {
     try store.sync()
     let syncs = BackgroundSync(store.sync)
-    let records = RecordBlock(capacity: 1_000)
+    let records = RecordBlock(capacity: batch)
     var result = Measurement()
     func timed(_ body: () throws -> Void) throws -> UInt64 {
       let before = nanoseconds()

@@ -21,7 +21,8 @@ struct EngineCommand: ParsableCommand {
   @Option(help: "Records, as 250000, 250k or 1M.", transform: number) var n: UInt64 = 1_000_000
   @Option(help: "Reader threads, comma-separated.") var threads = "1,2"
   @Option(help: "Tests, comma-separated; all when left out.") var tests: String?
-  @Option(help: "Engines, comma-separated; all but hash when left out and there is no --with.") var engines: String?
+  @Option(help: "Engines, comma-separated; all installed ones but hash when left out and there is no --with.")
+  var engines: String?
   @Option(
     help: ArgumentHelp(
       "An engine with options, under a name of its own. As often as you like.", valueName: "name=engine option …"))
@@ -40,8 +41,8 @@ struct EngineCommand: ParsableCommand {
 
   func validate() throws {
     if csv, out == nil { throw ValidationError("--csv writes beside --out: name that") }
-    guard n >= 1_000, n <= 400_000_000 else {
-      throw ValidationError("--n must be 1000 … 400000000: keys have nine digits")
+    guard n >= 1, n <= 400_000_000 else {
+      throw ValidationError("--n must be 1 … 400000000: keys have nine digits")
     }
     guard thin >= 1 else { throw ValidationError("--thin must be at least 1") }
     if stores != nil, testNames.contains(where: { WriteTest(rawValue: $0) != nil }) {
@@ -74,6 +75,9 @@ struct EngineCommand: ParsableCommand {
   }
 
   func run() throws {
+    let isDefault = self.engines == nil && with.isEmpty
+    let engines = try isDefault ? parsedEngines().withoutMissingEngines() : parsedEngines()
+    try engines.requireLibraries()
     let folder = try stores == nil ? TemporaryFolder(in: dir) : nil
     defer { folder?.remove() }
     let path = folder?.path ?? stores ?? "."
@@ -88,7 +92,6 @@ struct EngineCommand: ParsableCommand {
       }
     }
     let writes = WriteTest.allCases.filter { names.contains($0.rawValue) }
-    let engines = try parsedEngines()
     let pace = Pace(expected: Double(reps) * EngineSuite.seconds(reads, writes, engines.count, n: n))
     var suite = EngineSuite(
       n: n, reads: reads, writes: writes, engines: engines, repetitions: reps, directory: path, output: output,

@@ -14,7 +14,10 @@ enum EngineName: String, CaseIterable {
 extension Setup<EngineName> {
   /// A store of its own for each shape and number of records: one that stays is not another run's.
   func makeSlot(n: UInt64, directory: String, keeps: Bool) -> any EngineSlot {
-    let folder = "\(directory)/\(label)/\(Record.shape.rawValue)-\(n)"
+    // The shape's own sizes are left out, so that stores kept by earlier releases are found.
+    let isResized = (Record.keyLength, Record.valueLength) != (Record.shape.keyLength, Record.shape.valueLength)
+    let sizes = isResized ? "-k\(Record.keyLength)-v\(Record.valueLength)" : ""
+    let folder = "\(directory)/\(label)/\(Record.shape.rawValue)-\(n)\(sizes)"
     return switch base {
     case .backend: Slot<BackendEngine>(n: n, folder: folder, options: words, keeps: keeps)
     case .lmdb: Slot<LMDBEngine>(n: n, folder: folder, options: words, keeps: keeps)

@@ -40,6 +40,8 @@ struct EngineSuite {
 
   /// Ends early, after a whole repetition, where the next one would not fit into the budget.
   mutating func run() throws {
+    try engines.requireLibraries()
+    try engines.checkCapacity(n: n, directory: keeps ? nil : directory)
     let zipf = reads.contains { $0.test == .zipf } ? Zipf(count: n, theta: 0.99) : nil
     let slots = engines.map { ($0, $0.makeSlot(n: n, directory: directory, keeps: keeps)) }
     defer { for (_, slot) in slots { slot.close() } }
@@ -158,11 +160,15 @@ struct EngineSuite {
     line.add("test", place.test)
     line.add("shape", Record.shape.rawValue)
     line.add("n", Int(n))
+    line.add("key_bytes", Record.keyLength)
+    line.add("value_bytes", Record.valueLength)
     line.add("threads", threads)
     line.add("rep", place.repetition)
     line.add("tries", measured.tries)
     line.add("ops_per_s", figure: rate)
+    line.add("errors", 0)
     line.add("unit", unit)
+    if let write = WriteTest(rawValue: place.test) { line.add("batch_records", write.batch) }
     line.add(latencies, microseconds: false)
     line.add("checksum", hex: checksum)
     if let fileBytes { line.add("file_bytes", fileBytes) }

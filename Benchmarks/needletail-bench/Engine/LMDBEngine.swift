@@ -33,6 +33,7 @@ class LMDBEngine: Engine {
   private var syncing = true
 
   required init(directory: String, count: UInt64, options: [String]) throws {
+    try EngineLibrary.lmdb.require()
     flags = try (Self.words + options).reduce(0) { flags, word in
       guard let flag = LMDBFlag.named[word] else {
         throw BenchError("lmdb: no flag '\(word)'; there are \(LMDBFlag.named.keys.sorted().joined(separator: ", "))")
@@ -43,8 +44,7 @@ class LMDBEngine: Engine {
     try check(mdb_env_create(&created), "mdb_env_create")
     guard let created else { throw BenchError("lmdb: no environment") }
     environment = created
-    // Room for trees that random inserts leave two thirds full, twice over.
-    try check(mdb_env_set_mapsize(created, max(64 << 20, Int(count) * Record.length * 6)), "mdb_env_set_mapsize")
+    try check(mdb_env_set_mapsize(created, Self.mapSize(count: count)), "mdb_env_set_mapsize")
     try check(mdb_env_open(created, directory, LMDBFlag.noTLS | flags, 0o600), "mdb_env_open")
     var transaction: OpaquePointer?
     try check(mdb_txn_begin(created, nil, 0, &transaction), "mdb_txn_begin")
@@ -52,6 +52,15 @@ class LMDBEngine: Engine {
     try check(mdb_dbi_open(transaction, nil, 0, &opened), "mdb_dbi_open")
     try check(mdb_txn_commit(transaction), "mdb_txn_commit")
     database = opened
+  }
+
+  /// Only address space: unused pages take no memory and no disk blocks.
+  private static func mapSize(count: UInt64) -> Int {
+    // Random inserts leave pages partly empty, and LMDB adds about 16 bytes to a record.
+    let tree = Int(count) * (Record.length + 16) * 6
+    // A reader keeps the pages that a concurrent writer replaces. That amount does not shrink with the record count.
+    let replaced = (1 << 30) + Record.length * 16_384
+    return (tree + replaced) & ~0xFFFF
   }
 
   private func setSyncing(_ wanted: Bool) throws {

@@ -14,7 +14,10 @@ final class RocksDBEngine: Engine {
     "block cache for everything, bloom 10 bits, no compression, WAL on, compacted after loads"
   }
 
-  static let handicap = Binary.library("librocksdb")?.hasAssertions == true ? "a build with assertions" : nil
+  /// The first condition loads the library, which `Binary` then finds among the mapped files.
+  static let handicap =
+    EngineLibrary.rocksDB.problem == nil && Binary.library("librocksdb")?.hasAssertions == true
+    ? "a build with assertions" : nil
 
   fileprivate let database: OpaquePointer
   fileprivate let family: OpaquePointer
@@ -27,6 +30,7 @@ final class RocksDBEngine: Engine {
 
   /// `words` are RocksDB's own: any option with its value, as `write_buffer_size=268435456`.
   init(directory: String, count: UInt64, options words: [String]) throws {
+    try EngineLibrary.rocksDB.require()
     self.directory = directory
     let configured: OpaquePointer = rocksdb_options_create()
     options = configured

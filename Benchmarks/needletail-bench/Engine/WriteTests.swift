@@ -14,11 +14,15 @@ enum WriteTest: String, CaseIterable {
 
   var isLoad: Bool { self == .load || self == .bulk }
 
-  /// Records of a batch.
-  private var batch: Int {
+  /// Divides the work for values above 16 KiB. Otherwise values of 1 MiB would need 10 GiB for one batch of `bulk`, and
+  /// `churn` would write 300 GiB.
+  private static var divisor: Int { max(1, (Record.valueLength + (16 << 10) - 1) / (16 << 10)) }
+
+  /// Records of a batch. Tests that count transactions keep their batch size.
+  var batch: Int {
     switch self {
-    case .load, .ow1000, .ow1000sync, .churn, .churnzipf, .churnseq: 1_000
-    case .bulk: 10_000
+    case .load, .ow1000, .ow1000sync, .churn, .churnzipf, .churnseq: max(1, 1_000 / Self.divisor)
+    case .bulk: max(1, 10_000 / Self.divisor)
     case .commit1: 1
     case .commit100: 100
     }
@@ -30,7 +34,7 @@ enum WriteTest: String, CaseIterable {
     case .ow1000, .ow1000sync: 100
     case .churn, .churnzipf, .churnseq: 300
     case .commit1: 1_000
-    case .commit100: 200
+    case .commit100: max(20, 200 / Self.divisor)
     }
   }
 

@@ -44,10 +44,11 @@ extension YCSBTarget {
   }
 
   private static func load<Store: Engine>(_ store: Store, _ records: YCSBRecords, _ numbers: Range<UInt64>) throws {
-    let block = RecordBlock(capacity: 1_000)
+    let batch = WriteTest.load.batch
+    let block = RecordBlock(capacity: batch)
     for number in numbers {
       block.append(id: records.id(number))
-      guard block.count == 1_000 || number == numbers.upperBound - 1 else { continue }
+      guard block.count == batch || number == numbers.upperBound - 1 else { continue }
       try store.write(block, durable: false)
       block.removeAll()
     }

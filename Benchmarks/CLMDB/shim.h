@@ -1,3 +1,0 @@
-// LMDB 0.9, a peer of the engine benchmark.
-#pragma once
-#include <lmdb.h>

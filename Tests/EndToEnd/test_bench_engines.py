@@ -1,0 +1,110 @@
+"""The engine benchmarks: optional libraries, small datasets, and the common fields of result rows."""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+ROOT = Path(__file__).resolve().parents[2]
+QUICK = "--n 100 --reps 1 --threads 1 --tests full"
+COMMON_FIELDS = {"label", "test", "n", "value_bytes", "rep", "ops_per_s", "errors"}
+
+
+def bench(tools: Path, arguments: str, **variables: str) -> subprocess.CompletedProcess[str]:
+    command = [tools / "needletail-bench", *arguments.split()]
+    return subprocess.run(command, capture_output=True, text=True, env=os.environ | variables, timeout=300)
+
+
+def rows(result: subprocess.CompletedProcess[str]) -> list[dict[str, Any]]:
+    assert result.returncode == 0, result.stderr
+    return [json.loads(line) for line in result.stdout.splitlines()[1:]]
+
+
+@pytest.fixture
+def unloadable(tmp_path: Path) -> str:
+    """A directory for LD_LIBRARY_PATH whose empty files hide the installed libraries."""
+    for name in ("liblmdb.so.0", "liblmdb.so", "librocksdb.so"):
+        (tmp_path / name).touch()
+    return str(tmp_path)
+
+
+def test_default_engines(tools: Path) -> None:
+    assert [row["label"] for row in rows(bench(tools, f"engine {QUICK}"))] == ["backend", "lmdb", "lmdb-writemap", "rocksdb"]
+
+
+def test_default_engines_skip_missing_libraries(tools: Path, unloadable: str) -> None:
+    result = bench(tools, f"engine {QUICK}", LD_LIBRARY_PATH=unloadable)
+    assert [row["label"] for row in rows(result)] == ["backend"]
+    assert re.findall(r"skipping engine (\S+):", result.stderr) == ["lmdb", "lmdb-writemap", "rocksdb"]
+
+
+@pytest.mark.parametrize("command", [f"engine {QUICK}", "ycsb --n 1000 --reps 1"])
+@pytest.mark.parametrize(("engine", "package"), [("lmdb", "liblmdb0"), ("rocksdb", "librocksdb-dev")])
+def test_named_engine_is_missing(tools: Path, unloadable: str, command: str, engine: str, package: str) -> None:
+    result = bench(tools, f"{command} --engines {engine}", LD_LIBRARY_PATH=unloadable)
+    assert result.returncode > 0
+    assert f"install {package}" in result.stderr
+
+
+def test_library_lacks_a_function(tools: Path, tmp_path: Path) -> None:
+    subprocess.run(["cc", "-shared", "-xc", "/dev/null", "-o", tmp_path / "librocksdb.so"], check=True)
+    result = bench(tools, f"engine {QUICK} --engines rocksdb", LD_LIBRARY_PATH=str(tmp_path))
+    assert result.returncode > 0
+    assert "install a newer RocksDB" in result.stderr
+
+
+@pytest.mark.parametrize(("module", "header", "constants"), [
+    ("CLMDB", "lmdb.h", "MDB_NEXT == 8 && MDB_SET_RANGE == 17 && MDB_SUCCESS == 0 && MDB_NOTFOUND == -30798"),
+    ("CRocksDB", "rocksdb/c.h", "rocksdb_no_compression == 0"),
+])
+def test_declarations_match_the_library(module: str, header: str, constants: str) -> None:
+    """The compiler rejects a second declaration of a function with other types."""
+    name = module.removeprefix("C")
+    source = f"""
+        #include <{header}>
+        #include "{name.lower()}_functions.h"
+        #define DECLARE(result, name, parameters, arguments) result name parameters;
+        NT_{name.upper()}_FUNCTIONS(DECLARE)
+        _Static_assert({constants}, "constants");
+    """
+    command = ["cc", "-fsyntax-only", "-I", ROOT / "Benchmarks" / module / "include", "-xc", "-"]
+    result = subprocess.run(command, input=source, capture_output=True, text=True)
+    assert result.returncode == 0, result.stderr
+
+
+@pytest.mark.parametrize("n", [1, 2, 17])
+def test_tiny_datasets(tools: Path, n: int) -> None:
+    """The benchmark itself fails if the engines' checksums differ."""
+    tests = "load,bulk,get,multiget,zipf,miss,scan100,full,count"
+    found = rows(bench(tools, f"engine --n {n} --reps 1 --threads 1 --thin 16 --tests {tests} --engines backend,lmdb,rocksdb,hash"))
+    assert {row["test"] for row in found} == set(tests.split(","))
+    for row in found:
+        assert row.keys() >= COMMON_FIELDS
+        assert (row["n"], row["key_bytes"], row["value_bytes"], row["errors"]) == (n, 24, 256, 0)
+
+
+@pytest.mark.parametrize(("engine", "resource"), [("backend", "disk space"), ("hash", "memory")])
+def test_dataset_does_not_fit(tools: Path, tmp_path: Path, engine: str, resource: str) -> None:
+    if shutil.disk_usage(tmp_path).free > 400_000_000 * 16_384:
+        pytest.skip("the file system can hold the largest dataset")
+    result = bench(tools, f"engine --n 400M --shape value16k --tests get --engines {engine} --dir {tmp_path}")
+    assert result.returncode > 0
+    assert f"of {resource}" in result.stderr and "use fewer records" in result.stderr
+
+
+@pytest.mark.parametrize("command", ["mvcc --n 200", "watch --watchers 3"])
+def test_common_fields(tools: Path, command: str) -> None:
+    found = rows(bench(tools, f"{command} --reps 1 --seconds 0.1 --no-pin"))
+    assert found
+    for row in found:
+        assert row.keys() >= COMMON_FIELDS
+        assert (row["label"], row["value_bytes"], row["errors"]) == ("needletail", 256, 0)
+        if row["test"] in ("restart", "restartkilled", "memory"):
+            assert row["ops_per_s"] is None
+        else:
+            assert row["ops_per_s"] > 0
