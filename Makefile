@@ -1,7 +1,7 @@
 # One command per purpose; `make` alone lists them.
 SWIFT    ?= swift
 # Tests/Released/makers stays as it was.
-SOURCES   = Package.swift Sources $(filter-out Tests/Released,$(wildcard Tests/*)) Tests/Released/consumer Benchmarks \
+SOURCES   = Package.swift Plugins Sources $(filter-out Tests/Released,$(wildcard Tests/*)) Tests/Released/consumer Benchmarks \
             Fuzz/Package.swift Fuzz/Sources
 PRODUCTS  = .build/release
 # With Swift's runtime in them, the programs run where no Swift is. A folder of its own: the flag compiles everything anew.
@@ -89,9 +89,10 @@ build-tests: deps-test
 build-released: deps-test
 	.ci/previous-release .build-released
 
-static: deps ## Build both programs so that they run where no Swift is, for `make install`
+static: deps ## Build the server, the client and needletail-bench so that they run without Swift, for `make install`
 	$(SWIFT) build $(STATIC) --product needletail
 	$(SWIFT) build $(STATIC) --product needletailctl
+	$(SWIFT) build $(STATIC) --product needletail-bench
 
 install: ## Copy what `make static` has built to PREFIX (/usr/local), with a systemd unit, man pages and completions
 	packaging/install .build-static/release $(PREFIX) $(DESTDIR)
@@ -141,7 +142,7 @@ list-end-to-end: deps-python ## List the names that SCRIPTS accepts
 test-speed: deps-test build ## What requests cost in instructions, allocations and locks, against perf/thresholds.json
 	perf/count-calls --server $(PRODUCTS)/needletail
 
-bench: deps-test build ## Which server reads fastest at which load, in ten minutes; results in perf/results (MATRIX=engine and others ask more)
+bench: deps-test build ## Which server reads fastest at which load, in ten minutes; results in .build-bench (MATRIX=engine and others ask more)
 	$(SWIFT) build -c release --product needletail-bench
 	perf/bench
 
