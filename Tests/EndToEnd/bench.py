@@ -493,8 +493,8 @@ def run(report, programs, folder, options, rng):
         bad = [line for line in lines if (line["p999_ns"] is None) != (line["samples"] < 10_000)]
         report.check(not bad, "engine: no p99.9 of a few", bad[:3])
         report.check(b"records to load" in done.stderr.splitlines()[0], "engine: says at once what it does", done.stderr[:200])
-        libraries = subprocess.run(["ldd", bench], capture_output=True, text=True, check=True).stdout
-        with open(re.search(r"librocksdb\S* => (\S+)", libraries)[1], "rb") as library:
+        path = subprocess.run(["cc", "-print-file-name=librocksdb.so"], capture_output=True, text=True, check=True).stdout.strip()
+        with open(path, "rb") as library:
             asserts = b"__assert_fail" in library.read()
         bad = [line for line in lines if ("assertions" in line["config"]) != (asserts and line["engine"] == "rocksdb")]
         report.check(not bad, "engine: a peer built with assertions is marked beside every figure", bad[:3])
