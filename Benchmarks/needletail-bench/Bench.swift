@@ -7,6 +7,6 @@ struct Bench: ParsableCommand {
     commandName: "needletail-bench", abstract: "Measures Needletail beside its peers.",
     subcommands: [
       MatrixCommand.self, ReportCommand.self, CompareCommand.self, EngineCommand.self, ServerCommand.self,
-      MVCCCommand.self, WatchCommand.self, YCSBCommand.self,
+      MVCCCommand.self, WatchCommand.self, YCSBCommand.self, FloorCommand.self,
     ])
 }

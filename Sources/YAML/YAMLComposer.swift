@@ -33,21 +33,29 @@ struct YAMLComposer {
 
   init(_ events: YAMLEvents) { self.events = events }
 
-  /// Reads to the end of the stream. Empty documents are skipped, so a final `---` is harmless.
-  mutating func onlyDocument() throws(YAMLError) -> YAMLNode? {
-    var found: YAMLNode?
+  /// The first document that is not empty.
+  mutating func firstDocument() throws(YAMLError) -> YAMLNode? {
     while true {
       let event = try events.next()
-      if event.kind == .streamEnd { return found }
+      if event.kind == .streamEnd { return nil }
       guard event.kind == .documentStart else { continue }
-      anchors = [:]
       let root = try subtree(try events.next(), depth: 1).node
-      if case .scalar(nil) = root { continue }
-      guard found == nil else {
-        throw YAMLError(line: event.line, "a second YAML document starts here; merge the documents or split the file")
-      }
-      found = root
+      if root != .scalar(nil) { return root }
     }
+  }
+
+  /// Call after `firstDocument`: the line where another document starts, valid or not. A final `---` is none.
+  mutating func lineOfNextDocument() -> Int? {
+    var start: Int?
+    while let event = try? events.next() {
+      switch event.kind {
+      case .documentStart: start = event.line
+      case .documentEnd, .scalar(nil): continue
+      case .streamEnd: return nil
+      default: return start
+      }
+    }
+    return start
   }
 
   private mutating func subtree(_ event: YAMLEvent, depth: Int) throws(YAMLError) -> Subtree {

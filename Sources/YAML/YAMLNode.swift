@@ -27,17 +27,21 @@ public enum YAMLNode: Equatable, Sendable {
     public let line: Int
   }
 
-  /// The document in `text`, or nil if it is empty. A second document that is not empty is an error.
+  /// The document in `text`, or nil if it is empty. Only the first document is read, as in etcd.
+  /// `ignored` receives the line where a second one starts.
   ///
   /// The text is UTF-8, or UTF-16 with a byte order mark.
-  public static func parse(_ text: [UInt8]) throws(YAMLError) -> YAMLNode? {
+  public static func parse(_ text: [UInt8], ignored: (_ line: Int) -> Void = { _ in }) throws(YAMLError) -> YAMLNode? {
     var events = YAMLEvents()
     guard events.begin() else { throw YAMLError(description: "out of memory") }
     defer { events.end() }
     let result: Result<YAMLNode?, YAMLError> = text.withUnsafeBufferPointer { bytes in
       events.read(bytes)
       var composer = YAMLComposer(events)
-      do throws(YAMLError) { return .success(try composer.onlyDocument()) } catch { return .failure(error) }
+      let first: YAMLNode?
+      do throws(YAMLError) { first = try composer.firstDocument() } catch { return .failure(error) }
+      if first != nil, let line = composer.lineOfNextDocument() { ignored(line) }
+      return .success(first)
     }
     return try result.get()
   }

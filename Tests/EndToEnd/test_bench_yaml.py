@@ -60,8 +60,6 @@ INVALID: dict[str, tuple[str | bytes, int, str]] = {
     "Latin-1": ((CLEAN + "# größer\n").encode("latin-1"), 10, "UTF-8"),
     "control character in UTF-16": ((CLEAN + "# \u010a\x01\n").encode("utf-16"), 10, "control characters"),
     "unclosed list": (CLEAN.replace("miss]", "miss"), 7, "starts in line 6"),
-    "second document": (CLEAN + "---\nrepetitions: 5\n", 10, "second YAML document"),
-    "invalid second document": (CLEAN + "---\n@\n", 11, "cannot start any token"),
     "undefined alias": (merged("*smal"), 4, "*smal has no anchor"),
     "recursive alias": (merged("&large {options: [*large]}"), 4, "*large is recursive"),
     "recursive merge": (merged("&large {<<: *large}"), 4, "*large is recursive"),
@@ -93,6 +91,13 @@ def test_equivalent_matrix(tools: Path, tmp_path: Path, form: str) -> None:
     assert dry_run(tools, tmp_path, EQUIVALENT[form]) == clean
 
 
+@pytest.mark.parametrize("second", ["repetitions: 5\n", "@\n"])
+def test_second_document_is_ignored_with_a_warning(tools: Path, tmp_path: Path, second: str) -> None:
+    status, plan, error = dry_run(tools, tmp_path, CLEAN + "---\n" + second)
+    assert (status, plan) == dry_run(tools, tmp_path, CLEAN)[:2]
+    assert "line 10: a second YAML document has no effect" in error
+
+
 @pytest.mark.parametrize("fault", INVALID)
 def test_invalid_matrix(tools: Path, tmp_path: Path, fault: str) -> None:
     text, line, cause = INVALID[fault]
@@ -109,7 +114,7 @@ def test_server_resolves_aliases_and_merge_keys(programs: Path, tmp_path: Path) 
         assert node.request("/v3/kv/txn", {"success": puts}) == 400
 
 
-@pytest.mark.parametrize("fault", ["second document", "recursive alias", "too many nodes", "tab indentation"])
+@pytest.mark.parametrize("fault", ["recursive alias", "too many nodes", "tab indentation"])
 def test_invalid_server_file(programs: Path, tmp_path: Path, fault: str) -> None:
     text, line, cause = INVALID[fault]
     command = [programs / "needletail", "--config-file", write(tmp_path, text)]

@@ -289,13 +289,14 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
       ("a: [1", "yaml: line"), ("- a", "no mapping"), ("a: {b: 1}", "is a mapping"), ("a: [[1]]", "plain values"),
       ("a: 1\nb: *x", "line 2: alias *x has no anchor"), ("? [a]\n: 1", "a name is expected"), ("\u{1}", "yaml"),
       (String(repeating: "a: {", count: 40), "deeply"), ("a:\n\t- b", "yaml"),
-      ("a: &x [*x]", "recursive"), ("a: 1\n---\nb: 2", "line 2: a second YAML document"),
+      ("a: &x [*x]", "recursive"),
     ] {
       var why = "taken"
       do { _ = try ConfigFile(Array(text.utf8)) } catch { why = "\(error)" }
       #expect(why.contains(part), "\(text): \(why)")
     }
     #expect(throws: Never.self) { try ConfigFile([]) }
+    #expect((try? ConfigFile(Array("a: 1\n---\nb: 2".utf8)))?.secondDocumentLine == 2)
     #expect((try? ConfigFile(Array("---\n".utf8)))?.settings.isEmpty == true)
   }
 

@@ -15,7 +15,8 @@ extension Setup<EngineName> {
   /// A store of its own for each shape and number of records: one that stays is not another run's.
   func makeSlot(n: UInt64, directory: String, keeps: Bool) -> any EngineSlot {
     // The shape's own sizes are left out, so that stores kept by earlier releases are found.
-    let isResized = (Record.keyLength, Record.valueLength) != (Record.shape.keyLength, Record.shape.valueLength)
+    let ownKeyLength = Dataset(count: 1, shape: Record.shape).keyLength
+    let isResized = (Record.keyLength, Record.valueLength) != (ownKeyLength, Record.shape.valueLength)
     let sizes = isResized ? "-k\(Record.keyLength)-v\(Record.valueLength)" : ""
     let folder = "\(directory)/\(label)/\(Record.shape.rawValue)-\(n)\(sizes)"
     return switch base {

@@ -17,9 +17,15 @@ enum RecordShape: String, CaseIterable {
   /// As `ycsb` loads them: "user" and 20 digits, and ten fields of 100 bytes.
   case ycsb
 
-  var keyLength: Int {
+  static let podPrefix = "/registry/pods/"
+  /// The end of a key of a chosen size: the number in hexadecimal.
+  static let numberLength = 8
+
+  /// What follows the prefix. Pod keys have a prefix of their own, which a target's replaces.
+  var suffixLength: Int {
     switch self {
-    case .pods, .value16, .value1k, .value16k, .ycsb: 24
+    case .pods, .value16, .value1k, .value16k: 9
+    case .ycsb: 24
     case .random8: 8
     case .paths: 120
     case .uuid: 36
@@ -43,9 +49,13 @@ enum RecordShape: String, CaseIterable {
     }
   }
 
-  func writeKey(_ number: UInt64, _ destination: UnsafeMutableRawPointer) {
+  static func writeNumber(_ number: UInt64, _ destination: UnsafeMutableRawPointer) {
+    writeDigits(number, base: 16, numberLength, before: destination + numberLength)
+  }
+
+  func writeSuffix(_ number: UInt64, _ destination: UnsafeMutableRawPointer) {
     switch self {
-    case .pods, .value16, .value1k, .value16k: Self.writePod(number, destination)
+    case .pods, .value16, .value1k, .value16k: Self.writeDigits(number, base: 10, 9, before: destination + 9)
     case .random8:
       destination.storeBytes(of: (number << 33 | mix64(number) >> 31).bigEndian, as: UInt64.self)
     case .paths: Self.writePath(number, destination)
@@ -69,14 +79,6 @@ enum RecordShape: String, CaseIterable {
   private static func copy(_ text: StaticString, to destination: UnsafeMutableRawPointer) -> UnsafeMutableRawPointer {
     destination.copyMemory(from: text.utf8Start, byteCount: text.utf8CodeUnitCount)
     return destination + text.utf8CodeUnitCount
-  }
-
-  /// 15 bytes. Kubernetes has its pods there: another one where a store may be somebody's. Chosen once, before any thread starts.
-  nonisolated(unsafe) static var podPrefix: StaticString = "/registry/pods/"
-
-  private static func writePod(_ number: UInt64, _ destination: UnsafeMutableRawPointer) {
-    _ = copy(podPrefix, to: destination)
-    writeDigits(number, base: 10, 9, before: destination + 24)
   }
 
   private static func writePath(_ number: UInt64, _ destination: UnsafeMutableRawPointer) {

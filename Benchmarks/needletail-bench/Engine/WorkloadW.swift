@@ -88,42 +88,98 @@ struct Zipf {
   }
 }
 
-/// The bytes of keys and values.
+/// The bytes of keys and values. All of it is chosen while no store is open and no other thread runs, hence unsafe.
 enum Record {
-  /// Chosen once, before any store is opened and any thread started. Hence unsafe: nothing guards it.
-  nonisolated(unsafe) static var shape = RecordShape.pods {
-    didSet {
-      keyLength = addedPrefix.utf8CodeUnitCount + shape.keyLength
-      valueLength = shape.valueLength
-      length = keyLength + valueLength
-    }
-  }
+  nonisolated(unsafe) static var shape = RecordShape.pods { didSet { layOut(Dataset(shape: shape), table: nil) } }
+  /// With a table, those of its longest key and value.
   nonisolated(unsafe) private(set) static var keyLength = 24
   nonisolated(unsafe) private(set) static var valueLength = 256
   nonisolated(unsafe) private(set) static var length = 24 + 256
-  nonisolated(unsafe) private static var addedPrefix: StaticString = ""
+  /// How many records a server was loaded with.
+  nonisolated(unsafe) private(set) static var count = UInt64.max
+  /// What all keys begin with, and the first key after them.
+  nonisolated(unsafe) private(set) static var prefix = Array(RecordShape.podPrefix.utf8)
+  nonisolated(unsafe) private(set) static var prefixEnd = Array("/registry/pods0".utf8)
+  /// The prefix with the padding of a chosen key size. It is never freed, so that writing a key retains nothing.
+  nonisolated(unsafe) private static var head = persistent(Array(RecordShape.podPrefix.utf8))
+  nonisolated(unsafe) private static var hasChosenKeySize = false
+  /// The user's own records, in place of generated ones.
+  nonisolated(unsafe) private(set) static var table: RecordTable?
+  /// The server returns values that it was never given: see FloorCommand.swift.
+  nonisolated(unsafe) static var checksOnlyLength = false
 
-  /// Sets `shape` and puts all its keys under `prefix`. Pod keys keep their length, because `prefix` replaces theirs.
-  static func use(_ shape: RecordShape, under prefix: StaticString) {
-    precondition(prefix.utf8CodeUnitCount == RecordShape.podPrefix.utf8CodeUnitCount)
-    if shape.hasPodKeys { RecordShape.podPrefix = prefix } else { addedPrefix = prefix }
-    self.shape = shape
+  static func use(_ dataset: Dataset, table: RecordTable? = nil) {
+    shape = dataset.shape
+    layOut(dataset, table: table)
+    count = table.map { UInt64($0.keys.count) } ?? dataset.count
   }
+
+  private static func layOut(_ dataset: Dataset, table: RecordTable?) {
+    (self.table, prefix, hasChosenKeySize) = (table, Array(dataset.keyPrefix.utf8), dataset.keySize != nil)
+    // UTF-8 has no byte 0xFF, so this cannot overflow. An end of "\0" is after the last key.
+    prefixEnd = prefix.dropLast() + [prefix.last.map { $0 + 1 } ?? 0]
+    let padding = dataset.keySize.map { $0 - prefix.count - RecordShape.numberLength } ?? 0
+    head = persistent(prefix + repeatElement(UInt8(ascii: "k"), count: max(0, padding)))
+    keyLength = table.map { $0.keys.map(\.count).max() ?? 0 } ?? dataset.keySize ?? prefix.count + shape.suffixLength
+    valueLength = table.map { $0.values?.map(\.count).max() ?? 0 } ?? dataset.valueSize ?? shape.valueLength
+    length = keyLength + valueLength
+  }
+
+  private static func persistent(_ bytes: [UInt8]) -> UnsafeRawBufferPointer {
+    let copy = UnsafeMutableRawBufferPointer.allocate(byteCount: bytes.count, alignment: 1)
+    copy.copyBytes(from: bytes)
+    return UnsafeRawBufferPointer(copy)
+  }
+
+  /// False for a running cluster's own data, which may change at any time.
+  static var isKnown: Bool { table.map { $0.values != nil } ?? true }
+
+  @inline(__always) static func keyLength(of id: UInt64) -> Int { table?.keys[Int(id)].count ?? keyLength }
+  @inline(__always) static func valueLength(of id: UInt64) -> Int { table?.values?[Int(id)].count ?? valueLength }
 
   /// Writes the key of `number`: an even number is stored, an odd one is missing.
   @inline(__always)
   static func writeKey(number: UInt64, to destination: UnsafeMutableRawPointer) {
-    let added = addedPrefix.utf8CodeUnitCount
-    if added > 0 { destination.copyMemory(from: addedPrefix.utf8Start, byteCount: added) }
-    shape.writeKey(number, destination + added)
+    if let key = table?.keys[Int(number / 2)] { return destination.copyMemory(from: key, byteCount: key.count) }
+    if let start = head.baseAddress { destination.copyMemory(from: start, byteCount: head.count) }
+    if hasChosenKeySize {
+      RecordShape.writeNumber(number, destination + head.count)
+    } else {
+      shape.writeSuffix(number, destination + head.count)
+    }
   }
 
   static func writeValue(id: UInt64, to destination: UnsafeMutableRawPointer) {
+    if let value = table?.values?[Int(id)] { return destination.copyMemory(from: value, byteCount: value.count) }
     let words = valueLength / 8
     for j in 0..<words {
-      let word = mix64(id &* UInt64(words) &+ UInt64(j)).littleEndian
-      destination.storeBytes(of: word, toByteOffset: j * 8, as: UInt64.self)
+      destination.storeBytes(of: word(j, of: id).littleEndian, toByteOffset: j * 8, as: UInt64.self)
     }
+    for offset in words * 8..<valueLength { destination.storeBytes(of: 0, toByteOffset: offset, as: UInt8.self) }
+  }
+
+  @inline(__always)
+  private static func word(_ index: Int, of id: UInt64) -> UInt64 {
+    mix64(id &* UInt64(valueLength / 8) &+ UInt64(index))
+  }
+
+  /// Throws unless a server's response has the record's length, and its first and last word.
+  @inline(__always)
+  static func check(_ value: UnsafeRawBufferPointer, id: UInt64) throws {
+    // A workload's insert may still be in flight.
+    guard isKnown, id < count || !value.isEmpty else { return }
+    guard value.count == valueLength(of: id) else {
+      throw BenchError("record \(id): a value of \(value.count) bytes instead of \(valueLength(of: id))")
+    }
+    guard value.count >= 8, !checksOnlyLength else { return }
+    let last = value.count / 8 - 1
+    func found(_ index: Int) -> UInt64 {
+      UInt64(littleEndian: value.loadUnaligned(fromByteOffset: 8 * index, as: UInt64.self))
+    }
+    let isRight =
+      table?.values.map { $0[Int(id)].starts(with: value.prefix(8)) }
+      ?? (found(0) == word(0, of: id) && found(last) == word(last, of: id))
+    guard isRight else { throw BenchError("record \(id): another value than was put") }
   }
 
   /// What a read contributes to the checksum. It touches both ends of the value, so that a value that was not delivered

@@ -57,8 +57,9 @@ final class MVCCSuite {
     _ test: ServerTest, _ limit: LoadLimit, connections: Int, depth: Int, seed: UInt64
   ) throws -> LoadResult {
     try LoadClient<NativeWire>(
-      try running().address, connections: connections, depth: depth, records: records, seed: seed
-    ).run(test, limit)
+      try running().access, connections: 0..<connections, depth: depth,
+      source: OperationSource(test, records: records, seed: seed)
+    ).run(limit)
   }
 
   func run(_ test: MVCCTest, _ repetition: Int) throws {

@@ -5,8 +5,8 @@ struct AutoRates {
   let probes: [String: Double]
   let seconds: Double
 
-  static func probe(_ test: ServerTest) -> ServerLoad {
-    ServerLoad(test: test, shape: LoadShape(connections: 16, depth: 16), repetitions: 1, seconds: 1)
+  static func probe(_ workload: ServerWorkload) -> ServerLoad {
+    ServerLoad(workload: workload, shape: LoadShape(connections: 16, depth: 16), repetitions: 1, seconds: 1)
   }
 
   /// How many there are before anybody knows.

@@ -14,14 +14,16 @@ enum BuiltIn {
       needletail:      {server: needletail}
       needletail-grpc: {server: needletail-grpc}
       redis:           {server: redis}
+      valkey:          {server: valkey}
       etcd:            {server: etcd}
+      floor:           {server: floor}  # responds with a constant: what the kernel and the client cost
     test: get
     loads:                            # each with every configuration, in turns
       - {loop: open, connections: 16, rates: auto}
       - {loop: closed, connections: [1, 8, 32], depth: [1, 16], repetitions: 3}
     repetitions: 10
     seconds: 1                        # of each measurement
-    budget: 10m                       # does not start what cannot fit, and says what would
+    budget: 15m                       # does not start what cannot fit, and says what would
 
     """
 
@@ -55,6 +57,7 @@ enum BuiltIn {
       pwritev2:        {server: needletail, flags: [--wal-io, pwritev2]}
       needletail-grpc: {server: needletail-grpc}
       redis:           {server: redis}
+      valkey:          {server: valkey}
       etcd:            {server: etcd}
     test: put
     loads:
@@ -62,7 +65,7 @@ enum BuiltIn {
       - {loop: closed, connections: [1, 8, 64], depth: [1, 16], repetitions: 3}
     repetitions: 10
     seconds: 1
-    budget: 10m
+    budget: 12m
 
     """
 

@@ -64,6 +64,7 @@ extension Place {
     else { return nil }
     let shape = [line["connections"], line["depth"], line["threads"]].compactMap { $0 as? Int }
     self.init(
-      label: label, test: test, shape: shape, rate: line["target_per_s"] as? Double ?? 0, repetition: repetition)
+      label: label, test: test, shape: shape, rate: line["target_per_s"] as? Double ?? 0,
+      variant: line["variant"] as? String ?? "", repetition: repetition)
   }
 }

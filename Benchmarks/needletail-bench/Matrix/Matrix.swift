@@ -1,4 +1,4 @@
-// What a matrix asks: which configurations, under which loads, how often, and what its first answer is to be about.
+// What a matrix asks: configurations × datasets × workloads × loads, how often, and what its first answer is to be about.
 import Foundation
 
 struct Matrix {
@@ -6,15 +6,20 @@ struct Matrix {
   var question = ""
   /// What the answer at the end is about, chosen before anything is measured.
   var ask = Ask()
-  var records: UInt64 = 100_000
-  var shape = RecordShape.pods
   var subject: Subject
-  var tests: [String]
-  var loads: [Load]
+  var records = Records()
+  var tests: [String] = []
+  var workloadFile: YCSBFile?
+  /// Keys of a range.
+  var limits: [Int]?
+  var distributions: [Distribution]?
+  var loads: [Load] = []
   var repetitions = 10
   var seconds = 1.0
   /// In seconds.
   var budget: Double?
+  /// Settings that have no effect.
+  var warnings: [String] = []
 
   struct Ask {
     var rate: Double?
@@ -25,6 +30,16 @@ struct Matrix {
   enum Subject {
     case servers([Setup<ServerName>])
     case engines([Setup<EngineName>])
+  }
+
+  /// Nil where the workload file or the default decides.
+  struct Records {
+    var counts: [UInt64]?
+    var shape: RecordShape?
+    var keySizes: [Int]?
+    var valueSizes: [Int]?
+    var prefix: String?
+    var source = Dataset.Source.generated
   }
 
   struct Load {
@@ -38,13 +53,56 @@ struct Matrix {
     var besideWriter = false
     var repetitions: Int?
     var seconds: Double?
+    var clientThreads = [1]
+    var isCold = [false]
+    var interval: Double?
+    var events: [ServerEvent] = []
   }
+
+  /// Empty for a matrix of engines.
+  var servers: [Setup<ServerName>] { if case .servers(let setups) = subject { setups } else { [] } }
 
   var labels: [String] {
     switch subject {
     case .servers(let setups): setups.map(\.label)
     case .engines(let setups): setups.map(\.label)
     }
+  }
+
+  var datasets: [Dataset] {
+    let prefix = servers.contains(where: \.server.isTarget) ? records.prefix ?? Dataset.targetPrefix : records.prefix
+    let shape = records.shape ?? (workloadFile == nil ? .pods : .ycsb)
+    let keySizes: [Int?] = records.keySizes ?? [nil]
+    let valueSizes: [Int?] = records.valueSizes ?? [records.shape == nil ? workloadFile?.valueSize : nil]
+    return (records.counts ?? [workloadFile?.records ?? 100_000]).flatMap { count in
+      keySizes.flatMap { keySize in
+        valueSizes.map {
+          Dataset(count: count, shape: shape, keySize: keySize, valueSize: $0, prefix: prefix, source: records.source)
+        }
+      }
+    }
+  }
+
+  /// Of servers. A YCSB workload has its own distribution unless the matrix names one.
+  var workloads: [ServerWorkload] {
+    let named =
+      tests.compactMap(ServerWorkload.init(name:)) + (workloadFile.map { [ServerWorkload($0.workload)] } ?? [])
+    return named.flatMap { workload in
+      let limits: [Int?] = workload.test == .range ? limits ?? [100] : [nil]
+      return limits.flatMap { limit in
+        (distributions ?? [workload.distribution]).map { distribution in
+          var workload = workload
+          (workload.limit, workload.distribution) = (limit, distribution)
+          return workload
+        }
+      }
+    }
+  }
+
+  /// Loads that name fewer keep theirs.
+  mutating func limit(repetitions most: Int) {
+    repetitions = most
+    for i in loads.indices { loads[i].repetitions = loads[i].repetitions.map { min($0, most) } }
   }
 
   /// Leaves out all configurations but these.

@@ -3,10 +3,14 @@ import Foundation
 
 struct MatrixPlan {
   let seconds: Double
+  /// With their effective settings.
   let configurations: [String]
+  let datasets: [Dataset]
   private var loads: [(text: String, measurements: Int)] = []
 
-  init(seconds: Double, configurations: [String]) { (self.seconds, self.configurations) = (seconds, configurations) }
+  init(seconds: Double, configurations: [String], datasets: [Dataset]) {
+    (self.seconds, self.configurations, self.datasets) = (seconds, configurations, datasets)
+  }
 
   /// Equal ones in a row stand in one line.
   mutating func add(_ text: String, measurements: Int) {
@@ -19,10 +23,10 @@ struct MatrixPlan {
 
   var text: String {
     let total = loads.reduce(0) { $0 + $1.measurements }
-    return
-      (["\(configurations.count) configurations: " + configurations.joined(separator: ", ")]
-      + loads.map { padded("\($0.measurements)", 6) + "  " + $0.text }
-      + ["\(total) measurements, about \(readable(seconds: seconds))"]).joined(separator: "\n")
+    var lines = ["\(configurations.count) configurations:"] + configurations.map { "  " + $0 }
+    lines += ["records:"] + datasets.map { "  " + $0.summary }
+    lines += ["measurements:"] + loads.map { padded("\($0.measurements)", 6) + "  " + $0.text }
+    return (lines + ["\(total) measurements, about \(readable(seconds: seconds))"]).joined(separator: "\n")
   }
 }
 
@@ -34,7 +38,7 @@ extension Matrix {
     if needed <= budget { return }
     let fewer = try stride(from: repetitions - 1, to: 0, by: -1).first { count in
       var smaller = self
-      smaller.repetitions = count
+      smaller.limit(repetitions: count)
       return try plan(smaller).seconds <= budget
     }
     let minutes = Int((needed / 60).rounded(.up))

@@ -1,18 +1,42 @@
 // Where a matrix's results go, and how to go on with them.
+import ArgumentParser
 import Foundation
 
+/// The programs and files of a run.
+struct RunOptions: ParsableArguments {
+  @Option(help: "Write the JSON lines to this file instead of standard output.") var out: String?
+  @Flag(help: "Write the results beside --out as a table, too, for spreadsheets.") var csv = false
+  @Option(help: "An older needletail: each configuration of ours runs with it, too, as 'NAME before'.")
+  var against: String?
+  @Option(help: "The needletail to start; the one beside this program when left out.") var needletail: String?
+  @Option(help: "The etcd to start as 'etcd'; the one in PATH when left out.") var etcd: String?
+  @Option(help: "Another etcd, to start as 'etcd2': versions differ in what a request costs.") var etcd2: String?
+  @Flag(help: "Leave the processors to the kernel.") var noPin = false
+  @Option(help: "Folder for the stores; a temporary one when left out.") var dir: String?
+
+  func validate() throws { if csv, out == nil { throw ValidationError("--csv writes beside --out: name that") } }
+
+  var programs: ServerPrograms { ServerPrograms(needletail: needletail, etcd: etcd, etcd2: etcd2, against: against) }
+}
+
+/// Ignores errors: a target's cleanup must continue when the terminal is gone.
+func say(_ text: String) { try? FileHandle.standardError.write(contentsOf: Data((text + "\n").utf8)) }
+
 struct MatrixRun {
-  var out: String?
-  var hasTable: Bool
+  var options: RunOptions
   var resumes: Bool
-  var folder: String?
-  var isPinned: Bool
-  /// Tells matrices with other settings apart.
-  var settings: String
+  /// Tells matrices with other settings apart. Nil for `server`, which ends with a table and cannot be resumed.
+  var settings: String?
+
+  var isMatrix: Bool { settings != nil }
+
+  func output(after former: FormerRun?) throws -> Output {
+    isMatrix ? try Output(path: options.out, after: former, advice: advice) : try Output(path: options.out)
+  }
 
   /// What an interrupted run has left; nil where nothing was asked for, or is there.
   func former() throws -> FormerRun? {
-    guard resumes, let out, let former = try FormerRun(path: out) else { return nil }
+    guard resumes, let out = options.out, let former = try FormerRun(path: out) else { return nil }
     guard former.head["settings"] as? String == settings else {
       throw BenchError(
         "\(out) was measured with other settings or programs: leave out --resume to start again, or name another --out")
@@ -21,8 +45,8 @@ struct MatrixRun {
     return former
   }
 
-  var advice: @Sendable () -> String {
-    let command = CommandLine.arguments + (resumes ? [] : ["--resume"])
+  private var advice: @Sendable () -> String {
+    let command = argumentsWithoutPassword + (resumes ? [] : ["--resume"])
     let text = command.map { word in
       word.contains { !($0.isLetter || $0.isNumber || "-_./=,:+@%".contains($0)) }
         ? "'" + word.replacingOccurrences(of: "'", with: "'\\''") + "'" : word
@@ -32,6 +56,7 @@ struct MatrixRun {
 
   /// What the figures say, for people, and where their page is. `folder` is a place for them where they went into no file.
   func answer(_ output: Output, folder: String) throws {
+    guard isMatrix else { return }
     let path = output.path ?? folder + "/results"
     if output.path == nil, !FileManager.default.createFile(atPath: path, contents: Data(output.copy.utf8)) {
       throw BenchError("cannot write \(path)")
@@ -58,9 +83,10 @@ struct MatrixRun {
     _ probes: [String: [String: Double]]? = nil
   ) -> JSONLine {
     var line = Machine.describe(suite: suite, directory: directory)
+    if let programs { line.add("programs", programs) }
+    guard let settings else { return line }
     matrix.describe(&line)
     line.add("settings", settings)
-    if let programs { line.add("programs", programs) }
     guard let probes else { return line }
     var tests = JSONLine()
     for (test, rates) in probes.sorted(by: { $0.key < $1.key }) {

@@ -1,14 +1,14 @@
-// A matrix of servers: which measurements it has, and their run.
+// A matrix of servers: which measurements it has, and their run. Datasets come one after the other, each on new servers.
 import Foundation
 
 struct ServerMatrix {
   let matrix: Matrix
-  let contestants: [Contestant]
-  /// What each took of a closed loop, by test and label; nil before anybody knows.
+  private(set) var contestants: [Contestant]
+  /// What each took of a closed loop, by workload and label; nil before anybody knows.
   var probes: [String: [String: Double]]?
 
-  /// A peer that is not installed is left out, with a word.
-  init(_ matrix: Matrix, _ setups: [Setup<ServerName>], _ programs: ServerPrograms, say: (String) -> Void) throws {
+  /// A comparison system that is not installed is left out, with a message.
+  init(_ matrix: Matrix, _ setups: [Setup<ServerName>], _ programs: ServerPrograms) throws {
     self.matrix = matrix
     contestants = try setups.flatMap { setup in
       do { return try programs.contestants([setup]) } catch {
@@ -25,13 +25,14 @@ struct ServerMatrix {
   // MARK: What is measured
 
   /// Every measurement's load; before the probes with as many unknown rates as there usually are.
-  var loads: [ServerLoad] {
-    var loads = matrix.tests.compactMap(ServerTest.init).flatMap { test in
-      // A writer beside puts would be more of the same.
-      matrix.loads.filter { test == .get || !$0.besideWriter }.flatMap { self.loads(test, $0) }
+  private func loads(_ dataset: Dataset) -> [ServerLoad] {
+    var seen: Set<Place> = []
+    var loads = matrix.workloads.flatMap { workload in matrix.loads.flatMap { self.loads(workload, $0) } }.filter {
+      $0.rate == -1 || seen.insert($0.place("", 0)).inserted
     }
+    for i in loads.indices { loads[i].dataset = dataset.details(among: matrix.datasets) }
     // The lowest of the chosen rates say the least.
-    while let budget = matrix.budget, probes != nil, seconds(loads) > budget,
+    while let budget = matrix.budget, probes != nil, seconds(loads, dataset) > budget,
       let i = loads.indices.filter({ loads[$0].isChosen }).min(by: { (loads[$0].rate ?? 0) < (loads[$1].rate ?? 0) })
     {
       loads.remove(at: i)
@@ -39,100 +40,150 @@ struct ServerMatrix {
     return loads
   }
 
-  private func loads(_ test: ServerTest, _ load: Matrix.Load) -> [ServerLoad] {
-    load.connections.flatMap { connections in
-      (load.depth ?? [load.isOpen ? 16 : 1]).flatMap { depth in
-        rates(of: load, test).map { rate, without in
+  private func loads(_ workload: ServerWorkload, _ load: Matrix.Load) -> [ServerLoad] {
+    let seconds = load.seconds ?? matrix.seconds
+    let shapes = load.connections.flatMap { connections in
+      (load.depth ?? [load.isOpen ? 16 : 1]).map { LoadShape(connections: connections, depth: $0) }
+    }
+    var loads: [ServerLoad] = []
+    for shape in shapes {
+      for (threads, isCold) in load.clientThreads.flatMap({ threads in load.isCold.map { (threads, $0) } }) {
+        loads += rates(of: load, workload).map { rate, without in
           ServerLoad(
-            test: test, shape: LoadShape(connections: connections, depth: depth), rate: rate,
-            repetitions: min(load.repetitions ?? matrix.repetitions, matrix.repetitions),
-            seconds: load.seconds ?? matrix.seconds, besideWriter: load.besideWriter, without: without,
+            workload: workload, shape: shape, rate: rate, repetitions: load.repetitions ?? matrix.repetitions,
+            // A writer beside puts would be more of the same.
+            seconds: seconds, besideWriter: load.besideWriter && workload.test != .put,
+            clientThreads: min(threads, shape.connections), isCold: isCold,
+            interval: load.interval ?? (load.events.isEmpty ? nil : seconds / 100), events: load.events,
+            without: without,
             isChosen: load.isOpen && load.rates == nil)
         }
       }
     }
+    return loads
   }
 
-  private func rates(of load: Matrix.Load, _ test: ServerTest) -> [(Double?, Set<String>)] {
+  private func rates(of load: Matrix.Load, _ workload: ServerWorkload) -> [(Double?, Set<String>)] {
     guard load.isOpen else { return [(nil, [])] }
     if let rates = load.rates { return rates.map { ($0, []) } }
-    guard let probes = probes?[test.rawValue] else { return Array(repeating: (-1, []), count: AutoRates.usual) }
+    guard let probes = probes?[workload.title] else { return Array(repeating: (-1, []), count: AutoRates.usual) }
     let auto = AutoRates(probes: probes, seconds: load.seconds ?? matrix.seconds)
     return auto.rates.map { ($0, auto.without(at: $0)) }
   }
 
   private var needsProbes: Bool { matrix.loads.contains { $0.isOpen && $0.rates == nil } }
 
-  private func seconds(_ loads: [ServerLoad]) -> Double {
-    let probing = needsProbes ? Double(matrix.tests.count * contestants.count) * AutoRates.probe(.get).expected : 0
-    return probing + ServerSuite.seconds(loads, contestants.map(\.setup), records: matrix.records)
+  private func seconds(_ loads: [ServerLoad], _ dataset: Dataset) -> Double {
+    let probing = needsProbes ? matrix.workloads.reduce(0) { $0 + AutoRates.probe($1).expected } : 0
+    let records = dataset.source == .existing ? 0 : dataset.count
+    return probing * Double(contestants.count) + ServerSuite.seconds(loads, contestants.map(\.setup), records: records)
   }
 
+  private var seconds: Double { matrix.datasets.reduce(0) { $0 + seconds(loads($1), $1) } }
+
   var plan: MatrixPlan {
-    let loads = loads
-    var plan = MatrixPlan(seconds: seconds(loads), configurations: contestants.map(\.setup.label))
-    for load in loads {
+    let configurations = contestants.map { "\($0.setup.label): \($0.setup.summary)" }
+    var plan = MatrixPlan(seconds: seconds, configurations: configurations, datasets: matrix.datasets)
+    for load in matrix.datasets.flatMap(loads) {
+      let series = load.interval.map { " in intervals of \(duration(UInt64($0 * 1e9)))" } ?? ""
       let count = load.repetitions * (contestants.count - load.without.count)
-      plan.add("\(load.name), \(JSONLine.figure(load.seconds)) s", measurements: count)
+      plan.add("\(load.name), \(JSONLine.figure(load.seconds)) s\(series)", measurements: count)
     }
     return plan
   }
 
   // MARK: The run
 
+  private struct Session {
+    let run: MatrixRun
+    let former: FormerRun?
+    let output: Output
+    let pace: Pace
+    let pinning: Pinning?
+    let folder: String
+    var hasHead: Bool
+  }
+
   mutating func run(_ run: MatrixRun) throws {
-    let former = try run.former()
-    let folder = try TemporaryFolder(in: run.folder)
-    defer { folder.remove() }
-    let output = try Output(path: run.out, after: former, advice: run.advice)
-    Record.shape = matrix.shape
-    if let former { probes = former.probes }
-    if let former, contestants.allSatisfy({ former.hasAll(loads, $0.setup.label) }) {
-      output.progress("nothing is missing")
-    } else {
-      try measure(run, former, output, folder: folder.path)
+    for i in contestants.indices {
+      contestants[i].setup.server.user = try contestants[i].setup.server.user?.completed()
     }
-    try output.finish(table: run.hasTable)
+    let former = try run.former()
+    let folder = try TemporaryFolder(in: run.options.dir)
+    defer { folder.remove() }
+    let output = try run.output(after: former)
+    if let former { probes = former.probes }
+    let missing = matrix.datasets.filter { dataset in
+      !contestants.allSatisfy { former?.hasAll(loads(dataset), $0.setup.label) == true }
+    }
+    if missing.isEmpty { output.progress("nothing is missing") }
+    // A target on this machine is not pinned, so pinning the client would only take processors from it.
+    let isPinned = !run.options.noPin && !contestants.contains(where: \.setup.server.isTarget)
+    let pinning = isPinned ? Pinning(clientThreads: matrix.loads.flatMap(\.clientThreads).max() ?? 1) : nil
+    try pinning?.pinClient()
+    var session = Session(
+      run: run, former: former, output: output, pace: Pace(expected: seconds, budget: matrix.budget), pinning: pinning,
+      folder: folder.path, hasHead: former != nil)
+    for dataset in missing { try measure(dataset, &session) }
+    try output.finish(table: run.options.csv)
     try run.answer(output, folder: folder.path)
   }
 
-  private mutating func measure(_ run: MatrixRun, _ former: FormerRun?, _ output: Output, folder: String) throws {
-    let pinning = run.isPinned ? Pinning() : nil
-    try pinning?.pinClient()
-    let pace = Pace(expected: seconds(loads), budget: matrix.budget)
-    let processes = try contestants.start(in: folder, pinning: pinning)
-    defer { for process in processes { process.stop() } }
-    var suite = ServerSuite(
-      records: matrix.records, pinned: pinning?.description ?? "not pinned", output: output, pace: pace)
-    suite.repeatsDisturbed = true
-    suite.done = former?.done ?? []
-    for process in processes { try suite.load(process) }
-    if former == nil {
-      let before = seconds(loads)
-      probes = try needsProbes ? probe(processes, output, pace) : [:]
-      pace.expect(seconds(loads) - before)
-      try output.result(
-        run.head(matrix, suite: "server", directory: folder, programs: contestants.programs, probes))
+  private mutating func measure(_ dataset: Dataset, _ session: inout Session) throws {
+    let running = try contestants.filter(\.setup.server.isTarget).map { try RunningServer($0.setup) }
+    Record.use(dataset, table: try table(dataset, running.first))
+    let targets =
+      dataset.source == .existing ? [] : try running.map { try TargetRecords(on: $0, prefix: dataset.keyPrefix) }
+    for server in running { session.output.progress("\(server.label) was not started here: its CPU time is unknown") }
+    let folder = session.folder + "/servers"
+    defer { try? FileManager.default.removeItem(atPath: folder) }
+    let started = try contestants.filter { !$0.setup.server.isTarget }.enumerated().map {
+      try ServerCluster($1, folder: "\(folder)/\($0)", processors: session.pinning?.servers)
     }
-    try suite.run(processes, loads)
+    defer { for server in started { server.stop() } }
+    for server in started { for line in server.flagWarnings { session.output.progress("\(server.label): \(line)") } }
+    let servers: [any MeasuredServer] = started + (targets.isEmpty ? running : targets.map(\.server))
+    var suite = ServerSuite(
+      dataset, pinned: session.pinning?.description ?? "not pinned", output: session.output, pace: session.pace)
+    (suite.repeatsDisturbed, suite.done) = (session.run.isMatrix, session.former?.done ?? [])
+    try suite.visit(targets[...]) { suite in
+      for server in started { try suite.load(server) }
+      if !session.hasHead { try writeHead(servers, suite.driver, &session) }
+      try suite.run(servers, loads(dataset))
+    }
+    if !session.run.isMatrix { suite.printTable(loads(dataset), servers.map(\.label)) }
   }
 
-  /// What a closed loop gets from each, rounded as the first line of the results has it.
-  private func probe(
-    _ servers: [any MeasuredServer], _ output: Output, _ pace: Pace
-  ) throws -> [String: [String: Double]] {
-    let driver = ServerDriver(records: matrix.records)
-    var probes: [String: [String: Double]] = [:]
-    for test in matrix.tests.compactMap(ServerTest.init) {
+  private func table(_ dataset: Dataset, _ target: RunningServer?) throws -> RecordTable? {
+    if case .file(let path) = dataset.source { return try RecordTable(file: path, prefix: dataset.keyPrefix) }
+    guard dataset.source == .existing, let target else { return nil }
+    let keys = try target.keys(under: dataset.keyPrefix, limit: Int(dataset.count))
+    guard !keys.isEmpty else { throw BenchError("\(target.label) has no keys under the prefix \(dataset.keyPrefix)") }
+    return RecordTable(keys: keys)
+  }
+
+  /// The first line has the probes, so that a resumed run chooses the same rates.
+  private mutating func writeHead(_ servers: [any MeasuredServer], _ driver: ServerDriver, _ session: inout Session)
+    throws
+  {
+    let before = seconds
+    var found: [String: [String: Double]] = [:]
+    for workload in needsProbes ? matrix.workloads : [] {
       for server in servers {
-        let load = AutoRates.probe(test)
+        let load = AutoRates.probe(workload)
         let rate = try driver.measure(server, load, seed: 0).result.rate.rounded()
-        pace.finish(load.expected, took: load.expected)
-        output.progress(
-          padded(pace.text, 10) + "  probe: \(server.label) answers \(readable(rate)) \(test.rawValue)s/s")
-        probes[test.rawValue, default: [:]][server.label] = rate
+        session.pace.finish(load.expected, took: load.expected)
+        session.output.progress(
+          padded(session.pace.text, 10)
+            + "  probe: \(server.label) answers \(readable(rate)) \(workload.title) a second")
+        found[workload.title, default: [:]][server.label] = rate
       }
     }
-    return probes
+    probes = found
+    session.pace.expect(seconds - before)
+    let head = session.run.head(
+      matrix, suite: "server", directory: session.folder, programs: contestants.programs, probes)
+    try session.output.result(head)
+    session.hasHead = true
   }
 }

@@ -1,5 +1,6 @@
 // What the commands take alike: lists, numbers, and configurations with names of their own.
 import ArgumentParser
+import Foundation
 
 /// `get, miss` as two.
 func list(_ text: String) -> [String] {
@@ -15,28 +16,67 @@ func parsed<Item>(_ text: String, _ what: String, _ make: (String) -> Item?) thr
   return items
 }
 
-/// `1000000`, `1_000_000` or `1M`.
+// One parser for each type of value, for flags and files alike.
+
+/// `1000000`, `1_000_000`, `16.1k` or `1M`.
 func number(_ text: String) throws -> UInt64 {
-  var digits = text.filter { $0 != "_" }
-  let scales: [Character: Double] = ["k": 1e3, "K": 1e3, "M": 1e6, "G": 1e9]
-  let scale = digits.last.flatMap { scales[$0] }
-  if scale != nil { digits.removeLast() }
-  guard digits.allSatisfy({ $0.isNumber || $0 == "." }), let value = Double(digits),
-    let whole = UInt64(exactly: value * (scale ?? 1))
-  else { throw ValidationError("'\(text)' is no number such as 250000, 250k or 1M") }
-  return whole
+  guard let value = scaled(text, ["k": 1e3, "K": 1e3, "M": 1e6, "G": 1e9]).flatMap(whole) else {
+    throw ValidationError("'\(text)' is no number such as 250000, 250k or 1M")
+  }
+  return UInt64(value)
+}
+
+func parseCount(_ text: String, _ range: ClosedRange<Int>) -> Int? {
+  (try? number(text)).flatMap { Int(exactly: $0) }.flatMap { range.contains($0) ? $0 : nil }
 }
 
 /// A positive size: `500k`, `500kB` or `64MiB`.
-func byteCount(_ text: String) throws -> Int {
-  let binary = ["KiB": 0x1p10, "MiB": 0x1p20, "GiB": 0x1p30][String(text.suffix(3))]
-  let value =
-    binary.map { scale in Double(text.dropLast(3)).map { $0 * scale } }
-    ?? (try? number(text.hasSuffix("B") ? String(text.dropLast()) : text)).map { Double($0) }
-  guard let bytes = value.flatMap({ Int(exactly: $0.rounded(.down)) }), bytes > 0 else {
-    throw ValidationError("expected a positive size such as 500000, 500k or 64MiB")
+func parseBytes(_ text: String) -> Int? {
+  let units = [
+    "B": 1, "k": 1e3, "K": 1e3, "kB": 1e3, "KB": 1e3, "M": 1e6, "MB": 1e6, "G": 1e9, "GB": 1e9, "KiB": 0x1p10,
+    "Ki": 0x1p10,
+    "MiB": 0x1p20, "Mi": 0x1p20, "GiB": 0x1p30, "Gi": 0x1p30,
+  ]
+  return scaled(text, units).flatMap { whole($0) ?? Int(exactly: $0.rounded(.down)) }.flatMap { $0 > 0 ? $0 : nil }
+}
+
+/// A positive time in seconds: `0.5`, `100ms`, `90s`, `20m` or `2h`.
+func parseSeconds(_ text: String) -> Double? {
+  (scaled(text, ["ms": 1e-3, "s": 1, "m": 60, "min": 60, "h": 3600]) ?? Double(text)).flatMap {
+    $0 > 0 && $0 < 1e9 ? $0 : nil
   }
-  return bytes
+}
+
+func parseBoolean(_ text: String) -> Bool? {
+  ["yes": true, "true": true, "on": true, "no": false, "false": false, "off": false][text.lowercased()]
+}
+
+/// A decimal number with an optional unit.
+private func scaled(_ text: String, _ units: [String: Double]) -> Double? {
+  let digits = text.prefix { $0.isASCII && ($0.isNumber || $0 == "." || $0 == "_") }
+  let unit = text[digits.endIndex...].trimmingCharacters(in: .whitespaces)
+  guard let value = Double(digits.filter { $0 != "_" }), let scale = unit.isEmpty ? 1 : units[unit] else { return nil }
+  return value * scale
+}
+
+/// 16.1 × 1000 is not exactly whole in binary.
+private func whole(_ value: Double) -> Int? {
+  abs(value - value.rounded()) < 1e-6 ? Int(exactly: value.rounded()) : nil
+}
+
+/// 1572864 as `1.5 MiB`.
+func readable(bytes: Int) -> String {
+  for (shift, unit) in [(30, "GiB"), (20, "MiB"), (10, "KiB")] where bytes >= 1 << shift {
+    return JSONLine.figure((Double(bytes) / Double(1 << shift) * 10).rounded() / 10) + " " + unit
+  }
+  return "\(bytes) bytes"
+}
+
+/// The command line without the password of `--user`.
+var argumentsWithoutPassword: [String] {
+  zip([""] + CommandLine.arguments, CommandLine.arguments).map { before, word in
+    before == "--user" || word.hasPrefix("--user=") ? String(word.prefix { $0 != ":" }) : word
+  }
 }
 
 /// What is compared: an engine or a server as it is, or with words of its own and under another name.
@@ -48,8 +88,8 @@ struct Setup<Base: RawRepresentable<String>> {
   var program: String?
   /// What starts the program in its place: words as `nice -n 5`.
   var wrapper: [String] = []
-  /// Reads of a server are linearizable, or serializable; nil: as is usual over its protocol.
-  var isStrict: Bool?
+  /// Unused for an engine.
+  var server = ServerOptions()
 
   init(_ base: Base) { (label, self.base, words) = (base.rawValue, base, []) }
 

@@ -1,4 +1,4 @@
-// Results as a table for spreadsheets: a row for each line, and no histograms.
+// Results as a table for spreadsheets: a row for each line, without histograms and time series.
 import Foundation
 
 enum FlatTable {
@@ -18,7 +18,7 @@ enum FlatTable {
         continue
       }
       rows.append(fields.merging(head) { own, _ in own })
-      let new = fields.keys.filter { !$0.hasSuffix("_hdr") && !columns.contains($0) }
+      let new = fields.keys.filter { !$0.hasSuffix("_hdr") && !(fields[$0] is [Any]) && !columns.contains($0) }
       // In the line's order, which the parser does not keep.
       let places = new.map { name in (line.range(of: JSONLine.quoted(name) + ":")?.lowerBound ?? line.endIndex, name) }
       columns += places.sorted { $0 < $1 }.map(\.1)

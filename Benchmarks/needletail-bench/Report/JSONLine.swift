@@ -13,6 +13,16 @@ struct JSONLine {
     text += String(value)
   }
 
+  mutating func add(_ name: String, _ value: Bool) {
+    begin(name)
+    text += String(value)
+  }
+
+  mutating func add(_ name: String, _ list: [JSONLine]) {
+    begin(name)
+    text += "[" + list.map(\.line).joined(separator: ",") + "]"
+  }
+
   /// A figure, to four significant digits or a whole number: more would claim more than was measured.
   mutating func add(_ name: String, figure value: Double) {
     begin(name)

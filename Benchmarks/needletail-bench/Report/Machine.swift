@@ -10,7 +10,7 @@ enum Machine {
     line.add("cpu", field("/proc/cpuinfo", "model name") ?? field("/proc/cpuinfo", "CPU part") ?? "unknown")
     // A hash tells machines apart and names none.
     line.add("host", sha256("/etc/machine-id").map { String($0.prefix(12)) } ?? "unknown")
-    line.add("args", CommandLine.arguments.dropFirst().joined(separator: " "))
+    line.add("args", argumentsWithoutPassword.dropFirst().joined(separator: " "))
     line.add("cores", ProcessInfo.processInfo.activeProcessorCount)
     line.add("memory_bytes", Int(ProcessInfo.processInfo.physicalMemory))
     line.add("kernel", contents("/proc/sys/kernel/osrelease") ?? "unknown")

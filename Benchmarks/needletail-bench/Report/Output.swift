@@ -111,7 +111,7 @@ final class Output {
   /// The first line describes the run, the others are its results.
   func result(_ line: JSONLine) throws {
     var line = line
-    if order == 0 { line.add("schema", 2) }
+    if order == 0 { line.add("schema", 3) }
     line.add("run", run)
     if order > 0 {
       line.add("order", order)

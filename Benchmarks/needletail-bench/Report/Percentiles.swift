@@ -13,19 +13,17 @@ extension Histogram<UInt64> {
 }
 
 extension JSONLine {
-  /// p50, p99 and p99.9 in nanoseconds or microseconds, and of how many they are; p99.9 is null where not ten were slower.
+  /// p50, p99, p99.9 and the maximum, and of how many they are; p99.9 is null where not ten were slower. `microseconds` adds the
+  /// fields of schema 2.
   mutating func add(_ latencies: Latencies, microseconds: Bool) {
     add("samples", Int(latencies.totalCount))
     for (name, percentile) in [("p50", 50), ("p99", 99), ("p999", 99.9)] {
-      let value = latencies.valueAtPercentile(percentile)
-      if name == "p999", !latencies.knows(percentile) {
-        add(name + (microseconds ? "_us" : "_ns"), figure: .nan)
-      } else if microseconds {
-        add(name + "_us", figure: Double(value) / 1e3)
-      } else {
-        add(name + "_ns", Int(value))
-      }
+      let value =
+        name == "p999" && !latencies.knows(percentile) ? .nan : Double(latencies.valueAtPercentile(percentile))
+      add(name + "_ns", figure: value)
+      if microseconds { add(name + "_us", figure: value / 1e3) }
     }
+    add("max_ns", Int(latencies.max))
     add("latency_hdr", latencies.encoded)
   }
 }

@@ -3,9 +3,14 @@ import Foundation
 
 enum ProcessorTime {
   /// Of this program so far, in ns.
-  static func own() -> UInt64 {
+  static func own() -> UInt64 { read(CLOCK_PROCESS_CPUTIME_ID) }
+
+  /// Of the calling thread so far, in ns.
+  static func ofThread() -> UInt64 { read(CLOCK_THREAD_CPUTIME_ID) }
+
+  private static func read(_ clock: clockid_t) -> UInt64 {
     var used = timespec()
-    clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &used)
+    clock_gettime(clock, &used)
     return UInt64(used.tv_sec) * 1_000_000_000 + UInt64(used.tv_nsec)
   }
 

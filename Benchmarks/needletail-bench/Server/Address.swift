@@ -1,7 +1,8 @@
 // Where a server listens.
+import CNeedletail
 import Glibc
 
-struct Address: CustomStringConvertible {
+struct Address: Sendable, CustomStringConvertible {
   let host: String
   let port: UInt16
 
@@ -9,9 +10,10 @@ struct Address: CustomStringConvertible {
 
   private init(host: String, port: UInt16) { (self.host, self.port) = (host, port) }
 
-  /// `host:port`, `[::1]:2379`, and either after `http://`.
+  /// `host:port`, `[::1]:2379`, and either after `http://` or `https://`.
   init?(_ text: String) {
-    let place = text.hasPrefix("http://") ? text.dropFirst(7) : text[...]
+    var place = text.dropFirst(text.hasPrefix("http://") ? 7 : text.hasPrefix("https://") ? 8 : 0)
+    if place.hasSuffix("/") { place.removeLast() }
     guard let colon = place.lastIndex(of: ":"), let port = UInt16(place[place.index(after: colon)...]), port > 0 else {
       return nil
     }
@@ -50,4 +52,29 @@ struct Address: CustomStringConvertible {
     }
     throw BenchError("cannot connect to \(self): \(reason)")
   }
+}
+
+/// A blocking connection to this machine.
+func connectToLoopback(port: UInt16) throws -> Int32 { try Address.loopback(port).connect() }
+
+/// Port 0 takes a free one.
+func listenOnLoopback(port: UInt16) throws -> Int32 {
+  let socket = socket(AF_INET, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
+  var address = sockaddr_in()
+  (address.sin_family, address.sin_port) = (sa_family_t(AF_INET), port.bigEndian)
+  address.sin_addr.s_addr = UInt32(0x7F00_0001).bigEndian
+  let code = withUnsafeBytes(of: &address) {
+    bind(socket, $0.assumingMemoryBound(to: sockaddr.self).baseAddress, socklen_t($0.count))
+  }
+  guard code == 0, listen(socket, 4096) == 0 else {
+    defer { close(socket) }
+    throw BenchError("cannot listen on port \(port): \(String(cString: strerror(errno)))")
+  }
+  return socket
+}
+
+func freePort() throws -> UInt16 {
+  let socket = try listenOnLoopback(port: 0)
+  defer { close(socket) }
+  return UInt16(nt_local_port(socket))
 }

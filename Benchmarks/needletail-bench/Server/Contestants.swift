@@ -13,6 +13,7 @@ struct ServerPrograms {
   /// Each server with its program; Needletail's twice where there is an older one.
   func contestants(_ setups: [Setup<ServerName>]) throws -> [Contestant] {
     try setups.flatMap { setup in
+      if setup.server.isTarget { return [Contestant(setup: setup, program: "")] }
       let own = Contestant(setup: setup, program: try setup.base.program(setup.program ?? program(of: setup.base)))
       guard let against, setup.program == nil, setup.base.isOurs else { return [own] }
       let old = Contestant(setup: setup.renamed(setup.label + " before"), program: try setup.base.program(against))
@@ -25,13 +26,14 @@ struct ServerPrograms {
     case .needletail, .needletailGRPC: needletail
     case .etcd: etcd
     case .etcd2: etcd2
-    case .redis: nil
+    case .redis, .valkey, .floor: nil
     }
   }
 }
 
 struct Contestant {
-  let setup: Setup<ServerName>
+  var setup: Setup<ServerName>
+  /// Empty for a target.
   let program: String
 }
 
@@ -39,7 +41,7 @@ extension [Contestant] {
   /// For the first line of the results.
   var programs: JSONLine {
     var programs = JSONLine()
-    for one in self {
+    for one in self where !one.setup.server.isTarget {
       var program = JSONLine()
       let version = Machine.output(one.program, ["--version"])?.split(separator: "\n").first.map(String.init)
       program.add("version", version ?? "unknown")
@@ -58,24 +60,29 @@ extension [Contestant] {
   }
 }
 
-/// Processors for the servers and one for the client, so that neither takes the other's time.
+/// Processors for the servers and others for the client threads, so that neither takes the other's time.
 struct Pinning: CustomStringConvertible {
   let servers: String
-  let client: Int
+  let client: String
 
-  init?() {
-    var processors = Processors.allowed
+  /// The servers keep at least half of the processors.
+  init?(clientThreads: Int = 1) {
+    let processors = Processors.allowed.map(String.init)
     guard processors.count >= 2 else { return nil }
-    client = processors.removeLast()
-    servers = processors.map(String.init).joined(separator: ",")
+    let count = min(clientThreads, processors.count / 2)
+    client = processors.suffix(count).joined(separator: ",")
+    servers = processors.dropLast(count).joined(separator: ",")
   }
+
+  /// How many the calling thread may use.
+  static var clientProcessors: Int { max(1, Processors.allowed.count) }
 
   var description: String { "servers on \(servers), client on \(client)" }
 
   func pinClient() throws {
     let process = Process()
     process.executableURL = URL(fileURLWithPath: "/usr/bin/env")
-    process.arguments = ["taskset", "-c", "-p", "\(client)", "\(getpid())"]
+    process.arguments = ["taskset", "-c", "-p", client, "\(getpid())"]
     process.standardOutput = FileHandle.nullDevice
     try process.run()
     process.waitUntilExit()

@@ -1,62 +1,123 @@
-// The header blocks of gRPC calls (RFC 7541): a field is spelled out once, which enters it into the server's table, and named by its
-// place there from then on.
+// The header blocks of gRPC calls (RFC 7541), in both directions.
+import CNghttp2
+import Glibc
 
+/// A request's field is spelled out once, which enters it into the server's table, and is named by its index from then on.
 struct GRPCHeaders {
-  private enum Field {
-    case range, put, deleteRange, authority, type, trailers
+  /// The table has 4,096 bytes. A longer token would evict the other fields, so it is sent in full each time.
+  private static let indexedTokenMax = 2_048
 
-    /// A literal that enters the table; names are those of the static one where it has them.
-    var literal: [UInt8] {
-      func text(_ value: String) -> [UInt8] { [UInt8(value.utf8.count)] + Array(value.utf8) }
-      return switch self {
-      case .range: [0x44] + text("/etcdserverpb.KV/Range")
-      case .put: [0x44] + text("/etcdserverpb.KV/Put")
-      case .deleteRange: [0x44] + text("/etcdserverpb.KV/DeleteRange")
-      case .authority: [0x41] + text("127.0.0.1")
-      case .type: [0x5F] + text("application/grpc")
-      case .trailers: [0x40] + text("te") + text("trailers")
-      }
-    }
-  }
-
+  private let start: [UInt8]
+  /// Literals that enter the table.
+  private let common: [[UInt8]]
+  private let end: [UInt8]
   /// In the order they came; the newest has index 62.
-  private var entered: [Field] = []
-  /// Blocks that name places alone, until the table grows.
-  private var known = Self.none
-  private static let none = (get: [UInt8](), put: [UInt8](), remove: [UInt8]())
+  private var entered: [[UInt8]] = []
+  /// Blocks of indexes alone, valid until the table grows.
+  private var known: [(method: UInt16, block: [UInt8])] = []
 
-  /// The first block of a connection, for a `path` of less than 127 bytes.
-  static func literalBlock(_ path: String) -> [UInt8] {
-    let start: [UInt8] = [0x83, 0x86, 0x44, UInt8(path.utf8.count)]
-    return start + path.utf8 + [Field.authority, .type, .trailers].flatMap(\.literal)
+  init(authority: String, isSecure: Bool, token: String?) {
+    // :method POST, and :scheme.
+    start = [0x83, isSecure ? 0x87 : 0x86]
+    // :authority and content-type have names in the static table.
+    let fields = [
+      [0x41] + Self.string(authority), [0x5F] + Self.string("application/grpc"),
+      [0x40] + Self.string("te") + Self.string("trailers"),
+    ]
+    let token = token.map { Self.string("token") + Self.string($0) } ?? []
+    let isIndexed = (1...Self.indexedTokenMax).contains(token.count)
+    common = fields + (isIndexed ? [[0x40] + token] : [])
+    end = isIndexed || token.isEmpty ? [] : [0] + token
   }
 
-  mutating func block(_ test: ServerTest) -> [UInt8] {
-    let block = test == .get ? known.get : test == .put ? known.put : known.remove
-    return block.isEmpty ? make(test) : block
+  @inline(__always)
+  mutating func block(method: UInt16, path: @autoclosure () -> String) -> [UInt8] {
+    for index in known.indices where known[index].method == method { return known[index].block }
+    return make(method, path())
   }
 
-  private mutating func make(_ test: ServerTest) -> [UInt8] {
+  private mutating func make(_ method: UInt16, _ path: String) -> [UInt8] {
     let before = entered.count
-    // :method POST, :scheme http.
-    var block: [UInt8] = [0x83, 0x86]
-    for field in [test == .get ? .range : test == .put ? .put : .deleteRange, Field.authority, .type, .trailers] {
-      if let place = entered.firstIndex(of: field) {
+    var block = start
+    for literal in [[0x44] + Self.string(path)] + common {
+      if let place = entered.firstIndex(of: literal) {
         block.append(0x80 | UInt8(61 + entered.count - place))
       } else {
-        entered.append(field)
-        block += field.literal
+        entered.append(literal)
+        block += literal
       }
     }
-    if entered.count > before {
-      known = Self.none
-    } else {
-      switch test {
-      case .get: known.get = block
-      case .put: known.put = block
-      case .remove: known.remove = block
-      }
+    if entered.count > before { known = [] } else { known.append((method, block + end)) }
+    return block + end
+  }
+
+  /// Without Huffman coding. The length has a prefix of 7 bits.
+  private static func string(_ text: String) -> [UInt8] {
+    var (bytes, rest) = ([UInt8(min(text.utf8.count, 127))], text.utf8.count - 127)
+    while rest >= 0 {
+      bytes.append(UInt8(rest & 127) | (rest >= 128 ? 128 : 0))
+      rest = rest >= 128 ? rest >> 7 : -1
     }
-    return block
+    return bytes + text.utf8
+  }
+}
+
+/// Reads the status from a response's headers and trailers.
+final class GRPCStatusReader {
+  private var inflater: OpaquePointer?
+  /// Blocks without an error that left the table unchanged. Servers repeat them, so a successful call decodes nothing.
+  private var inert: [[UInt8]] = []
+
+  deinit { if let inflater { nghttp2_hd_inflate_del(inflater) } }
+
+  /// Nil unless the block reports an error.
+  @inline(__always)
+  func failure(in block: UnsafeRawBufferPointer) throws -> (status: UInt32, message: String)? {
+    guard let start = block.baseAddress else { return nil }
+    for index in inert.indices where inert[index].count == block.count {
+      if memcmp(inert[index], start, block.count) == 0 { return nil }
+    }
+    return try decode(block)
+  }
+
+  private func decode(_ block: UnsafeRawBufferPointer) throws -> (status: UInt32, message: String)? {
+    guard inflater != nil || nghttp2_hd_inflate_new(&inflater) == 0 else { throw BenchError("out of memory") }
+    let before = nghttp2_hd_inflate_get_dynamic_table_size(inflater)
+    let fields = try inflate(block)
+    let isInert = nghttp2_hd_inflate_get_dynamic_table_size(inflater) == before && inert.count < 4
+    // An index means another field once the table has changed.
+    if !isInert { inert = [] }
+    if let status = fields["grpc-status"].flatMap({ UInt32($0) }), status != 0 {
+      inert = []
+      return (status, percentDecoded(fields["grpc-message"] ?? ""))
+    }
+    if let status = fields[":status"], status != "200" { return (2, "HTTP status \(status)") }
+    if isInert { inert.append(Array(block)) }
+    return nil
+  }
+
+  private func inflate(_ block: UnsafeRawBufferPointer) throws -> [String: String] {
+    var fields: [String: String] = [:]
+    var rest = block.assumingMemoryBound(to: UInt8.self)
+    var flags: Int32 = 0
+    while flags & Int32(NGHTTP2_HD_INFLATE_FINAL.rawValue) == 0 {
+      var field = nghttp2_nv()
+      let used = nghttp2_hd_inflate_hd2(inflater, &field, &flags, rest.baseAddress, rest.count, 1)
+      guard used >= 0 else { throw ConnectionError("the server's HTTP/2 headers cannot be decoded") }
+      rest = UnsafeBufferPointer(rebasing: rest[used...])
+      guard flags & Int32(NGHTTP2_HD_INFLATE_EMIT.rawValue) != 0 else { continue }
+      fields[String(decoding: UnsafeBufferPointer(start: field.name, count: field.namelen), as: UTF8.self)] = String(
+        decoding: UnsafeBufferPointer(start: field.value, count: field.valuelen), as: UTF8.self)
+    }
+    nghttp2_hd_inflate_end_headers(inflater)
+    return fields
+  }
+
+  private func percentDecoded(_ text: String) -> String {
+    let parts = text.utf8.split(separator: UInt8(ascii: "%"), omittingEmptySubsequences: false)
+    let escaped = parts.dropFirst().flatMap { part in
+      UInt8(String(decoding: part.prefix(2), as: UTF8.self), radix: 16).map { [$0] + part.dropFirst(2) } ?? [37] + part
+    }
+    return String(decoding: Array(parts[0]) + escaped, as: UTF8.self)
   }
 }

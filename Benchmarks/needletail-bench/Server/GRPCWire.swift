@@ -1,11 +1,9 @@
-// gRPC as lightly as a client can speak it, so that what is measured is the server: no header is decoded, requests repeat a
-// header block that the server has in its table, and windows are as large as they go. A call succeeded if it brought a message: a
-// refused one has trailers alone.
+// gRPC over HTTP/2 (RFC 9113), as lightly as a client can speak it, so that what is measured is the server. Requests repeat a
+// header block that the server has in its table, and receive windows are as large as they go.
 import Glibc
 import NeedletailTransport
 
-/// KV.Range, serializable, and KV.Put over HTTP/2 (RFC 9113).
-struct GRPCWire: ServerWire {
+struct GRPCWire: ProtobufWire {
   private enum Frame {
     static let data: UInt8 = 0
     static let headers: UInt8 = 1
@@ -21,158 +19,233 @@ struct GRPCWire: ServerWire {
     static let headerCount = 9
   }
 
+  /// A request that waits for a free stream or for a send window.
+  private struct Upload {
+    let rpc: RPC
+    let slot: Int
+    var bytes: ArraySlice<UInt8>
+    /// 0 until its headers are sent.
+    var stream: UInt32 = 0
+    var window = 0
+  }
+
+  static let alpn = [ApplicationProtocol.http2.rawValue]
   private static let windowMax = UInt32(Int32.max)
-  /// The server may send as much before the connection's window is opened again.
+  /// The server may send as much before a window is opened again.
   private static let windowStep = 1 << 29
+  /// Before each message: whether it is compressed, and its length.
+  private static let prefixCount = 5
 
-  static let preface: [UInt8] =
-    Array("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".utf8)
-    // Settings 4, INITIAL_WINDOW_SIZE, and 2, ENABLE_PUSH.
-    + frame(Frame.settings, stream: 0, [0, 4] + bytes(windowMax) + [0, 2, 0, 0, 0, 0])
-    + frame(Frame.windowUpdate, stream: 0, bytes(windowMax - 65_535))
-
-  /// Two frame headers, the first block with its literals, gRPC's prefix, and a put.
-  static var requestCapacity: Int { 2 * Frame.headerCount + 128 + 5 + 16 + Record.length }
-
+  let isSerializable: Bool
+  private(set) var isReady = false
+  /// For a call that streams more than should be kept in memory.
+  var discardsMessages = false
   /// Each slot's stream; 0: none.
   private var streams: [UInt32]
   private var nextStream: UInt32 = 1
+  private var openStreams = 0
   /// Slots of streams, by half the stream's number modulo a power of two that is much larger than the depth.
-  private var slots: [Int32]
-  private var headers = GRPCHeaders()
+  private var slots = [Int32](repeating: 0, count: 1 << 14)
+  private var headers: GRPCHeaders
+  private let statuses = GRPCStatusReader()
   private let messages: MessageSlots
-  private var control: [UInt8] = []
-  /// Request bytes that the server's connection window still takes.
+  private var uploads: [Upload] = []
+  /// What the server's connection window still takes, and its SETTINGS.
   private var window = 65_535
+  private var (streamWindow, frameMax, streamsMax) = (65_535, 16_384, Int.max)
   private var unacknowledged = 0
 
-  private let isSerializable: Bool
-
-  init(depth: Int, isStrict: Bool?) {
-    isSerializable = isStrict != true
+  init(depth: Int, _ access: ServerAccess, _ address: Address, out: inout OutBuffer) {
+    isSerializable = access.isSerializable
+    headers = GRPCHeaders(authority: "\(address)", isSecure: access.tls != nil, token: access.token)
     streams = Array(repeating: 0, count: depth)
-    slots = Array(repeating: -1, count: 1 << 14)
     messages = MessageSlots(depth)
+    out.append("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
+    // Settings 4, INITIAL_WINDOW_SIZE, and 2, ENABLE_PUSH.
+    Self.append(Frame.settings, stream: 0, [0, 4] + Self.bytes(Self.windowMax) + [0, 2, 0, 0, 0, 0], to: &out)
+    Self.append(Frame.windowUpdate, stream: 0, Self.bytes(Self.windowMax - 65_535), to: &out)
   }
 
   // MARK: Requests
 
+  @inline(__always)
   mutating func write(
-    _ test: ServerTest, id: UInt64, limit: Int, slot: Int, to target: UnsafeMutableRawPointer
-  ) throws -> Int {
+    _ rpc: RPC, slot: Int, capacity: Int, to out: inout OutBuffer, _ encode: (UnsafeMutableRawPointer) -> Int
+  ) {
+    let most = Self.prefixCount + capacity
+    guard uploads.isEmpty, openStreams < streamsMax, most <= min(window, streamWindow, frameMax) else {
+      let bytes = [UInt8](unsafeUninitializedCapacity: most) { buffer, count in
+        if let target = buffer.baseAddress { count = Self.message(to: target, encode) }
+      }
+      uploads.append(Upload(rpc: rpc, slot: slot, bytes: bytes[...]))
+      return sendUploads(&out)
+    }
+    let stream = open(rpc, slot: slot, &out)
+    let target = out.reserve(Frame.headerCount + most)
+    let count = Self.message(to: target + Frame.headerCount, encode)
+    Self.header(Frame.data, flags: Frame.endStream, stream: stream, count: count, to: target)
+    out.advance(Frame.headerCount + count)
+    window -= count
+  }
+
+  @inline(__always)
+  private static func message(to target: UnsafeMutableRawPointer, _ encode: (UnsafeMutableRawPointer) -> Int) -> Int {
+    let count = encode(target + prefixCount)
+    target.storeBytes(of: 0, as: UInt8.self)
+    target.storeBytes(of: UInt32(count).bigEndian, toByteOffset: 1, as: UInt32.self)
+    return prefixCount + count
+  }
+
+  private mutating func open(_ rpc: RPC, slot: Int, _ out: inout OutBuffer) -> UInt32 {
     let stream = nextStream
     nextStream += 2
+    openStreams += 1
     streams[slot] = stream
     messages.clear(slot)
     slots[Int(stream >> 1) & (slots.count - 1)] = Int32(slot)
-    let block = headers.block(test)
-    var length = Self.header(
-      Frame.headers, flags: Frame.endHeaders, stream: stream, count: block.count, to: target)
-    block.withUnsafeBytes {
-      if let base = $0.baseAddress { (target + length).copyMemory(from: base, byteCount: $0.count) }
+    let block = headers.block(method: rpc.methodNumber, path: "/\(rpc.row.service)/\(rpc.row.name)")
+    Self.append(Frame.headers, flags: Frame.endHeaders, stream: stream, block, to: &out)
+    return stream
+  }
+
+  private mutating func sendUploads(_ out: inout OutBuffer) {
+    var i = 0
+    while i < uploads.count, window > 0, uploads[i].stream != 0 || openStreams < streamsMax {
+      var upload = uploads[i]
+      if upload.stream == 0 {
+        (upload.stream, upload.window) = (open(upload.rpc, slot: upload.slot, &out), streamWindow)
+      }
+      while case let count = min(upload.bytes.count, window, upload.window, frameMax), count > 0 {
+        let flags = count == upload.bytes.count ? Frame.endStream : 0
+        Self.append(Frame.data, flags: flags, stream: upload.stream, upload.bytes.prefix(count), to: &out)
+        upload.bytes = upload.bytes.dropFirst(count)
+        upload.window -= count
+        window -= count
+      }
+      uploads[i] = upload
+      if upload.bytes.isEmpty { uploads.remove(at: i) } else { i += 1 }
     }
-    length += block.count
-    let message = target + length + Frame.headerCount + 5
-    let count = writeRequestMessage(test, id: id, limit: limit, serializable: isSerializable, to: message)
-    (target + length + Frame.headerCount).storeBytes(of: 0, as: UInt8.self)
-    (target + length + Frame.headerCount + 1).storeBytes(of: UInt32(count).bigEndian, as: UInt32.self)
-    length += Self.header(Frame.data, flags: Frame.endStream, stream: stream, count: count + 5, to: target + length)
-    window -= count + 5
-    guard window >= 0 else { throw BenchError("the server's window is used up: try a smaller depth") }
-    return length + count + 5
   }
 
-  /// A call of any method, as the only one of a new connection.
-  mutating func firstCall(_ path: String, _ message: [UInt8]) -> [UInt8] {
-    precondition(nextStream == 1)
-    (streams[0], slots[0], nextStream) = (1, 0, 3)
-    return Self.frame(Frame.headers, flags: Frame.endHeaders, stream: 1, GRPCHeaders.literalBlock(path))
-      + Self.frame(Frame.data, flags: Frame.endStream, stream: 1, [0] + Self.bytes(UInt32(message.count)) + message)
-  }
+  // MARK: Responses
 
-  // MARK: Answers
-
-  /// One frame at a time; the last of a stream is the answer.
-  mutating func parse(_ test: ServerTest, _ bytes: UnsafeRawBufferPointer) throws -> Answer? {
+  /// One frame at a time; the last of a stream is the response.
+  mutating func parse(_ bytes: UnsafeRawBufferPointer, out: inout OutBuffer) throws -> Answer? {
     guard bytes.count >= Frame.headerCount, let start = bytes.baseAddress else { return nil }
     let first = UInt32(bigEndian: start.loadUnaligned(as: UInt32.self))
-    let size = Frame.headerCount + Int(first >> 8)
+    let (kind, flags, size) = (UInt8(truncatingIfNeeded: first), bytes[4], Frame.headerCount + Int(first >> 8))
+    guard isReady || kind == Frame.settings else { throw BenchError("the response is not gRPC") }
     guard bytes.count >= size else { return nil }
-    let flags = bytes[4]
     let stream = UInt32(bigEndian: start.loadUnaligned(fromByteOffset: 5, as: UInt32.self)) & 0x7FFF_FFFF
     let payload = UnsafeRawBufferPointer(rebasing: bytes[Frame.headerCount..<size])
-    let none = Answer(byteCount: size, slot: -1, value: UnsafeRawBufferPointer(start: nil, count: 0))
-    switch UInt8(truncatingIfNeeded: first) {
+    var answer = Answer(byteCount: size)
+    switch kind {
     case Frame.data:
-      count(received: payload.count)
-      messages.append(payload, try slot(of: stream))
-      if flags & Frame.endStream != 0 { throw BenchError("stream \(stream) ended without trailers") }
+      acknowledge(payload.count, on: stream, &out)
+      guard let slot = slot(of: stream) else { break }
+      if !discardsMessages { messages.append(payload, slot) }
+      if flags & Frame.endStream != 0 { try end(slot, (2, "the response has no trailers"), &answer) }
     case Frame.headers:
-      if flags & Frame.endStream != 0 { return try end(stream, size, test) }
-    case Frame.settings:
-      if flags & Frame.acknowledgement == 0 {
-        control += Self.frame(Frame.settings, flags: Frame.acknowledgement, stream: 0, [])
+      let failure = try statuses.failure(in: payload)
+      guard failure != nil || flags & Frame.endStream != 0, let slot = slot(of: stream) else { break }
+      try end(slot, failure, &answer)
+    case Frame.reset:
+      if let slot = slot(of: stream) { try end(slot, (14, "the server reset the stream"), &answer) }
+    default: try control(kind, flags: flags, stream: stream, payload, &out)
+    }
+    if !uploads.isEmpty { sendUploads(&out) }
+    return answer
+  }
+
+  private mutating func control(
+    _ kind: UInt8, flags: UInt8, stream: UInt32, _ payload: UnsafeRawBufferPointer, _ out: inout OutBuffer
+  ) throws {
+    func number(at offset: Int) -> Int {
+      Int(UInt32(bigEndian: payload.loadUnaligned(fromByteOffset: offset, as: UInt32.self)) & Self.windowMax)
+    }
+    switch kind {
+    case Frame.settings where flags & Frame.acknowledgement == 0:
+      for offset in stride(from: 0, through: payload.count - 6, by: 6) where payload[offset] == 0 {
+        apply(setting: payload[offset + 1], number(at: offset + 2))
       }
-    case Frame.ping:
-      if flags & Frame.acknowledgement == 0 {
-        control += Self.frame(Frame.ping, flags: Frame.acknowledgement, stream: 0, Array(payload))
-      }
-    case Frame.windowUpdate where stream == 0 && payload.count == 4:
-      window += Int(UInt32(bigEndian: payload.loadUnaligned(as: UInt32.self)))
-    case Frame.reset: throw BenchError("the server reset stream \(stream)")
+      isReady = true
+      Self.append(kind, flags: Frame.acknowledgement, stream: 0, [], to: &out)
+    case Frame.ping where flags & Frame.acknowledgement == 0:
+      Self.append(kind, flags: Frame.acknowledgement, stream: 0, Array(payload), to: &out)
+    case Frame.windowUpdate where payload.count == 4:
+      if stream == 0 { return window += number(at: 0) }
+      if let i = uploads.firstIndex(where: { $0.stream == stream }) { uploads[i].window += number(at: 0) }
     case Frame.goAway:
-      throw BenchError("the server sent GOAWAY: \(String(decoding: payload.dropFirst(8), as: UTF8.self))")
+      throw ConnectionError("the server sent GOAWAY: \(String(decoding: payload.dropFirst(8), as: UTF8.self))")
     default: break
     }
-    return none
   }
 
-  private func slot(of stream: UInt32) throws -> Int {
-    let slot = Int(slots[Int(stream >> 1) & (slots.count - 1)])
-    guard streams.indices.contains(slot), streams[slot] == stream else {
-      throw BenchError("an answer on stream \(stream), which asked nothing")
+  private mutating func apply(setting: UInt8, _ value: Int) {
+    switch setting {
+    case 3: streamsMax = value
+    case 4:
+      for i in uploads.indices { uploads[i].window += value - streamWindow }
+      streamWindow = value
+    case 5: frameMax = value
+    default: break
     }
-    return slot
   }
 
-  private mutating func end(_ stream: UInt32, _ size: Int, _ test: ServerTest) throws -> Answer {
-    let slot = try slot(of: stream)
-    let message = messages[slot]
-    guard message.count >= 5 else { throw BenchError("a call was refused") }
-    guard message[0] == 0,
-      Int(UInt32(bigEndian: message.loadUnaligned(fromByteOffset: 1, as: UInt32.self))) == message.count - 5
-    else { throw BenchError("an answer of several messages, or compressed") }
+  /// Nil for a stream that has ended.
+  @inline(__always)
+  private func slot(of stream: UInt32) -> Int? {
+    let slot = Int(slots[Int(stream >> 1) & (slots.count - 1)])
+    // The table wraps around while one request stalls.
+    return stream == 0 ? nil : streams[slot] == stream ? slot : streams.firstIndex(of: stream)
+  }
+
+  private mutating func end(_ slot: Int, _ failure: (status: UInt32, message: String)?, _ answer: inout Answer) throws {
     streams[slot] = 0
-    let body = UnsafeRawBufferPointer(rebasing: message[5...])
-    let value = test == .get ? try rangedValue(of: body) : UnsafeRawBufferPointer(start: nil, count: 0)
-    return Answer(byteCount: size, slot: slot, value: value, message: body)
+    openStreams -= 1
+    answer.slot = slot
+    if !uploads.isEmpty { uploads.removeAll { $0.slot == slot } }
+    if let failure {
+      messages.clear(slot)
+      Array(failure.message.utf8).withUnsafeBytes { messages.append($0, slot) }
+      return (answer.status, answer.body) = (failure.status, messages[slot])
+    }
+    guard !discardsMessages else { return }
+    let message = messages[slot]
+    guard message.count >= Self.prefixCount, message[0] == 0,
+      Int(UInt32(bigEndian: message.loadUnaligned(fromByteOffset: 1, as: UInt32.self))) == message.count - 5
+    else { throw BenchError("a response is not exactly one uncompressed message") }
+    answer.body = UnsafeRawBufferPointer(rebasing: message[Self.prefixCount...])
   }
 
-  private mutating func count(received: Int) {
-    unacknowledged += received
+  private mutating func acknowledge(_ count: Int, on stream: UInt32, _ out: inout OutBuffer) {
+    unacknowledged += count
     guard unacknowledged >= Self.windowStep else { return }
-    control += Self.frame(Frame.windowUpdate, stream: 0, Self.bytes(UInt32(unacknowledged)))
+    // Only a streamed call outgrows its own window, and it is alone on its connection.
+    for stream in discardsMessages ? [0, stream] : [0] {
+      Self.append(Frame.windowUpdate, stream: stream, Self.bytes(UInt32(unacknowledged)), to: &out)
+    }
     unacknowledged = 0
-  }
-
-  mutating func takeControl() -> [UInt8] {
-    defer { control.removeAll(keepingCapacity: true) }
-    return control
   }
 
   // MARK: Frames
 
   private static func header(
     _ kind: UInt8, flags: UInt8, stream: UInt32, count: Int, to target: UnsafeMutableRawPointer
-  ) -> Int {
+  ) {
     target.storeBytes(of: (UInt32(count) << 8 | UInt32(kind)).bigEndian, as: UInt32.self)
     target.storeBytes(of: flags, toByteOffset: 4, as: UInt8.self)
     target.storeBytes(of: stream.bigEndian, toByteOffset: 5, as: UInt32.self)
-    return Frame.headerCount
   }
 
-  private static func frame(_ kind: UInt8, flags: UInt8 = 0, stream: UInt32, _ payload: [UInt8]) -> [UInt8] {
-    bytes(UInt32(payload.count) << 8 | UInt32(kind)) + [flags] + bytes(stream) + payload
+  @inline(__always)
+  private static func append(
+    _ kind: UInt8, flags: UInt8 = 0, stream: UInt32, _ payload: some Collection<UInt8>, to out: inout OutBuffer
+  ) {
+    let target = out.reserve(Frame.headerCount + payload.count)
+    header(kind, flags: flags, stream: stream, count: payload.count, to: target)
+    UnsafeMutableRawBufferPointer(start: target + Frame.headerCount, count: payload.count).copyBytes(from: payload)
+    out.advance(Frame.headerCount + payload.count)
   }
 
   private static func bytes(_ number: UInt32) -> [UInt8] { withUnsafeBytes(of: number.bigEndian) { Array($0) } }
@@ -180,7 +253,7 @@ struct GRPCWire: ServerWire {
 
 /// The message of each call as far as it has come, kept until the slot is used again.
 private final class MessageSlots {
-  private var buffers: [OutBuffer]
+  @exclusivity(unchecked) private var buffers: [OutBuffer]
 
   init(_ count: Int) { buffers = Array(repeating: OutBuffer(), count: count) }
   deinit { for var buffer in buffers { buffer.free() } }

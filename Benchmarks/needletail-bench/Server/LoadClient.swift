@@ -1,303 +1,210 @@
-// A closed loop over epoll: `connections` sockets, each with `depth` requests in flight; every answer is checked and followed by
-// the next request. Requests that are ready together leave in one send, answers that are there together are read at once.
+// One client thread's connections over epoll, each with up to `depth` requests in flight, and the closed loop on them. Requests
+// that are ready together leave in one send. Every response is checked.
 import CNeedletail
 import Glibc
 import Histogram
 
-/// What a run did.
-struct LoadResult {
-  var requests = 0
-  var nanoseconds: UInt64 = 0
-  var latencies = makeLatencies()
-  /// Of an open loop.
-  var open: OpenResult?
-  /// A target's write limit ended the run before its time.
-  var reachedWriteLimit = false
-}
-
-/// How the loop ends, and which records it asks for.
+/// How the closed loop ends.
 enum LoadLimit {
   /// Every record once, in order.
   case everyRecord
-  /// Uniformly random records for so long.
   case duration(nanoseconds: UInt64)
-  /// The same until somebody says so.
   case until(Signal)
 }
 
 final class LoadClient<Wire: ServerWire> {
-  let connections: [LoadConnection]
-  private var wires: [Wire]
-  let depth: Int
-  let records: UInt64
-  let poll: Int32
-  private var rng: Rng
-  let gate: TargetGate?
-  /// Puts that this client leaves to later runs, of those that the gate would admit.
-  var reservedPuts = 0
-
-  init(
-    _ address: Address, connections count: Int, depth: Int, records: UInt64, seed: UInt64, isStrict: Bool? = nil,
-    gate: TargetGate? = nil
-  ) throws {
-    self.gate = gate
-    self.depth = depth
-    self.records = records
-    rng = Rng(seed: seed)
-    poll = epoll_create1(Int32(EPOLL_CLOEXEC))
-    guard poll >= 0 else { throw BenchError("epoll_create1: \(String(cString: strerror(errno)))") }
-    var opened: [LoadConnection] = []
-    for i in 0..<count {
-      let connection = try LoadConnection(
-        address, depth: depth,
-        outCapacity: Wire.preface.count + depth * Wire.requestCapacity + Self.controlCapacity)
-      var event = epoll_event(events: EPOLLIN.rawValue, data: epoll_data_t(u64: UInt64(i)))
-      guard epoll_ctl(poll, EPOLL_CTL_ADD, connection.socket, &event) == 0 else {
-        throw BenchError("epoll_ctl: \(String(cString: strerror(errno)))")
-      }
-      connection.append(Wire.preface)
-      opened.append(connection)
-    }
-    connections = opened
-    wires = opened.map { _ in Wire(depth: depth, isStrict: isStrict) }
-  }
-
-  private static var controlCapacity: Int { 64 << 10 }
-
-  deinit { close(poll) }
-
-  func run(_ test: ServerTest, _ limit: LoadLimit) throws -> LoadResult {
-    var result = LoadResult()
-    var next: UInt64 = 0
-    var inFlight = 0
-    let started = nanoseconds()
-    var now = started
-    var expecting = true
-
-    func nextRecord() -> UInt64? {
-      switch limit {
-      case .everyRecord:
-        guard next < records else { return nil }
-        next += 1
-        return next - 1
-      case .duration(let length): return now &- started < length ? rng.below(records) : nil
-      case .until(let flag): return flag.isSet ? nil : rng.below(records)
-      }
-    }
-
-    /// Puts the next request into a free slot; the time is that of the send that follows.
-    func issueNext(_ number: Int, slot: Int) throws {
-      guard let id = nextRecord() else { return }
-      guard admits(test) else { return result.reachedWriteLimit = true }
-      try issue(test, id: id, number, slot: slot, at: now)
-      inFlight += 1
-    }
-
-    for (number, connection) in connections.enumerated() {
-      for slot in 0..<depth { try issueNext(number, slot: slot) }
-      try connection.flush()
-    }
-    let events = UnsafeMutableBufferPointer<epoll_event>.allocate(capacity: connections.count)
-    defer { events.deallocate() }
-    while inFlight > 0 && expecting {
-      let ready = epoll_wait(poll, events.baseAddress, Int32(events.count), 10_000)
-      if ready == 0 { throw BenchError("no answer for 10 s with \(inFlight) requests in flight") }
-      if ready < 0 {
-        if errno == EINTR { continue }
-        throw BenchError("epoll_wait: \(String(cString: strerror(errno)))")
-      }
-      for i in 0..<Int(ready) {
-        let number = Int(events[i].data.u64)
-        let connection = connections[number]
-        expecting = try connection.receive()
-        now = nanoseconds()
-        try take(test, number) { slot in
-          _ = result.latencies.record(now &- slot.since)
-          result.requests += 1
-          inFlight -= 1
-          try issueNext(number, slot: slot.index)
-        }
-        try connection.flush()
-      }
-    }
-    guard inFlight == 0 else { throw BenchError("the server closed a connection with requests in flight") }
-    result.nanoseconds = now &- started
-    return result
-  }
-
-  /// Whether one more request may be sent. An admitted put counts towards a target's write limit.
-  @inline(__always)
-  func admits(_ test: ServerTest) -> Bool {
-    guard let gate else { return true }
-    return (test != .put || gate.remainingPuts > reservedPuts) && gate.admits(test)
-  }
-
-  /// Writes a request into a free slot of a connection; it leaves with the next flush.
-  func issue(_ test: ServerTest, id: UInt64, _ number: Int, slot: Int, at time: UInt64) throws {
-    let connection = connections[number]
-    connection.begin(slot: slot, id: id, at: time)
-    connection.advance(try wires[number].write(test, id: id, slot: slot, to: connection.outEnd))
-  }
-
-  /// Hands on the requests whose answers have arrived whole, and are right.
-  func take(_ test: ServerTest, _ number: Int, _ body: (LoadConnection.Slot) throws -> Void) throws {
-    let connection = connections[number]
-    while let answer = try wires[number].parse(test, connection.unparsed) {
-      connection.consume(answer.byteCount)
-      if answer.slot == -1 { continue }
-      let slot = try connection.end(slot: answer.slot)
-      if test == .get { try Self.check(answer.value, slot.id) }
-      try body(slot)
-    }
-    connection.append(wires[number].takeControl())
-  }
-
-  private static func check(_ value: UnsafeRawBufferPointer, _ id: UInt64) throws {
-    guard value.count == Record.valueLength, let start = value.baseAddress else {
-      throw BenchError("record \(id): a value of \(value.count) bytes instead of \(Record.valueLength)")
-    }
-    let words = UInt64(Record.valueLength / 8)
-    let first = UInt64(littleEndian: start.loadUnaligned(as: UInt64.self))
-    let last = UInt64(littleEndian: start.loadUnaligned(fromByteOffset: Record.valueLength - 8, as: UInt64.self))
-    guard first == mix64(id &* words), last == mix64(id &* words &+ words &- 1) else {
-      throw BenchError("record \(id): another value than was put")
-    }
-  }
-}
-
-/// A socket, its buffers and its requests in flight.
-final class LoadConnection {
   struct Slot {
     var index: Int
-    var id: UInt64
+    var operation: ServerOperation
+    /// When the request was sent, or was due.
     var since: UInt64
   }
 
-  let socket: Int32
-  private var slots: [Slot?]
-  /// Slots in the order of their requests, for servers that answer in order.
-  private var queue: [Int] = []
-  private var queueStart = 0
-  private let out: UnsafeMutableRawPointer
-  private let outCapacity: Int
-  private var outCount = 0
-  private var input: UnsafeMutableRawPointer
-  private var inputCapacity = 256 << 10
-  private var parsed = 0
-  private var received = 0
+  private final class Link {
+    @exclusivity(unchecked) var connection: ServerConnection<Wire>
+    @exclusivity(unchecked) var slots: [Slot?]
+    var awaitsRoom = false
 
-  init(_ address: Address, depth: Int, outCapacity: Int) throws {
-    slots = Array(repeating: nil, count: depth)
-    self.outCapacity = outCapacity
-    out = .allocate(byteCount: outCapacity, alignment: 64)
-    input = .allocate(byteCount: inputCapacity, alignment: 64)
-    socket = try address.connect()
-    guard fcntl(socket, F_SETFL, O_NONBLOCK) == 0 else {
-      throw BenchError("fcntl: \(String(cString: strerror(errno)))")
+    init(_ connection: ServerConnection<Wire>, depth: Int) {
+      self.connection = connection
+      slots = Array(repeating: nil, count: depth)
+    }
+  }
+
+  let depth: Int
+  let gate: TargetGate?
+  @exclusivity(unchecked) var source: OperationSource
+  /// Puts that this client leaves to later runs, of those that the gate would admit.
+  var reservedPuts = 0
+  /// Failed requests are counted and lost connections replaced, instead of ending the run.
+  var survivesErrors = false
+  /// When the responses that are being handled were received.
+  @exclusivity(unchecked) private(set) var now: UInt64 = 0
+  private let access: ServerAccess
+  @exclusivity(unchecked) private var links: [Link] = []
+  private let poll: Int32
+  private let events: UnsafeMutableBufferPointer<epoll_event>
+
+  /// `numbers` tell this thread's connections from those of the load's other threads.
+  init(
+    _ access: ServerAccess, connections numbers: Range<Int>, depth: Int, source: OperationSource,
+    gate: TargetGate? = nil
+  ) throws {
+    (self.access, self.depth, self.source, self.gate) = (access, depth, source, gate)
+    events = .allocate(capacity: numbers.count)
+    poll = epoll_create1(Int32(EPOLL_CLOEXEC))
+    guard poll >= 0 else { throw ConnectionError(call: "epoll_create1") }
+    for number in numbers {
+      let address = access.addresses[number % access.addresses.count]
+      links.append(Link(try ServerConnection(access, address, depth: depth), depth: depth))
+      try watch(links.count - 1, EPOLL_CTL_ADD)
     }
   }
 
   deinit {
-    close(socket)
-    out.deallocate()
-    input.deallocate()
+    close(poll)
+    events.deallocate()
+  }
+
+  var connectionCount: Int { links.count }
+
+  /// When the requests in flight were sent or due.
+  var pending: [UInt64] { links.flatMap { $0.slots.compactMap { $0?.since } } }
+
+  // MARK: The closed loop
+
+  func run(_ limit: LoadLimit, interval: UInt64? = nil) throws -> LoadResult {
+    let started = nanoseconds()
+    var result = LoadResult(start: started, interval: interval)
+    var (next, inFlight) = (UInt64(0), 0)
+    now = started
+
+    /// Puts the next request into a free slot; its time is that of the send that follows.
+    func issueNext(_ number: Int, slot: Int) {
+      var operation = source.next()
+      switch limit {
+      case .everyRecord:
+        guard next < source.records else { return }
+        (operation.id, next) = (next, next + 1)
+      case .duration(let length): guard now &- started < length else { return }
+      case .until(let flag): guard !flag.isSet else { return }
+      }
+      guard admits(operation) else { return result.reachedWriteLimit = true }
+      issue(operation, number, slot: slot, at: now)
+      inFlight += 1
+    }
+
+    for number in links.indices {
+      for slot in 0..<depth { issueNext(number, slot: slot) }
+      try flush(number)
+    }
+    while inFlight > 0 {
+      let isActive = try wait(nanoseconds: 10_000_000_000) { number, slot, isSuccess in
+        result.record(since: slot.since, now: now, isSuccess: isSuccess)
+        inFlight -= 1
+        issueNext(number, slot: slot.index)
+      }
+      guard isActive else { throw BenchError("no response for 10 s with \(inFlight) requests in flight") }
+    }
+    result.nanoseconds = now &- started
+    return result
   }
 
   // MARK: Requests
 
-  /// When those on their way were issued.
-  var pending: [UInt64] { slots.compactMap { $0?.since } }
-
-  var outEnd: UnsafeMutableRawPointer { out + outCount }
-
-  func advance(_ count: Int) { outCount += count }
-
-  func append(_ bytes: [UInt8]) {
-    bytes.withUnsafeBytes { if let base = $0.baseAddress { outEnd.copyMemory(from: base, byteCount: $0.count) } }
-    advance(bytes.count)
+  /// Whether one more request may be sent. An admitted put counts towards a target's write limit.
+  @inline(__always)
+  func admits(_ operation: ServerOperation) -> Bool {
+    guard let gate else { return true }
+    let writes = operation.test == .put || operation.writesBack
+    return (!writes || gate.remainingPuts > reservedPuts) && gate.admits(isPut: writes)
   }
 
-  func begin(slot: Int, id: UInt64, at time: UInt64) {
-    slots[slot] = Slot(index: slot, id: id, since: time)
-    queue.append(slot)
+  /// Writes a request into a free slot of a connection; it leaves with the next flush.
+  @inline(__always)
+  func issue(_ operation: ServerOperation, _ number: Int, slot: Int, at time: UInt64) {
+    let link = links[number]
+    link.slots[slot] = Slot(index: slot, operation: operation, since: time)
+    link.connection.wire.write(operation, slot: slot, to: &link.connection.channel.output)
   }
 
-  /// At most `depth` requests are in flight and the buffer holds as many, so it never overflows.
-  func flush() throws {
-    var sent = 0
-    while sent < outCount {
-      let count = send(socket, out + sent, outCount - sent, Int32(MSG_NOSIGNAL))
-      if count > 0 {
-        sent += count
+  func flush(_ number: Int) throws {
+    let link = links[number]
+    // epoll reports the lost connection next.
+    do { try link.connection.channel.flush() } catch is ConnectionError where survivesErrors {}
+    guard link.connection.channel.hasUnsent != link.awaitsRoom else { return }
+    link.awaitsRoom.toggle()
+    try watch(number, EPOLL_CTL_MOD)
+  }
+
+  private func watch(_ number: Int, _ operation: Int32) throws {
+    let wanted = EPOLLIN.rawValue | (links[number].awaitsRoom ? EPOLLOUT.rawValue : 0)
+    var event = epoll_event(events: wanted, data: epoll_data_t(u64: UInt64(number)))
+    guard epoll_ctl(poll, operation, links[number].connection.channel.socket, &event) == 0 else {
+      throw BenchError("epoll_ctl: \(String(cString: strerror(errno)))")
+    }
+  }
+
+  // MARK: Responses
+
+  /// Waits for the sockets, and calls `done` with the connection's number for each finished request. False after a timeout.
+  @inline(__always)
+  func wait(nanoseconds pause: UInt64, _ done: (Int, Slot, _ isSuccess: Bool) -> Void) throws -> Bool {
+    var timeout = timespec(tv_sec: Int(pause / 1_000_000_000), tv_nsec: Int(pause % 1_000_000_000))
+    // epoll_pwait2 needs Linux 5.11, so only fractions of a second use it.
+    let ready =
+      timeout.tv_nsec == 0
+      ? epoll_wait(poll, events.baseAddress, Int32(events.count), Int32(timeout.tv_sec * 1_000))
+      : epoll_pwait2(poll, events.baseAddress, Int32(events.count), &timeout, nil)
+    if ready < 0, errno != EINTR { throw BenchError("epoll_wait: \(String(cString: strerror(errno)))") }
+    for i in 0..<max(0, Int(ready)) {
+      let number = Int(events[i].data.u64)
+      do { try receive(number, done) } catch is ConnectionError where survivesErrors {
+        for slot in try reconnect(number) { done(number, slot, false) }
+      }
+      try flush(number)
+    }
+    return ready != 0
+  }
+
+  @inline(__always)
+  private func receive(_ number: Int, _ done: (Int, Slot, Bool) -> Void) throws {
+    let link = links[number]
+    guard try link.connection.channel.receive() else { throw ConnectionError("the server closed a connection") }
+    now = nanoseconds()
+    while let answer = try link.connection.nextAnswer() {
+      guard answer.slot < depth, let slot = link.slots[answer.slot].take() else {
+        throw BenchError("a response without a request")
+      }
+      guard answer.status == 0 else {
+        guard survivesErrors else { throw answer.failure }
+        done(number, slot, false)
         continue
       }
-      if errno == EINTR { continue }
-      guard errno == EAGAIN else { throw BenchError("send: \(String(cString: strerror(errno)))") }
-      var descriptor = pollfd(fd: socket, events: Int16(POLLOUT), revents: 0)
-      poll(&descriptor, 1, 1_000)
+      try Wire.check(answer.body, slot.operation)
+      if slot.operation.writesBack {
+        issue(ServerOperation(test: .put, id: slot.operation.id), number, slot: slot.index, at: slot.since)
+      } else {
+        done(number, slot, true)
+      }
     }
-    outCount = 0
   }
 
-  // MARK: Answers
-
-  var unparsed: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: input + parsed, count: received - parsed) }
-
-  func consume(_ count: Int) { parsed += count }
-
-  /// Takes what is there; false when the server has closed the connection.
-  func receive() throws -> Bool {
-    if parsed > 0 {
-      input.copyMemory(from: input + parsed, byteCount: received - parsed)
-      received -= parsed
-      parsed = 0
+  /// Replaces a lost connection with one to any member, and returns the requests that were in flight on it.
+  private func reconnect(_ number: Int) throws -> [Slot] {
+    let lost = links[number].slots.compactMap { $0 }
+    let (addresses, deadline) = (access.addresses + access.fallbacks, nanoseconds() + 10_000_000_000)
+    for attempt in number... {
+      do {
+        links[number] = Link(
+          try ServerConnection(access, addresses[attempt % addresses.count], depth: depth), depth: depth)
+        break
+      } catch  where nanoseconds() < deadline {
+        usleep(1_000)
+      }
     }
-    if received == inputCapacity {
-      let larger = UnsafeMutableRawPointer.allocate(byteCount: inputCapacity * 2, alignment: 64)
-      larger.copyMemory(from: input, byteCount: received)
-      input.deallocate()
-      input = larger
-      inputCapacity *= 2
-    }
-    let count = recv(socket, input + received, inputCapacity - received, 0)
-    if count > 0 {
-      received += count
-      return true
-    }
-    if count < 0 && (errno == EAGAIN || errno == EINTR) { return true }
-    if count < 0 { throw BenchError("recv: \(String(cString: strerror(errno)))") }
-    return false
+    try watch(number, EPOLL_CTL_ADD)
+    now = nanoseconds()
+    return lost
   }
-
-  func end(slot answered: Int?) throws -> Slot {
-    if queueStart == queue.count { throw BenchError("an answer without a request") }
-    let index = answered ?? queue[queueStart]
-    queueStart += 1
-    if queueStart == queue.count || queueStart > 4096 {
-      queue.removeFirst(queueStart)
-      queueStart = 0
-    }
-    guard slots.indices.contains(index), let slot = slots[index] else {
-      throw BenchError("an answer on stream \(index + 1)")
-    }
-    slots[index] = nil
-    return slot
-  }
-}
-
-func openSocket() throws -> Int32 {
-  let socket = socket(AF_INET, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
-  guard socket >= 0 else { throw BenchError("socket: \(String(cString: strerror(errno)))") }
-  return socket
-}
-
-/// A blocking connection to this machine.
-func connectToLoopback(port: UInt16) throws -> Int32 { try Address.loopback(port).connect() }
-
-func loopbackAddress(port: UInt16) -> sockaddr_in {
-  var address = sockaddr_in()
-  address.sin_family = sa_family_t(AF_INET)
-  address.sin_port = port.bigEndian
-  address.sin_addr.s_addr = UInt32(0x7F00_0001).bigEndian
-  return address
 }

@@ -1,6 +1,5 @@
 // An open loop: requests are due at random times, so many a second on average, whatever became of those before. A latency
 // counts from when its request was due, so that waiting behind a slow one is part of it.
-import CNeedletail
 import Glibc
 import Histogram
 
@@ -8,13 +7,41 @@ import Histogram
 struct OpenResult {
   /// Requests that were due.
   var offered = 0
-  /// Those of them that had no answer when the time was over.
+  /// Those of them that had no response when the time was over.
   var unanswered = 0
   /// How late this client noticed that a request was due: its own part of a latency.
   var late = makeLatencies()
+  /// The backlog kept growing. Latencies then show how long the run was, not how fast the server is.
+  var isSaturated = false
 
-  /// The server takes less than was offered: latencies then say how long the run was, not how fast the server is.
-  var fellBehind: Bool { unanswered * 100 > offered * 3 }
+  mutating func add(_ other: OpenResult) {
+    offered += other.offered
+    unanswered += other.unanswered
+    late.add(other.late)
+    isSaturated = isSaturated || other.isSaturated
+  }
+}
+
+/// Tells a growing backlog from a distant server and from a stall. A growing backlog delays even the fastest request of each
+/// quarter of the run more than that of the quarter before. Distance delays all quarters alike, and a backlog shrinks after a stall.
+private struct BacklogTrend {
+  private let length: UInt64
+  private var fastest = [UInt64](repeating: .max, count: 4)
+
+  init(length: UInt64) { self.length = length }
+
+  var lowestLatency: UInt64? { fastest.min().flatMap { $0 == .max ? nil : $0 } }
+
+  @inline(__always)
+  mutating func record(due offset: UInt64, latency: UInt64) {
+    let quarter = min(3, Int(offset &* 4 / length))
+    fastest[quarter] = min(fastest[quarter], latency)
+  }
+
+  /// By more than 3 % of the time between the quarters, as when 3 % more is offered than the server takes.
+  var isGrowing: Bool {
+    !fastest.contains(.max) && (1...3).allSatisfy { fastest[$0] > fastest[$0 - 1] + length / 4 * 3 / 100 }
+  }
 }
 
 /// Due times of a Poisson process, the same for every server with the same seed.
@@ -46,111 +73,124 @@ private struct Schedule {
 }
 
 struct OpenLoop<Wire: ServerWire> {
+  private static var timeout_ns: UInt64 { 10_000_000_000 }
+
   private let client: LoadClient<Wire>
-  private let test: ServerTest
   private let length: UInt64
   private var schedule: Schedule
   private var rng: Rng
-  /// When each request was due; `sent` of them have left, the others wait for a connection that takes more.
-  private var due: [UInt64] = []
+  /// Requests that are due. Those from `sent` on wait for a connection that takes more.
+  private var backlog: [(due: UInt64, operation: ServerOperation)] = []
   private var sent = 0
-  private var answered = 0
   private var free: [(connection: Int, slot: Int)]
-  private var result = LoadResult()
+  private var used: [Int] = []
+  private var trend: BacklogTrend
+  private var result: LoadResult
   private var open = OpenResult()
 
-  init(_ client: LoadClient<Wire>, _ test: ServerTest, rate: Double, nanoseconds length: UInt64, seed: UInt64) {
+  init(_ client: LoadClient<Wire>, rate: Double, nanoseconds length: UInt64, seed: UInt64, interval: UInt64?) {
     self.client = client
-    self.test = test
     self.length = length
     rng = Rng(seed: ~seed)
-    free = client.connections.indices.flatMap { number in (0..<client.depth).map { (number, $0) } }
+    free = (0..<client.connectionCount).flatMap { number in (0..<client.depth).map { (number, $0) } }
+    trend = BacklogTrend(length: max(1, length))
     schedule = Schedule(rate: rate, nanoseconds: length, seed: seed)
+    result = LoadResult(start: schedule.start, interval: interval)
   }
 
-  /// Sends what is due until time is over, and waits as long again for answers at most.
+  private var hasRequestsInFlight: Bool { free.count < client.connectionCount * client.depth }
+
+  /// How long responses are awaited after the end: enough for a distant server, and for an election after an event.
+  private var patience: UInt64 {
+    guard !client.survivesErrors, let lowest = trend.lowestLatency else { return max(length, Self.timeout_ns) }
+    return max(length, 4 * lowest)
+  }
+
   mutating func run() throws -> LoadResult {
-    let events = UnsafeMutableBufferPointer<epoll_event>.allocate(capacity: client.connections.count)
-    defer { events.deallocate() }
-    while !schedule.isOver || answered < due.count {
+    // After a signal the backlog is not sent.
+    while !schedule.isOver || hasRequestsInFlight || sent < backlog.count, client.gate?.isClosed != true {
       let now = nanoseconds()
-      // After a signal the backlog is not sent.
-      if client.gate?.isClosed == true { break }
-      while !schedule.isOver, schedule.due <= now {
-        guard client.admits(test) else {
-          result.reachedWriteLimit = true
-          schedule.stop()
-          break
-        }
-        due.append(schedule.due)
-        _ = open.late.record(now &- schedule.due)
-        schedule.advance()
-      }
+      let offered = open.offered
+      takeDue(now)
       try send()
-      if now > schedule.end &+ length {
+      if now > schedule.end, now > schedule.end &+ patience {
         giveUp(now)
         break
       }
-      try receive(events, from: now)
+      let isIdle = try !receive(from: now) && open.offered == offered
+      if isIdle, pause(from: now) == 0 { result.polling_ns += nanoseconds() &- now }
     }
-    open.offered = due.count
-    result.requests = due.count - open.unanswered
+    open.isSaturated = open.isSaturated || trend.isGrowing
+    // A saturated server's rate is what it answered in time.
+    if open.isSaturated { result.requests -= min(result.requests, open.unanswered) }
     result.nanoseconds = schedule.end &- schedule.start
     result.open = open
     return result
   }
 
-  /// Waits for answers that came too late to count: the next loop over these connections would take them for its own.
+  /// Waits for responses that came too late to count: the next loop over these connections would take them for its own.
   mutating func drain() throws {
-    let events = UnsafeMutableBufferPointer<epoll_event>.allocate(capacity: client.connections.count)
-    defer { events.deallocate() }
     schedule.stop()
     let start = nanoseconds()
-    while free.count < client.connections.count * client.depth {
+    while hasRequestsInFlight {
       let now = nanoseconds()
-      if now &- start > 10_000_000_000 { throw BenchError("no answer for 10 s") }
-      try receive(events, from: now)
+      if now &- start > Self.timeout_ns { throw BenchError("no response for 10 s") }
+      _ = try receive(from: now)
+    }
+  }
+
+  private mutating func takeDue(_ now: UInt64) {
+    while !schedule.isOver, schedule.due <= now {
+      let operation = client.source.next()
+      guard client.admits(operation) else {
+        result.reachedWriteLimit = true
+        return schedule.stop()
+      }
+      backlog.append((schedule.due, operation))
+      open.offered += 1
+      _ = open.late.record(now &- schedule.due)
+      schedule.advance()
     }
   }
 
   private mutating func send() throws {
-    var used: [Int] = []
-    while sent < due.count, !free.isEmpty {
+    while sent < backlog.count, !free.isEmpty {
       // Any of them, so that connections share the load.
       free.swapAt(Int(rng.below(UInt64(free.count))), free.count - 1)
       let (number, slot) = free.removeLast()
-      try client.issue(test, id: rng.below(client.records), number, slot: slot, at: due[sent])
+      client.issue(backlog[sent].operation, number, slot: slot, at: backlog[sent].due)
       used.append(number)
       sent += 1
     }
-    for number in used { try client.connections[number].flush() }
+    for number in used { try client.flush(number) }
+    used.removeAll(keepingCapacity: true)
+    guard sent > backlog.count / 2 else { return }
+    backlog.removeFirst(sent)
+    sent = 0
   }
 
-  private mutating func receive(_ events: UnsafeMutableBufferPointer<epoll_event>, from now: UInt64) throws {
-    // The kernel wakes nobody on the point: this polls for the last 60 µs.
+  /// The kernel wakes nobody on the point, so the loop polls for the last 60 µs.
+  private func pause(from now: UInt64) -> UInt64 {
     let next = schedule.isOver ? now &+ 10_000_000 : schedule.due
-    let pause = next > now &+ 60_000 ? next &- now &- 60_000 : 0
-    var timeout = timespec(tv_sec: Int(pause / 1_000_000_000), tv_nsec: Int(pause % 1_000_000_000))
-    let ready = epoll_pwait2(client.poll, events.baseAddress, Int32(events.count), &timeout, nil)
-    if ready < 0, errno != EINTR { throw BenchError("epoll_pwait2: \(String(cString: strerror(errno)))") }
-    for i in 0..<max(0, Int(ready)) {
-      let number = Int(events[i].data.u64)
-      guard try client.connections[number].receive() else { throw BenchError("the server closed a connection") }
-      let arrival = nanoseconds()
-      try client.take(test, number) { slot in
-        _ = result.latencies.record(arrival &- slot.since)
-        if arrival > schedule.end { open.unanswered += 1 }
-        answered += 1
-        free.append((number, slot.index))
-      }
-      try client.connections[number].flush()
+    return next > now &+ 60_000 ? next &- now &- 60_000 : 0
+  }
+
+  /// False if nothing happened.
+  private mutating func receive(from now: UInt64) throws -> Bool {
+    let client = client
+    return try client.wait(nanoseconds: pause(from: now)) { number, slot, isSuccess in
+      result.record(since: slot.since, now: client.now, isSuccess: isSuccess)
+      if isSuccess { trend.record(due: slot.since &- schedule.start, latency: client.now &- slot.since) }
+      if client.now > schedule.end { open.unanswered += 1 }
+      free.append((number, slot.index))
     }
   }
 
   /// What is missing now took at least so long.
   private mutating func giveUp(_ now: UInt64) {
-    for since in client.connections.flatMap(\.pending) + due[sent...] {
-      _ = result.latencies.record(now &- since)
+    open.isSaturated = true
+    for since in client.pending + backlog[sent...].map(\.due) {
+      result.record(since: since, now: now, isSuccess: true)
       open.unanswered += 1
     }
   }

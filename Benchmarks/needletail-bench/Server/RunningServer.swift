@@ -1,49 +1,47 @@
 // A server as it is measured, whoever started it.
 
 protocol MeasuredServer: AnyObject {
-  var name: ServerName { get }
-  var label: String { get }
-  /// What it was started with besides the usual.
-  var flags: [String] { get }
-  var address: Address { get }
-  /// Reads are linearizable, or serializable; nil: as is usual over its protocol.
-  var isStrict: Bool? { get }
+  var setup: Setup<ServerName> { get }
+  /// The endpoints to use now, with a fresh token.
+  func access() throws -> ServerAccess
   /// What the figures hold for.
   var configuration: String { get }
-  /// Processor time of all the server's threads so far; nil where it can't be known.
+  /// CPU time of all the server's threads so far; nil where it can't be known.
   func processorTime() throws -> UInt64?
-  /// The end of what the server said, if anybody heard it.
+  /// The end of the server's log, if there is one.
   var lastWords: String { get }
   /// Limits the requests to a target; nil for a server that this program started.
   var gate: TargetGate? { get }
-  /// Ends what this program has started.
-  func stop()
+  func perform(_ event: ServerEvent.Kind) throws
+  /// Restarts the members that an event has killed.
+  func recover() throws
+  /// Restarts the server with its files evicted from the page cache.
+  func restartCold() throws
 }
 
 extension MeasuredServer {
-  var gate: TargetGate? { nil }
-
-  /// A server that is alone answers both from what it has; clusters ask the others for linearizable ones.
-  var reads: String { isStrict ?? (name.face != "grpc") ? "linearizable" : "serializable" }
+  var name: ServerName { setup.base }
+  var label: String { setup.label }
 }
 
-/// One that somebody else started, perhaps on another machine.
-final class RunningServer: MeasuredServer, Sendable {
-  let name: ServerName
-  let address: Address
-  let flags: [String] = []
-  let isStrict: Bool?
+/// One that somebody else started, perhaps on another machine. Unchecked Sendable: it never changes.
+final class RunningServer: MeasuredServer, @unchecked Sendable {
+  let setup: Setup<ServerName>
   let gate: TargetGate?
+  private let anonymous: ServerAccess
 
-  init(_ name: ServerName, _ address: Address, isStrict: Bool?, gate: TargetGate? = nil) {
-    (self.name, self.address, self.isStrict, self.gate) = (name, address, isStrict, gate)
+  init(_ setup: Setup<ServerName>, gate: TargetGate? = nil) throws {
+    (self.setup, self.gate) = (setup, gate)
+    anonymous = ServerAccess(
+      name: setup.base, addresses: setup.server.target, tls: try setup.server.clientPolicy(),
+      isSerializable: setup.server.reads == .serializable, user: setup.server.user)
   }
 
-  var label: String { "\(name.rawValue) at \(address)" }
-  var configuration: String {
-    "not started by this program"
-  }
+  func access() throws -> ServerAccess { try anonymous.authenticated() }
+  var configuration: String { "not started by this program" }
   func processorTime() -> UInt64? { nil }
   var lastWords: String { "" }
-  func stop() {}
+  func perform(_ event: ServerEvent.Kind) throws { throw BenchError("a target takes no events") }
+  func recover() {}
+  func restartCold() throws { throw BenchError("a target is never restarted") }
 }

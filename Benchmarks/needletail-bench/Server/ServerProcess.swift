@@ -1,94 +1,26 @@
 // A server under measurement: started on a free port in a folder of its own, on processors of its own where there are two or
 // more, stopped and killed with the benchmark whatever happens.
-import CNeedletail
 import Foundation
 import Glibc
 
-enum ServerName: String, CaseIterable {
-  case needletail
-  case needletailGRPC = "needletail-grpc"
-  case redis, etcd
-  /// Another etcd, to be named with `--etcd2`.
-  case etcd2
+final class ServerProcess {
+  /// The measured user of a server with `auth`.
+  static let user = Credentials("bench:" + String(UInt64.random(in: 1 << 63...UInt64.max), radix: 36))
 
-  var isOurs: Bool { self == .needletail || self == .needletailGRPC }
-
-  var face: String {
-    switch self {
-    case .needletail: "native"
-    case .needletailGRPC, .etcd, .etcd2: "grpc"
-    case .redis: "resp"
-    }
-  }
-
-  var configuration: String {
-    switch self {
-    case .needletail, .needletailGRPC: "defaults but no quota, durable puts"
-    case .redis: "appendonly yes, appendfsync always, save none"
-    case .etcd, .etcd2: "defaults but a quota of 8 GiB, durable puts"
-    }
-  }
-
-  /// The program to start: the one asked for, else Needletail's beside this one, and the peers' in PATH.
-  func program(_ asked: String?) throws -> String {
-    let name =
-      switch self {
-      case .needletail, .needletailGRPC: asked ?? Self.besideThisProgram("needletail")
-      case .redis: asked ?? "redis-server"
-      case .etcd, .etcd2: asked ?? "etcd"
-      }
-    let folders = (ProcessInfo.processInfo.environment["PATH"] ?? "").split(separator: ":")
-    let paths = name.contains("/") ? [name] : folders.map { $0 + "/" + name }
-    guard let path = paths.first(where: { access($0, X_OK) == 0 }) else {
-      throw BenchError("\(rawValue): there is no program \(name)" + (name.contains("/") ? "" : " in PATH"))
-    }
-    return path
-  }
-
-  static func isStrict(_ text: String) -> Bool? { ["linearizable": true, "serializable": false][text] }
-
-  /// Ready later than it listens; its `/health` tells when.
-  var answersHealth: Bool { self != .redis }
-
-  fileprivate func command(program: String, _ place: ServerPlace, folder: String) -> [String] {
-    let port = place.port
-    let url = "http://127.0.0.1:\(port)"
-    switch self {
-    case .needletail, .needletailGRPC:
-      return [
-        program, "--data-dir", folder + "/data",
-        "--listen-client-urls", url, "--advertise-client-urls", url, "--quota-backend-bytes", "-1",
-      ] + (place.peerPorts.count > 1 ? place.clusterFlags : [])
-    case .redis:
-      return [
-        program, "--port", "\(port)", "--bind", "127.0.0.1", "--dir", folder, "--save", "",
-        "--appendonly", "yes", "--appendfsync", "always", "--daemonize", "no",
-      ]
-    case .etcd, .etcd2:
-      return [
-        program, "--data-dir", folder + "/data", "--listen-client-urls", url, "--advertise-client-urls", url,
-        "--quota-backend-bytes", "\(8 << 30)",
-      ] + place.clusterFlags
-    }
-  }
-
-  private static func besideThisProgram(_ name: String) -> String {
-    let own = (try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/self/exe")) ?? "./needletail-bench"
-    return URL(fileURLWithPath: own).deletingLastPathComponent().appendingPathComponent(name).path
-  }
-}
-
-final class ServerProcess: MeasuredServer {
   let name: ServerName
   let label: String
-  /// What it was started with besides the usual.
-  let flags: [String]
-  let isStrict: Bool?
   let port: UInt16
   var address: Address { .loopback(port) }
-  var configuration: String { name.configuration }
-  private let process = Process()
-  private let log: String
+  /// Without a token.
+  let access: ServerAccess
+  private let command: [String]
+  private let flags: [String]
+  private let memory: MemoryGroup?
+  private let folder: String
+  private var log: String { folder + "/log" }
+  private var process = Process()
+  /// CPU time of the processes before the current one.
+  private var earlier_ns: UInt64 = 0
 
   /// `processors`: a list as taskset's, or nil for no pinning.
   convenience init(_ name: ServerName, program: String?, folder: String, processors: String?) throws {
@@ -107,18 +39,62 @@ final class ServerProcess: MeasuredServer {
   init(starting setup: Setup<ServerName>, program: String, folder: String, processors: String?, place: ServerPlace)
     throws
   {
-    (name, label, flags, isStrict) = (setup.base, setup.label, setup.words, setup.isStrict)
-    port = place.port
-    log = folder + "/log"
+    var setup = setup
+    setup.server.tls = setup.server.tls || setup.hasCertificateFlags
+    (name, label, flags, port, self.folder) = (setup.base, setup.label, setup.words, place.port, folder)
+    access = ServerAccess(
+      name: name, addresses: [.loopback(port)], tls: try setup.server.clientPolicy(),
+      isSerializable: setup.server.reads == .serializable, user: name.isRedis && setup.server.auth ? Self.user : nil)
     try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
-    guard FileManager.default.createFile(atPath: log, contents: nil), let output = FileHandle(forWritingAtPath: log)
-    else {
-      throw BenchError("cannot write \(log)")
-    }
-    var command = ["setpriv", "--pdeathsig", "KILL"]
+    memory = try setup.server.memory.map { try MemoryGroup(name: "\(place.port)", bytes: $0) }
+    var command = ["setpriv", "--pdeathsig", "KILL"] + (memory?.launcher ?? [])
     if let processors { command += ["taskset", "-c", processors] }
-    command += setup.wrapper
-    command += name.command(program: program, place, folder: folder) + flags
+    self.command = try command + setup.wrapper + [program] + Self.arguments(setup, place, folder: folder) + setup.words
+    try start()
+  }
+
+  deinit { stop() }
+
+  private static func arguments(_ setup: Setup<ServerName>, _ place: ServerPlace, folder: String) throws -> [String] {
+    let (port, isSecure) = ("\(place.port)", setup.server.tls)
+    let files = isSecure && !setup.hasCertificateFlags ? try makeCertificate(in: folder) : nil
+    switch setup.base {
+    case .floor:
+      return ["floor", "--port", port, "--key-bytes", "\(Record.keyLength)", "--value-bytes", "\(Record.valueLength)"]
+    case .redis, .valkey:
+      var words = [
+        "--bind", "127.0.0.1", "--dir", folder, "--save", "", "--appendonly", "yes", "--appendfsync", "always",
+      ]
+      words += isSecure ? ["--port", "0", "--tls-port", port, "--tls-auth-clients", "no"] : ["--port", port]
+      if let files { words += ["--tls-cert-file", files.certificate, "--tls-key-file", files.key] }
+      if setup.server.auth { words += ["--user", user.name, "on", ">" + (user.password ?? ""), "~*", "+@all"] }
+      return words + ["--daemonize", "no"]
+    case .needletail, .needletailGRPC, .etcd, .etcd2:
+      let url = "\(isSecure ? "https" : "http")://127.0.0.1:\(port)"
+      var words = ["--data-dir", folder + "/data", "--listen-client-urls", url, "--advertise-client-urls", url]
+      words += ["--quota-backend-bytes", setup.base.isOurs ? "-1" : "\(8 << 30)"]
+      if let files { words += ["--cert-file", files.certificate, "--key-file", files.key] }
+      return words + (place.peerPorts.count > 1 || !setup.base.isOurs ? place.clusterFlags : [])
+    }
+  }
+
+  private static func makeCertificate(in folder: String) throws -> (certificate: String, key: String) {
+    let files = (certificate: folder + "/tls.pem", key: folder + "/tls.key")
+    let request = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 30 -subj /CN=needletail-bench"
+    let words = request.split(separator: " ").map(String.init) + ["-addext", "subjectAltName=IP:127.0.0.1"]
+    _ = Machine.output("openssl", words + ["-keyout", files.key, "-out", files.certificate])
+    guard FileManager.default.fileExists(atPath: files.certificate) else {
+      throw BenchError("cannot create a certificate: 'tls' needs the openssl command")
+    }
+    return files
+  }
+
+  /// Call on the main thread: the server is killed when the thread that started it ends.
+  func start() throws {
+    let descriptor = open(log, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o644)
+    guard descriptor >= 0 else { throw BenchError("cannot write \(log)") }
+    let output = FileHandle(fileDescriptor: descriptor, closeOnDealloc: true)
+    process = Process()
     process.executableURL = URL(fileURLWithPath: "/usr/bin/env")
     process.arguments = command
     process.standardInput = FileHandle.nullDevice
@@ -127,57 +103,48 @@ final class ServerProcess: MeasuredServer {
     try process.run()
   }
 
-  deinit { stop() }
-
   static func freePorts(_ count: Int) throws -> [UInt16] {
     var ports: Set<UInt16> = []
     while ports.count < count { ports.insert(try freePort()) }
     return Array(ports)
   }
 
-  private static func freePort() throws -> UInt16 {
-    let socket = try openSocket()
-    defer { close(socket) }
-    var address = loopbackAddress(port: 0)
-    var size = socklen_t(MemoryLayout<sockaddr_in>.size)
-    let code = withUnsafeMutablePointer(to: &address) { pointer in
-      pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-        bind(socket, $0, size) == 0 ? getsockname(socket, $0, &size) : -1
-      }
-    }
-    guard code == 0 else { throw BenchError("no free port: \(String(cString: strerror(errno)))") }
-    return UInt16(bigEndian: address.sin_port)
-  }
+  var isRunning: Bool { process.isRunning }
 
   func waitUntilReady() throws {
-    for _ in 0..<10_000 {
-      guard process.isRunning else { throw BenchError("\(label) ended at once:\n\(lastWords)") }
-      if name.answersHealth ? isHealthy : isListening { return }
+    let deadline = nanoseconds() + 60_000_000_000
+    while nanoseconds() < deadline {
+      guard process.isRunning else { throw BenchError("\(label) exited at once:\n\(lastWords)") }
+      if isReady { return }
       usleep(1_000)
     }
-    throw BenchError("\(label) was not ready within 10 s:\n\(lastWords)")
+    throw BenchError("\(label) was not ready within 60 s:\n\(lastWords)")
   }
 
-  private var isListening: Bool {
-    guard let socket = try? connectToLoopback(port: port) else { return false }
-    close(socket)
-    return true
+  private var isReady: Bool {
+    if name.isRedis { return (try? ServerConnection<RedisWire>(access, address, depth: 1)) != nil }
+    if name == .floor { return (try? Channel(address)) != nil }
+    return (try? access.page("/health"))?.contains("\"health\":\"true\"") == true
   }
 
-  private var isHealthy: Bool { page("/health").contains("\"health\":\"true\"") }
+  var leads: Bool { isRunning && (try? access.page("/metrics"))?.contains("etcd_server_is_leader 1") == true }
 
-  var leads: Bool { page("/metrics").contains("etcd_server_is_leader 1") }
+  /// The server's warnings that name one of the configuration's flags, such as one that it ignores.
+  var flagWarnings: [String] {
+    let names = flags.filter { $0.hasPrefix("-") }.map { $0.drop { $0 == "-" }.prefix { $0 != "=" } }
+    let lines = ((try? String(contentsOfFile: log, encoding: .utf8)) ?? "").split(separator: "\n").map(String.init)
+    return lines.filter { line in line.lowercased().contains("warn") && names.contains { line.contains($0) } }
+  }
 
-  /// Empty where there is no answer.
-  private func page(_ path: String) -> String {
-    guard let socket = try? connectToLoopback(port: port) else { return "" }
-    defer { close(socket) }
-    let request = "GET \(path) HTTP/1.0\r\nHost: 127.0.0.1\r\nConnection: close\r\n\r\n"
-    guard send(socket, request, request.utf8.count, Int32(MSG_NOSIGNAL)) == request.utf8.count else { return "" }
-    var answer: [UInt8] = []
-    var some = [UInt8](repeating: 0, count: 4096)
-    while case let count = recv(socket, &some, some.count, 0), count > 0 { answer += some.prefix(count) }
-    return String(decoding: answer, as: UTF8.self)
+  /// Call while the server is stopped. Only clean pages can be dropped.
+  func evictFiles() {
+    for name in FileManager.default.subpaths(atPath: folder) ?? [] {
+      let descriptor = open(folder + "/" + name, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
+      guard descriptor >= 0 else { continue }
+      fsync(descriptor)
+      posix_fadvise(descriptor, 0, 0, POSIX_FADV_DONTNEED)
+      close(descriptor)
+    }
   }
 
   /// The end of what the server said.
@@ -189,10 +156,9 @@ final class ServerProcess: MeasuredServer {
     return (reason.isEmpty ? lines[...] : reason).suffix(10).joined(separator: "\n")
   }
 
-  func processorTime() throws -> UInt64? { try processorNanoseconds() }
-
   /// User and system time of all the server's threads so far, in ns; the kernel counts it in ticks of 10 ms.
   func processorNanoseconds() throws -> UInt64 {
+    guard process.isRunning else { return earlier_ns }
     let path = "/proc/\(process.processIdentifier)/stat"
     let text = try String(contentsOfFile: path, encoding: .utf8)
     // The name in parentheses may hold anything; the fields after it are numbers, utime and stime the 12th and 13th.
@@ -200,7 +166,7 @@ final class ServerProcess: MeasuredServer {
     guard fields.count > 13, let user = UInt64(fields[12]), let system = UInt64(fields[13]) else {
       throw BenchError("cannot read \(path)")
     }
-    return (user + system) * 1_000_000_000 / UInt64(sysconf(Int32(_SC_CLK_TCK)))
+    return earlier_ns + (user + system) * 1_000_000_000 / UInt64(sysconf(Int32(_SC_CLK_TCK)))
   }
 
   var processIdentifier: Int32 { process.processIdentifier }
@@ -208,6 +174,7 @@ final class ServerProcess: MeasuredServer {
   /// At once, without a word.
   func kill() {
     guard process.isRunning else { return }
+    earlier_ns = (try? processorNanoseconds()) ?? earlier_ns
     Glibc.kill(process.processIdentifier, SIGKILL)
     process.waitUntilExit()
   }
@@ -215,7 +182,7 @@ final class ServerProcess: MeasuredServer {
   func stop() {
     guard process.isRunning else { return }
     process.terminate()
-    for _ in 0..<100 where process.isRunning { usleep(50_000) }
+    for _ in 0..<500 where process.isRunning { usleep(10_000) }
     kill()
     process.waitUntilExit()
   }

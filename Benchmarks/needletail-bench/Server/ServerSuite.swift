@@ -5,7 +5,7 @@ import Histogram
 extension Rng: RandomNumberGenerator {}
 
 struct ServerSuite {
-  let records: UInt64
+  let dataset: Dataset
   let pinned: String
   let output: Output
   let pace: Pace
@@ -14,43 +14,41 @@ struct ServerSuite {
   /// What an interrupted run has measured.
   var done: Set<Place> = []
 
-  private let driver: ServerDriver
+  let driver = ServerDriver(records: Record.count)
   /// By the loads' names and the servers' labels.
   private var rates: [String: [String: [Double]]] = [:]
-  private var medians: [String: [String: [Double]]] = [:]
+  private var merged: [String: [String: Latencies]] = [:]
   private var costs: [String: [String: [Double]]] = [:]
-  /// Measurements that a target's write limit shortened or prevented.
-  private var limitedMeasurements = 0
+  /// Measurements that a target's write limit shortened or prevented, by the target's label.
+  private var limited: [String: Int] = [:]
 
-  init(records: UInt64, pinned: String, output: Output, pace: Pace) {
-    self.records = records
-    self.pinned = pinned
-    self.output = output
-    self.pace = pace
-    driver = ServerDriver(records: records)
+  /// `Record` must be set to the dataset.
+  init(_ dataset: Dataset, pinned: String, output: Output, pace: Pace) {
+    (self.dataset, self.pinned, self.output, self.pace) = (dataset, pinned, output, pace)
   }
 
   /// Puts every record once.
   func load(_ server: any MeasuredServer) throws {
-    output.progress("\(server.label): \(readable(Double(records))) records to load   (\(pace.text))")
+    guard server.name != .floor else { return }
+    output.progress("\(server.label): \(readable(Double(driver.records))) records to load   (\(pace.text))")
     let before = pace.elapsed
-    let result = try driver.all(.put, server)
-    pace.finish(Self.loading(records, server.name), took: pace.elapsed - before)
+    let result = try driver.load(server)
+    pace.finish(Self.loading(driver.records, server.name), took: pace.elapsed - before)
     output.progress("\(server.label): loaded, \(readable(result.rate)) puts/s")
   }
 
-  /// Loads a target's records, runs `body` and deletes them again.
-  mutating func visit(_ target: TargetRecords, _ body: (inout ServerSuite) throws -> Void) throws {
+  /// Loads the targets' records, runs `body` and deletes them again.
+  mutating func visit(_ targets: ArraySlice<TargetRecords>, _ body: (inout ServerSuite) throws -> Void) throws {
+    guard let target = targets.first else { return try body(&self) }
     let (label, limit) = (target.server.label, target.gate.limit)
-    output.progress("\(label) was not started here: its processor time is unknown")
     output.progress("\(label): the write limit is \(limit.source)")
     try target.removing {
       try load(target.server)
-      try body(&self)
+      try visit(targets.dropFirst(), body)
     }
-    guard limitedMeasurements > 0 else { return }
+    guard let count = limited[label] else { return }
     let warning =
-      "\(label): the write limit of \(limit.puts) puts shortened or skipped \(limitedMeasurements) of the measurements; "
+      "\(label): the write limit of \(limit.puts) puts shortened or skipped \(count) of the measurements; "
       + "lower --seconds, --reps or --rates, or \(limit.remedy)"
     guard !rates.isEmpty else { throw BenchError(warning) }
     output.progress(warning)
@@ -92,7 +90,9 @@ struct ServerSuite {
   /// The quietest of three at most, whatever their results.
   private func measured(_ load: ServerLoad, _ server: any MeasuredServer, seed: UInt64) throws -> ServerDriver.Driven {
     var best = try driver.measure(server, load, seed: seed)
-    while repeatsDisturbed, best.usage.isDisturbed, best.tries < 3, pace.hasRoom(besides: load.expected) {
+    while repeatsDisturbed, load.events.isEmpty, best.usage.isDisturbed, best.tries < 3,
+      pace.hasRoom(besides: load.expected)
+    {
       var again = try driver.measure(server, load, seed: seed)
       again.tries = best.tries + 1
       if again.usage.foreign < best.usage.foreign { best = again } else { best.tries += 1 }
@@ -101,8 +101,8 @@ struct ServerSuite {
   }
 
   private mutating func measure(_ load: ServerLoad, _ server: any MeasuredServer, _ repetition: Int) throws {
-    if load.test == .put || load.besideWriter, server.gate?.remainingPuts == 0 {
-      limitedMeasurements += 1
+    if load.workload.writes || load.besideWriter, server.gate?.remainingPuts == 0 {
+      limited[server.label, default: 0] += 1
       return pace.expect(-load.expected)
     }
     let before = pace.elapsed
@@ -110,61 +110,27 @@ struct ServerSuite {
     pace.finish(load.expected, took: (pace.elapsed - before) / Double(driven.tries))
     let (result, usage) = (driven.result, driven.usage)
     if result.reachedWriteLimit {
-      limitedMeasurements += 1
+      limited[server.label, default: 0] += 1
       // Gets that continued after their writer stopped would look too fast.
       if load.besideWriter || result.requests == 0 { return }
     }
     let cost = usage.server.map { Double($0) / 1e3 / Double(max(1, result.requests)) } ?? .nan
     try output.result(line(load, server, repetition, driven, cost: cost))
-    let latency = result.open?.fellBehind == true ? "fell behind" : result.latencies.summary
+    let notes = [
+      cost.isNaN ? nil : "server CPU \(JSONLine.figure(cost)) µs a request",
+      result.errors > 0 ? "\(result.errors) errors" : nil,
+      driven.isClientBound ? "(client-bound: raise client-threads)" : nil,
+      driven.tries > 1 ? "(the quietest of \(driven.tries))" : nil,
+      result.reachedWriteLimit ? "(stopped at the write limit)" : nil,
+    ]
     output.progress(
-      padded(pace.text, 10) + padded("  \(repetition)/\(load.repetitions) \(load.name)", -30)
-        + padded(server.label, -16) + padded(readable(result.rate), 10)
-        + " requests/s   \(latency)" + (cost.isNaN ? "" : "   server CPU \(JSONLine.figure(cost)) µs a request")
-        + (driven.tries > 1 ? "   (the quietest of \(driven.tries))" : "")
-        + (result.reachedWriteLimit ? "   (stopped at the write limit)" : ""))
+      padded(pace.text, 10) + padded("  \(repetition)/\(load.repetitions) \(load.name) ", -30)
+        + padded(server.label, -16) + padded(readable(result.rate), 10) + " requests/s   "
+        + ([result.open?.isSaturated == true ? "saturated" : result.latencies.summary] + notes.compactMap { $0 })
+        .joined(separator: "   "))
     rates[load.name, default: [:]][server.label, default: []].append(result.rate)
-    medians[load.name, default: [:]][server.label, default: []].append(Double(result.latencies.valueAtPercentile(50)))
+    merged[load.name, default: [:]][server.label, default: makeLatencies()].add(result.latencies)
     costs[load.name, default: [:]][server.label, default: []].append(cost)
-  }
-
-  private func line(
-    _ load: ServerLoad, _ server: any MeasuredServer, _ repetition: Int, _ driven: ServerDriver.Driven, cost: Double
-  ) -> JSONLine {
-    let (result, usage) = (driven.result, driven.usage)
-    var line = JSONLine()
-    line.add("suite", "server")
-    line.add("server", server.name.rawValue)
-    line.add("label", server.label)
-    line.add("flags", server.flags.joined(separator: " "))
-    line.add("face", server.name.face)
-    line.add("test", load.testName)
-    line.add("shape", Record.shape.rawValue)
-    line.add("connections", load.shape.connections)
-    line.add("depth", load.shape.depth)
-    line.add("value_bytes", Record.valueLength)
-    line.add("n", Int(records))
-    line.add("loop", load.rate == nil ? "closed" : "open")
-    if let target = load.rate { line.add("target_per_s", figure: target) }
-    line.add("rep", repetition)
-    line.add("tries", driven.tries)
-    line.add("seconds", figure: Double(result.nanoseconds) / 1e9)
-    if let open = result.open {
-      line.add("offered", open.offered)
-      line.add("unanswered", open.unanswered)
-      line.add("late_hdr", open.late.encoded)
-    }
-    line.add("requests", result.requests)
-    line.add("requests_per_s", figure: result.rate)
-    line.add(result.latencies, microseconds: true)
-    line.add("server_cpu_us_per_request", figure: cost)
-    line.add("server_cpu", figure: usage.serverShare)
-    line.add("client_cpu", figure: usage.clientShare)
-    line.add("foreign_cpu", figure: usage.foreign)
-    if let written = driven.written { line.add("written_beside", written) }
-    if result.reachedWriteLimit { line.add("stopped_by", "write limit") }
-    line.add("config", "\(server.configuration); \(server.reads) reads; \(pinned)")
-    return line
   }
 
   func printTable(_ loads: [ServerLoad], _ servers: [String]) {
@@ -172,7 +138,8 @@ struct ServerSuite {
     let repetitions = rates.values.flatMap(\.values).map(\.count).max() ?? 0
     output.progress("")
     output.progress(
-      "n = \(records), median of \(repetitions): requests/s and ratio to \(base), median latency, server CPU a request")
+      "n = \(driver.records), \(repetitions) repetitions: median requests/s and ratio to \(base), latency of all requests, "
+        + "server CPU a request")
     let ratios = Ratios(to: base, rates)
     let rows = loads.map { load in [load.name] + servers.map { cell(load.name, $0, ratios) } }
     for row in aligned([[""] + servers] + rows) { output.progress(row) }
@@ -181,7 +148,7 @@ struct ServerSuite {
 
   private func cell(_ load: String, _ server: String, _ ratios: Ratios) -> String {
     guard let rate = rates[load]?[server] else { return "–" }
-    let latency = duration(UInt64(median(medians[load]?[server] ?? [])))
+    let latency = merged[load]?[server]?.summary ?? ""
     let cost = JSONLine.figure((median(costs[load]?[server] ?? []) * 100).rounded() / 100)
     return "\(readable(median(rate)))  \(ratios.cell(load, server))  \(latency)"
       + (cost == "null" ? "" : "  \(cost) µs CPU")

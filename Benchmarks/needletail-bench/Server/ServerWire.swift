@@ -3,227 +3,238 @@
 import Glibc
 import NeedletailTransport
 
-enum ServerTest: String, CaseIterable {
-  case get, put
-  /// What a run does at its end to records that it must not leave behind.
-  case remove
-
-  static let allCases: [ServerTest] = [.get, .put]
-}
-
-/// A server's answer in the receive buffer.
+/// A server's response in the receive buffer.
 struct Answer {
-  /// The whole answer, header included.
+  /// How much of the buffer it takes.
   var byteCount: Int
-  /// Which request it answers; `nil`: the oldest. Answers that belong to no request are -1.
-  var slot: Int?
-  /// The value that was read; empty after a put.
-  var value: UnsafeRawBufferPointer
-  /// Of a get its whole RangeResponse, from servers that speak Protobuf.
-  var message = nothing
+  /// The request's slot; -1 for bytes that complete no request.
+  var slot = -1
+  /// A Protobuf message, a Redis value, or the text of an error. Valid until the next call of `parse`.
+  var body = UnsafeRawBufferPointer(start: nil, count: 0)
+  /// The gRPC status code; 0 for success.
+  var status: UInt32 = 0
+
+  var failure: BenchError {
+    let name = StatusCode(rawValue: status)?.name ?? "status \(status)"
+    return BenchError("\(name): \(String(decoding: body, as: UTF8.self))")
+  }
 }
 
 /// One connection's side of a protocol.
 protocol ServerWire {
-  /// `isStrict`: reads are linearizable, or serializable; nil: as is usual over this protocol.
-  init(depth: Int, isStrict: Bool?)
-  /// What the client says first.
-  static var preface: [UInt8] { get }
-  /// Most bytes of one request.
-  static var requestCapacity: Int { get }
-  /// Writes a request for record `id`, and returns its length. A get reads as many records from there on as `limit` says.
+  static var alpn: [String] { get }
+  /// Appends the preface and the credentials.
+  init(depth: Int, _ access: ServerAccess, _ address: Address, out: inout OutBuffer)
+  /// False until the server has responded to the preface and accepted the credentials.
+  var isReady: Bool { get }
+  mutating func write(_ operation: ServerOperation, slot: Int, to out: inout OutBuffer)
+  /// The first frame of `bytes`, `nil` while it is incomplete. Appends what the protocol must send in return.
+  mutating func parse(_ bytes: UnsafeRawBufferPointer, out: inout OutBuffer) throws -> Answer?
+  /// Throws if a successful response is not what `operation` should get.
+  static func check(_ body: UnsafeRawBufferPointer, _ operation: ServerOperation) throws
+}
+
+/// A protocol that carries etcd's messages.
+protocol ProtobufWire: ServerWire {
+  var isSerializable: Bool { get }
+  /// `encode` writes at most `capacity` bytes and returns their number.
   mutating func write(
-    _ test: ServerTest, id: UInt64, limit: Int, slot: Int, to target: UnsafeMutableRawPointer
-  ) throws -> Int
-  /// The first answer of `bytes`, `nil` while it isn't whole. Its value lasts until the next call.
-  mutating func parse(_ test: ServerTest, _ bytes: UnsafeRawBufferPointer) throws -> Answer?
-  /// What the protocol wants said besides requests.
-  mutating func takeControl() -> [UInt8]
+    _ rpc: RPC, slot: Int, capacity: Int, to out: inout OutBuffer, _ encode: (UnsafeMutableRawPointer) -> Int)
 }
 
-extension ServerWire {
-  init(depth: Int) { self.init(depth: depth, isStrict: nil) }
-  mutating func write(_ test: ServerTest, id: UInt64, slot: Int, to target: UnsafeMutableRawPointer) throws -> Int {
-    try write(test, id: id, limit: 1, slot: slot, to: target)
+extension ProtobufWire {
+  @inline(__always)
+  mutating func write(_ operation: ServerOperation, slot: Int, to out: inout OutBuffer) {
+    let isSerializable = isSerializable
+    write(operation.test.rpc, slot: slot, capacity: operation.capacity, to: &out) {
+      operation.encode(serializable: isSerializable, to: $0)
+    }
   }
 
-  mutating func takeControl() -> [UInt8] { [] }
+  mutating func write(_ rpc: RPC, _ message: [UInt8], slot: Int, to out: inout OutBuffer) {
+    write(rpc, slot: slot, capacity: message.count, to: &out) { target in
+      UnsafeMutableRawBufferPointer(start: target, count: message.count).copyBytes(from: message)
+      return message.count
+    }
+  }
+
+  static func check(_ body: UnsafeRawBufferPointer, _ operation: ServerOperation) throws {
+    try operation.check(message: body)
+  }
 }
 
-private var nothing: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: nil, count: 0) }
+/// A channel on which the protocol's handshake is complete.
+struct ServerConnection<Wire: ServerWire> {
+  let channel: Channel
+  var wire: Wire
 
-/// Frames: KV.Range and KV.Put with etcd's messages; the stream number is the slot's plus one.
-struct NativeWire: ServerWire {
-  private let isSerializable: Bool
+  init(_ access: ServerAccess, _ address: Address, depth: Int) throws {
+    channel = try Channel(address, tls: access.tls, alpn: Wire.alpn)
+    wire = Wire(depth: depth, access, address, out: &channel.output)
+    while !wire.isReady {
+      try channel.expectMore()
+      if try nextAnswer() != nil { throw BenchError("a response without a request") }
+    }
+  }
 
-  init(depth: Int, isStrict: Bool?) { isSerializable = isStrict == false }
+  /// The next complete response that has been received.
+  @inline(__always)
+  mutating func nextAnswer() throws -> Answer? {
+    while let answer = try wire.parse(channel.unparsed, out: &channel.output) {
+      channel.consume(answer.byteCount)
+      if answer.slot >= 0 { return answer }
+    }
+    return nil
+  }
+}
 
+/// Frames with etcd's messages; the stream number is the slot's plus one.
+struct NativeWire: ProtobufWire {
+  static let alpn = [ApplicationProtocol.native.rawValue]
   static let preface: [UInt8] = [0x4E, 0x45, 0x45, 0x44, 0x4C, 0x45, 0, 1]
-  static let requestCapacity = FrameHeader.byteCount + 16 + Record.length
 
-  func write(_ test: ServerTest, id: UInt64, limit: Int, slot: Int, to target: UnsafeMutableRawPointer) -> Int {
-    let length = writeRequestMessage(
-      test, id: id, limit: limit, serializable: isSerializable, to: target + FrameHeader.byteCount)
-    let method: Method = test == .get ? .range : test == .put ? .put : .deleteRange
-    FrameHeader(
-      length: UInt32(length), rawMethod: method.rawValue, flags: 0, stream: UInt32(slot + 1), status: 0
-    ).store(to: target)
-    return FrameHeader.byteCount + length
+  let isSerializable: Bool
+  /// The Hello frame, and the response to the token.
+  private var awaitedFrames = 1
+  var isReady: Bool { awaitedFrames == 0 }
+
+  init(depth: Int, _ access: ServerAccess, _ address: Address, out: inout OutBuffer) {
+    isSerializable = access.isSerializable
+    Self.preface.withUnsafeBytes { out.append($0) }
+    guard let token = access.token else { return }
+    let start = out.openFrame()
+    protobuf(1, token).withUnsafeBytes { out.append($0) }
+    _ = out.closeFrame(at: start, rawMethod: Method.credential.rawValue, flags: 0, stream: 1, status: 0)
+    awaitedFrames += 1
   }
 
-  func parse(_ test: ServerTest, _ bytes: UnsafeRawBufferPointer) throws -> Answer? {
+  @inline(__always)
+  func write(_ rpc: RPC, slot: Int, capacity: Int, to out: inout OutBuffer, _ encode: (UnsafeMutableRawPointer) -> Int)
+  {
+    let target = out.reserve(FrameHeader.byteCount + capacity)
+    let length = encode(target + FrameHeader.byteCount)
+    FrameHeader(length: UInt32(length), rawMethod: rpc.methodNumber, flags: 0, stream: UInt32(slot + 1), status: 0)
+      .store(to: target)
+    out.advance(FrameHeader.byteCount + length)
+  }
+
+  mutating func parse(_ bytes: UnsafeRawBufferPointer, out: inout OutBuffer) throws -> Answer? {
     guard bytes.count >= FrameHeader.byteCount, let start = bytes.baseAddress else { return nil }
     let header = FrameHeader(loading: start)
-    guard header.isAnswer else { throw BenchError("needletail: a frame that is no answer") }
+    guard header.isAnswer else { throw BenchError("the response is not in Needletail's native protocol") }
     let size = FrameHeader.byteCount + Int(header.length)
     guard bytes.count >= size else { return nil }
     let body = UnsafeRawBufferPointer(start: start + FrameHeader.byteCount, count: Int(header.length))
-    if header.status != 0 {
-      throw BenchError("needletail: status \(header.status): \(String(decoding: body, as: UTF8.self))")
-    }
-    if header.stream == 0 { return Answer(byteCount: size, slot: -1, value: nothing) }
-    let value = test == .get ? try rangedValue(of: body) : nothing
-    return Answer(byteCount: size, slot: Int(header.stream) - 1, value: value, message: body)
+    let answer = Answer(byteCount: size, slot: Int(header.stream) - 1, body: body, status: header.status)
+    if isReady, header.stream != 0 { return answer }
+    guard header.status == 0 else { throw ConnectionError("\(answer.failure)") }
+    awaitedFrames = max(0, awaitedFrames - 1)
+    return Answer(byteCount: size)
   }
 }
 
-/// RangeResponse's first `kvs` (2) and in it `value` (5).
-func rangedValue(of body: UnsafeRawBufferPointer) throws -> UnsafeRawBufferPointer {
-  var response = ProtoReader(body)
-  while let tag = try response.nextTag() {
-    guard tag.field == 2 else {
-      try response.skip(tag)
-      continue
-    }
-    var pair = ProtoReader(try response.bytes(tag))
-    while let inner = try pair.nextTag() {
-      if inner.field == 5 { return try pair.bytes(inner) }
-      try pair.skip(inner)
-    }
+/// RESP 2, with responses in the order of the requests.
+struct RedisWire: ServerWire {
+  static let alpn: [String] = []
+
+  private(set) var isReady = false
+  /// A ring of the slots in flight.
+  private var order: [Int]
+  private var (sent, received) = (0, 0)
+
+  /// The PING fails while the server loads its data or wants a password.
+  init(depth: Int, _ access: ServerAccess, _ address: Address, out: inout OutBuffer) {
+    order = Array(repeating: 0, count: depth)
+    out.append(Self.command(access.user.map { ["AUTH", $0.name, $0.password ?? ""] } ?? ["PING"]))
   }
-  return nothing
-}
 
-/// One part of a request after the other, into memory that has room for all.
-private struct RequestWriter {
-  private let start: UnsafeMutableRawPointer
-  private(set) var count = 0
+  static func command(_ words: [String]) -> String {
+    "*\(words.count)\r\n" + words.map { "$\($0.utf8.count)\r\n\($0)\r\n" }.joined()
+  }
 
-  init(_ start: UnsafeMutableRawPointer) { self.start = start }
+  mutating func write(_ operation: ServerOperation, slot: Int, to out: inout OutBuffer) {
+    order[sent] = slot
+    sent = sent + 1 == order.count ? 0 : sent + 1
+    var request = RequestWriter(out.reserve(operation.capacity))
+    switch operation.test {
+    case .get: request.append("*2\r\n$3\r\nGET\r\n")
+    case .put: request.append("*3\r\n$3\r\nSET\r\n")
+    case .remove: request.append("*2\r\n$3\r\nDEL\r\n")
+    case .multiget: request.append("*17\r\n$4\r\nMGET\r\n")
+    case .range, .count: preconditionFailure("a matrix with ranges on Redis is rejected before it runs")
+    }
+    for index in 0..<(operation.test == .multiget ? ServerOperation.multigetKeys : 1) {
+      let id = operation.member(index)
+      Self.bulk(Record.keyLength(of: id), &request) { $0.appendKey(id) }
+    }
+    if operation.test == .put {
+      Self.bulk(Record.valueLength(of: operation.id), &request) { $0.appendValue(operation.id) }
+    }
+    out.advance(request.count)
+  }
 
   @inline(__always)
-  mutating func append(_ byte: UInt8) {
-    start.storeBytes(of: byte, toByteOffset: count, as: UInt8.self)
-    count += 1
-  }
-
-  mutating func append(_ text: StaticString) {
-    (start + count).copyMemory(from: text.utf8Start, byteCount: text.utf8CodeUnitCount)
-    count += text.utf8CodeUnitCount
-  }
-
-  mutating func append(varint number: Int) {
-    var rest = number
-    while rest >= 128 {
-      append(UInt8(truncatingIfNeeded: rest) | 128)
-      rest >>= 7
-    }
-    append(UInt8(rest))
-  }
-
-  mutating func append(decimal number: Int) {
-    if number >= 10 { append(decimal: number / 10) }
-    append(UInt8(48 + number % 10))
-  }
-
-  mutating func appendKey(_ id: UInt64) {
-    Record.writeKey(number: 2 * id, to: start + count)
-    count += Record.keyLength
-  }
-
-  mutating func appendValue(_ id: UInt64) {
-    Record.writeValue(id: id, to: start + count)
-    count += Record.valueLength
-  }
-}
-
-/// RangeRequest {key, for several range_end and limit, serializable where asked for} or PutRequest {key, value}, of record `id`.
-/// Returns the length.
-func writeRequestMessage(
-  _ test: ServerTest, id: UInt64, limit: Int, serializable: Bool, to body: UnsafeMutableRawPointer
-) -> Int {
-  var message = RequestWriter(body)
-  // A field's number times 8, and 2 where a length follows.
-  message.append(1 << 3 | 2)
-  message.append(varint: Record.keyLength)
-  message.appendKey(id)
-  if test == .put {
-    message.append(2 << 3 | 2)
-    message.append(varint: Record.valueLength)
-    message.appendValue(id)
-    return message.count
-  }
-  if test == .remove { return message.count }
-  if limit > 1 {
-    // An end of "\0" is behind the last key.
-    message.append(2 << 3 | 2)
-    message.append(1)
-    message.append(0)
-    message.append(3 << 3)
-    message.append(varint: limit)
-  }
-  if serializable {
-    message.append(7 << 3)
-    message.append(1)
-  }
-  return message.count
-}
-
-/// RESP 2, answers in the order of the requests.
-struct RedisWire: ServerWire {
-  init(depth: Int, isStrict: Bool?) {}
-
-  static let preface: [UInt8] = []
-  static let requestCapacity = 64 + Record.length
-
-  /// Strings have no order: there are no ranges of them.
-  func write(_ test: ServerTest, id: UInt64, limit: Int, slot: Int, to target: UnsafeMutableRawPointer) throws -> Int {
-    guard limit == 1 else { throw BenchError("redis has no ranges of keys") }
-    var request = RequestWriter(target)
-    switch test {
-    case .get: request.append("*2\r\n$3\r\nGET\r\n$")
-    case .put: request.append("*3\r\n$3\r\nSET\r\n$")
-    case .remove: request.append("*2\r\n$3\r\nDEL\r\n$")
-    }
-    request.append(decimal: Record.keyLength)
+  private static func bulk(_ length: Int, _ request: inout RequestWriter, _ body: (inout RequestWriter) -> Void) {
+    request.append("$")
+    request.append(decimal: length)
     request.append("\r\n")
-    request.appendKey(id)
+    body(&request)
     request.append("\r\n")
-    if test == .put {
-      request.append("$")
-      request.append(decimal: Record.valueLength)
-      request.append("\r\n")
-      request.appendValue(id)
-      request.append("\r\n")
-    }
-    return request.count
   }
 
-  func parse(_ test: ServerTest, _ bytes: UnsafeRawBufferPointer) throws -> Answer? {
+  mutating func parse(_ bytes: UnsafeRawBufferPointer, out: inout OutBuffer) throws -> Answer? {
+    guard var answer = try Self.reply(bytes) else { return nil }
+    guard isReady else {
+      guard answer.status == 0 else { throw ConnectionError(String(decoding: answer.body, as: UTF8.self)) }
+      isReady = true
+      return answer
+    }
+    answer.slot = order[received]
+    received = received + 1 == order.count ? 0 : received + 1
+    return answer
+  }
+
+  /// The body of an array is its elements, still encoded.
+  static func reply(_ bytes: UnsafeRawBufferPointer) throws -> Answer? {
     guard let start = bytes.baseAddress, let lineEnd = memchr(start, 10, bytes.count) else { return nil }
     let line = UnsafeRawBufferPointer(start: start, count: UnsafeRawPointer(lineEnd) - start + 1)
+    var length = 0
+    for byte in line.prefix(12) where (48...57).contains(byte) { length = length * 10 + Int(byte) - 48 }
     switch line[0] {
-    case UInt8(ascii: "+"), UInt8(ascii: ":"): return Answer(byteCount: line.count, slot: nil, value: nothing)
+    case UInt8(ascii: "+"), UInt8(ascii: ":"): return Answer(byteCount: line.count)
     // "$-1": there is none.
-    case UInt8(ascii: "$") where line[1] == UInt8(ascii: "-"):
-      return Answer(byteCount: line.count, slot: nil, value: nothing)
+    case UInt8(ascii: "$") where line[1] == UInt8(ascii: "-"): return Answer(byteCount: line.count)
     case UInt8(ascii: "$"):
-      var length = 0
-      for byte in line.dropFirst() where (48...57).contains(byte) { length = length * 10 + Int(byte) - 48 }
       guard bytes.count >= line.count + length + 2 else { return nil }
       let value = UnsafeRawBufferPointer(start: start + line.count, count: length)
-      return Answer(byteCount: line.count + length + 2, slot: nil, value: value)
-    default: throw BenchError("redis: \(String(decoding: line, as: UTF8.self))")
+      return Answer(byteCount: line.count + length + 2, body: value)
+    case UInt8(ascii: "*"):
+      var end = line.count
+      for _ in 0..<length {
+        guard let element = try reply(UnsafeRawBufferPointer(rebasing: bytes[end...])) else { return nil }
+        end += element.byteCount
+      }
+      return Answer(byteCount: end, body: UnsafeRawBufferPointer(rebasing: bytes[line.count..<end]))
+    case UInt8(ascii: "-"):
+      let text = UnsafeRawBufferPointer(rebasing: line.dropFirst().dropLast(2))
+      return Answer(byteCount: line.count, body: text, status: StatusCode.unknown.rawValue)
+    default: throw BenchError("the response is not in Redis's protocol")
     }
+  }
+
+  /// The bodies of an array's elements.
+  static func elements(_ body: UnsafeRawBufferPointer) throws -> [UnsafeRawBufferPointer] {
+    var (rest, found) = (body, [UnsafeRawBufferPointer]())
+    while let element = try reply(rest) {
+      found.append(element.body)
+      rest = UnsafeRawBufferPointer(rebasing: rest[element.byteCount...])
+    }
+    return found
+  }
+
+  static func check(_ body: UnsafeRawBufferPointer, _ operation: ServerOperation) throws {
+    if operation.test == .get { return try Record.check(body, id: operation.id) }
+    guard operation.test == .multiget else { return }
+    for (index, value) in try elements(body).enumerated() { try Record.check(value, id: operation.member(index)) }
   }
 }

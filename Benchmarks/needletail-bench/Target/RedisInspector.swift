@@ -1,19 +1,21 @@
 // Queries Redis. Its quota is `maxmemory`: beyond it Redis rejects writes or evicts other keys.
 
 struct RedisInspector: TargetInspector {
-  let address: Address
+  let server: RunningServer
 
-  /// Scans the whole keyspace, in steps that do not block the server. `prefix` has no glob characters.
-  func hasKeys(under prefix: String) throws -> Bool {
-    let connection = try TargetConnection(address)
-    var cursor = "0"
+  /// Scans the whole keyspace, in steps that do not block the server.
+  func keys(under prefix: String, limit: Int) throws -> [[UInt8]] {
+    let channel = try connect()
+    defer { withExtendedLifetime(channel) {} }
+    let pattern = prefix.map { "*?[]\\".contains($0) ? "\\\($0)" : "\($0)" }.joined() + "*"
+    var (cursor, keys) = ("0", Set<[UInt8]>())
     repeat {
-      try send(["SCAN", cursor, "MATCH", prefix + "*", "COUNT", "1000"], connection)
-      _ = try length(of: "*", connection)
-      cursor = try string(connection)
-      if try length(of: "*", connection) > 0 { return true }
-    } while cursor != "0"
-    return false
+      let parts = try RedisWire.elements(call(["SCAN", cursor, "MATCH", pattern, "COUNT", "1000"], channel))
+      guard parts.count == 2 else { throw BenchError("the response to SCAN has \(parts.count) elements") }
+      cursor = String(decoding: parts[0], as: UTF8.self)
+      keys.formUnion(try RedisWire.elements(parts[1]).map(Array.init))
+    } while cursor != "0" && keys.count < limit
+    return Array(keys.sorted { $0.lexicographicallyPrecedes($1) }.prefix(limit))
   }
 
   func space() -> TargetSpace {
@@ -24,29 +26,32 @@ struct RedisInspector: TargetInspector {
   }
 
   private func memoryFields() throws -> [String: Int] {
-    let connection = try TargetConnection(address)
-    try send(["INFO", "memory"], connection)
+    let channel = try connect()
+    defer { withExtendedLifetime(channel) {} }
     var fields: [String: Int] = [:]
-    for line in try string(connection).split(whereSeparator: \.isNewline) {
+    for line in String(decoding: try call(["INFO", "memory"], channel), as: UTF8.self).split(
+      whereSeparator: \.isNewline)
+    {
       let parts = line.split(separator: ":")
       if parts.count == 2 { fields[String(parts[0])] = Int(parts[1]) }
     }
     return fields
   }
 
-  private func send(_ words: [String], _ connection: TargetConnection) throws {
-    let request = "*\(words.count)\r\n" + words.map { "$\($0.utf8.count)\r\n\($0)\r\n" }.joined()
-    try connection.send(Array(request.utf8))
+  private func connect() throws -> Channel {
+    let access = try server.access()
+    return try ServerConnection<RedisWire>(access, access.addresses[0], depth: 1).channel
   }
 
-  /// Reads the header of an array (`*`) or a bulk string (`$`).
-  private func length(of kind: Character, _ connection: TargetConnection) throws -> Int {
-    let line = try connection.line()
-    guard line.first == kind, let length = UInt32(line.dropFirst()) else { throw BenchError("redis: \(line)") }
-    return Int(length)
-  }
-
-  private func string(_ connection: TargetConnection) throws -> String {
-    String(decoding: try connection.bytes(try length(of: "$", connection) + 2).dropLast(2), as: UTF8.self)
+  /// The response is valid until the channel's next call.
+  private func call(_ words: [String], _ channel: Channel) throws -> UnsafeRawBufferPointer {
+    channel.output.append(RedisWire.command(words))
+    while true {
+      try channel.expectMore()
+      guard let answer = try RedisWire.reply(channel.unparsed) else { continue }
+      channel.consume(answer.byteCount)
+      guard answer.status == 0 else { throw answer.failure }
+      return answer.body
+    }
   }
 }

@@ -15,9 +15,9 @@ final class TargetGate: Sendable {
   var admittedPuts: Int { min(limit.puts, requestedPuts.load(ordering: .sequentiallyConsistent)) }
   var remainingPuts: Int { limit.puts - admittedPuts }
 
-  func admits(_ test: ServerTest) -> Bool {
+  func admits(isPut: Bool) -> Bool {
     guard !isClosed else { return false }
-    return test != .put || requestedPuts.add(1, ordering: .sequentiallyConsistent).newValue <= limit.puts
+    return !isPut || requestedPuts.add(1, ordering: .sequentiallyConsistent).newValue <= limit.puts
   }
 
   /// Runs a client that waits for its responses before it returns. Throws if the gate was closed meanwhile.

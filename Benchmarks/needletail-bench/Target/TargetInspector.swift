@@ -1,9 +1,21 @@
 // Read-only queries that decide whether, and how much, the benchmark may write to a target.
 
 protocol TargetInspector: Sendable {
-  func hasKeys(under prefix: String) throws -> Bool
+  /// The first `limit` keys, in order.
+  func keys(under prefix: String, limit: Int) throws -> [[UInt8]]
   /// Never fails: a target that reports nothing has an unknown quota.
   func space() -> TargetSpace
+}
+
+extension RunningServer {
+  var inspector: any TargetInspector { name.isRedis ? RedisInspector(server: self) : EtcdInspector(server: self) }
+
+  func keys(under prefix: String, limit: Int) throws -> [[UInt8]] {
+    do { return try inspector.keys(under: prefix, limit: limit) } catch {
+      throw BenchError(
+        "cannot read the prefix \(prefix): \(error); check the target's address, protocol and credentials")
+    }
+  }
 }
 
 struct TargetSpace {

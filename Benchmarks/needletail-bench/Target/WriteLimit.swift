@@ -67,11 +67,3 @@ struct WriteLimit {
   /// 64 bytes allow for the metadata of a revision, and the factor for partly filled pages.
   private static func storedBytes(_ length: Int) -> Int { (length + 64) * 3 / 2 }
 }
-
-/// 1572864 as `1.5 MiB`.
-private func readable(bytes: Int) -> String {
-  for (shift, unit) in [(30, "GiB"), (20, "MiB"), (10, "KiB")] where bytes >= 1 << shift {
-    return JSONLine.figure((Double(bytes) / Double(1 << shift) * 10).rounded() / 10) + " " + unit
-  }
-  return "\(bytes) bytes"
-}

@@ -7,10 +7,10 @@ extension YCSBTarget {
   static func server(_ process: ServerProcess, pinned: String) -> YCSBTarget {
     func drive(_ clients: [() -> YCSBOperation?]) throws -> YCSBPart {
       do {
-        return switch process.name {
-        case .needletail: try YCSBConnections<NativeWire>(port: process.port, clients).run()
-        case .needletailGRPC, .etcd, .etcd2: try YCSBConnections<GRPCWire>(port: process.port, clients).run()
-        case .redis: try YCSBConnections<RedisWire>(port: process.port, clients).run()
+        return switch process.name.face {
+        case "native": try YCSBConnections<NativeWire>(process.access, clients).run()
+        case "grpc": try YCSBConnections<GRPCWire>(process.access, clients).run()
+        default: try YCSBConnections<RedisWire>(process.access, clients).run()
         }
       } catch {
         throw BenchError("\(process.label): \(error)\n\(process.lastWords)")
@@ -18,7 +18,8 @@ extension YCSBTarget {
     }
     return YCSBTarget(
       label: process.label, kind: "server", name: process.name.rawValue,
-      configuration: process.name.configuration + "; " + pinned, canScan: process.name != .redis,
+      configuration: process.name.configuration + (process.access.tls == nil ? "; " : "; TLS; ") + pinned,
+      canScan: !process.name.isRedis,
       load: { records, numbers in _ = try drive(loading(records, numbers)) },
       run: { run in
         let before = try process.processorNanoseconds()
@@ -28,7 +29,7 @@ extension YCSBTarget {
         result.serverNanoseconds = try process.processorNanoseconds() - before
         return result
       },
-      close: { process.stop() })
+      close: { process.stop() }, reads: process.name.isEtcdCompatible ? "linearizable" : nil)
   }
 
   /// Many at a time: a server's puts wait for the disk together.
@@ -55,8 +56,7 @@ extension YCSBTarget {
 
 private final class YCSBConnections<Wire: ServerWire> {
   private final class Client {
-    let connection: LoadConnection
-    var wire = Wire(depth: 1)
+    var connection: ServerConnection<Wire>
     let next: () -> YCSBOperation?
     var operation = YCSBOperation(step: .read, id: 0)
     var since: UInt64 = 0
@@ -64,40 +64,39 @@ private final class YCSBConnections<Wire: ServerWire> {
     var isWritingBack = false
     var inserted = 0
 
-    init(port: UInt16, _ next: @escaping () -> YCSBOperation?) throws {
-      connection = try LoadConnection(
-        .loopback(port), depth: 1, outCapacity: Wire.preface.count + Wire.requestCapacity + 64 << 10)
-      connection.append(Wire.preface)
+    init(_ access: ServerAccess, _ next: @escaping () -> YCSBOperation?) throws {
+      connection = try ServerConnection(access, access.addresses[0], depth: 1)
       self.next = next
     }
 
     /// False when there is nothing left to do.
-    func begin(at time: UInt64) throws -> Bool {
+    func begin(at time: UInt64) -> Bool {
       guard let operation = next() else { return false }
       (self.operation, since, isWritingBack) = (operation, time, false)
       if operation.step == .insert { inserted += 1 }
-      try ask(operation.step == .update || operation.step == .insert ? .put : .get)
+      ask(ServerOperation(operation))
       return true
     }
 
-    func ask(_ test: ServerTest) throws {
-      connection.begin(slot: 0, id: operation.id, at: since)
-      connection.advance(
-        try wire.write(test, id: operation.id, limit: operation.length, slot: 0, to: connection.outEnd))
+    func ask(_ operation: ServerOperation) {
+      connection.wire.write(operation, slot: 0, to: &connection.channel.output)
     }
+
+    /// Only one request is in flight, so waiting for the socket cannot block a response.
+    func flush() throws { repeat { try connection.channel.flush() } while connection.channel.hasUnsent }
   }
 
   private let clients: [Client]
   private let poll: Int32
   private var part = YCSBPart()
 
-  init(port: UInt16, _ operations: [() -> YCSBOperation?]) throws {
+  init(_ access: ServerAccess, _ operations: [() -> YCSBOperation?]) throws {
     poll = epoll_create1(Int32(EPOLL_CLOEXEC))
     guard poll >= 0 else { throw BenchError("epoll_create1: \(String(cString: strerror(errno)))") }
-    clients = try operations.map { try Client(port: port, $0) }
+    clients = try operations.map { try Client(access, $0) }
     for (number, client) in clients.enumerated() {
       var event = epoll_event(events: EPOLLIN.rawValue, data: epoll_data_t(u64: UInt64(number)))
-      guard epoll_ctl(poll, EPOLL_CTL_ADD, client.connection.socket, &event) == 0 else {
+      guard epoll_ctl(poll, EPOLL_CTL_ADD, client.connection.channel.socket, &event) == 0 else {
         throw BenchError("epoll_ctl: \(String(cString: strerror(errno)))")
       }
     }
@@ -109,8 +108,8 @@ private final class YCSBConnections<Wire: ServerWire> {
     let started = nanoseconds()
     var active = 0
     for client in clients {
-      if try client.begin(at: nanoseconds()) { active += 1 }
-      try client.connection.flush()
+      if client.begin(at: nanoseconds()) { active += 1 }
+      try client.flush()
     }
     var events = [epoll_event](repeating: epoll_event(), count: clients.count)
     while active > 0 {
@@ -127,40 +126,36 @@ private final class YCSBConnections<Wire: ServerWire> {
 
   /// Takes what has come, and asks for the next. False when the client has ended.
   private func serve(_ client: Client) throws -> Bool {
-    let connection = client.connection
-    guard try connection.receive() else { throw BenchError("the server closed a connection") }
+    guard try client.connection.channel.receive() else { throw BenchError("the server closed a connection") }
     var goesOn = true
-    // Answers to puts have no value, which is what a get's parser finds there.
-    while let answer = try client.wire.parse(.get, connection.unparsed) {
-      connection.consume(answer.byteCount)
-      if answer.slot == -1 { continue }
-      _ = try connection.end(slot: answer.slot)
+    while let answer = try client.connection.nextAnswer() {
+      guard answer.status == 0 else { throw answer.failure }
       goesOn = try take(answer, client)
     }
-    connection.append(client.wire.takeControl())
-    try connection.flush()
+    try client.flush()
     return goesOn
   }
 
   private func take(_ answer: Answer, _ client: Client) throws -> Bool {
     let step = client.operation.step
     if step == .scan {
-      part.checksum &+= try Self.digest(pairs: answer.message)
+      part.checksum &+= try Self.digest(pairs: answer.body)
     } else if step == .read || step == .readModifyWrite, !client.isWritingBack {
-      guard answer.value.count == Record.valueLength, let start = answer.value.baseAddress else {
+      let value = Wire.self == RedisWire.self ? answer.body : try rangedValue(of: answer.body)
+      guard value.count == Record.valueLength, let start = value.baseAddress else {
         throw BenchError("a record is missing")
       }
-      part.checksum &+= Record.digest(start, answer.value.count)
+      part.checksum &+= Record.digest(start, value.count)
       if step == .readModifyWrite {
         client.isWritingBack = true
-        try client.ask(.put)
+        client.ask(ServerOperation(test: .put, id: client.operation.id))
         return true
       }
     }
     let now = nanoseconds()
     part.record(step, now &- client.since)
     part.operations += 1
-    return try client.begin(at: now)
+    return client.begin(at: now)
   }
 
   /// The same sum that an engine's scan gives: of `kvs` (2) with `key` (1) and `value` (5).

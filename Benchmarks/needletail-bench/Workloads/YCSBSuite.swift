@@ -27,7 +27,7 @@ struct YCSBSuite {
       output.progress("\(target.label): \(readable(Double(records.count))) records to load")
       try target.load(records, 0..<records.count)
       if !target.canScan, workloads.contains(where: \.scans) {
-        output.progress("\(target.label): has no order of keys, so no workload e")
+        output.progress("\(target.label): has no order of keys, so no workload with scans")
       }
     }
     for repetition in 1...repetitions {
@@ -47,7 +47,7 @@ struct YCSBSuite {
     var first: (label: String, checksum: UInt64)?
     var inserted = 0
     for target in targets {
-      let seed = UInt64(repetition) << 8 | UInt64(workload.rawValue.utf8.first ?? 0)
+      let seed = UInt64(repetition) << 8 | UInt64(workload.name.utf8.first ?? 0)
       let plan = YCSBRun(
         operations: operations,
         clients: (0..<clients).map { YCSBClient(workload, records, popularity, number: $0, of: clients, seed: seed) })
@@ -58,7 +58,7 @@ struct YCSBSuite {
       try report(workload, target, repetition, result, isComparable)
       guard isComparable else { continue }
       if let first, first.checksum != result.checksum {
-        throw BenchError("workload \(workload.rawValue): \(first.label) and \(target.label) read different records")
+        throw BenchError("workload \(workload.name): \(first.label) and \(target.label) read different records")
       }
       first = (target.label, result.checksum)
     }
@@ -75,12 +75,15 @@ struct YCSBSuite {
     line.add("suite", "ycsb")
     line.add(target.kind, target.name)
     line.add("label", target.label)
-    line.add("test", workload.rawValue)
+    line.add("test", workload.name)
     line.add("n", Int(loaded))
+    line.add("value_bytes", Record.valueLength)
     line.add("threads", clients)
     line.add("rep", repetition)
     line.add("operations", result.operations)
     line.add("ops_per_s", figure: result.rate)
+    line.add("errors", 0)
+    if let reads = target.reads { line.add("reads", reads) }
     line.add(all, microseconds: false)
     for step in YCSBStep.allCases {
       guard let some = result.latencies[step] else { continue }
@@ -96,9 +99,9 @@ struct YCSBSuite {
     try output.result(line)
     let steps = YCSBStep.allCases.compactMap { step in result.latencies[step].map { "\(step.rawValue) \($0.summary)" } }
     output.progress(
-      padded("\(repetition)/\(repetitions) \(workload.rawValue)", -8) + padded(target.label, -16)
+      padded("\(repetition)/\(repetitions) \(workload.name)", -8) + padded(target.label, -16)
         + padded(readable(result.rate), 10) + " operations/s   " + steps.joined(separator: "; "))
-    rates[workload.rawValue, default: [:]][target.label, default: []].append(result.rate)
+    rates[workload.name, default: [:]][target.label, default: []].append(result.rate)
   }
 
   private func printTable(_ workloads: [YCSBWorkload], _ targets: [YCSBTarget]) {
@@ -110,8 +113,8 @@ struct YCSBSuite {
     let rows = workloads.map { workload in
       [workload.summary]
         + targets.map { target in
-          let some = rates[workload.rawValue]?[target.label] ?? []
-          return some.isEmpty ? "–" : "\(readable(median(some)))  \(ratios.cell(workload.rawValue, target.label))"
+          let some = rates[workload.name]?[target.label] ?? []
+          return some.isEmpty ? "–" : "\(readable(median(some)))  \(ratios.cell(workload.name, target.label))"
         }
     }
     for row in aligned([[""] + targets.map(\.label)] + rows) { output.progress(row) }

@@ -12,6 +12,8 @@ struct YCSBTarget {
   let load: (YCSBRecords, Range<UInt64>) throws -> Void
   let run: (YCSBRun) throws -> YCSBResult
   let close: () -> Void
+  /// The consistency of a server's reads, where it has a choice.
+  var reads: String?
 }
 
 struct YCSBRun {

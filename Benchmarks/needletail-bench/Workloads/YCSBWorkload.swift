@@ -7,28 +7,39 @@ enum YCSBStep: String, CaseIterable {
   case readModifyWrite = "read-modify-write"
 }
 
-enum YCSBWorkload: String, CaseIterable {
-  case a, b, c, d, e, f
+enum Distribution: String, CaseIterable {
+  case uniform, zipfian, latest
+}
 
-  /// What most operations do, and how many of 100 do something else.
-  fileprivate var usual: YCSBStep { self == .e ? .scan : .read }
-  fileprivate var other: (step: YCSBStep, percent: UInt64) {
-    switch self {
-    case .a: (.update, 50)
-    case .b: (.update, 5)
-    case .c: (.read, 0)
-    case .d, .e: (.insert, 5)
-    case .f: (.readModifyWrite, 50)
-    }
+struct YCSBWorkload {
+  static let core = [
+    YCSBWorkload(name: "a", [.read: 0.5, .update: 0.5]), YCSBWorkload(name: "b", [.read: 0.95, .update: 0.05]),
+    YCSBWorkload(name: "c", [.read: 1]), YCSBWorkload(name: "d", [.read: 0.95, .insert: 0.05], .latest),
+    YCSBWorkload(name: "e", [.scan: 0.95, .insert: 0.05]),
+    YCSBWorkload(name: "f", [.read: 0.5, .readModifyWrite: 0.5]),
+  ]
+
+  let name: String
+  /// Shares that add up to 1, the largest first.
+  fileprivate let steps: [(step: YCSBStep, share: Double)]
+  var distribution: Distribution
+  var scanMax: UInt64 = 100
+
+  init(name: String, _ weights: [YCSBStep: Double], _ distribution: Distribution = .zipfian) {
+    (self.name, self.distribution) = (name, distribution)
+    let sum = weights.values.reduce(0, +)
+    steps = YCSBStep.allCases.map { ($0, (weights[$0] ?? 0) / sum) }.filter { $0.1 > 0 }.sorted { $0.1 > $1.1 }
   }
 
-  var inserts: Bool { other.step == .insert }
-  var scans: Bool { usual == .scan }
+  private func has(_ step: YCSBStep) -> Bool { steps.contains { $0.step == step } }
+
+  var inserts: Bool { has(.insert) }
+  var scans: Bool { has(.scan) }
+  var writes: Bool { inserts || has(.update) || has(.readModifyWrite) }
 
   /// For the table that ends a run.
   var summary: String {
-    let rest = other.percent == 0 ? "" : ", \(other.percent) % \(other.step.rawValue)"
-    return "\(rawValue): \(100 - other.percent) % \(usual.rawValue)\(rest)"
+    "\(name): " + steps.map { "\(JSONLine.figure($0.share * 100)) % \($0.step.rawValue)" }.joined(separator: ", ")
   }
 }
 
@@ -44,22 +55,24 @@ struct YCSBOperation {
 struct YCSBRecords {
   /// There before the workload.
   var count: UInt64
-  private let scatter: Permutation
+  private let scatter: Permutation?
+  /// Inserted by earlier measurements, and not read again.
+  fileprivate var skipped: UInt64 = 0
 
   /// `most`: with all that will be inserted.
-  init(count: UInt64, most: UInt64) {
-    self.count = count
-    scatter = Permutation(count: most)
-  }
+  init(count: UInt64, most: UInt64) { (self.count, scatter) = (count, Permutation(count: most)) }
 
-  func id(_ number: UInt64) -> UInt64 { scatter(number) }
+  /// Numbered in the order of their keys, as a matrix loads them.
+  init(count: UInt64, inserted: UInt64) { (self.count, scatter, skipped) = (count, nil, inserted) }
+
+  func id(_ number: UInt64) -> UInt64 { scatter?(number) ?? number }
 }
 
 /// How popular records are.
 struct YCSBPopularity {
-  /// For all workloads but d: ranks of ten billion items, hashed onto the records there are, as YCSB's scrambled generator does.
+  /// Ranks of ten billion items, hashed onto the records there are, as YCSB's scrambled generator does.
   fileprivate let scrambled = Zipf(count: 10_000_000_000, theta: 0.99, zeta: 26.469_028_201_783_02)
-  /// For d: rank 0 is the newest record.
+  /// Rank 0 is the newest record.
   fileprivate let latest: Zipf
 
   init(records: UInt64) { latest = Zipf(count: records, theta: 0.99) }
@@ -68,14 +81,12 @@ struct YCSBPopularity {
 /// What one client does. It depends on the seed and on nothing that happens: clients ask for records that were there before, and for
 /// those they inserted themselves.
 struct YCSBClient {
-  private static let scanMax: UInt64 = 100
-
   private let workload: YCSBWorkload
   private let records: YCSBRecords
   private let popularity: YCSBPopularity
   private let number: UInt64
   private let clients: UInt64
-  private var inserted: UInt64 = 0
+  private(set) var inserted: UInt64 = 0
   private var rng: Rng
 
   init(
@@ -91,22 +102,30 @@ struct YCSBClient {
   }
 
   mutating func next() -> YCSBOperation {
-    let (step, percent) = workload.other
-    guard rng.below(100) < percent else {
-      let length = workload.scans ? Int(1 + rng.below(Self.scanMax)) : 1
-      return YCSBOperation(step: workload.usual, id: records.id(popular()), length: length)
+    var draw = Double(rng.next() >> 11) * 0x1p-53
+    let step =
+      workload.steps.first {
+        draw -= $0.share
+        return draw < 0
+      }?.step ?? workload.steps[0].step
+    guard step == .insert else {
+      let length = step == .scan ? Int(1 + rng.below(workload.scanMax)) : 1
+      return YCSBOperation(step: step, id: records.id(popular()), length: length)
     }
-    guard step == .insert else { return YCSBOperation(step: step, id: records.id(popular())) }
     inserted += 1
     return YCSBOperation(step: step, id: records.id(own(inserted - 1)))
   }
 
   /// Clients take turns, so that none needs to know of the others.
-  private func own(_ index: UInt64) -> UInt64 { records.count + index * clients + number }
+  private func own(_ index: UInt64) -> UInt64 { records.count + records.skipped + index * clients + number }
 
   private mutating func popular() -> UInt64 {
-    guard workload == .d else { return mix64(popularity.scrambled.rank(&rng)) % records.count }
-    let age = popularity.latest.rank(&rng)
-    return age < inserted ? own(inserted - 1 - age) : records.count - 1 - (age - inserted)
+    switch workload.distribution {
+    case .uniform: return rng.below(records.count)
+    case .zipfian: return mix64(popularity.scrambled.rank(&rng)) % records.count
+    case .latest:
+      let age = popularity.latest.rank(&rng)
+      return age < inserted ? own(inserted - 1 - age) : records.count - 1 - (age - inserted)
+    }
   }
 }

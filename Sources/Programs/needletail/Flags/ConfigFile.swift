@@ -9,6 +9,8 @@ import NeedletailYAML
 struct ConfigFile: Equatable {
   /// Flag names and values, in the file's order.
   private(set) var settings: [Setting] = []
+  /// Where a second YAML document starts. It has no effect.
+  private(set) var secondDocumentLine: Int?
 
   struct Setting: Equatable {
     let name: String
@@ -38,7 +40,11 @@ struct ConfigFile: Equatable {
 
   init(_ text: [UInt8]) throws(FlagError) {
     let document: YAMLNode?
-    do { document = try YAMLNode.parse(text) } catch { throw FlagError(description: error.description) }
+    var ignored: Int?
+    do { document = try YAMLNode.parse(text) { ignored = $0 } } catch {
+      throw FlagError(description: error.description)
+    }
+    secondDocumentLine = ignored
     guard let root = document else { return }
     guard case .mapping(let pairs) = root else {
       throw FlagError(description: "the file is no mapping of names to values")

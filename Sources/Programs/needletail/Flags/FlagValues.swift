@@ -101,6 +101,7 @@ struct FlagValues {
 
   private mutating func take(_ file: ConfigFile, _ path: String) throws(FlagError) {
     configFile = path
+    if let line = file.secondDocumentLine { warn("ignored a second YAML document", path, "it starts in line \(line)") }
     for setting in file.settings {
       let (name, value) = (setting.name, setting.value)
       guard let flag = table.flag(name) else {

@@ -1,0 +1,77 @@
+// Combinations of settings that cannot be measured. They are rejected before anything starts.
+
+extension Matrix {
+  private static let intervalsMax = 10_000.0
+
+  func checkCombinations() throws {
+    try require(
+      Set(labels).count == labels.count, "two configurations have one name: " + labels.joined(separator: ", "))
+    guard !servers.isEmpty else {
+      return try require(datasets.count == 1, "engines take one value each of n, key-size and value-size")
+    }
+    try checkRecords()
+    for workload in workloads { try check(workload) }
+    for load in loads { try check(load) }
+  }
+
+  private func require(_ condition: Bool, _ problem: @autoclosure () -> String) throws {
+    if !condition { throw BenchError(problem()) }
+  }
+
+  private func checkRecords() throws {
+    if records.source == .existing {
+      try require(servers.allSatisfy(\.server.isTarget), "'existing' reads a running server's keys: give only targets")
+      try require(records.prefix != nil, "'existing' needs a 'prefix'; an empty one means all keys")
+      try require(!loads.contains(where: \.besideWriter), "'existing' writes nothing: leave out 'writer'")
+    } else if servers.contains(where: \.server.isTarget) {
+      try require(records.prefix != "", "a target's 'prefix' must not be empty")
+    }
+    for dataset in datasets {
+      let least = dataset.keyPrefix.utf8.count + RecordShape.numberLength
+      try require(
+        dataset.keySize ?? least >= least, "'key-size' must be at least \(least) with the prefix \(dataset.keyPrefix)")
+    }
+  }
+
+  private func check(_ workload: ServerWorkload) throws {
+    let name = workload.name
+    try require(!workload.writes || records.source != .existing, "'existing' writes nothing, but the test \(name) does")
+    for setup in servers {
+      try require(
+        !workload.needsOrderedKeys || !setup.base.isRedis, "'\(setup.label)' has no key order, which \(name) needs")
+      if setup.base == .floor {
+        try require(workload.test == .get && records.source == .generated, "floor runs only get, on generated records")
+      }
+    }
+    guard workload.mix?.inserts == true else { return }
+    // Inserted keys would stay on a target, and a data file has no further records.
+    try require(
+      records.source == .generated && !servers.contains(where: \.server.isTarget),
+      "\(name) inserts records, which needs generated records and servers that the benchmark starts")
+  }
+
+  private func check(_ load: Load) throws {
+    let length = load.seconds ?? seconds
+    try require(
+      !load.isOpen || load.rates != nil || datasets.count == 1, "'rates: auto' needs a single dataset: name the rates")
+    try require(
+      length / (load.interval ?? length) <= Self.intervalsMax, "'interval' is too short: 10,000 intervals at most")
+    for setup in servers {
+      let isStarted = !setup.server.isTarget && setup.base != .floor
+      try require(
+        isStarted || !load.isCold.contains(true), "'cache: cold' restarts the server, which '\(setup.label)' cannot")
+      for event in load.events {
+        try require(
+          isStarted && setup.base.isEtcdCompatible, "\(event) needs a needletail or etcd that the benchmark starts")
+        try require(
+          event.kind != .killLeader || setup.server.members >= 3, "\(event) needs 3 or more members in '\(setup.label)'"
+        )
+        try require(event.seconds < length, "\(event) is after the end of the measurement: raise 'seconds'")
+      }
+    }
+    let kills = load.events.count { $0.kind == .killLeader }
+    try require(kills <= 1, "a load can kill one leader")
+    try require(
+      kills == 0 || !load.besideWriter, "'writer' does not survive kill-leader: use a test with writes, such as ycsb-b")
+  }
+}

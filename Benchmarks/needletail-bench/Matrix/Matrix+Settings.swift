@@ -1,0 +1,147 @@
+// The settings that a matrix file and the flags have in common. Each function overrides only what is given.
+import Foundation
+
+extension Matrix {
+  static func rate(_ text: String) -> Double? { parseCount(text, 1...10_000_000).map(Double.init) }
+
+  static func seconds(_ settings: Settings) throws -> Double? {
+    try settings.value("seconds", "a time up to 600s") { parseSeconds($0).flatMap { $0 <= 600 ? $0 : nil } }
+  }
+
+  /// Where a setting of `records` can be unsupported.
+  var recordsContext: String { servers.isEmpty ? "for engines" : "for records that are not generated" }
+
+  mutating func readRecords(_ settings: Settings) throws {
+    if !servers.isEmpty {
+      records.prefix = try settings.value("prefix", "a key prefix") { $0 } ?? records.prefix
+      if try settings.boolean("existing") == true {
+        records.source = .existing
+      } else if let path = try settings.path("data-file") {
+        records.source = .file(path)
+      }
+    }
+    if case .file = records.source { return }
+    records.counts = try settings.counts("n", 1...400_000_000)?.map(UInt64.init) ?? records.counts
+    guard records.source == .generated else { return }
+    let shapes = RecordShape.allCases.map(\.rawValue).joined(separator: ", ")
+    records.shape = try settings.value("shape", "one of \(shapes)") { RecordShape(rawValue: $0) } ?? records.shape
+    func sizes(_ name: String, _ range: ClosedRange<Int>) throws -> [Int]? {
+      try settings.values(name, "a size from \(range.lowerBound) to \(readable(bytes: range.upperBound))") {
+        parseBytes($0).flatMap { range.contains($0) ? $0 : nil }
+      }
+    }
+    records.keySizes = try sizes("key-size", RecordShape.numberLength...64 << 10) ?? records.keySizes
+    records.valueSizes = try sizes("value-size", 1...Dataset.valueSizeMax) ?? records.valueSizes
+  }
+
+  mutating func readWorkloads(_ settings: Settings) throws {
+    let known =
+      servers.isEmpty ? WriteTest.allCases.map(\.rawValue) + ReadTest.allCases.map(\.rawValue) : ServerWorkload.names
+    let field = settings.has("tests") ? "tests" : "test"
+    if let named = try settings.values(field, "a list of tests", { $0 }) {
+      if let test = named.first(where: { !known.contains($0) }) {
+        let place = settings.place(field).prefix { $0 != ":" }
+        throw BenchError("\(place): there is no test '\(test)'; there are " + known.joined(separator: ", "))
+      }
+      (tests, workloadFile) = (named, nil)
+    }
+    guard !servers.isEmpty else { return tests = tests.isEmpty ? known : tests }
+    if let path = try settings.path("workload-file") {
+      workloadFile = try YCSBFile(path: path)
+      warnings += workloadFile?.warnings ?? []
+      if !settings.has(field) { tests = [] }
+    }
+    if tests.isEmpty, workloadFile == nil { tests = records.source == .existing ? ["get"] : ["get", "put"] }
+    if tests.contains("range") { limits = try settings.counts("limit", 1...1_000_000) ?? limits }
+    if !tests.contains("multiget") { distributions = try settings.choices("distribution") ?? distributions }
+    guard let seconds = try Self.seconds(settings) else { return }
+    self.seconds = seconds
+    for i in loads.indices { loads[i].seconds = nil }
+  }
+}
+
+extension Matrix.Load {
+  mutating func read(_ settings: Settings) throws {
+    clientThreads = try settings.counts("client-threads", 1...256) ?? clientThreads
+    isCold = try settings.values("cache", "warm or cold") { ["warm": false, "cold": true][$0] } ?? isCold
+    interval = try settings.value("interval", "a time, as 100ms or 1s", parseSeconds) ?? interval
+    let kinds = ServerEvent.Kind.allCases.map { $0.rawValue + "@10s" }.joined(separator: ", ")
+    events = try settings.values("events", "a list such as \(kinds)", ServerEvent.init) ?? events
+  }
+}
+
+extension Setup<ServerName> {
+  static let settingNames = [
+    "target", "protocol", "cacert", "cert", "key", "user", "insecure-skip-tls-verify", "max-write-bytes", "tls", "auth",
+    "members", "endpoint", "reads", "memory",
+  ]
+
+  /// A server that is already running. Without a name it is called by its address.
+  init(target settings: Settings, named name: String? = nil) throws {
+    let urls =
+      try settings.values("target", "HOST:PORT, separated by commas") { text in
+        list(text).allSatisfy { Address($0) != nil } && !list(text).isEmpty ? list(text) : nil
+      }?.flatMap { $0 } ?? []
+    let protocols = ["etcd": ServerName.etcd, "redis": .redis, "native": .needletail]
+    guard let base = try settings.value("protocol", "etcd, redis or native", { protocols[$0] }) else {
+      throw settings.error("target", "needs a protocol: etcd, redis or native")
+    }
+    let addresses = urls.compactMap(Address.init)
+    self = Setup(base).renamed(name ?? "\(base.rawValue) at " + addresses.map(\.description).joined(separator: ","))
+    server.target = addresses
+    server.cacert = try settings.path("cacert")
+    server.skipsVerification = try settings.boolean("insecure-skip-tls-verify") ?? false
+    server.user = try settings.value("user", "NAME or NAME:PASSWORD") { Credentials($0) }
+    server.auth = server.user != nil
+    server.maxWriteBytes = try settings.value("max-write-bytes", "a positive size such as 500k or 64MiB", parseBytes)
+    // As in etcdctl, TLS settings apply to an address without a scheme.
+    let hasTLSSettings = server.cacert != nil || server.skipsVerification || settings.has("cert")
+    server.tls = hasTLSSettings || urls.contains { $0.hasPrefix("https://") }
+    if server.tls, let plain = urls.first(where: { $0.hasPrefix("http://") }) {
+      throw settings.error("target", "has the plaintext address \(plain) together with TLS: use https://")
+    }
+  }
+
+  /// One configuration for each combination of the axes. An axis with several values becomes part of the name.
+  func variants(_ settings: Settings) throws -> [Setup] {
+    var all = [self]
+    func vary<Value>(_ path: WritableKeyPath<ServerOptions, Value>, _ values: [Value]?, _ name: (Value) -> String) {
+      guard let values else { return }
+      all = all.flatMap { setup in
+        values.map { value in
+          var variant = values.count > 1 ? setup.renamed("\(setup.label) \(name(value))") : setup
+          variant.server[keyPath: path] = value
+          return variant
+        }
+      }
+    }
+    if !server.isTarget, base != .floor {
+      let tls = try settings.values("tls", "yes or no", parseBoolean)
+      if hasCertificateFlags, tls?.contains(false) == true {
+        throw settings.error("tls", "cannot be off for '\(label)', whose flags name a certificate")
+      }
+      vary(\.members, try settings.counts("members", 1...7)) { $0 == 1 ? "1 member" : "\($0) members" }
+      vary(\.tls, hasCertificateFlags ? [true] : tls) { $0 ? "TLS" : "plaintext" }
+      vary(\.auth, try settings.values("auth", "yes or no", parseBoolean)) { $0 ? "auth" : "no auth" }
+      vary(\.endpoint, try settings.choices("endpoint")) { $0.rawValue }
+      vary(\.memory, try settings.values("memory", "a size such as 256MiB", parseBytes)) { readable(bytes: $0 ?? 0) }
+    }
+    if base.isEtcdCompatible { vary(\.reads, try settings.choices("reads")) { $0.rawValue } }
+    if all.contains(where: \.server.tls) {
+      vary(\.cert, try settings.path("cert").map { [$0] }) { _ in "" }
+      vary(\.key, try settings.path("key").map { [$0] }) { _ in "" }
+    }
+    for variant in all { try variant.check(settings) }
+    return all
+  }
+
+  private func check(_ settings: Settings) throws {
+    if server.members > 1, !base.isEtcdCompatible {
+      throw settings.error("members", "is for needletail and etcd, not for \(base.rawValue)")
+    }
+    if server.members == 1, server.endpoint == .follower {
+      throw settings.error("endpoint", "follower needs more than 1 member")
+    }
+    if (server.cert == nil) != (server.key == nil) { throw settings.error("cert", "and key must be given together") }
+  }
+}

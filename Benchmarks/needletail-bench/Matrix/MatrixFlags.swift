@@ -1,0 +1,85 @@
+// The settings of a matrix as flags, which `server` and `matrix` share. A comma-separated list is an axis.
+import ArgumentParser
+
+struct MatrixFlags: ParsableArguments {
+  @Option(help: "Tests, comma-separated: \(ServerWorkload.names.joined(separator: ", ")).") var tests: String?
+  @Option(help: "A file of YCSB core properties, or workloada to workloadf.") var workloadFile: String?
+  @Option(help: "Keys per range, from a random key towards the end of the prefix. The default is 100.") var limit:
+    String?
+  @Option(help: "Which records are popular: uniform, zipfian or latest.") var distribution: String?
+  @Option(help: "Requests/s of open loops, comma-separated, as 500,20k.") var rates: String?
+  @Option(help: "Length of each measurement, as 3, 500ms or 1m.") var seconds: String?
+  @Option(help: "Client threads, which share the connections. The default is 1.") var clientThreads: String?
+  @Option(help: "warm, or cold: restart the server with its files evicted, and skip the warm-up.") var cache: String?
+  @Option(help: "Record latency over time in intervals of this length, as 100ms.") var interval: String?
+  @Option(help: "What happens during each measurement: kill-leader@10s, compact@T, defrag@T, snapshot@T.")
+  var events: String?
+
+  @Option(help: "Records, as 250000, 250k or 1M. The default is 100k.") var n: String?
+  @Option(help: "Shape of the records: \(RecordShape.allCases.map(\.rawValue).joined(separator: ", ")).") var shape:
+    String?
+  @Option(help: "Bytes of a key, from 8.") var keySize: String?
+  @Option(help: "Bytes of a value, up to 1MiB.") var valueSize: String?
+  @Option(help: "Load these records, written by `needletailctl dump`, instead of generated ones.") var dataFile: String?
+  @Option(help: "The prefix of all keys. On a target the default is \(Dataset.targetPrefix).") var prefix: String?
+  @Flag(help: "Read the first --n keys that the target has under --prefix, and write nothing.") var existing = false
+
+  @Option(help: "linearizable (the default), serializable, or both.") var reads: String?
+  @Option(help: "Members of each cluster, 1 to 7, all on this machine. Their CPU time is added up.") var members:
+    String?
+  @Option(
+    name: [.customLong("endpoint"), .customLong("ask")], help: "The member that clients use: leader, follower or all.")
+  var endpoint: String?
+  @Flag(help: "Start the servers with a generated certificate, and connect over TLS.") var tls = false
+  @Flag(help: "Start the servers with authentication, and connect as a generated user.") var auth = false
+  @Option(help: "A cgroup memory limit for each member, as 256MiB. Needs root.") var memory: String?
+
+  @Option(
+    help: ArgumentHelp("A server that is already running; endpoints separated by commas.", valueName: "host:port"))
+  var target: String?
+  @Option(help: "The target's protocol: etcd, redis or native (Needletail's own).") var `protocol`: String?
+  @Option(help: "The CA that signed the target's certificate.") var cacert: String?
+  @Option(help: "The client certificate.") var cert: String?
+  @Option(help: "The key of the client certificate.") var key: String?
+  @Option(help: "NAME or NAME:PASSWORD on the target. A missing password comes from ETCDCTL_PASSWORD or a prompt.")
+  var user: String?
+  @Flag(help: "Do not verify the target's certificate.") var insecureSkipTlsVerify = false
+  @Option(
+    help: "Most bytes of keys and values to put on the target, as 64MiB. Half of a reported free quota still applies.")
+  var maxWriteBytes: String?
+
+  var settings: Settings {
+    func text(_ isOn: Bool) -> String? { isOn ? "yes" : nil }
+    return Settings(flags: [
+      "tests": tests, "workload-file": workloadFile, "limit": limit, "distribution": distribution, "rates": rates,
+      "seconds": seconds, "client-threads": clientThreads, "cache": cache, "interval": interval, "events": events,
+      "n": n,
+      "shape": shape, "key-size": keySize, "value-size": valueSize, "data-file": dataFile, "prefix": prefix,
+      "existing": text(existing), "reads": reads == "both" ? "serializable,linearizable" : reads, "members": members,
+      "endpoint": endpoint, "tls": text(tls), "auth": text(auth), "memory": memory, "target": target,
+      "protocol": self.protocol, "cacert": cacert, "cert": cert, "key": key, "user": user,
+      "insecure-skip-tls-verify": text(insecureSkipTlsVerify), "max-write-bytes": maxWriteBytes,
+    ])
+  }
+}
+
+extension Matrix {
+  /// Flags override the matrix. `--target` adds a configuration.
+  mutating func apply(_ flags: MatrixFlags) throws {
+    let settings = flags.settings
+    if case .servers(var setups) = subject {
+      if settings.has("target") { setups.append(try Setup(target: settings)) }
+      subject = .servers(try setups.flatMap { try $0.variants(settings) })
+      for i in loads.indices {
+        try loads[i].read(settings)
+        if loads[i].isOpen {
+          loads[i].rates = try settings.values("rates", "requests a second", Self.rate) ?? loads[i].rates
+        }
+      }
+    }
+    try readRecords(settings)
+    try readWorkloads(settings)
+    warnings += try settings.finish(servers.isEmpty ? "for engines" : "together with the other settings")
+    try checkCombinations()
+  }
+}

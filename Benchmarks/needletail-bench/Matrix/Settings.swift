@@ -1,0 +1,150 @@
+// Named values, from a YAML mapping or from flags. The same code reads both, and no value is dropped without a message.
+import Foundation
+import NeedletailYAML
+
+final class Settings {
+  struct Entry {
+    let name: String
+    let node: YAMLNode
+    /// Nil for a flag.
+    let line: Int?
+  }
+
+  /// Release 0.2.0 ignored these where they have no effect, so they give a warning there and not an error.
+  private static let released: Set = [
+    "server", "flags", "options", "program", "reads", "under", "test", "seconds", "rates", "endpoint", "members",
+  ]
+
+  /// `a load`
+  private let what: String
+  private let entries: [Entry]
+  private var used: Set<String> = []
+  /// Where the mapping itself stands; nil for flags.
+  private let line: Int?
+  /// Relative paths are looked for here first.
+  private let directory: String?
+
+  /// An unknown name is an error that tells its line and what was probably meant.
+  init(_ node: YAMLNode, line: Int, _ what: String, _ names: [String], directory: String? = nil) throws {
+    guard case .mapping(let pairs) = node else {
+      throw BenchError("line \(line): \(what) is a mapping with the names " + names.joined(separator: ", "))
+    }
+    (self.what, self.line, self.directory) = (what, line, directory)
+    entries = pairs.filter { $0.node != .scalar(nil) }.map { Entry(name: $0.name, node: $0.node, line: $0.line) }
+    var seen: Set<String> = []
+    for pair in pairs {
+      guard names.contains(pair.name) else {
+        let hint =
+          nearest(pair.name, names).map { "did you mean '\($0)'?" } ?? "there are " + names.joined(separator: ", ")
+        throw BenchError("line \(pair.line): \(what) has no '\(pair.name)'; \(hint)")
+      }
+      if !seen.insert(pair.name).inserted { throw BenchError("line \(pair.line): '\(pair.name)' stands here twice") }
+    }
+  }
+
+  /// Flags that are not given are nil.
+  init(flags: KeyValuePairs<String, String?>) {
+    (what, line, directory) = ("the command line", nil, nil)
+    entries = flags.compactMap { name, text in text.map { Entry(name: name, node: .scalar($0), line: nil) } }
+  }
+
+  /// The settings of a mapping inside this one.
+  func nested(_ node: YAMLNode, line: Int?, _ what: String, _ names: [String]) throws -> Settings {
+    try Settings(node, line: line ?? 1, what, names, directory: directory)
+  }
+
+  func has(_ name: String) -> Bool { entries.contains { $0.name == name } }
+
+  subscript(_ name: String) -> Entry? {
+    used.insert(name)
+    return entries.first { $0.name == name }
+  }
+
+  /// `line 7: 'tls'` or `--tls`.
+  func place(_ name: String) -> String {
+    guard let line else { return "--" + name }
+    return "line \(entries.first { $0.name == name }?.line ?? line): '\(name)'"
+  }
+
+  func error(_ name: String, _ problem: String) -> BenchError { BenchError("\(place(name)) \(problem)") }
+
+  func required(_ name: String) throws -> Entry {
+    guard let entry = self[name] else { throw BenchError("line \(line ?? 1): \(what) needs '\(name)'") }
+    return entry
+  }
+
+  /// One value.
+  func value<Value>(_ name: String, _ expected: String, _ make: (String) -> Value?) throws -> Value? {
+    guard let entry = self[name] else { return nil }
+    guard case .scalar(let text?) = entry.node else { throw error(name, "is \(expected)") }
+    return try made(name, text, expected, make)
+  }
+
+  /// One value, or a list of them. A flag separates them by commas.
+  func values<Value>(_ name: String, _ expected: String, _ make: (String) -> Value?) throws -> [Value]? {
+    guard let entry = self[name] else { return nil }
+    var texts: [String] = []
+    if case .scalar(let text?) = entry.node { texts = line == nil ? list(text) : [text] }
+    if case .sequence(let nodes) = entry.node {
+      for case .scalar(let text?) in nodes { texts.append(text) }
+      if texts.count < nodes.count { texts = [] }
+    }
+    if texts.isEmpty { throw error(name, "is \(expected)") }
+    return try texts.map { try made(name, $0, expected, make) }
+  }
+
+  func boolean(_ name: String) throws -> Bool? { try value(name, "yes or no", parseBoolean) }
+
+  func counts(_ name: String, _ range: ClosedRange<Int>) throws -> [Int]? {
+    try values(name, "a number from \(range.lowerBound) to \(range.upperBound)") { parseCount($0, range) }
+  }
+
+  func choices<Choice: RawRepresentable<String> & CaseIterable>(_ name: String) throws -> [Choice]? {
+    try values(name, "one of " + Choice.allCases.map(\.rawValue).joined(separator: ", ")) { Choice(rawValue: $0) }
+  }
+
+  func path(_ name: String) throws -> String? {
+    try value(name, "a path") { path in
+      guard let directory, !path.hasPrefix("/") else { return path }
+      return FileManager.default.fileExists(atPath: directory + "/" + path) ? directory + "/" + path : path
+    }
+  }
+
+  private func made<Value>(_ name: String, _ text: String, _ expected: String, _ make: (String) -> Value?) throws
+    -> Value
+  {
+    if let value = make(text) { return value }
+    guard line != nil else { throw BenchError("invalid value '\(text)' for --\(name): expected \(expected)") }
+    throw error(name, "is \(expected), not '\(text)'")
+  }
+
+  /// Call after reading. Returns the warnings about settings that nothing has read. `context`: `for an engine`.
+  func finish(_ context: String) throws -> [String] {
+    try entries.filter { !used.contains($0.name) }.map { entry in
+      guard Self.released.contains(entry.name) else { throw error(entry.name, "is not supported \(context)") }
+      return "\(place(entry.name)) has no effect \(context)"
+    }
+  }
+}
+
+/// The name that was probably meant, if there is one.
+func nearest(_ name: String, _ names: [String]) -> String? {
+  let near = names.map { (distance: distance($0, name), name: $0) }.min { $0 < $1 }
+  return near.flatMap { $0.distance <= max(2, name.count / 3) ? $0.name : nil }
+}
+
+/// Letters to add, drop or change.
+private func distance(_ a: String, _ b: String) -> Int {
+  let (a, b) = (Array(a.utf8), Array(b.utf8.prefix(100)))
+  var row = Array(0...b.count)
+  for i in a.indices {
+    var diagonal = row[0]
+    row[0] = i + 1
+    for j in b.indices {
+      let changed = diagonal + (a[i] == b[j] ? 0 : 1)
+      diagonal = row[j + 1]
+      row[j + 1] = min(changed, diagonal + 1, row[j] + 1)
+    }
+  }
+  return row[b.count]
+}

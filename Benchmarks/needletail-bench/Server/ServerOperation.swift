@@ -1,0 +1,204 @@
+// One request to a server: its Protobuf message, and the check of its response.
+import NeedletailTransport
+
+enum ServerTest: String, CaseIterable {
+  case get, put, range, count, multiget
+  /// What a run does at its end to records that it must not leave behind.
+  case remove
+
+  static let allCases: [ServerTest] = [.get, .put, .range, .count, .multiget]
+
+  var rpc: RPC {
+    switch self {
+    case .get, .range, .count: .range
+    case .put: .put
+    case .multiget: .txn
+    case .remove: .deleteRange
+    }
+  }
+}
+
+struct ServerOperation {
+  /// Keys of a `multiget`, as in the engine suite.
+  static let multigetKeys = 16
+
+  var test: ServerTest
+  var id: UInt64
+  /// Of a range.
+  var limit = 1
+  /// A get that is followed by a put of the same record. Both count as one operation.
+  var writesBack = false
+
+  /// The records of a `multiget`: the first is `id`.
+  func member(_ index: Int) -> UInt64 {
+    index == 0 ? id : mix64(id &* 31 &+ UInt64(index)).multipliedFullWidth(by: Record.count).high
+  }
+
+  // MARK: Request
+
+  /// An upper bound of the encoded request, in any protocol.
+  var capacity: Int {
+    switch test {
+    case .get, .remove: 64 + Record.keyLength
+    case .put: 64 + Record.length
+    case .range, .count: 64 + Record.keyLength + Record.prefixEnd.count
+    case .multiget: Self.multigetKeys * (32 + Record.keyLength)
+    }
+  }
+
+  /// Writes the message and returns its length. A tag is the field's number times 8, plus 2 if a length follows.
+  @inline(__always)
+  func encode(serializable: Bool, to target: UnsafeMutableRawPointer) -> Int {
+    var message = RequestWriter(target)
+    guard test != .multiget else { return encodeTransaction(serializable: serializable, &message) }
+    message.appendKeyField(id)
+    if test == .put {
+      message.append(2 << 3 | 2)
+      message.append(varint: Record.valueLength(of: id))
+      message.appendValue(id)
+    }
+    if test == .range || test == .count {
+      message.append(2 << 3 | 2)
+      message.append(varint: Record.prefixEnd.count)
+      for byte in Record.prefixEnd { message.append(byte) }
+    }
+    if test == .range { message.append(field: 3, limit) }
+    if serializable, test != .put, test != .remove { message.append(field: 7, 1) }
+    if test == .count { message.append(field: 9, 1) }
+    return message.count
+  }
+
+  /// A TxnRequest whose `success` (2) is a `request_range` (1) for each key.
+  private func encodeTransaction(serializable: Bool, _ message: inout RequestWriter) -> Int {
+    for index in 0..<Self.multigetKeys {
+      let id = member(index)
+      let range = RequestWriter.size(ofField: Record.keyLength(of: id)) + (serializable ? 2 : 0)
+      message.append(2 << 3 | 2)
+      message.append(varint: RequestWriter.size(ofField: range))
+      message.append(1 << 3 | 2)
+      message.append(varint: range)
+      message.appendKeyField(id)
+      if serializable { message.append(field: 7, 1) }
+    }
+    return message.count
+  }
+
+  // MARK: Response
+
+  /// Throws if the Protobuf response does not have the records that were loaded.
+  func check(message: UnsafeRawBufferPointer) throws {
+    switch test {
+    case .put, .remove: break
+    case .get: try Record.check(try rangedValue(of: message), id: id)
+    case .range, .count:
+      guard Record.isKnown else { return }
+      // A workload with inserts may have added records.
+      let expected = min(Record.count - min(id, Record.count), test == .range ? UInt64(limit) : .max)
+      let found = test == .range ? try fields(2, of: message).count : try count(of: message)
+      guard found >= expected else {
+        throw BenchError("\(test) from record \(id): \(found) keys instead of \(expected)")
+      }
+      if test == .range, expected > 0 { try Record.check(try rangedValue(of: message), id: id) }
+    case .multiget:
+      // TxnResponse's `responses` (3), each with a `response_range` (1).
+      let ranges = try fields(3, of: message).flatMap { try fields(1, of: $0) }
+      guard ranges.count == Self.multigetKeys else { throw BenchError("a multiget returned \(ranges.count) responses") }
+      for (index, range) in ranges.enumerated() { try Record.check(try rangedValue(of: range), id: member(index)) }
+    }
+  }
+
+  /// RangeResponse's `count` (4).
+  private func count(of message: UnsafeRawBufferPointer) throws -> Int {
+    var reader = ProtoReader(message)
+    while let tag = try reader.nextTag() {
+      if tag.field == 4 { return Int(try reader.int64(tag)) }
+      try reader.skip(tag)
+    }
+    return 0
+  }
+}
+
+/// Every occurrence of a length-delimited field.
+func fields(_ number: Int, of message: UnsafeRawBufferPointer) throws -> [UnsafeRawBufferPointer] {
+  var found: [UnsafeRawBufferPointer] = []
+  var reader = ProtoReader(message)
+  while let tag = try reader.nextTag() {
+    if tag.field == number { found.append(try reader.bytes(tag)) } else { try reader.skip(tag) }
+  }
+  return found
+}
+
+/// RangeResponse's first `kvs` (2) and in it `value` (5).
+func rangedValue(of body: UnsafeRawBufferPointer) throws -> UnsafeRawBufferPointer {
+  var response = ProtoReader(body)
+  while let tag = try response.nextTag() {
+    guard tag.field == 2 else {
+      try response.skip(tag)
+      continue
+    }
+    var pair = ProtoReader(try response.bytes(tag))
+    while let inner = try pair.nextTag() {
+      if inner.field == 5 { return try pair.bytes(inner) }
+      try pair.skip(inner)
+    }
+  }
+  return UnsafeRawBufferPointer(start: nil, count: 0)
+}
+
+/// One part of a request after the other, into memory that has room for all.
+struct RequestWriter {
+  private let start: UnsafeMutableRawPointer
+  private(set) var count = 0
+
+  init(_ start: UnsafeMutableRawPointer) { self.start = start }
+
+  /// With its one-byte tag and its length.
+  static func size(ofField length: Int) -> Int { 1 + (70 - (length | 1).leadingZeroBitCount) / 7 + length }
+
+  @inline(__always)
+  mutating func append(_ byte: UInt8) {
+    start.storeBytes(of: byte, toByteOffset: count, as: UInt8.self)
+    count += 1
+  }
+
+  mutating func append(_ text: StaticString) {
+    (start + count).copyMemory(from: text.utf8Start, byteCount: text.utf8CodeUnitCount)
+    count += text.utf8CodeUnitCount
+  }
+
+  mutating func append(varint number: Int) {
+    var rest = number
+    while rest >= 128 {
+      append(UInt8(truncatingIfNeeded: rest) | 128)
+      rest >>= 7
+    }
+    append(UInt8(rest))
+  }
+
+  mutating func append(field: UInt8, _ number: Int) {
+    append(field << 3)
+    append(varint: number)
+  }
+
+  mutating func append(decimal number: Int) {
+    if number >= 10 { append(decimal: number / 10) }
+    append(UInt8(48 + number % 10))
+  }
+
+  mutating func appendKey(_ id: UInt64) {
+    Record.writeKey(number: 2 * id, to: start + count)
+    count += Record.keyLength(of: id)
+  }
+
+  /// The key is field 1 of every request.
+  mutating func appendKeyField(_ id: UInt64) {
+    append(1 << 3 | 2)
+    append(varint: Record.keyLength(of: id))
+    appendKey(id)
+  }
+
+  mutating func appendValue(_ id: UInt64) {
+    Record.writeValue(id: id, to: start + count)
+    count += Record.valueLength(of: id)
+  }
+}
