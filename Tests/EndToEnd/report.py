@@ -301,7 +301,9 @@ def hostile(report, browser: Browser, bench: str, folder: str, rng: random.Rando
     lines = crowd(rng, labels, 3)
     for line in lines:
         line["test"] = "</td><script>window.hit=1</script>"
-        line["config"] = "]]></pre><svg onload=window.hit=1>"
+        line["config"] = line["reads"] = "]]></pre><svg onload=window.hit=1>"
+        line["intervals"] = [{"start_s": 0, "requests": 1, "errors": 1, "p99_ns": 1000}, {"start_s": labels[1], "errors": labels[1]}]
+        line["events"] = [{"event": "<img src=x>", "at_s": 1}]
     first = {"commit": "<b onclick=window.hit=1>", "matrix": "</title><script>window.hit=1</script>", "question": "<h1>?"}
     url = page(report, bench, "hostile", [written(folder, "hostile", lines, first)], folder)
     for width in (400, 1600):
@@ -314,6 +316,50 @@ def hostile(report, browser: Browser, bench: str, folder: str, rng: random.Rando
             f"names run nothing at {width} px", browser.complaints[:3])
         report.check(all(label in text for label in labels[:6]) and seen["wide"] <= 0, f"names are shown as they are at {width} px", seen)
     browser.complaints.clear()
+
+
+def failover(rng: random.Random) -> list[dict]:
+    """Schema 3: two clusters lose their leader after 10 of 30 seconds. The floor has no leader."""
+    lines = []
+    for rep in (1, 2, 3):
+        for label, speed, outage in (("needletail", 2e5, 0.6), ("etcd", 9e5, 1.5), ("floor", 3e4, 0)):
+            intervals, latencies = [], []
+            for start in (step / 10 for step in range(300)):
+                wait = 10 + outage - start if 10 <= start < 10 + outage else 0
+                lost = 0 < wait and start < 10.3
+                some = sorted(wait * 1e9 + speed * rng.lognormvariate(0, 0.4) for _ in range(0 if lost else 100))
+                latencies += some
+                intervals.append({"start_s": start, "requests": len(some), "errors": 100 * lost} | {
+                    field: some[rank] if some else None for field, rank in (("p50_ns", 49), ("p99_ns", 98), ("max_ns", 99))})
+            lines.append({
+                "suite": "server", "server": label, "label": label, "test": "ycsb-b", "loop": "open", "target_per_s": 1000, "rep": rep,
+                "ops_per_s": 1000, "saturated": False, "errors": 300 * bool(outage), "client_bound": not outage, "max_ns": max(latencies),
+                "latency_hdr": histogram(latencies), "intervals": intervals, "event_list": "kill-leader@10s",
+                "events": [{"event": "kill-leader", "at_s": 10 + outage / 100}]} | ({"members": 3, "reads": "linearizable"} if outage else {}))
+    return lines
+
+
+def timeline(report, browser: Browser, url: str, pictures: str | None) -> None:
+    count = "['.trace', '.failed', '.event'].map(part => document.querySelectorAll('#timeline ' + part).length)"
+    for width in (400, 1600):
+        for scheme in ("light", "dark"):
+            browser.open(url, width, scheme)
+            seen = browser.run(LOOK)
+            if pictures:
+                browser.picture(os.path.join(pictures, f"failover-{width}-{scheme}.png"))
+            report.check(
+                browser.run(count) == [3, 2, 1] and seen["wide"] <= 0 and not seen["strange"] and not browser.complaints,
+                f"failover: {width} px, {scheme}: three lines, two with errors, one event", (seen, browser.complaints[:3]))
+    answer = seen["answer"]
+    report.check(
+        answer.startswith("needletail") and all(word in answer for word in ("limit", "900 errors", "Raise client-threads", "linearizable", "max")),
+        "failover: the floor does not win, and errors and client-bound results are marked", answer)
+    drawn = "document.querySelector('#timeline figure').innerHTML"
+    views = set()
+    for fragment in ("rep=1", "rep=2", "rep=2&over=p50"):
+        browser.open(f"{url}#{fragment}")
+        views.add(browser.run(drawn))
+    report.check(len(views) == 3, "failover: the address selects the repetition and the metric")
 
 
 def pages(report, programs, bench: str, folder: str, rng: random.Random, pictures: str | None) -> None:
@@ -336,6 +382,7 @@ def pages(report, programs, bench: str, folder: str, rng: random.Random, picture
             len(seen["seen"]) == 3 and not seen["strange"] and not browser.complaints, "one configuration under one load: no empty sections", seen)
         if pictures:
             browser.picture(os.path.join(pictures, "alone.png"))
+        timeline(report, browser, page(report, bench, "failover", [written(folder, "failover", failover(rng))], folder), pictures)
         hostile(report, browser, bench, folder, rng)
         browser.open(page(report, bench, "recorded", RECORDED, folder))
         seen = browser.run(LOOK)
@@ -347,6 +394,7 @@ def pages(report, programs, bench: str, folder: str, rng: random.Random, picture
 def strange(report, bench: str, folder: str, rng: random.Random) -> None:
     """No number and no type that a field may have ends in anything but an answer or an error."""
     [line] = crowd(rng, ["one"], 1)[:1]
+    line |= {"saturated": False, "errors": 1, "max_ns": 1e9, "members": 3, "memory": 1e9, "intervals": [{}], "events": [{}]}
     first = {"cores": [], "memory_bytes": 1e300, "programs": {"one": 5}, "matrix": 5, "ask": [], "args": {}}
     lines = []
     for field in line:

@@ -12,22 +12,34 @@ struct Answers {
   let names: LoadNames
   /// One for each load and each figure that a configuration has there.
   let standings: [Standing]
+  /// The percentiles that `--percentiles` names; empty without it.
+  let requested: [Figure]
+  /// The percentile that the matrix asks about.
+  let asked: Figure?
+  let percentiles: [Figure]
+  /// The figures that are ranked.
+  let figures: [Figure]
   private let byLoad: [Load: (contest: Contest, standings: [Figure: Standing])]
 
   init(paths: [String]) throws { self.init(try Results(paths: paths)) }
 
-  init(_ results: Results) {
-    self.results = results
+  init(_ results: Results, percentiles requested: [Figure] = []) {
+    (self.results, self.requested) = (results, requested)
     let configurations = Configurations(results)
     self.configurations = configurations.order
     let contests = Contest.all(results, configurations)
     self.contests = contests
     names = LoadNames(contests.map(\.load))
     let limits = Limits(contests)
-    // Lines don't have p90: it is for those who ask for it.
-    let isAsked = results.first("ask", as: [String: Any].self)?.text("latency") == "p90"
-    let figures = Figure.allCases.filter { $0 != .p90 || isAsked }
-    let found = contests.map { contest in figures.compactMap { Standing(contest, $0, limits) } }
+    asked = results.first("ask", as: [String: Any].self).flatMap { Figure(name: $0.text("latency")) }
+    let usual = [50, 99, 99.9, 99.99].map(Figure.percentile) + [asked].compactMap { $0 }.filter(\.isLatency)
+    let percentiles = Set(requested.isEmpty ? usual : requested).sorted { ($0.slower ?? 0) > ($1.slower ?? 0) }
+    self.percentiles = percentiles
+    let figures: [Figure] = [.rate] + percentiles + [.cpu]
+    self.figures = figures
+    let found = contests.map { contest in
+      figures.compactMap { Standing(contest, $0, limits, showsSaturation: $0 == percentiles[0]) }
+    }
     standings = found.flatMap { $0 }
     byLoad = Dictionary(
       uniqueKeysWithValues: zip(contests, found).map { contest, standings in
@@ -48,17 +60,20 @@ struct Contest {
   let entrants: [Entrant]
 
   static func all(_ results: Results, _ configurations: Configurations) -> [Contest] {
-    var found: [Load: [String: Entrant]] = [:]
+    var found: [Load: [String: [ResultLine]]] = [:]
     var tests: [String: Int] = [:]
     for line in results.lines {
       let (load, label) = (Load(line.fields, host: configurations.host(line)), configurations.name(line))
-      found[load, default: [:]][label, default: Entrant(label: label)].add(line)
+      found[load, default: [:]][label, default: []].append(line)
       if tests[load.what] == nil { tests[load.what] = tests.count }
     }
     // Tests as they were measured, the loads of each from small to large.
     let loads = found.keys.sorted { a, b in a.what == b.what ? a < b : (tests[a.what] ?? 0) < (tests[b.what] ?? 0) }
     return loads.map { load in
-      Contest(load: load, entrants: configurations.order.compactMap { found[load]?[$0] })
+      let entrants = configurations.order.compactMap { label in
+        found[load]?[label].map { Entrant(label: label, lines: $0) }
+      }
+      return Contest(load: load, entrants: entrants)
     }
   }
 }
@@ -78,7 +93,7 @@ struct Limits {
       for entrant in contest.entrants where entrant.fellBehind {
         var limit = limits[contest.load.kind]?[entrant.label] ?? Limit()
         limit.target = min(limit.target, contest.load.target ?? .infinity)
-        limit.rate = max(limit.rate, median(entrant.values(.rate).map { Array($0.values) } ?? [0]))
+        limit.rate = max(limit.rate, entrant.series(.rate)?.value ?? 0)
         limits[contest.load.kind, default: [:]][entrant.label] = limit
       }
     }

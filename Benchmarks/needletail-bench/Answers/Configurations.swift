@@ -102,6 +102,8 @@ extension ResultLine {
   fileprivate var settings: [String] {
     let told = (fields["config"] as? String ?? "").components(separatedBy: "; ")
     let flags = fields["server"] == nil ? [] : [fields.text("flags")]
-    return (flags + told).filter { !$0.isEmpty && !$0.hasPrefix("servers on ") }
+    let reads = fields["reads"] == nil ? [] : [fields.text("reads") + " reads"]
+    let others = (flags + told).filter { !$0.isEmpty && !$0.hasPrefix("servers on ") && !reads.contains($0) }
+    return others + reads + axes
   }
 }

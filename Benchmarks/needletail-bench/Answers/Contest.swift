@@ -13,77 +13,79 @@ struct Turn: Hashable, Comparable {
 
 struct Entrant {
   let label: String
-  private(set) var lines: [Turn: ResultLine] = [:]
+  /// In the order of `turns`.
+  let lines: [ResultLine]
+  let turns: [Turn]
+  /// Nil unless every repetition has a histogram.
+  let latencies: MergedHistogram?
 
-  init(label: String) { self.label = label }
-
-  mutating func add(_ line: ResultLine) {
-    let rep = Int(exactly: line.fields.number("rep") ?? 0) ?? 0
-    var nth = 0
-    while lines[Turn(run: line.run, rep: rep, nth: nth)] != nil { nth += 1 }
-    lines[Turn(run: line.run, rep: rep, nth: nth)] = line
+  init(label: String, lines: [ResultLine]) {
+    var byTurn: [Turn: ResultLine] = [:]
+    for line in lines {
+      let rep = Int(exactly: line.fields.number("rep") ?? 0) ?? 0
+      var nth = 0
+      while byTurn[Turn(run: line.run, rep: rep, nth: nth)] != nil { nth += 1 }
+      byTurn[Turn(run: line.run, rep: rep, nth: nth)] = line
+    }
+    self.label = label
+    turns = byTurn.keys.sorted()
+    self.lines = turns.compactMap { byTurn[$0] }
+    latencies = MergedHistogram(self.lines.map { $0.fields.text("latency_hdr") })
   }
 
-  var turns: [Turn] { lines.keys.sorted() }
-
-  /// Nil where a repetition has none: the others would be a choice among them.
-  func values(_ figure: Figure) -> [Turn: Double]? {
-    let values = lines.compactMapValues { figure.value($0.fields) }
-    return values.count == lines.count ? values : nil
+  /// Nil if a repetition lacks the figure, unless `allowsGaps`: the others would be a biased sample.
+  func series(_ figure: Figure, allowsGaps: Bool = false) -> Series? {
+    if let latencies, let slower = figure.slower {
+      return figure == .maximum || latencies.value(slower: slower) != nil ? merged(figure, slower, latencies) : nil
+    }
+    let known = lines.indices.filter { figure.hasEnoughSamples(lines[$0].fields) }.compactMap { i in
+      figure.value(lines[i].fields).map { (turn: turns[i], value: $0) }
+    }
+    guard !known.isEmpty, allowsGaps || known.count == lines.count else { return nil }
+    return Series(known.map(\.turn), known.map(\.value), isMerged: false) { drawn in
+      figure == .maximum ? drawn.map { known[$0].value }.max() ?? .nan : median(drawn.map { known[$0].value })
+    }
   }
 
-  /// In so many repetitions more than 3 % had no answer when time was over: its latencies then say how long the run was.
+  private func merged(_ figure: Figure, _ slower: Double, _ latencies: MergedHistogram) -> Series {
+    let used = lines.indices.filter { latencies.value(slower: 0, of: [$0]) != nil }
+    func each(_ figure: Figure, _ slower: Double) -> [Double] {
+      used.map { figure.value(lines[$0].fields) ?? latencies.value(slower: slower, of: [$0]) ?? .nan }
+    }
+    let maxima = each(.maximum, 0)
+    return Series(used.map { turns[$0] }, each(figure, slower), isMerged: true) { drawn in
+      // A bucket's middle can exceed the exact maximum.
+      let maximum = drawn.reduce(0) { max($0, maxima[$1]) }
+      return slower == 0 ? maximum : min(maximum, latencies.value(slower: slower, of: drawn.map { used[$0] }) ?? .nan)
+    }
+  }
+
+  /// The number of saturated repetitions. Before schema 3, more than 3 % of requests without a response meant that.
   var behind: Int {
-    lines.values.count { line in
-      guard let offered = line.fields.number("offered"), let missed = line.fields.number("unanswered") else {
-        return false
-      }
-      return missed > 0.03 * offered
+    lines.count { line in
+      line.fields.flag("saturated")
+        ?? ((line.fields.number("unanswered") ?? 0) > 0.03 * (line.fields.number("offered") ?? .infinity))
     }
   }
 
   var fellBehind: Bool { behind * 6 >= lines.count && behind > 0 }
-}
 
-/// One figure of one configuration over all repetitions.
-struct Series {
-  let values: [Double]
-  let middle: Double
-  private let turns: [Turn]
-  private let drawn: [Double]
+  var isFloor: Bool { lines.contains { $0.fields.text("server") == "floor" } }
 
-  init(_ byTurn: [Turn: Double]) {
-    turns = byTurn.keys.sorted()
-    values = turns.compactMap { byTurn[$0] }
-    middle = median(values)
-    drawn = values.isEmpty ? [] : drawnMedians(values)
+  var isClientBound: Bool { lines.contains { $0.fields.flag("client_bound") == true } }
+
+  var errors: Double { lines.reduce(0) { $0 + max(0, $1.fields.number("errors") ?? 0) } }
+
+  /// The consistency of its reads; empty where it does not apply.
+  var reads: String {
+    guard let fields = lines.first?.fields, fields.text("test") != "put", fields.text("suite") != "watch" else {
+      return ""
+    }
+    return fields.text("reads").harmless
   }
 
-  /// 95 % of the draws; of fewer than 5 repetitions all there was.
-  var range: ClosedRange<Double> {
-    values.count < 5 ? (values.min() ?? middle)...(values.max() ?? middle) : middle95(drawn)
-  }
-
-  /// This one as a multiple of `other`; nil where there are too few repetitions.
-  func difference(from other: Series) -> Difference? {
-    if turns == other.turns { return Difference(pairs: other.values, values, drawn: (other.drawn, drawn)) }
-    let shared = Set(turns).intersection(other.turns)
-    if shared.count < 3 { return Difference(old: other.values, new: values) }
-    return Difference(pairs: other.values(of: shared), values(of: shared))
-  }
-
-  /// As `range`, of the ratio.
-  func ratios(to other: Series, _ difference: Difference?) -> ClosedRange<Double> {
-    if let difference, values.count >= 5, other.values.count >= 5 { return difference.interval }
-    let shared = Set(turns).intersection(other.turns)
-    let (a, b) = (values(of: shared), other.values(of: shared))
-    let all = shared.isEmpty ? other.values.flatMap { old in values.map { $0 / old } } : zip(a, b).map { $0 / $1 }
-    // A short run may take less processor time than the kernel counts: none.
-    let ratios = all.filter(\.isFinite)
-    return (ratios.min() ?? 1)...(ratios.max() ?? 1)
-  }
-
-  private func values(of shared: Set<Turn>) -> [Double] {
-    zip(turns, values).filter { shared.contains($0.0) }.map(\.1)
+  /// What limits the meaning of its results: `client-bound`, `3 errors`.
+  var caveats: [String] {
+    (isClientBound ? ["client-bound"] : []) + (errors > 0 ? [counted(JSONLine.figure(errors), "error")] : [])
   }
 }

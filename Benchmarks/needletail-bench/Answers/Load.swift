@@ -4,19 +4,17 @@ import Foundation
 struct Load: Hashable, Comparable {
   private static let fields = [
     "suite", "test", "shape", "n", "threads", "connections", "depth", "value_bytes", "watchers", "window", "loop",
-    "target_per_s", "memory_limit", "host",
+    "target_per_s", "memory_limit", "key_bytes", "limit", "distribution", "client_threads", "cache", "data",
+    "event_list", "host",
   ]
-  /// What older lines don't name, because there was no choice.
-  private static let former = ["loop": "closed", "shape": "pods"]
 
   private var values: [String]
 
   /// `host`: where files are of several machines.
   init(_ line: [String: Any], host: String = "") {
-    values = Self.fields.map { field in
-      if field == "host" { return host }
-      return line[field] == nil ? Self.former[field] ?? "" : line.text(field)
-    }
+    // The number of watched keys follows from the other fields, and old lines do not state it.
+    let ignored = line.text("suite") == "watch" ? "n" : ""
+    values = Self.fields.map { $0 == "host" ? host : $0 == ignored ? "" : line.text($0) }
   }
 
   /// Empty where the suite has no such thing.
@@ -66,8 +64,13 @@ struct Load: Hashable, Comparable {
     func part(_ field: String, always: Bool = false, _ text: (String) -> String) -> String? {
       self[field].isEmpty || !(always || isNamed(field)) ? nil : text(self[field])
     }
+    // A named shape implies its usual sizes.
+    let implied = isNamed("shape") ? impliedSizes(shape: self["shape"]) : [:]
+    func size(_ field: String, _ things: String) -> String? {
+      Int(self[field]) == implied[field] ? nil : part(field) { grouped($0) + "-byte " + things }
+    }
     let depth = ["", "1"].contains(self["depth"]) ? "" : " × \(self["depth"])"
-    let parts = [
+    let parts: [String?] = [
       title,
       part("threads") { counted($0, "thread") },
       part("watchers", always: true) { counted($0, "watcher") },
@@ -77,7 +80,14 @@ struct Load: Hashable, Comparable {
       part("window") { "window \($0)" },
       part("shape") { $0 },
       part("n") { grouped($0) + " records" },
-      part("value_bytes") { grouped($0) + "-byte values" },
+      size("key_bytes", "keys"),
+      size("value_bytes", "values"),
+      part("limit") { "limit " + grouped($0) },
+      part("distribution") { $0 },
+      part("client_threads") { counted($0, "client thread") },
+      part("cache") { $0 + " cache" },
+      part("data") { $0 + " data" },
+      part("event_list") { $0 },
       part("memory_limit") { readable(Double($0) ?? 0) + "B of memory" },
       part("host") { "on " + $0 },
     ]
@@ -86,7 +96,9 @@ struct Load: Hashable, Comparable {
 
   private var title: String {
     let plain = ["get": "reads", "put": "writes"][self["test"]].flatMap { self["suite"] == "server" ? $0 : nil }
-    let test = self["suite"] == "ycsb" ? "YCSB " + self["test"].uppercased() : self["test"]
+    let workload = String(self["test"].trimmingPrefix("ycsb-"))
+    let isYCSB = self["suite"] == "ycsb" || workload != self["test"]
+    let test = isYCSB ? "YCSB " + (workload.count == 1 ? workload.uppercased() : workload) : workload
     guard let target else { return plain ?? test }
     return grouped(JSONLine.figure(target)) + (plain.map { " \($0)/s" } ?? "/s of \(test)")
   }
@@ -99,13 +111,18 @@ struct LoadNames {
   init(_ loads: some Sequence<Load>) {
     var first: [String: Load] = [:]
     for load in loads {
-      let other = first[load.family, default: load]
-      first[load.family] = other
-      varying[load.family, default: []].formUnion(load.differing(from: other))
+      for group in [load.family, load.what] {
+        let other = first[group, default: load]
+        first[group] = other
+        varying[group, default: []].formUnion(load.differing(from: other))
+      }
     }
   }
 
-  subscript(_ load: Load) -> String { load.name { varying[load.family]?.contains($0) ?? false } }
+  /// Many tests imply a distribution, so it is named only if it varies within a test.
+  subscript(_ load: Load) -> String {
+    load.name { varying[$0 == "distribution" ? load.what : load.family]?.contains($0) ?? false }
+  }
 }
 
 /// `40000` as `40,000`.
@@ -119,6 +136,6 @@ func grouped(_ digits: String) -> String {
   return String(text.reversed())
 }
 
-private func counted(_ count: String, _ thing: String) -> String {
+func counted(_ count: String, _ thing: String) -> String {
   grouped(count) + " " + thing + (count == "1" ? "" : "s")
 }

@@ -31,6 +31,20 @@ struct ResultLine {
 
   /// Needletail's: the others are there to compare with.
   var isOurs: Bool { program.lowercased().hasPrefix("needletail") || program == "backend" }
+
+  /// A server that was running already.
+  var isTarget: Bool { fields["target"] is String || fields.text("config").hasPrefix("not started by this program") }
+}
+
+extension ResultLine {
+  /// The axes of a server's configuration other than `reads`.
+  var axes: [String] {
+    guard fields["server"] != nil else { return [] }
+    let memory = fields.number("memory").map { readable($0) + "B of memory" }
+    let switches = ["tls", "auth"].filter { fields.flag($0) == true }
+    return [counted(fields.text("members"), "member"), "endpoint " + fields.text("endpoint")] + switches
+      + [memory].compactMap { $0 }
+  }
 }
 
 struct Results {
@@ -84,7 +98,7 @@ struct Results {
       if runs[run] == nil { order.append(run) }
       runs[run] = Run(fields: fields, text: text)
     } else {
-      let line = ResultLine(run: (fields["run"] as? String) ?? run, fields: fields, text: text)
+      let line = ResultLine(run: (fields["run"] as? String) ?? run, fields: withImpliedAxes(fields), text: text)
       // The same file twice is not twice as many repetitions.
       if seen.insert(line.run + text).inserted { lines.append(line) }
     }
@@ -104,6 +118,8 @@ extension [String: Any] {
   func number(_ name: String) -> Double? {
     (self[name] as? NSNumber)?.doubleValue ?? (self[name] as? String).flatMap { Double($0) }
   }
+
+  func flag(_ name: String) -> Bool? { self[name] as? Bool ?? Bool(text(name)) }
 }
 
 extension String {

@@ -3,13 +3,15 @@ import Foundation
 
 struct Standing {
   struct Place {
-    let label: String
+    let entrant: Entrant
     let series: Series
     /// Times the best one's.
     let ratio: Double
     let ratios: ClosedRange<Double>
-    /// Nil for the best, and with fewer than 3 repetitions.
+    /// Nil for the best, for the floor, and with fewer than 3 repetitions.
     let verdict: Verdict?
+
+    var label: String { entrant.label }
   }
 
   struct Missing {
@@ -21,48 +23,55 @@ struct Standing {
   let figure: Figure
   /// The best first.
   let places: [Place]
+  /// The floor server shows the limit and does not compete.
+  let floors: [Place]
   let missing: [Missing]
 
-  /// Nil where nobody has the figure.
-  init?(_ contest: Contest, _ figure: Figure, _ limits: Limits) {
+  /// Nil where nobody has the figure, unless all were saturated and it `showsSaturation`.
+  init?(_ contest: Contest, _ figure: Figure, _ limits: Limits, showsSaturation: Bool) {
     // An open loop's rate is what was asked for.
     if contest.load.target != nil, figure.isRate { return nil }
     (load, self.figure) = (contest.load, figure)
-    var series: [(label: String, series: Series)] = []
+    var series: [(entrant: Entrant, series: Series)] = []
     var missing = limits.absent(contest).map { Missing(label: $0, why: limits.text(contest.load, $0)) }
     for entrant in contest.entrants {
       if entrant.fellBehind {
         let few =
           entrant.behind < entrant.lines.count ? "fell behind in \(entrant.behind) of \(entrant.lines.count)" : nil
         missing.append(Missing(label: entrant.label, why: few ?? limits.text(load, entrant.label)))
-      } else if let values = entrant.values(figure) {
-        series.append((entrant.label, Series(values)))
+      } else if let found = entrant.series(figure) {
+        series.append((entrant, found))
       } else {
         missing.append(Missing(label: entrant.label, why: figure.isLatency ? "too few requests" : "not measured"))
       }
     }
-    let allFell = figure == .p50 && contest.entrants.allSatisfy(\.fellBehind)
+    let allFell = showsSaturation && contest.entrants.allSatisfy(\.fellBehind)
     if series.isEmpty && !allFell { return nil }
     self.missing = missing
-    places = Self.ranked(series, figure)
+    let places = Self.ranked(series.filter { !$0.entrant.isFloor }, figure)
+    self.places = places
+    floors = series.filter(\.entrant.isFloor).map { entrant, own in
+      let best = places.first?.series ?? own
+      return Place(
+        entrant: entrant, series: own, ratio: own.value / best.value,
+        ratios: own.ratios(to: best, own.difference(from: best)), verdict: nil)
+    }
   }
 
-  private static func ranked(_ series: [(label: String, series: Series)], _ figure: Figure) -> [Place] {
-    let sorted = series.sorted {
-      figure.isRate ? $0.series.middle > $1.series.middle : $0.series.middle < $1.series.middle
-    }
+  private static func ranked(_ series: [(entrant: Entrant, series: Series)], _ figure: Figure) -> [Place] {
+    let sorted = series.sorted { figure.isRate ? $0.series.value > $1.series.value : $0.series.value < $1.series.value }
     let differences = sorted.dropFirst().map { $0.series.difference(from: sorted[0].series) }
     let corrected = holm(differences.map { $0?.p ?? 1 })
     return sorted.enumerated().map { i, entry in
       let difference = i == 0 ? nil : differences[i - 1]
       return Place(
-        label: entry.label, series: entry.series, ratio: entry.series.middle / sorted[0].series.middle,
+        entrant: entry.entrant, series: entry.series, ratio: entry.series.value / sorted[0].series.value,
         ratios: entry.series.ratios(to: sorted[0].series, difference),
         verdict: difference.map { Verdict($0, corrected: corrected[i - 1]) })
     }
   }
 
-  func series(_ label: String) -> Series? { places.first { $0.label == label }?.series }
+  func series(_ label: String) -> Series? { (places + floors).first { $0.label == label }?.series }
 
   /// Those that cannot be told from the best, with it.
   var best: [Place] { places.prefix(1) + places.dropFirst().filter { $0.verdict == .unclear } }
@@ -73,7 +82,7 @@ struct Standing {
   var verdict: Verdict? {
     let verdicts = places.dropFirst().map(\.verdict)
     if verdicts.isEmpty || verdicts.contains(nil) { return nil }
-    return verdicts.contains(.unclear) ? .unclear : verdicts.contains(.likely) ? .likely : .sure
+    return [.unclear, .noisy, .likely].first(where: verdicts.contains) ?? .sure
   }
 }
 
@@ -92,25 +101,27 @@ extension Standing {
     case .sure: "Sure."
     case .likely: "Likely, not sure."
     case .unclear: "Too close to call."
+    case .noisy: "Not significant: the repetitions disagree."
     case nil: places.count < 2 ? "" : "Not sure."
     }
   }
 
   /// `Half of all reads take at most 946 µs; redis, the next, takes 2.7 times as long.`
   var text: String {
-    guard let first = places.first else { return "All fell behind: less is the most that they answer." }
-    let value = figure.text(first.series.middle)
+    guard let first = places.first else {
+      return floors.isEmpty ? "All fell behind: less is the most that they answer." : "Only the floor has a result."
+    }
+    let value = figure.text(first.series.value)
     let fact =
       switch figure {
       case .rate: "It answers \(value)"
       case .p50: "Half of all requests take at most \(value)"
-      case .p90, .p99, .p999:
-        "\(JSONLine.figure(100 - 100 * (figure.slower ?? 0))) % of all requests take at most \(value)"
+      case .percentile, .maximum: "\(figure.share) % of all requests take at most \(value)"
       case .cpu: "A request takes \(value) of the server's processor time"
       }
     if places.count < 2 { return fact + "." }
     if verdict == .unclear {
-      let values = listed(best.prefix(5).map { figure.text($0.series.middle) }, "and")
+      let values = listed(best.prefix(5).map { figure.text($0.series.value) }, "and")
       return "\(repetitions) repetitions cannot tell them apart: \(values)."
     }
     let factor = times(figure.isRate ? 1 / places[1].ratio : places[1].ratio).dropLast()
@@ -122,10 +133,11 @@ extension Standing {
 
   /// `slower, sure`
   func word(_ place: Place) -> String {
+    if place.entrant.isFloor { return "limit" }
     if place.label == places[0].label { return places.count == 1 ? "" : figure == .cpu ? "least" : "fastest" }
     let side = figure == .cpu ? "more" : "slower"
     return switch place.verdict {
-    case .sure, .likely: side + ", " + (place.verdict?.rawValue ?? "")
+    case .sure, .likely, .noisy: side + ", " + (place.verdict?.rawValue ?? "")
     case .unclear: Verdict.unclear.rawValue
     case nil: side
     }

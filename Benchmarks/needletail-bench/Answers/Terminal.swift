@@ -6,13 +6,19 @@ extension Answers {
 
   /// Empty only where nothing can be said, as of restarts.
   var terminal: String {
-    guard let first else { return "" }
-    var lines = [heading, "", sentence(first)] + (isContest ? table(first) : [])
-    let others = standings.filter { $0.isTold && !($0.load == first.load && $0.figure == first.figure) }
+    guard let first else { return warnings.map { "! " + $0 }.joined(separator: "\n") }
+    var lines = [heading]
+    let tables = requested.isEmpty ? [] : standings.filter(\.figure.isLatency)
+    for standing in tables.isEmpty ? [first] : tables {
+      lines += ["", sentence(standing)] + table(standing).aligned.map { "  " + $0 }
+    }
+    let others = standings.filter {
+      tables.isEmpty && $0.isTold && !($0.load == first.load && $0.figure == first.figure)
+    }
     if !others.isEmpty { lines.append("") }
-    for standing in others.prefix(Self.linesMax) { lines.append(sentence(standing)) }
+    for standing in others.prefix(Self.linesMax) { lines.append(sentence(standing) + details(standing)) }
     if others.count > Self.linesMax { lines.append("and \(others.count - Self.linesMax) more") }
-    let warnings = [warning(first)].compactMap { $0 } + warnings
+    let warnings = warnings(first)
     if !warnings.isEmpty { lines.append("") }
     return (lines + warnings.map { "! " + $0 }).joined(separator: "\n")
   }
@@ -20,15 +26,17 @@ extension Answers {
   /// The answer that comes first: the one asked for, or the highest load that most of them can take.
   var first: Standing? {
     let ask = results.first("ask", as: [String: Any].self)
-    let wished = standings.filter { $0.figure.rawValue == ask?.text("latency") }
-    let asked =
+    let wished = standings.filter { $0.figure == asked }
+    let chosen =
       wished.first { $0.load.target != nil && $0.load.target == ask?.number("rate") }
       ?? wished.first { $0.load == (highest ?? standings.first)?.load }
-    return asked ?? highest ?? standings.first
+    return chosen ?? highest ?? standings.first
   }
 
   private var highest: Standing? {
-    let open = standings.filter { $0.figure == .p50 && $0.load.target != nil && $0.places.count > $0.missing.count }
+    let open = standings.filter {
+      $0.figure == percentiles[0] && $0.load.target != nil && $0.places.count > $0.missing.count
+    }
     return open.max { ($0.load.target ?? 0) < ($1.load.target ?? 0) }
   }
 
@@ -49,7 +57,7 @@ extension Answers {
 
   /// `40,000 reads/s, median: needletail, 946 µs. Sure.`
   private func sentence(_ standing: Standing) -> String {
-    let value = standing.places.first.map { standing.figure.text($0.series.middle) }
+    let value = standing.places.first.map { standing.figure.text($0.series.value) }
     let answer = [standing.places.count == 1 && !isContest ? nil : standing.winner, value].compactMap { $0 }
     let certainty = standing.certainty.isEmpty ? "" : " " + standing.certainty
     return "\(names[standing.load]), \(standing.figure.name): \(answer.joined(separator: ", ")).\(certainty)"
@@ -58,25 +66,61 @@ extension Answers {
   /// More than one configuration.
   private var isContest: Bool { configurations.count > 1 }
 
-  private func table(_ standing: Standing) -> [String] {
-    let labels = standing.places.map(\.label) + standing.missing.map(\.label)
-    let width = min(40, labels.map(\.count).max() ?? 0)
-    func row(_ label: String, _ cells: String) -> String { "  " + padded(shortened(label, width), -width) + cells }
-    let places = standing.places.map { place in
-      let range =
-        place.label == standing.places[0].label || standing.repetitions < 2
-        ? "" : " [\(times(place.ratios.lowerBound).dropLast())–\(times(place.ratios.upperBound).dropLast())]"
-      return row(
-        place.label,
-        padded(standing.figure.text(place.series.middle), 12) + padded(times(place.ratio), 9) + padded(range, -14)
-          + "  " + standing.word(place))
-    }
-    let missing = standing.missing.map { row($0.label, padded("–", 12) + padded("", 25) + $0.why) }
-    return places + missing
+  /// ` (median of repetitions 940 µs, max 12 ms, client-bound)`, of the best.
+  private func details(_ standing: Standing) -> String {
+    guard let best = standing.places.first else { return "" }
+    let maximum = standing.figure.isLatency ? best.entrant.series(.maximum) : nil
+    let parts =
+      [
+        best.series.repetitionMedian.map { "median of repetitions " + standing.figure.text($0) },
+        maximum.map { "max " + Figure.maximum.text($0.value) },
+      ].compactMap { $0 } + best.entrant.caveats
+    return parts.isEmpty ? "" : " (\(parts.joined(separator: ", ")))"
   }
 
-  private func shortened(_ text: String, _ width: Int) -> String {
-    text.count <= width ? text : text.prefix(width - 1) + "…"
+  private func table(_ standing: Standing) -> ResultTable {
+    var table = ResultTable(rows: rows(standing))
+    table.hidden = ["load", "metric", "baseline", "repetitions"]
+    table.hidden.formUnion(isContest ? [] : ["ratio"])
+    let isMerged = standing.places.allSatisfy(\.series.isMerged) && standing.figure.isLatency
+    table.headings = [
+      "value": isMerged ? "all requests" : standing.figure.name, "verdict": "vs best",
+      "max": standing.figure.isLatency ? "max" : "max latency",
+      "ratio": "vs " + (baseline(standing)?.label ?? "first"),
+    ]
+    return table
+  }
+
+  /// Ratios are to the first configuration that has a result.
+  private func baseline(_ standing: Standing) -> Standing.Place? {
+    configurations.lazy.compactMap { label in standing.places.first { $0.label == label } }.first
+  }
+
+  /// A row for each configuration, the best first.
+  func rows(_ standing: Standing) -> [ResultTable.Row] {
+    let (figure, base, places) = (standing.figure, baseline(standing), standing.places + standing.floors)
+    return (places.map(\.label) + standing.missing.map(\.label)).map { label -> ResultTable.Row in
+      let (place, entrant) = (places.first { $0.label == label }, entrant(standing.load, label))
+      var ratio: Double?
+      var interval: ClosedRange<Double>?
+      if let own = place?.series, let other = base?.series {
+        ratio = own.value / other.value
+        if own !== other, standing.repetitions > 1 { interval = own.ratios(to: other, own.difference(from: other)) }
+      }
+      let verdict = place.map(standing.word) ?? standing.missing.first { $0.label == label }?.why
+      return [
+        .text("load", names[standing.load]), .text("metric", figure.key.lowercased()), .text("configuration", label),
+        .number("value", place?.series.value, figure.text), .data("unit", figure.unit),
+        .number("median_of_repetitions", place?.series.repetitionMedian, figure.text),
+        .number("max", place?.entrant.series(.maximum)?.value, Figure.maximum.text),
+        .text("baseline", base?.label ?? ""), .number("ratio", ratio, times),
+      ] + ResultTable.Cell.interval(interval) + [
+        .text("verdict", verdict ?? ""), .text("reads", entrant?.reads ?? ""),
+        .number("repetitions", entrant.map { Double($0.lines.count) }, JSONLine.figure),
+        .number("errors", entrant?.errors) { $0 > 0 ? grouped(JSONLine.figure($0)) : "" },
+        .text("note", entrant?.isClientBound == true ? "client-bound" : ""),
+      ]
+    }
   }
 }
 
@@ -84,33 +128,5 @@ extension Standing {
   /// Percentiles beyond p99 and what a request cost are for the page.
   fileprivate var isTold: Bool {
     figure == .p50 && load.target != nil || figure == .p99 && load.target != nil || figure.isRate
-  }
-}
-
-// What the reader should know before believing it.
-extension Answers {
-  /// Of all results.
-  var warnings: [String] {
-    let foreign = median(results.lines.compactMap { $0.fields.number("foreign_cpu") })
-    let busy =
-      foreign > 0.1
-      ? ["Other programs took \(percent(min(1, foreign))) of the processors. Trust the order before the times."]
-      : []
-    let isUnsure = standings.contains { $0.places.count > 1 && $0.repetitions < 3 }
-    let unsure =
-      isUnsure ? ["Fewer than 3 repetitions tell nothing for sure. 3 show large differences, 10 small ones."] : []
-    return busy + unsure + results.remarks.map(\.harmless)
-  }
-
-  /// Of one answer: the client's own delay is in every latency of an open loop.
-  func warning(_ standing: Standing) -> String? {
-    guard let slower = standing.figure.slower, let best = standing.places.first,
-      let entrant = entrant(standing.load, best.label),
-      let late = Curve(entrant.lines.values.map { $0.fields.text("late_hdr") })?.value(slower: slower),
-      late > best.series.middle / 4
-    else { return nil }
-    let part = late > 0.9 * best.series.middle ? "Nearly all" : percent(late / best.series.middle)
-    return
-      "\(part) of \(best.label)'s time is the client's own delay, \(standing.figure.text(late)). A quiet machine shows the server's."
   }
 }

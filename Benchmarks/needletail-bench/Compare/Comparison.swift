@@ -2,12 +2,19 @@
 import Foundation
 
 struct Comparison {
+  struct Rules {
+    let figures: [Figure]
+    /// The largest relative change that is ignored.
+    let threshold: Double
+    let alpha: Double
+  }
+
   fileprivate struct Row {
     let cell: Cell
     let name: String
     let figure: Figure
-    let old: Double
-    let new: Double
+    let old: Series
+    let new: Series
     let difference: Difference
     var verdict = Verdict.unclear
     /// The smallest change that would have been sure.
@@ -17,71 +24,92 @@ struct Comparison {
     var loss: Double { figure == .rate ? 1 / difference.ratio : difference.ratio }
   }
 
-  private typealias Values = [Turn: Double]
-
   private static let rowsMax = 20
   private let rows: [Row]
   /// Why nobody can tell.
   private let doubt: String?
+  /// Results with errors, and client-bound ones.
+  private let caveats: [String]
 
-  init(old: ResultFile, new: ResultFile) throws {
-    let shared = Set(old.figures.keys).intersection(new.figures.keys)
-    if shared.isEmpty { throw BenchError("the files have no test in common") }
+  init(old: ResultFile, new: ResultFile, rules: Rules) throws {
+    let shared = Set(old.entrants.keys).intersection(new.entrants.keys)
+    let mismatch = Self.consistencyMismatch(old, new)
+    if shared.isEmpty { throw BenchError(mismatch ?? "the files have no test in common") }
     if old.hosts != new.hosts { throw BenchError("the files are of two machines: compare ratios within each") }
-    let tests = Dictionary(grouping: shared) { Cell(load: $0.load.test, label: $0.label, isOurs: $0.isOurs) }
     let names = LoadNames(shared.map(\.load))
+    let tests = Dictionary(grouping: shared) { cell in
+      var test = cell
+      test.load = cell.load.test
+      return test
+    }
     // A change of the program shows under every load. Over all of a test's loads there is less noise, and there are fewer figures
     // to correct for; single loads are looked at besides, for what only one of them shows.
     let whole = tests.flatMap { test, cells in
       let name =
         cells.count == 1
         ? names[cells[0].load] : names[test.load] + (test.load["loop"] == "open" ? ", all rates" : ", all loads")
-      return Self.rows(test, name) { figure in
-        let both = cells.filter { old[$0, figure].count > 2 && new[$0, figure].count > 2 }
-        return (Self.mean(both.map { old[$0, figure] }), Self.mean(both.map { new[$0, figure] }))
-      }
+      return Self.rows(cells, name, old, new, rules)
     }
-    let single = tests.values.filter { $0.count > 1 }.flatMap { $0 }.flatMap { cell in
-      Self.rows(cell, names[cell.load]) { (old[cell, $0], new[cell, $0]) }
+    let single = tests.values.filter { $0.count > 1 }.joined().flatMap {
+      Self.rows([$0], names[$0.load], old, new, rules)
     }
-    if whole.isEmpty && single.isEmpty { throw BenchError("fewer than 3 repetitions: run again with --reps 10") }
+    if whole.isEmpty && single.isEmpty {
+      throw BenchError("fewer than 3 repetitions have these metrics: run again with --reps 10, or change --metrics")
+    }
     let looks = single.isEmpty ? 1.0 : 2
-    rows = (Self.judged(whole, looks) + Self.judged(single, looks)).sorted {
-      ($0.rank, $1.loss, $0.name) < ($1.rank, $0.loss, $1.name)
+    rows = (Self.judged(whole, looks, rules) + Self.judged(single, looks, rules)).sorted {
+      ($0.rank, $1.loss, $0.title, $0.figure.key) < ($1.rank, $0.loss, $1.title, $1.figure.key)
     }
-    doubt = rows.first { row in
-      row.verdict == .sure && !row.isOurs && old.programs[row.cell.label] == new.programs[row.cell.label]
-    }.map { "\($0.name) changed, too, and its program did not: the machine did" }
-  }
-
-  private static func rows(_ cell: Cell, _ name: String, _ values: (Figure) -> (old: Values, new: Values)) -> [Row] {
-    Figure.compared.compactMap { figure in
-      let (old, new) = values(figure)
-      let (a, b) = (Series(old), Series(new))
-      return b.difference(from: a).map {
-        Row(
-          cell: cell, name: name + ", " + cell.label.harmless, figure: figure, old: a.middle, new: b.middle,
-          difference: $0)
+    let drifted = rows.first { row in
+      row.verdict == .sure && !row.cell.isSubject && old.programs[row.cell.label] == new.programs[row.cell.label]
+    }
+    doubt = mismatch ?? drifted.map { "\($0.title) changed, too, and its program did not: the machine did" }
+    caveats = shared.flatMap { cell in
+      [("before", old), ("after", new)].compactMap { side, file -> String? in
+        guard let entrant = file.entrants[cell], !entrant.caveats.isEmpty else { return nil }
+        return "\(names[cell.load]), \(cell.label.harmless), \(side): \(entrant.caveats.joined(separator: ", "))"
+          + (entrant.isClientBound ? "; raise client-threads" : "")
       }
-    }
+    }.sorted()
   }
 
-  /// Geometric, over some loads, of each repetition that has them all.
-  private static func mean(_ loads: [Values]) -> Values {
-    var means: Values = [:]
-    for turn in loads.first.map({ Array($0.keys) }) ?? [] {
-      let values = loads.compactMap { $0[turn] }
-      if values.count == loads.count { means[turn] = exp(values.reduce(0) { $0 + log($1) } / Double(values.count)) }
+  /// The default consistency of gRPC reads changed after 0.2.0. Skipping such results would hide a regression.
+  private static func consistencyMismatch(_ old: ResultFile, _ new: ResultFile) -> String? {
+    let added = new.entrants.keys.filter { old.entrants[$0] == nil }
+    return old.entrants.keys.filter { new.entrants[$0] == nil }.flatMap { before in
+      added.compactMap { after -> String? in
+        var same = before
+        same.reads = after.reads
+        guard same == after else { return nil }
+        return
+          ("\(before.label) has \(before.reads) reads before and \(after.reads) reads after; "
+          + "measure again with --reads \(before.reads), or select other results with --filter").harmless
+      }
+    }.min()
+  }
+
+  /// A row for each figure, of the geometric mean over the cells.
+  private static func rows(_ cells: [Cell], _ name: String, _ old: ResultFile, _ new: ResultFile, _ rules: Rules)
+    -> [Row]
+  {
+    rules.figures.compactMap { figure in
+      let pairs = cells.map { cell in
+        [old, new].compactMap { $0.entrants[cell]?.series(figure, allowsGaps: true) }.filter { $0.values.count > 2 }
+      }.filter { $0.count == 2 }
+      guard let before = Series.mean(of: pairs.map { $0[0] }), let after = Series.mean(of: pairs.map { $0[1] }),
+        let difference = after.difference(from: before, alpha: rules.alpha)
+      else { return nil }
+      return Row(cell: cells[0], name: name, figure: figure, old: before, new: after, difference: difference)
     }
-    return means
   }
 
   /// `looks`: looking twice finds twice as many differences where there are none.
-  private static func judged(_ rows: [Row], _ looks: Double) -> [Row] {
+  private static func judged(_ rows: [Row], _ looks: Double, _ rules: Rules) -> [Row] {
     zip(rows, holm(rows.map(\.difference.p))).map { row, corrected in
       var row = row
-      row.verdict = Verdict(row.difference, corrected: min(1, looks * corrected))
-      row.detectable = row.difference.detectable(0.05 / looks / Double(rows.count))
+      row.verdict = Verdict(
+        row.difference, corrected: min(1, looks * corrected), threshold: rules.threshold, alpha: rules.alpha)
+      row.detectable = max(1 + rules.threshold, row.difference.detectable(rules.alpha / looks / Double(rows.count)))
       return row
     }
   }
@@ -91,13 +119,21 @@ struct Comparison {
     return rows.contains { $0.isWorse } ? 1 : 0
   }
 
+  /// Every figure, changed or not.
+  var table: ResultTable { ResultTable(rows: rows.map(\.cells)) }
+
   var text: String {
-    var lines: [String] = []
-    let changed = rows.filter { $0.verdict != .unclear }
-    for row in changed.prefix(Self.rowsMax) { lines.append(row.text) }
-    if changed.count > Self.rowsMax { lines.append("and \(changed.count - Self.rowsMax) more") }
+    // A large change that is not significant is listed too: it may be a stall.
+    let listed = rows.filter { $0.verdict != .unclear }
+    let more = listed.count > Self.rowsMax ? ["and \(listed.count - Self.rowsMax) more"] : []
+    return (listed.prefix(Self.rowsMax).map(\.text) + more + notes).joined(separator: "\n")
+  }
+
+  var notes: [String] {
+    var lines = caveats.map { "! " + $0 }
     lines.append(
-      "\(rows.count) figures, \(changed.count) changed, \(rows.count { $0.isWorse }) of them surely for the worse")
+      "\(rows.count) figures, \(rows.count(where: \.verdict.isChange)) changed, \(rows.count(where: \.isWorse)) of them surely for the worse"
+    )
     let seen = rows.map(\.detectable).sorted()
     if let least = seen.first, let most = seen.last {
       lines.append(
@@ -105,7 +141,7 @@ struct Comparison {
       )
     }
     if let doubt { lines.append("no verdict: \(doubt)") }
-    return lines.joined(separator: "\n")
+    return lines
   }
 
   fileprivate static func factor(_ value: Double) -> String {
@@ -114,16 +150,30 @@ struct Comparison {
 }
 
 extension Comparison.Row {
-  fileprivate var isOurs: Bool { cell.isOurs }
-  fileprivate var isWorse: Bool { isOurs && verdict == .sure && loss > 1 }
+  fileprivate var title: String { name + ", " + cell.label.harmless }
+  fileprivate var isWorse: Bool { cell.isSubject && verdict == .sure && loss > 1 }
   /// What counts most stands first.
   fileprivate var rank: Int { isWorse ? 0 : verdict == .sure ? 1 : verdict == .likely ? 2 : 3 }
 
+  private var word: String { (verdict == .unclear ? "" : loss > 1 ? "worse, " : "better, ") + verdict.rawValue }
+
   fileprivate var text: String {
     let range = difference.interval
-    return padded(name, -44) + padded(figure.rawValue, -5) + padded(figure.text(old), 10) + " → "
-      + padded(figure.text(new), -11) + Comparison.factor(difference.ratio)
-      + " [\(Comparison.factor(range.lowerBound)) … \(Comparison.factor(range.upperBound))]  "
-      + (loss > 1 ? "worse" : "better") + ", " + verdict.rawValue
+    let medians = [old, new].compactMap(\.repetitionMedian).map(figure.text)
+    return padded(title + " ", -44) + padded(figure.key, -6) + padded(figure.text(old.value), 10) + " → "
+      + padded(figure.text(new.value), -11) + Comparison.factor(difference.ratio)
+      + " [\(Comparison.factor(range.lowerBound)) … \(Comparison.factor(range.upperBound))]  " + word
+      + (medians.count == 2 ? "  (median of repetitions \(medians[0]) → \(medians[1]))" : "")
+  }
+
+  fileprivate var cells: ResultTable.Row {
+    let figures: ResultTable.Row = [
+      .text("load", name), .text("metric", figure.key.lowercased()), .text("configuration", cell.label.harmless),
+      .number("before", old.value, figure.text), .number("after", new.value, figure.text), .data("unit", figure.unit),
+      .number("median_of_repetitions_before", old.repetitionMedian, figure.text),
+      .number("median_of_repetitions_after", new.repetitionMedian, figure.text),
+      .number("ratio", difference.ratio, times),
+    ]
+    return figures + ResultTable.Cell.interval(difference.interval) + [.text("verdict", word)]
   }
 }

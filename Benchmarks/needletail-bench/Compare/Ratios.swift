@@ -5,25 +5,30 @@ import Foundation
 enum Verdict: String {
   case sure, likely
   case unclear = "too close to call"
+  /// The figures are far apart, but the repetitions disagree, as they do after a single stall.
+  case noisy = "not significant"
+
+  var isChange: Bool { self == .sure || self == .likely }
 
   /// Nothing behind a ratio that is sure.
   var mark: String {
     switch self {
     case .sure: ""
     case .likely: "?"
-    case .unclear: "~"
+    case .unclear, .noisy: "~"
     }
   }
 
-  init(_ difference: Difference, corrected: Double) {
-    guard abs(log(difference.ratio)) > log(1.05), difference.isConsistent else {
+  init(_ difference: Difference, corrected: Double, threshold: Double = 0.05, alpha: Double = 0.05) {
+    let factor = max(difference.ratio, 1 / difference.ratio)
+    if factor <= 1 + threshold {
       self = .unclear
-      return
-    }
-    if corrected < 0.05, !difference.interval.contains(1) {
+    } else if difference.isConsistent, corrected < alpha, !difference.interval.contains(1) {
       self = .sure
+    } else if difference.isConsistent, difference.p < alpha || difference.isApart {
+      self = .likely
     } else {
-      self = difference.p < 0.05 || difference.isApart ? .likely : .unclear
+      self = factor > 1.25 ? .noisy : .unclear
     }
   }
 }
@@ -46,7 +51,8 @@ struct Ratios {
       for (label, values) in byLabel {
         let ratio = median(values) / median(reference)
         cells[Place(row: row, label: label)] = JSONLine.figure((ratio * 100).rounded() / 100) + "×"
-        if label != base, let difference = Difference(pairs: reference, values) {
+        if label != base, let old = Self.series(reference), let difference = Self.series(values)?.difference(from: old)
+        {
           found.append((Place(row: row, label: label), difference))
         }
       }
@@ -61,6 +67,12 @@ struct Ratios {
       ? ""
       : found.isEmpty
         ? "fewer than 3 repetitions: no ratio is sure" : "×? likely, ×~ too close to call; --reps 10 tells more"
+  }
+
+  private static func series(_ values: [Double]) -> Series? {
+    guard !values.isEmpty, values.allSatisfy({ $0 > 0 && $0.isFinite }) else { return nil }
+    let turns = values.indices.map { Turn(run: "", rep: $0, nth: 0) }
+    return Series(turns, values, isMerged: false) { drawn in median(drawn.map { values[$0] }) }
   }
 
   func cell(_ row: String, _ label: String) -> String { cells[Place(row: row, label: label)] ?? "" }

@@ -2,51 +2,80 @@
 
 /// What was measured: the same on both sides, or there is nothing to compare.
 struct Cell: Hashable {
-  let load: Load
+  var load: Load
   /// A configuration by its name.
-  let label: String
-  /// Needletail's: the others are there to compare with.
-  let isOurs: Bool
+  var label: String
+  let axes: [String]
+  var reads: String
+  /// Needletail or a target. The others are comparison systems, which reveal changes of the machine.
+  let isSubject: Bool
+}
+
+/// One `--filter KEY=VALUE`.
+struct ResultFilter {
+  let key: String
+  let value: String
+
+  func matches(_ fields: [String: Any]) -> Bool {
+    let flag = ["true": true, "yes": true, "false": false, "no": false][value.lowercased()]
+    let amount = Double(value) ?? (try? number(value)).map { Double($0) }
+    return fields.text(key) == value || flag != nil && flag == fields.flag(key)
+      || amount != nil && amount == fields.number(key)
+  }
 }
 
 struct ResultFile {
   /// What `--against` calls the older program of each configuration.
   private static let before = " before"
 
-  private(set) var figures: [Cell: [Figure: [Turn: Double]]] = [:]
+  private(set) var entrants: [Cell: Entrant] = [:]
   private(set) var hosts: Set<String> = []
   /// SHA-256 of the servers' programs, by label.
   private(set) var programs: [String: Set<String>] = [:]
 
-  init(path: String) throws {
+  /// A line must match one filter of each key.
+  init(path: String, filters: [ResultFilter]) throws {
     let results = try Results(paths: [path])
     for run in results.runs.values {
       hosts.insert(run.host)
       for label in run.programs.keys { programs[label, default: []].insert(run.program(label).text("sha256")) }
     }
-    var entrants: [Cell: Entrant] = [:]
-    for line in results.lines {
-      let cell = Cell(load: Load(line.fields), label: line.label, isOurs: line.isOurs)
-      entrants[cell, default: Entrant(label: line.label)].add(line)
-    }
-    for (cell, entrant) in entrants {
-      for figure in Figure.compared {
-        figures[cell, default: [:]][figure] = entrant.lines.compactMapValues { figure.value($0.fields) }
+    let byKey = Dictionary(grouping: filters, by: \.key).values
+    let lines = results.lines.filter { line in
+      // A filter on the label selects both sides of `--against`.
+      let labels = [
+        line.label, line.label.hasSuffix(Self.before) ? String(line.label.dropLast(Self.before.count)) : line.label,
+      ]
+      return byKey.allSatisfy { some in
+        some.contains { $0.key == "label" ? labels.contains($0.value) : $0.matches(line.fields) }
       }
     }
+    if lines.isEmpty {
+      let text = filters.map { "--filter \($0.key)=\($0.value)" }.joined(separator: " ")
+      throw BenchError("no result of \(path) matches \(text); use a field and a value of its lines")
+    }
+    let cells = Dictionary(grouping: lines) {
+      Cell(
+        load: Load($0.fields), label: $0.label, axes: $0.axes, reads: $0.fields.text("reads"),
+        isSubject: $0.isOurs || $0.isTarget)
+    }
+    entrants = cells.mapValues { Entrant(label: $0[0].label, lines: $0) }
   }
-
-  subscript(_ cell: Cell, _ figure: Figure) -> [Turn: Double] { figures[cell]?[figure] ?? [:] }
 
   /// Each configuration of one run, before and after: its repetitions are pairs.
   func sides() throws -> (old: ResultFile, new: ResultFile) {
     var (old, new) = (self, self)
-    (old.figures, new.figures) = ([:], [:])
-    for (cell, values) in figures where cell.label.hasSuffix(Self.before) {
-      let now = Cell(load: cell.load, label: String(cell.label.dropLast(Self.before.count)), isOurs: cell.isOurs)
-      (old.figures[now], new.figures[now]) = (values, figures[now])
+    (old.entrants, new.entrants) = ([:], [:])
+    for (cell, entrant) in entrants {
+      var now = cell
+      if cell.label.hasSuffix(Self.before) {
+        now.label.removeLast(Self.before.count)
+        old.entrants[now] = entrant
+      } else {
+        new.entrants[now] = entrant
+      }
     }
-    if new.figures.isEmpty {
+    if old.entrants.isEmpty {
       throw BenchError("no configuration is there twice: measure with --against OLD-PROGRAM, or name two files")
     }
     return (old, new)

@@ -3,47 +3,36 @@ import Foundation
 
 /// Two samples of a figure that is a time or a rate: what counts is their ratio, so all is done on logarithms.
 struct Difference {
-  /// Of the medians, new by old.
+  /// Of the printed figures, new by old.
   let ratio: Double
-  /// Of both samples' resampled medians, 95 %.
+  /// The bootstrap interval of `ratio`.
   let interval: ClosedRange<Double>
   /// Student's test: how often equal programs would differ as much.
   let p: Double
   /// All repetitions of one side beyond all of the other.
   let isApart: Bool
-  /// Means and medians moved the same way.
+  /// The repetitions' mean moved the same way as `ratio`.
   let isConsistent: Bool
   /// The smallest ratio above 1 that would have been found at the level given.
   let detectable: (Double) -> Double
 
-  /// Of two runs, each with its own luck. Nil with fewer than 3 repetitions on a side, and where a figure is missing.
-  init?(old: [Double], new: [Double]) {
-    guard old.count >= 3, new.count >= 3, (old + new).allSatisfy({ $0 > 0 && $0.isFinite }) else { return nil }
+  /// `isPaired`: one run interleaved both sides, so a disturbance hit both. Nil with fewer than 3 repetitions on a side.
+  init?(old: [Double], new: [Double], isPaired: Bool, ratio: Double, interval: ClosedRange<Double>) {
+    guard old.count >= 3, new.count >= 3 else { return nil }
     let (a, b) = (old.map { log($0) }, new.map { log($0) })
-    let (va, vb) = (Self.variance(a) / Double(a.count), Self.variance(b) / Double(b.count))
-    let parts = va * va / Double(a.count - 1) + vb * vb / Double(b.count - 1)
-    self.init(
-      ratio: median(new) / median(old), shift: Self.mean(b) - Self.mean(a), variance: va + vb,
-      freedom: max(1, (va + vb) * (va + vb) / max(1e-300, parts)),
-      isApart: (a.max() ?? 0) < (b.min() ?? 0) || (b.max() ?? 0) < (a.min() ?? 0),
-      interval: Self.interval(drawnMedians(old), drawnMedians(new, seed: 2_001)))
-  }
-
-  /// Of one run that measured both in turns: what disturbed one repetition disturbed both sides. `drawn`: both sides' `drawnMedians`,
-  /// for who compares many.
-  init?(pairs old: [Double], _ new: [Double], drawn: ([Double], [Double])? = nil) {
-    guard old.count >= 3, new.count == old.count, (old + new).allSatisfy({ $0 > 0 && $0.isFinite }) else { return nil }
-    let ratios = zip(old, new).map { log($1 / $0) }
-    self.init(
-      ratio: median(new) / median(old), shift: Self.mean(ratios), variance: Self.variance(ratios) / Double(old.count),
-      freedom: Double(old.count - 1), isApart: ratios.allSatisfy { $0 > 0 } || ratios.allSatisfy { $0 < 0 },
-      interval: Self.interval(drawn?.0 ?? drawnMedians(old), drawn?.1 ?? drawnMedians(new)))
-  }
-
-  private init(
-    ratio: Double, shift: Double, variance: Double, freedom: Double, isApart: Bool, interval: ClosedRange<Double>
-  ) {
-    (self.ratio, self.isApart, self.interval) = (ratio, isApart, interval)
+    let (variance, freedom): (Double, Double)
+    if isPaired {
+      let shifts = zip(a, b).map { $1 - $0 }
+      (variance, freedom) = (Self.variance(shifts) / Double(a.count), Double(a.count - 1))
+      isApart = shifts.allSatisfy { $0 > 0 } || shifts.allSatisfy { $0 < 0 }
+    } else {
+      let (va, vb) = (Self.variance(a) / Double(a.count), Self.variance(b) / Double(b.count))
+      let parts = va * va / Double(a.count - 1) + vb * vb / Double(b.count - 1)
+      (variance, freedom) = (va + vb, max(1, (va + vb) * (va + vb) / max(1e-300, parts)))
+      isApart = (a.max() ?? 0) < (b.min() ?? 0) || (b.max() ?? 0) < (a.min() ?? 0)
+    }
+    (self.ratio, self.interval) = (ratio, interval)
+    let shift = Self.mean(b) - Self.mean(a)
     isConsistent = shift * log(ratio) > 0
     // Figures have four digits: equal ones are not known to be more equal than that.
     let error = max(variance.squareRoot(), 1e-4)
@@ -58,28 +47,19 @@ struct Difference {
     let mean = mean(values)
     return values.reduce(0) { $0 + ($1 - mean) * ($1 - mean) } / Double(values.count - 1)
   }
-
-  private static func interval(_ old: [Double], _ new: [Double]) -> ClosedRange<Double> {
-    middle95(zip(old, new).map { $1 / $0 })
-  }
 }
 
-/// What the median would be had chance taken others of the repetitions: 2,000 draws, the same ones for all with as many repetitions.
-func drawnMedians(_ values: [Double], seed: UInt64 = 2_000) -> [Double] {
-  var rng = Rng(seed: seed)
-  var drawn = values
-  let middle = values.count / 2
-  return (0..<2_000).map { _ in
-    for i in drawn.indices { drawn[i] = values[Int(rng.below(UInt64(values.count)))] }
-    drawn.sort()
-    return values.count % 2 == 1 ? drawn[middle] : (drawn[middle - 1] + drawn[middle]) / 2
-  }
+/// `estimate` of 2,000 resamples. The seed is fixed, so that samples of equal size are resampled in pairs.
+func bootstrap(_ sample: [Int], _ estimate: ([Int]) -> Double) -> [Double] {
+  var rng = Rng(seed: 2_000)
+  return (0..<2_000).map { _ in estimate(sample.map { _ in sample[Int(rng.below(UInt64(sample.count)))] }) }
 }
 
-/// Where 95 % of 2,000 draws lie.
-func middle95(_ draws: [Double]) -> ClosedRange<Double> {
+/// The range of all draws but the most extreme fraction `alpha`.
+func central(_ draws: [Double], alpha: Double = 0.05) -> ClosedRange<Double> {
   let sorted = draws.sorted()
-  return sorted[50]...sorted[1_949]
+  let outside = Int(Double(draws.count) * alpha / 2)
+  return sorted[outside]...sorted[draws.count - 1 - outside]
 }
 
 /// Student's distribution.

@@ -5,12 +5,12 @@ struct AnswerMarkup {
   let looks: Looks
 
   func text(_ standing: Standing) -> String {
-    let warnings = [answers.warning(standing)].compactMap { $0 } + answers.warnings
+    let warnings = answers.warnings(standing)
     let list = warnings.map { "<li>\($0.markup)</li>" }.joined()
     let certainty = standing.certainty.isEmpty ? "" : "<span class=\"sure\">\(standing.certainty)</span> "
     let isAlone = looks.order.count < 2
-    let headline =
-      isAlone ? standing.places.first.map { standing.figure.text($0.series.middle) } ?? "Fell behind" : standing.winner
+    let value = (standing.places + standing.floors).first.map { standing.figure.text($0.series.value) }
+    let headline = isAlone ? value ?? "Fell behind" : standing.winner
     return """
       <div><p class="win\(headline.count > 40 ? " long" : "")">\(headline.markup)</p>
       <p class="say">\(certainty)\(standing.text.markup)</p>\(list.isEmpty ? "" : "<ul class=\"warn\">\(list)</ul>")</div>
@@ -20,7 +20,8 @@ struct AnswerMarkup {
 
   private func table(_ standing: Standing) -> String {
     let figure = standing.figure
-    let ranges = standing.places.map(\.series.range)
+    let places = standing.places + standing.floors
+    let ranges = places.map(\.series.range)
     let axis = Axis(ranges.flatMap { [$0.lowerBound, $0.upperBound] })
     let isRange = standing.repetitions < 5
     let head = """
@@ -28,18 +29,21 @@ struct AnswerMarkup {
       <th class="strip" aria-hidden="true">\(axis.labels(figure.text))</th><th scope="col" class="n">\(figure.heading)</th>
       <th scope="col" class="n">vs best <small class="hs">[\(isRange ? "range" : "95 %")]</small></th><th scope="col" class="n vd">Verdict</th></tr></thead>
       """
-    let rows = standing.places.enumerated().map { i, place in
+    let rows = places.enumerated().map { i, place in
+      let maximum = place.entrant.series(.maximum).map {
+        "<small class=\"note\">max \(Figure.maximum.text($0.value))</small>"
+      }
       let range = i == 0 || standing.repetitions < 2 ? "" : " <small class=\"hs\">[\(span(place.ratios))]</small>"
       return """
-        <tr class="\(looks.classes(place.label))"><th scope="row">\(looks.name(place.label))</th>
-        <td class="strip">\(axis.strip(place.series.middle, ranges[i], looks.mark(place.label)))</td>
-        <td class="n"><b>\(figure.text(place.series.middle))</b></td><td class="n">\(times(place.ratio))\(range)</td>
+        <tr class="\(looks.classes(place.label))"><th scope="row">\(looks.name(place.label))\(place.entrant.notesMarkup)</th>
+        <td class="strip">\(axis.strip(place.series.value, ranges[i], looks.mark(place.label)))</td>
+        <td class="n"><b>\(figure.text(place.series.value))</b>\(place.series.medianMarkup(figure))\(maximum ?? "")</td><td class="n">\(times(place.ratio))\(range)</td>
         <td class="n vd">\(standing.word(place))</td></tr>
         """
     }
     let missing = standing.missing.map { entry in
       """
-      <tr class="\(looks.classes(entry.label))"><th scope="row">\(looks.name(entry.label))</th><td class="strip"></td>
+      <tr class="\(looks.classes(entry.label))"><th scope="row">\(looks.name(entry.label))\(answers.entrant(standing.load, entry.label)?.notesMarkup ?? "")</th><td class="strip"></td>
       <td class="n" colspan="3"><small>\(entry.why.markup)</small></td></tr>
       """
     }
@@ -50,15 +54,29 @@ struct AnswerMarkup {
 /// `1.5–17×`
 func span(_ range: ClosedRange<Double>) -> String { "\(times(range.lowerBound).dropLast())–\(times(range.upperBound))" }
 
+extension Entrant {
+  /// Goes below its name.
+  var notesMarkup: String {
+    let parts = (isFloor ? ["limit"] : reads.isEmpty ? [] : [reads.markup]) + caveats.map { "<mark>\($0)</mark>" }
+    return parts.isEmpty ? "" : " <small class=\"note\">\(parts.joined(separator: ", "))</small>"
+  }
+}
+
+extension Series {
+  /// Goes below a percentile of all requests.
+  func medianMarkup(_ figure: Figure) -> String {
+    repetitionMedian.map { " <small class=\"note\">median of reps \(figure.text($0))</small>" } ?? ""
+  }
+}
+
 extension Figure {
   /// Above a column.
   var heading: String {
     switch self {
     case .rate: "Rate"
     case .p50: "Median"
-    case .p90: "90 % within"
-    case .p99: "99 % within"
-    case .p999: "99.9 % within"
+    case .percentile: "\(share) % within"
+    case .maximum: "Maximum"
     case .cpu: "CPU a request"
     }
   }
@@ -68,9 +86,8 @@ extension Figure {
     switch self {
     case .rate: "the rate"
     case .p50: "the median latency"
-    case .p90: "the slowest 10 %"
-    case .p99: "the slowest 1 %"
-    case .p999: "the slowest 0.1 %"
+    case .percentile(let value): "the slowest \(Self.digits(100 - value)) %"
+    case .maximum: "the slowest request"
     case .cpu: "the server's processor time"
     }
   }

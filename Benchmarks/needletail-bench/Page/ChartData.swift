@@ -1,4 +1,4 @@
-// Numbers for the two charts that the page draws itself, because their labels depend on its width. Times in nanoseconds.
+// Numbers for the charts that the page draws itself, because their labels depend on its width. Times in nanoseconds.
 
 struct ChartData: Encodable {
   struct Line: Encodable {
@@ -21,14 +21,33 @@ struct ChartData: Encodable {
     let configuration: Int
     let rate: Double
     let fellBehind: Bool
-    /// Median and range over repetitions, by figure.
+    /// Value and range over repetitions, by figure.
     let latencies: [String: [Double]]
   }
 
+  /// The intervals of one repetition. They have no histograms, so repetitions cannot be merged.
+  struct Timeline: Encodable {
+    struct Event: Encodable {
+      let name: String
+      let at: Double
+    }
+
+    let load: Int
+    let configuration: Int
+    let repetition: Int
+    /// Start in seconds, requests, errors, p50, p99 and maximum.
+    let intervals: [[Double?]]
+    let events: [Event]
+  }
+
+  let timelines: [Timeline]
   let percentiles: [Percentiles]
   let points: [Point]
 
   init(_ answers: Answers, _ looks: Looks) {
+    timelines = answers.contests.enumerated().flatMap { load, contest in
+      contest.entrants.flatMap { Self.timelines(load, $0, looks) }
+    }
     percentiles = answers.contests.enumerated().compactMap { Self.percentiles($0, $1, looks) }
     let open = answers.contests.enumerated().filter { $0.element.load.target != nil }
     var kinds: [Load: Int] = [:]
@@ -41,14 +60,29 @@ struct ChartData: Encodable {
     self.points = points.filter { (loads[$0.kind] ?? 0) > 1 }
   }
 
+  private static func timelines(_ load: Int, _ entrant: Entrant, _ looks: Looks) -> [Timeline] {
+    let keys = ["start_s", "requests", "errors", "p50_ns", "p99_ns", "max_ns"]
+    return entrant.lines.enumerated().compactMap { i, line -> Timeline? in
+      guard let intervals = line.fields["intervals"] as? [[String: Any]], !intervals.isEmpty else { return nil }
+      func number(_ fields: [String: Any], _ key: String) -> Double? {
+        fields.number(key).flatMap { (0...1e18).contains($0) ? $0 : nil }
+      }
+      let events = (line.fields["events"] as? [[String: Any]] ?? []).compactMap { event in
+        number(event, "at_s").map { Timeline.Event(name: event.text("event").harmless, at: $0) }
+      }
+      return Timeline(
+        load: load, configuration: looks.index(entrant.label), repetition: i + 1,
+        intervals: intervals.map { interval in keys.map { number(interval, $0) } }, events: events)
+    }
+  }
+
   private static func percentiles(_ load: Int, _ contest: Contest, _ looks: Looks) -> Percentiles? {
     let fit = contest.entrants.filter { !$0.fellBehind }
-    let lines = fit.compactMap { entrant in
-      Curve(entrant.lines.values.map { $0.fields.text("latency_hdr") }).map {
-        Line(configuration: looks.index(entrant.label), values: $0.values.map(rounded))
-      }
+    let lines = fit.compactMap { entrant -> Line? in
+      let values = entrant.latencies?.curve ?? []
+      return values.isEmpty ? nil : Line(configuration: looks.index(entrant.label), values: values.map(rounded))
     }
-    let late = Curve(fit.flatMap { $0.lines.values.map { $0.fields.text("late_hdr") } })?.values ?? []
+    let late = MergedHistogram(fit.flatMap { $0.lines.map { $0.fields.text("late_hdr") } })?.curve ?? []
     return lines.isEmpty ? nil : Percentiles(load: load, lines: lines, late: late.map(rounded))
   }
 
@@ -56,11 +90,11 @@ struct ChartData: Encodable {
     _ load: Int, _ kind: Int, _ entrant: Entrant, _ answers: Answers, _ asked: Load, _ looks: Looks
   ) -> Point {
     var latencies: [String: [Double]] = [:]
-    for figure in Figure.allCases where figure.isLatency {
+    for figure in answers.percentiles {
       guard let series = answers.standing(asked, figure)?.series(entrant.label) else { continue }
-      latencies[figure.rawValue] = [series.middle, series.range.lowerBound, series.range.upperBound].map(rounded)
+      latencies[figure.key] = [series.value, series.range.lowerBound, series.range.upperBound].map(rounded)
     }
-    let rate = entrant.values(.rate).map { median(Array($0.values)) } ?? asked.target ?? 0
+    let rate = entrant.series(.rate)?.value ?? asked.target ?? 0
     return Point(
       load: load, kind: kind, configuration: looks.index(entrant.label), rate: rounded(rate),
       fellBehind: entrant.fellBehind,

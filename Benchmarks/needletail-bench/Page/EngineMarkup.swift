@@ -45,7 +45,7 @@ struct EngineMarkup {
     return standing.places.filter { $0.label != base }.map { place in
       let difference = place.series.difference(from: reference)
       return Row(
-        test: answers.names[standing.load], label: place.label, ratio: place.series.middle / reference.middle,
+        test: answers.names[standing.load], label: place.label, ratio: place.series.value / reference.value,
         range: place.series.ratios(to: reference, difference), difference: difference)
     }
   }

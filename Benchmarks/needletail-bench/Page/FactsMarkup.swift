@@ -37,7 +37,8 @@ struct FactsMarkup {
       ("Configurations", configured.count > 20 ? "" : configured.sorted().joined(separator: "; ")),
       ("Date", all { $0.fields.text("date").replacing("T", with: " ").replacing("Z", with: " UTC") }),
       ("Command", all { run in run.fields["args"] == nil ? "" : "needletail-bench " + run.fields.text("args") }),
-      ("Shown", "the median over repetitions; a percentile only where each of them has ten requests that were slower"),
+      ("Percentiles", "of all requests of all repetitions, and only where ten requests were slower"),
+      ("Median of reps", "the median of the repetitions' own results; rates and CPU times are such medians"),
       (
         "Range",
         "95 % of what 2,000 draws of whole repetitions give; with fewer than 5 repetitions all that was measured"

@@ -21,26 +21,24 @@ struct MatrixMarkup {
     let names = LoadNames(shown.map(\.key))
     return shown.flatMap { load, contests in
       let test = names[load]
-      return [Figure.rate, .p50, .p99, .cpu].compactMap { figure in
-        view("\(test): \(figure.name)", contests, isMore: figure.isRate, figure.text) {
-          $0.values(figure).map { Array($0.values) }
-        }
+      return answers.columns.compactMap { figure in
+        view("\(test): \(figure.name)", contests, isMore: figure.isRate, figure.text) { $0.series(figure)?.value }
       }
         + [
           view("\(test): how busy the server was", contests, isMore: true, percent) { entrant in
-            let shares = entrant.lines.values.compactMap { $0.fields.number("server_cpu") }
-            return shares.isEmpty ? nil : shares
+            let shares = entrant.lines.compactMap { $0.fields.number("server_cpu") }
+            return shares.isEmpty ? nil : median(shares)
           }
         ].compactMap { $0 }
     }
   }
 
   private func view(
-    _ name: String, _ contests: [Contest], isMore: Bool, _ text: (Double) -> String, _ values: (Entrant) -> [Double]?
+    _ name: String, _ contests: [Contest], isMore: Bool, _ text: (Double) -> String, _ value: (Entrant) -> Double?
   ) -> View? {
     var cells: [String: [Load: Double]] = [:]
     for contest in contests {
-      for entrant in contest.entrants { cells[entrant.label, default: [:]][contest.load] = values(entrant).map(median) }
+      for entrant in contest.entrants { cells[entrant.label, default: [:]][contest.load] = value(entrant) }
     }
     let all = cells.values.flatMap(\.values).filter { $0 > 0 }
     guard let least = all.min(), let most = all.max() else { return nil }
@@ -49,7 +47,10 @@ struct MatrixMarkup {
       return isMore ? place : 1 - place
     }
     let tables = looks.order.filter { cells[$0]?.isEmpty == false }.map { label in
-      table(label, contests) { load in cells[label]?[load].map { (text($0), shade($0)) } }
+      table(label, contests) { load in
+        let caveats = answers.entrant(load, label)?.caveats.map { "<small class=\"note\">\($0)</small>" } ?? []
+        return cells[label]?[load].map { (text($0) + caveats.joined(), shade($0)) }
+      }
     }
     return View(name: name, html: tables.joined())
   }

@@ -40,14 +40,14 @@ struct Page {
     content = Content(
       configurations: looks.order,
       loads: answers.contests.map { Menu(name: answers.names[$0.load], group: $0.load["suite"].harmless) },
-      figures: Dictionary(uniqueKeysWithValues: Figure.allCases.map { ($0.rawValue, $0.wish) }),
+      figures: Dictionary(uniqueKeysWithValues: answers.figures.map { ($0.key, $0.wish) }),
       first: answers.standings.firstIndex { $0.load == first.load && $0.figure == first.figure } ?? 0,
       answers: answers.standings.map {
-        Answer(load: loads[$0.load] ?? 0, figure: $0.figure.rawValue, html: markup.text($0))
+        Answer(load: loads[$0.load] ?? 0, figure: $0.figure.key, html: markup.text($0))
       },
       charts: ChartData(answers, looks), matrix: MatrixMarkup(answers: answers, looks: looks).views, rows: table.rows,
       views: table.views)
-    self.table = content.views.first { $0.figure == first.figure.rawValue }.map(table.text) ?? ""
+    self.table = content.views.first { $0.figure == first.figure.key }.map(table.text) ?? ""
   }
 
   private let table: String
@@ -98,7 +98,7 @@ struct Page {
     <p class="ask">For <label><span class="sr">load</span><select id="load" class="live"></select><b class="still">\(answers.names[first.load].markup)</b></label>
     I care about <label><span class="sr">figure</span><select id="figure" class="live"></select><b class="still">\(first.figure.wish)</b></label></p>
     <div class="first" id="first" aria-live="polite">\(AnswerMarkup(answers: answers, looks: looks).text(first))</div></section>
-    \(charts)\(matrix)\(engine)
+    \(charts)\(timeline)\(matrix)\(engine)
     <section class="fig" aria-labelledby="h-w"><h2 id="h-w">Where and how it was measured</h2><dl>\(FactsMarkup(answers: answers).text)</dl></section>
     <section class="fig" aria-labelledby="h-t"><h2 id="h-t">All results</h2>
     <div class="tools live"><label class="versus">Compare <select id="by"></select></label><label class="versus">with <select id="base"></select></label>
@@ -140,6 +140,15 @@ struct Page {
       + "<noscript><p>Two charts need JavaScript. All figures are below.</p></noscript>"
   }
 
+  private var timeline: String {
+    if content.charts.timelines.isEmpty { return "" }
+    return """
+      <section class="fig live" id="timeline" aria-labelledby="h-o"><h2 id="h-o">How does latency change over time?</h2><p class="sub"></p>
+      <div class="tools"><label>Show <select id="over"></select></label><label>Repetition <select id="rep"></select></label></div>
+      <p class="read"></p><figure></figure></section>
+      """
+  }
+
   private var matrix: String {
     guard let view = content.matrix.first else { return "" }
     return """
@@ -152,7 +161,7 @@ struct Page {
   /// A closed loop's rate is often the client's.
   private var limit: String {
     let closed = answers.contests.filter { $0.load["loop"] == "closed" }.flatMap(\.entrants)
-    let busy = closed.map { median($0.lines.values.compactMap { $0.fields.number("server_cpu") }) }.filter(\.isFinite)
+    let busy = closed.map { median($0.lines.compactMap { $0.fields.number("server_cpu") }) }.filter(\.isFinite)
     guard let most = busy.max(), most < 0.8 else { return "" }
     return
       " <b>These rates are not the servers' limits:</b> none was busy for more than \(percent(most)) of the time."

@@ -9,8 +9,8 @@ struct ReportCommand: ParsableCommand {
       Takes results of every suite and version. Several files count together: more repetitions of the same programs, or other programs beside them.
 
       Sure: more than 5 %, and equal configurations would differ as much in one of 20 such tables. Likely: the same of this pair alone, or in every
-      repetition. Take 10 repetitions; with 3 only large differences can be sure. A latency is left out where fewer than ten requests were
-      slower, and where the server fell behind.
+      repetition. Take 10 repetitions; with 3 only large differences can be sure. Percentiles are of all requests of all repetitions. A
+      latency is left out where fewer than ten requests were slower, and where the server fell behind.
       """)
 
   @Argument(help: "Results of --out.") var results: [String]
@@ -20,13 +20,28 @@ struct ReportCommand: ParsableCommand {
   )
   var out: String?
 
+  @Option(help: ArgumentHelp("Show these percentiles for every load, such as 50,99,99.99.", valueName: "list"))
+  var percentiles: String?
+
+  @Option(help: "The format of standard output. All but text list every load and metric.") var format:
+    ResultTable.Format?
+
   func run() throws {
-    let answers = try Answers(paths: results)
-    guard let out else {
+    let figures = try percentiles.map {
+      try Figure.list($0, "--percentiles", "numbers from 1 to 99.9999", allowing: \.isLatency)
+    }
+    let answers = Answers(try Results(paths: results), percentiles: figures ?? [])
+    if let out { try writePage(answers, out) }
+    guard let format = format ?? (out == nil ? .text : nil) else { return }
+    if format == .text {
       let text = answers.terminal
       print(text.isEmpty ? "no rates and no latencies to compare: --out shows all that was measured" : text)
-      return
+    } else {
+      ResultTable(rows: answers.standings.flatMap(answers.rows)).write(format, notes: answers.warnings)
     }
+  }
+
+  private func writePage(_ answers: Answers, _ out: String) throws {
     if results.contains(where: { URL(fileURLWithPath: $0).standardized == URL(fileURLWithPath: out).standardized }) {
       throw ValidationError("--out names a file of results, which the page would replace")
     }

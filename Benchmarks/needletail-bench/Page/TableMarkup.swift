@@ -2,7 +2,6 @@
 import Foundation
 
 struct TableMarkup {
-  private static let figures: [Figure] = [.rate, .p50, .p99, .cpu]
   /// What one can compare with, besides the best: more would make pages of megabytes.
   private static let basesMax = 12
 
@@ -50,33 +49,38 @@ struct TableMarkup {
     answers.standing(load, figure)?.series(label)
   }
 
-  /// An open loop's rate is none to compare, and yet one to show.
-  private func value(_ entry: Entry, _ figure: Figure) -> Double? {
-    if figure.isRate { return entry.entrant.values(.rate).map { median(Array($0.values)) } }
-    return series(entry.contest.load, figure, entry.entrant.label)?.middle
+  /// No standing ranks the maximum, or the rate of an open loop.
+  private func series(_ entry: Entry, _ figure: Figure) -> Series? {
+    if figure.isRate || figure == .maximum && !entry.entrant.fellBehind { return entry.entrant.series(figure) }
+    return series(entry.contest.load, figure, entry.entrant.label)
   }
 
   var rows: [Row] {
     entries.map { entry in
       Row(
         configuration: looks.index(entry.entrant.label), load: entry.load,
-        values: Self.figures.map { value(entry, $0).map(rounded) }, more: details(entry))
+        values: answers.columns.map { series(entry, $0).map { rounded($0.value) } }, more: details(entry))
     }
   }
 
   /// The table as it is before anybody touches it.
   func text(_ view: View) -> String {
-    let heads = ["Configuration", "Load"] + Self.figures.map(\.heading) + ["Ratio", "Range", "Verdict"]
-    let head = heads.enumerated().map { i, name in
-      "<th scope=\"col\"\((2...7).contains(i) ? " class=\"n\"" : "")>\(name)</th>"
-    }
+    var head = ["Configuration", "Load"].map { "<th scope=\"col\">\($0)</th>" }
+    head += answers.columns.map { "<th scope=\"col\" class=\"n\">\($0.heading)</th>" }
+    head += ["Ratio", "Range"].map { "<th scope=\"col\" class=\"n versus\">\($0)</th>" }
+    head += ["<th scope=\"col\" class=\"versus\">Verdict</th>"]
     let body = zip(entries, view.rows).enumerated().map { i, row in
       let (entry, ratio) = row
-      let cells = Self.figures.map { "<td class=\"n\">\(value(entry, $0).map($0.text) ?? "–")</td>" }
+      let cells = answers.columns.map { figure in
+        let text = series(entry, figure).map {
+          figure.text($0.value) + (figure == .maximum ? "" : $0.medianMarkup(figure))
+        }
+        return "<td class=\"n\">\(text ?? "–")</td>"
+      }
       return """
-        <tr class="r\(looks.index(entry.entrant.label))" data-row="\(i)"><th scope="row">\(looks.name(entry.entrant.label))</th>
-        <td>\(answers.names[entry.contest.load].markup)</td>\(cells.joined())<td class="n">\(ratio.text)</td><td class="n">\(ratio.range)</td>
-        <td>\(ratio.verdict)</td></tr>
+        <tr class="r\(looks.index(entry.entrant.label))" data-row="\(i)"><th scope="row">\(looks.name(entry.entrant.label))\(entry.entrant.notesMarkup)</th>
+        <td>\(answers.names[entry.contest.load].markup)</td>\(cells.joined())<td class="n versus">\(ratio.text)</td><td class="n versus">\(ratio.range)</td>
+        <td class="versus">\(ratio.verdict)</td></tr>
         """
     }
     return
@@ -85,7 +89,7 @@ struct TableMarkup {
 
   /// Everything beside the best of its load, and beside each configuration.
   var views: [View] {
-    let figures = Figure.allCases.filter { figure in answers.standings.contains { $0.figure == figure } }
+    let figures = answers.figures.filter { figure in answers.standings.contains { $0.figure == figure } }
     let bases = looks.order.count < 2 ? [] : looks.order.prefix(Self.basesMax)
     return figures.flatMap { figure in ([nil] + bases.map { $0 }).map { view($0, figure) } }
   }
@@ -105,7 +109,7 @@ struct TableMarkup {
       guard let (difference, own, other) = differences[i] else {
         return Ratio(verdict: entries[i].entrant.fellBehind ? "fell behind" : "")
       }
-      let ratio = own.middle / other.middle
+      let ratio = own.value / other.value
       let label = base ?? answers.standing(entries[i].contest.load, figure)?.places.first?.label
       if entries[i].entrant.label == label {
         return Ratio(ratio: 1, text: "1×", verdict: base == nil ? "best" : "baseline")
@@ -113,17 +117,18 @@ struct TableMarkup {
       return Ratio(
         ratio: rounded(ratio), text: times(ratio),
         range: own.values.count < 2 ? "" : span(own.ratios(to: other, difference)),
-        verdict: figure.word(ratio, difference.map { Verdict($0, corrected: corrected[i]) }))
+        verdict: entries[i].entrant.isFloor
+          ? "limit" : figure.word(ratio, difference.map { Verdict($0, corrected: corrected[i]) }))
     }
-    return View(base: base ?? "", figure: figure.rawValue, rows: rows)
+    return View(base: base ?? "", figure: figure.key, rows: rows)
   }
 
   private func details(_ entry: Entry) -> String {
-    let lines = entry.entrant.turns.compactMap { entry.entrant.lines[$0] }
-    let figures = Figure.allCases.compactMap { figure -> String? in
-      let values = lines.map { figure.value($0.fields) }
-      if values.allSatisfy({ $0 == nil }) { return nil }
-      return "<dt>\(figure.heading)</dt><dd>\(values.map { $0.map(figure.text) ?? "–" }.joined(separator: ", "))</dd>"
+    let lines = entry.entrant.lines
+    let figures = (answers.figures + [.maximum]).compactMap { figure in
+      entry.entrant.series(figure, allowsGaps: true).map {
+        "<dt>\(figure.heading)</dt><dd>\($0.values.map(figure.text).joined(separator: ", "))</dd>"
+      }
     }
     let commands = Set(lines.map { answers.results.runs[$0.run]?.fields.text("args") ?? "" }).subtracting([""]).sorted()
     let raw = lines.prefix(1).map { Self.withoutHistograms($0.text) }
@@ -144,6 +149,14 @@ struct TableMarkup {
 
 /// Four digits: as many as were measured.
 func rounded(_ value: Double) -> Double { Double(JSONLine.figure(value)) ?? 0 }
+
+extension Answers {
+  /// The figures of the page's tables.
+  var columns: [Figure] {
+    let shown = percentiles.filter { !requested.isEmpty || [.p50, .p99, asked].contains($0) }
+    return [.rate] + shown + [.maximum, .cpu]
+  }
+}
 
 extension Figure {
   fileprivate func word(_ ratio: Double, _ verdict: Verdict?) -> String {

@@ -1,4 +1,4 @@
-// Shows and hides what needletail-bench computed. The two charts are drawn here, for their labels depend on the width.
+// Shows and hides what needletail-bench computed. The charts are drawn here, for their labels depend on the width.
 'use strict'
 const data = JSON.parse(document.getElementById('data').textContent)
 const $ = id => document.getElementById(id)
@@ -7,7 +7,7 @@ const option = (value, text) => `<option value="${escaped(value)}">${escaped(tex
 
 // What the reader chose. The address has it, so that a view can be sent.
 const first = data.answers[data.first]
-const state = { load: data.loads[first.load].name, figure: first.figure, by: first.figure, base: '', shown: '', find: '', sort: '', hide: '' }
+const state = { load: data.loads[first.load].name, figure: first.figure, by: first.figure, base: '', shown: '', over: 'p99', rep: '', find: '', sort: '', hide: '' }
 const start = { ...state }
 let hidden = new Set
 function read() {
@@ -78,7 +78,7 @@ function percentiles() {
   const found = data.charts.percentiles.find(some => some.load === loadIndex()), figure = section.querySelector('figure')
   const lines = found?.lines.filter(line => isShown(line.configuration)) ?? []
   section.querySelector('.sub').textContent = lines.length
-    ? `${data.loads[found.load].name}. Each curve ends where a repetition has fewer than ten slower ones.${found.late.length ? ' Where it follows the dashed line, the client was late, not the server.' : ''}`
+    ? `${data.loads[found.load].name}. All requests of all repetitions; a curve ends where fewer than ten were slower.${found.late.length ? ' Where it follows the dashed line, the client was late, not the server.' : ''}`
     : 'These results have no histogram, or nobody kept up.'
   section.querySelector('.read').textContent = figure.innerHTML = ''
   if (!lines.length) return
@@ -92,6 +92,7 @@ function percentiles() {
   const labels = lines.map(line => ({ y: y(line.values.at(-1)), name: name(line), i: line.configuration }))
   if (late.length > 1) labels.push({ y: y(Math.min(high, late.at(-1)[0])), name: 'client’s delay', i: -1 })
   const marks = [[.30103, '50 %'], [1, '90 %'], [2, '99 %'], [3, '99.9 %'], [4, '99.99 %'], [5, '99.999 %']].filter(([k]) => k <= end + .01)
+    .reduce((kept, next) => kept.length && x(next[0]) - x(kept.at(-1)[0]) < 8.5 * next[1].length ? kept : [...kept, next], [])
   figure.innerHTML = svg(f, `Latency by percentile, ${data.loads[found.load].name}`, axes(f, bottom, y, ticks(low, high), x, marks, 'are at least as fast')
     + `<path class="late" d="${path(late.map(([value, i]) => [x(i * step), y(Math.min(high, value))]))}"/>`
     + lines.map(line => `<path class="line ${colour(line.configuration)}" d="${path(points(line.values))}"/>` + mark(line.configuration, ...points(line.values)[6] ?? points(line.values).at(-1))).join('')
@@ -120,10 +121,10 @@ function loads() {
   if (!section) return
   const all = data.charts.points, kind = (all.find(point => point.load === loadIndex()) ?? all[0]).kind
   const points = all.filter(point => point.kind === kind && isShown(point.configuration))
-  const figure = section.querySelector('figure'), wanted = state.figure.startsWith('p') ? state.figure : 'p50'
-  const by = points.some(point => point.latencies[wanted]) ? wanted : 'p50'
+  const figure = section.querySelector('figure'), measured = points.flatMap(point => Object.keys(point.latencies)).sort()
+  const by = measured.includes(state.figure) ? state.figure : measured[0] ?? 'p50'
   const known = points.filter(point => !point.fellBehind && point.latencies[by])
-  const what = { p50: 'Median latency', p90: 'The 90th percentile', p99: 'The 99th percentile', p999: 'The 99.9th percentile' }[by]
+  const what = by === 'p50' ? 'Median latency' : `The ${by.replace(/^p999/, 'p99.9')} latency`
   section.querySelector('.sub').textContent = `${what} as the load grows; bars are ranges. An open mark: the server fell behind, and a latency would only say how long the run was.`
   figure.innerHTML = ''
   if (!known.length) return
@@ -155,6 +156,52 @@ function loads() {
     + yours + lines.join('') + beside + names(labels.filter(label => !label.isBeside), f, bottom))
 }
 
+// An interval is [start, requests, errors, p50, p99, max]. Errors have a lane for each configuration below the lines.
+function timeline() {
+  const section = $('timeline')
+  if (!section) return
+  const all = data.charts.timelines, load = (all.find(line => line.load === loadIndex()) ?? all[0]).load
+  const own = all.filter(line => line.load === load && isShown(line.configuration)), figure = section.querySelector('figure')
+  const peak = line => line.intervals.reduce((most, part) => Math.max(most, part[5] ?? 0), 0)
+  const repetitions = [...new Set(own.map(line => line.repetition))], worst = [...own].sort((a, b) => peak(b) - peak(a))[0]?.repetition
+  const repetition = repetitions.includes(+state.rep) ? +state.rep : worst, metrics = ['p50', 'p99', 'max']
+  const metric = metrics.includes(state.over) ? state.over : 'p99', column = 3 + metrics.indexOf(metric)
+  $('over').innerHTML = metrics.map(name => option(name, name)).join('')
+  $('rep').innerHTML = repetitions.map(n => option(n, n === worst ? `${n} (slowest request)` : n)).join('')
+  $('over').value = metric
+  $('rep').value = repetition
+  section.querySelector('.sub').textContent = `${data.loads[load].name}. The ${metric} of each interval, by the time a request was due. A gap has no responses, a cross marks errors.`
+  section.querySelector('.read').textContent = figure.innerHTML = ''
+  const lines = own.filter(line => line.repetition === repetition), name = line => data.configurations[line.configuration]
+  if (!lines.length) return
+  const parts = lines.flatMap(line => line.intervals), failing = lines.filter(line => line.intervals.some(part => part[2]))
+  const values = parts.map(part => part[column]).filter(Boolean).sort((a, b) => a - b), events = eventMarks(lines)
+  const f = frame(figure, lines.map(name)), axis = f.height - 44, bottom = axis - Math.min(90, 14 * failing.length)
+  f.top += 15 * Math.min(3, events.length)
+  const low = (values[0] ?? 1e5) * .7, high = (values.at(-1) ?? 1e6) * 1.4, y = logarithmic(low, high, bottom, f.top)
+  const end = [...parts.map(part => part[0]), ...events.map(event => event.at)].reduce((a, b) => Math.max(a, b), 1e-3)
+  const x = seconds => +(f.left + seconds / end * (f.right - f.left)).toFixed(1), room = end * 60 / (f.right - f.left)
+  const stride = [1, 2, 5, 10].map(n => n * 10 ** Math.floor(Math.log10(room))).find(n => n >= room)
+  const seconds = Array.from({ length: Math.floor(end / stride) + 1 }, (_, i) => [i * stride, digits(i * stride)])
+  const trace = line => line.intervals.map((part, i) => part[column] ? `${line.intervals[i - 1]?.[column] ? 'L' : 'M'}${x(part[0])} ${y(part[column]).toFixed(1)}h0` : '').join('')
+  const crosses = (line, lane) => line.intervals.filter(part => part[2]).map(part => `M${x(part[0]) - 4} ${bottom + (lane + .5) * (axis - bottom) / failing.length - 4}l8 8m0-8l-8 8`).join('')
+  const last = line => line.intervals.findLast(part => part[column])
+  figure.innerHTML = svg(f, section.querySelector('.sub').textContent, axes(f, axis, y, ticks(low, high), x, seconds, 'seconds')
+    + events.map((event, i) => `<path class="late event" d="M${x(event.at)} ${f.top - 15 * (i % 3) - 2}V${axis}"/><text x="${x(event.at)}" y="${f.top - 15 * (i % 3) - 6}" text-anchor="middle">${escaped(shortened(event.name, 16))}</text>`).join('')
+    + lines.filter(last).map(line => `<path class="line trace ${colour(line.configuration)}" d="${trace(line)}"/>` + mark(line.configuration, x(last(line)[0]), y(last(line)[column]))).join('')
+    + failing.map((line, lane) => `<path class="failed ${colour(line.configuration)}" d="${crosses(line, lane)}"/>`).join('')
+    + (failing.length ? `<text x="${f.left - 8}" y="${(bottom + axis) / 2 + 6}" text-anchor="end">errors</text>` : '')
+    + names(lines.map(line => ({ y: last(line) ? y(last(line)[column]) : bottom, name: name(line), i: line.configuration })), f, bottom))
+  const total = line => line.intervals.reduce((sum, part) => sum + part[2], 0)
+  section.querySelector('.read').innerHTML = lines.map(line =>
+    `<span class="${colour(line.configuration)}">${escaped(shortened(name(line), 22))}: max ${peak(line) ? duration(peak(line)) : '–'}${total(line) ? `, errors ${digits(total(line))}` : ''}</span>`).join('')
+}
+// Each configuration records an event at a slightly different time. One mark stands for all within a quarter of a second.
+function eventMarks(lines) {
+  const events = lines.flatMap(line => line.events).sort((a, b) => a.at - b.at)
+  return events.filter((event, i) => !events.slice(0, i).some(other => other.name === event.name && event.at - other.at < .25))
+}
+
 function answer() {
   const load = loadIndex(), own = data.answers.filter(some => some.load === load)
   const chosen = own.find(some => some.figure === state.figure) ?? own[0]
@@ -175,19 +222,20 @@ function matrix() {
 
 // The table's rows are there already: they get other ratios, another order, and some go.
 const body = $('all').tBodies[0], rows = [...body.rows], heads = [...$('all').tHead.rows[0].cells], opened = new Set
+const ratioColumn = 2 + data.rows[0].values.length
 const texts = rows.map(row => row.textContent.toLowerCase().replace(/[\s,]+/g, ' '))
 function table() {
   const view = data.views.find(some => some.figure === state.by && some.base === state.base) ?? data.views[0]
   $('by').value = view.figure
   $('base').value = view.base
-  view.rows.forEach((ratio, i) => ['text', 'range', 'verdict'].forEach((key, j) => { rows[i].cells[6 + j].textContent = ratio[key] }))
+  view.rows.forEach((ratio, i) => ['text', 'range', 'verdict'].forEach((key, j) => { rows[i].cells[ratioColumn + j].textContent = ratio[key] }))
   const [column, way] = state.sort.split(' '), place = +column
   const value = i => [data.rows[i].configuration, data.rows[i].load, ...data.rows[i].values, view.rows[i].ratio][place] ?? Infinity
   const words = state.find.toLowerCase().replace(/,/g, ' ').split(/\s+/).filter(Boolean)
   const order = rows.map((_, i) => i).filter(i => words.every(word => texts[i].includes(word)))
   if (state.sort) order.sort((a, b) => value(a) === value(b) ? a - b : (value(a) - value(b)) * (way === 'down' ? -1 : 1))
   body.replaceChildren(...order.flatMap(i => opened.has(i) ? [rows[i], details(i)] : [rows[i]]))
-  heads.slice(0, 7).forEach((head, i) => {
+  heads.slice(0, ratioColumn + 1).forEach((head, i) => {
     if (state.sort && i === place) head.ariaSort = way === 'down' ? 'descending' : 'ascending'
     else head.removeAttribute('aria-sort')
   })
@@ -196,11 +244,11 @@ function table() {
 function details(i) {
   const row = document.createElement('tr')
   row.className = `more r${data.rows[i].configuration}`
-  row.innerHTML = `<td colspan="10"><div>${data.rows[i].more}</div></td>`
+  row.innerHTML = `<td colspan="${ratioColumn + 4}"><div>${data.rows[i].more}</div></td>`
   return row
 }
 function prepareTable() {
-  heads.slice(0, 7).forEach((head, i) => {
+  heads.slice(0, ratioColumn + 1).forEach((head, i) => {
     head.innerHTML = `<button>${head.innerHTML}</button>`
     head.firstChild.onclick = () => { state.sort = state.sort === `${i} up` ? `${i} down` : `${i} up`; keep(); table() }
   })
@@ -221,7 +269,7 @@ function draw() {
   $('hidden').textContent = [...hidden].map(i => `.r${i}{display:none!important}`).join('')
   for (const box of $('show').querySelectorAll('input')) box.checked = isShown(+box.value)
   $('find').value = state.find
-  answer(); percentiles(); loads(); matrix(); table()
+  answer(); percentiles(); loads(); timeline(); matrix(); table()
 }
 function menus() {
   const groups = [...new Set(data.loads.map(load => load.group))]
@@ -229,7 +277,7 @@ function menus() {
   const options = group => data.loads.map((load, i) => load.group === group && asked.has(i) ? option(load.name, load.name) : '').join('')
   $('load').innerHTML = groups.length < 2 ? options(groups[0]) : groups.map(group => `<optgroup label="${escaped(group)}">${options(group)}</optgroup>`).join('')
   if ($('shown')) $('shown').innerHTML = data.matrix.map(view => option(view.name, view.name)).join('')
-  for (const key of ['load', 'figure', 'by', 'base', 'shown']) if ($(key)) $(key).onchange = () => { state[key] = $(key).value; keep(); draw() }
+  for (const key of ['load', 'figure', 'by', 'base', 'shown', 'over', 'rep']) if ($(key)) $(key).onchange = () => { state[key] = $(key).value; keep(); draw() }
   $('show').onchange = event => {
     const i = +event.target.value
     if (event.target.checked) hidden.delete(i)
@@ -242,4 +290,4 @@ document.documentElement.classList.remove('plain')
 read(); menus(); prepareTable(); draw()
 addEventListener('hashchange', () => { read(); draw() })
 let width = innerWidth
-addEventListener('resize', () => { if (innerWidth !== width) { width = innerWidth; percentiles(); loads() } })
+addEventListener('resize', () => { if (innerWidth !== width) { width = innerWidth; percentiles(); loads(); timeline() } })
