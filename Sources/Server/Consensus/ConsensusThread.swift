@@ -421,6 +421,8 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
     noteDurable(now)
     let before = replica.submittedGroup
     try work()
+    // Before any read is granted: its response header carries the term.
+    status.term.store(replica.standing.term, ordering: .relaxed)
     if replica.submittedGroup > before { submissions.append((replica.submittedGroup, now)) }
     let output = replica.output
     replica.output = ReplicaOutput()
@@ -438,7 +440,6 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
     }
     for peer in lost { replica.reportUnreachable(peer) }
     grant(status.applied.load(ordering: .acquiring))
-    status.term.store(replica.standing.term, ordering: .relaxed)
   }
 
   private func noteDurable(_ now: UInt64) {
