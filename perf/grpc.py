@@ -163,7 +163,7 @@ def gets_and_puts(options, programs, out):
     command = [options.bench, "server", "--servers", ",".join(["needletail-grpc"] + names), "--needletail", options.server]
     command += [word for name, program in zip(("etcd", "etcd2"), programs) if program for word in (f"--{name}", program)]
     command += ["--loads", "1x1,8x1,64x16", "--reps", str(options.reps), "--seconds", "0.5" if options.quick else "3"]
-    command += ["--n", str(min(options.keys, 100_000)), "--out", out]
+    command += ["--n", str(min(options.keys, 100_000)), "--reads", "serializable", "--out", out]
     print("gets and puts: needletail-bench", *command[1:], file=sys.stderr, flush=True)
     done = subprocess.run(command, stderr=subprocess.PIPE, text=True, timeout=3600)
     if done.returncode:

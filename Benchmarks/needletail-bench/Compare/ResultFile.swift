@@ -17,8 +17,8 @@ struct ResultFilter {
   let value: String
 
   func matches(_ fields: [String: Any]) -> Bool {
-    let flag = ["true": true, "yes": true, "false": false, "no": false][value.lowercased()]
-    let amount = Double(value) ?? (try? number(value)).map { Double($0) }
+    let flag = parseBoolean(value)
+    let amount = Double(value) ?? parseBytes(value).map { Double($0) }
     return fields.text(key) == value || flag != nil && flag == fields.flag(key)
       || amount != nil && amount == fields.number(key)
   }

@@ -78,28 +78,12 @@ struct EngineCommand: ParsableCommand {
     let isDefault = self.engines == nil && with.isEmpty
     let engines = try isDefault ? parsedEngines().withoutMissingEngines() : parsedEngines()
     try engines.requireLibraries()
-    let folder = try stores == nil ? TemporaryFolder(in: dir) : nil
-    defer { folder?.remove() }
-    let path = folder?.path ?? stores ?? "."
-    let output = try Output(path: out)
-    try output.result(Machine.describe(suite: "engine", directory: path))
-    Record.shape = shape
-    let names = testNames
-    let counts = try parsedThreads()
-    let reads = ReadTest.allCases.filter { names.contains($0.rawValue) }.flatMap { test in
-      counts.flatMap { threads in
-        (writer ? [false, true] : [false]).map { EngineRead(test: test, threads: threads, besideWriter: $0) }
-      }
+    var matrix = Matrix(name: "engine", subject: .engines(engines), tests: testNames, repetitions: reps)
+    matrix.records = Matrix.Records(counts: [n], shape: shape)
+    matrix.loads = try parsedThreads().flatMap { threads in
+      (writer ? [false, true] : [false]).map { Matrix.Load(threads: [threads], besideWriter: $0) }
     }
-    let writes = WriteTest.allCases.filter { names.contains($0.rawValue) }
-    let pace = Pace(expected: Double(reps) * EngineSuite.seconds(reads, writes, engines.count, n: n))
-    var suite = EngineSuite(
-      n: n, reads: reads, writes: writes, engines: engines, repetitions: reps, directory: path, output: output,
-      pace: pace)
-    suite.keeps = stores != nil
-    suite.thin = thin
-    try suite.run()
-    suite.printTable()
-    try output.finish(table: csv)
+    try EngineMatrix(matrix: matrix, engines: engines, stores: stores, thin: thin)
+      .run(MatrixRun(options: RunOptions(out: out, csv: csv, dir: dir)))
   }
 }

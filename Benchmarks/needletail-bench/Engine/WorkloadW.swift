@@ -90,7 +90,7 @@ struct Zipf {
 
 /// The bytes of keys and values. All of it is chosen while no store is open and no other thread runs, hence unsafe.
 enum Record {
-  nonisolated(unsafe) static var shape = RecordShape.pods { didSet { layOut(Dataset(shape: shape), table: nil) } }
+  nonisolated(unsafe) private(set) static var shape = RecordShape.pods
   /// With a table, those of its longest key and value.
   nonisolated(unsafe) private(set) static var keyLength = 24
   nonisolated(unsafe) private(set) static var valueLength = 256

@@ -31,20 +31,11 @@ struct MVCCCommand: ParsableCommand {
   }
 
   func run() throws {
-    let folder = try TemporaryFolder(in: dir)
-    defer { folder.remove() }
-    let output = try Output(path: out)
-    try output.result(Machine.describe(suite: "mvcc", directory: folder.path))
-    let pinning = noPin ? nil : Pinning()
-    try pinning?.pinClient()
-    let suite = MVCCSuite(
-      records: n, seconds: seconds, folder: folder.path, program: needletail, processors: pinning?.servers,
-      output: output)
-    try suite.load()
-    defer { suite.stop() }
-    for repetition in 1...reps {
-      for test in try parsedTests() { try suite.run(test, repetition) }
-    }
-    try output.finish()
+    var matrix = Matrix(
+      name: "mvcc", subject: .servers([Setup(.needletail)]), tests: try parsedTests().map(\.rawValue),
+      repetitions: reps,
+      seconds: seconds)
+    matrix.records.counts = [n]
+    try matrix.runScenarios(RunOptions(out: out, dir: dir, needletail: needletail, noPin: noPin))
   }
 }

@@ -20,35 +20,37 @@ enum MVCCTest: String, CaseIterable {
 }
 
 final class MVCCSuite {
-  private let records: UInt64
+  let setup: Setup<ServerName>
+  private let records = Record.count
   private let seconds: Double
   private let folder: String
-  private let program: String?
+  private let program: String
   private let processors: String?
   private let output: Output
   private var server: ServerProcess?
 
-  init(records: UInt64, seconds: Double, folder: String, program: String?, processors: String?, output: Output) {
-    self.records = records
-    self.seconds = seconds
-    self.folder = folder
-    self.program = program
-    self.processors = processors
-    self.output = output
+  /// `Record` must be set to the dataset.
+  init(_ contestant: Contestant, seconds: Double, folder: String, processors: String?, output: Output) {
+    (setup, program) = (contestant.setup, contestant.program)
+    (self.seconds, self.folder, self.processors, self.output) = (seconds, folder, processors, output)
   }
 
-  private func running() throws -> ServerProcess {
+  /// Starts the server if it is not running.
+  func running() throws -> ServerProcess {
     if let server { return server }
-    let started = try ServerProcess(
-      .needletail, program: program, folder: folder + "/needletail", processors: processors)
+    let started = try ServerProcess(setup, program: program, folder: folder, processors: processors)
     server = started
     return started
+  }
+
+  private func progress(_ test: MVCCTest, _ repetition: Int, _ figures: String) {
+    output.progress("\(repetition) " + padded(test.rawValue, -15) + padded(setup.label + " ", -16) + figures)
   }
 
   func stop() { server?.stop() }
 
   func load() throws {
-    output.progress("\(readable(Double(records))) records to load")
+    output.progress("\(setup.label): \(readable(Double(records))) records to load")
     let result = try drive(.put, .everyRecord, connections: 16, depth: 64, seed: 0)
     output.progress("loaded, \(readable(Double(result.requests) * 1e9 / Double(result.nanoseconds))) puts/s")
   }
@@ -153,8 +155,9 @@ final class MVCCSuite {
     line.add("p99_us", figure: median(busy))
     line.add("p99_ratio", figure: median(busy) / median(quiet))
     try output.result(line)
-    output.progress(
-      "\(repetition) compact        removed in \(JSONLine.figure(took)) s; p99 of gets "
+    progress(
+      .compact, repetition,
+      "removed in \(JSONLine.figure(took)) s; p99 of gets "
         + "\(duration(UInt64(median(quiet) * 1e3))) without, \(duration(UInt64(median(busy) * 1e3))) beside it")
   }
 
@@ -170,7 +173,7 @@ final class MVCCSuite {
     var line = begin(test, repetition)
     line.add("first_answer_ms", figure: took)
     try output.result(line)
-    output.progress("\(repetition) " + padded(test.rawValue, -15) + "first answer after \(JSONLine.figure(took)) ms")
+    progress(test, repetition, "first answer after \(JSONLine.figure(took)) ms")
   }
 
   private func memory(_ repetition: Int) throws {
@@ -187,7 +190,7 @@ final class MVCCSuite {
     line.add("rss_anonymous_bytes", own)
     line.add("rss_bytes", all)
     try output.result(line)
-    output.progress("\(repetition) memory         \(own >> 20) MiB of its own, \(all >> 20) MiB with the mapped file")
+    progress(.memory, repetition, "\(own >> 20) MiB of its own, \(all >> 20) MiB with the mapped file")
   }
 
   // MARK: Measuring
@@ -220,11 +223,7 @@ final class MVCCSuite {
 
   /// `rate` is nil for tests that measure no throughput; their `ops_per_s` is null.
   private func begin(_ test: MVCCTest, _ repetition: Int, rate: Double? = nil) -> JSONLine {
-    var line = JSONLine()
-    line.add("suite", "mvcc")
-    line.add("server", ServerName.needletail.rawValue)
-    line.add("label", ServerName.needletail.rawValue)
-    line.add("face", ServerName.needletail.face)
+    var line = JSONLine(suite: "mvcc", setup)
     line.add("test", test.rawValue)
     line.add("n", Int(records))
     line.add("value_bytes", Record.valueLength)
@@ -245,8 +244,9 @@ final class MVCCSuite {
     line.add(timed.latencies, microseconds: true)
     more(&line)
     try output.result(line)
-    output.progress(
-      "\(repetition) " + padded(test.rawValue, -15) + padded(readable(rate), 8) + " requests/s   "
+    progress(
+      test, repetition,
+      padded(readable(rate), 8) + " requests/s   "
         + timed.latencies.summary)
   }
 

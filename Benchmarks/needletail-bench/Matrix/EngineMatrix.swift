@@ -4,6 +4,10 @@ import Foundation
 struct EngineMatrix {
   let matrix: Matrix
   let engines: [Setup<EngineName>]
+  /// A directory in which the loaded stores stay.
+  var stores: String?
+  /// One in so many operations of a reading test is done.
+  var thin = 1
 
   private var dataset: Dataset { matrix.datasets[0] }
 
@@ -35,18 +39,20 @@ struct EngineMatrix {
 
   func run(_ run: MatrixRun) throws {
     let former = try run.former()
-    let folder = try TemporaryFolder(in: run.options.dir)
-    defer { folder.remove() }
+    let folder = try stores == nil ? TemporaryFolder(in: run.options.dir) : nil
+    defer { folder?.remove() }
+    let path = folder?.path ?? stores ?? "."
     let output = try run.output(after: former)
-    if former == nil { try output.result(run.head(matrix, suite: "engine", directory: folder.path)) }
+    if former == nil { try output.result(run.head(matrix, suite: "engine", directory: path)) }
     Record.use(dataset)
     var suite = EngineSuite(
       n: dataset.count, reads: reads, writes: writes, engines: engines, repetitions: matrix.repetitions,
-      directory: folder.path, output: output, pace: Pace(expected: seconds, budget: matrix.budget))
-    suite.repeatsDisturbed = true
-    suite.done = former?.done ?? []
+      directory: path, output: output, pace: Pace(expected: seconds, budget: matrix.budget))
+    (suite.repeatsDisturbed, suite.done) = (run.isMatrix, former?.done ?? [])
+    (suite.keeps, suite.thin) = (stores != nil, thin)
     try suite.run()
+    if !run.isMatrix { suite.printTable() }
     try output.finish(table: run.options.csv)
-    try run.answer(output, folder: folder.path)
+    try run.answer(output, folder: path)
   }
 }

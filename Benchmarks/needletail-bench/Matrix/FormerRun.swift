@@ -62,7 +62,7 @@ extension Place {
   fileprivate init?(_ line: [String: Any]) {
     guard let label = line["label"] as? String, let test = line["test"] as? String, let repetition = line["rep"] as? Int
     else { return nil }
-    let shape = [line["connections"], line["depth"], line["threads"]].compactMap { $0 as? Int }
+    let shape = ["connections", "depth", "threads", "window", "watchers"].compactMap { line[$0] as? Int }
     self.init(
       label: label, test: test, shape: shape, rate: line["target_per_s"] as? Double ?? 0,
       variant: line["variant"] as? String ?? "", repetition: repetition)

@@ -9,13 +9,65 @@ extension Matrix {
     guard !servers.isEmpty else {
       return try require(datasets.count == 1, "engines take one value each of n, key-size and value-size")
     }
+    if hasScenarios { return try checkScenarios() }
     try checkRecords()
     for workload in workloads { try check(workload) }
     for load in loads { try check(load) }
   }
 
+  /// The floor is a reference beside the other servers, so it does not keep them from being measured.
+  mutating func leaveOutFloorIfUnsuited() {
+    let others = servers.filter { $0.base != .floor }
+    let isPlain = loads.allSatisfy { $0.events.isEmpty && !$0.isCold.contains(true) && !$0.besideWriter }
+    let isSuited = isPlain && records.source == .generated && workloads.allSatisfy { $0.test == .get }
+    guard !isSuited, !others.isEmpty, others.count < servers.count else { return }
+    subject = .servers(others)
+    warnings.append("floor is left out: it runs only get, on generated records, without events, writer or cold cache")
+  }
+
+  mutating func warnAboutPartialEffects(of flags: Settings) {
+    for load in loads where !servers.isEmpty {
+      guard let most = load.clientThreads.max(), let fewest = load.connections.min(), most > fewest else { continue }
+      let place =
+        load.line.flatMap { flags.has("client-threads") ? nil : "line \($0): 'client-threads'" } ?? "--client-threads"
+      warnings.append(
+        "\(place) is reduced to \(fewest) with \(counted("\(fewest)", "connection")): each thread needs one")
+    }
+    for setup in servers where setup.server.isTarget || setup.base == .floor {
+      for name in ["tls", "auth", "members", "endpoint", "memory"] where flags.has(name) && servers.count > 1 {
+        warnings.append("--\(name) has no effect for '\(setup.label)'")
+      }
+    }
+  }
+
   private func require(_ condition: Bool, _ problem: @autoclosure () -> String) throws {
     if !condition { throw BenchError(problem()) }
+  }
+
+  private func checkScenarios() throws {
+    let these = "watch and the mvcc tests"
+    try require(
+      tests.allSatisfy(ScenarioMatrix.testNames.contains) && workloadFile == nil,
+      "\(these) cannot be mixed with other tests: put them in a matrix of their own")
+    for setup in servers {
+      let options = setup.server
+      let isPlain = options.members == 1 && !options.tls && !options.auth && options.reads == .linearizable
+      try require(
+        setup.base == .needletail && !options.isTarget && isPlain,
+        "'\(setup.label)': \(these) need 'server: needletail' without members, tls, auth and reads")
+    }
+    try require(
+      loads.allSatisfy {
+        !$0.isOpen && $0.clientThreads == [1] && $0.isCold == [false] && $0.interval == nil && $0.events.isEmpty
+      },
+      "\(these) take no rates, client-threads, cache, interval or events")
+    try require(
+      datasets.count == 1 && records.source == .generated && records.shape ?? .pods == .pods && distributions == nil,
+      "\(these) take one value each of n, key-size and value-size, and no shape, data-file or distribution")
+    try require(datasets[0].count >= 100 || tests == ["watch"], "the mvcc tests need an 'n' of 100 or more")
+    try require(
+      datasets[0].valueSize ?? 16 >= 16 || !tests.contains("watch"), "watch needs a 'value-size' of 16 or more")
+    try checkRecords()
   }
 
   private func checkRecords() throws {

@@ -36,7 +36,9 @@ extension Matrix {
 
   mutating func readWorkloads(_ settings: Settings) throws {
     let known =
-      servers.isEmpty ? WriteTest.allCases.map(\.rawValue) + ReadTest.allCases.map(\.rawValue) : ServerWorkload.names
+      servers.isEmpty
+      ? WriteTest.allCases.map(\.rawValue) + ReadTest.allCases.map(\.rawValue)
+      : ServerWorkload.names + ScenarioMatrix.testNames
     let field = settings.has("tests") ? "tests" : "test"
     if let named = try settings.values(field, "a list of tests", { $0 }) {
       if let test = named.first(where: { !known.contains($0) }) {
@@ -49,9 +51,13 @@ extension Matrix {
     if let path = try settings.path("workload-file") {
       workloadFile = try YCSBFile(path: path)
       warnings += workloadFile?.warnings ?? []
+      if let line = workloadFile?.operationsLine {
+        warnings.append("\(path), line \(line): operationcount has no effect: a server is measured for 'seconds'")
+      }
       if !settings.has(field) { tests = [] }
     }
-    if tests.isEmpty, workloadFile == nil { tests = records.source == .existing ? ["get"] : ["get", "put"] }
+    let onlyReads = records.source == .existing || servers.contains { $0.base == .floor }
+    if tests.isEmpty, workloadFile == nil { tests = onlyReads ? ["get"] : ["get", "put"] }
     if tests.contains("range") { limits = try settings.counts("limit", 1...1_000_000) ?? limits }
     if !tests.contains("multiget") { distributions = try settings.choices("distribution") ?? distributions }
     guard let seconds = try Self.seconds(settings) else { return }
@@ -71,13 +77,14 @@ extension Matrix.Load {
 }
 
 extension Setup<ServerName> {
-  static let settingNames = [
-    "target", "protocol", "cacert", "cert", "key", "user", "insecure-skip-tls-verify", "max-write-bytes", "tls", "auth",
-    "members", "endpoint", "reads", "memory",
-  ]
+  static let accessNames = ["cacert", "cert", "key", "user", "insecure-skip-tls-verify", "max-write-bytes"]
+  static let axisNames = ["tls", "auth", "members", "endpoint", "reads", "memory"]
 
   /// A server that is already running. Without a name it is called by its address.
   init(target settings: Settings, named name: String? = nil) throws {
+    if case .scalar(let text?) = settings["target"]?.node, text.contains("@") {
+      throw settings.error("target", "takes no credentials in the address: use 'user'")
+    }
     let urls =
       try settings.values("target", "HOST:PORT, separated by commas") { text in
         list(text).allSatisfy { Address($0) != nil } && !list(text).isEmpty ? list(text) : nil
@@ -141,6 +148,11 @@ extension Setup<ServerName> {
     }
     if server.members == 1, server.endpoint == .follower {
       throw settings.error("endpoint", "follower needs more than 1 member")
+    }
+    if words.contains(where: { ["--client-cert-auth", "--client-cert-auth=true"].contains($0) }), server.tls,
+      server.cert == nil
+    {
+      throw settings.error("cert", "and key are missing: '\(label)' requires a client certificate")
     }
     if (server.cert == nil) != (server.key == nil) { throw settings.error("cert", "and key must be given together") }
   }

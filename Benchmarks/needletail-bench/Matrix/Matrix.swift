@@ -57,6 +57,11 @@ struct Matrix {
     var isCold = [false]
     var interval: Double?
     var events: [ServerEvent] = []
+    /// Of the test `watch`, whose window is `depth`.
+    var watchers = [1, 1_000, 10_000]
+    var layouts = WatchLayout.allCases
+    /// In the matrix file.
+    var line: Int?
   }
 
   /// Empty for a matrix of engines.
@@ -105,10 +110,15 @@ struct Matrix {
     for i in loads.indices { loads[i].repetitions = loads[i].repetitions.map { min($0, most) } }
   }
 
-  /// Leaves out all configurations but these.
-  mutating func keep(only labels: [String]) throws {
-    for label in labels where !self.labels.contains(label) {
-      throw BenchError("there is no configuration '\(label)' in \(name): " + self.labels.joined(separator: ", "))
+  /// Leaves out all configurations but these. The name of a configuration with axes stands for all its variants.
+  mutating func keep(only names: [String]) throws {
+    let all = self.labels
+    let labels = try names.flatMap { one in
+      let found = all.contains(one) ? [one] : all.filter { $0.hasPrefix(one + " ") }
+      if found.isEmpty {
+        throw BenchError("there is no configuration '\(one)' in \(name): " + all.joined(separator: ", "))
+      }
+      return found
     }
     switch subject {
     case .servers(let setups): subject = .servers(setups.filter { labels.contains($0.label) })

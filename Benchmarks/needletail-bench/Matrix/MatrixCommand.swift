@@ -47,7 +47,8 @@ struct MatrixCommand: ParsableCommand {
     }
     let asked: Matrix
     let directory = URL(fileURLWithPath: matrix ?? "").deletingLastPathComponent().path
-    do { asked = try adjusted(Matrix(yaml: text, name: name, directory: directory)) } catch {
+    let settings = flags.settings
+    do { asked = try adjusted(Matrix(yaml: text, name: name, directory: directory, flags: settings), settings) } catch {
       throw BenchError("\(matrix ?? name): \(error)")
     }
     for warning in asked.warnings { say("warning: \(matrix ?? name): \(warning)") }
@@ -70,20 +71,26 @@ struct MatrixCommand: ParsableCommand {
     return (URL(fileURLWithPath: asked).deletingPathExtension().lastPathComponent, Array(bytes))
   }
 
-  private func adjusted(_ matrix: Matrix) throws -> Matrix {
+  private func adjusted(_ matrix: Matrix, _ settings: Settings) throws -> Matrix {
     var matrix = matrix
     if let only { try matrix.keep(only: parsed(only, "configuration") { $0 }) }
     if let count = reps ?? (quick ? 3 : nil) { matrix.limit(repetitions: count) }
     if let budget { matrix.budget = parseSeconds(budget) }
-    try matrix.apply(flags)
+    try matrix.apply(flags: settings)
     return matrix
   }
 
   private func run(_ matrix: Matrix, _ setups: [Setup<ServerName>]) throws {
     var servers = try ServerMatrix(matrix, setups, options.programs)
     let others = servers.contestants
-    if try isOnlyPlanned(matrix, { ServerMatrix($0, others).plan }) { return }
+    let plan = { (matrix: Matrix) in
+      matrix.hasScenarios ? ScenarioMatrix(matrix: matrix, contestants: others).plan : ServerMatrix(matrix, others).plan
+    }
+    if try isOnlyPlanned(matrix, plan) { return }
     let settings = others.map { "\($0.setup.label) \($0.setup.summary) \(Machine.sha256($0.program) ?? "")" }
+    if matrix.hasScenarios {
+      return try ScenarioMatrix(matrix: matrix, contestants: others).run(goingOn(matrix, settings))
+    }
     try servers.run(goingOn(matrix, settings))
   }
 

@@ -3,8 +3,8 @@ import Foundation
 import NeedletailYAML
 
 extension Matrix {
-  /// `name` where the file has none. `directory`: where the file is.
-  init(yaml text: [UInt8], name: String, directory: String? = nil) throws {
+  /// `name` where the file has none. `directory`: where the file is. `flags` override each configuration's settings.
+  init(yaml text: [UInt8], name: String, directory: String? = nil, flags: Settings = Settings(flags: [:])) throws {
     let node: YAMLNode?
     var warnings: [String] = []
     do {
@@ -17,7 +17,7 @@ extension Matrix {
         "name", "question", "ask", "records", "configurations", "test", "tests", "limit", "distribution",
         "workload-file", "loads", "repetitions", "seconds", "budget",
       ], directory: directory)
-    self.init(name: try top.value("name", "a word") { $0 } ?? name, subject: try Self.subject(top, &warnings))
+    self.init(name: try top.value("name", "a word") { $0 } ?? name, subject: try Self.subject(top, flags, &warnings))
     self.warnings = warnings
     question = try top.value("question", "a sentence") { $0 } ?? ""
     if let ask = top["ask"] { try readAsk(top.nested(ask.node, line: ask.line, "'ask'", ["rate", "latency"])) }
@@ -44,7 +44,7 @@ extension Matrix {
 
   // MARK: Configurations
 
-  private static func subject(_ top: Settings, _ warnings: inout [String]) throws -> Subject {
+  private static func subject(_ top: Settings, _ flags: Settings, _ warnings: inout [String]) throws -> Subject {
     guard case .mapping(let configurations) = try top.required("configurations").node, !configurations.isEmpty else {
       throw top.error(
         "configurations",
@@ -53,8 +53,13 @@ extension Matrix {
     var servers: [Setup<ServerName>] = []
     var engines: [Setup<EngineName>] = []
     for (index, one) in configurations.enumerated() {
-      let names = ["server", "engine", "flags", "options", "program", "under"] + Setup<ServerName>.settingNames
+      let names =
+        ["server", "engine", "flags", "options", "program", "under", "target", "protocol"]
+        + Setup<ServerName>.accessNames + Setup<ServerName>.axisNames
       let settings = try top.nested(one.node, line: one.line, "a configuration", names)
+      // The credentials for a --target are not sent to the file's targets.
+      let overridden = Setup<ServerName>.axisNames + (flags.has("target") ? [] : Setup<ServerName>.accessNames)
+      settings.override(overridden, with: flags)
       if configurations[..<index].contains(where: { $0.name == one.name }) {
         throw BenchError("line \(one.line): two configurations have the name '\(one.name)'")
       }
@@ -94,7 +99,7 @@ extension Matrix {
 
   private mutating func readLoads(_ top: Settings) throws {
     guard let entry = top["loads"] else {
-      if servers.isEmpty { return loads = [Load()] }
+      if servers.isEmpty || hasScenarios { return loads = [Load(connections: [16])] }
       throw BenchError("line 1: a matrix needs 'loads', as '- {loop: closed, connections: [1, 8], depth: 16}'")
     }
     guard case .sequence(let nodes) = entry.node, !nodes.isEmpty else {
@@ -107,15 +112,31 @@ extension Matrix {
     ]
     loads = try nodes.map { node in
       guard case .mapping(let parts) = node else { throw top.error("loads", "is a list of mappings") }
-      let line = parts.first?.line ?? entry.line
-      guard servers.isEmpty else { return try Self.serverLoad(top.nested(node, line: line, "a load", names)) }
+      let line = parts.first?.line ?? entry.line ?? 1
+      if hasScenarios { return try watchLoad(top, node, line: line) }
+      guard servers.isEmpty else {
+        return try Self.serverLoad(top.nested(node, line: line, "a load", names), line: line)
+      }
       let settings = try top.nested(node, line: line, "a load of engines", ["threads", "writer"])
       return Load(
         threads: try settings.counts("threads", 1...64) ?? [1], besideWriter: try settings.boolean("writer") ?? false)
     }
   }
 
-  private static func serverLoad(_ settings: Settings) throws -> Load {
+  private func watchLoad(_ top: Settings, _ node: YAMLNode, line: Int) throws -> Load {
+    guard tests.contains("watch") else {
+      throw top.error("loads", "is not supported for the mvcc tests, which have their own")
+    }
+    let settings = try top.nested(
+      node, line: line, "a load of watch", ["watchers", "layouts", "connections", "window"])
+    var load = Load(connections: try settings.counts("connections", 1...1024) ?? [16])
+    load.depth = try settings.counts("window", 1...1024)
+    load.watchers = try settings.counts("watchers", 0...1 << 20) ?? load.watchers
+    load.layouts = try settings.choices("layouts") ?? load.layouts
+    return load
+  }
+
+  private static func serverLoad(_ settings: Settings, line: Int) throws -> Load {
     var load = Load()
     load.isOpen = try settings.value("loop", "open or closed") { ["open": true, "closed": false][$0] } ?? false
     load.connections = try settings.counts("connections", 1...4096) ?? [16]
@@ -130,6 +151,7 @@ extension Matrix {
     load.repetitions = try settings.value("repetitions", "a number from 1 to 1000") { parseCount($0, 1...1_000) }
     load.seconds = try seconds(settings)
     try load.read(settings)
+    load.line = line
     return load
   }
 }

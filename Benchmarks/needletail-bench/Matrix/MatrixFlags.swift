@@ -64,12 +64,10 @@ struct MatrixFlags: ParsableArguments {
 }
 
 extension Matrix {
-  /// Flags override the matrix. `--target` adds a configuration.
-  mutating func apply(_ flags: MatrixFlags) throws {
-    let settings = flags.settings
-    if case .servers(var setups) = subject {
-      if settings.has("target") { setups.append(try Setup(target: settings)) }
-      subject = .servers(try setups.flatMap { try $0.variants(settings) })
+  /// Flags override the records, tests and loads. `--target` adds a configuration.
+  mutating func apply(flags settings: Settings) throws {
+    if case .servers(let setups) = subject {
+      if settings.has("target") { subject = .servers(setups + (try Setup(target: settings).variants(settings))) }
       for i in loads.indices {
         try loads[i].read(settings)
         if loads[i].isOpen {
@@ -80,6 +78,8 @@ extension Matrix {
     try readRecords(settings)
     try readWorkloads(settings)
     warnings += try settings.finish(servers.isEmpty ? "for engines" : "together with the other settings")
+    leaveOutFloorIfUnsuited()
+    warnAboutPartialEffects(of: settings)
     try checkCombinations()
   }
 }

@@ -23,7 +23,7 @@ struct MatrixPlan {
 
   var text: String {
     let total = loads.reduce(0) { $0 + $1.measurements }
-    var lines = ["\(configurations.count) configurations:"] + configurations.map { "  " + $0 }
+    var lines = [counted("\(configurations.count)", "configuration") + ":"] + configurations.map { "  " + $0 }
     lines += ["records:"] + datasets.map { "  " + $0.summary }
     lines += ["measurements:"] + loads.map { padded("\($0.measurements)", 6) + "  " + $0.text }
     return (lines + ["\(total) measurements, about \(readable(seconds: seconds))"]).joined(separator: "\n")

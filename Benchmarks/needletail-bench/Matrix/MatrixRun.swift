@@ -19,13 +19,21 @@ struct RunOptions: ParsableArguments {
   var programs: ServerPrograms { ServerPrograms(needletail: needletail, etcd: etcd, etcd2: etcd2, against: against) }
 }
 
+extension RunOptions {
+  /// For a command that has only some of these flags.
+  init(out: String?, csv: Bool = false, dir: String?, needletail: String? = nil, noPin: Bool = false) {
+    (self.out, self.csv, self.dir, self.needletail, self.noPin) = (out, csv, dir, needletail, noPin)
+    (against, etcd, etcd2) = (nil, nil, nil)
+  }
+}
+
 /// Ignores errors: a target's cleanup must continue when the terminal is gone.
 func say(_ text: String) { try? FileHandle.standardError.write(contentsOf: Data((text + "\n").utf8)) }
 
 struct MatrixRun {
   var options: RunOptions
-  var resumes: Bool
-  /// Tells matrices with other settings apart. Nil for `server`, which ends with a table and cannot be resumed.
+  var resumes = false
+  /// Tells matrices with other settings apart. Nil for a matrix that a command has constructed, which cannot be resumed.
   var settings: String?
 
   var isMatrix: Bool { settings != nil }

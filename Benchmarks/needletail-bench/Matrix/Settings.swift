@@ -15,9 +15,21 @@ final class Settings {
     "server", "flags", "options", "program", "reads", "under", "test", "seconds", "rates", "endpoint", "members",
   ]
 
+  /// What a setting needs in order to take effect.
+  private static let requirements = [
+    "limit": "the test range", "rates": "an open loop", "distribution": "tests other than multiget",
+    "n": "generated or existing records", "shape key-size value-size": "generated records",
+    "data-file": "servers, and no 'existing'", "cert key": "TLS",
+    "protocol cacert user insecure-skip-tls-verify max-write-bytes": "a target",
+    "tls auth members endpoint memory": "a server that the benchmark starts; a target has TLS with https://",
+    "reads": "needletail or etcd",
+  ]
+
   /// `a load`
   private let what: String
-  private let entries: [Entry]
+  private var entries: [Entry]
+  /// Where the entries without a line come from.
+  private var flags: Settings?
   private var used: Set<String> = []
   /// Where the mapping itself stands; nil for flags.
   private let line: Int?
@@ -53,17 +65,31 @@ final class Settings {
     try Settings(node, line: line ?? 1, what, names, directory: directory)
   }
 
+  /// The flags among `names` replace the mapping's own values.
+  func override(_ names: [String], with flags: Settings) {
+    let given = flags.entries.filter { names.contains($0.name) }
+    entries = entries.filter { own in !given.contains { $0.name == own.name } } + given
+    self.flags = flags
+  }
+
   func has(_ name: String) -> Bool { entries.contains { $0.name == name } }
 
   subscript(_ name: String) -> Entry? {
+    let entry = entries.first { $0.name == name }
     used.insert(name)
-    return entries.first { $0.name == name }
+    if let entry, entry.line == nil { flags?.used.insert(name) }
+    return entry
   }
 
   /// `line 7: 'tls'` or `--tls`.
   func place(_ name: String) -> String {
-    guard let line else { return "--" + name }
-    return "line \(entries.first { $0.name == name }?.line ?? line): '\(name)'"
+    line(of: name).map { "line \($0): '\(name)'" } ?? "--" + name
+  }
+
+  /// Nil for a flag.
+  private func line(of name: String) -> Int? {
+    guard let entry = entries.first(where: { $0.name == name }) else { return line }
+    return entry.line
   }
 
   func error(_ name: String, _ problem: String) -> BenchError { BenchError("\(place(name)) \(problem)") }
@@ -84,7 +110,7 @@ final class Settings {
   func values<Value>(_ name: String, _ expected: String, _ make: (String) -> Value?) throws -> [Value]? {
     guard let entry = self[name] else { return nil }
     var texts: [String] = []
-    if case .scalar(let text?) = entry.node { texts = line == nil ? list(text) : [text] }
+    if case .scalar(let text?) = entry.node { texts = entry.line == nil ? list(text) : [text] }
     if case .sequence(let nodes) = entry.node {
       for case .scalar(let text?) in nodes { texts.append(text) }
       if texts.count < nodes.count { texts = [] }
@@ -105,7 +131,7 @@ final class Settings {
 
   func path(_ name: String) throws -> String? {
     try value(name, "a path") { path in
-      guard let directory, !path.hasPrefix("/") else { return path }
+      guard let directory, line(of: name) != nil, !path.hasPrefix("/") else { return path }
       return FileManager.default.fileExists(atPath: directory + "/" + path) ? directory + "/" + path : path
     }
   }
@@ -114,15 +140,18 @@ final class Settings {
     -> Value
   {
     if let value = make(text) { return value }
-    guard line != nil else { throw BenchError("invalid value '\(text)' for --\(name): expected \(expected)") }
+    guard line(of: name) != nil else { throw BenchError("invalid value '\(text)' for --\(name): expected \(expected)") }
     throw error(name, "is \(expected), not '\(text)'")
   }
 
   /// Call after reading. Returns the warnings about settings that nothing has read. `context`: `for an engine`.
   func finish(_ context: String) throws -> [String] {
-    try entries.filter { !used.contains($0.name) }.map { entry in
-      guard Self.released.contains(entry.name) else { throw error(entry.name, "is not supported \(context)") }
-      return "\(place(entry.name)) has no effect \(context)"
+    // A flag may suit another configuration; the flags' own `finish` judges it.
+    try entries.filter { !used.contains($0.name) && (flags == nil || $0.line != nil) }.map { entry in
+      let needs = Self.requirements.first { $0.key.split(separator: " ").contains(entry.name[...]) }
+      let reason = context + (needs.map { ": it needs \($0.value)" } ?? "")
+      guard Self.released.contains(entry.name) else { throw error(entry.name, "is not supported \(reason)") }
+      return "\(place(entry.name)) has no effect \(reason)"
     }
   }
 }

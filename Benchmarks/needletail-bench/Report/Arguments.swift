@@ -37,7 +37,9 @@ func parseBytes(_ text: String) -> Int? {
     "Ki": 0x1p10,
     "MiB": 0x1p20, "Mi": 0x1p20, "GiB": 0x1p30, "Gi": 0x1p30,
   ]
-  return scaled(text, units).flatMap { whole($0) ?? Int(exactly: $0.rounded(.down)) }.flatMap { $0 > 0 ? $0 : nil }
+  // 1.1KiB is rounded down; 1.5 bytes is a mistake.
+  return scaled(text, units).flatMap { whole($0) ?? ($0 >= 100 ? Int(exactly: $0.rounded(.down)) : nil) }
+    .flatMap { $0 > 0 ? $0 : nil }
 }
 
 /// A positive time in seconds: `0.5`, `100ms`, `90s`, `20m` or `2h`.

@@ -66,9 +66,9 @@ final class Output {
   deinit {
     Interrupt.cancel(interrupt)
     if descriptor != STDOUT_FILENO, descriptor >= 0 { close(descriptor) }
-    if let target, access(target.partial, F_OK) == 0 {
-      progress("what was measured until then is in \(target.partial)")
-    }
+    guard let target, access(target.partial, F_OK) == 0 else { return }
+    // The first line only describes the run.
+    if order > 1 { progress("what was measured until then is in \(target.partial)") } else { unlink(target.partial) }
   }
 
   /// The run has succeeded. `table`: the results go beside the file as CSV, too.

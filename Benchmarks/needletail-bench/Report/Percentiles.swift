@@ -7,6 +7,7 @@ extension Histogram<UInt64> {
 
   /// For eyes: the median, and p99 with its warning where few were slower.
   var summary: String {
+    guard totalCount > 0 else { return "–" }
     let few = knows(99) ? "" : " (of \(totalCount))"
     return "p50 \(duration(valueAtPercentile(50)))   p99 \(duration(valueAtPercentile(99)))\(few)"
   }
@@ -19,11 +20,12 @@ extension JSONLine {
     add("samples", Int(latencies.totalCount))
     for (name, percentile) in [("p50", 50), ("p99", 99), ("p999", 99.9)] {
       let value =
-        name == "p999" && !latencies.knows(percentile) ? .nan : Double(latencies.valueAtPercentile(percentile))
+        latencies.totalCount == 0 || name == "p999" && !latencies.knows(percentile)
+        ? .nan : Double(latencies.valueAtPercentile(percentile))
       add(name + "_ns", figure: value)
       if microseconds { add(name + "_us", figure: value / 1e3) }
     }
-    add("max_ns", Int(latencies.max))
+    if latencies.totalCount == 0 { add("max_ns", figure: .nan) } else { add("max_ns", Int(latencies.max)) }
     add("latency_hdr", latencies.encoded)
   }
 }

@@ -8,6 +8,12 @@ enum ProcessorTime {
   /// Of the calling thread so far, in ns.
   static func ofThread() -> UInt64 { read(CLOCK_THREAD_CPUTIME_ID) }
 
+  /// Of another process so far, in ns. Its clock is exact, whereas /proc counts in ticks of 10 ms.
+  static func of(process: Int32) -> UInt64? {
+    var clock = clockid_t()
+    return clock_getcpuclockid(process, &clock) == 0 ? read(clock) : nil
+  }
+
   private static func read(_ clock: clockid_t) -> UInt64 {
     var used = timespec()
     clock_gettime(clock, &used)
@@ -46,7 +52,7 @@ struct Usage {
   func since(_ before: Usage) -> Usage {
     var used = self
     used.time -= before.time
-    used.server = server.flatMap { now in before.server.map { now - $0 } }
+    used.server = server.flatMap { now in before.server.map { now - min(now, $0) } }
     used.client -= before.client
     used.everybody = everybody.flatMap { now in before.everybody.map { now - min(now, $0) } }
     return used

@@ -8,7 +8,8 @@ final class TemporaryFolder {
   init(in parent: String?) throws {
     let base = parent ?? ProcessInfo.processInfo.environment["TMPDIR"] ?? "/tmp"
     try FileManager.default.createDirectory(atPath: base, withIntermediateDirectories: true)
-    path = base + "/needletail-bench-" + UUID().uuidString
+    // Absolute, because Redis changes its working directory.
+    path = URL(fileURLWithPath: base).absoluteURL.path + "/needletail-bench-" + UUID().uuidString
     try FileManager.default.createDirectory(atPath: path, withIntermediateDirectories: false)
     let path = path
     _ = Interrupt.add { try? FileManager.default.removeItem(atPath: path) }

@@ -134,7 +134,9 @@ struct GRPCWire: ProtobufWire {
     guard bytes.count >= Frame.headerCount, let start = bytes.baseAddress else { return nil }
     let first = UInt32(bigEndian: start.loadUnaligned(as: UInt32.self))
     let (kind, flags, size) = (UInt8(truncatingIfNeeded: first), bytes[4], Frame.headerCount + Int(first >> 8))
-    guard isReady || kind == Frame.settings else { throw BenchError("the response is not gRPC") }
+    guard isReady || kind == Frame.settings else {
+      throw BenchError("the response is not gRPC; if the server uses TLS, give its address with https://")
+    }
     guard bytes.count >= size else { return nil }
     let stream = UInt32(bigEndian: start.loadUnaligned(fromByteOffset: 5, as: UInt32.self)) & 0x7FFF_FFFF
     let payload = UnsafeRawBufferPointer(rebasing: bytes[Frame.headerCount..<size])

@@ -18,7 +18,7 @@ struct ServerCommand: ParsableCommand {
       count from then. A server whose backlog keeps growing is saturated: its latencies grow with --seconds.
 
       --target measures a server that is already running; its CPU time is unknown. With --existing nothing is written.
-      Otherwise all keys are under --prefix, which must be empty. They are deleted at the end, also after SIGINT, SIGTERM or SIGHUP.
+      Otherwise all keys are under --prefix, which must have no keys. They are deleted at the end, also after SIGINT, SIGTERM or SIGHUP.
       Writes stop at half of the target's free quota, or earlier at --max-write-bytes. The target is never compacted, so it keeps
       the history of the records until its next compaction.
       """)
@@ -59,12 +59,15 @@ struct ServerCommand: ParsableCommand {
   private func matrix() throws -> Matrix {
     let others = suitsRedis ? [ServerName.redis, .valkey].filter { (try? $0.program(nil)) != nil } : []
     let setups = try setups(servers, with, usual: hasDefaultServers ? [.needletail] + others : [], "server")
-    var matrix = Matrix(name: "server", subject: .servers(setups), repetitions: reps, seconds: 3)
+    let settings = flags.settings
+    let variants = try setups.flatMap { try $0.variants(settings) }
+    var matrix = Matrix(name: "server", subject: .servers(variants), repetitions: reps, seconds: 3)
     matrix.loads = try parsed(loads, "load (as 64x16)") { LoadShape($0) }.map { shape in
       Matrix.Load(
         isOpen: flags.rates != nil, connections: [shape.connections], depth: [shape.depth], besideWriter: writer)
     }
-    try matrix.apply(flags)
+    try matrix.apply(flags: settings)
+    if matrix.hasScenarios { throw BenchError("watch and the mvcc tests run in `watch`, `mvcc` and `matrix`") }
     return matrix
   }
 
@@ -75,6 +78,6 @@ struct ServerCommand: ParsableCommand {
       say("redis-server is not installed: left out")
     }
     var servers = ServerMatrix(matrix, try options.programs.contestants(matrix.servers))
-    try servers.run(MatrixRun(options: options, resumes: false, settings: nil))
+    try servers.run(MatrixRun(options: options))
   }
 }

@@ -141,6 +141,7 @@ func rangedValue(of body: UnsafeRawBufferPointer) throws -> UnsafeRawBufferPoint
       if inner.field == 5 { return try pair.bytes(inner) }
       try pair.skip(inner)
     }
+    break
   }
   return UnsafeRawBufferPointer(start: nil, count: 0)
 }

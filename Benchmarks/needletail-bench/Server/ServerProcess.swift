@@ -23,10 +23,6 @@ final class ServerProcess {
   private var earlier_ns: UInt64 = 0
 
   /// `processors`: a list as taskset's, or nil for no pinning.
-  convenience init(_ name: ServerName, program: String?, folder: String, processors: String?) throws {
-    try self.init(Setup(name), program: name.program(program), folder: folder, processors: processors)
-  }
-
   convenience init(_ setup: Setup<ServerName>, program: String, folder: String, processors: String?) throws {
     let ports = try Self.freePorts(2)
     try self.init(
@@ -156,17 +152,13 @@ final class ServerProcess {
     return (reason.isEmpty ? lines[...] : reason).suffix(10).joined(separator: "\n")
   }
 
-  /// User and system time of all the server's threads so far, in ns; the kernel counts it in ticks of 10 ms.
+  /// User and system time of all the server's threads so far, in ns.
   func processorNanoseconds() throws -> UInt64 {
     guard process.isRunning else { return earlier_ns }
-    let path = "/proc/\(process.processIdentifier)/stat"
-    let text = try String(contentsOfFile: path, encoding: .utf8)
-    // The name in parentheses may hold anything; the fields after it are numbers, utime and stime the 12th and 13th.
-    let fields = text[(text.lastIndex(of: ")") ?? text.startIndex)...].split(separator: " ")
-    guard fields.count > 13, let user = UInt64(fields[12]), let system = UInt64(fields[13]) else {
-      throw BenchError("cannot read \(path)")
+    guard let used = ProcessorTime.of(process: process.processIdentifier) else {
+      throw BenchError("cannot read the CPU time of process \(process.processIdentifier)")
     }
-    return earlier_ns + (user + system) * 1_000_000_000 / UInt64(sysconf(Int32(_SC_CLK_TCK)))
+    return earlier_ns + used
   }
 
   var processIdentifier: Int32 { process.processIdentifier }

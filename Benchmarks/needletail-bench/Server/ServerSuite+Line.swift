@@ -1,12 +1,24 @@
 // The result line of one measurement of a server. docs/benchmarks.md describes its fields.
 import Histogram
 
+extension JSONLine {
+  /// The fields that name a server's configuration.
+  init(suite: String, _ setup: Setup<ServerName>) {
+    self.init()
+    add("suite", suite)
+    add("server", setup.base.rawValue)
+    add("label", setup.label)
+    add("flags", setup.words.joined(separator: " "))
+    add("face", setup.base.face)
+    if let memory = setup.server.memory { add("memory", memory) }
+  }
+}
+
 extension ServerSuite {
   func line(
     _ load: ServerLoad, _ server: any MeasuredServer, _ repetition: Int, _ driven: ServerDriver.Driven, cost: Double
   ) -> JSONLine {
-    var line = JSONLine()
-    line.add("suite", "server")
+    var line = JSONLine(suite: "server", server.setup)
     describe(server.setup, &line)
     describe(load, &line)
     line.add("rep", repetition)
@@ -25,10 +37,6 @@ extension ServerSuite {
 
   private func describe(_ setup: Setup<ServerName>, _ line: inout JSONLine) {
     let options = setup.server
-    line.add("server", setup.base.rawValue)
-    line.add("label", setup.label)
-    line.add("flags", setup.words.joined(separator: " "))
-    line.add("face", setup.base.face)
     if options.isTarget {
       line.add("target", options.target.map(\.description).joined(separator: ","))
     } else {
@@ -38,7 +46,6 @@ extension ServerSuite {
     line.add("tls", options.tls)
     line.add("auth", options.auth)
     if setup.base.isEtcdCompatible { line.add("reads", options.reads.rawValue) }
-    if let memory = options.memory { line.add("memory", memory) }
   }
 
   private func describe(_ load: ServerLoad, _ line: inout JSONLine) {

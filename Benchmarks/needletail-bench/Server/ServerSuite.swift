@@ -138,7 +138,7 @@ struct ServerSuite {
     let repetitions = rates.values.flatMap(\.values).map(\.count).max() ?? 0
     output.progress("")
     output.progress(
-      "n = \(driver.records), \(repetitions) repetitions: median requests/s and ratio to \(base), latency of all requests, "
+      "n = \(driver.records), \(counted("\(repetitions)", "repetition")): median requests/s and ratio to \(base), latency of all requests, "
         + "server CPU a request")
     let ratios = Ratios(to: base, rates)
     let rows = loads.map { load in [load.name] + servers.map { cell(load.name, $0, ratios) } }

@@ -2,14 +2,6 @@
 import ArgumentParser
 import Foundation
 
-/// Where the watchers look.
-enum WatchLayout: String, CaseIterable {
-  /// All at one key: every put is as many events as there are watchers.
-  case one
-  /// Each at a key of its own: every put is one event.
-  case spread
-}
-
 struct WatchCommand: ParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "watch", abstract: "Fan-out of changes to watchers.",
@@ -17,8 +9,8 @@ struct WatchCommand: ParsableCommand {
       Starts a server on a free port and in a temporary folder, opens the watchers over some connections, and puts; a put
       follows when the events of one before have all come, so that at most `window` puts are on their way. Every event is
       checked: each watcher gets each change of its key once and in order. Latency is from the put's sending to the event's
-      arrival, through the log; with 0 watchers, to the put's answer. Where there are two processors or more, the client has the last one for itself; the server's
-      time is read from /proc. Results are JSON lines as of the server suite.
+      arrival, through the log; with 0 watchers, to the put's answer. Where there are two processors or more, the client has the last one for itself.
+      Results are JSON lines as of the server suite.
       """)
 
   @Option(help: "Watchers, comma-separated.") var watchers = "1,1000,10000"
@@ -54,68 +46,12 @@ struct WatchCommand: ParsableCommand {
   }
 
   func run() throws {
-    let folder = try TemporaryFolder(in: dir)
-    defer { folder.remove() }
-    let output = try Output(path: out)
-    try output.result(Machine.describe(suite: "watch", directory: folder.path))
-    let pinning = noPin ? nil : Pinning()
-    try pinning?.pinClient()
-    let server = try ServerProcess(
-      .needletail, program: needletail, folder: folder.path + "/needletail", processors: pinning?.servers)
-    defer { server.stop() }
-    let pinned = pinning.map { "server on \($0.servers), client on \($0.client)" } ?? "not pinned"
-    for repetition in 1...reps {
-      for layout in try parsedLayouts() {
-        for count in try counts() { try measure(server, layout, count, repetition, pinned, output) }
-      }
-    }
-    try output.finish()
-  }
-
-  private func measure(
-    _ server: ServerProcess, _ layout: WatchLayout, _ count: Int, _ repetition: Int, _ pinned: String, _ output: Output
-  ) throws {
-    let load = try WatchLoad(
-      port: server.port, layout: layout, watchers: count, connections: min(connections, count),
-      window: window, valueBytes: valueBytes)
-    do {
-      _ = try load.run(nanoseconds: UInt64(seconds * 1e8))
-      let before = try server.processorNanoseconds()
-      let result = try load.run(nanoseconds: UInt64(seconds * 1e9))
-      let used = try server.processorNanoseconds() - before
-      let rate = Double(result.events) * 1e9 / Double(result.nanoseconds)
-      let cost = result.events == 0 ? 0 : Double(used) / 1e3 / Double(result.events)
-      let putCost = Double(used) / 1e3 / Double(max(1, result.puts))
-      var line = JSONLine()
-      line.add("suite", "watch")
-      line.add("server", server.name.rawValue)
-      line.add("label", server.name.rawValue)
-      line.add("face", server.name.face)
-      line.add("test", layout.rawValue)
-      // The number of keys that are written.
-      line.add("n", layout == .one ? 1 : max(1, count))
-      line.add("watchers", count)
-      line.add("connections", min(connections, count))
-      line.add("window", window)
-      line.add("value_bytes", valueBytes)
-      line.add("rep", repetition)
-      line.add("puts", result.puts)
-      line.add("events", result.events)
-      line.add("events_per_s", figure: rate)
-      line.add("ops_per_s", figure: rate)
-      line.add("errors", 0)
-      line.add(result.latencies, microseconds: true)
-      line.add("server_cpu_us_per_event", figure: cost)
-      line.add("server_cpu_us_per_put", figure: putCost)
-      line.add("config", server.name.configuration + "; " + pinned)
-      try output.result(line)
-      output.progress(
-        padded("\(repetition)/\(reps) \(layout.rawValue) \(count)", -20) + padded(readable(rate), 10)
-          + " events/s   \(result.latencies.summary)   server CPU "
-          + "\(JSONLine.figure((cost * 1000).rounded() / 1000)) µs an event, \(JSONLine.figure(putCost.rounded())) µs a put"
-      )
-    } catch {
-      throw BenchError("watch, \(layout.rawValue) \(count): \(error)\n\(server.lastWords)")
-    }
+    var matrix = Matrix(
+      name: "watch", subject: .servers([Setup(.needletail)]), tests: ["watch"], repetitions: reps, seconds: seconds)
+    matrix.records.valueSizes = [valueBytes]
+    matrix.loads = [
+      Matrix.Load(connections: [connections], depth: [window], watchers: try counts(), layouts: try parsedLayouts())
+    ]
+    try matrix.runScenarios(RunOptions(out: out, dir: dir, needletail: needletail, noPin: noPin))
   }
 }

@@ -11,7 +11,7 @@ struct YCSBCommand: ParsableCommand {
       A record is ten fields of 100 bytes, stored as one value; an update writes all of them (YCSB's writeallfields).
 
       Engines: backend lmdb lmdb-writemap rocksdb. Each operation is a transaction, a write is on disk when it returns with --durable only.
-      Servers: needletail needletail-grpc redis valkey etcd. Reads are linearizable. A client is a connection that waits for each answer; all writes are durable. redis has no order of keys:
+      Servers: needletail needletail-grpc redis valkey etcd. A client is a connection that waits for each answer; all writes are durable. redis has no order of keys:
       it does not take part in e. etcd counts all keys behind a scan's first one, which takes it the longer the more there are.
 
       Results are JSON lines on standard output (or in --out), progress and a table of ratios go to standard error. All must have read the same:
@@ -34,6 +34,8 @@ struct YCSBCommand: ParsableCommand {
   var operations: UInt64?
   @Option(help: "Clients: an engine's threads, a server's connections.") var threads = 1
   @Flag(help: "An engine's writes are on disk when they return.") var durable = false
+  @Option(help: "The consistency of reads from needletail and etcd: linearizable or serializable.")
+  var reads = "linearizable"
   @Option(help: "Repetitions.") var reps = 3
   @Flag(help: "Leave the processors to the kernel.") var noPin = false
   @Option(help: "The needletail to start; the one beside this program when left out.") var needletail: String?
@@ -99,7 +101,10 @@ struct YCSBCommand: ParsableCommand {
     if found.contains(where: { $0.base == .floor }) {
       throw ValidationError("floor stores nothing: it runs only 'get'")
     }
-    return found
+    guard ["linearizable", "serializable"].contains(reads) else {
+      throw ValidationError("--reads is linearizable or serializable")
+    }
+    return try found.flatMap { try $0.variants(Settings(flags: ["reads": reads])) }
   }
 
   /// Records with all that can be inserted.

@@ -5,6 +5,7 @@ struct YCSBFile {
   private(set) var workload = YCSBWorkload(name: "", [.read: 1])
   private(set) var records: UInt64?
   private(set) var operations: UInt64?
+  private(set) var operationsLine: Int?
   /// A record's fields are stored as one value.
   private(set) var valueSize = 1_000
   /// Properties that have no effect here.
@@ -31,7 +32,8 @@ struct YCSBFile {
     }
     parse(String(decoding: data, as: UTF8.self))
     try readWorkload()
-    records = try take("recordcount", "a number") { try? number($0) }
+    records = try take("recordcount", "a number from 1 to 400M") { parseCount($0, 1...400_000_000).map(UInt64.init) }
+    operationsLine = properties["operationcount"]?.line
     operations = try take("operationcount", "a number") { try? number($0) }
     let fields = try take("fieldcount", "a number from 1 to 1M") { parseCount($0, 1...1 << 20) } ?? 10
     valueSize = try fields * (take("fieldlength", "a number from 1 to 1M") { parseCount($0, 1...1 << 20) } ?? 100)
