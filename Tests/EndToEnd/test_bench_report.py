@@ -9,6 +9,7 @@ import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+from xml.etree import ElementTree
 
 import pytest
 from report import histogram, written
@@ -121,6 +122,15 @@ def test_the_floor_is_the_limit_and_never_wins(bench: Bench) -> None:
     assert re.search(r"\n +floor .* 0.1× .* limit\n", text)
     assert ": floor" not in bench.report(floor + steady(1e5, saturated=True))
     assert bench.compare(floor + steady(1e5), steady(2e4, server="floor", label="floor") + steady(2e5)) == 2
+
+
+def test_picture_has_bars_in_proportion_and_labels_as_text(bench: Bench, tmp_path: Path) -> None:
+    picture = tmp_path / "picture.svg"
+    assert bench.report(steady(2e5, label="<a & b>") + steady(1e5, label="fast"), f"--svg {picture}") == ""
+    panel = ElementTree.parse(picture).find("{*}g")
+    assert [text.text for text in panel.findall("{*}text[@class='label']")] == ["fast", "<a & b>"]
+    fast, slow = (float(bar.get("width")) for bar in panel.findall("{*}rect"))
+    assert slow / fast == pytest.approx(2, rel=0.03)
 
 
 def test_saturated_replaces_the_rule_for_old_results(bench: Bench) -> None:

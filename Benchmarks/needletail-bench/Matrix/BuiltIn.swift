@@ -3,6 +3,7 @@
 enum BuiltIn {
   static let all: [(name: String, text: String)] = [
     ("read-path", readPath), ("reactors", reactors), ("write-path", writePath), ("engine", engine), ("smoke", smoke),
+    ("tls-cost", tlsCost), ("grpc", grpc), ("larger-than-memory", largerThanMemory), ("failover", failover),
   ]
 
   private static let readPath = """
@@ -83,6 +84,66 @@ enum BuiltIn {
       - {threads: [1, 2]}
     repetitions: 5
     budget: 15m
+
+    """
+
+  private static let tlsCost = """
+    name: tls-cost
+    question: What do TLS and authentication cost?
+    configurations:
+      needletail:      {server: needletail, tls: [no, yes], auth: [no, yes]}
+      needletail-grpc: {server: needletail-grpc, tls: [no, yes], auth: [no, yes]}
+      redis:           {server: redis, tls: [no, yes]}
+      etcd:            {server: etcd, tls: [no, yes], auth: [no, yes]}
+    test: get
+    loads:
+      - {loop: closed, connections: 8, depth: [1, 16]}
+    repetitions: 5
+
+    """
+
+  private static let grpc = """
+    name: grpc
+    question: How does Needletail compare with etcd over etcd's protocol?
+    configurations:
+      needletail: {server: needletail-grpc}
+      etcd:       {server: etcd}
+    tests: [get, put, range, count, multiget]
+    limit: [10, 1000]
+    loads:
+      - {loop: closed, connections: [1, 8]}
+      - {loop: closed, connections: 64, depth: 16}
+    repetitions: 5
+
+    """
+
+  private static let largerThanMemory = """
+    name: larger-than-memory
+    question: How fast are reads when the store does not fit in memory? Needs root.
+    records: {n: 2M, value-size: 1KiB}
+    configurations:
+      needletail: {server: needletail, memory: [512MiB, 4GiB]}
+    test: get
+    distribution: [uniform, zipfian]
+    loads:
+      - {loop: closed, connections: [1, 16], cache: cold}
+    repetitions: 3
+    seconds: 10
+
+    """
+
+  private static let failover = """
+    name: failover
+    question: What do clients see when the leader dies?
+    records: {n: 10k}
+    configurations:
+      needletail: {server: needletail-grpc, members: 3, endpoint: all}
+      etcd:       {server: etcd, members: 3, endpoint: all}
+    workload-file: workloadb
+    loads:
+      - {loop: open, rates: 1k, interval: 100ms, events: [kill-leader@5s]}
+    repetitions: 3
+    seconds: 15
 
     """
 

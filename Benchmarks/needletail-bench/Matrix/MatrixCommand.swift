@@ -36,7 +36,7 @@ struct MatrixCommand: ParsableCommand {
   func run() throws {
     if list {
       for (name, text) in BuiltIn.all {
-        Swift.print(padded(name, -12) + (try Matrix(yaml: Array(text.utf8), name: name).question))
+        Swift.print(padded(name, -20) + (try Matrix(yaml: Array(text.utf8), name: name).question))
       }
       return
     }

@@ -20,6 +20,9 @@ struct ReportCommand: ParsableCommand {
   )
   var out: String?
 
+  @Option(help: ArgumentHelp("Write a bar chart of the first answer and up to five rates.", valueName: "file.svg"))
+  var svg: String?
+
   @Option(help: ArgumentHelp("Show these percentiles for every load, such as 50,99,99.99.", valueName: "list"))
   var percentiles: String?
 
@@ -31,8 +34,9 @@ struct ReportCommand: ParsableCommand {
       try Figure.list($0, "--percentiles", "numbers from 1 to 99.9999", allowing: \.isLatency)
     }
     let answers = Answers(try Results(paths: results), percentiles: figures ?? [])
-    if let out { try writePage(answers, out) }
-    guard let format = format ?? (out == nil ? .text : nil) else { return }
+    if let out { try write(Page(answers).text, to: out, flag: "--out") }
+    if let svg { try write(Picture(answers).text, to: svg, flag: "--svg") }
+    guard let format = format ?? (out == nil && svg == nil ? .text : nil) else { return }
     if format == .text {
       let text = answers.terminal
       print(text.isEmpty ? "no rates and no latencies to compare: --out shows all that was measured" : text)
@@ -41,12 +45,11 @@ struct ReportCommand: ParsableCommand {
     }
   }
 
-  private func writePage(_ answers: Answers, _ out: String) throws {
+  private func write(_ text: String, to out: String, flag: String) throws {
     if results.contains(where: { URL(fileURLWithPath: $0).standardized == URL(fileURLWithPath: out).standardized }) {
-      throw ValidationError("--out names a file of results, which the page would replace")
+      throw ValidationError("\(flag) names a file of results, which the page would replace")
     }
-    let page = Data(try Page(answers).text.utf8)
-    do { try page.write(to: URL(fileURLWithPath: out), options: .atomic) } catch {
+    do { try Data(text.utf8).write(to: URL(fileURLWithPath: out), options: .atomic) } catch {
       throw BenchError("cannot write \(out): \(error.localizedDescription)")
     }
   }

@@ -27,6 +27,15 @@ struct Binary {
   /// Debian builds some libraries so: each call then checks itself, and takes longer for it.
   var hasAssertions: Bool { text(after: "__assert_fail", { _ in true }) != nil }
 
+  /// For an installed binary, which is stripped of the compiler's full name.
+  static var compilerRelease: String {
+    #if compiler(>=6.4)
+      "Swift version 6.4 or later"
+    #else
+      "Swift version 6.3"
+    #endif
+  }
+
   /// The compiler leaves its name in what it makes.
   var compiler: String? {
     text(after: "Swift version ") { (48...57).contains($0) }.map { "Swift version " + $0 }

@@ -18,7 +18,7 @@ enum Machine {
     line.add("huge_pages", contents("/sys/kernel/mm/transparent_hugepage/enabled") ?? "unknown")
     line.add("commit", buildCommit())
     line.add("program_sha256", Binary.own.flatMap { sha256($0.path) } ?? "unknown")
-    line.add("compiler", Binary.own?.compiler ?? "unknown")
+    line.add("compiler", Binary.own?.compiler ?? Binary.compilerRelease)
     #if DEBUG
       line.add("build", "debug")
     #else

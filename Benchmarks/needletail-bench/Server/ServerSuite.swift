@@ -114,7 +114,7 @@ struct ServerSuite {
       // Gets that continued after their writer stopped would look too fast.
       if load.besideWriter || result.requests == 0 { return }
     }
-    let cost = usage.server.map { Double($0) / 1e3 / Double(max(1, result.requests)) } ?? .nan
+    let cost = usage.server.flatMap { result.requests > 0 ? Double($0) / 1e3 / Double(result.requests) : nil } ?? .nan
     try output.result(line(load, server, repetition, driven, cost: cost))
     let notes = [
       cost.isNaN ? nil : "server CPU \(JSONLine.figure(cost)) µs a request",
@@ -147,7 +147,7 @@ struct ServerSuite {
   }
 
   private func cell(_ load: String, _ server: String, _ ratios: Ratios) -> String {
-    guard let rate = rates[load]?[server] else { return "–" }
+    guard let rate = rates[load]?[server], rate.contains(where: { $0 > 0 }) else { return "–" }
     let latency = merged[load]?[server]?.summary ?? ""
     let cost = JSONLine.figure((median(costs[load]?[server] ?? []) * 100).rounded() / 100)
     return "\(readable(median(rate)))  \(ratios.cell(load, server))  \(latency)"
