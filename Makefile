@@ -211,6 +211,7 @@ soak: build build-tests ## Long runs: many fresh seeds (NEEDLETAIL_SEED=n repeat
 	$(PYTHON) Tests/EndToEnd/differential.py --server $(PRODUCTS)/needletail --requests 100000 --profile users
 	$(PYTHON) Tests/EndToEnd/kubernetes.py --server $(PRODUCTS)/needletail --objects 100000 --operations 20000 --disk
 	$(PYTHON) Tests/EndToEnd/abuse.py --server $(PRODUCTS)/needletail --seconds 10
+	$(PYTHON) -m pytest Tests/EndToEnd -m soak -v --capture=no --programs=$(PRODUCTS) --tools=.build-test/release
 
 soak-crowd: deps-test build ## Ten minutes of greedy, slow and broken clients beside an ordinary one, whose latencies are judged
 	python3 Tests/EndToEnd/crowd.py --programs $(PRODUCTS) --seconds 600 --scale 1 --judge
