@@ -63,7 +63,7 @@ SHELL := /usr/bin/env --default-signal=INT,QUIT /bin/sh
 endif
 
 .PHONY: help deps deps-python deps-test build build-tests build-released static install deb serve cluster quick test test-unit \
-        test-released test-end-to-end list-end-to-end test-speed bench check lint docs messages sanitize soak soak-crowd mutants fuzz
+        test-released test-end-to-end list-end-to-end test-speed bench figures check lint docs messages sanitize soak soak-crowd mutants fuzz
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -146,8 +146,12 @@ bench: deps-test build ## Which server reads fastest at which load, in ten minut
 	$(SWIFT) build -c release --product needletail-bench
 	perf/bench
 
+figures: ## Measure the published figures and rewrite them in README and docs (ONLY=name,name; PROGRAMS=dir skips the build)
+	SWIFT='$(SWIFT)' perf/figures $(if $(ONLY),--only '$(ONLY)') $(if $(PROGRAMS),--programs '$(PROGRAMS)')
+
 check: deps-test lint build ## What takes two minutes: style, generated files, a build
 	python3 .ci/messages --check
+	perf/figures --check
 
 lint: deps-python ## Check Swift style, Python mistakes and types, and that imports go downwards
 	$(SWIFT) format lint -s -p -r $(SOURCES)
