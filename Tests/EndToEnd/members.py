@@ -96,7 +96,9 @@ def join(report: Report, ctl: Ctl, cluster: Cluster, options: argparse.Namespace
 
 
 def remove(report: Report, ctl: Ctl, cluster: Cluster, member: Member) -> None:
-    ctl("member", "remove", identity(ctl, member.name))
+    # As in etcd, a live member is removed only once the others have been connected for 5 s.
+    number = identity(ctl, member.name)
+    eventually(lambda: "unhealthy cluster" not in ctl.refusal("member", "remove", number), 30, 0.3)
     said = ended(member)
     report.check("permanently removed" in said, "a removed member ends and says why", said[-1500:])
     cluster.members.remove(member)
