@@ -142,14 +142,14 @@ list-end-to-end: deps-python ## List the names that SCRIPTS accepts
 test-speed: deps-test build ## What requests cost in instructions, allocations and locks, against perf/thresholds.json
 	perf/count-calls --server $(PRODUCTS)/needletail
 
-bench: deps-test build ## Which server reads fastest at which load, in ten minutes; results in .build-bench (MATRIX=engine and others ask more)
+bench: deps-test build ## Which server reads fastest at which load, in up to 15 minutes; results in .build-bench (MATRIX=engine and others ask more)
 	$(SWIFT) build -c release --product needletail-bench
 	perf/bench
 
 figures: ## Measure the published figures and rewrite them in README and docs (ONLY=name,name; PROGRAMS=dir skips the build)
 	SWIFT='$(SWIFT)' perf/figures $(if $(ONLY),--only '$(ONLY)') $(if $(PROGRAMS),--programs '$(PROGRAMS)')
 
-check: deps-test lint build ## What takes two minutes: style, generated files, a build
+check: deps-test lint build ## Check style, generated files and published figures, and build
 	python3 .ci/messages --check
 	perf/figures --check
 

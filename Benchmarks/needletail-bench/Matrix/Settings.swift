@@ -146,7 +146,7 @@ final class Settings {
 
   /// Call after reading. Returns the warnings about settings that nothing has read. `context`: `for an engine`.
   func finish(_ context: String) throws -> [String] {
-    // A flag may suit another configuration; the flags' own `finish` judges it.
+    // A flag may suit another configuration; the flags' own `finish` reports it if none used it.
     try entries.filter { !used.contains($0.name) && (flags == nil || $0.line != nil) }.map { entry in
       let needs = Self.requirements.first { $0.key.split(separator: " ").contains(entry.name[...]) }
       let reason = context + (needs.map { ": it needs \($0.value)" } ?? "")
