@@ -1,10 +1,12 @@
 // needletail-bench: the benchmark suites.
 import ArgumentParser
+import NeedletailCommit
 
 @main
 struct Bench: ParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "needletail-bench", abstract: "Measures Needletail beside its peers.",
+    version: "Git SHA: \(buildCommit())",
     subcommands: [
       MatrixCommand.self, ReportCommand.self, CompareCommand.self, EngineCommand.self, ServerCommand.self,
       MVCCCommand.self, WatchCommand.self, YCSBCommand.self, FloorCommand.self,

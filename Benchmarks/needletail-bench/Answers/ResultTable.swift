@@ -101,11 +101,11 @@ struct ResultTable {
     return ([keys] + lines).map { $0.joined(separator: ",") }.joined(separator: "\n")
   }
 
-  private static func csv(_ text: String) -> String {
+  static func csv(_ text: String) -> String {
     // Spreadsheets evaluate text that starts like a formula. An apostrophe prevents that.
-    let isFormula = text.utf8.first { $0 != UInt8(ascii: " ") }.map("=+-@".utf8.contains) ?? false
+    let isFormula = text.utf8.first { $0 != UInt8(ascii: " ") }.map("=+-@\t\r".utf8.contains) ?? false
     let escaped = (isFormula ? "'" : "") + text.unicodeScalars.map { $0 == "\"" ? "\"\"" : String($0) }.joined()
-    return text.utf8.contains(where: ",;\"".utf8.contains) ? "\"" + escaped + "\"" : escaped
+    return text.utf8.contains(where: ",;\"\n\r".utf8.contains) ? "\"" + escaped + "\"" : escaped
   }
 
   private var json: String {

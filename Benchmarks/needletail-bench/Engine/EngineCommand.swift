@@ -19,6 +19,10 @@ struct EngineCommand: ParsableCommand {
   @Option(help: "Shape of the records: \(RecordShape.allCases.map(\.rawValue).joined(separator: ", ")).")
   var shape = RecordShape.pods
   @Option(help: "Records, as 250000, 250k or 1M.", transform: number) var n: UInt64 = 1_000_000
+  @Option(help: "Bytes of a key, from 8, comma-separated.") var keySize: String?
+  @Option(help: "Bytes of a value, up to 1MiB, comma-separated.") var valueSize: String?
+  @Option(help: "warm, or cold: reopen the store with its files evicted, and skip the warm-up.") var cache: String?
+  @Option(help: "A cgroup memory limit for the reading tests, as 256MiB. Needs root.") var memory: String?
   @Option(help: "Reader threads, comma-separated.") var threads = "1,2"
   @Option(help: "Tests, comma-separated; all when left out.") var tests: String?
   @Option(help: "Engines, comma-separated; all installed ones but hash when left out and there is no --with.")
@@ -76,14 +80,18 @@ struct EngineCommand: ParsableCommand {
 
   func run() throws {
     let isDefault = self.engines == nil && with.isEmpty
-    let engines = try isDefault ? parsedEngines().withoutMissingEngines() : parsedEngines()
+    let settings = Settings(flags: ["key-size": keySize, "value-size": valueSize, "cache": cache, "memory": memory])
+    let engines = try (isDefault ? parsedEngines().withoutMissingEngines() : parsedEngines()).flatMap {
+      try $0.variants(settings)
+    }
     try engines.requireLibraries()
     var matrix = Matrix(name: "engine", subject: .engines(engines), tests: testNames, repetitions: reps)
     matrix.records = Matrix.Records(counts: [n], shape: shape)
     matrix.loads = try parsedThreads().flatMap { threads in
-      (writer ? [false, true] : [false]).map { Matrix.Load(threads: [threads], besideWriter: $0) }
+      (writer ? [false, true] : [false]).map { Matrix.Load(threads: [threads], thin: thin, besideWriter: $0) }
     }
-    try EngineMatrix(matrix: matrix, engines: engines, stores: stores, thin: thin)
+    try matrix.apply(flags: settings)
+    try EngineMatrix(matrix: matrix, engines: engines, stores: stores)
       .run(MatrixRun(options: RunOptions(out: out, csv: csv, dir: dir)))
   }
 }

@@ -14,6 +14,7 @@ struct EngineLibrary {
 
   /// Why the library is unusable, with the remedy. Nil if it is loaded.
   let problem: String?
+  private(set) var version: String?
 
   private init(
     _ name: String, files: [String], package: String, bind: (UnsafeMutableRawPointer) -> UnsafePointer<CChar>?
@@ -21,10 +22,22 @@ struct EngineLibrary {
     for file in files {
       guard let handle = dlopen(file, RTLD_NOW) else { continue }
       problem = bind(handle).map { "\(file) has no function \(String(cString: $0)); install a newer \(name)" }
+      version = Self.version(handle)
       return
     }
     let reason = dlerror().map { String(cString: $0) } ?? "not found"
     problem = "cannot load \(name) (\(reason)); install \(package), or add its directory to LD_LIBRARY_PATH"
+  }
+
+  private static func version(_ handle: UnsafeMutableRawPointer) -> String? {
+    typealias Version = @convention(c) (UnsafeRawPointer?, UnsafeRawPointer?, UnsafeRawPointer?) -> UnsafePointer<CChar>
+    // RocksDB's C interface reports no version, but the name of its file has one.
+    let text =
+      dlsym(handle, "mdb_version").map { String(cString: unsafeBitCast($0, to: Version.self)(nil, nil, nil)) }
+      ?? (try? String(contentsOfFile: "/proc/self/maps", encoding: .utf8))?.split(separator: "/").first {
+        $0.hasPrefix("librocksdb.so.")
+      }.map(String.init)
+    return text?.firstMatch(of: /[0-9]+\.[0-9]+\.[0-9]+/).map { String($0.output) }
   }
 
   /// Must succeed before any function of the library is called.
@@ -51,6 +64,18 @@ extension [Setup<EngineName>] {
       FileHandle.standardError.write(Data("skipping engine \(setup.label): \(problem)\n".utf8))
       return false
     }
+  }
+
+  /// For the first line of the results.
+  var programs: JSONLine {
+    var programs = JSONLine()
+    for setup in self {
+      var library = JSONLine()
+      guard let version = setup.base.library?.version else { continue }
+      library.add("version", version)
+      programs.add(setup.label, library)
+    }
+    return programs
   }
 
   /// For engines that the user named: fails before anything is measured.

@@ -5,14 +5,23 @@ struct EngineRead {
   var threads: Int
   /// While another thread overwrites records at full speed.
   var besideWriter = false
+  /// The store is reopened with its files evicted, and there is no warm-up.
+  var isCold = false
+  /// One in so many of the test's operations is done.
+  var thin = 1
 
   func place(_ label: String, _ repetition: Int) -> Place {
     Place(
-      label: label, test: test.rawValue + (besideWriter ? "+writer" : ""), shape: [threads], repetition: repetition)
+      label: label, test: test.rawValue + (besideWriter ? "+writer" : ""), shape: [threads], variant: variant,
+      repetition: repetition)
   }
 
+  private var variant: String { isCold ? "cold cache" : "" }
+
   /// About; a run corrects it as it goes.
-  func seconds(_ n: UInt64) -> Double { 0.1 + Double(threads) * Double(min(n, 1_000_000)) * 1.2e-6 }
+  func seconds(_ n: UInt64) -> Double {
+    0.1 + Double(threads) * Double(min(n, 1_000_000)) * (isCold ? 100e-6 : 1.2e-6) / Double(thin)
+  }
 }
 
 extension WriteTest {
@@ -36,4 +45,9 @@ extension EngineSuite {
   static func seconds(_ reads: [EngineRead], _ writes: [WriteTest], _ engines: Int, n: UInt64) -> Double {
     Double(engines) * (reads.reduce(0) { $0 + $1.seconds(n) } + writes.reduce(0) { $0 + $1.seconds(n) })
   }
+}
+
+extension Place {
+  /// Of an engine's measurement.
+  var title: String { "\(test) × \(shape.first ?? 1)" + (variant.isEmpty ? "" : ", " + variant) }
 }

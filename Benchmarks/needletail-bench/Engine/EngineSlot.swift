@@ -38,8 +38,11 @@ protocol EngineSlot: AnyObject {
   func load() throws -> Measurement
   func bulk() throws -> Measurement
   func write(_ test: WriteTest, seed: UInt64) throws -> Measurement
-  /// `thin`: one in so many of the test's operations.
-  func read(_ test: ReadTest, threads: Int, thin: Int, seed: UInt64, zipf: Zipf?) throws -> [Measurement]
+  func read(_ read: EngineRead, seed: UInt64, zipf: Zipf?) throws -> [Measurement]
+  /// Reopens the store with its files evicted from the page cache.
+  func evict() throws
+  /// Reads an evicted store back into memory.
+  func restore() throws
   /// Runs `body` while a thread overwrites random records at full speed; returns how many it wrote as well.
   func besideWriter<R>(_ body: () throws -> R) throws -> (result: R, written: UInt64)
   var fileBytes: Int { get }
@@ -54,6 +57,7 @@ final class Slot<Store: Engine>: EngineSlot {
   /// What an earlier run loaded is opened as it is.
   private let keeps: Bool
   private var store: Store?
+  private var isEvicted = false
 
   init(n: UInt64, folder: String, options: [String], keeps: Bool) {
     self.n = n
@@ -124,9 +128,21 @@ final class Slot<Store: Engine>: EngineSlot {
     return result
   }
 
-  func read(_ test: ReadTest, threads: Int, thin: Int, seed: UInt64, zipf: Zipf?) throws -> [Measurement] {
+  func evict() throws {
+    close()
+    syncFiles(below: folder, evicts: true)
+    store = try Store(directory: folder + "/random", count: n, options: options)
+    isEvicted = true
+  }
+
+  func restore() throws {
+    if isEvicted { _ = try read(EngineRead(test: .full, threads: 1), seed: 0, zipf: nil) }
+    isEvicted = false
+  }
+
+  func read(_ read: EngineRead, seed: UInt64, zipf: Zipf?) throws -> [Measurement] {
     let store = try opened()
-    let n = n
+    let (n, test, threads) = (n, read.test, read.threads)
     let line = StartingLine(threads)
     return try onThreads(threads) { thread in
       var reader: Store.Reader
@@ -135,9 +151,9 @@ final class Slot<Store: Engine>: EngineSlot {
         throw error
       }
       // A twentieth of the work with other choices brings caches and tables to the state they stay in.
-      let rounds = max(2, test.rounds(n) / thin)
+      let rounds = max(2, test.rounds(n) / read.thin)
       let warm = ReadPlan(n: n, rounds: max(1, rounds / 20), seed: ~seed, zipf: zipf)
-      let warming = Result { try reader.measure(test, warm) }
+      let warming = Result { read.isCold ? nil : try reader.measure(test, warm) }
       line.wait()
       _ = try warming.get()
       let plan = ReadPlan(n: n, rounds: rounds, seed: seed &+ UInt64(thread) &* 0x1_0000, zipf: zipf)

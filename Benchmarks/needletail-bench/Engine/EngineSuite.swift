@@ -13,7 +13,8 @@ struct EngineSuite {
   let pace: Pace
   /// Stores stay in the directory, and are opened where they are there.
   var keeps = false
-  var thin = 1
+  /// Tells the dataset apart from the others of its matrix.
+  var details: [String] = []
   /// Measures again what other programs disturbed.
   var repeatsDisturbed = false
   /// What an interrupted run has measured.
@@ -74,7 +75,8 @@ struct EngineSuite {
   /// Afresh where that is measured; else once, for the other tests.
   private mutating func load(_ setup: Setup<EngineName>, _ slot: any EngineSlot, _ repetition: Int) throws {
     let isMeasured =
-      writes.contains(.load) && !slot.onlyReads && !done.contains(WriteTest.load.place(setup.label, repetition))
+      writes.contains(.load) && !slot.onlyReads
+      && !done.contains(located(WriteTest.load.place(setup.label, repetition)))
     guard isMeasured || !slot.isOpen && (!reads.isEmpty || writes.contains { $0 != .bulk }) else { return }
     output.progress("\(setup.label): \(readable(Double(n))) records to load   (\(pace.text))")
     if isMeasured {
@@ -84,6 +86,14 @@ struct EngineSuite {
     }
   }
 
+  private func located(_ place: Place) -> Place {
+    var place = place
+    place.variant = (details + [place.variant]).filter { !$0.isEmpty }.joined(separator: ", ")
+    return place
+  }
+
+  private var titleWidth: Int { reads.map { located($0.place("", 1)).title.count + 9 }.reduce(27, max) }
+
   /// The same choices for every engine and every repetition.
   private static func seed(_ test: String) -> UInt64 { test.utf8.reduce(7) { mix64($0 ^ UInt64($1)) } }
 
@@ -91,8 +101,9 @@ struct EngineSuite {
     _ test: WriteTest, _ setup: Setup<EngineName>, _ slot: any EngineSlot, _ repetition: Int,
     _ body: () throws -> Measurement
   ) throws {
-    let place = test.place(setup.label, repetition)
+    let place = located(test.place(setup.label, repetition))
     if done.contains(place) { return }
+    try slot.restore()
     let measured = try undisturbed(expected: test.seconds(n)) { ([try body()], nil) }
     try report(place, unit: test.unit, setup, slot, measured, fileBytes: test == .load ? slot.fileBytes : nil)
   }
@@ -100,25 +111,28 @@ struct EngineSuite {
   private mutating func measure(
     _ read: EngineRead, _ setup: Setup<EngineName>, _ slot: any EngineSlot, _ repetition: Int, _ zipf: Zipf?
   ) throws {
-    let place = read.place(setup.label, repetition)
+    let place = located(read.place(setup.label, repetition))
     if done.contains(place) { return }
-    let thin = thin
     let measured = try undisturbed(expected: read.seconds(n)) {
-      func parts() throws -> [Measurement] {
-        try slot.read(read.test, threads: read.threads, thin: thin, seed: Self.seed(read.test.rawValue), zipf: zipf)
-      }
+      // A cached page counts against the cgroup that read it first, so a limit needs an eviction too.
+      let group = try setup.server.memory.map { try MemoryGroup(name: "engine", bytes: $0) }
+      defer { withExtendedLifetime(group) {} }
+      try group?.join()
+      try read.isCold || group != nil ? slot.evict() : slot.restore()
+      func parts() throws -> [Measurement] { try slot.read(read, seed: Self.seed(read.test.rawValue), zipf: zipf) }
       guard read.besideWriter else { return (try parts(), nil) }
       // Overwrites store the value that was there: the checksum is the same as without them.
       let (result, written) = try slot.besideWriter(parts)
       return (result, written)
     }
-    try report(place, unit: read.test.unit, setup, slot, measured, fileBytes: nil)
+    try report(place, unit: read.test.unit, setup, slot, measured, read: read)
   }
 
   private struct Measured {
     var parts: [Measurement]
     var written: UInt64?
     var usage: Usage
+    var diskBytesRead: Int
     var tries = 1
   }
 
@@ -127,9 +141,11 @@ struct EngineSuite {
     expected: Double, _ body: () throws -> (parts: [Measurement], written: UInt64?)
   ) throws -> Measured {
     func once() throws -> Measured {
-      let before = Usage(server: 0)
+      let (before, read) = (Usage(server: 0), Footprint(of: getpid()).diskBytesRead)
       let (parts, written) = try body()
-      return Measured(parts: parts, written: written, usage: Usage(server: 0).since(before))
+      return Measured(
+        parts: parts, written: written, usage: Usage(server: 0).since(before),
+        diskBytesRead: Footprint(of: getpid()).diskBytesRead - read)
     }
     let start = pace.elapsed
     var best = try once()
@@ -144,7 +160,7 @@ struct EngineSuite {
 
   private mutating func report(
     _ place: Place, unit: String, _ setup: Setup<EngineName>, _ slot: any EngineSlot, _ measured: Measured,
-    fileBytes: Int?
+    fileBytes: Int? = nil, read: EngineRead? = nil
   ) throws {
     var latencies = makeLatencies()
     for part in measured.parts { latencies.add(part.latencies) }
@@ -163,6 +179,10 @@ struct EngineSuite {
     line.add("key_bytes", Record.keyLength)
     line.add("value_bytes", Record.valueLength)
     line.add("threads", threads)
+    line.add("cache", read?.isCold == true ? "cold" : "warm")
+    if !place.variant.isEmpty { line.add("variant", place.variant) }
+    if let memory = setup.server.memory { line.add("memory", memory) }
+    if read != nil { line.add("disk_bytes_read", measured.diskBytesRead) }
     line.add("rep", place.repetition)
     line.add("tries", measured.tries)
     line.add("ops_per_s", figure: rate)
@@ -180,9 +200,10 @@ struct EngineSuite {
     line.add("config", slot.configuration)
     try output.result(line)
 
-    let id = "\(place.test) × \(threads)"
+    let id = place.title
     output.progress(
-      padded(pace.text, 10) + padded("  \(place.repetition)/\(repetitions) \(id)", -27) + padded(setup.label, -14)
+      padded(pace.text, 10) + padded("  \(place.repetition)/\(repetitions) \(id) ", -titleWidth)
+        + padded(setup.label + " ", -14)
         + padded(readable(rate), 10) + " \(unit)/s   " + latencies.summary
         + (deviceBytes.map { "   \(readable(Double($0)))B to the disk" } ?? "")
         + (slot.handicap.map { "   (\($0))" } ?? "")
@@ -190,8 +211,9 @@ struct EngineSuite {
     if rates[id] == nil { order.append(id) }
     rates[id, default: [:]][setup.label, default: []].append(rate)
     handicaps[setup.label] = slot.handicap
-    guard let known = checksums[id] else {
-      checksums[id] = (setup.label, checksum)
+    let work = "\(id) \(read?.thin ?? 1)"
+    guard let known = checksums[work] else {
+      checksums[work] = (setup.label, checksum)
       return
     }
     if known.checksum != checksum {

@@ -177,20 +177,11 @@ final class MVCCSuite {
   }
 
   private func memory(_ repetition: Int) throws {
-    let path = "/proc/\(try running().processIdentifier)/status"
-    let text = try String(contentsOfFile: path, encoding: .utf8)
-    func bytes(_ field: String) throws -> Int {
-      guard let line = text.split(separator: "\n").first(where: { $0.hasPrefix(field + ":") }),
-        let kilobytes = line.split(whereSeparator: { $0 == " " || $0 == "\t" }).dropFirst().first.flatMap({ Int($0) })
-      else { throw BenchError("no \(field) in \(path)") }
-      return kilobytes << 10
-    }
+    let memory = try running().footprint
     var line = begin(.memory, repetition)
-    let (own, all) = (try bytes("RssAnon"), try bytes("VmRSS"))
-    line.add("rss_anonymous_bytes", own)
-    line.add("rss_bytes", all)
+    line.add(memory: memory)
     try output.result(line)
-    progress(.memory, repetition, "\(own >> 20) MiB of its own, \(all >> 20) MiB with the mapped file")
+    progress(.memory, repetition, "\(memory.anonymous >> 20) MiB anonymous, \(memory.resident >> 20) MiB resident")
   }
 
   // MARK: Measuring

@@ -120,15 +120,14 @@ enum BuiltIn {
   private static let largerThanMemory = """
     name: larger-than-memory
     question: How fast are reads when the store does not fit in memory? Needs root.
-    records: {n: 2M, value-size: 1KiB}
-    configurations:
-      needletail: {server: needletail, memory: [512MiB, 4GiB]}
-    test: get
-    distribution: [uniform, zipfian]
+    records: {n: 150k, value-size: 4KiB}
+    configurations:                   # memory for a third of the values
+      lmdb:    {engine: lmdb, options: [MDB_NORDAHEAD], memory: 200MiB}
+      backend: {engine: backend, memory: 200MiB}
+    tests: [get, multiget, zipf, scan100]
     loads:
-      - {loop: closed, connections: [1, 16], cache: cold}
+      - {threads: 1, cache: cold, thin: 10}
     repetitions: 3
-    seconds: 10
 
     """
 

@@ -6,15 +6,15 @@ struct EngineMatrix {
   let engines: [Setup<EngineName>]
   /// A directory in which the loaded stores stay.
   var stores: String?
-  /// One in so many operations of a reading test is done.
-  var thin = 1
-
-  private var dataset: Dataset { matrix.datasets[0] }
 
   private var reads: [EngineRead] {
     ReadTest.allCases.filter { matrix.tests.contains($0.rawValue) }.flatMap { test in
       matrix.loads.flatMap { load in
-        load.threads.map { EngineRead(test: test, threads: $0, besideWriter: load.besideWriter) }
+        load.threads.flatMap { threads in
+          load.isCold.map {
+            EngineRead(test: test, threads: threads, besideWriter: load.besideWriter, isCold: $0, thin: load.thin)
+          }
+        }
       }
     }
   }
@@ -22,18 +22,16 @@ struct EngineMatrix {
   private var writes: [WriteTest] { WriteTest.allCases.filter { matrix.tests.contains($0.rawValue) } }
 
   private var seconds: Double {
-    Double(matrix.repetitions) * EngineSuite.seconds(reads, writes, engines.count, n: dataset.count)
+    Double(matrix.repetitions)
+      * matrix.datasets.reduce(0) { $0 + EngineSuite.seconds(reads, writes, engines.count, n: $1.count) }
   }
 
   var plan: MatrixPlan {
-    let configurations = engines.map { ([$0.label + ":", $0.base.rawValue] + $0.words).joined(separator: " ") }
-    var plan = MatrixPlan(seconds: seconds, configurations: configurations, datasets: [dataset])
-    let count = matrix.repetitions * engines.count
+    let configurations = engines.map(\.engineSummary)
+    var plan = MatrixPlan(seconds: seconds, configurations: configurations, datasets: matrix.datasets)
+    let count = matrix.repetitions * engines.count * matrix.datasets.count
     for test in writes { plan.add(test.rawValue, measurements: count) }
-    for read in reads {
-      let place = read.place("", 1)
-      plan.add("\(place.test) × \(read.threads)", measurements: count)
-    }
+    for read in reads { plan.add(read.place("", 1).title, measurements: count) }
     return plan
   }
 
@@ -43,16 +41,39 @@ struct EngineMatrix {
     defer { folder?.remove() }
     let path = folder?.path ?? stores ?? "."
     let output = try run.output(after: former)
-    if former == nil { try output.result(run.head(matrix, suite: "engine", directory: path)) }
-    Record.use(dataset)
-    var suite = EngineSuite(
-      n: dataset.count, reads: reads, writes: writes, engines: engines, repetitions: matrix.repetitions,
-      directory: path, output: output, pace: Pace(expected: seconds, budget: matrix.budget))
-    (suite.repeatsDisturbed, suite.done) = (run.isMatrix, former?.done ?? [])
-    (suite.keeps, suite.thin) = (stores != nil, thin)
-    try suite.run()
-    if !run.isMatrix { suite.printTable() }
+    if former == nil {
+      try output.result(run.head(matrix, suite: "engine", directory: path, programs: engines.programs))
+    }
+    let pace = Pace(expected: seconds, budget: matrix.budget)
+    for dataset in matrix.datasets {
+      Record.use(dataset)
+      var suite = EngineSuite(
+        n: dataset.count, reads: reads, writes: writes, engines: engines, repetitions: matrix.repetitions,
+        directory: path, output: output, pace: pace)
+      (suite.repeatsDisturbed, suite.done) = (run.isMatrix, former?.done ?? [])
+      (suite.keeps, suite.details) = (stores != nil, dataset.details(among: matrix.datasets))
+      try suite.run()
+      if !run.isMatrix { suite.printTable() }
+      for setup in engines where stores == nil { try? FileManager.default.removeItem(atPath: path + "/" + setup.label) }
+    }
     try output.finish(table: run.options.csv)
     try run.answer(output, folder: path)
+  }
+}
+
+extension Setup<EngineName> {
+  var engineSummary: String {
+    let limit = server.memory.map { ["in \(readable(bytes: $0))"] } ?? []
+    return ([label + ":", base.rawValue] + words + limit).joined(separator: " ")
+  }
+
+  /// One configuration for each memory limit.
+  func variants(_ settings: Settings) throws -> [Setup] {
+    guard let limits = try settings.values("memory", "a size such as 256MiB", parseBytes) else { return [self] }
+    return limits.map { limit in
+      var variant = limits.count > 1 ? renamed("\(label) \(readable(bytes: limit))") : self
+      variant.server.memory = limit
+      return variant
+    }
   }
 }

@@ -6,9 +6,7 @@ extension Matrix {
   func checkCombinations() throws {
     try require(
       Set(labels).count == labels.count, "two configurations have one name: " + labels.joined(separator: ", "))
-    guard !servers.isEmpty else {
-      return try require(datasets.count == 1, "engines take one value each of n, key-size and value-size")
-    }
+    if case .engines(let engines) = subject { return try check(engines) }
     if hasScenarios { return try checkScenarios() }
     try checkRecords()
     for workload in workloads { try check(workload) }
@@ -42,6 +40,25 @@ extension Matrix {
 
   private func require(_ condition: Bool, _ problem: @autoclosure () -> String) throws {
     if !condition { throw BenchError(problem()) }
+  }
+
+  private func check(_ engines: [Setup<EngineName>]) throws {
+    let isLimited = engines.contains { $0.server.memory != nil }
+    let evicts = isLimited || loads.contains { $0.isCold.contains(true) }
+    guard !hasMixes else {
+      try require(
+        tests.allSatisfy(YCSBMatrix.testNames.contains), "YCSB workloads on engines need a matrix of their own")
+      try require(
+        !evicts && loads.count == 1 && loads[0].threads.count == 1 && !loads[0].besideWriter && loads[0].thin == 1,
+        "YCSB workloads on engines take one load with one value of 'threads', and no memory, cache, writer or thin")
+      return try require(
+        datasets.count == 1, "YCSB workloads on engines take one value each of n, key-size and value-size")
+    }
+    try require(
+      !evicts || !engines.contains { $0.base == .hash }, "hash has no files: it takes no 'memory' or 'cache: cold'")
+    try require(
+      !isLimited || tests.allSatisfy { ReadTest(rawValue: $0) != nil },
+      "an engine's 'memory' is for reading tests: name them in 'tests'")
   }
 
   private func checkScenarios() throws {

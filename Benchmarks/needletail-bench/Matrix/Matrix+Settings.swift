@@ -35,10 +35,8 @@ extension Matrix {
   }
 
   mutating func readWorkloads(_ settings: Settings) throws {
-    let known =
-      servers.isEmpty
-      ? WriteTest.allCases.map(\.rawValue) + ReadTest.allCases.map(\.rawValue)
-      : ServerWorkload.names + ScenarioMatrix.testNames
+    let engineTests = WriteTest.allCases.map(\.rawValue) + ReadTest.allCases.map(\.rawValue)
+    let known = servers.isEmpty ? engineTests + YCSBMatrix.testNames : ServerWorkload.names + ScenarioMatrix.testNames
     let field = settings.has("tests") ? "tests" : "test"
     if let named = try settings.values(field, "a list of tests", { $0 }) {
       if let test = named.first(where: { !known.contains($0) }) {
@@ -47,14 +45,22 @@ extension Matrix {
       }
       (tests, workloadFile) = (named, nil)
     }
-    guard !servers.isEmpty else { return tests = tests.isEmpty ? known : tests }
     if let path = try settings.path("workload-file") {
       workloadFile = try YCSBFile(path: path)
       warnings += workloadFile?.warnings ?? []
-      if let line = workloadFile?.operationsLine {
+      if let line = workloadFile?.operationsLine, !servers.isEmpty {
         warnings.append("\(path), line \(line): operationcount has no effect: a server is measured for 'seconds'")
       }
       if !settings.has(field) { tests = [] }
+    }
+    guard !servers.isEmpty else {
+      if tests.isEmpty, workloadFile == nil { tests = engineTests }
+      if hasMixes {
+        operations =
+          try settings.value("operations", "a number from 1k to 100M") { parseCount($0, YCSBMatrix.counts) }
+          ?? operations
+      }
+      return
     }
     let onlyReads = records.source == .existing || servers.contains { $0.base == .floor }
     if tests.isEmpty, workloadFile == nil { tests = onlyReads ? ["get"] : ["get", "put"] }
@@ -67,9 +73,13 @@ extension Matrix {
 }
 
 extension Matrix.Load {
+  mutating func readCache(_ settings: Settings) throws {
+    isCold = try settings.values("cache", "warm or cold") { ["warm": false, "cold": true][$0] } ?? isCold
+  }
+
   mutating func read(_ settings: Settings) throws {
     clientThreads = try settings.counts("client-threads", 1...256) ?? clientThreads
-    isCold = try settings.values("cache", "warm or cold") { ["warm": false, "cold": true][$0] } ?? isCold
+    try readCache(settings)
     interval = try settings.value("interval", "a time, as 100ms or 1s", parseSeconds) ?? interval
     let kinds = ServerEvent.Kind.allCases.map { $0.rawValue + "@10s" }.joined(separator: ", ")
     events = try settings.values("events", "a list such as \(kinds)", ServerEvent.init) ?? events

@@ -16,6 +16,8 @@ struct Matrix {
   var loads: [Load] = []
   var repetitions = 10
   var seconds = 1.0
+  /// Of a YCSB workload that runs for a number of operations instead of `seconds`.
+  var operations: Int?
   /// In seconds.
   var budget: Double?
   /// Settings that have no effect.
@@ -50,6 +52,8 @@ struct Matrix {
     var rates: [Double]?
     /// Of an engine.
     var threads = [1]
+    /// An engine does one in so many of the operations of a reading test.
+    var thin = 1
     var besideWriter = false
     var repetitions: Int?
     var seconds: Double?
@@ -67,6 +71,9 @@ struct Matrix {
   /// Empty for a matrix of engines.
   var servers: [Setup<ServerName>] { if case .servers(let setups) = subject { setups } else { [] } }
 
+  /// Whether it has a YCSB workload.
+  var hasMixes: Bool { workloadFile != nil || tests.contains(where: YCSBMatrix.testNames.contains) }
+
   var labels: [String] {
     switch subject {
     case .servers(let setups): setups.map(\.label)
@@ -76,7 +83,7 @@ struct Matrix {
 
   var datasets: [Dataset] {
     let prefix = servers.contains(where: \.server.isTarget) ? records.prefix ?? Dataset.targetPrefix : records.prefix
-    let shape = records.shape ?? (workloadFile == nil ? .pods : .ycsb)
+    let shape = records.shape ?? (workloadFile != nil || servers.isEmpty && hasMixes ? .ycsb : .pods)
     let keySizes: [Int?] = records.keySizes ?? [nil]
     let valueSizes: [Int?] = records.valueSizes ?? [records.shape == nil ? workloadFile?.valueSize : nil]
     return (records.counts ?? [workloadFile?.records ?? 100_000]).flatMap { count in

@@ -100,9 +100,15 @@ struct MatrixCommand: ParsableCommand {
     }
     let engines = all.withoutMissingEngines()
     if engines.isEmpty { throw BenchError("none of the engines is installed") }
-    if try isOnlyPlanned(matrix, { EngineMatrix(matrix: $0, engines: engines).plan }) { return }
+    let plan = { (matrix: Matrix) in
+      matrix.hasMixes
+        ? YCSBMatrix(matrix: matrix, engines: engines).plan : EngineMatrix(matrix: matrix, engines: engines).plan
+    }
+    if try isOnlyPlanned(matrix, plan) { return }
     let program = Binary.own.flatMap { Machine.sha256($0.path) } ?? ""
-    try EngineMatrix(matrix: matrix, engines: engines).run(goingOn(matrix, engines.map { "\($0)" } + [program]))
+    let run = goingOn(matrix, engines.map { "\($0)" } + [program])
+    try matrix.hasMixes
+      ? YCSBMatrix(matrix: matrix, engines: engines).run(run) : EngineMatrix(matrix: matrix, engines: engines).run(run)
   }
 
   private func isOnlyPlanned(_ matrix: Matrix, _ plan: (Matrix) -> MatrixPlan) throws -> Bool {

@@ -15,7 +15,7 @@ extension Matrix {
       node, line: 1, "a matrix",
       [
         "name", "question", "ask", "records", "configurations", "test", "tests", "limit", "distribution",
-        "workload-file", "loads", "repetitions", "seconds", "budget",
+        "workload-file", "operations", "loads", "repetitions", "seconds", "budget",
       ], directory: directory)
     self.init(name: try top.value("name", "a word") { $0 } ?? name, subject: try Self.subject(top, flags, &warnings))
     self.warnings = warnings
@@ -64,7 +64,7 @@ extension Matrix {
         throw BenchError("line \(one.line): two configurations have the name '\(one.name)'")
       }
       if settings.has("engine") {
-        engines.append(try setup(one, settings, "engine"))
+        engines += try (setup(one, settings, "engine") as Setup<EngineName>).variants(settings)
       } else if settings.has("target") {
         servers += try Setup(target: settings, named: one.name).variants(settings)
       } else {
@@ -117,9 +117,12 @@ extension Matrix {
       guard servers.isEmpty else {
         return try Self.serverLoad(top.nested(node, line: line, "a load", names), line: line)
       }
-      let settings = try top.nested(node, line: line, "a load of engines", ["threads", "writer"])
-      return Load(
+      let settings = try top.nested(node, line: line, "a load of engines", ["threads", "writer", "cache", "thin"])
+      var load = Load(
         threads: try settings.counts("threads", 1...64) ?? [1], besideWriter: try settings.boolean("writer") ?? false)
+      load.thin = try settings.value("thin", "a number from 1 to 1000") { parseCount($0, 1...1_000) } ?? 1
+      try load.readCache(settings)
+      return load
     }
   }
 

@@ -74,6 +74,8 @@ extension Matrix {
           loads[i].rates = try settings.values("rates", "requests a second", Self.rate) ?? loads[i].rates
         }
       }
+    } else {
+      for i in loads.indices { try loads[i].readCache(settings) }
     }
     try readRecords(settings)
     try readWorkloads(settings)

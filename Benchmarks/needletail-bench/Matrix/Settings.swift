@@ -22,6 +22,7 @@ final class Settings {
     "data-file": "servers, and no 'existing'", "cert key": "TLS",
     "protocol cacert user insecure-skip-tls-verify max-write-bytes": "a target",
     "tls auth members endpoint memory": "a server that the benchmark starts; a target has TLS with https://",
+    "operations": "engines and a YCSB workload",
     "reads": "needletail or etcd",
   ]
 
@@ -72,6 +73,8 @@ final class Settings {
     self.flags = flags
   }
 
+  var names: [String] { entries.map(\.name) }
+
   func has(_ name: String) -> Bool { entries.contains { $0.name == name } }
 
   subscript(_ name: String) -> Entry? {
@@ -116,7 +119,10 @@ final class Settings {
       if texts.count < nodes.count { texts = [] }
     }
     if texts.isEmpty { throw error(name, "is \(expected)") }
-    return try texts.map { try made(name, $0, expected, make) }
+    var seen: Set<String> = []
+    return try texts.filter { ["flags", "options", "under", "events"].contains(name) || seen.insert($0).inserted }.map {
+      try made(name, $0, expected, make)
+    }
   }
 
   func boolean(_ name: String) throws -> Bool? { try value(name, "yes or no", parseBoolean) }
@@ -158,22 +164,5 @@ final class Settings {
 
 /// The name that was probably meant, if there is one.
 func nearest(_ name: String, _ names: [String]) -> String? {
-  let near = names.map { (distance: distance($0, name), name: $0) }.min { $0 < $1 }
-  return near.flatMap { $0.distance <= max(2, name.count / 3) ? $0.name : nil }
-}
-
-/// Letters to add, drop or change.
-private func distance(_ a: String, _ b: String) -> Int {
-  let (a, b) = (Array(a.utf8), Array(b.utf8.prefix(100)))
-  var row = Array(0...b.count)
-  for i in a.indices {
-    var diagonal = row[0]
-    row[0] = i + 1
-    for j in b.indices {
-      let changed = diagonal + (a[i] == b[j] ? 0 : 1)
-      diagonal = row[j + 1]
-      row[j + 1] = min(changed, diagonal + 1, row[j] + 1)
-    }
-  }
-  return row[b.count]
+  nearest(to: name, among: names, edits: max(2, name.count / 3))
 }

@@ -90,7 +90,7 @@ struct Setup<Base: RawRepresentable<String>> {
   var program: String?
   /// What starts the program in its place: words as `nice -n 5`.
   var wrapper: [String] = []
-  /// Unused for an engine.
+  /// An engine uses only `memory`.
   var server = ServerOptions()
 
   init(_ base: Base) { (label, self.base, words) = (base.rawValue, base, []) }

@@ -23,16 +23,15 @@ struct Device {
     let fields = (try? String(contentsOfFile: statistics, encoding: .utf8))?.split { $0.isWhitespace } ?? []
     return fields.count > 6 ? Int(fields[6]).map { $0 * 512 } : nil
   }
-
 }
 
-/// Has what waits in files below the folder written, so that it is not taken for what comes.
-func syncFiles(below folder: String) {
-  guard let walk = FileManager.default.enumerator(atPath: folder) else { return }
-  for case let name as String in walk {
-    let descriptor = open(folder + "/" + name, O_RDONLY | O_CLOEXEC)
+/// Writes the dirty pages of all files below the directory. `evicts` then drops the files from the page cache; mapped pages stay.
+func syncFiles(below folder: String, evicts: Bool = false) {
+  for name in FileManager.default.subpaths(atPath: folder) ?? [] {
+    let descriptor = open(folder + "/" + name, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
     guard descriptor >= 0 else { continue }
     fsync(descriptor)
+    if evicts { posix_fadvise(descriptor, 0, 0, POSIX_FADV_DONTNEED) }
     close(descriptor)
   }
 }

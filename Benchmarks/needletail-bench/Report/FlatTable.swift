@@ -31,9 +31,6 @@ enum FlatTable {
 
   private static func cell(_ value: Any) -> String {
     guard let text = value as? String else { return value is NSNull ? "" : "\(value)" }
-    // Spreadsheets take these for formulas; an apostrophe keeps them text.
-    let plain = text.first.map { "=+-@\t\r".contains($0) } == true ? "'" + text : text
-    guard plain.contains(where: { ",\"\n\r".contains($0) }) else { return plain }
-    return "\"" + plain.replacingOccurrences(of: "\"", with: "\"\"") + "\""
+    return ResultTable.csv(text)
   }
 }

@@ -39,8 +39,10 @@ struct Contestant {
 
 extension [Contestant] {
   /// For the first line of the results.
-  var programs: JSONLine {
-    var programs = JSONLine()
+  var programs: JSONLine { programs(after: JSONLine()) }
+
+  func programs(after others: JSONLine) -> JSONLine {
+    var programs = others
     for one in self where !one.setup.server.isTarget {
       var program = JSONLine()
       let version = Machine.output(one.program, ["--version"])?.split(separator: "\n").first.map(String.init)

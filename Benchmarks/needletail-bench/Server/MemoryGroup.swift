@@ -2,17 +2,28 @@
 import Foundation
 
 final class MemoryGroup {
+  private static let root = "/sys/fs/cgroup"
+  private static let isVersion2 = FileManager.default.fileExists(atPath: root + "/cgroup.controllers")
+  /// The group in which this process started.
+  private static let home: String = {
+    let lines = ((try? String(contentsOfFile: "/proc/self/cgroup", encoding: .utf8)) ?? "").split(separator: "\n")
+    let own = lines.first { isVersion2 ? $0.hasPrefix("0::") : $0.contains(":memory:") }?.drop { $0 != "/" } ?? ""
+    let mount = isVersion2 ? root : root + "/memory"
+    // A container sees its own group at the mount point.
+    return FileManager.default.fileExists(atPath: mount + own) ? mount + own : mount
+  }()
+
   private let path: String
   private let interrupt: Int
 
   init(name: String, bytes: Int) throws {
-    let root = "/sys/fs/cgroup"
-    let isVersion2 = FileManager.default.fileExists(atPath: root + "/cgroup.controllers")
-    if isVersion2 { _ = Self.write("+memory", to: root + "/cgroup.subtree_control") }
-    let path = "\(root)\(isVersion2 ? "" : "/memory")/needletail-bench-\(getpid())-\(name)"
+    if Self.isVersion2 { _ = Self.write("+memory", to: Self.root + "/cgroup.subtree_control") }
+    // In version 2, a group with processes cannot limit the memory of its children.
+    let path = "\(Self.isVersion2 ? Self.root : Self.home)/needletail-bench-\(getpid())-\(name)"
     self.path = path
+    _ = Self.home
     interrupt = Interrupt.add { Self.remove(path) }
-    let limit = path + (isVersion2 ? "/memory.max" : "/memory.limit_in_bytes")
+    let limit = path + (Self.isVersion2 ? "/memory.max" : "/memory.limit_in_bytes")
     guard mkdir(path, 0o755) == 0, Self.write("\(bytes)", to: limit) else {
       throw BenchError("cannot create the cgroup \(path): \(String(cString: strerror(errno))); 'memory' needs root")
     }
@@ -26,11 +37,18 @@ final class MemoryGroup {
   /// Runs the command that follows inside the group.
   var launcher: [String] { ["sh", "-c", "echo $$ > \"$0\" && exec \"$@\"", path + "/cgroup.procs"] }
 
+  /// Moves this process into the group until the group is released. Only memory that it touches from now on counts.
+  func join() throws {
+    guard Self.write("\(getpid())", to: path + "/cgroup.procs") else {
+      throw BenchError("cannot join the cgroup \(path): \(String(cString: strerror(errno)))")
+    }
+  }
+
   /// Only an empty group can be removed.
   private static func remove(_ path: String) {
     let processes = (try? String(contentsOfFile: path + "/cgroup.procs", encoding: .utf8)) ?? ""
     for process in processes.split(separator: "\n").compactMap({ Int32($0) }) where process > 0 {
-      kill(process, SIGKILL)
+      if process == getpid() { _ = write("\(process)", to: home + "/cgroup.procs") } else { kill(process, SIGKILL) }
     }
     for _ in 0..<200 {
       guard rmdir(path) != 0, errno == EBUSY else { return }

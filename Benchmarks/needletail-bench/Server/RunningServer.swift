@@ -8,6 +8,8 @@ protocol MeasuredServer: AnyObject {
   var configuration: String { get }
   /// CPU time of all the server's threads so far; nil where it can't be known.
   func processorTime() throws -> UInt64?
+  /// Of all members; nil where it cannot be known.
+  var footprint: Footprint? { get }
   /// The end of the server's log, if there is one.
   var lastWords: String { get }
   /// Limits the requests to a target; nil for a server that this program started.
@@ -15,8 +17,8 @@ protocol MeasuredServer: AnyObject {
   func perform(_ event: ServerEvent.Kind) throws
   /// Restarts the members that an event has killed.
   func recover() throws
-  /// Restarts the server with its files evicted from the page cache.
-  func restartCold() throws
+  /// Restarts the server with its files evicted from the page cache. Returns the nanoseconds from its start until it was ready.
+  func restartCold() throws -> UInt64
 }
 
 extension MeasuredServer {
@@ -40,8 +42,9 @@ final class RunningServer: MeasuredServer, @unchecked Sendable {
   func access() throws -> ServerAccess { try anonymous.authenticated() }
   var configuration: String { "not started by this program" }
   func processorTime() -> UInt64? { nil }
+  var footprint: Footprint? { nil }
   var lastWords: String { "" }
   func perform(_ event: ServerEvent.Kind) throws { throw BenchError("a target takes no events") }
   func recover() {}
-  func restartCold() throws { throw BenchError("a target is never restarted") }
+  func restartCold() throws -> UInt64 { throw BenchError("a target is never restarted") }
 }

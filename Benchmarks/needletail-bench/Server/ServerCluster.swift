@@ -57,6 +57,8 @@ final class ServerCluster: MeasuredServer {
 
   func processorTime() throws -> UInt64? { try members.reduce(0) { try $0 + $1.processorNanoseconds() } }
 
+  var footprint: Footprint? { members.reduce(into: Footprint()) { $0.add($1.footprint) } }
+
   func stop() { for member in members { member.kill() } }
 
   // MARK: Administration
@@ -95,10 +97,12 @@ final class ServerCluster: MeasuredServer {
     for member in members { try member.waitUntilReady() }
   }
 
-  func restartCold() throws {
+  func restartCold() throws -> UInt64 {
     for member in members { member.stop() }
     for member in members { member.evictFiles() }
+    let start = nanoseconds()
     try recover()
+    return nanoseconds() - start
   }
 }
 

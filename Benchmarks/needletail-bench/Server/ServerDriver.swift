@@ -11,6 +11,8 @@ final class ServerDriver {
     var tries = 1
     /// What a writer wrote meanwhile, where there was one.
     var written: Int?
+    /// Of the restart before a cold measurement.
+    var restart_ns: UInt64?
   }
 
   let records: UInt64
@@ -35,7 +37,7 @@ final class ServerDriver {
   /// With the load's writer, which puts random records over a connection of its own.
   func measure(_ server: any MeasuredServer, _ load: ServerLoad, seed: UInt64) throws -> Driven {
     // On the main thread: a server is killed when the thread that started it ends.
-    if load.isCold { try server.restartCold() }
+    let restart_ns = load.isCold ? try server.restartCold() : nil
     Record.checksOnlyLength = server.name == .floor
     let isOver = Signal()
     let parts = try onThreads(load.besideWriter ? 2 : 1) { [self] thread -> Driven in
@@ -55,6 +57,7 @@ final class ServerDriver {
     }
     if !load.events.isEmpty { try server.recover() }
     var driven = parts[0]
+    driven.restart_ns = restart_ns
     guard load.besideWriter else { return driven }
     driven.written = parts[1].result.requests
     driven.result.reachedWriteLimit = parts[1].result.reachedWriteLimit

@@ -128,22 +128,38 @@ func fields(_ number: Int, of message: UnsafeRawBufferPointer) throws -> [Unsafe
   return found
 }
 
-/// RangeResponse's first `kvs` (2) and in it `value` (5).
-func rangedValue(of body: UnsafeRawBufferPointer) throws -> UnsafeRawBufferPointer {
-  var response = ProtoReader(body)
+/// Calls `body` with the key and the value of each pair of a RangeResponse, until it returns false.
+@inline(__always)
+func forEachPair(
+  of message: UnsafeRawBufferPointer, _ body: (UnsafeRawBufferPointer, UnsafeRawBufferPointer) -> Bool
+) throws {
+  var response = ProtoReader(message)
   while let tag = try response.nextTag() {
     guard tag.field == 2 else {
       try response.skip(tag)
       continue
     }
     var pair = ProtoReader(try response.bytes(tag))
+    var (key, value) = (UnsafeRawBufferPointer(start: nil, count: 0), UnsafeRawBufferPointer(start: nil, count: 0))
     while let inner = try pair.nextTag() {
-      if inner.field == 5 { return try pair.bytes(inner) }
-      try pair.skip(inner)
+      switch inner.field {
+      case 1: key = try pair.bytes(inner)
+      case 5: value = try pair.bytes(inner)
+      default: try pair.skip(inner)
+      }
     }
-    break
+    guard body(key, value) else { return }
   }
-  return UnsafeRawBufferPointer(start: nil, count: 0)
+}
+
+/// The first value of a RangeResponse.
+func rangedValue(of message: UnsafeRawBufferPointer) throws -> UnsafeRawBufferPointer {
+  var first = UnsafeRawBufferPointer(start: nil, count: 0)
+  try forEachPair(of: message) {
+    first = $1
+    return false
+  }
+  return first
 }
 
 /// One part of a request after the other, into memory that has room for all.

@@ -132,16 +132,11 @@ final class ServerProcess {
     return lines.filter { line in line.lowercased().contains("warn") && names.contains { line.contains($0) } }
   }
 
-  /// Call while the server is stopped. Only clean pages can be dropped.
-  func evictFiles() {
-    for name in FileManager.default.subpaths(atPath: folder) ?? [] {
-      let descriptor = open(folder + "/" + name, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
-      guard descriptor >= 0 else { continue }
-      fsync(descriptor)
-      posix_fadvise(descriptor, 0, 0, POSIX_FADV_DONTNEED)
-      close(descriptor)
-    }
-  }
+  /// Call while the server is stopped.
+  func evictFiles() { syncFiles(below: folder, evicts: true) }
+
+  /// Zero after the process has exited.
+  var footprint: Footprint { Footprint(of: process.processIdentifier) }
 
   /// The end of what the server said.
   var lastWords: String {

@@ -31,6 +31,11 @@ extension ServerSuite {
     line.add("client_bound", driven.isClientBound)
     line.add("foreign_cpu", figure: driven.usage.foreign)
     if let written = driven.written { line.add("written_beside", written) }
+    if let footprint = server.footprint {
+      line.add(memory: footprint)
+      if load.isCold { line.add("disk_bytes_read", footprint.diskBytesRead) }
+    }
+    if let restart = driven.restart_ns { line.add("restart_ms", figure: Double(restart) / 1e6) }
     line.add("config", "\(server.configuration); \(server.setup.server.reads) reads; \(pinned)")
     return line
   }

@@ -14,13 +14,14 @@ struct YCSBCommand: ParsableCommand {
       Servers: needletail needletail-grpc redis valkey etcd. A client is a connection that waits for each answer; all writes are durable. redis has no order of keys:
       it does not take part in e. etcd counts all keys behind a scan's first one, which takes it the longer the more there are.
 
+      Each workload runs for --operations. With --seconds, --rates, --target or another flag of `server` except --n, --reads and
+      --workload-file, it runs for a time instead and only on servers, as `server --tests ycsb-a` does.
+
       Results are JSON lines on standard output (or in --out), progress and a table of ratios go to standard error. All must have read the same:
       a checksum that differs ends the run with exit code 1.
       """)
 
   @Option(help: "Workloads, comma-separated. The default is a,b,c,d,e,f.") var workloads: String?
-  @Option(help: "A file of YCSB core properties to run instead. --n and --operations override its counts.")
-  var workloadFile: String?
   @Option(help: "Engines, comma-separated. When left out, and --servers, too: backend, lmdb, rocksdb.") var engines:
     String?
   @Option(help: "Servers, comma-separated.") var servers: String?
@@ -29,51 +30,35 @@ struct YCSBCommand: ParsableCommand {
       "An engine or a server with options, under a name of its own. As often as you like.",
       valueName: "name=engine option …"))
   var with: [String] = []
-  @Option(help: "Records loaded before, as 250000, 250k or 1M. The default is 100k.", transform: number) var n: UInt64?
   @Option(help: "Operations of each workload, all clients together. The default is 100k.", transform: number)
   var operations: UInt64?
   @Option(help: "Clients: an engine's threads, a server's connections.") var threads = 1
   @Flag(help: "An engine's writes are on disk when they return.") var durable = false
-  @Option(help: "The consistency of reads from needletail and etcd: linearizable or serializable.")
-  var reads = "linearizable"
   @Option(help: "Repetitions.") var reps = 3
-  @Flag(help: "Leave the processors to the kernel.") var noPin = false
-  @Option(help: "The needletail to start; the one beside this program when left out.") var needletail: String?
-  @Option(help: "The etcd to start; the one in PATH when left out.") var etcd: String?
   @Flag(help: "JSON lines on standard output. The default.") var json = false
-  @Option(help: "Write the JSON lines to this file instead.") var out: String?
-  @Flag(help: "Write the results beside --out as a table, too, for spreadsheets.") var csv = false
-  @Option(help: "Folder for the stores; a temporary one when left out.") var dir: String?
+  @OptionGroup var flags: MatrixFlags
+  @OptionGroup var options: RunOptions
 
   func validate() throws {
-    if workloads != nil, workloadFile != nil { throw ValidationError("give --workloads or --workload-file, not both") }
-    if csv, out == nil { throw ValidationError("--csv writes beside --out: name that") }
-    let (n, operations) = counts(try workloadFile.map { try YCSBFile(path: $0) })
-    guard (1_000...100_000_000).contains(n) else {
-      throw ValidationError("--n or recordcount must be 1000 … 100000000")
+    if workloads != nil, flags.workloadFile != nil {
+      throw ValidationError("give --workloads or --workload-file, not both")
     }
-    guard (1_000...100_000_000).contains(operations) else {
-      throw ValidationError("--operations or operationcount must be 1000 … 100000000")
-    }
+    if flags.tests != nil { throw ValidationError("--tests is not supported: name the workloads with --workloads") }
     guard (1...256).contains(threads), reps >= 1 else {
       throw ValidationError("--threads must be 1 … 256, --reps at least 1")
     }
-    guard most(n, operations) < 1 << 30 else {
-      throw ValidationError("that many inserts: take fewer --operations or --reps")
-    }
-    _ = try parsedWorkloads()
-    _ = try (parsedEngines(), parsedServers())
+    do {
+      if isTimed { _ = try timedMatrix() } else { try countedMatrix(parsedEngines()).check() }
+      _ = try parsedServers()
+    } catch let error as BenchError { throw ValidationError("\(error)") }
   }
 
-  private func parsedWorkloads() throws -> [YCSBWorkload] {
-    try workloads.map {
-      try parsed($0, "workload") { name in YCSBWorkload.core.first { $0.name == name.lowercased() } }
-    }
-      ?? YCSBWorkload.core
-  }
+  private var isTimed: Bool { flags.settings.names.contains { !["n", "reads", "workload-file"].contains($0) } }
 
-  private func counts(_ file: YCSBFile?) -> (records: UInt64, operations: UInt64) {
-    (n ?? file?.records ?? 100_000, operations ?? file?.operations ?? 100_000)
+  private func tests() throws -> [String] {
+    guard let workloads else { return flags.workloadFile == nil ? YCSBMatrix.testNames : [] }
+    return try parsed(workloads, "workload") { name in YCSBMatrix.testNames.first { $0 == "ycsb-" + name.lowercased() }
+    }
   }
 
   /// Configurations of --with are engines or servers, whichever knows their base.
@@ -95,51 +80,52 @@ struct YCSBCommand: ParsableCommand {
 
   private func parsedServers() throws -> [Setup<ServerName>] {
     let found: [Setup<ServerName>] = try setups(servers, own(ServerName.self), usual: [], "server")
-    if found.contains(where: { $0.base == .etcd2 }) {
-      throw ValidationError("there is one etcd here: name it with --etcd")
+    if found.contains(where: { $0.base == .etcd2 }), options.etcd2 == nil {
+      throw ValidationError("etcd2 needs --etcd2 PATH")
     }
     if found.contains(where: { $0.base == .floor }) {
       throw ValidationError("floor stores nothing: it runs only 'get'")
     }
-    guard ["linearizable", "serializable"].contains(reads) else {
-      throw ValidationError("--reads is linearizable or serializable")
-    }
-    return try found.flatMap { try $0.variants(Settings(flags: ["reads": reads])) }
+    return found
   }
 
-  /// Records with all that can be inserted.
-  private func most(_ n: UInt64, _ operations: UInt64) -> UInt64 {
-    n + UInt64(reps) * 2 * (operations + UInt64(threads))
+  private func timedMatrix() throws -> Matrix {
+    guard try engines == nil && own(EngineName.self).isEmpty && operations == nil && !durable else {
+      throw BenchError(
+        "engines, --operations and --durable take only --n, --reads and --workload-file of the flags of `server`")
+    }
+    let settings = flags.settings
+    let named = try parsedServers()
+    let setups = named.isEmpty && flags.target == nil ? [Setup(.needletail)] : named
+    var matrix = Matrix(
+      name: "ycsb", subject: .servers(try setups.flatMap { try $0.variants(settings) }), tests: try tests(),
+      repetitions: reps, seconds: 3)
+    if flags.workloadFile == nil { matrix.records.shape = .ycsb }
+    matrix.loads = [Matrix.Load(isOpen: flags.rates != nil, connections: [threads])]
+    try matrix.apply(flags: settings)
+    return matrix
+  }
+
+  private func countedMatrix(_ engines: [Setup<EngineName>]) throws -> YCSBMatrix {
+    var matrix = Matrix(
+      name: "ycsb", subject: .engines(engines), tests: try tests(), loads: [Matrix.Load(threads: [threads])],
+      repetitions: reps)
+    matrix.operations = operations.map { Int(clamping: $0) }
+    try matrix.apply(flags: Settings(flags: ["n": flags.n, "workload-file": flags.workloadFile]))
+    return YCSBMatrix(matrix: matrix, engines: engines, isDurable: durable)
   }
 
   func run() throws {
-    let file = try workloadFile.map { try YCSBFile(path: $0) }
-    let (n, operations) = counts(file)
-    let most = most(n, operations)
-    // YCSB's ids are scattered over all that may be inserted.
-    Record.use(Dataset(count: most, shape: .ycsb, valueSize: file?.valueSize))
-    let engines = try self.engines == nil && with.isEmpty ? parsedEngines().withoutMissingEngines() : parsedEngines()
-    let contestants = try ServerPrograms(needletail: needletail, etcd: etcd).contestants(parsedServers())
-    let folder = try TemporaryFolder(in: dir)
-    defer { folder.remove() }
-    let output = try Output(path: out)
-    for warning in file?.warnings ?? [] { output.progress("warning: " + warning) }
-    var machine = Machine.describe(suite: "ycsb", directory: folder.path)
-    machine.add("programs", contestants.programs)
-    try output.result(machine)
-    // Engines take all processors; a client of servers leaves them theirs.
-    let pinning = noPin || !engines.isEmpty ? nil : Pinning()
-    try pinning?.pinClient()
-    var targets = try engines.map { setup in
-      try YCSBTarget.engine(setup, folder: folder.path + "/" + setup.label, most: most, durable: durable)
+    guard !isTimed else {
+      let matrix = try timedMatrix()
+      for warning in matrix.warnings { say("warning: " + warning) }
+      var servers = ServerMatrix(matrix, try options.programs.contestants(matrix.servers))
+      return try servers.run(MatrixRun(options: options))
     }
-    defer { for target in targets { target.close() } }
-    let processes = try contestants.start(in: folder.path, pinning: pinning)
-    targets += processes.map { .server($0, pinned: pinning?.description ?? "not pinned") }
-    var suite = YCSBSuite(
-      records: YCSBRecords(count: n, most: most), operations: Int(operations), clients: threads, repetitions: reps,
-      output: output)
-    try suite.run(targets, try file.map { [$0.workload] } ?? parsedWorkloads())
-    try output.finish(table: csv)
+    var counted = try countedMatrix(
+      engines == nil && with.isEmpty ? parsedEngines().withoutMissingEngines() : parsedEngines())
+    for warning in counted.matrix.warnings { say("warning: " + warning) }
+    counted.contestants = try options.programs.contestants(parsedServers().flatMap { try $0.variants(flags.settings) })
+    try counted.run(MatrixRun(options: options))
   }
 }

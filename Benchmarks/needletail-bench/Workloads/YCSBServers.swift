@@ -29,7 +29,8 @@ extension YCSBTarget {
         result.serverNanoseconds = try process.processorNanoseconds() - before
         return result
       },
-      close: { process.stop() }, reads: process.name.isEtcdCompatible ? "linearizable" : nil)
+      close: { process.stop() },
+      reads: !process.name.isEtcdCompatible ? nil : process.access.isSerializable ? "serializable" : "linearizable")
   }
 
   /// Many at a time: a server's puts wait for the disk together.
@@ -158,25 +159,13 @@ private final class YCSBConnections<Wire: ServerWire> {
     return client.begin(at: now)
   }
 
-  /// The same sum that an engine's scan gives: of `kvs` (2) with `key` (1) and `value` (5).
+  /// The same sum that an engine's scan gives.
   private static func digest(pairs message: UnsafeRawBufferPointer) throws -> UInt64 {
     var sum: UInt64 = 0
-    var response = ProtoReader(message)
-    while let tag = try response.nextTag() {
-      guard tag.field == 2 else {
-        try response.skip(tag)
-        continue
-      }
-      var pair = ProtoReader(try response.bytes(tag))
-      while let inner = try pair.nextTag() {
-        guard inner.field == 1 || inner.field == 5 else {
-          try pair.skip(inner)
-          continue
-        }
-        let bytes = try pair.bytes(inner)
-        guard let start = bytes.baseAddress else { continue }
-        sum &+= inner.field == 1 ? Record.digest(key: start, bytes.count) : Record.digest(start, bytes.count)
-      }
+    try forEachPair(of: message) { key, value in
+      if let start = key.baseAddress { sum &+= Record.digest(key: start, key.count) }
+      if let start = value.baseAddress { sum &+= Record.digest(start, value.count) }
+      return true
     }
     return sum
   }

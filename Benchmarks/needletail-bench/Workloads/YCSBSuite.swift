@@ -40,7 +40,6 @@ struct YCSBSuite {
         }
       }
     }
-    printTable(workloads, targets)
   }
 
   private mutating func measure(_ workload: YCSBWorkload, _ targets: [YCSBTarget], _ repetition: Int) throws {
@@ -51,7 +50,10 @@ struct YCSBSuite {
       let plan = YCSBRun(
         operations: operations,
         clients: (0..<clients).map { YCSBClient(workload, records, popularity, number: $0, of: clients, seed: seed) })
-      let result = try target.run(plan)
+      let before = Usage(server: 0)
+      var result = try target.run(plan)
+      // A server's own CPU time would count as another program's.
+      if target.kind == "engine" { result.foreignCPU = Usage(server: 0).since(before).foreign }
       inserted = result.inserted
       // Scans find what others insert at the same time, sometimes.
       let isComparable = clients == 1 || !workload.scans
@@ -94,6 +96,7 @@ struct YCSBSuite {
     if let time = result.serverNanoseconds {
       line.add("server_cpu_us_per_request", figure: Double(time) / 1e3 / Double(max(1, result.operations)))
     }
+    if let foreign = result.foreignCPU { line.add("foreign_cpu", figure: foreign) }
     if isComparable { line.add("checksum", hex: result.checksum) }
     line.add("config", target.configuration)
     try output.result(line)
@@ -104,11 +107,12 @@ struct YCSBSuite {
     rates[workload.name, default: [:]][target.label, default: []].append(result.rate)
   }
 
-  private func printTable(_ workloads: [YCSBWorkload], _ targets: [YCSBTarget]) {
+  func printTable(_ workloads: [YCSBWorkload], _ targets: [YCSBTarget]) {
     guard let base = targets.first?.label else { return }
     output.progress("")
     output.progress(
-      "ycsb, n = \(loaded), \(clients) clients, median of \(repetitions), operations/s and ratio to \(base)")
+      "ycsb, n = \(loaded), \(counted("\(clients)", "client")), median of \(repetitions), operations/s and ratio to \(base)"
+    )
     let ratios = Ratios(to: base, rates)
     let rows = workloads.map { workload in
       [workload.summary]

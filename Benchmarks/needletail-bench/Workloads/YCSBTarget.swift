@@ -31,6 +31,7 @@ struct YCSBResult {
   /// Of the client that inserted fewest.
   var inserted = 0
   var serverNanoseconds: UInt64?
+  var foreignCPU: Double?
 
   init() {}
 

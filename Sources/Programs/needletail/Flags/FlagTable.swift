@@ -1,4 +1,5 @@
 // All flags of the server in their groups: etcd's names, old and new, and this server's own.
+import NeedletailYAML
 
 struct FlagTable: Sendable {
   struct Group: Sendable {
@@ -39,25 +40,7 @@ struct FlagTable: Sendable {
   /// The name that was probably meant, if there is one.
   func nearest(_ name: String) -> String? {
     guard name.count >= 3, name.count <= 64 else { return nil }
-    let near = byName.keys.map { (distance: FlagTable.distance($0, name), name: $0) }.min { $0 < $1 }
-    guard let near, near.distance <= max(1, name.count / 4) else { return nil }
-    return near.name
-  }
-
-  /// Letters to add, drop or change.
-  private static func distance(_ a: String, _ b: String) -> Int {
-    let (a, b) = (Array(a.utf8), Array(b.utf8))
-    var row = Array(0...b.count)
-    for i in a.indices {
-      var diagonal = row[0]
-      row[0] = i + 1
-      for j in b.indices {
-        let changed = diagonal + (a[i] == b[j] ? 0 : 1)
-        diagonal = row[j + 1]
-        row[j + 1] = min(changed, diagonal + 1, row[j] + 1)
-      }
-    }
-    return row[b.count]
+    return NeedletailYAML.nearest(to: name, among: byName.keys, edits: max(1, name.count / 4))
   }
 
   static let usage = """
