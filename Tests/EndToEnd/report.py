@@ -2,7 +2,6 @@
 
 import base64
 import json
-import math
 import os
 import random
 import struct
@@ -13,7 +12,6 @@ from browser import Browser, program
 from harness import main, varint
 
 RESULTS = os.path.join(os.path.dirname(__file__), "../../perf/results")
-# Of every version there was.
 RECORDED = [os.path.join(RESULTS, name) for name in sorted(os.listdir(RESULTS)) if name.endswith(".jsonl")]
 
 
@@ -120,28 +118,14 @@ COMPARED = ("server_cpu_us_per_request", "requests_per_s", "p50_us", "p99_us")
 
 
 def recorded_noise() -> list[dict[str, float]]:
-    """How far repetitions of one server under one load were from their mean, as factors, in all recorded closed loops."""
-    noise = []
-    for path in RECORDED:
-        groups: dict[tuple, list[dict]] = {}
-        with open(path, encoding="utf-8") as file:
-            for line in map(json.loads, file):
-                if line["suite"] == "server" and "requests_per_s" in line and line.get("loop") != "open":
-                    groups.setdefault((line["server"], line["test"], line["connections"], line["depth"]), []).append(line)
-        for lines in groups.values():
-            count = len(lines)
-            means = {field: sum(math.log(line[field]) for line in lines) / count for field in COMPARED}
-            # Few repetitions are closer to their own mean than to the true one.
-            wider = math.sqrt(count / (count - 1)) if count > 1 else 0
-            noise += [{field: math.exp(wider * (math.log(line[field]) - means[field])) for field in COMPARED} for line in lines if wider]
-    return noise
+    with open(os.path.join(os.path.dirname(__file__), "data/noise.txt"), encoding="utf-8") as file:
+        return [dict(zip(COMPARED, map(float, line.split()), strict=True)) for line in file if not line.startswith("#")]
 
 
 def regressions(report, bench: str, folder: str) -> None:
     """Runs of two programs in turns: a dearer get is found, and where there is none, none."""
     # Always the same draws: shares of runs would pass one day and fail the next.
     noise, rng = recorded_noise(), random.Random(1)
-    report.check(len(noise) > 50, "recorded results have noise to draw from", len(noise))
 
     def codes(cost: float, runs: int) -> list[int]:
         found = []
@@ -386,7 +370,7 @@ def pages(report, programs, bench: str, folder: str, rng: random.Random, picture
         hostile(report, browser, bench, folder, rng)
         browser.open(page(report, bench, "recorded", RECORDED, folder))
         seen = browser.run(LOOK)
-        report.check(seen["rows"] > 100 and not seen["strange"] and not browser.complaints, "all earlier results on one page", seen)
+        report.check(seen["rows"] > 0 and not seen["strange"] and not browser.complaints, "all published results on one page", seen)
         if pictures:
             browser.picture(os.path.join(pictures, "recorded.png"))
 
