@@ -26,6 +26,7 @@ KINDS = ["pods", "configmaps", "secrets", "leases", "events"]
 PAGE = 500
 EQUAL, CREATE, MOD = 0, 1, 2
 WATCH = "/etcdserverpb.Watch/Watch"
+WATCHERS, WATCHED_PUTS = 1000, 50
 
 
 class Fault(Failure):
@@ -59,6 +60,14 @@ class Cluster:
         create = {"key": prefix(kind), "range_end": end(kind), "start_revision": revision, "prev_kv": True, "progress_notify": True}
         stream = self.connection.start(WATCH, SCHEMA.encode("WatchRequest", {"create_request": create}), end=False)
         self.watches[kind] = (stream, [])
+
+    def receive(self, streams, count):
+        """Waits for `count` messages on these streams, and discards them."""
+        while (arrived := sum(len(stream.messages) for stream in streams)) < count:
+            if not self.connection.receive(30):
+                raise Fault(f"{self.name}: {arrived} watch responses, {count} expected")
+        for stream in streams:
+            stream.messages.clear()
 
     def events(self, kind):
         """All events of a watch so far."""
@@ -294,6 +303,22 @@ class Workload:
             for _ in range(15):
                 self.both("KV.Range", {"key": b"/registry/", "range_end": b"/registry0", **request}, name)
 
+    def fan_out(self):
+        """Puts of one key that has many watchers on ten streams. A put is complete when all its events have arrived."""
+        create = SCHEMA.encode("WatchRequest", {"create_request": {"key": b"watched"}})
+        for cluster in self.clusters:
+            streams = [cluster.connection.start(WATCH, end=False) for _ in range(10)]
+            for number in range(WATCHERS):
+                cluster.connection.send(streams[number % len(streams)], create)
+            cluster.receive(streams, WATCHERS)
+            latencies, cpu = cluster.latencies.setdefault(f"put, {WATCHERS:,} watchers", []), cluster.store.cpu_seconds()
+            for _ in range(WATCHED_PUTS):
+                begun = time.perf_counter()
+                cluster.call("KV.Put", {"key": b"watched", "value": bytes(256)})
+                cluster.receive(streams, WATCHERS)
+                latencies.append(time.perf_counter() - begun)
+            cluster.event_cpu = (cluster.store.cpu_seconds() - cpu) / WATCHED_PUTS / WATCHERS
+
     def restart(self):
         for cluster in self.clusters:
             cluster.connection.close()
@@ -318,9 +343,11 @@ def table(clusters):
             line += f" {percentile(values, 0.5) * 1e6:15,.0f} {percentile(values, 0.99) * 1e6:9,.0f}"
         print(line)
     for cluster in clusters:
-        print(f"  {cluster.name}: load {cluster.count / cluster.load_seconds:,.0f} objects/s with {cluster.load_cpu / cluster.count * 1e6:,.0f} µs "
-              f"CPU each; memory after it {cluster.rss[0] >> 20} MiB beyond the page cache, {cluster.rss[1] >> 20} MiB in all; CPU of the "
-              f"operations {cluster.cpu:.2f} s; restart to first answer {cluster.restart_seconds * 1000:,.0f} ms", flush=True)
+        print(f"  {cluster.name}:\n"
+              f"    load: {cluster.count / cluster.load_seconds:,.0f} objects/s, {cluster.load_cpu / cluster.count * 1e6:,.0f} µs of CPU time each\n"
+              f"    memory after the load: {cluster.rss[1] >> 20} MiB resident, {cluster.rss[0] >> 20} MiB anonymous\n"
+              f"    CPU time: {cluster.cpu:.2f} s for the operations, {cluster.event_cpu * 1e6:.1f} µs per event with {WATCHERS:,} watchers\n"
+              f"    restart until the first response: {cluster.restart_seconds * 1000:,.0f} ms", flush=True)
 
 
 def run(report, options, folder, rng):
@@ -330,7 +357,7 @@ def run(report, options, folder, rng):
         cluster.ready()
         cluster.count = options.objects
     work = Workload(options, clusters)
-    for phase in (work.load, work.begin_watches, work.operate, work.end_watches, work.whole, work.restart):
+    for phase in (work.load, work.begin_watches, work.operate, work.end_watches, work.whole, work.fan_out, work.restart):
         before = [cluster.store.cpu_seconds() for cluster in clusters]
         begun = time.monotonic()
         phase()
