@@ -1,30 +1,35 @@
-"""perf/figures in a copy of the checkout, with a stub of needletail-bench that replays stored results."""
+"""perf/figures in a tiny checkout, with a stub of needletail-bench."""
 
 import json
+import random
 import shutil
 import subprocess
 from pathlib import Path
 
 import pytest
+from report import histogram, written
 
 ROOT = Path(__file__).resolve().parents[2]
-# Reads stub.json. A run returns the stored results of server-1m with twice their rates.
-BENCH = """#!/usr/bin/env python3
+# stub.json overrides the defaults. `foreign_cpu` applies to the last measurement of puts.
+BENCH = r"""#!/usr/bin/env python3
 import json, pathlib, sys
-stub = {"commit": "0123456789ab", "build": "release", "missing": "", "foreign_cpu": 0.1}
+stub = {"commit": "0123456789ab", "build": "release", "missing": "", "foreign_cpu": 0.1, "rate": 1000}
 stub |= json.loads(pathlib.Path(__file__).with_name("stub.json").read_text())
-if sys.argv[1] == "engine":
-    print(json.dumps(stub))
+labels = sorted({"needletail", "needletail-grpc", "etcd", "redis", "valkey", "floor"} - {stub["missing"]})
+if sys.argv[1] == "--version":
+    print("Git SHA:", stub["commit"])
+elif sys.argv[1] == "report":
+    pathlib.Path(sys.argv[-1]).write_text("<svg/>\n")
 elif "--dry-run" in sys.argv:
-    print("configurations:")
-    for label in {"needletail", "needletail-grpc", "etcd", "redis", "valkey", "floor"} - {stub["missing"]}:
-        print(f"  {label}: {label}")
-elif sys.argv[1] == "matrix":
-    header, *rows = map(json.loads, open("perf/results/server-1m.jsonl"))
-    rows = [row | {"ops_per_s": 2 * row["requests_per_s"], "foreign_cpu": 0} for row in rows]
-    rows[-1]["foreign_cpu"] = stub["foreign_cpu"]
-    header["programs"]["needletail"]["commit"] = stub["commit"]
-    pathlib.Path(sys.argv[sys.argv.index("--out") + 1]).write_text("".join(json.dumps(row) + "\\n" for row in [header, *rows]))
+    print("configurations:", *(f"  {label}: {label}" for label in labels), sep="\n")
+else:
+    header = {"schema": 3, "commit": stub["commit"], "build": stub["build"], "cpu": "CPU", "cores": 2, "kernel": "6.1",
+              "programs": {"etcd": {"version": "etcd Version: 3.5.1"}}}
+    rows = [{"label": label, "server": label, "test": "get", "connections": 1, "depth": 1, "rep": 1, "ops_per_s": stub["rate"],
+             "server_cpu_us_per_request": 2, "foreign_cpu": 0} for label in labels]
+    if "puts" in sys.argv[2]:
+        rows[-1]["foreign_cpu"] = stub["foreign_cpu"]
+    pathlib.Path(sys.argv[sys.argv.index("--out") + 1]).write_text("".join(json.dumps(row) + "\n" for row in [header, *rows]))
 """
 
 
@@ -32,27 +37,11 @@ def git(checkout: Path, *arguments: str) -> str:
     return subprocess.check_output(["git", "-c", "user.name=Test", "-c", "user.email=test@example.com", *arguments], cwd=checkout, text=True)
 
 
-@pytest.fixture
-def checkout(tmp_path: Path) -> Path:
-    for directory in ("perf", "docs"):
-        shutil.copytree(ROOT / directory, tmp_path / directory)
-    for file in ("README.md", ".gitignore"):
-        shutil.copy(ROOT / file, tmp_path)
-    (tmp_path / ".build-stub").mkdir()
-    for name, text in (("needletail-bench", BENCH), ("needletail", "#!/bin/sh\necho Git SHA: 0123456789ab\n")):
-        (tmp_path / ".build-stub" / name).write_text(text)
-        (tmp_path / ".build-stub" / name).chmod(0o755)
-    git(tmp_path, "init", "--quiet")
-    git(tmp_path, "add", ".")
-    git(tmp_path, "commit", "--quiet", "-m", "Copy")
-    return tmp_path
-
-
 def figures(checkout: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run([checkout / "perf/figures", *arguments], cwd=checkout, capture_output=True, text=True)
 
 
-def measure(checkout: Path, only: str = "server-1m", **stub: object) -> subprocess.CompletedProcess[str]:
+def measure(checkout: Path, only: str = "puts", **stub: object) -> subprocess.CompletedProcess[str]:
     (checkout / ".build-stub/stub.json").write_text(json.dumps(stub))
     return figures(checkout, "--only", only, "--programs", ".build-stub")
 
@@ -62,67 +51,96 @@ def replace(path: Path, old: str, new: str) -> None:
     path.write_text(path.read_text().replace(old, new))
 
 
+@pytest.fixture
+def checkout(tmp_path: Path) -> Path:
+    """Has committed results and figures of puts, server-1m and read-path."""
+    shutil.copytree(ROOT / "perf", tmp_path / "perf", ignore=shutil.ignore_patterns("results"))
+    shutil.copy(ROOT / ".gitignore", tmp_path)
+    for directory in ("perf/results", "docs", ".build-stub"):
+        (tmp_path / directory).mkdir()
+    for page, figure in (("README.md", "puts"), ("docs/performance.md", "server-1m")):
+        (tmp_path / page).write_text(f"<!-- figure: {figure} -->\n<!-- /figure -->\n")
+    for name, text in (("needletail-bench", BENCH), ("needletail", "#!/bin/sh\necho Git SHA: 0123456789ab\n")):
+        (tmp_path / ".build-stub" / name).write_text(text)
+        (tmp_path / ".build-stub" / name).chmod(0o755)
+    git(tmp_path, "init", "--quiet")
+    git(tmp_path, "add", ".")
+    git(tmp_path, "commit", "--quiet", "-m", "Copy")
+    done = measure(tmp_path, "puts,server-1m,read-path")
+    assert done.returncode == 0, done.stderr
+    shutil.rmtree(tmp_path / ".build-bench")
+    git(tmp_path, "add", ".")
+    git(tmp_path, "commit", "--quiet", "-m", "Measure")
+    return tmp_path
+
+
 def test_changed_block_fails_the_check(checkout: Path) -> None:
     assert figures(checkout, "--check").returncode == 0
-    replace(checkout / "README.md", "| gets/s | ", "| gets/s | 999")
+    replace(checkout / "README.md", "1.00 k", "9.00 k")
     done = figures(checkout, "--check")
-    assert done.returncode == 1 and "\n-| gets/s | 999" in done.stdout
+    assert done.returncode == 1 and "\n-| get, 1 × 1 | 9.00 k" in done.stdout
     assert figures(checkout, "--render").returncode == 0
     assert git(checkout, "status", "--porcelain") == ""
 
 
-def test_changed_result_fails_the_check(checkout: Path) -> None:
-    replace(checkout / "perf/results/engine.jsonl", '"ops_per_s":', '"ops_per_s":9')
+@pytest.mark.parametrize("path, old, new, message", [
+    ("README.md", "<!-- /figure -->", "", "malformed"),
+    ("README.md", "figure: puts", "figure: x", "unknown figure x"),
+    ("README.md", "figure: puts", "figure: tls", "perf/results/tls.jsonl is missing"),
+    ("README.md", "figure: puts", "figure: crowd", "make figures ONLY=crowd"),
+    ("perf/results/puts.jsonl", '"ops_per_s":', '"ops_per_s":9', "differ from the stored results"),
+    ("perf/results/puts.jsonl", '"ops_per_s":', '"other":', "puts: a measurement lacks ops_per_s"),
+    ("perf/results/puts.jsonl", "0123456789ab", "0123456789ab with changes", "an exact commit is required"),
+    ("perf/results/puts.jsonl", '"foreign_cpu":0.1', '"foreign_cpu":0.2', "above 10% in 1 of 6"),
+    ("perf/results/read-path.jsonl", '"rep":1', '"rep":2', "docs/read-path.html was not generated from the stored result"),
+    ("docs/read-path.svg", "SHA-256", "", "docs/read-path.svg was not generated"),
+])
+def test_check_fails(checkout: Path, path: str, old: str, new: str, message: str) -> None:
+    replace(checkout / path, old, new)
     done = figures(checkout, "--check")
-    assert done.returncode == 1 and "--- README.md" in done.stdout and "--- docs/performance.md" in done.stdout
+    assert done.returncode == 1 and message in done.stderr, done.stderr
 
 
-@pytest.mark.parametrize("old, new, message", [("<!-- /figure -->", "", "malformed"), ("figure: headline-engine", "figure: x", "unknown figure x")])
-def test_bad_block_is_an_error(checkout: Path, old: str, new: str, message: str) -> None:
-    replace(checkout / "README.md", old, new)
-    done = figures(checkout, "--check")
-    assert done.returncode == 1 and message in done.stderr
-
-
-def test_measurement_is_stored_and_rendered(checkout: Path) -> None:
-    done = measure(checkout)
+def test_accepted_measurement_is_stored_although_another_fails(checkout: Path) -> None:
+    done = measure(checkout, "puts,server-1m", rate=2000, foreign_cpu=0.11)
+    assert done.returncode == 1 and "not stored: puts" in done.stderr
+    assert git(checkout, "diff", "--name-only").split() == ["docs/performance.md", "perf/results/server-1m.jsonl"]
+    # The uncommitted results do not prevent the next run.
+    done = measure(checkout, rate=2000)
     assert done.returncode == 0, done.stderr
-    assert git(checkout, "diff", "--name-only").split() == ["README.md", "docs/performance.md", "perf/results/server-1m.jsonl"]
-    assert "`server-1m`: Commit 0123456." in (checkout / "README.md").read_text()
+    text = (checkout / "README.md").read_text()
+    assert "| 2.00 k (2.00 µs) |" in text and "`puts`: Commit 0123456. CPU, 2 cores, Linux 6.1. etcd 3.5.1." in text
     assert figures(checkout, "--check").returncode == 0
 
 
 def test_modified_checkout_is_rejected(checkout: Path) -> None:
-    replace(checkout / "perf/published/server-1m.yaml", "n: 1M", "n: 1k")
+    (checkout / "perf/published/puts.yaml").write_text("")
     done = measure(checkout)
-    assert done.returncode == 1 and "checkout is modified" in done.stderr and "server-1m.yaml" in done.stderr
+    assert done.returncode == 1 and "checkout is modified" in done.stderr and "puts.yaml" in done.stderr
 
 
 @pytest.mark.parametrize("stub, message", [
     ({"foreign_cpu": 0.11}, "foreign_cpu is above 10% in 1 of"),
-    ({"missing": "valkey"}, "missing comparison system: valkey"),
+    ({"missing": "needletail"}, "missing comparison system: needletail."),
     ({"commit": "0123456789ab with changes"}, "unmodified checkout"),
     ({"build": "debug"}, "debug build"),
     ({"only": "server-2m"}, "unknown measurement server-2m"),
 ])
 def test_rejected_run_stores_nothing(checkout: Path, stub: dict, message: str) -> None:
-    done = measure(checkout, **stub)
+    done = measure(checkout, rate=2000, **stub)
     assert done.returncode == 1 and message in done.stderr
     assert git(checkout, "status", "--porcelain") == ""
 
 
-def test_percentiles_match_the_report(tools: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_percentiles_match_the_report(tools: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.syspath_prepend(ROOT / "perf")
-    from publish.results import is_saturated, load, percentile, where
+    from publish.results import percentile
 
-    report = subprocess.check_output([tools / "needletail-bench", "report", ROOT / "perf/results/read-path.jsonl", "--format", "json"])
-    rows = load("read-path")
-    compared = 0
-    for result in json.loads(report)["results"]:
-        if result["metric"] in ("p50", "p99") and result["load"].endswith(" reads/s"):
-            own = where(rows, label=result["configuration"], target_per_s=int(result["load"].split()[0].replace(",", "")))
-            if own:
-                value = None if is_saturated(own) else percentile(own, int(result["metric"][1:]))
-                assert (value or 0) == pytest.approx(result["value"] or 0, rel=1e-3), result
-                compared += 1
-    assert compared >= 10
+    rng = random.Random(1)
+    rows = [{"suite": "server", "server": "needletail", "label": "one", "test": "get", "connections": 1, "depth": 1, "rep": rep, "samples": 999,
+             "requests_per_s": 1_000, "p50_us": 1, "p99_us": 1, "latency_hdr": histogram([rng.lognormvariate(10 + rep, 1) for _ in range(999)])}
+            for rep in (1, 2, 3)]
+    report = subprocess.check_output([tools / "needletail-bench", "report", written(str(tmp_path), "rows", rows), "--format", "json", "--percentiles", "50,99"])
+    reported = {result["metric"]: result["value"] for result in json.loads(report)["results"]}
+    for percent in (50, 99):
+        assert percentile(rows, percent) == pytest.approx(reported[f"p{percent}"], rel=1e-3)

@@ -6,22 +6,28 @@ import re
 import sys
 from pathlib import Path
 
-from .measure import measure, sources, write_report
-from .results import ROOT, FigureError
+from .measure import check_reports, measure, prepare, sources, write_reports
+from .results import ROOT, FigureError, Unpublishable
 from .tables import FIGURES
 
 BLOCK = re.compile(r"^<!-- figure: (\S+) -->\n(?:(?!<!-- figure).)*?^<!-- /figure -->$", re.M | re.S)
 
 
-def block(found: re.Match[str]) -> str:
-    name = found[1]
-    if name not in FIGURES:
-        raise FigureError(f"unknown figure {name}: perf/publish/tables.py defines the figures")
-    return f"<!-- figure: {name} -->\n{FIGURES[name]()}\n<!-- /figure -->"
-
-
-def render(check: bool) -> None:
+def render(check: bool) -> list[str]:
+    """Returns the problems. A block without a publishable result stays unchanged."""
     difference: list[str] = []
+    rejected: dict[str, str] = {}
+
+    def block(found: re.Match[str]) -> str:
+        name = found[1]
+        if name not in FIGURES:
+            raise FigureError(f"unknown figure {name}: perf/publish/tables.py defines the figures")
+        try:
+            return f"<!-- figure: {name} -->\n{FIGURES[name]()}\n<!-- /figure -->"
+        except Unpublishable as error:
+            rejected[error.name] = str(error)
+            return found[0]
+
     for page in [ROOT / "README.md", *sorted(ROOT.glob("docs/*.md"))]:
         name, old = str(page.relative_to(ROOT)), page.read_text(encoding="utf-8")
         new, count = BLOCK.subn(block, old)
@@ -31,25 +37,37 @@ def render(check: bool) -> None:
             difference += difflib.unified_diff(old.splitlines(True), new.splitlines(True), name, f"{name} (from perf/results)")
         elif new != old:
             page.write_text(new, encoding="utf-8")
+    sys.stdout.writelines(difference)
+    problems = list(rejected.values())
+    if rejected:
+        problems.append(f"these stored results cannot be published: run `make figures ONLY={','.join(sorted(rejected))}`")
     if difference:
-        sys.stdout.writelines(difference)
-        raise FigureError("figure blocks differ from the stored results: run `perf/figures --render`")
+        problems.append("figure blocks differ from the stored results: run `perf/figures --render`")
+    return problems
 
 
 def run() -> None:
     parser = argparse.ArgumentParser(description=__doc__, epilog="Measurements: " + ", ".join(sources()))
     mode = parser.add_mutually_exclusive_group()
-    mode.add_argument("--check", action="store_true", help="measure nothing; fail with a diff if a block differs from the stored results")
-    mode.add_argument("--render", action="store_true", help="measure nothing; rewrite the blocks from the stored results")
+    mode.add_argument("--check", action="store_true", help="measure nothing; fail if a stored result is unpublishable or a page differs from it")
+    mode.add_argument("--render", action="store_true", help="measure nothing; rewrite the blocks, and with --programs also docs/read-path.*")
     mode.add_argument("--only", metavar="NAMES", help="take only these measurements, comma-separated")
     parser.add_argument("--programs", metavar="DIR", type=Path, help="use the release binaries in DIR instead of building")
     options = parser.parse_args()
-    if options.check or options.render:
-        render(options.check)
-        return
-    programs = measure(options.only.split(",") if options.only else sources(), options.programs)
-    render(check=False)
-    write_report(programs)
+    problems = []
+    if options.render and options.programs:
+        write_reports(options.programs.resolve())
+    elif not options.check and not options.render:
+        names = options.only.split(",") if options.only else sources()
+        programs = prepare(names, options.programs)
+        for name in names:
+            try:
+                measure(name, programs)
+            except FigureError as error:
+                problems.append(f"not stored: {error}")
+    if problems := problems + render(options.check):
+        raise FigureError("\n".join(problems))
+    check_reports()
 
 
 def main() -> None:

@@ -12,11 +12,20 @@ from typing import Any
 ROOT = Path(__file__).resolve().parents[2]
 RESULTS = ROOT / "perf/results"
 MAX_FOREIGN_CPU = 0.1
+PEERS = {"lmdb": "LMDB", "rocksdb": "RocksDB", "etcd": "etcd", "redis": "Redis", "valkey": "Valkey"}
 Row = dict[str, Any]
 
 
 class FigureError(Exception):
     pass
+
+
+class Unpublishable(FigureError):
+    """A result that must be measured again."""
+
+    def __init__(self, name: str, cause: str) -> None:
+        super().__init__(f"{name}: {cause}")
+        self.name = name
 
 
 def read(path: Path) -> list[Row]:
@@ -26,17 +35,29 @@ def read(path: Path) -> list[Row]:
         raise FigureError(f"{path} is not a result file: {error}") from None
 
 
-def load(*names: str) -> list[Row]:
-    """The measurements of these files. Each has a label, and the header of its run under "header"."""
-    rows = []
-    for name in names:
-        header: Row = {}
-        for row in read(RESULTS / f"{name}.jsonl"):
-            if "test" in row:
-                rows.append({"label": row.get("engine") or row["server"], "header": header, "file": name} | row)
-            else:
-                header = row
-    return rows
+def stored(file: str) -> Path:
+    if not (RESULTS / file).exists():
+        raise Unpublishable(Path(file).stem, f"perf/results/{file} is missing")
+    return RESULTS / file
+
+
+def validate(name: str, header: Row, rows: list[Row]) -> None:
+    if not rows:
+        raise Unpublishable(name, "the run has no measurements")
+    commits = [header.get("commit", "unknown"), *(one["commit"] for one in header.get("programs", {}).values() if "commit" in one)]
+    if inexact := [commit for commit in commits if not is_exact(commit)]:
+        raise Unpublishable(name, f'the commit is "{inexact[0]}"; an exact commit is required')
+    if header.get("schema") != 3 or header["build"] != "release":
+        raise Unpublishable(name, f"a {header.get('build')} build wrote schema {header.get('schema')}; a release build and schema 3 are required")
+    if disturbed := sum(is_disturbed(header | row) for row in rows):
+        raise Unpublishable(name, f"foreign_cpu is above 10% in {disturbed} of {len(rows)} measurements; an idle machine is required")
+
+
+def load(name: str) -> list[Row]:
+    """The stored measurements. Each also has its file's name, its run's header, and the version of its system."""
+    header, *rows = read(stored(f"{name}.jsonl")) or [{}]
+    validate(name, header, rows)
+    return [row | {"file": name, "header": header, "version": version(header, row["label"])} for row in rows]
 
 
 def where(rows: list[Row], **fields: Any) -> list[Row]:
@@ -83,34 +104,25 @@ def percentile(rows: list[Row], percent: int) -> int | None:
 
 
 def is_saturated(rows: list[Row]) -> bool:
-    """The rule of `needletail-bench report`: a sixth of the repetitions. Results before schema 3 have no `saturated`."""
-    return 6 * sum(row.get("saturated", row.get("unanswered", 0) > 0.03 * row.get("offered", 0)) for row in rows) >= len(rows)
+    """The rule of `needletail-bench report`: a sixth of the repetitions."""
+    return 6 * sum(bool(row.get("saturated")) for row in rows) >= len(rows)
 
 
 def distinct(texts: Iterable[str]) -> list[str]:
     return list(dict.fromkeys(text for text in texts if text))
 
 
-def version(row: Row) -> str:
-    found = re.search(r"\d+\.\d+\.\d+", row["header"].get("programs", {}).get(row["label"], {}).get("version", ""))
+def version(header: Row, label: str) -> str:
+    found = re.search(r"\d+\.\d+\.\d+", header.get("programs", {}).get(label, {}).get("version", ""))
     return found[0] if found else ""
 
 
-def commit(header: Row) -> str:
-    """A server's own commit takes precedence over that of the benchmark."""
-    name = next((one["commit"] for one in header.get("programs", {}).values() if "commit" in one), header.get("commit", "unknown"))
-    if name == "unknown":
-        return "Commit not recorded."
-    return f"Commit {name[:7]}." if is_exact(name) else f"No exact commit: {name[:7]} with uncommitted changes."
-
-
-def machine(header: Row) -> str:
-    if "kernel" not in header:
-        return "Machine not recorded."
-    # statfs has one type for ext2, ext3 and ext4.
+def origin(header: Row) -> str:
+    """The commit and the machine."""
+    # Without findmnt, the type is that of statfs, which has one for ext2, ext3 and ext4.
     filesystem = header.get("filesystem", "").replace("ext2/ext3", "ext2/3/4")
-    return ", ".join(distinct([header.get("cpu") or header["machine"], f"{header.get('cores') or header['cpus']} cores",
-                               "Linux " + header["kernel"].split("-")[0], filesystem])) + "."
+    machine = distinct([header["cpu"], f"{header['cores']} cores", "Linux " + header["kernel"].split("-")[0], filesystem])
+    return f"Commit {header['commit'][:7]}. {', '.join(machine)}."
 
 
 def conditions(rows: list[Row]) -> str:
@@ -119,34 +131,14 @@ def conditions(rows: list[Row]) -> str:
 
 
 def sentences(rows: list[Row]) -> str:
-    facts = [describe(row["header"]) for describe in (commit, machine) for row in rows]
-    peers = [row for row in rows if not row.get("server", "needletail").startswith(("needletail", "floor"))]
-    if versions := sorted(distinct(f"{row['server'].removesuffix('2')} {version(row)}" for row in peers if version(row))):
-        facts.append(", ".join(versions).replace("redis", "Redis").replace("valkey", "Valkey") + ".")
-    if any(row.get("engine", "").startswith(("lmdb", "rocksdb")) for row in rows):
-        facts.append("Library versions not recorded.")
-    reads = {(row["face"], found[1]) for row in where(rows, test="get") if row.get("face") in ("native", "grpc")
-             and row["server"] != "floor" and (found := re.search(r"(\w+able) reads", row["config"]))}
-    if len(levels := {level for _, level in reads}) == 1:
-        facts.append(f"{levels.pop().capitalize()} reads.")
-    elif reads == {("native", "linearizable"), ("grpc", "serializable")}:
-        facts.append("Native reads are linearizable, and gRPC reads are serializable.")
+    facts = [origin(rows[0]["header"])]
+    if versions := distinct(f"{title} {row['version']}" for name, title in PEERS.items() for row in rows
+                            if row["version"] and (row.get("server") or row["engine"]).startswith(name)):
+        facts.append(", ".join(versions) + ".")
+    if len(levels := distinct(row.get("reads", "") for row in rows if row["test"] != "put")) == 1:
+        facts.append(f"{levels[0].capitalize()} reads.")
     for row in rows:
-        if pinned := re.search(r"servers? on (\S+), client on ([\d,-]+)", str(row.get("config"))):
+        if pinned := re.search(r"servers on (\S+), client on ([\d,-]+)", row.get("config", "")):
             facts.append(f"Servers pinned to CPU {pinned[1]}, the client to CPU {pinned[2]}.")
-    if "rep" in rows[0]:
-        repetitions = max(len({(row.get("run"), row.get("rep")) for row in group}) for group in cells(rows))
-        facts.append(f"{repetitions} repetitions." if repetitions > 1 else "One repetition.")
-    if disturbed := sum(map(is_disturbed, rows)):
-        facts.append(f"**Disturbed:** other processes used over 10% of the CPUs in {disturbed} of {len(rows)} measurements.")
-    elif not any("foreign_cpu" in row or "foreign_cpu" in row["header"] for row in rows):
-        facts.append("Background load not recorded.")
-    return " ".join(distinct(facts))
-
-
-def cells(rows: list[Row]) -> Iterable[list[Row]]:
-    """The repetitions of each measurement."""
-    groups: dict[tuple[Any, ...], list[Row]] = {}
-    for row in rows:
-        groups.setdefault(tuple(map(row.get, "label test shape n connections depth target_per_s watchers".split())), []).append(row)
-    return groups.values()
+    repetitions = len({row["rep"] for row in rows})
+    return " ".join(distinct([*facts, f"{repetitions} repetitions." if repetitions > 1 else "One repetition."]))

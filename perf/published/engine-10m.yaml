@@ -7,4 +7,4 @@ configurations:
   backend-no-huge-pages: {engine: backend, options: [huge-pages=no]}
 tests: [get, getfresh, multiget, zipf, scan100, full]
 loads: [{threads: 1}]
-repetitions: 5
+repetitions: 3

@@ -8,5 +8,6 @@ configurations:
   io_uring, two threads: {server: needletail, flags: [--reactor, io_uring, --reactors, 2]}
 test: get
 loads:
-  - {loop: closed, connections: [1, 8, 64], depth: [1, 16]}
-repetitions: 7
+  - {loop: closed, connections: [1, 64], depth: [1, 16]}
+repetitions: 3
+seconds: 0.5

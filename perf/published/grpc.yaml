@@ -1,0 +1,10 @@
+name: grpc
+question: How do ranges and counts compare with etcd's?
+records: {n: 100k}
+configurations:
+  needletail-grpc: {server: needletail-grpc}
+  etcd:            {server: etcd}
+tests: [range, count]
+limit: [100, 10k]
+loads: [{loop: closed, connections: 1, depth: 1}]
+repetitions: 3
