@@ -3,12 +3,14 @@
 import fcntl
 import os
 import signal
-from collections.abc import Generator
+from collections.abc import Generator, Iterator
 from pathlib import Path
 
 import pytest
+from benchrun import Bench
 from harness.catalog import DIRECTORY, SCRIPTS
 from harness.skips import skip_error
+from launcher import Launcher, launching
 
 ROOT = DIRECTORY.parents[1]
 SCRIPT_MODULE = DIRECTORY / "test_scripts.py"
@@ -84,6 +86,17 @@ def programs(pytestconfig: pytest.Config) -> Path:
 def tools(pytestconfig: pytest.Config) -> Path:
     """The directory of the build with assertions: needletail, needletailctl, needletail-bench and needletail-sim."""
     return build_directory(pytestconfig, "--tools")
+
+
+@pytest.fixture
+def launcher(programs: Path, tmp_path: Path) -> Iterator[Launcher]:
+    with launching(programs, tmp_path) as started:
+        yield started
+
+
+@pytest.fixture
+def bench(tools: Path, programs: Path, tmp_path: Path) -> Bench:
+    return Bench(tools, programs, tmp_path)
 
 
 def runs_alone(item: pytest.Item) -> bool:

@@ -3,16 +3,16 @@
 import itertools
 import json
 import re
-from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
+from benchrun import Bench, Run
 from harness import free_port
 from harness.users import Caller
-from launcher import Launcher, launching, make_certificates
-from test_bench_servers import HANDSHAKES, PASSWORD, Bench, Run, metric, start_secure
+from launcher import Launcher, make_certificates
+from test_bench_servers import HANDSHAKES, PASSWORD, metric, start_secure
 
 ENGINE = {"configuration": "engine: backend", "load": "threads: 1"}
+YCSB = ENGINE | {"records": "n: 1k", "top": "test: ycsb-a"}
 SCHEMA_3 = {
     "label": str, "test": str, "n": int, "value_bytes": int, "key_bytes": int, "rep": int, "ops_per_s": int | float, "errors": int,
     "p50_ns": int, "p99_ns": int, "p999_ns": int | None, "max_ns": int, "latency_hdr": str, "members": int, "tls": bool, "auth": bool,
@@ -20,17 +20,6 @@ SCHEMA_3 = {
     # The fields of release 0.2.0 are still written.
     "requests_per_s": int | float, "p50_us": int | float, "p99_us": int | float, "config": str,
 }
-
-
-@pytest.fixture
-def bench(tools: Path, programs: Path, tmp_path: Path) -> Bench:
-    return Bench(tools, programs, tmp_path)
-
-
-@pytest.fixture
-def launcher(programs: Path, tmp_path: Path) -> Iterator[Launcher]:
-    with launching(programs, tmp_path) as launcher:
-        yield launcher
 
 
 def matrix(configuration: str = "server: needletail", load: str = "connections: 2", records: str = "n: 50", top: str = "test: get") -> str:
@@ -101,6 +90,14 @@ REJECTED: dict[str, tuple[dict[str, str], str]] = {
     "only leader killed": ({"load": "events: [kill-leader@0.1s]"}, "3 or more members"),
     "event after the end": ({"load": "events: [defrag@5s]"}, "after the end"),
     "unknown event": ({"load": "events: [reboot@0.1s]"}, "line 5: 'events'"),
+    "cold hash table": ({"configuration": "engine: hash", "load": "cache: cold"}, "hash has no files"),
+    "memory of a hash table": (ENGINE | {"configuration": "engine: hash, memory: 1GiB"}, "hash has no files"),
+    "memory of an engine's writes": (ENGINE | {"configuration": "engine: backend, memory: 1GiB", "top": "test: load"}, "is for reading tests"),
+    "YCSB and other tests": (YCSB | {"top": "tests: [ycsb-a, get]"}, "a matrix of their own"),
+    "YCSB with a cold engine": (YCSB | {"load": "cache: cold"}, "take one load"),
+    "YCSB with an engine's memory": (YCSB | {"configuration": "engine: backend, memory: 1GiB"}, "take one load"),
+    "YCSB with two thread counts": (YCSB | {"load": "threads: [1, 2]"}, "take one load"),
+    "YCSB with two datasets": (YCSB | {"records": "n: [1k, 2k]"}, "take one value each"),
     "rates of a closed loop": ({"load": "rates: 100"}, "line 5: 'rates'"),
 }
 

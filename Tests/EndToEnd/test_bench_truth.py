@@ -6,18 +6,14 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
+from benchrun import Bench, Run
 from harness.relay import DelayRelay
 from harness.users import Caller
 from launcher import launching
-from test_bench_servers import PROTOCOLS, Bench, Run
+from test_bench_servers import PROTOCOLS
 
 pytestmark = [pytest.mark.soak, pytest.mark.alone]
 PERCENTILES = [50, 99, 99.9]
-
-
-@pytest.fixture
-def bench(tools: Path, programs: Path, tmp_path: Path) -> Bench:
-    return Bench(tools, programs, tmp_path)
 
 
 @pytest.fixture
