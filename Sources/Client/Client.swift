@@ -271,15 +271,18 @@ final class ClientDriver: @unchecked Sendable {
     let operation = Operation(method, body: body, kind: kind, endpoint: endpoint, deadline: deadline) {
       continuation.resume(returning: $0)
     }
+    // The thread takes all submitted calls at once, so only the first has to wake it.
+    var isFirst = false
     let refusal: ClientError? = monitor.locked {
       if isClosed { return .closed }
       // Cancelled before it was submitted: the handler ran first.
       if call.isCancelled { return .cancelled }
       call.operation = operation
+      isFirst = submitted.isEmpty
       submitted.append(call)
       return nil
     }
-    if let refusal { operation.finish(.failure(refusal)) } else { ring() }
+    if let refusal { operation.finish(.failure(refusal)) } else if isFirst { ring() }
   }
 
   /// Has the thread run `job`. False after the client's end.
