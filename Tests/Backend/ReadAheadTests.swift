@@ -139,6 +139,40 @@ import Testing
     }
   }
 
+  /// After eight overflow values, the windows have requested at least four more, but not the whole leaf's.
+  @Test(arguments: [true, false]) func scansAskForValuesAhead(isForward: Bool) throws {
+    let directory = try TemporaryDirectory()
+    let (path, n, pages) = (directory.file("db"), 400, 5)
+    func value(_ i: Int) -> [UInt8] { [UInt8](repeating: UInt8(i % 251), count: pages * 4_096 - 100) }
+    try Self.withDatabase(path) { database in
+      try database.write { batch in
+        let tree = try batch.openTree("t")
+        for i in 0..<n { try batch.put(tree, Array(String(format: "%08d", i).utf8), value(i)) }
+      }
+      try database.checkpoint()
+    }
+    let isForgotten = try forget(path)
+    try withLarge(1 << 20) {
+      try Self.withDatabase(path) { database in
+        let id = try #require(database.tree(named: "t"))
+        try database.withSnapshot { view in
+          var cursor = view.tree(id).cursor()
+          _ = try isForward ? cursor.first() : cursor.last()
+          let before = try resident(path)
+          for count in 0..<n {
+            let found = try cursor.entry.value
+            #expect(found.elementsEqual(value(isForward ? count : n - 1 - count)))
+            if count == 7, isForgotten {
+              #expect(try waits { try resident(path) >= before + 12 * pages })
+              #expect(try resident(path) <= before + 40 * pages)
+            }
+            _ = try isForward ? cursor.next() : cursor.previous()
+          }
+        }
+      }
+    }
+  }
+
   private static func withDatabase(_ path: String, _ body: (Database) throws -> Void) throws {
     let database = try Database.open(path)
     defer { database.close() }

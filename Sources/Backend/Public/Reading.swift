@@ -247,7 +247,7 @@ public struct TreeCursor: ~Copyable, ~Escapable {
   }
 
   /// Key and value at once, which `key()` and `value()` can't give: each ends the other's span. Nil off the ends; valid until
-  /// the cursor moves. O(1). Throws `corrupt`.
+  /// the cursor moves. In a scan it also reads large values ahead. O(1). Throws `corrupt`.
   @_lifetime(&self)
   public mutating func entry() throws(DatabaseError) -> TreeEntry? {
     guard cursor.isValid else { return nil }

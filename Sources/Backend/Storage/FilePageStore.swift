@@ -116,6 +116,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     var status = stat()
     guard fstat(descriptor, &status) == 0 else { throw .io(operation: "fstat \(path)", errno: errno, offset: 0) }
     guard status.st_mode & S_IFMT == S_IFREG else { throw .notADatabase(path: path) }
+    MemoryLimit.refresh()
     size = UInt64(status.st_size)
     self.descriptor = descriptor
     self.lock = lock

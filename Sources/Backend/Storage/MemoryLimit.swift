@@ -6,8 +6,16 @@ import NeedletailThreads
 import Synchronization
 
 package enum MemoryLimit {
-  /// As it was when first asked.
-  static let bytes: UInt64 = min(physical, controlGroup ?? .max)
+  /// As it was when a database was last opened.
+  static var bytes: UInt64 { known.load(ordering: .relaxed) }
+  private static let known = Atomic<UInt64>(current)
+  private static var current: UInt64 { min(physical, controlGroup ?? .max) }
+
+  /// A container can be resized, and a process can be moved to another control group.
+  static func refresh() {
+    let now = current
+    if known.exchange(now, ordering: .relaxed) != now { large.store(now / 4 * 3, ordering: .relaxed) }
+  }
 
   /// The same for memory that is allocated, which `ulimit -d` bounds besides.
   package static var forAllocation: UInt64 {

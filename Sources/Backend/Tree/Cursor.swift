@@ -28,6 +28,7 @@ package struct Cursor: ~Copyable {
   private var hasFewSteps = false
   /// What is asked of the disk ahead; nil where the file stays in memory.
   private var readAhead: ReadAhead?
+  private var valueAhead = ValueAhead()
   /// Assembled key; allocated at the first use of `key`. It begins with the prefix of `keyLeaf`, which ends at `keyRest`.
   private var keyBuffer: UnsafeMutableRawPointer?
   private var keyRest: UnsafeMutableRawPointer?
@@ -136,7 +137,7 @@ package struct Cursor: ~Copyable {
       let tail = rest > 8 ? rest &- 8 : 0
       let start = record &+ 4 &+ tail
       guard _fastPath(rest <= restMax && length < overflowFlag && start &+ length <= pageSize) else {
-        return (try key, try tree.source.unusualValue(of: leaf, index))
+        return try unusualEntry()
       }
       out.storeBytes(of: leaf.head(index).bigEndian, as: UInt64.self)
       if tail > 0 { copyShort(leaf.page + record + 4, to: out + 8, tail) }
@@ -145,6 +146,25 @@ package struct Cursor: ~Copyable {
         UnsafeRawBufferPointer(start: leaf.page + start, count: length)
       )
     }
+  }
+
+  /// An overflow value, a long key or corruption.
+  @inline(never) private mutating func unusualEntry()
+    throws(DatabaseError) -> (key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer)
+  {
+    guard tree.source.scratch == nil, let run = try overflow, leaf.keyLength(index) <= tree.source.keyMax else {
+      return (try key, try tree.source.unusualValue(of: leaf, index))
+    }
+    valueAhead.willRead(index, of: leaf, tree.source)
+    return (try storedKey, try tree.source.overflowValue(run, of: leaf.page, isRequested: true))
+  }
+
+  /// How many entries of this leaf, from the current one on, are known to be smaller than `key`. Only while `isValid`.
+  package func entriesInLeaf(below key: UnsafeRawBufferPointer) -> Int {
+    guard let bytes = key.baseAddress, key.count <= tree.source.keyMax else { return 0 }
+    let order = compareToPrefix(key, UnsafeRawBufferPointer(start: leaf.prefix, count: leaf.prefixLength))
+    guard order == 0 else { return order > 0 ? leafCount &- index : 0 }
+    return max(0, leaf.search(bytes, key.count, pageSize: tree.source.pageSize).index &- index)
   }
 
   @inline(never) private mutating func beginKeys() {
@@ -167,6 +187,7 @@ package struct Cursor: ~Copyable {
     isValid = false
     aheadLength = 0
     if readAhead != nil { readAhead = ReadAhead() }
+    valueAhead = ValueAhead()
     guard tree.root.page != 0 else { return false }
     var page = try tree.source.root(tree.root)
     let order = compareToPrefix(key, try tree.treePrefix(page))
@@ -197,6 +218,7 @@ package struct Cursor: ~Copyable {
     isValid = false
     aheadLength = 0
     if readAhead != nil { readAhead = ReadAhead() }
+    valueAhead = ValueAhead()
     guard rank < tree.root.live else { return false }
     var rank = rank
     var page = try tree.source.root(tree.root)

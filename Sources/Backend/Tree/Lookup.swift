@@ -86,9 +86,21 @@ extension TreeView {
           for i in 0..<count where lookups[i].state == NT_ON_ITS_WAY { source.readSoon(lookups[i].id, count: 1) }
         }
         nt_find_records(&pages, lookups, count)
+        if isLarge { requestValues(of: UnsafeBufferPointer(start: lookups, count: count)) }
         for i in 0..<count { values[start &+ i] = try answer(to: lookups[i], keys[start &+ i]) }
         start &+= count
       }
+    }
+  }
+
+  /// Asks the disk for all overflow values of a group before the first is read.
+  @inline(never) private func requestValues(of lookups: UnsafeBufferPointer<nt_lookup>) {
+    for lookup in lookups where lookup.state == NT_ON_ITS_WAY {
+      let answer = value(of: lookup)
+      guard answer.count == QuickAnswer.elsewhere, let run = answer.start.map({ OverflowReference($0) }),
+        let pages = source.pageCount(of: run)
+      else { continue }
+      source.readSoon(run.first, count: pages)
     }
   }
 

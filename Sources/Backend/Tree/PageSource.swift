@@ -141,9 +141,9 @@ struct PageSource {
     .corrupt(page: PageHeader(page).id, reason: .bounds)
   }
 
-  /// The value that a leaf refers to.
+  /// The value that a leaf refers to. `isRequested`: the disk has been asked for its pages.
   @inline(never) func overflowValue(
-    _ run: OverflowReference, of leaf: UnsafeRawPointer
+    _ run: OverflowReference, of leaf: UnsafeRawPointer, isRequested: Bool = false
   ) throws(DatabaseError) -> UnsafeRawBufferPointer {
     if let bytes = scratch?._withUnsafeGuaranteedRef({ $0.overflowValue(run.first) }) { return bytes }
     guard run.length <= UInt64(Int32.max) else { throw .corrupt(page: run.first, reason: .bounds) }
@@ -152,7 +152,7 @@ struct PageSource {
       throw .corrupt(page: run.first, reason: .pageOutOfFile)
     }
     let page = address(run.first)
-    if pages > 1, isLargerThanMemory { readSoon(run.first, count: Int(pages)) }
+    if !isRequested, pages > 1, isLargerThanMemory { readSoon(run.first, count: Int(pages)) }
     let header = PageHeader(page)
     guard header.id == run.first else { throw .corrupt(page: run.first, reason: .identity) }
     guard header.type == PageType.overflow.rawValue else { throw .corrupt(page: run.first, reason: .kind) }

@@ -6,10 +6,12 @@
 // side, the scan waits for few of them, and one that ends soon has not read many in vain.
 
 struct ReadAhead {
-  private static let windowMax = 64
+  init(windowMax: Int = 64) { self.windowMax = windowMax }
 
-  /// The branch whose children were asked for, and the first that was not, counted in the scan's direction.
-  private var branch: UnsafeRawPointer?
+  private let windowMax: Int
+
+  /// The page whose children or values were asked for, and the first that was not, counted in the scan's direction.
+  private var page: UnsafeRawPointer?
   private var end = 0
   private var isForward = true
   /// How many were asked for last.
@@ -17,15 +19,19 @@ struct ReadAhead {
 
   /// Children of `branch` to ask for, now that a scan is about to enter child `index`; nil where it is too soon.
   mutating func next(at index: Int, of branch: BranchPage, isForward: Bool) -> ClosedRange<Int>? {
-    let last = branch.count
+    next(at: index, of: branch.page, last: branch.count, isForward: isForward)
+  }
+
+  /// The same for any page whose entries are numbered from 0 to `last`.
+  mutating func next(at index: Int, of page: UnsafeRawPointer, last: Int, isForward: Bool) -> ClosedRange<Int>? {
     let position = isForward ? index : last - index
-    if branch.page != self.branch || isForward != self.isForward || end < position {
-      self.branch = branch.page
+    if page != self.page || isForward != self.isForward || end < position {
+      self.page = page
       self.isForward = isForward
       end = position
     }
     guard end <= last, 4 * (end - position) <= window else { return nil }
-    window = min(2 * window, Self.windowMax)
+    window = min(2 * window, windowMax)
     let first = end
     end = min(first + window, last + 1)
     return isForward ? first...end - 1 : last - end + 1...last - first

@@ -30,6 +30,9 @@ package struct TreeView {
   /// Live entries. O(1).
   package var count: UInt64 { root.live }
 
+  /// Whether reads may have to wait for the disk.
+  package var isLargerThanMemory: Bool { source.isLargerThanMemory }
+
   /// The value of `key`, or nil. O(log n); takes no lock, allocates nothing.
   ///
   /// The bytes lie in the mapped file (or, in a batch, in its scratch pages). Throws `corrupt` where a page is not
