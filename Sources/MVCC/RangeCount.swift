@@ -10,7 +10,7 @@ extension RangeReader {
   }
 
   /// Entries of a tree in the range. O(log n).
-  fileprivate func entries(of tree: TreeView) throws(MVCCError) -> UInt64 {
+  func entries(of tree: TreeView) throws(MVCCError) -> UInt64 {
     switch range.kind {
     case .single: return range.lower.count > store.keyLimit ? 0 : try tree.find(range.lower) == nil ? 0 : 1
     case .unbounded: return tree.count &- (try tree.position(of: range.lower))

@@ -28,6 +28,8 @@ package struct RangeQuery {
   package var cuts: UnsafeMutablePointer<FrameCuts>?
   /// Bytes that are appended at once, if that is less than usual.
   package var atOnce = Int.max
+  /// The caller can continue with a `RangeStream`, so the range gives way to one as soon as it is likely to need it.
+  package var prefersStream = false
   /// Term for the answer's header.
   package var term: UInt64 = 0
 

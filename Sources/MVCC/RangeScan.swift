@@ -14,12 +14,30 @@ protocol RangeScan: ~Copyable {
   mutating func next(_ entry: inout ScanEntry) throws(MVCCError) -> Bool
 }
 
+/// Finds the end of an ascending scan by one search per leaf instead of one comparison per key.
+private struct RangeEnd {
+  /// Entries after the current one that are known to be inside the range.
+  private var inside = 0
+
+  /// Call it once for each entry that the cursor moves to.
+  @inline(__always)
+  mutating func admits(_ key: UnsafeRawBufferPointer, at cursor: borrowing Cursor, _ range: KeyRange) -> Bool {
+    if _slowPath(inside == 0) {
+      inside = range.kind == .unbounded ? .max : range.kind == .bounded ? cursor.entriesInLeaf(below: range.upper) : 0
+      if inside == 0 { return range.isBelowUpper(key) }
+    }
+    inside &-= 1
+    return true
+  }
+}
+
 /// The range at the newest revision: `current` as it lies there.
 struct LatestScan: ~Copyable, RangeScan {
   private var cursor: Cursor
   private let range: KeyRange
   private let budget: ReadBudget
   private var isStarted = false
+  private var end = RangeEnd()
 
   init(_ state: StoreState, _ range: KeyRange) {
     cursor = state.current.cursor()
@@ -33,7 +51,7 @@ struct LatestScan: ~Copyable, RangeScan {
     isStarted = true
     guard found else { return false }
     let (key, record) = try cursor.pair
-    guard range.isBelowUpper(key) else { return false }
+    guard end.admits(key, at: cursor, range) else { return false }
     entry.key = key
     entry.fields = UnsafeRawBufferPointer(rebasing: record[(try VersionHead.size(of: record))...])
     return true
@@ -74,6 +92,7 @@ struct PastScan: ~Copyable, RangeScan {
   /// The cursors' keys, each nil once its cursor is past the range.
   private var livingKey: UnsafeRawBufferPointer?
   private var deadKey: UnsafeRawBufferPointer?
+  private var livingEnd = RangeEnd()
   /// Which cursor the last entry came from: it moves on before the next is chosen, since its key was handed out.
   private enum Position {
     case beforeFirst
@@ -107,31 +126,42 @@ struct PastScan: ~Copyable, RangeScan {
       try budget.take()
       guard try advance() else { return false }
       let isLiving = position == .living
-      guard let key = isLiving ? livingKey : deadKey else { return false }
-      let newest = isLiving ? try Version(record: try living.record) : try Version(tombstone: try dead.record)
+      let (key, record) = isLiving ? try living.pair : try dead.pair
+      entry.key = key
+      if isLiving {
+        // Most keys have not changed since the revision.
+        entry.fields = UnsafeRawBufferPointer(rebasing: record[(try VersionHead.size(of: record))...])
+        if try RecordFields.modRevision(entry.fields) <= revision { return true }
+      }
+      let newest = isLiving ? try Version(record: record) : try Version(tombstone: record)
       if newest.revision.main > revision {
         budget.spend(PastScan.historyCost)
       } else if !isLiving, newest.revision.main <= uncounted {
         budget.spend(-1)
       }
       guard let version = try history.version(of: key, from: newest, at: revision) else { continue }
-      entry.key = key
       entry.fields = version.fields
       return true
     }
   }
 
   /// Moves to the nearer of the two cursors' keys; false when both are past the range.
+  @inline(__always)
   private mutating func advance() throws(MVCCError) -> Bool {
-    switch position {
-    case .beforeFirst:
-      livingKey = try living.enter(range, descends: descends) ? try living.name : nil
-      deadKey = try dead.enter(range, descends: descends) ? try dead.name : nil
-    case .living: livingKey = try living.step(descends: descends) ? try living.name : nil
-    case .dead: deadKey = try dead.step(descends: descends) ? try dead.name : nil
+    if position != .dead {
+      let found =
+        position == .living ? try living.step(descends: descends) : try living.enter(range, descends: descends)
+      livingKey = nil
+      if found {
+        let key = try living.name
+        if descends ? range.isFromLower(key) : livingEnd.admits(key, at: living, range) { livingKey = key }
+      }
     }
-    if let key = livingKey, !range.isInside(key, descends: descends) { livingKey = nil }
-    if let key = deadKey, !range.isInside(key, descends: descends) { deadKey = nil }
+    if position != .living {
+      let found = position == .dead ? try dead.step(descends: descends) : try dead.enter(range, descends: descends)
+      deadKey = found ? try dead.name : nil
+      if let key = deadKey, !range.isInside(key, descends: descends) { deadKey = nil }
+    }
     guard let livingKey, let deadKey else {
       position = livingKey != nil ? .living : .dead
       return livingKey != nil || deadKey != nil

@@ -5,6 +5,7 @@
 // pieces as messages of their own leaves the measuring out.
 import NeedletailBackend
 import NeedletailBytes
+import Synchronization
 
 /// Used by one thread. Gives its reader back when it goes.
 package final class RangeStream {
@@ -30,6 +31,7 @@ package final class RangeStream {
   /// Whether the walk is over, and then whether the limit left any out.
   private var ended: Bool?
   private var counter: PastCounter?
+  private var page: PageCount
   /// What stands in front of the pairs and behind them, once it is known.
   private var head = OutBuffer()
   private var tail: OutBuffer?
@@ -59,10 +61,12 @@ package final class RangeStream {
     self.reader = reader
     self.query = query
     self.form = form
+    page = PageCount(range, query)
     keys = room.baseAddress.unsafelyUnwrapped
     let isSorted = query.target != .key && !query.countOnly && form == .measured
     sorted = isSorted && !range.range.isEmpty ? SortedRun(range, query) : nil
     scan = isSorted || query.countOnly ? AnyScan() : AnyScan(range, descends: query.order == .descend)
+    store.openStreams.add(1, ordering: .relaxed)
     let start = head.reserve(AnswerHeader.maxSize)
     head.advance(store.header.write(start, revision: state.revision, term: query.term) - start)
     // As `Store.range` judges; and between its look and this pin a compaction may have passed.
@@ -72,6 +76,7 @@ package final class RangeStream {
   }
 
   deinit {
+    range.store.openStreams.subtract(1, ordering: .relaxed)
     head.free()
     tail?.free()
     keys.deallocate()
@@ -87,12 +92,14 @@ package final class RangeStream {
         ended = false
         break
       }
+      if seen == 0 { page.begin(at: entry.key, range) }
       seen += 1
       if query.hasFilters {
         let fields = try RecordFields(entry.fields)
         guard query.passes(createRevision: fields.createRevision, modRevision: fields.modRevision) else { continue }
       }
       if query.limit > 0, emitted == UInt64(query.limit) {
+        page.end(before: entry.key, range)
         ended = true
         break
       }
@@ -104,7 +111,7 @@ package final class RangeStream {
 
   /// A step: false where its budget was spent before it came to its end.
   private func step(recordsMax: Int, _ body: () throws(MVCCError) -> Bool) throws(MVCCError) -> Bool {
-    budget.refill(recordsMax)
+    budget.refill(recordsMax, yieldsToDisk: range.state.current.isLargerThanMemory)
     do throws(MVCCError) { return try body() } catch .tooMuchToRead { return false }
   }
 
@@ -141,7 +148,7 @@ package final class RangeStream {
   private func finish() throws(MVCCError) -> Int {
     if let tail { return tail.count }
     let more = ended == true
-    let count = more || query.countOnly ? try countAll() : seen
+    let count = more || query.countOnly ? try page.total(range, emitted: emitted, recount: countAll) : seen
     var tail = OutBuffer()
     if more {
       tail.append(byte: AnswerTag.rangeMore)

@@ -29,6 +29,7 @@ struct ReadBudget {
     /// Beyond that.
     var rest = 0
     var goesOn: GoesOn?
+    var pace: DiskPace?
   }
 
   private let allowance: UnsafeMutablePointer<Allowance>?
@@ -75,7 +76,9 @@ struct ReadBudget {
     while allowance.pointee.left <= 0 {
       guard allowance.pointee.rest > 0 else { throw .tooMuchToRead(limit: recordsMax) }
       if let goesOn = allowance.pointee.goesOn, !goesOn() { throw .givenUp }
-      let next = min(allowance.pointee.rest, ReadBudget.recordsPerQuestion)
+      if allowance.pointee.pace?.isOver() == true { throw .tooMuchToRead(limit: recordsMax) }
+      let next = min(
+        allowance.pointee.rest, allowance.pointee.pace == nil ? ReadBudget.recordsPerQuestion : DiskPace.records)
       allowance.pointee.left += next
       allowance.pointee.rest -= next
     }
@@ -89,5 +92,12 @@ struct ReadBudget {
   /// The same for bytes that were moved or compared: a KiB takes as long as a record.
   func spend(bytes: Int) { spend(bytes >> 10) }
 
-  func refill(_ records: Int) { allowance?.pointee.left = records }
+  /// `yieldsToDisk`: the budget also ends when the reader has waited for the disk. Never for a command, whose result must not depend
+  /// on time.
+  func refill(_ records: Int, yieldsToDisk: Bool = false) {
+    let first = yieldsToDisk ? min(records, DiskPace.records) : records
+    allowance?.pointee.left = first
+    allowance?.pointee.rest = records - first
+    allowance?.pointee.pace = yieldsToDisk ? DiskPace() : nil
+  }
 }

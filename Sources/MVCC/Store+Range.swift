@@ -3,6 +3,7 @@
 import CNeedletail
 import NeedletailBackend
 import NeedletailBytes
+import Synchronization
 
 extension Store {
   /// Appends a RangeResponse body to `out`. On an error nothing is left behind in `out`. A point get is O(log n); a range
@@ -17,13 +18,22 @@ extension Store {
       // Sorting looks at all it keeps twice.
       let records = query.target == .key ? reads.inlineRecords : 2 * reads.inlineRecords
       try ReadBudget.with(records) { (budget) throws(MVCCError) in
-        try generalRange(state(view, budget), query, min(inlineLimit, query.atOnce), into: &out)
+        let state = state(view, budget)
+        var query = query
+        query.prefersStream =
+          query.prefersStream && query.rangeEnd.count > 0
+          && openStreams.load(ordering: .relaxed) < Store.optionalStreamsMax
+        if query.prefersStream, state.current.isLargerThanMemory { budget.refill(records, yieldsToDisk: true) }
+        try generalRange(state, query, min(inlineLimit, query.atOnce), into: &out)
       }
     } catch {
       out.truncate(to: mark)
       throw error
     }
   }
+
+  /// A frontend rejects streams beyond its limit. So a range that might be served at once becomes a stream only while few are open.
+  private static var optionalStreamsMax: Int { 16 }
 
   /// The same at once, however much there is to look at, for a thread that may take its time.
   package func wholeRange(
@@ -151,15 +161,16 @@ struct RangeReader {
     let emitted: UInt64
     let seen: UInt64
     let descends = query.order == .descend
+    var page = PageCount(self, query)
     if isLatest && descends {
       var scan = DescendingScan(state, range)
-      (emitted, seen, more) = try emit(&scan, query, into: &out)
+      (emitted, seen, more) = try emit(&scan, query, &page, into: &out)
     } else if isLatest {
       var scan = LatestScan(state, range)
-      (emitted, seen, more) = try emit(&scan, query, into: &out)
+      (emitted, seen, more) = try emit(&scan, query, &page, into: &out)
     } else {
       var scan = PastScan(self, descends: descends)
-      (emitted, seen, more) = try emit(&scan, query, into: &out)
+      (emitted, seen, more) = try emit(&scan, query, &page, into: &out)
     }
     assert(emitted <= seen)
     if more {
@@ -167,31 +178,48 @@ struct RangeReader {
       out.append(byte: 1)
     }
     // A walk that reached the end has met every key; one that was cut asks the branch pages.
-    appendCount(more ? try count() : seen, to: &out)
+    appendCount(more ? try page.total(self, emitted: emitted, recount: count) : seen, to: &out)
   }
 
   /// Returns how many entries were written, how many were met, and whether the limit left any out.
   private func emit<Scan: RangeScan & ~Copyable>(
-    _ scan: inout Scan, _ query: RangeQuery, into out: inout OutBuffer
+    _ scan: inout Scan, _ query: RangeQuery, _ page: inout PageCount, into out: inout OutBuffer
   ) throws(MVCCError) -> (emitted: UInt64, seen: UInt64, more: Bool) {
     let mark = out.count
     let limit = query.limit > 0 ? UInt64(query.limit) : UInt64.max
     var emitted: UInt64 = 0
     var seen: UInt64 = 0
     var entry = ScanEntry()
+    var checkAt = query.prefersStream && !query.hasFilters ? bound / 32 : bound
     while try scan.next(&entry) {
+      if seen == 0 { page.begin(at: entry.key, self) }
       seen += 1
       if query.hasFilters {
         let fields = try RecordFields(entry.fields)
         guard query.passes(createRevision: fields.createRevision, modRevision: fields.modRevision) else { continue }
       }
-      if emitted == limit { return (emitted, seen, true) }
+      if emitted == limit {
+        page.end(before: entry.key, self)
+        return (emitted, seen, true)
+      }
       try appendEntry(entry.key, entry.fields, keysOnly: query.keysOnly, to: &out)
       emitted += 1
       if let cuts = query.cuts, out.count > cuts.pointee.next { cuts.pointee.cut(&out) }
-      guard out.count - mark <= bound else { throw .answerTooLarge(limit: bound) }
+      if out.count - mark > checkAt {
+        try checkSize(out.count - mark, of: emitted, limit: limit)
+        checkAt = bound
+      }
     }
     return (emitted, seen, false)
+  }
+
+  /// Throws if the response is too large, or will be if the remaining pairs are like those so far. Building it up to the bound only to
+  /// drop it would double its cost. The keys of the latest revision stand in for those of a past one.
+  @inline(never)
+  private func checkSize(_ bytes: Int, of emitted: UInt64, limit: UInt64) throws(MVCCError) {
+    guard bytes <= bound else { throw .answerTooLarge(limit: bound) }
+    let fitting = UInt64(bound / (bytes / Int(emitted)))
+    if limit > fitting, try entries(of: state.current) > fitting { throw .answerTooLarge(limit: bound) }
   }
 
   /// Bytes that `appendEntry` appends.

@@ -2,6 +2,7 @@
 // The one idea: the index *is* the tree, and the latest version of a key lies in the index. See docs/format.md.
 import NeedletailBackend
 import NeedletailBytes
+import Synchronization
 
 /// User words of a snapshot: committed together with the data they describe.
 package enum StoreWord {
@@ -56,6 +57,9 @@ package final class Store: Sendable {
   /// What applying may hold: readers can't take anything of it, so that a command comes to the same whoever reads.
   let applyingSortBudget: SortBudget
   let header: AnswerHeader
+  package let pageCounts = PageCounts()
+  /// Instances of `RangeStream`.
+  let openStreams = Atomic<Int>(0)
 
   private typealias Trees = (TreeID, TreeID, TreeID, TreeID, TreeID)
 

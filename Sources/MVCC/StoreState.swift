@@ -16,6 +16,8 @@ struct StoreState {
   let isBatch: Bool
   /// What may still be looked at.
   var budget: ReadBudget
+  /// Of a snapshot.
+  var appliedIndex: UInt64 = 0
 }
 
 extension StoreState {
@@ -39,6 +41,6 @@ extension Store {
       current: view.tree(current), graveyard: view.tree(graveyard), log: view.tree(log),
       leases: view.tree(lease), meta: view.tree(meta),
       revision: view.word(StoreWord.revision), compacted: view.word(StoreWord.compactedRevision),
-      isBatch: false, budget: budget)
+      isBatch: false, budget: budget, appliedIndex: view.word(StoreWord.appliedIndex))
   }
 }

@@ -173,6 +173,7 @@ package final class Applier {
       let members = try copy.write(to: batch, diskID: diskID)
       let users = try UserTable(try batch.tree(named: UserTable.treeName).map(batch.view))
       revisions = (after, batch.word(StoreWord.revision))
+      store.pageCounts.willInstall(appliedIndex: batch.word(StoreWord.appliedIndex))
       showUsers(users)
       return (members, users)
     }

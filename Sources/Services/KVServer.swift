@@ -77,6 +77,7 @@ package final class KVServer: Sendable {
     guard var query = RangeQuery(request) else { throw invalid(request) }
     query.cuts = cuts
     query.atOnce = atOnce
+    query.prefersStream = true
     query.term = status.term.load(ordering: .relaxed)
     do { try store.range(view, query, into: &out) } catch { return try outcome(of: error) }
     return .appended

@@ -1,0 +1,28 @@
+// Ends a slice of a range that waits for the disk. A count of records bounds the time of a slice only while the records are in memory.
+import CNeedletail
+import Glibc
+
+struct DiskPace {
+  /// Records between two looks at the clock. A slice reads at least so many, so a range always makes progress.
+  static var records: Int { 8 }
+  private static var slice_ns: UInt64 { 200_000 }
+
+  private var deadline_ns = nt_nanoseconds() + DiskPace.slice_ns
+  private let blocks = DiskPace.blocksRead
+
+  /// True if the slice has had its time and has read from the disk. A slice that is only busy continues.
+  mutating func isOver() -> Bool {
+    let now = nt_nanoseconds()
+    guard now >= deadline_ns else { return false }
+    deadline_ns = now + Self.slice_ns
+    return Self.blocksRead != blocks
+  }
+
+  /// By this thread, read-ahead included.
+  private static var blocksRead: Int {
+    var usage = rusage()
+    // RUSAGE_THREAD, which Glibc exports only with _GNU_SOURCE.
+    getrusage(1, &usage)
+    return usage.ru_inblock
+  }
+}
