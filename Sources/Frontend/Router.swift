@@ -106,7 +106,10 @@ package struct Router: Handler {
     for (i, call) in batch.calls.enumerated() {
       if failure == nil, i % getGroupLimit == 0 { grpc.gets.find(&calls, batch, from: i, &table) }
       guard let connection = table.find(slot: call.slot, generation: call.generation) else { continue }
-      if connection != last, let last { settle(last) }
+      if connection != last {
+        if let last { settle(last, &table) }
+        table.prepareOutput(connection)
+      }
       last = connection
       connection.pointee.deferredAnswers -= 1
       table.touch(connection)
@@ -118,11 +121,12 @@ package struct Router: Handler {
       }
     }
     grpc.gets.removeAll()
-    if let last { settle(last) }
+    if let last { settle(last, &table) }
   }
 
-  private mutating func settle(_ connection: ConnectionPointer) {
+  private mutating func settle(_ connection: ConnectionPointer, _ table: inout ConnectionTable) {
     if case .grpc(let session) = connection.pointee.payload { grpc.settle(&calls, session) }
+    table.sendIfLarge(connection)
   }
 
   // MARK: - The protocol
@@ -264,6 +268,20 @@ package struct Router: Handler {
     case .grpc: grpc.drained(&calls, connection)
     case .undecided: break
     }
+  }
+
+  // MARK: - Moves between reactors
+
+  package mutating func detach(_ connection: ConnectionPointer) -> Bool {
+    switch connection.pointee.payload {
+    case .native: NativeStreams.of(connection)?.entries.isEmpty ?? true
+    case .grpc(let session): grpc.detach(&calls, session)
+    case .http, .undecided: false
+    }
+  }
+
+  package mutating func attach(_ connection: ConnectionPointer) {
+    grpc.session(connection)?.attach(connection, grpc.http2)
   }
 
   // MARK: - The end

@@ -87,6 +87,7 @@ struct EchoHandler: Handler {
   mutating func abandoned(_ connection: ConnectionPointer, _ reason: AbandonReason) {
     connection.pointee.output.append("abandoned: \(reason)")
   }
+  mutating func detach(_ connection: ConnectionPointer) -> Bool { true }
   mutating func closed(_ connection: ConnectionPointer) { seen.closed.wrappingAdd(1, ordering: .relaxed) }
   mutating func notice(_ notice: ReactorNotice) { seen.add(notice) }
 }

@@ -312,6 +312,18 @@ struct GRPCFrontend: Frontend {
     settle(&calls, session)
   }
 
+  /// False while the session has a stream that this reactor serves beyond one request and one response.
+  mutating func detach(_ calls: inout Calls, _ session: HTTP2Session) -> Bool {
+    var next = session.firstOpen
+    while let stream = next {
+      guard stream.pointee.owner == nil, GRPCRoutes.rpc(stream.pointee.route)?.isStream != true else { return false }
+      next = session.open(after: stream)
+    }
+    while let stream = session.nextClosed() { forget(&calls, session, stream) }
+    session.detach()
+    return true
+  }
+
   // MARK: - The end of a connection
 
   mutating func abandoned(_ calls: inout Calls, _ connection: ConnectionPointer, _ reason: AbandonReason) {

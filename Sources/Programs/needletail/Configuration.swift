@@ -43,6 +43,8 @@ struct Configuration {
   let requestTimeout_ms: Int
   let reactors: Int
   let reactorKind: ReactorKind
+  let busyPoll_ns: UInt64
+  let balancing: Balancing
   let walPath: WALOptions.Path
   let walGroupBytes: Int
   let walDepth: Int
@@ -100,6 +102,12 @@ struct Configuration {
     self.objections = objections + cluster.objections
     reactors = try flags.integer("reactors", in: 1...64) ?? min(Processors.count, 4)
     reactorKind = try flags.choice("reactor", ReactorKind.self) ?? .auto
+    let pollText = flags["busy-poll"] ?? "0"
+    guard let busyPoll = GoDuration(pollText)?.nanoseconds, (0...1_000_000).contains(busyPoll) else {
+      throw FlagError(description: "--busy-poll takes a duration from 0 to 1ms, such as 50us, not '\(pollText)'")
+    }
+    balancing = try flags.choice("experimental-balancing", Balancing.self) ?? .load
+    busyPoll_ns = UInt64(busyPoll)
     walPath = try flags.choice("wal-io", WALOptions.Path.self) ?? .auto
     walGroupBytes = (try flags.integer("experimental-wal-group-kib", in: 4...32 << 10) ?? 1_024) << 10
     guard walGroupBytes % 4_096 == 0 else {

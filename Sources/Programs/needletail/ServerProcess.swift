@@ -249,6 +249,8 @@ struct ServerProcess {
         security.security(of: configuration.clientAddresses, protocols: calls)
         + security.security(of: pages, protocols: [.http1])
     }
+    options.limits.balancing = configuration.balancing
+    options.limits.busyPoll_ns = configuration.busyPoll_ns
     options.limits.connectionsOfAddress = configuration.connectionsOfAddress
     if let connections = configuration.connectionsMax {
       options.limits.connections = max(1, (connections + configuration.reactors - 1) / configuration.reactors)

@@ -12,10 +12,12 @@ import CNeedletail
 import NeedletailBytes
 
 package struct HTTP2SessionState {
-  let connection: ConnectionPointer
-  let pool: HTTP2PoolPointer
+  var connection: ConnectionPointer
+  var pool: HTTP2PoolPointer
   /// HPACK's, for what comes.
   let inflater: OpaquePointer
+  /// The inflater keeps this pointer. It is the session's own, so that it can name another pool's memory after a move.
+  let allocator: UnsafeMutablePointer<nghttp2_mem>
 
   // What comes.
   var reading = HTTP2Reading()
@@ -69,7 +71,11 @@ package struct HTTP2SessionState {
   var previous: UnsafeMutablePointer<HTTP2SessionState>?
   var next: UnsafeMutablePointer<HTTP2SessionState>?
 
-  init(_ connection: ConnectionPointer, _ pool: HTTP2PoolPointer, _ inflater: OpaquePointer) {
+  init(
+    _ connection: ConnectionPointer, _ pool: HTTP2PoolPointer, _ inflater: OpaquePointer,
+    _ allocator: UnsafeMutablePointer<nghttp2_mem>
+  ) {
+    self.allocator = allocator
     self.connection = connection
     self.pool = pool
     self.inflater = inflater
@@ -110,35 +116,51 @@ package struct HTTP2Session {
   /// A server's session on the connection, its SETTINGS on their way. Nil where memory is gone.
   package static func open(_ connection: ConnectionPointer, _ pool: HTTP2PoolPointer) -> HTTP2Session? {
     var made: OpaquePointer?
-    guard nghttp2_hd_inflate_new2(&made, pool.pointee.memory.pointee.functions) == 0, let inflater = made else {
+    let allocator = UnsafeMutablePointer<nghttp2_mem>.allocate(capacity: 1)
+    allocator.initialize(to: pool.pointee.memory.pointee.functions.pointee)
+    guard nghttp2_hd_inflate_new2(&made, allocator) == 0, let inflater = made else {
+      allocator.deallocate()
       return nil
     }
     let state = UnsafeMutablePointer<HTTP2SessionState>.allocate(capacity: 1)
-    state.initialize(to: HTTP2SessionState(connection, pool, inflater))
-    state.pointee.next = pool.pointee.firstSession
-    pool.pointee.firstSession?.pointee.previous = state
-    pool.pointee.firstSession = state
+    state.initialize(to: HTTP2SessionState(connection, pool, inflater, allocator))
     let session = HTTP2Session(state)
+    session.attach(connection, pool)
     session.sendSettings(pool.pointee.limits)
     let more = state.pointee.connectionWindow - 65_535
     if more > 0 { session.sendWindowUpdate(0, more) }
     return session
   }
 
-  /// Frees the session and its open streams. Those that were closed have been taken, and none has an owner.
-  package func close() {
+  /// Makes the session one of the pool's. Its streams and HPACK's blocks come from malloc, so any pool can take them back.
+  package func attach(_ connection: ConnectionPointer, _ pool: HTTP2PoolPointer) {
+    (state.pointee.connection, state.pointee.pool) = (connection, pool)
+    state.pointee.allocator.pointee = pool.pointee.memory.pointee.functions.pointee
+    (state.pointee.previous, state.pointee.next) = (nil, pool.pointee.firstSession)
+    pool.pointee.firstSession?.pointee.previous = state
+    pool.pointee.firstSession = state
+  }
+
+  /// Takes the session off its pool's list.
+  package func detach() {
     let pool = state.pointee.pool
     assert(state.pointee.closedFirst == nil)
+    if let previous = state.pointee.previous { previous.pointee.next = state.pointee.next }
+    if let next = state.pointee.next { next.pointee.previous = state.pointee.previous }
+    if pool.pointee.firstSession == state { pool.pointee.firstSession = state.pointee.next }
+  }
+
+  /// Frees the session and its open streams. Those that were closed have been taken, and none has an owner.
+  package func close() {
+    detach()
     while let stream = state.pointee.openFirst {
       assert(stream.pointee.owner == nil)
       unlink(stream)
       release(stream)
     }
     assert(state.pointee.waitingBytes == 0 && state.pointee.heldBytes == 0)
-    if let previous = state.pointee.previous { previous.pointee.next = state.pointee.next }
-    if let next = state.pointee.next { next.pointee.previous = state.pointee.previous }
-    if pool.pointee.firstSession == state { pool.pointee.firstSession = state.pointee.next }
     nghttp2_hd_inflate_del(state.pointee.inflater)
+    state.pointee.allocator.deallocate()
     state.pointee.heads.free()
     state.pointee.reading.rest.free()
     state.pointee.streams.free()

@@ -68,6 +68,7 @@ extension ConnectionTable {
   @inline(never)
   mutating func adapt() {
     isMemoryShort.toggle()
+    buffers.free()
     var slot = 0
     while let connection = occupied(from: &slot) {
       connection.pointee.limitBacklog(to: backlogLimit)

@@ -38,6 +38,14 @@ package struct ConnectionTable {
   /// In this pass over all connections.
   var excusedCount = 0
 
+  var buffers = BufferPool()
+
+  var meter = LoadMeter()
+  /// The reactor to which connections move.
+  var moveTarget = 0
+  let leaving: UnsafeMutablePointer<ConnectionPointer>
+  var leavingCount = 0
+
   /// Coarse clock, read once a batch.
   private(set) var now_ms: UInt64 = 0
   private var nextSweep_ms: UInt64 = 0
@@ -77,6 +85,7 @@ package struct ConnectionTable {
     resumedSlots = .allocate(capacity: capacity)
     deadSlots = .allocate(capacity: capacity)
     drainedSlots = .allocate(capacity: capacity)
+    leaving = .allocate(capacity: capacity)
     now_ms = nt_coarse_milliseconds()
   }
 
@@ -102,6 +111,31 @@ package struct ConnectionTable {
       group.release(index)
       return nil
     }
+    let isOverLimit = count >= limits.connections
+    let (slot, generation) = occupy()
+    let connection = self[slot]
+    connection.initialize(
+      to: ReactorConnection(descriptor: descriptor, slot: slot, generation: generation, limits: limits))
+    connection.pointee.source = source
+    connection.pointee.deadline_ms = now_ms + limits.greeting_ms
+    if isMemoryShort { connection.pointee.limitBacklog(to: backlogLimit) }
+    if isOverLimit {
+      connection.pointee.flags.insert(.overLimit)
+      // Others wait to be told, too, or want a page.
+      connection.pointee.deadline_ms = now_ms + min(limits.greeting_ms, limits.linger_ms)
+      counters.add(.refused)
+      post(.connectionLimit(limits.connections))
+    }
+    counters.add(.accepted)
+    nt_tune_stream(descriptor)
+    if accepted.security != 0 { secure(connection, accepted.security) }
+    return connection
+  }
+
+  subscript(slot: UInt32) -> ConnectionPointer { records + Int(slot) }
+
+  /// Takes a free slot, whose record the caller initializes.
+  mutating func occupy() -> (slot: UInt32, generation: UInt32) {
     let slot: Int
     if freeCount > 0 {
       freeCount -= 1
@@ -112,28 +146,21 @@ package struct ConnectionTable {
     }
     generations[slot] = (generations[slot] &+ 1) & ConnectionTable.generationMask
     live[slot] = true
-    let connection = records + slot
-    connection.initialize(
-      to: ReactorConnection(
-        descriptor: descriptor, slot: UInt32(slot), generation: generations[slot], limits: limits))
-    connection.pointee.source = source
-    connection.pointee.deadline_ms = now_ms + limits.greeting_ms
-    if isMemoryShort { connection.pointee.limitBacklog(to: backlogLimit) }
-    if count >= limits.connections {
-      connection.pointee.flags.insert(.overLimit)
-      // Others wait to be told, too, or want a page.
-      connection.pointee.deadline_ms = now_ms + min(limits.greeting_ms, limits.linger_ms)
-      counters.add(.refused)
-      post(.connectionLimit(limits.connections))
-    }
     count += 1
-    counters.add(.accepted)
-    nt_tune_stream(descriptor)
-    if accepted.security != 0 { secure(connection, accepted.security) }
-    return connection
+    return (UInt32(slot), generations[slot])
   }
 
-  private func isLimited(_ source: UInt64) -> Bool { limits.connectionsOfAddress > 0 && source != 0 }
+  mutating func vacate(_ connection: ConnectionPointer) {
+    let slot = connection.pointee.slot
+    connection.deinitialize(count: 1)
+    live[Int(slot)] = false
+    freeSlots[freeCount] = slot
+    freeCount += 1
+    count -= 1
+    group.release(index)
+  }
+
+  func isLimited(_ source: UInt64) -> Bool { limits.connectionsOfAddress > 0 && source != 0 }
 
   /// An address beyond its limit is not told so: that would let it take the room for refusals as well.
   private mutating func admit(_ source: UInt64) -> Bool {
@@ -171,19 +198,13 @@ package struct ConnectionTable {
   /// Frees a dead connection's record. The kernel must hold nothing of it any more.
   @usableFromInline
   package mutating func release(_ connection: ConnectionPointer) {
-    let slot = Int(connection.pointee.slot)
-    assert(live[slot] && connection.pointee.flags.contains(.dead))
+    assert(live[Int(connection.pointee.slot)] && connection.pointee.flags.contains(.dead))
     if isLimited(connection.pointee.source) { group.addresses.release(connection.pointee.source) }
     close(connection.pointee.descriptor)
     if connection.pointee.countedBytes > 0 { group.memory.add(-connection.pointee.countedBytes) }
     connection.pointee.freeBuffers()
     if connection.pointee.secure != nil { letGoOfSecurity(connection) }
-    connection.deinitialize(count: 1)
-    live[slot] = false
-    freeSlots[freeCount] = UInt32(slot)
-    freeCount += 1
-    count -= 1
-    group.release(index)
+    vacate(connection)
     counters.add(.closed)
   }
 
@@ -266,7 +287,8 @@ package struct ConnectionTable {
 
   /// The bytes to decode: the chunk itself, or with an unfinished rest before it, both together.
   @usableFromInline
-  func begin(_ connection: ConnectionPointer, _ chunk: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer {
+  mutating func begin(_ connection: ConnectionPointer, _ chunk: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer {
+    prepareOutput(connection)
     // Whatever comes is progress, but for who has answers to take.
     if _slowPath(connection.pointee.deadline_ms != 0), !chunk.isEmpty, connection.pointee.backlog == 0 {
       connection.pointee.waitingMark = -1
@@ -296,9 +318,12 @@ package struct ConnectionTable {
     if _slowPath(consumed != bytes.count || !connection.pointee.input.isEmpty) {
       keep(connection, bytes, consumed)
     }
-    weigh(connection)
+    // Before the send: the pause is what resumes the requests that the handler left.
     if _slowPath(!connection.pointee.mayAnswer) { pause(connection) }
     touch(connection)
+    countWork(connection, consumed: consumed)
+    sendIfLarge(connection)
+    weigh(connection)
     if _slowPath(connection.pointee.flags.contains(.peerFinished)) { return ended(connection) }
     return false
   }
@@ -344,6 +369,7 @@ package struct ConnectionTable {
     if _slowPath(flags.contains(.drainWanted)) { noteDrained(connection) }
     if flags.contains(.paused) { resumeIfDrained(connection) }
     if _slowPath(flags.contains(.working)) { resume(connection) }
+    if _slowPath(flags.contains(.wantsMove)) { considerMove(connection) }
     let over = flags.contains(.finishing) || (flags.contains(.peerFinished) && !hasInput(connection))
     if over && connection.pointee.isQuiet {
       if flags.contains(.peerFinished) {
@@ -422,6 +448,8 @@ package struct ConnectionTable {
     nextSweep_ms = now_ms + (stopDeadline_ms == nil ? 500 : 20)
     sweepSlot = 0
     excusedCount = 0
+    buffers.trim()
+    balance()
     sweeping = true
   }
 
@@ -546,7 +574,9 @@ package struct ConnectionTable {
     resumedSlots.deallocate()
     deadSlots.deallocate()
     drainedSlots.deallocate()
+    leaving.deallocate()
     plaintext.deallocate()
+    buffers.free()
     return cutOff
   }
 

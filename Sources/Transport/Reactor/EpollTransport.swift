@@ -14,6 +14,7 @@ package struct EpollTransport: Transport {
   package let mailbox: Mailbox
   private let epoll: Int32
   private var listeners: Listeners
+  private var busyPoll: BusyPoll
 
   private let events: UnsafeMutablePointer<epoll_event>
   private(set) var eventCount = 0
@@ -43,6 +44,7 @@ package struct EpollTransport: Transport {
     mailbox = group.mailbox(index)
     table = ConnectionTable(limits: limits, group: group, index: index)
     self.listeners = Listeners(listeners, group.secure)
+    busyPoll = BusyPoll(limit_ns: limits.busyPoll_ns)
     events = .allocate(capacity: EpollTransport.eventCapacity)
     arena = .allocate(byteCount: EpollTransport.arenaSize, alignment: 4096)
     arrivals = .allocate(capacity: EpollTransport.eventCapacity)
@@ -82,9 +84,12 @@ package struct EpollTransport: Transport {
   }
 
   private mutating func poll() throws(ReactorError) {
-    let n = nt_epoll_wait(
-      epoll, events, Int32(EpollTransport.eventCapacity),
-      listeners.sleep_ms(table.sleep_ms, table.now_ms))
+    var n: Int32 = 0
+    let sleep_ms = listeners.sleep_ms(table.sleep_ms, table.now_ms)
+    table.meter.polled_ns &+= busyPoll.wait(sleep_ms: sleep_ms) { [epoll, events] in
+      n = nt_epoll_wait(epoll, events, Int32(EpollTransport.eventCapacity), $0)
+      return n != 0
+    }
     guard n >= 0 else { throw ReactorError(call: "epoll_wait", code: -n) }
     eventCount = Int(n)
     eventNext = 0
@@ -167,8 +172,24 @@ package struct EpollTransport: Transport {
 
   @usableFromInline
   package mutating func adopt(_ accepted: AcceptedSocket) {
-    guard let connection = table.open(accepted) else { return }
-    let rc = nt_epoll_add(epoll, accepted.descriptor, EPOLLIN.rawValue, tag(connection))
+    if let connection = table.open(accepted) { watch(connection) }
+  }
+
+  @usableFromInline
+  package mutating func depart(_ connection: ConnectionPointer) {
+    _ = nt_epoll_remove(epoll, connection.pointee.descriptor)
+    table.depart(connection)
+  }
+
+  @usableFromInline
+  package mutating func arrive(_ mail: UnsafeMutablePointer<Mail>) -> ConnectionPointer? {
+    guard let connection = table.arrive(mail) else { return nil }
+    watch(connection)
+    return connection
+  }
+
+  private mutating func watch(_ connection: ConnectionPointer) {
+    let rc = nt_epoll_add(epoll, connection.pointee.descriptor, EPOLLIN.rawValue, tag(connection))
     connection.pointee.interest = EPOLLIN.rawValue
     if rc < 0 {
       table.post(.acceptFailed(-rc))
@@ -204,6 +225,7 @@ package struct EpollTransport: Transport {
         if !connection.pointee.flags.contains(.touched) { table.bury(connection) }
         continue
       }
+      if _slowPath(connection.pointee.flags.contains(.moving)), table.offerMove(connection) { continue }
       updateInterest(connection)
     }
   }
@@ -216,33 +238,13 @@ package struct EpollTransport: Transport {
         swap(&connection.pointee.sending, &connection.pointee.output)
         connection.pointee.sent = 0
       }
-      if !push(connection) { return }
+      if !table.push(connection) { return }
     }
   }
 
   @inline(never)
   private mutating func sendSealed(_ connection: ConnectionPointer) {
-    while table.seal(connection) { if !push(connection) { return } }
-  }
-
-  /// Sends what is in `sending`; true when all of it has gone.
-  @inline(__always)
-  private mutating func push(_ connection: ConnectionPointer) -> Bool {
-    let bytes = connection.pointee.sending.bytes
-    let left = bytes.count &- connection.pointee.sent
-    guard let start = bytes.baseAddress else { return false }
-    let n = nt_send(connection.pointee.descriptor, start + connection.pointee.sent, left)
-    if _slowPath(n < 0) {
-      if n != -Int(EAGAIN) { table.kill(connection) }
-      return false
-    }
-    table.counters.add(.sentBytes, n)
-    if _slowPath(n < left) {
-      connection.pointee.sent &+= n
-      return false
-    }
-    connection.pointee.clearSent()
-    return true
+    while table.seal(connection) { if !table.push(connection) { return } }
   }
 
   private mutating func updateInterest(_ connection: ConnectionPointer) {

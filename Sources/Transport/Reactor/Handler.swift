@@ -47,6 +47,13 @@ package protocol Handler {
   /// The stream ended with an unfinished request in it, or a deadline passed: a last chance to append a word.
   mutating func abandoned(_ connection: ConnectionPointer, _ reason: AbandonReason)
 
+  /// The connection is to move to another reactor. It has no pending response. False if the handler has state that cannot move, such
+  /// as an open stream. After true the handler must not refer to the connection any more.
+  mutating func detach(_ connection: ConnectionPointer) -> Bool
+
+  /// The connection has moved here, after another reactor's handler detached it.
+  mutating func attach(_ connection: ConnectionPointer)
+
   /// The connection's record is about to go.
   mutating func closed(_ connection: ConnectionPointer)
 
@@ -62,6 +69,8 @@ extension Handler {
   @inlinable package mutating func drained(_ connection: ConnectionPointer) {}
   @inlinable package mutating func turn(_ table: inout ConnectionTable) {}
   @inlinable package mutating func stopping(_ connection: ConnectionPointer) -> Bool { false }
+  @inlinable package mutating func detach(_ connection: ConnectionPointer) -> Bool { false }
+  @inlinable package mutating func attach(_ connection: ConnectionPointer) {}
   @inlinable package mutating func timeIsUp(_ connection: ConnectionPointer) {}
   @inlinable package var wakeBy_ns: UInt64 { .max }
 }

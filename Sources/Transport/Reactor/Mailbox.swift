@@ -17,6 +17,8 @@ package enum MailKind: UInt8, Sendable {
   case delivery
   /// A connection that another reactor accepted.
   case adopt
+  /// A connection that another reactor has served so far; the body is its record.
+  case move
   /// A handshake has gone on; the object is the connection's.
   case handshake
   /// Stop accepting, finish what is in flight, leave the loop.
@@ -71,6 +73,11 @@ package struct Mailbox: @unchecked Sendable {
     post(
       kind: .adopt, status: accepted.security, number: accepted.descriptor, address: .none,
       body: UnsafeRawBufferPointer(start: nil, count: 0))
+  }
+
+  /// Hands over a connection. Any thread.
+  func move(_ record: ReactorConnection) {
+    withUnsafeBytes(of: record) { post(kind: .move, status: 0, number: 0, address: .none, body: $0) }
   }
 
   /// Hands a connection back whose handshake has gone on, or has taken too long. Any thread.
@@ -136,6 +143,10 @@ package struct Mailbox: @unchecked Sendable {
     var mail = takeAll()
     while let current = mail {
       if current.pointee.kind == .adopt { close(current.pointee.number) }
+      if current.pointee.kind == .move {
+        var record = current.movedRecord
+        record.discard()
+      }
       mail = Mailbox.next(after: current)
     }
     close(eventDescriptor)
@@ -149,6 +160,8 @@ extension UnsafeMutablePointer where Pointee == Mail {
     UnsafeRawBufferPointer(
       start: UnsafeRawPointer(self) + MemoryLayout<Mail>.size, count: pointee.byteCount)
   }
+
+  var movedRecord: ReactorConnection { body.loadUnaligned(as: ReactorConnection.self) }
 
   /// A delivery's or a handshake's object; the message holds it.
   @usableFromInline

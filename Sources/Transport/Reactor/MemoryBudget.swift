@@ -8,8 +8,11 @@ package struct MemoryBudget: @unchecked Sendable {
   // Sendable: the words are atomic, and the limits never change.
   private struct Words: ~Copyable {
     let held = Atomic<Int>(0)
+    /// Every get reads `isSpent`, so it shares no cache line with `held` or with another allocation.
+    let before = InlineArray<16, UInt64>(repeating: 0)
     let isSpent = Atomic<Bool>(false)
     let timesSpent = Atomic<UInt64>(0)
+    let after = InlineArray<16, UInt64>(repeating: 0)
   }
 
   private let words: UnsafeMutablePointer<Words>

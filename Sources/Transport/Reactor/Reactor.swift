@@ -36,6 +36,9 @@ package enum Reactor {
       handler.endBatch()
       transport.table.wakeBy_ns = handler.wakeBy_ns
       transport.flush()
+      while let connection = transport.table.takeLeaving() {
+        if handler.detach(connection) { transport.depart(connection) } else { transport.table.keep(connection) }
+      }
       while let connection = transport.takeDrained() { handler.drained(connection) }
       while let connection = transport.takeDead() {
         handler.closed(connection)
@@ -73,6 +76,8 @@ package enum Reactor {
         handler.complete(connection, message)
       case .delivery:
         if let object = message.object { handler.delivered(object, &transport.table) }
+      case .move:
+        if let connection = transport.arrive(message) { handler.attach(connection) }
       case .adopt, .handshake:
         transport.control(message)
       case .stop:

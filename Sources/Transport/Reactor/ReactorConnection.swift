@@ -53,6 +53,11 @@ package struct ConnectionFlags: OptionSet, Sendable {
   static var idle: Self { Self(rawValue: 1 << 20) }
   /// Its bytes are enciphered, or may be: what is received and sent goes by `secure`.
   static var secure: Self { Self(rawValue: 1 << 22) }
+  /// Its last output was large, so the next is built in a buffer of the pool.
+  static var borrows: Self { Self(rawValue: 1 << 23) }
+  /// It is to move to another reactor; and nothing but the kernel keeps it from doing so.
+  static var wantsMove: Self { Self(rawValue: 1 << 24) }
+  static var moving: Self { Self(rawValue: 1 << 25) }
 }
 
 @usableFromInline
@@ -61,9 +66,9 @@ package typealias ConnectionPointer = UnsafeMutablePointer<ReactorConnection>
 @usableFromInline
 package struct ReactorConnection {
   let descriptor: Int32
-  package let slot: UInt32
+  package internal(set) var slot: UInt32
   /// Counts the occupants of the slot, so that late events and answers find out that theirs has gone.
-  package let generation: UInt32
+  package internal(set) var generation: UInt32
   @usableFromInline var flags: ConnectionFlags = []
 
   /// Of the handler; `keep` changes it.
@@ -101,6 +106,9 @@ package struct ReactorConnection {
   var waitingMark = 0
   /// When the peer was found to have sent its last while it waits for something, 0 = it has not.
   var left_ms: UInt64 = 0
+  /// For balancing: its work since the last sweep, and until when it is not moved.
+  var work = 0
+  var staysUntil_ms: UInt64 = 0
   /// epoll: the interest that the kernel has now.
   var interest: UInt32 = 0
   /// What it has for TLS, where it speaks that; its record holds it.
@@ -249,13 +257,6 @@ package struct ReactorConnection {
 
   /// Nothing left to send and nothing to wait for.
   var isQuiet: Bool { backlog == 0 && deferredAnswers == 0 }
-
-  /// Everything in `sending` has gone. A buffer that grew large once isn't kept for ever.
-  mutating func clearSent() {
-    sent = 0
-    sending.removeAll()
-    if _slowPath(sending.capacity > 256 << 10) { sending.free() }
-  }
 
   mutating func freeBuffers() {
     input.free()

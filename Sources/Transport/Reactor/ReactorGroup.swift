@@ -11,6 +11,8 @@ package struct ReactorGroup: @unchecked Sendable {
   private let counterSets: UnsafeMutablePointer<ReactorCounters>
   /// Connections that each reactor has or is about to be given.
   private let loads: UnsafeMutablePointer<Atomic<Int>>
+  /// Thousandths of the time that each reactor was busy between its last two sweeps.
+  private let busy: UnsafeMutablePointer<Atomic<Int>>
   package let memory: MemoryBudget
   /// Unmanaged, so that a copy of this costs no reference counting.
   private let securing: Unmanaged<SecureListeners>?
@@ -30,10 +32,12 @@ package struct ReactorGroup: @unchecked Sendable {
     mailboxes = .allocate(capacity: count)
     counterSets = .allocate(capacity: count)
     loads = .allocate(capacity: count)
+    busy = .allocate(capacity: count)
     for i in 0..<count {
       (mailboxes + i).initialize(to: try Mailbox())
       (counterSets + i).initialize(to: ReactorCounters())
       (loads + i).initialize(to: Atomic(0))
+      (busy + i).initialize(to: Atomic(0))
     }
   }
 
@@ -89,6 +93,26 @@ package struct ReactorGroup: @unchecked Sendable {
   }
   func release(_ reactor: Int) { loads[reactor].wrappingSubtract(1, ordering: .relaxed) }
 
+  /// Counts one more connection for the reactor, unless it has `limit` already.
+  func reserve(_ reactor: Int, limit: Int) -> Bool {
+    if loads[reactor].wrappingAdd(1, ordering: .relaxed).oldValue < limit { return true }
+    release(reactor)
+    return false
+  }
+
+  func publish(load: Int, of reactor: Int) { busy[reactor].store(load, ordering: .relaxed) }
+
+  /// The search starts after `reactor`, so that two busy reactors do not both choose the first idle one.
+  func leastLoaded(besides reactor: Int) -> (reactor: Int, load: Int) {
+    var least = (reactor: reactor, load: Int.max)
+    for step in 1..<max(1, count) {
+      let other = (reactor + step) % count
+      let load = busy[other].load(ordering: .relaxed)
+      if load < least.load { least = (other, load) }
+    }
+    return least
+  }
+
   package func free() {
     for i in 0..<count {
       mailboxes[i].free()
@@ -101,5 +125,6 @@ package struct ReactorGroup: @unchecked Sendable {
     mailboxes.deallocate()
     counterSets.deallocate()
     loads.deallocate()
+    busy.deallocate()
   }
 }

@@ -25,6 +25,9 @@ package struct ReactorLimits: Sendable {
   package var leave_ms: UInt64 = 5_000
   /// After the last answer, for the peer to close.
   package var linger_ms: UInt64 = 1_000
+  /// How long the reactor may poll before it sleeps; 0 = not at all.
+  package var busyPoll_ns: UInt64 = 0
+  package var balancing = Balancing.load
 
   package init() {}
 }

@@ -18,6 +18,7 @@ package struct RingTransport: Transport {
   /// liburing keeps pointers into it: it must not move.
   private let ring: UnsafeMutablePointer<nt_reactor_ring>
   private var listeners: Listeners
+  private var busyPoll: BusyPoll
   /// The kernel took no order to watch the mailbox or a listener: all are given again in the next turn.
   private var mustWatch = false
 
@@ -65,6 +66,7 @@ package struct RingTransport: Transport {
     }
     mailbox = group.mailbox(index)
     table = ConnectionTable(limits: limits, group: group, index: index)
+    busyPoll = BusyPoll(limit_ns: limits.busyPoll_ns)
     retries = .allocate(capacity: table.capacity)
     self.listeners = Listeners(listeners, group.secure)
     head = nt_ring_head(ring)
@@ -93,7 +95,11 @@ package struct RingTransport: Transport {
     if table.hasStopped { return false }
     nt_ring_publish_buffers(ring)
     let sleep_ms = listeners.sleep_ms(table.sleep_ms, table.now_ms)
-    let rc = nt_ring_wait(ring, retryCount > 0 ? min(sleep_ms, 1) : sleep_ms)
+    var rc: Int32 = 0
+    table.meter.polled_ns &+= busyPoll.wait(sleep_ms: retryCount > 0 ? min(sleep_ms, 1) : sleep_ms) { [ring, head] in
+      rc = nt_ring_wait(ring, $0)
+      return rc != 0 || nt_ring_tail(ring) != head
+    }
     guard rc == 0 else { throw ReactorError(call: "io_uring_enter", code: -rc) }
     batchEnd = nt_ring_tail(ring)
     table.readClock()
@@ -235,6 +241,12 @@ package struct RingTransport: Transport {
   }
 
   @usableFromInline
+  package mutating func depart(_ connection: ConnectionPointer) { table.depart(connection) }
+
+  @usableFromInline
+  package mutating func arrive(_ mail: UnsafeMutablePointer<Mail>) -> ConnectionPointer? { table.arrive(mail) }
+
+  @usableFromInline
   package mutating func closeListeners() {
     for i in 0..<listeners.count {
       _ = nt_ring_cancel(ring, RingTransport.tag(listeners.descriptor(i)), Tag.cancel)
@@ -252,9 +264,7 @@ package struct RingTransport: Transport {
       table.kill(connection)
       return
     }
-    table.counters.add(.sentBytes, Int(completion.result))
-    connection.pointee.sent &+= Int(completion.result)
-    if _fastPath(connection.pointee.sent >= connection.pointee.sending.count) { connection.pointee.clearSent() }
+    table.noteSent(connection, Int(completion.result))
   }
 
   @usableFromInline
@@ -273,8 +283,16 @@ package struct RingTransport: Transport {
         if !connection.pointee.flags.contains(.touched) { letGo(connection) }
         continue
       }
+      if _slowPath(connection.pointee.flags.contains(.moving)), isReleased(connection), table.offerMove(connection) {
+        continue
+      }
       updateReceive(connection)
     }
+  }
+
+  /// The kernel has completed everything for the connection, and nothing is to be submitted again.
+  private func isReleased(_ connection: ConnectionPointer) -> Bool {
+    connection.pointee.flags.isDisjoint(with: [.receiving, .sendInFlight]) && retryCount == 0
   }
 
   /// Buries a dead connection once the kernel has completed what was queued for it; a shutdown makes it do so.
@@ -320,13 +338,13 @@ package struct RingTransport: Transport {
   @inline(__always)
   private mutating func updateReceive(_ connection: ConnectionPointer) {
     let flags = connection.pointee.flags
-    let wanted = table.wantsInput(connection)
+    let wanted = table.wantsInput(connection) && !flags.contains(.moving)
     if _fastPath(wanted == flags.contains(.receiving)) { return }
     if wanted {
       let once: Int32 = table.isMemoryShort ? 1 : 0
       let rc = nt_ring_receive(ring, connection.pointee.descriptor, data(connection, Tag.receive), once)
       if rc < 0 { retry(connection) } else { connection.pointee.flags.insert(.receiving) }
-    } else if !flags.isDisjoint(with: [.paused, .crowded]) && !flags.contains(.cancelling) {
+    } else if !flags.isDisjoint(with: [.paused, .crowded, .moving]) && !flags.contains(.cancelling) {
       let rc = nt_ring_cancel(ring, data(connection, Tag.receive), Tag.cancel)
       if rc < 0 { retry(connection) } else { connection.pointee.flags.insert(.cancelling) }
     }

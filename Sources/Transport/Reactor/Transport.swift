@@ -33,6 +33,10 @@ package protocol Transport {
   mutating func finished(_ arrival: Arrival)
   /// Serves a socket accepted by another reactor.
   mutating func adopt(_ accepted: AcceptedSocket)
+  /// Hands a connection that `takeLeaving` has returned to another reactor.
+  mutating func depart(_ connection: ConnectionPointer)
+  /// Serves a connection that has departed from another reactor; nil if it is closed instead.
+  mutating func arrive(_ mail: UnsafeMutablePointer<Mail>) -> ConnectionPointer?
   /// Stops accepting.
   mutating func closeListeners()
   /// Sends what the batch produced, as far as the kernel takes it, and buries the dead.
@@ -44,7 +48,7 @@ package protocol Transport {
 
 extension Transport {
   @inlinable @inline(__always)
-  package func begin(_ arrival: Arrival) -> UnsafeRawBufferPointer {
+  package mutating func begin(_ arrival: Arrival) -> UnsafeRawBufferPointer {
     table.begin(arrival.connection, arrival.chunk)
   }
 
@@ -80,7 +84,7 @@ extension Transport {
     case .stop:
       closeListeners()
       table.beginStop(within_ms: mail.pointee.number)
-    case .reply, .delivery:
+    case .reply, .delivery, .move:
       break
     }
   }

@@ -14,9 +14,7 @@ extension ConnectionTable {
   /// Makes a fresh connection one that speaks TLS, or may.
   mutating func secure(_ connection: ConnectionPointer, _ number: UInt32) {
     guard let listeners = group.secure else { return }
-    if plaintext.baseAddress == nil {
-      plaintext = .allocate(byteCount: ConnectionTable.chunkBytes + TLSStream.recordBytes, alignment: 4_096)
-    }
+    allocatePlaintext()
     let address = ReplyAddress(
       reactor: UInt16(index), method: 0, slot: connection.pointee.slot, generation: connection.pointee.generation,
       stream: 0, startedAt_ns: 0)
@@ -25,6 +23,11 @@ extension ConnectionTable {
       source: connection.pointee.source)
     connection.pointee.secure = Unmanaged.passRetained(secure)
     connection.pointee.flags.insert(.secure)
+  }
+
+  mutating func allocatePlaintext() {
+    guard plaintext.baseAddress == nil else { return }
+    plaintext = .allocate(byteCount: ConnectionTable.chunkBytes + TLSStream.recordBytes, alignment: 4_096)
   }
 
   func letGoOfSecurity(_ connection: ConnectionPointer) {
@@ -241,8 +244,7 @@ extension ConnectionTable {
       }
     }
     // What is said before hands are shaken, or after the end, nobody could read.
-    connection.pointee.output.removeAll()
-    if connection.pointee.output.capacity > 256 << 10 { connection.pointee.output.free() }
+    clear(&connection.pointee.output)
     if secure.wire.isRefused { kill(connection) }
     guard !secure.wire.isEmpty, !connection.pointee.flags.contains(.dead) else { return false }
     swap(&connection.pointee.sending, &secure.wire)

@@ -17,6 +17,7 @@ final class SecureConnection: @unchecked Sendable {
 
   let listener: ListenerSecurity
   let pool: HandshakePool
+  /// Valid during the handshake; afterwards the connection may move to another reactor.
   let mailbox: Mailbox
   let address: ReplyAddress
   /// The network that the peer is in.

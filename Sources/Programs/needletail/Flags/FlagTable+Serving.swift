@@ -188,6 +188,13 @@ extension FlagTable {
         "Free space that the database's file may grow by, so that heavy writes lie together; 100: as much as the data."),
       Flag("reactors", .integer, "its processors, 4 at most", "Threads that serve connections."),
       Flag("reactor", .text, "auto", "I/O method of these threads: auto, io_uring or epoll."),
+      Flag(
+        "busy-poll", .duration, "0",
+        "How long a reactor polls before it sleeps, up to 1ms; try 50us. Lowers latency, and costs CPU time under load."
+      ),
+      Flag(
+        "experimental-balancing", .text, "load",
+        "When connections move between reactors: load (away from a busy reactor), never, or always (for tests)."),
       Flag("wal-io", .text, "auto", "How the log is written: auto, io_uring or pwritev2."),
       Flag("max-connections", .integer, "16384 for each reactor", "Client connections at once."),
       Flag(

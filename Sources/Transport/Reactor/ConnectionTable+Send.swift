@@ -1,0 +1,83 @@
+// Sending without waiting. Small outputs leave together at the end of a batch, which saves system calls. A large one leaves as soon
+// as it is built: the kernel copies it while it is in the CPU cache, and the next connection can use the same buffer.
+import CNeedletail
+import Glibc
+
+extension ConnectionTable {
+  /// Call before responses are appended.
+  @inline(__always)
+  package mutating func prepareOutput(_ connection: ConnectionPointer) {
+    if _slowPath(connection.pointee.flags.contains(.borrows)) { borrow(connection) }
+  }
+
+  @inline(never)
+  private mutating func borrow(_ connection: ConnectionPointer) {
+    connection.pointee.flags.remove(.borrows)
+    // Only the socket limits a client that does not read, so such a client must not hold a large buffer for small responses.
+    if connection.pointee.backlog == 0 { buffers.lend(to: &connection.pointee.output) }
+  }
+
+  /// Call after whole responses were appended. The connection must be touched: the transport sends what the socket did not take.
+  @inline(__always)
+  package mutating func sendIfLarge(_ connection: ConnectionPointer) {
+    if _slowPath(connection.pointee.output.count >= BufferPool.bytesMin) { sendEarly(connection) }
+  }
+
+  @inline(never)
+  private mutating func sendEarly(_ connection: ConnectionPointer) {
+    // A connection that ends may get one more error, which has to precede TLS's closing alert.
+    guard connection.pointee.flags.isDisjoint(with: [.dead, .broken, .sendInFlight, .peerFinished, .finishing]),
+      connection.pointee.sending.isEmpty, !connection.pointee.output.isRefused, !connection.pointee.input.isRefused
+    else { return }
+    if let secure = connection.pointee.secure?.takeUnretainedValue() {
+      if secure.wire.isEmpty, secure.wire.capacity < BufferPool.bytesMin {
+        secure.wire.free()
+        buffers.lend(to: &secure.wire)
+      }
+      guard seal(connection) else { return }
+    } else {
+      swap(&connection.pointee.sending, &connection.pointee.output)
+      connection.pointee.sent = 0
+    }
+    recycle(&connection.pointee.output)
+    connection.pointee.flags.insert(.borrows)
+    if push(connection) { recycle(&connection.pointee.sending) }
+  }
+
+  /// Sends what is in `sending`. True if the socket took all of it.
+  @inline(__always)
+  mutating func push(_ connection: ConnectionPointer) -> Bool {
+    let bytes = connection.pointee.sending.bytes
+    guard let start = bytes.baseAddress else { return false }
+    let sent = connection.pointee.sent
+    let count = nt_send(connection.pointee.descriptor, start + sent, bytes.count &- sent)
+    if _slowPath(count < 0) {
+      if count != -Int(EAGAIN) { kill(connection) }
+      return false
+    }
+    return noteSent(connection, count)
+  }
+
+  /// True if that was the rest of `sending`.
+  @inline(__always) @discardableResult
+  mutating func noteSent(_ connection: ConnectionPointer, _ count: Int) -> Bool {
+    counters.add(.sentBytes, count)
+    connection.pointee.sent &+= count
+    if _slowPath(connection.pointee.sent < connection.pointee.sending.count) { return false }
+    connection.pointee.sent = 0
+    clear(&connection.pointee.sending)
+    return true
+  }
+
+  /// Empties a buffer. A connection keeps only small ones.
+  @inline(__always)
+  mutating func clear(_ buffer: inout OutBuffer) {
+    buffer.removeAll()
+    if _slowPath(buffer.capacity > 256 << 10) { recycle(&buffer) }
+  }
+
+  @inline(never)
+  private mutating func recycle(_ buffer: inout OutBuffer) {
+    if isMemoryShort { buffer.free() } else { buffers.takeBack(&buffer) }
+  }
+}

@@ -1,0 +1,83 @@
+import Foundation
+import Testing
+
+@testable import NeedletailTransport
+
+/// Connections that move between reactors, and the decisions that are taken per reactor.
+@Suite(.serialized)
+struct MoveTests {
+  /// Small, large and deferred responses, with requests that are cut anywhere, so that buffered input moves too.
+  @Test(arguments: ReactorTests.kinds) func forcedMovesKeepEveryByte(_ kind: ReactorKind) throws {
+    var limits = ReactorLimits()
+    limits.balancing = .always
+    let server = try EchoServer(kind, reactors: 2, limits: limits)
+    defer { server.stop() }
+    let sockets = try (0..<3).map { _ in try PlainSocket(server) }
+    var rests = sockets.map { _ in [UInt8]() }
+    for round in 0..<300 {
+      let (i, size) = (round % 3, [0, 100, 20_000, 300_000][round % 4])
+      let payload = (0..<size).map { UInt8(truncatingIfNeeded: $0 &* 31 &+ round) }
+      let whole = request(round % 7 == 0 ? "D" : "E", payload)
+      let next = request("E", "cut")
+      let cut = round % next.count
+      try sockets[i].send(rests[i] + whole + next[..<cut])
+      if !rests[i].isEmpty { #expect(try sockets[i].frame() == Array(next[4...])) }
+      #expect(try sockets[i].frame() == Array(whole[4...]), "round \(round)")
+      rests[i] = Array(next[cut...])
+    }
+    #expect(server.counter(.moved) > 10)
+    #expect(server.counter(.closed) == 0)
+  }
+
+  @Test func anImbalanceMustLast() {
+    var balancer = Balancer()
+    let gaps = [(900, 0), (100, 0), (900, 0), (900, 100), (900, 0), (900, 800), (250, 0), (250, 0)].map {
+      balancer.gap(own: $0, least: $1)
+    }
+    #expect(gaps == [nil, nil, nil, 800, nil, nil, nil, nil])
+  }
+
+  @Test(arguments: [([800], 0), ([400, 400], 1), ([200, 200, 200, 200], 2), ([0, 700, 100], 1)])
+  func movesNarrowTheGap(loads: [Int], moved: Int) {
+    var gap = 800
+    #expect(loads.filter { Balancer.takes($0, from: &gap) }.count == moved)
+    #expect(abs(gap) <= 800)
+  }
+
+  @Test func pollingFollowsTheIdlePeriods() {
+    var poll = BusyPoll(limit_ns: 50_000)
+    #expect(!poll.pays)
+    for _ in 0..<20 { poll.record(idle_ns: 20_000) }
+    poll.record(idle_ns: 500_000_000)
+    #expect(poll.pays, "one pause")
+    for _ in 0..<8 { poll.record(idle_ns: 200_000) }
+    #expect(!poll.pays)
+    var waits: [Int32] = []
+    _ = poll.wait(sleep_ms: 500) {
+      waits.append($0)
+      return false
+    }
+    #expect(waits == [500], "an idle reactor sleeps at once")
+  }
+
+  @Test func thePoolIsBoundedAndReusesMemory() {
+    var pool = BufferPool()
+    defer { pool.free() }
+    var starts: [UnsafeMutableRawPointer?] = []
+    for _ in 0..<6 {
+      var buffer = OutBuffer.refusable
+      starts.append(buffer.reserve(BufferPool.bytesMax / 2))
+      pool.takeBack(&buffer)
+      #expect(buffer.capacity == 0)
+    }
+    #expect(pool.bytes == BufferPool.bytesMax)
+    var borrowed = OutBuffer.refusable
+    pool.lend(to: &borrowed)
+    #expect(borrowed.start == starts[1])
+    pool.takeBack(&borrowed)
+    pool.trim()
+    #expect(pool.bytes > 0)
+    pool.trim()
+    #expect(pool.bytes == 0)
+  }
+}
