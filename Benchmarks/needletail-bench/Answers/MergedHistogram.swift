@@ -35,7 +35,7 @@ struct MergedHistogram {
     var (low, high) = (0, values.count - 1)
     let total = count(repetitions, high)
     if total == 0 { return nil }
-    let rank = min(total, total * (1 - slower) + 1e-6)
+    let rank = max(1e-6, total * (1 - slower) - 1e-6)
     while low < high {
       let middle = (low + high) / 2
       if count(repetitions, middle) < rank { low = middle + 1 } else { high = middle }

@@ -4,6 +4,7 @@ enum BuiltIn {
   static let all: [(name: String, text: String)] = [
     ("read-path", readPath), ("reactors", reactors), ("write-path", writePath), ("engine", engine), ("smoke", smoke),
     ("tls-cost", tlsCost), ("grpc", grpc), ("larger-than-memory", largerThanMemory), ("failover", failover),
+    ("read-sweep", readSweep), ("busy-poll", busyPoll),
   ]
 
   private static let readPath = """
@@ -127,6 +128,39 @@ enum BuiltIn {
     tests: [get, multiget, zipf, scan100]
     loads:
       - {threads: 1, cache: cold, thin: 10}
+    repetitions: 3
+
+    """
+
+  private static let readSweep = """
+    name: read-sweep
+    question: What does a get cost at each value size?
+    records: {n: 500, value-size: [16, 256, 4KiB, 64KiB, 1MiB]}
+    configurations:                   # add --tls, --auth, or --tests range --only needletail,needletail-grpc
+      needletail:      {server: needletail}
+      needletail-grpc: {server: needletail-grpc}
+      valkey:          {server: valkey}
+      redis:           {server: redis}
+    test: get
+    loads:
+      - {loop: closed, connections: 8, depth: [1, 16]}
+    repetitions: 3
+    seconds: 0.5
+
+    """
+
+  private static let busyPoll = """
+    name: busy-poll
+    question: What does polling before sleeping gain and cost?
+    records: {n: 20k}
+    configurations:
+      sleeping: {server: needletail}
+      polling:  {server: needletail, flags: [--busy-poll, 50us]}
+      valkey:   {server: valkey}
+    test: get
+    loads:
+      - {loop: closed, connections: 1}
+      - {loop: open, connections: 16, rates: [5k, 50k]}
     repetitions: 3
 
     """

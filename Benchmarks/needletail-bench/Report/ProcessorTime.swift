@@ -27,7 +27,19 @@ enum ProcessorTime {
     let fields = text.prefix { $0 != "\n" }.split(separator: " ").dropFirst().map { UInt64($0) ?? 0 }
     guard fields.count >= 8 else { return nil }
     let ticks = fields[0...2].reduce(0, +) + fields[5...7].reduce(0, +)
-    return ticks * 1_000_000_000 / UInt64(sysconf(Int32(_SC_CLK_TCK)))
+    let all = ticks * 1_000_000_000 / UInt64(sysconf(Int32(_SC_CLK_TCK)))
+    return all - min(all, ofKernelThreads())
+  }
+
+  /// They complete the measured system's writes, so they are no other program. A container sees none of them.
+  private static func ofKernelThreads() -> UInt64 {
+    let names = (try? FileManager.default.contentsOfDirectory(atPath: "/proc")) ?? []
+    return names.compactMap { Int32($0) }.reduce(0) { sum, process in
+      // Only a kernel thread has no executable.
+      var byte: CChar = 0
+      let isKernel = readlink("/proc/\(process)/exe", &byte, 1) < 0 && errno == ENOENT
+      return sum + (isKernel ? of(process: process) ?? 0 : 0)
+    }
   }
 }
 
