@@ -141,13 +141,18 @@ struct PageSource {
     .corrupt(page: PageHeader(page).id, reason: .bounds)
   }
 
+  /// As `OverflowReference.pages`, without its division.
+  @inline(__always) func pages(of run: OverflowReference) -> UInt64 {
+    (run.length &+ UInt64(headerSize &+ pageSize &- 1)) &>> shift
+  }
+
   /// The value that a leaf refers to. `isRequested`: the disk has been asked for its pages.
   @inline(never) func overflowValue(
     _ run: OverflowReference, of leaf: UnsafeRawPointer, isRequested: Bool = false
   ) throws(DatabaseError) -> UnsafeRawBufferPointer {
     if let bytes = scratch?._withUnsafeGuaranteedRef({ $0.overflowValue(run.first) }) { return bytes }
     guard run.length <= UInt64(Int32.max) else { throw .corrupt(page: run.first, reason: .bounds) }
-    let pages = OverflowReference.pages(length: run.length, pageSize: pageSize)
+    let pages = pages(of: run)
     guard run.first < fileLimit, UInt64(run.first) + pages <= UInt64(fileLimit) else {
       throw .corrupt(page: run.first, reason: .pageOutOfFile)
     }

@@ -4,6 +4,9 @@ import CNeedletail
 import Glibc
 
 extension ConnectionTable {
+  /// Below this size, a system call and a wake-up of the client cost more than the cache misses that they avoid.
+  private static var earlyBytes: Int { 48 << 10 }
+
   /// Call before responses are appended.
   @inline(__always)
   package mutating func prepareOutput(_ connection: ConnectionPointer) {
@@ -20,7 +23,7 @@ extension ConnectionTable {
   /// Call after whole responses were appended. The connection must be touched: the transport sends what the socket did not take.
   @inline(__always)
   package mutating func sendIfLarge(_ connection: ConnectionPointer) {
-    if _slowPath(connection.pointee.output.count >= BufferPool.bytesMin) { sendEarly(connection) }
+    if _slowPath(connection.pointee.output.count >= Self.earlyBytes) { sendEarly(connection) }
   }
 
   @inline(never)
