@@ -54,7 +54,6 @@ struct LatestScan: ~Copyable, RangeScan {
     guard end.admits(key, at: cursor, range) else { return false }
     entry.key = key
     entry.fields = UnsafeRawBufferPointer(rebasing: record[(try VersionHead.size(of: record))...])
-    try cursor.expectLeases(like: entry.fields)
     return true
   }
 }
@@ -132,7 +131,6 @@ struct PastScan: ~Copyable, RangeScan {
       if isLiving {
         // Most keys have not changed since the revision.
         entry.fields = UnsafeRawBufferPointer(rebasing: record[(try VersionHead.size(of: record))...])
-        try living.expectLeases(like: entry.fields)
         if try RecordFields.modRevision(entry.fields) <= revision { return true }
       }
       let newest = isLiving ? try Version(record: record) : try Version(tombstone: record)
@@ -187,12 +185,6 @@ extension KeyRange {
 }
 
 extension Cursor {
-  /// A keys-only range jumps over a large value to the lease after it. Keys next to each other mostly all have a lease, or none.
-  @inline(__always)
-  fileprivate mutating func expectLeases(like fields: UnsafeRawBufferPointer) throws(MVCCError) {
-    if _slowPath(fields.count > 1_024), !readsValueEnds { readsValueEnds = try RecordFields.hasLease(fields) }
-  }
-
   /// To the last entry below the range's upper end; it may lie below the lower one.
   mutating func moveToLast(of range: KeyRange) throws(MVCCError) -> Bool {
     do {

@@ -75,16 +75,6 @@ package struct RecordFields {
     guard at == fields.count else { throw .corrupt("bytes behind a record") }
   }
 
-  /// Whether a lease follows the value. Does not touch the end of the record.
-  static func hasLease(_ fields: UnsafeRawBufferPointer) throws(MVCCError) -> Bool {
-    var at = 0
-    _ = try (
-      integer(fields, &at, Tag.createRevision), integer(fields, &at, Tag.modRevision), integer(fields, &at, Tag.version)
-    )
-    guard at < fields.count, fields[at] == Tag.value else { return at < fields.count }
-    return try integer(fields, &at, Tag.value) < UInt64(fields.count - at)
-  }
-
   /// Only the revision of the last change: the two leading integers.
   @inline(__always)
   static func modRevision(_ fields: UnsafeRawBufferPointer) throws(MVCCError) -> UInt64 {

@@ -29,8 +29,6 @@ package struct Cursor: ~Copyable {
   /// What is asked of the disk ahead; nil where the file stays in memory.
   private var readAhead: ReadAhead?
   private var valueAhead = ValueAhead()
-  /// The last bytes of overflow values are prefetched too. Each costs an address translation, so this is for readers that jump there.
-  package var readsValueEnds = false
   /// Assembled key; allocated at the first use of `key`. It begins with the prefix of `keyLeaf`, which ends at `keyRest`.
   private var keyBuffer: UnsafeMutableRawPointer?
   private var keyRest: UnsafeMutableRawPointer?
@@ -157,7 +155,7 @@ package struct Cursor: ~Copyable {
     guard tree.source.scratch == nil, let run = try overflow, leaf.keyLength(index) <= tree.source.keyMax else {
       return (try key, try tree.source.unusualValue(of: leaf, index))
     }
-    valueAhead.willRead(index, of: leaf, tree.source, withEnds: readsValueEnds)
+    valueAhead.willRead(index, of: leaf, tree.source)
     return (try storedKey, try tree.source.overflowValue(run, of: leaf.page, isRequested: true))
   }
 

@@ -9,17 +9,17 @@ struct ValueAhead {
   private var last: (leaf: UnsafeRawPointer, index: Int)?
 
   /// The value of entry `index` is read next. Afterwards the disk has been asked for it, if that is necessary.
-  mutating func willRead(_ index: Int, of leaf: LeafPage, _ source: PageSource, withEnds: Bool) {
+  mutating func willRead(_ index: Int, of leaf: LeafPage, _ source: PageSource) {
     defer { last = (leaf.page, index) }
     // One value after a seek is no scan yet.
-    guard let last else { return Self.fetch(index...index, of: leaf, source, withEnds) }
+    guard let last else { return Self.fetch(index...index, of: leaf, source) }
     let isForward = last.leaf == leaf.page ? index >= last.index : 2 * index < leaf.count
     guard let wanted = window.next(at: index, of: leaf.page, last: leaf.count - 1, isForward: isForward) else { return }
-    Self.fetch(wanted, of: leaf, source, withEnds)
+    Self.fetch(wanted, of: leaf, source)
   }
 
   /// Skips what is out of bounds: reading the value reports the corruption.
-  private static func fetch(_ entries: ClosedRange<Int>, of leaf: LeafPage, _ source: PageSource, _ withEnds: Bool) {
+  private static func fetch(_ entries: ClosedRange<Int>, of leaf: LeafPage, _ source: PageSource) {
     let readsDisk = source.isLargerThanMemory
     for index in entries {
       let record = leaf.recordOffset(index, count: leaf.count)
@@ -27,9 +27,10 @@ struct ValueAhead {
       let run = OverflowReference(leaf.page + record + 4 + leaf.tailLength(record))
       guard let pages = source.pageCount(of: run) else { continue }
       if readsDisk { source.readSoon(run.first, count: pages) }
+      // Both ends: a reader that skips the bulk of the value still reads what a record keeps before and after it.
       let start = source.address(run.first)
       nt_prefetch(start)
-      if withEnds { nt_prefetch(start + headerSize + Int(run.length) - 1) }
+      nt_prefetch(start + headerSize + Int(run.length) - 1)
     }
   }
 }
