@@ -56,7 +56,7 @@ class Generator:
     def program(self, count):
         """That many requests, or a few more."""
         out = []
-        makers = [self.range, self.put, self.delete, self.txn, self.compact, self.lease, self.watch, self.alarm, self.hash]
+        makers = [self.read, self.put, self.delete, self.txn, self.compact, self.lease, self.watch, self.alarm, self.hash]
         makers.append(self.invalid)
         while len(out) < count:
             if self.alarm_left is not None:
@@ -160,6 +160,18 @@ class Generator:
 
     def range(self):
         return ("call", "KV.Range", self.range_request())
+
+    def read(self):
+        return self.paged_list() if self.chance(0.005) else self.range()
+
+    def paged_list(self):
+        """Pages at one past revision. A program cannot depend on responses, so a page continues after each key that may exist."""
+        keys = sorted(set(self.keys))
+        first = self.random.randrange(len(keys))
+        keys = keys[first : first + 30]
+        request = {"range_end": self.random.choice([b"\0", keys[-1]]), "limit": self.random.choice([1, 2, 5]),
+                   "revision": Rev("now", -self.random.randint(1, 30)), "keys_only": self.chance(0.2)}
+        return [("call", "KV.Range", request | {"key": start}) for start in [keys[0], *(key + b"\0" for key in keys)]]
 
     def put_request(self):
         request = {"key": self.key(), "value": self.value()}
