@@ -16,7 +16,7 @@ from .results import RESULTS, ROOT, FigureError, Row, Unpublishable, is_disturbe
 PUBLISHED = ROOT / "perf/published"
 PYTHON = ".venv-test/bin/python"
 # Matrices that needletail-bench has built in.
-BUILT_IN = ["larger-than-memory"]
+BUILT_IN = ["larger-than-memory", "read-sweep", "busy-poll"]
 # Measurements that no matrix can express. Their output is stored.
 SCRIPTS = {
     "kubernetes": PYTHON + " Tests/EndToEnd/kubernetes.py --server {programs}/needletail --peer pip --objects 100000 --operations 5000 --disk",

@@ -13,6 +13,7 @@ Cell = Callable[[list[Row]], str]
 SYSTEMS = {
     "backend": "Needletail", "backend-no-huge-pages": "Needletail, `huge-pages=no`", "tight": "Needletail, `slack-percent=0`",
     "needletail": "Needletail, native", "needletail-grpc": "Needletail, gRPC",
+    "sleeping": "Needletail", "polling": "Needletail, `--busy-poll 50us`",
     "lmdb": "LMDB", "lmdb-writemap": "LMDB, `MDB_WRITEMAP`", "rocksdb": "RocksDB", "hash": "hash table",
     "etcd": "etcd {}", "redis": "Redis {}", "valkey": "Valkey {}", "floor": "floor",
     **{title: title for title in ("serializable", "linearizable", "plaintext", "TLS", "authentication", "both")},
@@ -170,6 +171,19 @@ def open_loops(name: str) -> str:
     return pivot(rows, "p50, p99", lambda row: f"{row['target_per_s']:,.0f} {row['test']}s/s", latency)
 
 
+def read_sweep() -> str:
+    rows = sorted(by_load("read-sweep"), key=lambda row: row["value_bytes"])
+    return pivot(rows, "CPU time per get", lambda row: f"{row['value_bytes']:,} bytes, {row['connections']} × {row['depth']}", cpu_time)
+
+
+def busy_poll() -> str:
+    def title(row: Row) -> str:
+        return f"{row['target_per_s']:,.0f} gets/s" if row["loop"] == "open" else load_title(row)
+
+    rows = sorted(load("busy-poll"), key=lambda row: row.get("target_per_s") or 0)
+    return pivot(rows, "p50, p99 (CPU time each)", title, lambda own: f"{latency(own)} ({cpu_time(own)})")
+
+
 def watch() -> str:
     rows = load("watch")
     groups = grouped(rows, lambda row: f"{row['watchers']:,} on {'one key' if row['test'] == 'one' else 'a key each'}")
@@ -247,4 +261,5 @@ FIGURES: dict[str, Callable[[], str]] = {
     **{name: partial(open_loops, name) for name in ("read-path", "cluster-rates")},
     **{name: partial(transcript, name) for name in ("kubernetes", "catch-up", "crowd", "peers")},
     "footprint": footprint, "watch": watch, "mvcc": mvcc, "grpc": ranges, "thresholds": thresholds,
+    "read-sweep": read_sweep, "busy-poll": busy_poll,
 }
