@@ -20,8 +20,9 @@ extension Store {
       try ReadBudget.with(records) { (budget) throws(MVCCError) in
         let state = state(view, budget)
         var query = query
+        // A stream of separate messages, which the gateway uses, can only be in key order.
         query.prefersStream =
-          query.prefersStream && query.rangeEnd.count > 0
+          query.prefersStream && query.rangeEnd.count > 0 && query.target == .key
           && openStreams.load(ordering: .relaxed) < Store.optionalStreamsMax
         if query.prefersStream, state.current.isLargerThanMemory { budget.refill(records, yieldsToDisk: true) }
         try generalRange(state, query, min(inlineLimit, query.atOnce), into: &out)
@@ -33,7 +34,7 @@ extension Store {
   }
 
   /// A frontend rejects streams beyond its limit. So a range that might be served at once becomes a stream only while few are open.
-  private static var optionalStreamsMax: Int { 16 }
+  private static var optionalStreamsMax: Int { 8 }
 
   /// The same at once, however much there is to look at, for a thread that may take its time.
   package func wholeRange(

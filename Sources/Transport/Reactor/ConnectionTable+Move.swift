@@ -135,7 +135,6 @@ extension ConnectionTable {
     connection.initialize(to: record)
     connection.pointee.limitBacklog(to: backlogLimit)
     if record.secure != nil { allocatePlaintext() }
-    if stopDeadline_ms != nil { connection.pointee.finish() }
     touch(connection)
     return connection
   }

@@ -521,6 +521,8 @@ package struct ConnectionTable {
     nextSweep_ms = now_ms
   }
 
+  @usableFromInline var isStopping: Bool { stopDeadline_ms != nil }
+
   /// The first connection at this slot or behind it; the slot moves on.
   @usableFromInline
   func occupied(from slot: inout Int) -> ConnectionPointer? {

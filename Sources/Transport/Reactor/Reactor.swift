@@ -77,7 +77,9 @@ package enum Reactor {
       case .delivery:
         if let object = message.object { handler.delivered(object, &transport.table) }
       case .move:
-        if let connection = transport.arrive(message) { handler.attach(connection) }
+        guard let connection = transport.arrive(message) else { break }
+        handler.attach(connection)
+        if transport.table.isStopping { transport.table.stop(connection, handlerEnds: handler.stopping(connection)) }
       case .adopt, .handshake:
         transport.control(message)
       case .stop:
