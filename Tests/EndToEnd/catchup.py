@@ -188,7 +188,13 @@ def never_alone_by_accident(report: Report, programs: Programs, folder: str) -> 
         for value in (b"here it is damaged", b"1", b"2"):
             client.put(b"key", value)
         client.call(MEMBER_ADD, message(f1=new.peer_url.encode()))
-    eventually(lambda: os.path.exists(f"{founder.directory}/member/wal/term"), 10)
+
+    def has_term() -> bool:
+        # A single member's term file exists too, with a term of 0.
+        with open(f"{founder.directory}/member/wal/term", "rb") as file:
+            return any(file.read(24)[16:])
+
+    eventually(has_term, 10)
     founder.kill()
     shutil.copy(f"{folder}/alone.db", f"{founder.directory}/member/db")
     damage(founder, "corrupt")
