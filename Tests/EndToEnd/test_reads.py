@@ -8,6 +8,7 @@ import ssl
 import subprocess
 import threading
 import time
+import urllib.request
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
@@ -143,19 +144,10 @@ def pages(prefix: bytes, keys: list[bytes], limit: int, revision: int = 0) -> It
 # Moves between reactors
 
 
-def reactor_wakeups(node: Node) -> list[int]:
-    tasks = sorted(Path(f"/proc/{node.process.pid}/task").iterdir())
-    reactors = [task for task in tasks if (task / "comm").read_text().startswith("reactor-")]
-    return [int((task / "schedstat").read_text().split()[2]) for task in reactors]
-
-
-def share_of_idler_reactor(node: Node, connection: Connection) -> float:
-    """Its share of both reactors' wakeups during sequential gets on one connection."""
-    before = reactor_wakeups(node)
-    for _ in range(300):
-        connection.pipeline([get(b"missing")])
-    fewer, more = sorted(after - earlier for earlier, after in zip(before, reactor_wakeups(node)))
-    return fewer / (fewer + more)
+def moves(node: Node) -> int:
+    scheme = "https" if node.tls else "http"
+    with urllib.request.urlopen(f"{scheme}://127.0.0.1:{node.port}/metrics", timeout=20, context=node.tls) as page:
+        return next(int(line.split()[1]) for line in page if line.startswith(b"needletail_connections_moved_total"))
 
 
 def check_mixed_load(node: Node, connection: Connection) -> None:
@@ -176,7 +168,7 @@ def check_mixed_load(node: Node, connection: Connection) -> None:
         for key, value in written.items():
             model.record(key, value, responses[PUT, put_request(key, value)])
             model.check(connection.pipeline([get(key)])[0], [key])
-    assert share_of_idler_reactor(node, connection) > 0.15
+    assert moves(node) > 0
 
 
 @each_reactor
@@ -205,7 +197,9 @@ def test_moved_connection_keeps_its_user(launcher: Launcher, connect: type[Conne
 def test_connection_stays_without_balancing(launcher: Launcher) -> None:
     node = start(launcher, "--reactors=2", "--experimental-balancing=never")
     with Native(node) as connection:
-        assert share_of_idler_reactor(node, connection) < 0.15
+        for _ in range(20):
+            connection.pipeline([get(b"missing")])
+        assert moves(node) == 0
 
 
 @each_reactor

@@ -203,6 +203,9 @@ extension Metric {
     Metric("needletail_connections_accepted_total", .counter, "Connections accepted.") { $0.sum(.accepted) },
     Metric("needletail_connections_refused_total", .counter, "Connections over the limit.") { $0.sum(.refused) },
     Metric("needletail_connections_abandoned_total", .counter, "Connections given up.") { $0.sum(.abandoned) },
+    Metric("needletail_connections_moved_total", .counter, "Moves of a connection to another reactor.") {
+      $0.sum(.moved)
+    },
     Metric(
       "needletail_connection_pauses_total", .counter,
       "Times a connection's requests waited for its answers to drain."
