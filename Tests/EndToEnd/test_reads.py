@@ -178,7 +178,7 @@ def test_moved_connection_gets_exact_responses(
     launcher: Launcher, certificates: Path, reactor: str, connect: type[Connection], tls: bool
 ) -> None:
     node = start(launcher, *MOVING, f"--reactor={reactor}", certificates=certificates if tls else None)
-    assert f"transport={reactor}" in node.output()
+    assert eventually(lambda: f"transport={reactor}" in node.output())
     with closing(connect(node)) as connection:
         check_mixed_load(node, connection)
 
