@@ -3,10 +3,10 @@ import Foundation
 import NeedletailMVCC
 import NeedletailReplica
 import NeedletailServer
-import NeedletailTransport
 import Testing
 
 @testable import NeedletailBackend
+@testable import NeedletailTransport
 @testable import needletail
 
 private let checkout = URL(fileURLWithPath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
@@ -121,6 +121,7 @@ private func constant(_ name: String, in file: String) throws -> UInt64 {
     let handshakes = HandshakePool.Limits(threads: 1)
     return [
       "connections of each reactor thread": count(reactor.connections),
+      "output buffers that a reactor thread keeps for reuse": size(BufferPool.bytesMax),
       "connections from one IPv4 address or IPv6 network of 64 bits": "none",
       "logins that wait": count(try constant("waitingMax", in: "Services/Users/PasswordQueue")),
       "TLS handshake": time(reactor.greeting_ms),
