@@ -17,13 +17,12 @@ from .results import RESULTS, ROOT, FigureError, Row, Unpublishable, is_disturbe
 PUBLISHED = ROOT / "perf/published"
 PYTHON = ".venv-test/bin/python"
 # Matrices that needletail-bench has built in.
-BUILT_IN = ["larger-than-memory", "read-sweep", "busy-poll"]
+BUILT_IN = ["larger-than-memory", "busy-poll"]
 # Measurements that no matrix can express. Their output is stored.
 SCRIPTS = {
     "kubernetes": PYTHON + " Tests/EndToEnd/kubernetes.py --server {programs}/needletail --peer pip --objects 100000 --operations 5000 --disk",
     "catch-up": PYTHON + " Tests/EndToEnd/catchup.py --programs {programs} --joiner 2048",
     "crowd": PYTHON + " Tests/EndToEnd/crowd.py --programs {programs} --seconds 60 --scale 1 --judge",
-    "peers": "perf/peers/run --bench {programs}/needletail-bench --rounds 7 --n 200000",
 }
 REPORTS = {"docs/read-path.html": "--out", "docs/read-path.svg": "--svg"}
 GENERATED = ["perf/results", "README.md", "docs/performance.md", *REPORTS]
@@ -65,7 +64,7 @@ def matrix(name: str, programs: Path) -> list[str | Path]:
 
 def script_peers(name: str) -> list[str]:
     """The binaries of a script's comparison systems."""
-    return {"kubernetes": [str(ROOT / (newer_etcd() or ".venv-test/etcd"))], "peers": ["etcd", "redis-server"]}.get(name, [])
+    return {"kubernetes": [str(ROOT / (newer_etcd() or ".venv-test/etcd"))]}.get(name, [])
 
 
 def check_peers(name: str, programs: Path) -> None:

@@ -171,11 +171,6 @@ def open_loops(name: str) -> str:
     return pivot(rows, "p50, p99", lambda row: f"{row['target_per_s']:,.0f} {row['test']}s/s", latency)
 
 
-def read_sweep() -> str:
-    rows = sorted(by_load("read-sweep"), key=lambda row: row["value_bytes"])
-    return pivot(rows, "CPU time per get", lambda row: f"{row['value_bytes']:,} bytes, {row['connections']} × {row['depth']}", cpu_time)
-
-
 def busy_poll() -> str:
     def title(row: Row) -> str:
         return f"{row['target_per_s']:,.0f} gets/s" if row["loop"] == "open" else load_title(row)
@@ -259,7 +254,7 @@ FIGURES: dict[str, Callable[[], str]] = {
     **{name: partial(servers, name) for name in ("server-1m", "puts", "reactors", "cluster")},
     "tls": partial(variants, "tls", security), "cluster-reads": partial(variants, "cluster-reads", lambda row: row["reads"], ", {endpoint}"),
     **{name: partial(open_loops, name) for name in ("read-path", "cluster-rates")},
-    **{name: partial(transcript, name) for name in ("kubernetes", "catch-up", "crowd", "peers")},
+    **{name: partial(transcript, name) for name in ("kubernetes", "catch-up", "crowd")},
     "footprint": footprint, "watch": watch, "mvcc": mvcc, "grpc": ranges, "thresholds": thresholds,
-    "read-sweep": read_sweep, "busy-poll": busy_poll,
+    "busy-poll": busy_poll,
 }
