@@ -9,7 +9,7 @@ func program(_ name: String, _ package: String) -> Target.Dependency {
   .product(name: name, package: package, condition: .when(traits: ["Programs"]))
 }
 
-/// Imports go downwards only; docs/architecture.md draws the picture.
+/// Imports go downwards only; docs/internals/architecture.md draws the picture.
 let package = Package(
   name: "needletail",
   products: [

@@ -2,7 +2,7 @@
 //
 // Each entry names the version that it was written under, and is applied by that version's rules for ever, so that a log
 // replays to the store that it made at first, under every later release. What makes a command come to another result (another
-// change, or another refusal) is a case of its own here, and a branch where the older rule stands; docs/format-mvcc.md says
+// change, or another refusal) is a case of its own here, and a branch where the older rule stands; docs/internals/format-mvcc.md says
 // what each version changed.
 
 package enum CommandRules: UInt8, Comparable, Sendable {

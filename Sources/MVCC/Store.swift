@@ -1,5 +1,5 @@
 // The versioned store over the tree: names of its trees, meaning of the user words, and how it is opened.
-// The one idea: the index *is* the tree, and the latest version of a key lies in the index. See docs/format.md.
+// The one idea: the index *is* the tree, and the latest version of a key lies in the index. See docs/internals/format.md.
 import NeedletailBackend
 import NeedletailBytes
 import Synchronization

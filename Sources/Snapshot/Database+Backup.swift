@@ -4,7 +4,7 @@ import Glibc
 import NeedletailBackend
 
 extension Database {
-  /// Writes everything that is published now to the file `path`, in the format of docs/format-snapshot.md.
+  /// Writes everything that is published now to the file `path`, in the format of docs/internals/format-snapshot.md.
   ///
   /// Readers and writers go on meanwhile; pages that writers replace are kept until it is done, so the database grows by
   /// what is rewritten in that time. Memory: two frames of 1 MiB. The file appears under its name whole and on disk, or

@@ -1,4 +1,4 @@
-// What a snapshot file says of itself before the data. docs/format-snapshot.md shows every byte.
+// What a snapshot file says of itself before the data. docs/internals/format-snapshot.md shows every byte.
 
 import CNeedletail
 import Glibc

@@ -1,5 +1,5 @@
 // Bugs to switch on, one at a time, to see that a test notices. Compiled only with the package trait `Mutants`; without
-// it `mutant` is the constant false and all its branches vanish. docs/raft-mutants.md says what catches each.
+// it `mutant` is the constant false and all its branches vanish. docs/internals/raft-mutants.md says what catches each.
 
 #if Mutants
   import Glibc

@@ -1,6 +1,6 @@
 import CNeedletail
 
-/// Bytes of the log, little-endian; docs/format-wal.md draws them.
+/// Bytes of the log, little-endian; docs/internals/format-wal.md draws them.
 ///
 ///   segment = block 0: the header group | groups, each starting at a multiple of 4096 | never written space
 ///   group   = group header | records | zeros up to a multiple of 4096

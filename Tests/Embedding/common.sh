@@ -9,8 +9,8 @@ pages=(embedding-page client-page)
 # The programs, away from the checkout as users have them; -L because some files are links.
 lay_out() {
   cp -rL "$here/Package.swift" "$here/Sources" "$work"
-  write_page embedding-page docs/embedding.md
-  write_page client-page docs/client.md
+  write_page embedding-page docs/develop/embedding.md
+  write_page client-page docs/develop/client.md
 }
 
 write_page() {

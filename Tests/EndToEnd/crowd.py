@@ -267,7 +267,7 @@ def processor_seconds() -> tuple[float, float]:
 
 
 def memory_sum(scale: float) -> int:
-    """What docs/limits.md allows all of them together, and what the server's other parts may take."""
+    """What docs/reference/limits.md allows all of them together, and what the server's other parts may take."""
     connections = int((1_000 + 200 + 96) * scale) + 50
     streams = int(50_000 * scale)
     # A connection's allowance, with what a receive and a buffer that doubles add; a stream's, with its records.

@@ -1,5 +1,6 @@
 """The manual's commands, run as they stand: those of each page in an empty folder. And what its pages name: flags, metrics, links."""
 
+import glob
 import os
 import re
 import signal
@@ -10,8 +11,8 @@ from harness import Server, free_port, main
 from harness.servers import ROOT, environment
 
 # These start a server themselves.
-ALONE = ["README.md", "docs/configuration.md", "docs/operations.md", "docs/security.md"]
-BESIDE_A_SERVER = ["docs/http.md", "docs/etcd.md"]
+ALONE = ["README.md", "docs/operate/configuration.md", "docs/operate/operations.md", "docs/operate/security.md"]
+BESIDE_A_SERVER = ["docs/develop/http.md", "docs/develop/etcd.md"]
 
 # `make` is only asked whether it knows what it is to make. Nobody types so fast that a server is stopped before it has started.
 # Whatever fails ends the page; no server outlives it.
@@ -66,7 +67,7 @@ def check_flags(report, programs):
         ("db", "backup"), ("db", "compact"), ("wal", "repair")]), [programs.ctl], [programs.ctl, "compaction"],
              [programs.ctl, "snapshot", "restore"]]
     known = "".join(subprocess.run([*words, "--help"], capture_output=True, text=True).stdout for words in helps)
-    for page in [*ALONE, *BESIDE_A_SERVER, "docs/limits.md"]:
+    for page in [*ALONE, *BESIDE_A_SERVER, "docs/reference/limits.md"]:
         unknown = {flag for flag in re.findall(r"`(--[a-z0-9-]+)", read(page)) if not re.search(flag + r"\b(?!-)", known)}
         report.check(not unknown, f"{page}: its flags exist", unknown)
 
@@ -74,7 +75,7 @@ def check_flags(report, programs):
 def check_metrics(report, server):
     with urllib.request.urlopen(f"{server.url}/metrics", timeout=10) as answer:
         known = answer.read().decode()
-    named = set(re.findall(r"\b(?:etcd|needletail)_[a-z_]+", read("docs/operations.md")))
+    named = set(re.findall(r"\b(?:etcd|needletail)_[a-z_]+", read("docs/operate/operations.md")))
     report.check(len(named) > 5 and not [name for name in named if name not in known], "the metrics that it names exist",
                  [name for name in named if name not in known])
 
@@ -86,7 +87,7 @@ def anchors(page):
 
 
 def check_links(report):
-    pages = ["README.md", "CONTRIBUTING.md", "SECURITY.md", *(f"docs/{name}" for name in sorted(os.listdir(os.path.join(ROOT, "docs"))) if name.endswith(".md"))]
+    pages = ["README.md", "CONTRIBUTING.md", "SECURITY.md", *sorted(glob.glob("docs/**/*.md", root_dir=ROOT, recursive=True))]
     broken = []
     for page in pages:
         for link in re.findall(r"\]\(([^)\s]+)\)", read(page)):
@@ -106,7 +107,7 @@ def run(report, programs, folder, options, rng):
         output = run_page(report, programs, folder, page, port, variables)
         if page == "README.md":
             report.check("OK\ngreeting\nhello\n" in output, "and what was put is got", output)
-    output = run_page(report, programs, folder, "docs/cluster.md", free_port(), {})
+    output = run_page(report, programs, folder, "docs/operate/cluster.md", free_port(), {})
     report.check(output.count("greeting\nhello\n") == 2, "and both ways back from a lost majority keep the data", output)
     with Server(programs.server, os.path.join(folder, "data"), more=["--enable-v2"]) as server:
         for page in BESIDE_A_SERVER:

@@ -1,4 +1,4 @@
-// The oracle's alarms, and its hash: the stream of docs/format-mvcc.md made from the list of all changes, and a table's
+// The oracle's alarms, and its hash: the stream of docs/internals/format-mvcc.md made from the list of all changes, and a table's
 // CRC-32C over it.
 import NeedletailMVCC
 

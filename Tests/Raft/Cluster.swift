@@ -401,7 +401,7 @@ final class Cluster {
   }
 
   /// The one case where nothing helps: of two voters the leader removed itself, committed that and applied it, and the
-  /// other doesn't know yet. It needs a vote that the removed one, whose log is longer, won't give. docs/raft.md warns.
+  /// other doesn't know yet. It needs a vote that the removed one, whose log is longer, won't give. docs/internals/raft.md warns.
   private var isStuckByRemoval: Bool {
     members.contains { removed in
       removed.raft?.config.voters.contains(removed.id) == false

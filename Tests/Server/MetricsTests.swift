@@ -9,7 +9,7 @@ import Testing
 
   @Test func theDocsHaveEachMetric() throws {
     let folder = URL(fileURLWithPath: #filePath).deletingLastPathComponent().path
-    let text = try String(contentsOfFile: folder + "/../../docs/metrics.md", encoding: .utf8)
+    let text = try String(contentsOfFile: folder + "/../../docs/reference/metrics.md", encoding: .utf8)
     let rows = text.split(separator: "\n").filter { $0.hasPrefix("| `") }.map(String.init)
     #expect(rows == Metric.all.map(row))
   }

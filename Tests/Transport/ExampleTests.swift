@@ -1,4 +1,4 @@
-// The example at the end of docs/protocol.md, made by the code: what is documented is what is sent.
+// The example at the end of docs/reference/protocol.md, made by the code: what is documented is what is sent.
 
 import NeedletailTransport
 import Testing

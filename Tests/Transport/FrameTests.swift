@@ -28,7 +28,7 @@ private func frame(_ body: [UInt8], method: UInt16 = 1, flags: UInt16 = 0, strea
   return out.bytes.array
 }
 
-/// What is wrong with the first bad header that a server gets, as docs/protocol.md has it.
+/// What is wrong with the first bad header that a server gets, as docs/reference/protocol.md has it.
 private func fault(_ bytes: [UInt8], limit: Int = 1 << 20) -> FrameError? {
   var rest = bytes[...]
   while rest.count >= 16 {

@@ -1,4 +1,4 @@
-// docs/limits.md says what the code does.
+// docs/reference/limits.md says what the code does.
 import Foundation
 import NeedletailMVCC
 import NeedletailReplica
@@ -67,7 +67,7 @@ private func constant(_ name: String, in file: String) throws -> UInt64 {
   /// First and second cell of each row.
   private func page() throws -> [String: String] {
     var rows: [String: String] = [:]
-    for line in try text("docs/limits.md").split(separator: "\n") where line.hasPrefix("| ") {
+    for line in try text("docs/reference/limits.md").split(separator: "\n") where line.hasPrefix("| ") {
       let cells = line.split(separator: "|").map { $0.trimmingCharacters(in: .whitespaces) }
       guard cells.count >= 2, cells[1] != "limit", cells[0] != "---" else { continue }
       let section = rows[cells[0]] == nil ? cells[0] : "\(cells[0]) (embedded)"
@@ -86,7 +86,7 @@ private func constant(_ name: String, in file: String) throws -> UInt64 {
   }
 
   private func data() throws -> [String: String] {
-    #expect(try text("docs/limits.md").contains("`--max-request-bytes`, up to \(size(HTTP2Limits.requestBytesMax)) |"))
+    #expect(try text("docs/reference/limits.md").contains("`--max-request-bytes`, up to \(size(HTTP2Limits.requestBytesMax)) |"))
     return [
       "write request, with all its keys and values": size(standard.requestBytesMax),
       "operations of a transaction": count(standard.txnOperationsMax),

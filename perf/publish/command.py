@@ -28,7 +28,7 @@ def render(check: bool) -> list[str]:
             rejected[error.name] = str(error)
             return found[0]
 
-    for page in [ROOT / "README.md", *sorted(ROOT.glob("docs/*.md"))]:
+    for page in [ROOT / "README.md", *sorted(ROOT.glob("docs/**/*.md"))]:
         name, old = str(page.relative_to(ROOT)), page.read_text(encoding="utf-8")
         new, count = BLOCK.subn(block, old)
         if count != len(re.findall(r"^<!-- figure", old, re.M)):

@@ -1,4 +1,4 @@
-// The result line of one measurement of a server. docs/benchmarks.md describes its fields.
+// The result line of one measurement of a server. docs/measure/benchmarks.md describes its fields.
 import Histogram
 
 extension JSONLine {

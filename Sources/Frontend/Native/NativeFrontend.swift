@@ -1,4 +1,4 @@
-// The native protocol: frames in, interceptors, handlers, frames out. docs/protocol.md has every byte.
+// The native protocol: frames in, interceptors, handlers, frames out. docs/reference/protocol.md has every byte.
 import NeedletailTransport
 
 struct NativeFrontend: Frontend {

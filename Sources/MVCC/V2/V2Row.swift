@@ -1,4 +1,4 @@
-// Keys of the tree `v2`; docs/format-mvcc.md has all of its rows.
+// Keys of the tree `v2`; docs/internals/format-mvcc.md has all of its rows.
 
 enum V2Row {
   static let treeName = "v2"

@@ -1,4 +1,4 @@
-// The 16 bytes before every body of the native protocol. docs/protocol.md shows each of them.
+// The 16 bytes before every body of the native protocol. docs/reference/protocol.md shows each of them.
 
 /// Bits of a header's flags.
 package enum FrameFlags {

@@ -1,6 +1,6 @@
 // Written by `make messages` from proto/: a change belongs there.
 
-/// Maintenance.Snapshot: some bytes of a snapshot file (docs/format-snapshot.md).
+/// Maintenance.Snapshot: some bytes of a snapshot file (docs/internals/format-snapshot.md).
 package struct SnapshotRequest: Equatable, Sendable {
   /// The snapshot to read on; 0 begins a new one of the store as it is now.
   package var snapshotID: UInt64 = 0

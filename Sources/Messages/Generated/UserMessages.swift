@@ -1,6 +1,6 @@
 // Written by `make messages` from proto/: a change belongs there.
 
-/// Whether users are asked for, as the store has it (docs/format-mvcc.md).
+/// Whether users are asked for, as the store has it (docs/internals/format-mvcc.md).
 package struct AuthRecord: Equatable, Sendable {
   package var isEnabled = false
   /// It rises with each change of users, roles and permissions.

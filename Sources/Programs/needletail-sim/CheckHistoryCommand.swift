@@ -9,7 +9,7 @@ struct CheckHistoryCommand: ParsableCommand {
     abstract: "Check recorded histories of concurrent clients for linearizability.",
     discussion: """
       Prints a line for each file: its name, then `linearizable`, `not-linearizable` or `unknown`. Jepsen's register logs, \
-      key-value logs and this project's own histories are told apart by what they say (docs/checker.md).
+      key-value logs and this project's own histories are told apart by what they say (docs/internals/checker.md).
 
       Unknown is no pass: a limit was met before there was a verdict, or the file is no history; standard error says which.
 

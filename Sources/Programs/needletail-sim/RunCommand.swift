@@ -36,7 +36,7 @@ struct RunCommand: ParsableCommand {
       at in every step, progress when all faults are healed, and what clients saw is checked for linearizability. \
       Standard error shows progress. A line for each seed that failed goes to standard output, then a summary.
 
-      Exit status: 0 if no seed failed and faults of every kind came up, else 1. docs/simulator.md says more.
+      Exit status: 0 if no seed failed and faults of every kind came up, else 1. docs/internals/simulator.md says more.
       """)
 
   @Option(help: "How many seeds.")

@@ -9,7 +9,7 @@ extension DatabaseCommand {
   static let backup = DatabaseCommand(
     name: "backup", usage: "PATH FILE [--skip-damaged]", summary: "Writes a snapshot file of a stopped server's data",
     details: """
-      FILE is compressed and checked (docs/format-snapshot.md); needletailctl snapshot status shows what is in it. It
+      FILE is compressed and checked (docs/internals/format-snapshot.md); needletailctl snapshot status shows what is in it. It
       appears whole or not at all, and replaces a file of that name. Restore it with needletail db restore, or for a
       server with needletailctl snapshot restore. Of a running server, take one with needletailctl snapshot save.
       A page that is damaged, or that the disk does not give, ends the command. With --skip-damaged everything else is

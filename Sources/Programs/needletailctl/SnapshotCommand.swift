@@ -171,7 +171,7 @@ struct SnapshotStatus {
   }
 
   /// What a row of the log stands for beside the trees of keys: its deletion, and the record that its change replaced
-  /// (docs/format-mvcc.md).
+  /// (docs/internals/format-mvcc.md).
   private static func versions(in row: UnsafeRawBufferPointer) -> UInt64 {
     guard let kind = row.first else { return 0 }
     return (kind & 0b11 == 2 ? 1 : 0) + (kind >> 4 & 0b11 == 1 ? 1 : 0)

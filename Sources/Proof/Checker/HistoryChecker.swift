@@ -1,5 +1,5 @@
 // Checks histories: were the answers that concurrent clients got those of one copy of the data, in some order that agrees
-// with real time? The format is told by content; docs/checker.md describes all three.
+// with real time? The format is told by content; docs/internals/checker.md describes all three.
 
 package struct HistoryChecker {
   private let deadline: Deadline

@@ -1,4 +1,4 @@
-// What a client asked and was answered, in the words of a history (docs/checker.md).
+// What a client asked and was answered, in the words of a history (docs/internals/checker.md).
 
 import NeedletailMVCC
 import NeedletailMessages

@@ -3,7 +3,7 @@
 import NeedletailMessages
 import NeedletailSimulator
 
-/// What clients asked and were answered, in the format of docs/checker.md.
+/// What clients asked and were answered, in the format of docs/internals/checker.md.
 struct ClusterHistory {
   private var lines: [(client: Int, time_ns: Int64, words: String)] = []
   /// What came of commands when they were first applied, by their ids.

@@ -56,7 +56,7 @@ extension SimulatedCluster {
     queue.add(.resume(member.id, life: member.life), after: pause)
   }
 
-  /// Leases hold for 7 ticks of the leader's at most, and a follower refuses votes for 9 of its own at least (docs/raft.md):
+  /// Leases hold for 7 ticks of the leader's at most, and a follower refuses votes for 9 of its own at least (docs/internals/raft.md):
   /// rates that differ by less than 9/7 are within what leases bear.
   private func skew(_ member: SimulatedMember, _ random: inout SimulatedRandom) {
     let isLeased = options.readMode == .leaseBased

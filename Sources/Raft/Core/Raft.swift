@@ -3,7 +3,7 @@
 // No clock, no thread, no file, no socket and no randomness of its own: the same calls in the same order give the same
 // batches, on every machine. The messages and their order are etcd-raft's, so that its published scripts replay.
 // Where to look: `Raft+Inputs` is what a program calls, `Raft+Ready` what it gets, `Raft+Step` what a message does,
-// then a file for each role. docs/raft.md tells the whole story.
+// then a file for each role. docs/internals/raft.md tells the whole story.
 
 package struct Raft {
   package let id: NodeID

@@ -1,4 +1,4 @@
-// The identity file: whose data directory this is, and which parts of the store are complete in it. docs/format-mvcc.md
+// The identity file: whose data directory this is, and which parts of the store are complete in it. docs/internals/format-mvcc.md
 // has its bytes.
 //
 // A part that is known to be complete is never made again: where it is missing it was lost, and a server that began

@@ -1,5 +1,5 @@
 // Every metric, in the page's order: one row each with its name, its kind, what it tells, and how it is read.
-// docs/metrics.md lists the same rows, and a test compares them.
+// docs/reference/metrics.md lists the same rows, and a test compares them.
 import NeedletailFrontend
 import NeedletailMVCC
 import NeedletailServices

@@ -1,4 +1,4 @@
-"""A small client of the native protocol, written from docs/protocol.md and not from the Swift code."""
+"""A small client of the native protocol, written from docs/reference/protocol.md and not from the Swift code."""
 
 import socket
 import struct

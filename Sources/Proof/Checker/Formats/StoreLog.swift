@@ -1,5 +1,5 @@
 // Histories of this project's own clients, for the whole-store model. The first line is `{:history :needletail, :version 1}`,
-// then one map a line; docs/checker.md has all fields.
+// then one map a line; docs/internals/checker.md has all fields.
 
 struct StoreLog {
   private var journal = Journal<StoreRequest, Outcome>()
