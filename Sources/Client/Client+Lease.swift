@@ -3,8 +3,10 @@
 import NeedletailMessages
 
 extension Client {
-  /// Renews a lease three times a TTL until it is over, the loop is left, or its task is cancelled. Each answer comes; the
-  /// sequence ends with the lease, and with an error where it can't be kept.
+  /// Renews a lease three times per TTL and yields each response.
+  ///
+  /// Renewal stops when you leave the loop or cancel its task. The sequence ends when the lease expires or is revoked,
+  /// and throws if the lease cannot be renewed.
   public func keepingAlive(_ id: Int64) -> AsyncThrowingStream<LeaseResponse, any Error> {
     let driver = driver
     let name = KeptName()

@@ -3,25 +3,26 @@
 import NeedletailMessages
 import NeedletailThreads
 
-/// Pairs of a range, in pieces of about 256 KiB, all of one revision; in the order of keys, or against it. What the server
-/// sends ahead of its reader is bounded: about a mebibyte here, and what the connection holds. Leaving the loop, or cancelling
-/// its task, ends the reading.
+/// The key-value pairs of a range, in chunks of about 256 KiB, all at one revision and in key order or its reverse.
+///
+/// The client buffers about 1 MiB ahead of the consumer, in addition to the socket buffers. Leaving the loop or
+/// cancelling its task cancels the read.
 public struct RangePieces: AsyncSequence, Sendable {
-  /// Some pairs at a time, as they came.
+  /// One chunk of key-value pairs.
   public typealias Element = [KeyValue]
   private let handle: RangeHandle
 
   fileprivate init(_ handle: RangeHandle) { self.handle = handle }
 
-  /// Reads the stream; dropped before its end it gives the range up.
+  /// An iterator over the chunks. Releasing the sequence and its iterator cancels the read.
   public struct AsyncIterator: AsyncIteratorProtocol {
     fileprivate let handle: RangeHandle
 
-    /// The next pairs, or nil at the end of the range. Throws `ClientError`.
+    /// Returns the next chunk, or nil at the end of the range. Throws `ClientError`.
     public mutating func next() async throws -> [KeyValue]? { try await handle.next() }
   }
 
-  /// What comes is given once, whoever asks.
+  /// Returns an iterator. All iterators share one stream, so each chunk is delivered only once.
   public func makeAsyncIterator() -> AsyncIterator { AsyncIterator(handle: handle) }
 }
 
@@ -44,8 +45,10 @@ private final class RangeHandle: Sendable {
 }
 
 extension Client {
-  /// Reads a range of any size. A request that sorts by anything but the key is refused by the server. A lost connection is
-  /// made again, and the reading goes on where it was.
+  /// Streams a range of any size.
+  ///
+  /// The server rejects a request that sorts by anything but the key. If the connection is lost, the client reconnects
+  /// and resumes.
   ///
   ///     for try await pairs in client.rangeStream(RangeRequest(.prefix(key))) { … }
   public func rangeStream(_ request: RangeRequest) -> RangePieces {

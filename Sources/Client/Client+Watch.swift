@@ -2,30 +2,31 @@
 
 import NeedletailMessages
 
-/// Responses of one watch, in order, without gap or duplicate, over lost connections and servers: with `created` the first,
-/// then events, and progress where it was asked for. It ends with an error: `ClientError.compacted` where the server no
-/// longer has what comes next, `.server` where the watch was refused, `.closed` with the client. Leaving the loop, or
-/// cancelling its task, cancels the watch.
+/// The responses of one watch, in order and without gaps or duplicates, even across reconnections and failovers.
 ///
-/// While nobody asks for the next response about a mebibyte of events is kept here. Beyond that the watch pauses, and
-/// goes on from the server's history where it stopped when half of it has been taken: a reader who is slow for so long that
-/// this history is compacted meets `ClientError.compacted`.
+/// The first response has `created` set. Later ones carry events or requested progress notifications. The sequence
+/// throws `ClientError.compacted` if the next revision has been compacted, `.server` if the server rejects the watch,
+/// and `.closed` when the client is closed. Leaving the loop or cancelling its task cancels the watch.
+///
+/// The client buffers about 1 MiB of unread events. Beyond that the watch pauses, and it resumes from the server's
+/// history once half of the buffer has been read. If that history has been compacted meanwhile, the sequence throws
+/// `ClientError.compacted`.
 public struct WatchResponses: AsyncSequence, Sendable {
-  /// Events, and what else the server tells of the watch.
+  /// A batch of events, or a notification about the watch.
   public typealias Element = WatchResponse
   private let handle: WatchHandle
 
   fileprivate init(_ handle: WatchHandle) { self.handle = handle }
 
-  /// Reads the responses; the watch ends with it.
+  /// An iterator over the responses. Releasing the sequence and its iterator cancels the watch.
   public struct AsyncIterator: AsyncIteratorProtocol {
     fileprivate let handle: WatchHandle
 
-    /// The next response, or nil where the task was cancelled. Throws `ClientError`.
+    /// Returns the next response, or nil if the task was cancelled. Throws `ClientError`.
     public mutating func next() async throws -> WatchResponse? { try await handle.next() }
   }
 
-  /// What comes is given once, whoever asks.
+  /// Returns an iterator. All iterators share one stream, so each response is delivered only once.
   public func makeAsyncIterator() -> AsyncIterator { AsyncIterator(handle: handle) }
 }
 
@@ -69,7 +70,7 @@ extension Client {
   /// Bytes of events that wait for their reader, about.
   static var watchBytes: Int { 1 << 20 }
 
-  /// Begins a watch; its events can be read from the sequence, once.
+  /// Starts a watch and returns its responses as a sequence that can be iterated once.
   ///
   ///     for try await response in client.watch(WatchRequest(.prefix(key))) { … response.events … }
   public func watch(_ request: WatchRequest) -> WatchResponses {
@@ -91,8 +92,8 @@ extension Client {
     return WatchResponses(WatchHandle(driver, name, channel))
   }
 
-  /// Asks the server how far it is: every watch of this client gets a response without events once it has been sent
-  /// everything up to there.
+  /// Requests a progress notification. Each watch of this client receives a response without events once it has caught
+  /// up with the server's current revision.
   public func requestWatchProgress() { _ = driver.run { $0.watches.requestProgress() } }
 }
 

@@ -10,31 +10,33 @@ import NeedletailThreads
 
 /// A client of a Needletail cluster.
 ///
-///     let client = Client(endpoints: [try Endpoint("127.0.0.1:2379")])
+///     let client = try Client(endpoints: [Endpoint("127.0.0.1:2379")])
 ///     try await client.put("greeting", "hello")
 ///     let pair = try await client.get("greeting")
 ///
-/// Calls may be made from any task, many at once. Requests go round-robin over the healthy endpoints; reads are tried again
-/// elsewhere when a server is unavailable, writes only when they were surely not executed.
+/// Any number of tasks can use one client concurrently. Requests go round-robin to the healthy endpoints. If a server
+/// is unavailable, reads are retried on another. Writes are retried only if they were certainly not executed.
 public final class Client: Sendable {
   let driver: ClientDriver
   let timeout: Duration
   let dialTimeout: Duration
   let endpoints: [Endpoint]
 
+  /// Creates a client for the given endpoints.
+  ///
   /// - Parameters:
-  ///   - endpoints: at least one server.
-  ///   - timeout: how long a call may take in all.
-  ///   - dialTimeout: how long a server may take to accept a connection.
+  ///   - endpoints: The servers to use, at least one.
+  ///   - timeout: The time limit for each call, including retries.
+  ///   - dialTimeout: The time limit for each connection attempt.
   public convenience init(
     endpoints: [Endpoint], timeout: Duration = .seconds(5), dialTimeout: Duration = .seconds(2)
   ) throws(ClientError) {
     try self.init(endpoints: endpoints, routing: Routing(), timeout: timeout, dialTimeout: dialTimeout)
   }
 
-  /// The same with connections that are secured by TLS, but for endpoints that begin with `http://`.
+  /// Creates a client that uses TLS for all endpoints except those that begin with `http://`.
   ///
-  /// Throws `ClientError.unreachable` for files that cannot be used.
+  /// Throws `ClientError.unreachable` if a certificate or key file cannot be used.
   public convenience init(
     endpoints: [Endpoint], security: TLSConfiguration, timeout: Duration = .seconds(5),
     dialTimeout: Duration = .seconds(2)
@@ -43,10 +45,9 @@ public final class Client: Sendable {
       endpoints: endpoints, routing: Routing(), security: security, timeout: timeout, dialTimeout: dialTimeout)
   }
 
-  /// The same for servers that ask for users. With `security`, connections are secured by TLS.
+  /// Creates a client for servers that have authentication enabled. Pass `security` to use TLS.
   ///
-  /// Where name and password don't belong together, calls throw `ClientError.server` with
-  /// `StatusError.authenticationFailed`.
+  /// If the user name or password is wrong, calls throw `ClientError.server` with `StatusError.authenticationFailed`.
   public convenience init(
     endpoints: [Endpoint], credentials: Credentials, security: TLSConfiguration? = nil, timeout: Duration = .seconds(5),
     dialTimeout: Duration = .seconds(2)
@@ -56,7 +57,7 @@ public final class Client: Sendable {
       dialTimeout: dialTimeout)
   }
 
-  /// The same with a say in which member gets which request.
+  /// Creates a client with a routing policy, which selects the member for each request.
   public init(
     endpoints: [Endpoint], routing: Routing, credentials: Credentials? = nil, security: TLSConfiguration? = nil,
     timeout: Duration = .seconds(5), dialTimeout: Duration = .seconds(2)
@@ -84,38 +85,42 @@ public final class Client: Sendable {
 
   deinit { driver.close() }
 
-  /// Ends the client. Calls that are still on their way fail with `ClientError.closed`.
+  /// Closes the client. Calls in flight throw `ClientError.closed`; a write among them may still be executed.
   public func close() { driver.close() }
 
-  /// Reads pairs. The whole answer is held in memory: `rangeStream(_:)` reads ranges of any size.
+  /// Reads the key-value pairs in a range. The whole response is held in memory; use `rangeStream(_:)` for large
+  /// ranges.
   ///
-  /// Throws `ClientError.server` with `StatusError.compacted` or `.futureRevision` for a revision that the server
-  /// doesn't have.
+  /// Throws `ClientError.server` with `StatusError.compacted` or `.futureRevision` if the requested revision is not
+  /// available.
   public func range(_ request: RangeRequest) async throws(ClientError) -> RangeResponse {
     let body = try await call(.range, request.encoded(), .read)
     return try decode(body) { bytes throws(ProtoError) in try RangeResponse(bytes) }
   }
 
-  /// Sets a key. Throws `ClientError.server` with what the server refuses: an empty key, an unknown lease, a full
-  /// store; and `.outcomeUnknown` or `.deadlineExceeded` where the put may have happened all the same.
+  /// Sets the value of a key.
+  ///
+  /// Throws `ClientError.server` if the server rejects the request, for example for an empty key, an unknown lease or
+  /// an exceeded quota. After `.outcomeUnknown` or `.deadlineExceeded`, the put may have been executed.
   public func put(_ request: PutRequest) async throws(ClientError) -> PutResponse {
     let body = try await call(.put, request.encoded(), .write)
     return try decode(body) { bytes throws(ProtoError) in try PutResponse(bytes) }
   }
 
-  /// Deletes keys, all at one revision; the answer says how many there were. Throws as `put` does.
+  /// Deletes a range of keys at one revision. The response holds their number. Throws the same errors as `put`.
   public func deleteRange(_ request: DeleteRangeRequest) async throws(ClientError) -> DeleteRangeResponse {
     let body = try await call(.deleteRange, request.encoded(), .write)
     return try decode(body) { bytes throws(ProtoError) in try DeleteRangeResponse(bytes) }
   }
 
-  /// Compares, and does what the comparisons decide, as one step with one revision. Throws as `put` does.
+  /// Evaluates the comparisons and executes one branch, atomically and at one revision. Throws the same errors as
+  /// `put`.
   public func txn(_ request: TxnRequest) async throws(ClientError) -> TxnResponse {
     let body = try await call(.txn, request.encoded(), request.isReadOnly ? .read : .write)
     return try decode(body) { bytes throws(ProtoError) in try TxnResponse(bytes) }
   }
 
-  /// Gives up history below `revision`. `physical`: returns only when the space is free.
+  /// Discards the history before `revision`. If `physical` is true, returns only after the space has been freed.
   @discardableResult
   public func compact(_ revision: Int64, physical: Bool = false) async throws(ClientError) -> CompactionResponse {
     let body = try await call(.compact, CompactionRequest(revision, physical).encoded(), .write)
@@ -124,28 +129,29 @@ public final class Client: Sendable {
 
   // MARK: Leases. A TTL is in seconds; the server raises short ones to its least.
 
-  /// A new lease of `ttl` seconds. `id` 0: the server chooses one. Throws `ClientError.server` where the id is taken.
+  /// Grants a lease with a TTL of `ttl` seconds. If `id` is 0, the server chooses the ID. Throws `ClientError.server`
+  /// if the ID is in use.
   public func grantLease(ttl: Int64, id: Int64 = 0) async throws(ClientError) -> LeaseResponse {
     try await lease(.leaseGrant, LeaseGrantRequest(ttl: ttl, id: id), .write)
   }
 
-  /// Ends a lease and deletes its keys.
+  /// Revokes a lease and deletes its keys.
   @discardableResult
   public func revokeLease(_ id: Int64) async throws(ClientError) -> LeaseResponse {
     try await lease(.leaseRevoke, LeaseRequest(id), .write)
   }
 
-  /// Gives a lease all of its time again. The answer's TTL is 0 where there is no such lease.
+  /// Renews a lease once. The TTL in the response is 0 if the lease does not exist.
   public func keepLeaseAlive(_ id: Int64) async throws(ClientError) -> LeaseResponse {
     try await lease(.leaseKeepAlive, LeaseRequest(id), .read)
   }
 
-  /// The answer's TTL is -1 where there is no such lease.
+  /// Returns the remaining TTL of a lease, and its keys if `keys` is true. The TTL is -1 if the lease does not exist.
   public func leaseTimeToLive(_ id: Int64, keys: Bool = false) async throws(ClientError) -> LeaseResponse {
     try await lease(.leaseTimeToLive, LeaseRequest(id, keys: keys), .read)
   }
 
-  /// All leases there are.
+  /// Lists all leases.
   public func listLeases() async throws(ClientError) -> LeaseListResponse {
     let body = try await call(.leaseLeases, [], .read)
     return try decode(body) { bytes throws(ProtoError) in try LeaseListResponse(bytes) }
@@ -158,7 +164,7 @@ public final class Client: Sendable {
     return try decode(body) { bytes throws(ProtoError) in try LeaseResponse(bytes) }
   }
 
-  /// The state of one server: `endpoint` is an index into those given to `init`, nil means any.
+  /// Returns the status of one server. `endpoint` is an index into the endpoints passed to `init`; nil selects any.
   public func status(endpoint: Int? = nil) async throws(ClientError) -> StatusResponse {
     let body = try await call(.status, [], .read, endpoint)
     return try decode(body) { bytes throws(ProtoError) in try StatusResponse(bytes) }
@@ -166,18 +172,18 @@ public final class Client: Sendable {
 
   // MARK: Short forms for text keys
 
-  /// The pair under `key`, or nil.
+  /// Returns the key-value pair for `key`, or nil if the key does not exist.
   public func get(_ key: String) async throws(ClientError) -> KeyValue? {
     try await range(RangeRequest(.key([UInt8](key.utf8)))).kvs.first
   }
 
-  /// Returns the revision of the write.
+  /// Sets `key` to `value` and returns the revision of the write.
   @discardableResult
   public func put(_ key: String, _ value: String) async throws(ClientError) -> Int64 {
     try await put(PutRequest(key: [UInt8](key.utf8), value: [UInt8](value.utf8))).header.revision
   }
 
-  /// Whether the key was there.
+  /// Deletes `key` and returns whether it existed.
   @discardableResult
   public func delete(_ key: String) async throws(ClientError) -> Bool {
     try await deleteRange(DeleteRangeRequest(.key([UInt8](key.utf8)))).deleted > 0

@@ -3,30 +3,30 @@
 import Glibc
 import NeedletailMessages
 
-/// A call's failure. Says whether the request can have had an effect, which is what a caller must know after a write.
+/// An error thrown by a client call. The case indicates whether a write may have been executed.
 public enum ClientError: Error, Equatable, Sendable, CustomStringConvertible {
-  /// The text names no server.
+  /// An endpoint cannot be parsed. The values are the endpoint's text and the reason.
   case invalidEndpoint(String, String)
-  /// No server could be reached; the request was surely not executed.
+  /// No server could be reached. The request was not executed.
   case unreachable(String)
-  /// The call's time ran out. A write may or may not have been executed.
+  /// The call timed out. A write may or may not have been executed.
   case deadlineExceeded(String)
-  /// The connection broke after the whole request was sent: the write may or may not have been executed.
+  /// The connection broke after the whole request was sent. The write may or may not have been executed.
   case outcomeUnknown(String)
-  /// The connection broke; tells what happened to it, not to a request.
+  /// The connection broke. This does not indicate whether a request was executed.
   case disconnected(String)
-  /// The other side does not speak the protocol.
+  /// The server's response does not follow the native protocol.
   case protocolViolation(String)
-  /// The server's answer is an error: the request was refused.
+  /// The server returned an error. A write was not executed, unless the code is `unavailable`: then it may have been.
   case server(StatusError)
-  /// A watch can't go on: changes from where it was up to this revision are compacted.
+  /// A watch cannot continue because its next events have been compacted. The value is the compaction revision.
   case compacted(Int64)
-  /// The client was closed; the request was surely not sent.
+  /// The client was closed. A write that was already in flight may or may not have been executed.
   case closed
   /// The calling task was cancelled. A write may or may not have been executed.
   case cancelled
 
-  /// One line for people, in etcd's words where etcd has the same error.
+  /// A one-line message that describes the error, in etcd's words if etcd has the same error.
   public var description: String {
     switch self {
     case .invalidEndpoint(let text, let why): "invalid endpoint \"\(text)\": \(why)"

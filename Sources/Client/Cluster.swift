@@ -4,18 +4,18 @@ import NeedletailMessages
 
 /// One member of a cluster.
 public typealias Member = NeedletailMessages.Member
-/// The answer to `Client/members()`.
+/// The response to `Client/members()`.
 public typealias MemberResponse = NeedletailMessages.MemberResponse
 
 extension Client {
-  /// The cluster's members.
+  /// Lists the cluster's members.
   public func members() async throws(ClientError) -> MemberResponse {
     let body = try await call(.memberList, MemberListRequest(linearizable: true).encoded(), .read)
     return try decode(body) { bytes throws(ProtoError) in try MemberResponse(bytes) }
   }
 
-  /// Has one server give free space back to the file system, beside reads and writes: `endpoint` is an index into those
-  /// given to `init`.
+  /// Makes one server return free space to the file system while reads and writes continue. `endpoint` is an index into
+  /// the endpoints passed to `init`.
   public func defragment(endpoint: Int) async throws(ClientError) {
     let body = try await call(.defragment, [], .write, endpoint)
     _ = try decode(body) { bytes throws(ProtoError) in try HeaderResponse(bytes) }

@@ -3,9 +3,10 @@
 import NeedletailMessages
 import NeedletailThreads
 
-/// What a client says of itself to servers that ask who calls: see `Client/init(endpoints:credentials:security:timeout:dialTimeout:)`.
+/// A user name and password, or a token, for servers that have authentication enabled.
 ///
-/// Printed or dumped, it shows neither password nor token.
+/// Pass it to `Client/init(endpoints:credentials:security:timeout:dialTimeout:)`. Printing or dumping the value reveals
+/// neither the password nor the token.
 public struct Credentials: Sendable, CustomStringConvertible, CustomReflectable {
   enum Kind {
     case password(name: String, String)
@@ -14,13 +15,13 @@ public struct Credentials: Sendable, CustomStringConvertible, CustomReflectable 
 
   let kind: Kind
 
-  /// The client logs in when it connects, and again when the server does not take its token any more.
+  /// Creates password credentials. The client logs in when it connects, and again when a server rejects its token.
   public init(user: String, password: String) { kind = .password(name: user, password) }
 
-  /// A token that was got elsewhere, such as a JWT. It is never renewed.
+  /// Creates credentials from an existing token, such as a JWT. The client never renews it.
   public init(token: String) { kind = .token(token) }
 
-  /// The user's name, where it is known.
+  /// A description that includes the user name, if known, and no secret.
   public var description: String {
     switch kind {
     case .password(let name, _): "user \(name)"
@@ -28,7 +29,7 @@ public struct Credentials: Sendable, CustomStringConvertible, CustomReflectable 
     }
   }
 
-  /// Nothing.
+  /// An empty mirror, which keeps secrets out of `dump`.
   public var customMirror: Mirror { Mirror(self, children: []) }
 }
 

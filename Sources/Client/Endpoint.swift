@@ -1,7 +1,7 @@
 // Where a server listens, as people write it: `host:port`, `http://host:port`, `[::1]:2379`, `unix:/path`; `https://` and
 // `unixs:` are the same with TLS.
 
-/// An address of a server. Keeps the text it came from, which is what reports show.
+/// The address of a server.
 public struct Endpoint: Sendable, Equatable, CustomStringConvertible {
   package enum Address: Sendable, Equatable {
     case network(host: String, port: UInt16)
@@ -30,10 +30,9 @@ public struct Endpoint: Sendable, Equatable, CustomStringConvertible {
   /// The port when the text names none: etcd's client port.
   package static var defaultPort: UInt16 { 2379 }
 
-  /// `host`, `host:port`, `http://host:port`, `[::1]:2379`, `:2379` (this machine) or `unix:/path`; the port is 2379
-  /// where none is named. With `https://` or `unixs:` connections are secured by TLS.
+  /// Parses `host`, `host:port`, `http://host:port`, `[::1]:2379`, `:2379` (the local host) or `unix:/path`.
   ///
-  /// Throws `ClientError.invalidEndpoint`.
+  /// The default port is 2379. The schemes `https://` and `unixs:` select TLS. Throws `ClientError.invalidEndpoint`.
   public init(_ text: String) throws(ClientError) {
     self.text = text
     var rest = text[...]
@@ -66,7 +65,7 @@ public struct Endpoint: Sendable, Equatable, CustomStringConvertible {
     address = .network(host: host.isEmpty ? "127.0.0.1" : String(host), port: port)
   }
 
-  /// The endpoints in a comma-separated list, at least one. Spaces around them and commas too many are passed over.
+  /// Parses a comma-separated list of at least one endpoint. Surrounding spaces and empty items are ignored.
   public static func list(_ text: String) throws(ClientError) -> [Endpoint] {
     var endpoints: [Endpoint] = []
     for part in text.split(separator: ",") {

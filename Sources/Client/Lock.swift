@@ -2,40 +2,41 @@
 
 import NeedletailMessages
 
-/// A lock that one session of many holds.
+/// A distributed lock held by one session at a time, compatible with etcd's lock recipe.
 public struct Lock: Sendable {
   private let candidacy: Candidacy
 
-  /// The key that stands for holding the lock. Writes that must not happen without the lock compare its create revision.
+  /// The key that represents ownership of the lock. To guard a write, compare this key's create revision to `revision`.
   public var key: [UInt8] { candidacy.key }
-  /// When the session got in line for the lock: grows from holder to holder, a fencing token.
+  /// The create revision of `key`. It increases with each holder, so it can serve as a fencing token.
   public var revision: Int64 { candidacy.revision }
 
-  /// Waits until the lock named `name` is the session's. A task that is cancelled gives its place up.
+  /// Waits until the session holds the lock named `name`. Cancelling the task removes the session from the queue.
   public static func acquire(_ name: String, _ session: Session) async throws(ClientError) -> Lock {
     Lock(candidacy: try await Candidacy.win(session, name: Array(name.utf8), value: []))
   }
 
-  /// Lets the next one have it. Throws where no server can be asked; the lock then ends with its session.
+  /// Releases the lock. Throws if no server can be reached; the lock is then released when its session ends.
   public func release() async throws(ClientError) { try await candidacy.leave() }
 }
 
-/// One leader of many candidates, by etcd's recipe.
+/// The leadership of an election, compatible with etcd's election recipe.
 public struct Election: Sendable {
   private let candidacy: Candidacy
 
-  /// The key that stands for leading: its value is what the leader shows.
+  /// The key that represents the leadership. Its value is the one that the leader proclaims.
   public var key: [UInt8] { candidacy.key }
-  /// When the session became a candidate: grows from leader to leader.
+  /// The create revision of `key`. It increases with each leader.
   public var revision: Int64 { candidacy.revision }
 
-  /// Waits until the session leads the election named `name`, with `value` to show. A task that is cancelled gives up.
+  /// Waits until the session leads the election named `name`, and proclaims `value`. Cancelling the task withdraws the
+  /// candidacy.
   public static func campaign(_ name: String, value: [UInt8], _ session: Session) async throws(ClientError) -> Election
   {
     Election(candidacy: try await Candidacy.win(session, name: Array(name.utf8), value: value))
   }
 
-  /// Shows another value, as long as the session leads.
+  /// Proclaims a new value. Throws `ClientError.server` if the session is no longer the leader.
   public func proclaim(_ value: [UInt8]) async throws(ClientError) {
     var put = PutRequest(key: key, value: value)
     put.lease = candidacy.session.lease
@@ -44,10 +45,10 @@ public struct Election: Sendable {
     guard answer.succeeded else { throw .server(StatusError(.failedPrecondition, "election: not leader")) }
   }
 
-  /// Lets the next candidate lead.
+  /// Gives up the leadership, so that the next candidate is elected.
   public func resign() async throws(ClientError) { try await candidacy.leave() }
 
-  /// The leader's pair, or nil where there is none.
+  /// Returns the leader's key-value pair in `kvs`, which is empty if the election has no leader.
   public static func leader(_ name: String, _ client: Client) async throws(ClientError) -> RangeResponse {
     var request = RangeRequest(.prefix(Array(name.utf8) + [UInt8(ascii: "/")]))
     request.sortTarget = .create
@@ -56,7 +57,7 @@ public struct Election: Sendable {
     return try await client.range(request)
   }
 
-  /// The leader's pair now, and each that comes after it: another leader, or another value of the same. `kvs` holds one.
+  /// Yields the current leader, then every change of leader or value. The `kvs` of each response holds one element.
   public static func observe(_ name: String, _ client: Client) -> AsyncThrowingStream<RangeResponse, any Error> {
     AsyncThrowingStream { continuation in
       let task = Task {

@@ -4,16 +4,16 @@ import NeedletailMessages
 
 /// An alarm, and the member that raised it.
 public typealias AlarmMember = NeedletailMessages.AlarmMember
-/// The answer to `Client/alarms()` and `Client/disarm(_:)`.
+/// The response to `Client/alarms()` and `Client/disarm(_:)`.
 public typealias AlarmResponse = NeedletailMessages.AlarmResponse
-/// The answer to `Client/hashKV(revision:endpoint:)`.
+/// The response to `Client/hashKV(revision:endpoint:)`.
 public typealias HashResponse = NeedletailMessages.HashResponse
 
 extension Client {
-  /// The alarms that are raised.
+  /// Lists the active alarms.
   public func alarms() async throws(ClientError) -> AlarmResponse { try await alarm(.get, AlarmMember(), .read) }
 
-  /// Takes an alarm back. The answer is empty where it was not raised.
+  /// Disarms an alarm. The response is empty if the alarm was not active.
   @discardableResult
   public func disarm(_ alarm: AlarmMember) async throws(ClientError) -> AlarmResponse {
     try await self.alarm(.deactivate, alarm, .write)
@@ -26,8 +26,9 @@ extension Client {
     return try decode(body) { bytes throws(ProtoError) in try AlarmResponse(bytes) }
   }
 
-  /// One server's hash of all pairs and events at a revision, 0 = the newest: `endpoint` is an index into those given to
-  /// `init`. Takes as long as reading the store does.
+  /// Returns one server's hash of its keys and their history up to `revision` (0 for the newest).
+  ///
+  /// `endpoint` is an index into the endpoints passed to `init`. The server reads the whole store to compute the hash.
   public func hashKV(revision: Int64 = 0, endpoint: Int) async throws(ClientError) -> HashResponse {
     let body = try await call(.hashKV, HashKVRequest(revision).encoded(), .read, endpoint)
     return try decode(body) { bytes throws(ProtoError) in try HashResponse(bytes) }

@@ -2,38 +2,38 @@
 
 import NeedletailMessages
 
-/// A key, its value and where both stand in history.
+/// A key and its value, with their revisions, version and lease.
 public typealias KeyValue = NeedletailMessages.KeyValue
-/// Who answered, and the store's revision at that moment.
+/// The responding member, and the store's revision at the time of the response.
 public typealias ResponseHeader = NeedletailMessages.ResponseHeader
-/// The answer to a range.
+/// The response to a range request.
 public typealias RangeResponse = NeedletailMessages.RangeResponse
-/// The answer to a put.
+/// The response to a put.
 public typealias PutResponse = NeedletailMessages.PutResponse
-/// The answer to a deletion.
+/// The response to a delete request.
 public typealias DeleteRangeResponse = NeedletailMessages.DeleteRangeResponse
-/// The answer to a compaction.
+/// The response to a compaction.
 public typealias CompactionResponse = NeedletailMessages.CompactionResponse
-/// The answer to a call on one lease.
+/// The response to a request on one lease.
 public typealias LeaseResponse = NeedletailMessages.LeaseResponse
-/// The answer to `Client/listLeases()`.
+/// The response to `Client/listLeases()`.
 public typealias LeaseListResponse = NeedletailMessages.LeaseListResponse
-/// A change of one key.
+/// A change to one key.
 public typealias WatchEvent = NeedletailMessages.WatchEvent
-/// What a watch is told.
+/// A batch of events, or a notification about a watch.
 public typealias WatchResponse = NeedletailMessages.WatchResponse
-/// What a server says of itself.
+/// The status of one server.
 public typealias StatusResponse = NeedletailMessages.StatusResponse
-/// The kind of a server's error, by gRPC's numbers.
+/// The gRPC status code of a server error.
 public typealias StatusCode = NeedletailMessages.StatusCode
-/// A server's error: a code and a text.
+/// A server error: a status code and a message.
 public typealias StatusError = NeedletailMessages.StatusError
-/// Which way a range is ordered.
+/// The direction in which a range is sorted.
 public typealias SortOrder = NeedletailMessages.SortOrder
-/// By what a range is ordered.
+/// The field by which a range is sorted.
 public typealias SortTarget = NeedletailMessages.SortTarget
 
-/// A set of keys that lie side by side.
+/// A contiguous range of keys.
 public enum KeyRange: Sendable, Equatable {
   case key([UInt8])
   /// start ≤ key < end
@@ -62,34 +62,34 @@ public enum KeyRange: Sendable, Equatable {
   }
 }
 
-/// Which pairs a range reads, and what of them.
+/// A request to read a range of keys.
 public struct RangeRequest: Sendable, Equatable {
-  /// Which keys to read.
+  /// The keys to read.
   public var keys: KeyRange
-  /// Most pairs wanted; 0 = all.
+  /// The maximum number of keys to return, or 0 for no limit.
   public var limit: Int64 = 0
-  /// The revision to read at; 0 = the newest.
+  /// The revision to read at, or 0 for the newest.
   public var revision: Int64 = 0
-  /// By what the pairs are ordered. Anything but the key makes the server read the whole range, whatever the limit.
+  /// The field to sort by. Any field but the key makes the server read the whole range, regardless of `limit`.
   public var sortTarget = SortTarget.key
-  /// Which way they are ordered.
+  /// The sort direction.
   public var sortOrder = SortOrder.none
-  /// Whether the server may answer from what it has, without asking the cluster if it is the newest.
+  /// Whether the member may respond from its local state, which can be stale. By default, reads are linearizable.
   public var serializable = false
-  /// Leaves the values out.
+  /// Whether to omit the values.
   public var keysOnly = false
-  /// Only counts: the answer holds no pairs.
+  /// Whether to return only the number of keys.
   public var countOnly = false
-  /// Only pairs that were last changed at this revision or later; 0 = all.
+  /// Returns only keys last modified at or after this revision. 0 disables the filter.
   public var minModRevision: Int64 = 0
-  /// Only pairs that were last changed at this revision or earlier; 0 = all.
+  /// Returns only keys last modified at or before this revision. 0 disables the filter.
   public var maxModRevision: Int64 = 0
-  /// Only pairs that came to be at this revision or later; 0 = all.
+  /// Returns only keys created at or after this revision. 0 disables the filter.
   public var minCreateRevision: Int64 = 0
-  /// Only pairs that came to be at this revision or earlier; 0 = all.
+  /// Returns only keys created at or before this revision. 0 disables the filter.
   public var maxCreateRevision: Int64 = 0
 
-  /// Reads all of `keys` at the newest revision.
+  /// Creates a request that reads `keys` at the newest revision.
   public init(_ keys: KeyRange) { self.keys = keys }
 
   package func encoded() -> [UInt8] {
@@ -117,22 +117,22 @@ public struct RangeRequest: Sendable, Equatable {
   }
 }
 
-/// A key's new value.
+/// A request to set the value of a key.
 public struct PutRequest: Sendable, Equatable {
-  /// 1 byte or more.
+  /// The key, which must not be empty.
   public var key: [UInt8]
-  /// Any bytes, none included.
+  /// The value, which may be empty.
   public var value: [UInt8]
-  /// The lease to attach the key to; 0 = none.
+  /// The lease to attach the key to, or 0 for none.
   public var lease: Int64 = 0
-  /// Whether the answer shall hold the pair as it was.
+  /// Whether the response includes the previous key-value pair.
   public var prevKV = false
   /// Keeps the value and changes only the lease.
   public var ignoreValue = false
   /// Keeps the lease and changes only the value.
   public var ignoreLease = false
 
-  /// Sets `key` to `value`, without a lease.
+  /// Creates a request that sets `key` to `value`, without a lease.
   public init(key: [UInt8], value: [UInt8]) {
     self.key = key
     self.value = value
@@ -154,22 +154,22 @@ public struct PutRequest: Sendable, Equatable {
   }
 }
 
-/// Which changes to be told of.
+/// A request to watch a range of keys for changes.
 public struct WatchRequest: Sendable, Equatable {
-  /// Whose changes to tell.
+  /// The keys to watch.
   public var keys: KeyRange
-  /// The first revision wanted; 0 = whatever comes next.
+  /// The first revision to report, or 0 for future changes only.
   public var startRevision: Int64 = 0
-  /// Whether events shall hold the pairs as they were.
+  /// Whether each event includes the previous key-value pair.
   public var prevKV = false
-  /// Whether the server shall tell now and then how far it is when nothing happens.
+  /// Whether the server sends periodic progress notifications while the watch is idle.
   public var progressNotify = false
-  /// Leaves out that keys were put.
+  /// Whether to filter out put events.
   public var skipsPuts = false
-  /// Leaves out that keys were deleted.
+  /// Whether to filter out delete events.
   public var skipsDeletes = false
 
-  /// Every change of `keys` from now on.
+  /// Creates a request for all future changes to `keys`.
   public init(_ keys: KeyRange) { self.keys = keys }
 
   /// A WatchRequest that creates the watch from `revision` on. Large responses may come in pieces.
@@ -192,14 +192,14 @@ public struct WatchRequest: Sendable, Equatable {
   }
 }
 
-/// Which keys to delete.
+/// A request to delete a range of keys.
 public struct DeleteRangeRequest: Sendable, Equatable {
-  /// Which keys to delete.
+  /// The keys to delete.
   public var keys: KeyRange
-  /// Whether the answer shall hold the pairs as they were.
+  /// Whether the response includes the deleted key-value pairs.
   public var prevKV = false
 
-  /// Deletes all of `keys`.
+  /// Creates a request that deletes `keys`.
   public init(_ keys: KeyRange) { self.keys = keys }
 
   package func encoded() -> [UInt8] {

@@ -1,16 +1,16 @@
 // What a caller may say about which member gets which request.
 
-/// How a client spreads its requests over a cluster. By default they take turns among the healthy endpoints.
+/// The policy that selects a member for each request. By default, requests go round-robin to the healthy endpoints.
 public struct Routing: Sendable, Equatable {
-  /// How often the client asks for the cluster's members, to use the addresses that they advertise; at most ten times a
-  /// second. The endpoints that it was given remain as a reserve. Nil: it uses those alone.
+  /// The interval, at least 100 ms, at which the client fetches the member list and adopts the advertised client URLs.
+  /// The configured endpoints remain as a fallback. If nil, the client uses only the configured endpoints.
   public var syncEvery: Duration?
   /// Sends writes and linearizable reads to the leader, which saves a round trip between members.
   public var preferLeader: Bool
   /// Sends serializable reads to the member with the shortest round trip.
   public var nearest: Bool
 
-  /// Each choice is off unless it is named.
+  /// Creates a policy. All options are off by default.
   public init(syncEvery: Duration? = nil, preferLeader: Bool = false, nearest: Bool = false) {
     self.syncEvery = syncEvery
     self.preferLeader = preferLeader

@@ -2,15 +2,18 @@
 
 import NeedletailMessages
 
-/// When the process ends, or loses all servers for the length of the TTL, the lease ends, and its keys with it.
+/// A lease that is renewed automatically, for use with locks and elections.
+///
+/// The lease expires, and its keys are deleted, one TTL after the session is released, the process exits or the client
+/// loses contact with all servers.
 public final class Session: Sendable {
-  /// The client that it was made with.
+  /// The client that renews the lease.
   public let client: Client
-  /// The lease that it keeps alive.
+  /// The ID of the lease.
   public let lease: Int64
   private let kept: SessionLease
 
-  /// Takes a lease and keeps it alive. `ttl`: seconds that the keys stay when this process is gone. Throws `ClientError`.
+  /// Grants a lease with a TTL of `ttl` seconds and keeps it alive. Throws `ClientError`.
   public init(_ client: Client, ttl: Int64 = 60) async throws(ClientError) {
     self.client = client
     let granted = try await client.grantLease(ttl: ttl)
@@ -27,10 +30,10 @@ public final class Session: Sendable {
     if !isTaken { kept.finish() }
   }
 
-  /// Returns when the lease is over: then somebody else may hold what this session held. At most one task waits.
+  /// Waits until the session ends. Another session may then hold its locks. Only one task may wait at a time.
   public func waitUntilOver() async { for await _ in kept.over {} }
 
-  /// Ends the lease and deletes its keys.
+  /// Revokes the lease and deletes its keys.
   public func close() async throws(ClientError) {
     let kept = kept
     _ = client.driver.run { _ in

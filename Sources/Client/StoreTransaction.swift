@@ -3,7 +3,7 @@
 
 import NeedletailMessages
 
-/// One attempt. Used by the closure that it was made for, and not beyond it.
+/// One attempt of `Client.transaction(_:)`. Use it only inside the closure that receives it.
 public final class StoreTransaction {
   private let client: Client
   /// What was read: the pair, or nil where there was none.
@@ -15,7 +15,7 @@ public final class StoreTransaction {
 
   init(_ client: Client) { self.client = client }
 
-  /// The value under `key` as of the transaction's revision, its own writes included.
+  /// Returns the value of `key` at the transaction's revision, including the transaction's own writes.
   nonisolated(nonsending) public func get(_ key: [UInt8]) async throws(ClientError) -> [UInt8]? {
     if let written = writes[key] { return written }
     if let read = reads[key] { return read?.value }
@@ -27,9 +27,9 @@ public final class StoreTransaction {
     return answer.kvs.first?.value
   }
 
-  /// Sets `key` when the transaction goes through.
+  /// Sets `key` to `value` when the transaction commits.
   public func put(_ key: [UInt8], _ value: [UInt8]) { note(key, value) }
-  /// Deletes `key` when the transaction goes through.
+  /// Deletes `key` when the transaction commits.
   public func delete(_ key: [UInt8]) { note(key, nil) }
 
   private func note(_ key: [UInt8], _ value: [UInt8]?) {
@@ -57,9 +57,10 @@ public final class StoreTransaction {
 }
 
 extension Client {
-  /// Runs `body` until its reads and writes go through as one step: serializable, as of one snapshot. `body` may run many
-  /// times; what it does beside reading and writing here must bear that. A key's limit of operations is the server's for
-  /// one transaction.
+  /// Runs `body` as a serializable transaction, and retries it on conflict until it commits.
+  ///
+  /// All reads see one revision. `body` may run many times, so its side effects must be safe to repeat. The server's
+  /// limit on operations per transaction (`--max-txn-ops`) bounds the number of keys.
   nonisolated(nonsending) public func transaction<R>(
     _ body: (StoreTransaction) async throws -> R
   ) async throws -> R {

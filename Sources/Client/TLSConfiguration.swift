@@ -2,25 +2,24 @@
 
 import NeedletailTLS
 
-/// What a client needs for servers that speak TLS: endpoints that begin with `https://` or `unixs://`, and, where this is
-/// given, those without a scheme.
+/// The TLS settings of a client. They apply to `https://` and `unixs://` endpoints, and to those without a scheme.
 ///
 ///     var security = TLSConfiguration()
 ///     security.authorities = "ca.pem"
 ///     let client = try Client(endpoints: [try Endpoint("https://db.example.org:2379")], security: security)
 public struct TLSConfiguration: Sendable {
-  /// The PEM file of those who sign the servers' certificates; nil: whom the system trusts.
+  /// The path of a PEM file with the CA certificates that verify servers. If nil, the system's CAs are used.
   public var authorities: String?
-  /// The PEM file of the client's own certificate, where servers ask for one.
+  /// The path of a PEM file with the client certificate, for servers that require one.
   public var certificate: String?
-  /// The PEM file of its key; nil: the certificate's file has it.
+  /// The path of a PEM file with the client's private key. If nil, the key is read from `certificate`.
   public var key: String?
-  /// What the servers' certificates must be for; nil: the endpoint's host.
+  /// The name that server certificates must match. If nil, the endpoint's host is used.
   public var serverName: String?
-  /// Takes every server for the right one: whoever is between could read and change everything.
+  /// Disables verification of server certificates. A man-in-the-middle can then read and alter all traffic.
   public var acceptsAnyServer = false
 
-  /// A client without a certificate, which trusts whom the system trusts.
+  /// Creates a configuration that trusts the system's CAs and has no client certificate.
   public init() {}
 }
 

@@ -2,14 +2,14 @@
 
 import NeedletailMessages
 
-/// The answer to a transaction.
+/// The response to a transaction.
 public typealias TxnResponse = NeedletailMessages.TxnResponse
-/// The answer of one operation of a transaction.
+/// The response to one operation of a transaction.
 public typealias TxnAnswer = NeedletailMessages.TxnAnswer
 
 /// A condition on a key, or on every key of a range.
 public struct Compare: Sendable, Equatable {
-  /// How the key's side stands to the constant.
+  /// The comparison operator.
   public enum Relation: Int64, Sendable {
     case equal = 0
     case greater = 1
@@ -17,8 +17,8 @@ public struct Compare: Sendable, Equatable {
     case notEqual = 3
   }
 
-  /// What of the key is compared, and with which constant. A key that isn't there has zero for every number, and no value
-  /// that anything could be compared with.
+  /// The field to compare and the constant to compare it with. For a missing key, the numeric fields are 0 and any
+  /// comparison of the value fails.
   public enum Target: Sendable, Equatable {
     case version(Int64)
     case createRevision(Int64)
@@ -27,14 +27,14 @@ public struct Compare: Sendable, Equatable {
     case lease(Int64)
   }
 
-  /// Which keys are compared; of a range every one must pass.
+  /// The keys to compare. Every key in a range must satisfy the condition.
   public var keys: KeyRange
-  /// How they must stand to the constant.
+  /// The comparison operator.
   public var relation: Relation
-  /// What of them is compared, and the constant.
+  /// The field to compare and the constant.
   public var target: Target
 
-  /// Holds where what `target` names of each key stands in `relation` to its constant.
+  /// Creates a condition that compares the `target` field of each key with its constant, using `relation`.
   public init(_ keys: KeyRange, _ relation: Relation, _ target: Target) {
     self.keys = keys
     self.relation = relation
@@ -80,16 +80,16 @@ public enum TxnOperation: Sendable, Equatable {
   }
 }
 
-/// If all comparisons hold, `success` is done, else `failure`: as one step, with one revision.
+/// A transaction that executes `success` if all comparisons hold and `failure` otherwise, atomically at one revision.
 public struct TxnRequest: Sendable, Equatable {
-  /// What must hold for `success`; nothing always holds.
+  /// The conditions for `success`. An empty list always holds.
   public var comparisons: [Compare]
-  /// What is done where all comparisons hold.
+  /// The operations to execute if all comparisons hold.
   public var success: [TxnOperation]
-  /// What is done where one doesn't.
+  /// The operations to execute if any comparison fails.
   public var failure: [TxnOperation]
 
-  /// A transaction. The server takes at most 128 operations in each branch unless it was told otherwise.
+  /// Creates a transaction. By default, the server accepts at most 128 operations per branch (`--max-txn-ops`).
   public init(if comparisons: [Compare] = [], then success: [TxnOperation] = [], else failure: [TxnOperation] = []) {
     self.comparisons = comparisons
     self.success = success

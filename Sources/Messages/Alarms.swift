@@ -11,7 +11,7 @@ extension AlarmMember: CustomStringConvertible {
     }
   }
 
-  /// As etcd prints it: protobuf's compact text, a space behind each field that is not at its default.
+  /// The alarm as etcd prints it: protobuf's compact text format, with a space after each non-default field.
   public var description: String {
     (memberID == 0 ? "" : "memberID:\(memberID) ") + (alarm == 0 ? "" : "alarm:\(name) ")
   }

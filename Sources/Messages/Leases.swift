@@ -1,13 +1,13 @@
 // The answer to Lease.Leases, which is a list of messages with an id each: here they are ids.
 
-/// The answer to Lease.Leases: the ids, those that expire first in front.
+/// The response to a request that lists all leases.
 public struct LeaseListResponse: Equatable, Sendable {
-  /// Who answered, and the store's revision then.
+  /// The responding member, and the store's revision at the time of the response.
   public var header = ResponseHeader()
-  /// The lease that runs out first stands first.
+  /// The lease IDs, in order of expiry.
   public var ids: [Int64] = []
 
-  /// An empty answer.
+  /// Creates an empty response.
   public init() {}
 
   package init(_ message: UnsafeRawBufferPointer) throws(ProtoError) {

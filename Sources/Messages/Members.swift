@@ -1,15 +1,15 @@
 // One answer for all calls of the Cluster service, which differ in little.
 
-/// The answer to every call of the Cluster service.
+/// The response to a membership request.
 public struct MemberResponse: Equatable, Sendable {
-  /// Who answered, and the store's revision then.
+  /// The responding member, and the store's revision at the time of the response.
   public var header = ResponseHeader()
-  /// The one that was added.
+  /// The new member, if the request added one.
   public var added: Member?
-  /// All members, the new one included.
+  /// All members, including a newly added one.
   public var members: [Member] = []
 
-  /// An empty answer.
+  /// Creates an empty response.
   public init() {}
 
   /// MemberAddResponse has the new member before the list; the others have the list alone.

@@ -1,25 +1,25 @@
 // The answer to a transaction: which branch ran, and what each of its operations answered.
 
-/// The answer of one operation of a transaction.
+/// The response to one operation of a transaction.
 public enum TxnAnswer: Equatable, Sendable {
   case range(RangeResponse)
   case put(PutResponse)
   case deleteRange(DeleteRangeResponse)
   case txn(TxnResponse)
-  /// One that this program does not know.
+  /// A kind of response that this release does not recognise.
   case unknown
 }
 
-/// The answer to KV.Txn.
+/// The response to a transaction.
 public struct TxnResponse: Equatable, Sendable {
-  /// Who answered; its revision is that of all changes of the transaction.
+  /// The response header. Its revision is that of all the transaction's writes.
   public var header = ResponseHeader()
   /// Whether all comparisons held.
   public var succeeded = false
-  /// The answers of the branch that ran, in its order. Their headers hold the revision alone.
+  /// The responses to the executed branch's operations, in order. Their headers hold only the revision.
   public var responses: [TxnAnswer] = []
 
-  /// An empty answer.
+  /// Creates an empty response.
   public init() {}
 
   package init(_ message: UnsafeRawBufferPointer) throws(ProtoError) {

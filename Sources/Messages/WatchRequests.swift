@@ -125,7 +125,7 @@ extension ProtoReader {
 }
 
 extension WatchResponse {
-  /// Nothing but the word that all is sent up to the header's revision.
+  /// Whether this is a progress notification: all events up to the header's revision have been sent.
   public var isProgress: Bool {
     events.isEmpty && !created && !canceled && compactRevision == 0 && header.revision != 0
   }

@@ -4,15 +4,16 @@ import Glibc
 import NeedletailBackend
 
 extension Database {
-  /// Writes everything that is published now to the file `path`, in the format of docs/internals/format-snapshot.md.
+  /// Writes the newest published state to a snapshot file at `path` and returns the file's header.
   ///
-  /// Readers and writers go on meanwhile; pages that writers replace are kept until it is done, so the database grows by
-  /// what is rewritten in that time. Memory: two frames of 1 MiB. The file appears under its name whole and on disk, or
-  /// not at all; one that has the name is replaced. `progress` is called about once for each MiB of data and stops the
-  /// backup by answering false.
+  /// Reads and writes continue meanwhile. Replaced pages are retained until the backup finishes, so the database grows
+  /// by the amount rewritten in that time. The backup buffers two 1 MiB frames. The file is synced and appears
+  /// atomically, replacing any existing file. docs/internals/format-snapshot.md describes its format.
   ///
-  /// Returns what the file says of itself. Throws `io`, `noSpace`, `database` (a corrupt page, no reader slot, `inUse` where
-  /// `path` is the file of this or another open database), `cancelled`.
+  /// `progress` is called about once per MiB of data and returns false to cancel.
+  ///
+  /// Throws `io`, `noSpace`, `cancelled` or `database`. The last wraps `corrupt`, `readersFull`, or `inUse` if `path`
+  /// is the file of an open database.
   @discardableResult
   public func backup(
     to path: String, progress: ((SnapshotProgress) -> Bool)? = nil

@@ -7,13 +7,13 @@ package typealias SnapshotEntryCheck =
   (Int, UnsafeRawBufferPointer, UnsafeRawBufferPointer) throws(SnapshotError) -> Void
 
 extension Database {
-  /// Makes a new database file `path` of what the snapshot file holds.
+  /// Creates a database file at `path` from a snapshot file and returns the snapshot's header.
   ///
-  /// The file appears under its name when the whole snapshot was found sound and all of it is on disk; one that has the
-  /// name is never replaced. `pageSize`: that of the original where nil. Returns what the snapshot says of itself.
+  /// The file appears only after the whole snapshot has been verified and the data synced. An existing file is never
+  /// replaced. If `pageSize` is nil, the original page size is used.
   ///
-  /// Throws `exists`, `damaged`, `notASnapshot`, `io`, `noSpace`, `cancelled`, and `database` with `keyLength` where a
-  /// key is too long for the page size asked for.
+  /// Throws `exists`, `damaged`, `notASnapshot`, `io`, `noSpace`, `cancelled`, or `database` with `keyLength` if a key
+  /// is too long for the requested page size.
   @discardableResult
   public static func restore(
     _ snapshot: String, to path: String, pageSize: Int? = nil, progress: ((SnapshotProgress) -> Bool)? = nil
@@ -41,10 +41,10 @@ extension Database {
     return reader.header
   }
 
-  /// Writes what is published now to a new database file, its pages full and in order, nothing free in it.
+  /// Copies the newest published state to a new database file with full, ordered pages and no free space.
   ///
-  /// As hot as `backup`: readers and writers go on. The file appears whole or not at all. Throws `exists`, `database`,
-  /// `io`, `noSpace`, `cancelled`.
+  /// Reads and writes continue meanwhile. The file appears atomically. Throws `exists`, `database`, `io`, `noSpace` or
+  /// `cancelled`.
   public func compact(
     to path: String, pageSize: Int? = nil, progress: ((SnapshotProgress) -> Bool)? = nil
   ) throws(SnapshotError) {

@@ -3,51 +3,51 @@
 import Glibc
 import NeedletailBackend
 
-/// What a backup, a restore or a reader of snapshots throws.
+/// An error thrown while writing, restoring or reading a snapshot file.
 public enum SnapshotError: Error, Sendable, Equatable {
-  /// What a file that is no whole snapshot got wrong.
+  /// The kind of corruption found in a snapshot file.
   public enum Damage: String, Sendable, Equatable {
-    /// The file is cut off.
+    /// The file is truncated.
     case truncated = "the file ends before its trailer"
-    /// The header is damaged.
+    /// The file header is corrupt.
     case header = "the header's checksum does not match, or a field of it is impossible"
-    /// A frame's header is damaged.
+    /// A frame header is corrupt.
     case frameHeader = "a frame's header is damaged, or not the one expected here"
-    /// A frame's bytes are damaged.
+    /// A frame's data is corrupt.
     case frameData = "a frame's checksum does not match its contents"
-    /// A frame does not unpack.
+    /// A frame cannot be decompressed.
     case compression = "a frame cannot be decompressed to the length it states"
-    /// The records in a frame make no sense.
+    /// The records in a frame are malformed or out of order.
     case records = "a record is malformed, or records are not in ascending order"
-    /// Something is missing, or too much.
+    /// The totals in the trailer do not match the frames.
     case totals = "the trailer's totals are not those of the frames"
-    /// The whole file is not the one that was written.
+    /// The file's SHA-256 digest does not match.
     case digest = "the SHA-256 of the file is not the one in its trailer"
-    /// The file goes on behind its end.
+    /// The file has extra bytes after its trailer.
     case trailingBytes = "bytes follow the trailer"
   }
-  /// `offset`: the byte of the file where the damaged part begins.
+  /// The file is corrupt. `offset` is the position at which the corrupt part begins.
   case damaged(Damage, offset: UInt64)
-  /// The file is something else.
+  /// The file is not a Needletail snapshot.
   case notASnapshot(path: String)
-  /// A later release wrote the file.
+  /// A newer release wrote the file.
   case unsupportedVersion(found: UInt32, supported: UInt32)
   /// A system call on `path` failed.
   case io(operation: String, path: String, errno: Int32)
-  /// The file system is full; nothing is left under the final name.
+  /// The file system is full. No partial file is left at `path`.
   case noSpace(path: String)
-  /// Restoring never replaces anything.
+  /// The destination already exists. A restore or a compaction never overwrites a file.
   case exists(path: String)
-  /// The database that is read from or written to.
+  /// The source or destination database failed.
   case database(DatabaseError)
-  /// A library refused its work: memory, in practice.
+  /// zstd or OpenSSL failed, usually for lack of memory.
   case library(String)
-  /// The progress callback asked to stop.
+  /// The progress callback returned false.
   case cancelled
 }
 
 extension SnapshotError: CustomStringConvertible {
-  /// One line for people: what happened, and what to do.
+  /// A one-line message that describes the error.
   public var description: String {
     switch self {
     case .damaged(let damage, let offset): "the snapshot is damaged at byte \(offset): \(damage.rawValue)"

@@ -4,61 +4,60 @@ import CNeedletail
 import Glibc
 import NeedletailBackend
 
-/// What the store above the engine wants known of its snapshot without anybody reading its trees. All zero for a
-/// database that is embedded by itself.
+/// The server metadata in a snapshot's header. All fields are zero for an embedded database.
 public struct StoreInformation: Sendable, Equatable {
-  /// The cluster that the store belongs to.
+  /// The ID of the store's cluster.
   public var clusterID: UInt64 = 0
-  /// The member that the snapshot was taken from.
+  /// The ID of the member that the snapshot was taken from.
   public var memberID: UInt64 = 0
-  /// The newest revision in it.
+  /// The newest revision in the snapshot.
   public var revision: UInt64 = 0
-  /// History before this revision is gone.
+  /// The compaction revision. Earlier history is not in the snapshot.
   public var compactedRevision: UInt64 = 0
-  /// The last log entry that the data contains.
+  /// The index of the last Raft log entry applied to the data.
   public var index: UInt64 = 0
-  /// The consensus term of `index`.
+  /// The Raft term of the entry at `index`.
   public var term: UInt64 = 0
-  /// Who belonged to the cluster, in the store's own encoding; at most `membershipMax` bytes.
+  /// The cluster membership in the server's encoding, at most `membershipMax` bytes.
   public var membership: [UInt8] = []
 
-  /// Most bytes of `membership`.
+  /// The maximum length of `membership` in bytes.
   public static let membershipMax = 1 << 16
 
-  /// All zero: a database that no server wrote.
+  /// Creates the all-zero metadata of an embedded database.
   public init() {}
 }
 
-/// What a snapshot file says of itself before its data.
+/// The header of a snapshot file.
 public struct SnapshotHeader: Sendable, Equatable {
   /// A tree in the snapshot.
   public struct Tree: Sendable, Equatable {
     /// The tree's name.
     public var name: String
-    /// How many entries it has.
+    /// The number of entries.
     public var entries: UInt64
   }
 
-  /// Random: tells this snapshot from all others, also from one taken of the same data.
+  /// A random ID that distinguishes this snapshot from all others, even those of the same data.
   public var snapshotID: UInt64 = 0
-  /// The database file it was taken from.
+  /// The ID of the source database file.
   public var storeID: UInt64 = 0
-  /// The update that it shows.
+  /// The transaction number of the last update in the snapshot.
   public var transaction: UInt64 = 0
-  /// Bytes per page of that file: what a restore uses unless it is told otherwise.
+  /// The page size of the source file in bytes. A restore uses it by default.
   public var pageSize = 0
-  /// Seconds since 1970, by the clock of the machine that took it.
+  /// The creation time in seconds since the Unix epoch, by the clock of the source machine.
   public var takenAt_s: UInt64 = 0
-  /// Numbers that the program above keeps with its data: the server does. All zero for an embedded database.
+  /// Metadata words that the server stores with its data. All zero for an embedded database.
   public var words = [UInt64](repeating: 0, count: wordCount)
-  /// What a server says of its store.
+  /// The server's metadata.
   public var store = StoreInformation()
   /// Version of the file's format: the second is for databases whose own format is a later one than the first.
   var format = Self.firstFormat
-  /// In the order of their numbers, which records refer to. Without a name: the place of a dropped tree.
+  /// The trees, indexed by the tree numbers in the records. An empty name marks a dropped tree.
   public var trees: [Tree] = []
 
-  /// Entries of all trees.
+  /// The total number of entries in all trees.
   public var entries: UInt64 { trees.reduce(0) { $0 &+ $1.entries } }
 
   static let wordCount = 8

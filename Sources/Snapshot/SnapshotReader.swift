@@ -4,15 +4,17 @@
 import Glibc
 import NeedletailBackend
 
-/// Used by one thread. Memory: two frames, and the longest value.
+/// Reads and verifies a snapshot file sequentially.
+///
+/// Use a reader from one thread only. It buffers two frames and the longest value.
 public final class SnapshotReader {
-  /// What the file says of itself.
+  /// The file's header.
   public var header: SnapshotHeader { frames.header }
-  /// Of the whole file; empty until the end was read.
+  /// The SHA-256 digest of the file. Empty until the end has been read.
   public var digest: [UInt8] { frames.fileDigest }
-  /// Bytes of the file read so far.
+  /// The number of bytes read so far.
   public var position: UInt64 { frames.position }
-  /// Records read so far.
+  /// The number of records read so far.
   public private(set) var entries: UInt64 = 0
 
   private let frames: FrameReader
@@ -32,7 +34,7 @@ public final class SnapshotReader {
   private let headSize: Int
   private let keyMax: Int
 
-  /// Opens the file and reads its header. Throws `notASnapshot`, `unsupportedVersion`, `damaged`, `io`.
+  /// Opens the file and reads its header. Throws `notASnapshot`, `unsupportedVersion`, `damaged` or `io`.
   public convenience init(_ path: String) throws(SnapshotError) { try self.init(path, checksDigest: true) }
 
   /// Without its digest a file is still checked by the checksums of its parts.
@@ -47,20 +49,21 @@ public final class SnapshotReader {
 
   deinit { raw.deallocate() }
 
-  /// Reads to the end; throws where anything is not as it was written.
+  /// Reads the rest of the file and throws if any part is corrupt.
   public func verify(progress: ((SnapshotProgress) -> Bool)? = nil) throws(SnapshotError) {
     while try next({ (_, _, _) throws(SnapshotError) in }) {
       if let progress, entries % 4096 == 0, !progress(self.progress) { throw .cancelled }
     }
   }
 
-  /// How far the reading is.
+  /// The progress so far.
   public var progress: SnapshotProgress {
     SnapshotProgress(entries: entries, entriesInAll: header.entries, bytes: position)
   }
 
-  /// Gives the next record to `body`, as its tree's place in `header.trees`, key and value: bytes that are valid in
-  /// `body` only. False at the end, when the whole file was found sound.
+  /// Calls `body` with the next record: its tree's index in `header.trees`, its key and its value.
+  ///
+  /// The bytes are valid only inside `body`. Returns false at the end, once the whole file has been verified.
   public func next(
     _ body: (_ tree: Int, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) throws(SnapshotError) -> Void
   ) throws(SnapshotError) -> Bool {

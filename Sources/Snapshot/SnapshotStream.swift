@@ -9,16 +9,16 @@ import CNeedletail
 import Glibc
 import NeedletailBackend
 
-/// How far a snapshot is.
+/// The progress of writing or reading a snapshot.
 public struct SnapshotProgress: Sendable, Equatable {
-  /// Entries so far.
+  /// The number of entries processed so far.
   public var entries: UInt64 = 0
-  /// Entries of the whole.
+  /// The total number of entries.
   public var entriesInAll: UInt64 = 0
-  /// Bytes of the file so far.
+  /// The number of file bytes processed so far.
   public var bytes: UInt64 = 0
 
-  /// Some progress, for tests of a callback.
+  /// Creates a progress value, for example to test a callback.
   public init(entries: UInt64 = 0, entriesInAll: UInt64 = 0, bytes: UInt64 = 0) {
     self.entries = entries
     self.entriesInAll = entriesInAll

@@ -13,11 +13,13 @@
 import Synchronization
 
 extension Database {
-  /// Makes what was published durable and closes the file, as letting go of the database does. Again does nothing. A
-  /// program that ends with the database open, and not by a signal, has its updates made durable, too.
+  /// Makes all published updates durable and closes the file.
   ///
-  /// Open snapshots stay valid and keep the file locked until they end. Everything else throws `closed` from here on. What
-  /// could not be made durable is told to `DatabaseOptions.closeFailed`; to have it thrown, call `sync` first.
+  /// Releasing the last reference has the same effect, and a second call does nothing. A normal process exit also makes
+  /// the published updates durable; termination by a signal does not.
+  ///
+  /// Open snapshots stay valid and keep the file locked until they end. All other calls throw `closed` afterwards. If
+  /// the final sync fails, the error goes to `DatabaseOptions.closeFailed`. Call `sync` first to have it thrown.
   public func close() {
     // A child that goes must leave its parent's file alone.
     guard home.isHere else { return store.close() }

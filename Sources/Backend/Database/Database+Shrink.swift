@@ -14,37 +14,37 @@ import CNeedletail
 import Glibc
 import NeedletailThreads
 
-/// What `shrink` came to.
+/// The result of `Database.shrink(while:)`.
 public struct ShrinkReport: Sendable, Equatable {
-  /// Why the file is as long as it is now.
+  /// Whether the file shrank and, if not, why.
   public enum Outcome: Sendable, Equatable {
-    /// The file is shorter.
+    /// The file was truncated.
     case shrunk
-    /// There was less to give back than 2 MiB.
+    /// Less than 2 MiB could be reclaimed.
     case compact
-    /// A reader, or a checkpoint that ran beside, still needs pages at the end: try again later.
+    /// A reader or a concurrent checkpoint still needs pages at the end of the file. Try again later.
     case held
     /// Writers needed the space.
     case needed
-    /// The caller had enough.
+    /// The caller's closure returned false.
     case stopped
   }
-  /// What came of it.
+  /// Whether the file shrank and, if not, why.
   public var outcome: Outcome
-  /// Bytes of the file before.
+  /// The file size before the call, in bytes.
   public var before: UInt64
-  /// Bytes of the file after.
+  /// The file size after the call, in bytes.
   public var after: UInt64
 }
 
 extension Database {
-  /// Makes the file as short as what lives in it allows, and an eighth more for writers to work with.
+  /// Truncates the file to the size of its live data, plus one eighth as free space for writers.
   ///
-  /// Readers and writers go on meanwhile; a writer waits for one batch of moves at most, and between two of them they
-  /// have as much time to themselves. Costs a copy of each page that lives behind the new end, and where large values do,
-  /// a walk through the trees. Throws `io`, `latched`, `closed`, `corrupt`.
+  /// Reads and writes continue meanwhile. Pages are moved in batches: a writer waits for at most one batch, and the
+  /// call pauses after each batch for as long as the batch took. Each live page beyond the new end is copied. If large
+  /// values are stored there, the trees are also traversed.
   ///
-  /// `goesOn` is asked before each batch.
+  /// `goesOn` is called before each batch and returns false to stop. Throws `io`, `latched`, `closed` or `corrupt`.
   @discardableResult
   public func shrink(while goesOn: () -> Bool = { true }) throws(DatabaseError) -> ShrinkReport {
     try shrink(readers_ms: 0, while: goesOn)

@@ -8,7 +8,8 @@ import Glibc
 import NeedletailThreads
 import Synchronization
 
-/// Unchecked Sendable: all mutable state is `writer`, reached only through `withWriter`, and the atomics of `readers`.
+// Unchecked Sendable: all mutable state is `writer`, reached only through `withWriter`, and the atomics of `readers`.
+/// An ordered key-value store in one file, with any number of concurrent readers and one writer at a time.
 public final class Database: @unchecked Sendable {
   /// What the writer lock guards.
   struct Writer {
@@ -69,10 +70,10 @@ public final class Database: @unchecked Sendable {
 
   // MARK: Opening
 
-  /// Opens the database in the file `path`, creating it where there is none.
+  /// Opens the database file at `path`. By default, a missing file is created.
   ///
-  /// The file is locked: a second open, from this process or another, throws `inUse`. After a crash the database is at its
-  /// last checkpoint; `close`, or letting go of it, makes one.
+  /// The file is locked: a conflicting open, from this process or another, throws `inUse`. After a crash, the database
+  /// opens at its last checkpoint, which is the state saved by the last `sync`, durable update or `close`.
   public static func open(
     _ path: String, _ options: DatabaseOptions = DatabaseOptions()
   ) throws(DatabaseError) -> Database {

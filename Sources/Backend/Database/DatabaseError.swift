@@ -1,6 +1,6 @@
 // Every way the engine can say no. Bad input and bad files end here, never in a trap.
 
-/// What a page or a file got wrong, in words a person can act on.
+/// The kind of corruption found in a page or a file.
 public enum CorruptionReason: String, Sendable, Equatable {
   case pageOutOfFile = "page number beyond the end of the file"
   case identity = "page carries another page's number"
@@ -19,55 +19,55 @@ public enum CorruptionReason: String, Sendable, Equatable {
   case stale = "page is not the one written last: the disk lost a write"
 }
 
-/// What a call on a database throws. `description` says what to do.
+/// An error thrown by a database operation.
 public enum DatabaseError: Error, Sendable, Equatable {
-  /// A system call failed. `offset` is the byte in the file it worked on, where there is one.
+  /// A system call failed. `offset` is the position in the file, if the call has one.
   case io(operation: String, errno: Int32, offset: UInt64)
-  /// The file system is full, or the file as long as `DatabaseOptions.reservation` lets it be. The last published snapshot is
-  /// intact. Updates that delete go on.
+  /// The file system is full, or the file has reached `DatabaseOptions.reservation`. Published data is intact, and
+  /// updates that delete still work.
   case noSpace(bytes: UInt64)
-  /// A page is not what it should be. Nothing wrong was returned; the rest of the database goes on.
+  /// A page is corrupt. No wrong data was returned, and the rest of the database remains usable.
   case corrupt(page: UInt32, reason: CorruptionReason)
-  /// No meta page of the file can be used.
+  /// The file has no usable meta page.
   case noValidMeta(path: String, detail: String)
-  /// The file holds something else.
+  /// The file is not a Needletail database.
   case notADatabase(path: String)
-  /// A later release wrote the file.
+  /// A newer release wrote the file.
   case unsupportedVersion(found: UInt32, supported: UInt32)
-  /// `DatabaseOptions.pageSize` is no power of two from 512 to 65,536.
+  /// `DatabaseOptions.pageSize` is not a power of two from 512 to 65,536.
   case pageSizeInvalid(Int)
-  /// Another process, or another `Database` of this one, has the file open; or the call came from inside an update that it
-  /// would have to wait for, or from a forked child of the process that opened the database.
+  /// Another process or another `Database` in this process has the file open. Also thrown by a call that would deadlock
+  /// inside an update, and by calls in a forked child of the process that opened the database.
   case inUse(path: String)
-  /// An earlier write or sync failed: what reached the disk is unknown, so nothing more is written. Also where the database
-  /// was opened read-only.
+  /// Writes are disabled, because the database is read-only or because an earlier write or sync failed and left the
+  /// state of the disk unknown.
   case latched(cause: String)
-  /// The key is empty or too long. The update goes on, with the entry as it was.
+  /// The key is empty or too long. The entry is unchanged, and the update can continue.
   case keyLength(Int, maximum: Int)
-  /// The value is too long. The update goes on, with the entry as it was.
+  /// The value is too long. The entry is unchanged, and the update can continue.
   case valueLength(Int, maximum: Int)
-  /// A key that was to go behind all others of its tree does not: it is smaller than the last, or the same.
+  /// An appended key is not greater than the last key of its tree.
   case unsorted
-  /// All `DatabaseOptions.readersMax` readers exist already: let go of some.
+  /// The number of readers has reached `DatabaseOptions.readersMax`.
   case readersFull(maximum: Int)
-  /// The database has as many trees as it can hold.
+  /// The number of trees has reached its limit.
   case treesFull(maximum: Int)
   /// A tree's name is empty or too long.
   case treeName(String)
   /// The snapshot has no tree of that name.
   case noSuchTree(String)
-  /// A `WriteBatch` was used outside its `write` call.
+  /// A write batch was used after its update ended.
   case batchClosed
   /// The database was closed.
   case closed
-  /// The system has no address space for the file, or none for it to grow into: then the update did not happen.
+  /// There is not enough address space to map or grow the file. An update that throws this is rolled back.
   case reservation(bytes: UInt64, errno: Int32)
 }
 
 extension DatabaseError: CustomStringConvertible {
   static let readOnlyCause = "opened read-only"
 
-  /// One line for people: what happened, and what to do.
+  /// A one-line message that describes the error.
   public var description: String {
     switch self {
     case .io(let operation, let errno, let offset):

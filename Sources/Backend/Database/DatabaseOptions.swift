@@ -2,37 +2,40 @@
 
 import Glibc
 
-/// How to open a database. The defaults suit a file on a local file system.
+/// Options for opening a database. The defaults suit a local file system.
 public struct DatabaseOptions: Sendable {
-  /// Bytes per page, a power of two from 512 to 65,536. Counts only when the file is created.
+  /// The page size in bytes, a power of two from 512 to 65,536. Applies only when the file is created.
   public var pageSize = 4096
-  /// At most this many readers at once. Each takes 128 bytes while it is open, and every update looks at all of them.
+  /// The maximum number of readers. Each open reader uses 128 bytes, and every update scans all open readers.
   public var readersMax = 1 << 20
-  /// What the file can grow to, bytes. Address space is reserved for it, all at once while the process has plenty.
+  /// The maximum file size in bytes. This much address space is reserved on open, unless the process is short of it.
   public var reservation: UInt64 = 1 << 40
-  /// Create the file where there is none.
+  /// Whether to create the file if it does not exist.
   public var create = true
   /// The file is known to hold a database: one that is missing or empty was lost, and is not made anew.
   package var mustExist = false
-  /// Look without touching: nothing is written, not even what opening after a crash would, and `write` and `checkpoint`
-  /// throw `latched`. Several programs may look at a file at once, none while it is open for writing.
+  /// Opens the file without ever writing to it, not even for crash recovery. `update` and `sync` throw `latched`.
+  /// Several processes can open a file read-only at once, but not while it is open for writing.
   public var readOnly = false
-  /// Compare a page's checksum when it is first read after opening. Off: only `check` and edits do.
+  /// Whether to verify a page's checksum on its first read after opening. If false, only `check` and edits verify it.
   public var verifiesReads = true
-  /// Let the writer order memory for all readers (`membarrier`). Off: each pin pays for a fence. For comparison.
+  /// Whether the writer issues the `membarrier` system call on behalf of all readers. If false, each read transaction
+  /// executes a memory fence instead. Intended for benchmarks.
   public var membarrier = true
-  /// Keep the file in the page cache in pieces of 2 MiB, which the kernel maps as huge pages: random gets take 15–30 % less
-  /// time. On ext4 a durable commit of few pages pays for it: each call walks all 512 blocks of the piece it writes to.
+  /// Whether to cache the file in 2 MiB units, which the kernel maps as huge pages. This speeds up random gets. On ext4
+  /// it slows down small durable commits, because each write visits all 512 blocks of its unit.
   public var hugePages = true
-  /// Free space that the file may grow by for speed, as a part of the data. Only large updates all over a large database, with syncs
-  /// between them, make it grow so: they become about twice as fast. With 0 it grows only when it has no free page.
+  /// The free space that the file may add to speed up writes, as a fraction of the live data. Only large, scattered
+  /// updates to a large database, with syncs between them, cause this growth. With 0, the file grows only when it has
+  /// no free page.
   public var slack = 1.0
 
   /// Guess where records lie (`RecordHints`). Off: for comparison.
   package var guessesRecords = true
 
-  /// Told what kept `close`, or letting go of the database, from making the last updates durable: they are lost. Also told
-  /// `inUse` where `close` was called inside an update: that did nothing. Prints to standard error where nothing else is set.
+  /// Called with the error when closing or releasing the database fails to make the last updates durable. Those updates
+  /// are lost. Also called with `inUse` when `close` is called inside an update, which leaves the database open. The
+  /// default prints to standard error.
   public var closeFailed: @Sendable (DatabaseError) -> Void = { error in
     let what = if case .inUse = error { "still open" } else { "updates since the last sync are lost" }
     var line = "needletail: \(what): \(error)\n"
@@ -43,6 +46,6 @@ public struct DatabaseOptions: Sendable {
   /// Off for owners that have a log of their own, and must not write after an error of it.
   package var savesAtClose = true
 
-  /// The defaults.
+  /// Creates the default options.
   public init() {}
 }

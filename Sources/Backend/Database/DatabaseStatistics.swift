@@ -1,27 +1,28 @@
 // Figures about a database, for metrics and people.
 import Synchronization
 
-/// What a database takes and does: bytes, and counts since it was opened.
+/// The space usage of a database, and its activity since it was opened.
 public struct DatabaseStatistics: Sendable, Equatable {
-  /// Bytes of the file.
+  /// The file size in bytes.
   public var fileBytes: UInt64 = 0
-  /// Bytes of the pages in it that hold live data.
+  /// The bytes in pages that hold live data.
   public var liveBytes: UInt64 = 0
-  /// Bytes of replaced pages that wait for a reader or a checkpoint.
+  /// The bytes in replaced pages that a reader or a checkpoint still needs.
   public var pendingBytes: UInt64 = 0
-  /// Bytes of pages that are free to be written.
+  /// The bytes in free pages that can be reused.
   public var reusableBytes: UInt64 = 0
-  /// Updates that changed something.
+  /// The number of updates that changed data.
   public var batches: UInt64 = 0
-  /// Times that all that was published was made durable. Durable updates of several threads share one.
+  /// The number of checkpoints, each of which makes all published updates durable. Concurrent durable updates share
+  /// one.
   public var checkpoints: UInt64 = 0
-  /// Bytes of pages that updates wrote.
+  /// The bytes in pages written by updates.
   public var bytesWritten: UInt64 = 0
-  /// The newest published update.
+  /// The transaction number of the newest published update.
   public var transaction: UInt64 = 0
-  /// The update that the oldest open snapshot shows; `transaction` where none is open.
+  /// The transaction number of the oldest open snapshot, or `transaction` if none is open.
   public var oldestPinned: UInt64 = 0
-  /// Snapshots that are open.
+  /// The number of open snapshots.
   public var readers = 0
 }
 
@@ -42,10 +43,10 @@ package final class DatabaseSizes: Sendable {
 }
 
 extension Database {
-  /// Bytes per page of this file.
+  /// The page size of this file, in bytes.
   public var pageSize: Int { geometry.pageSize }
 
-  /// As the last update or checkpoint left them: nobody waits for one that is at work.
+  /// The statistics as of the last completed update or checkpoint. Does not wait for one in progress.
   public var statistics: DatabaseStatistics {
     var figures = noted.withLock { $0 }
     guard !readers.isClosing else { return figures }

@@ -2,21 +2,21 @@
 
 import Synchronization
 
-/// A reader that is on a snapshot which is no longer the newest.
+/// A reader whose snapshot is older than the newest published update.
 public struct ReaderReport: Sendable, Equatable {
-  /// Its place in the reader table, the same for as long as it is open.
+  /// The reader's slot in the reader table, which is constant while the reader exists.
   public var slot: Int
-  /// The batch that it sees.
+  /// The transaction number of the reader's snapshot.
   public var transaction: UInt64
-  /// Bytes of replaced pages that are kept for it and for no newer reader.
+  /// The bytes in replaced pages that are retained for this reader and for no newer one.
   public var heldBytes: UInt64
 }
 
 extension Database {
-  /// Readers that hold pages back, oldest first. Waits for a writer at work.
+  /// The readers that prevent pages from being reused, oldest first. Waits for an update in progress.
   ///
-  /// A reader on the newest snapshot holds nothing and is not listed: one that is listed at two times with the same
-  /// transaction has been pinned all the while, because a new pin would have found a newer snapshot.
+  /// Readers of the newest snapshot are not listed. A reader that appears in two calls with the same transaction number
+  /// has kept its snapshot open between them.
   public var readersHoldingBack: [ReaderReport] {
     // In a forked child nobody is left to let go of the lock.
     guard home.isHere else { return [] }

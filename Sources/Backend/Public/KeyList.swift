@@ -1,16 +1,16 @@
 // Keys for a lookup of many at once, in one buffer: a list is filled, used and emptied again without allocating anew.
 
-/// Keys in an order of their own; the same key may come twice.
+/// A list of keys for a batched get or a prefetch. The keys may be in any order and may repeat.
 public struct KeyList: ~Copyable {
   /// The keys' bytes, one behind the other.
   private var bytes = UnsafeMutableRawBufferPointer(start: nil, count: 0)
   private var bytesUsed = 0
   /// Where each key ends in `bytes`.
   private var ends = UnsafeMutableBufferPointer<Int>(start: nil, count: 0)
-  /// How many keys it has.
+  /// The number of keys.
   public private(set) var count = 0
 
-  /// An empty list.
+  /// Creates an empty list.
   public init() {}
 
   deinit {
@@ -18,7 +18,7 @@ public struct KeyList: ~Copyable {
     ends.deallocate()
   }
 
-  /// Copies `key` to the end. O(key's length) amortised.
+  /// Appends a copy of `key`. Amortised O(key length).
   public mutating func append(_ key: RawSpan) {
     if bytes.count - bytesUsed < key.byteCount || count == ends.count { grow(by: key.byteCount) }
     key.withUnsafeBytes { key in
@@ -45,7 +45,7 @@ public struct KeyList: ~Copyable {
     ends = more
   }
 
-  /// Forgets the keys, keeps the memory.
+  /// Removes all keys and keeps the allocated memory.
   public mutating func removeAll() {
     count = 0
     bytesUsed = 0

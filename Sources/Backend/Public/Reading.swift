@@ -1,7 +1,8 @@
 // The face for programs that embed the engine: snapshots, values and cursors that the compiler won't let escape.
 
-/// A reader: its own slot in the reader table. Make one per thread and keep it; beginning a transaction then costs one
-/// store. Not shared between threads at the same time.
+/// A handle for read transactions, which owns one slot in the reader table.
+///
+/// Create one per thread and reuse it. Only one thread may use a reader at a time.
 public struct Reader: ~Copyable {
   private let place: UnsafeMutablePointer<ReaderPlace>
 
@@ -17,17 +18,19 @@ public struct Reader: ~Copyable {
     place.deallocate()
   }
 
-  /// A consistent view of the newest published batch, until it goes out of scope. While it lives, pages that
-  /// writers replace are kept: a transaction held for long makes the file grow.
+  /// Begins a read transaction on the newest published state. The transaction ends when it goes out of scope.
   ///
-  /// Costs one store. Swift 6.3 allocates memory for the variable that a transaction is kept in, which `read(_:)` does without.
+  /// The pages that it can see are not reused until then, so a long-lived transaction makes the file grow. The call
+  /// takes no lock. Swift 6.3 allocates a variable that holds a transaction on the heap; `read(_:)` avoids that.
   @_lifetime(&self)
   public mutating func begin() -> ReadTransaction {
     ReadTransaction(place)
   }
 
-  /// Hands the newest published batch to `body` and returns what that returns: the cheapest way to short transactions. Takes no
-  /// lock and allocates nothing. Throws what `body` throws.
+  /// Runs `body` in a read transaction on the newest published state and returns its result.
+  ///
+  /// This is the fastest way to run a short transaction: it takes no lock and allocates nothing. Rethrows errors from
+  /// `body`.
   @inlinable
   public mutating func read<Answer, Failure: Error>(
     _ body: (borrowing ReadTransaction) throws(Failure) -> Answer
@@ -76,7 +79,7 @@ private struct KnownTree {
   }
 }
 
-/// A snapshot, pinned while this lives.
+/// A read transaction: an immutable snapshot of the database, which stays valid for the lifetime of this value.
 public struct ReadTransaction: ~Copyable, ~Escapable {
   /// The reader's, which this can't outlive.
   private let place: UnsafeMutablePointer<ReaderPlace>
@@ -92,14 +95,13 @@ public struct ReadTransaction: ~Copyable, ~Escapable {
     if place.pointee.handle.unpinAsksClosing() { place.pointee.database.letGo() }
   }
 
-  /// The number of the batch that published this snapshot; grows with every batch.
+  /// The transaction number of the update that published this snapshot. It increases with every published update.
   public var transaction: UInt64 { place.pointee.handle.view(of: snapshot).transaction }
 
-  /// The tree of that name, if this snapshot has it. Takes no lock and allocates nothing. O(1) for the first 48 trees, O(log n)
-  /// for further ones.
+  /// Returns the tree with the given name, without locking or allocating. O(1) for the first 48 trees, O(log n) for the
+  /// others.
   ///
-  /// Throws `noSuchTree`, `closed` (the database was closed before this snapshot began), `inUse` (in a forked child, whose
-  /// snapshots the writer does not know of).
+  /// Throws `noSuchTree`, `closed` if the database was closed before this snapshot began, or `inUse` in a forked child.
   @_lifetime(borrow self)
   public func tree(_ name: String) throws(DatabaseError) -> Tree {
     guard place.pointee.home.isHere else { throw .inUse(path: place.pointee.database.path) }
@@ -123,7 +125,7 @@ public struct ReadTransaction: ~Copyable, ~Escapable {
     return _overrideLifetime(try Tree(view: tree, share: share), borrowing: self)
   }
 
-  /// The names of all trees: the first 48 in the order in which they were made, then the others in alphabetical order.
+  /// Returns the names of all trees: the first 48 in order of creation, then the others in alphabetical order.
   public func treeNames() throws(DatabaseError) -> [String] {
     let view = try self.view()
     if view.isClosed { throw .closed }
@@ -142,7 +144,7 @@ public struct Tree: ~Escapable {
   /// The tree's number where it shares `view` with others, and the entries before it; else 0.
   private let share: UInt32
   private let first: UInt64
-  /// Entries. O(1).
+  /// The number of entries. O(1).
   public let count: UInt64
 
   @_lifetime(immortal)
@@ -164,7 +166,8 @@ public struct Tree: ~Escapable {
 
   private var place: TreePlace { TreePlace(id: sharedTree, share: share) }
 
-  /// The value of `key`: bytes in the mapped file, not a copy. O(log n), no allocation, no lock. Throws `corrupt`.
+  /// Returns the value of `key` as a view into the mapped file, or nil if the key is absent. O(log n), without locking
+  /// or allocating. Throws `corrupt`.
   @_lifetime(copy self)
   public func get(_ key: RawSpan) throws(DatabaseError) -> RawSpan? {
     let found = try place.withKey(key) { (key) throws(DatabaseError) in try view.get(key) }
@@ -172,9 +175,10 @@ public struct Tree: ~Escapable {
     return _overrideLifetime(RawSpan(_unsafeBytes: bytes), copying: self)
   }
 
-  /// The values of many keys, handed to `body` in the keys' order: the index of the key, and its value or nil. The cache
-  /// misses of up to 16 lookups overlap, which makes a lookup about three times as fast as one by itself.
-  /// Throws `corrupt`; `body` was called for the keys before then.
+  /// Looks up several keys and calls `body` for each, in list order, with the key's index and its value or nil.
+  ///
+  /// This is faster than separate gets because the cache misses of up to 16 lookups overlap. Throws `corrupt`, in which
+  /// case `body` may already have been called for earlier keys.
   public func get(_ keys: borrowing KeyList, _ body: (Int, RawSpan?) -> Void) throws(DatabaseError) {
     if share == 0 { try find(keys, body) } else { try find(place.stored(keys), body) }
   }
@@ -192,45 +196,46 @@ public struct Tree: ~Escapable {
     }
   }
 
-  /// Entries whose key is smaller than `key`. O(log n). Throws `corrupt`.
+  /// Returns the number of entries whose key is less than `key`. O(log n). Throws `corrupt`.
   public func rank(of key: RawSpan) throws(DatabaseError) -> UInt64 {
     try place.withKey(key) { (key) throws(DatabaseError) in try view.rank(key) } - first
   }
 
-  /// A position in the tree, at first nowhere.
+  /// Returns an unpositioned cursor over the tree.
   @_lifetime(copy self)
   public func cursor() -> TreeCursor { _overrideLifetime(TreeCursor(EntryCursor(view, place)), copying: self) }
 }
 
-/// A position in a tree, moving both ways in key order. A step costs O(1) amortised.
+/// A cursor that moves through a tree in key order, in both directions. A step costs amortised O(1).
 public struct TreeCursor: ~Copyable, ~Escapable {
   private var cursor: EntryCursor
 
   @_lifetime(immortal)
   fileprivate init(_ cursor: consuming EntryCursor) { self.cursor = cursor }
 
-  /// Whether the cursor stands on an entry.
+  /// Whether the cursor is positioned on an entry.
   public var isValid: Bool { cursor.isValid }
 
-  /// To the first entry whose key is not smaller than `key`; false where there is none. O(log n). Throws `corrupt`.
+  /// Moves to the first entry whose key is not less than `key`. Returns false if there is none. O(log n). Throws
+  /// `corrupt`.
   @_lifetime(self: copy self)
   public mutating func seek(_ key: RawSpan) throws(DatabaseError) -> Bool {
     try key.withUnsafeBytes { (key) throws(DatabaseError) in try cursor.seek(key) }
   }
-  /// To the first entry; false where the tree is empty. O(log n). Throws `corrupt`.
+  /// Moves to the first entry. Returns false if the tree is empty. O(log n). Throws `corrupt`.
   @_lifetime(self: copy self)
   public mutating func first() throws(DatabaseError) -> Bool { try cursor.first() }
-  /// To the last entry; false where the tree is empty. O(log n). Throws `corrupt`.
+  /// Moves to the last entry. Returns false if the tree is empty. O(log n). Throws `corrupt`.
   @_lifetime(self: copy self)
   public mutating func last() throws(DatabaseError) -> Bool { try cursor.last() }
-  /// To the next entry; false behind the last. O(1) amortised. Throws `corrupt`.
+  /// Moves to the next entry. Returns false if there is none. Amortised O(1). Throws `corrupt`.
   @_lifetime(self: copy self)
   public mutating func next() throws(DatabaseError) -> Bool { try cursor.next() }
-  /// To the entry before; false before the first. O(1) amortised. Throws `corrupt`.
+  /// Moves to the previous entry. Returns false if there is none. Amortised O(1). Throws `corrupt`.
   @_lifetime(self: copy self)
   public mutating func previous() throws(DatabaseError) -> Bool { try cursor.previous() }
 
-  /// The entry's key; nil off the ends. Valid until the cursor moves. Throws `corrupt`.
+  /// Returns the current key, or nil if the cursor is not on an entry. Valid until the cursor moves. Throws `corrupt`.
   @_lifetime(&self)
   public mutating func key() throws(DatabaseError) -> RawSpan? {
     guard cursor.isValid else { return nil }
@@ -238,7 +243,8 @@ public struct TreeCursor: ~Copyable, ~Escapable {
     return _overrideLifetime(RawSpan(_unsafeBytes: bytes), mutating: &self)
   }
 
-  /// The entry's value: bytes in the mapped file, not a copy; nil off the ends. Throws `corrupt`.
+  /// Returns the current value as a view into the mapped file, or nil if the cursor is not on an entry. Throws
+  /// `corrupt`.
   @_lifetime(borrow self)
   public func value() throws(DatabaseError) -> RawSpan? {
     guard cursor.isValid else { return nil }
@@ -246,8 +252,10 @@ public struct TreeCursor: ~Copyable, ~Escapable {
     return _overrideLifetime(RawSpan(_unsafeBytes: bytes), borrowing: self)
   }
 
-  /// Key and value at once, which `key()` and `value()` can't give: each ends the other's span. Nil off the ends; valid until
-  /// the cursor moves. In a scan it also reads large values ahead. O(1). Throws `corrupt`.
+  /// Returns the current key and value, or nil if the cursor is not on an entry. Valid until the cursor moves.
+  ///
+  /// Use this when you need both, because the results of `key()` and `value()` cannot be held at the same time. During
+  /// a scan it also reads large values ahead. O(1). Throws `corrupt`.
   @_lifetime(&self)
   public mutating func entry() throws(DatabaseError) -> TreeEntry? {
     guard cursor.isValid else { return nil }
@@ -256,11 +264,11 @@ public struct TreeCursor: ~Copyable, ~Escapable {
   }
 }
 
-/// What a cursor stands on: views of an entry's key and value.
+/// Views of the key and the value at a cursor's position.
 public struct TreeEntry: ~Escapable {
   /// The entry's key.
   public let key: RawSpan
-  /// The entry's value: bytes in the mapped file, not a copy.
+  /// The entry's value, as a view into the mapped file.
   public let value: RawSpan
 
   @_lifetime(immortal)
@@ -271,6 +279,6 @@ public struct TreeEntry: ~Escapable {
 }
 
 extension Database {
-  /// A reader for the calling thread. Throws `readersFull`, `closed`.
+  /// Creates a reader for the calling thread. Throws `readersFull` or `closed`.
   public func reader() throws(DatabaseError) -> Reader { try Reader(database: self) }
 }

@@ -1,10 +1,10 @@
 // Scan and change in one transaction: a cursor over what an update has made of a tree so far.
 
-/// A position in a tree that an update is changing, moving both ways in key order; at first nowhere.
+/// A cursor over a tree inside an update. It starts unpositioned and moves in key order, in both directions.
 ///
-/// It remembers its key, not a place in a page, so it stays right whatever the same update changes, by the cursor or by any
-/// other call. Where its entry was removed it stands in the gap: `next` and `previous` go to the neighbours and skip
-/// nothing, so a loop that deletes as it goes needs no care. A step costs O(1) amortised, the first one after an edit O(log n).
+/// The cursor tracks its position by key, so it stays valid across any edit in the same update. If its entry is
+/// deleted, `next` and `previous` move to the neighbouring entries without skipping any. A step costs amortised O(1);
+/// the first step after an edit costs O(log n).
 public struct UpdateCursor: ~Copyable, ~Escapable {
   private let batch: WriteBatch
   private let tree: TreeName
@@ -23,14 +23,15 @@ public struct UpdateCursor: ~Copyable, ~Escapable {
 
   // MARK: The entry
 
-  /// The entry's key; nil where there is none, also because it was removed. Valid until the cursor moves.
+  /// Returns the current key, or nil if the cursor is unpositioned or its entry was deleted. Valid until the cursor
+  /// moves.
   @_lifetime(borrow self)
   public func key() throws(DatabaseError) -> RawSpan? {
     guard try isAtEntry() else { return nil }
     return _overrideLifetime(place.span.bytes, borrowing: self)
   }
 
-  /// The entry's value, as a copy: further edits may move the original. Nil where there is no entry.
+  /// Returns a copy of the current value, or nil if the cursor is not on an entry.
   public func value() throws(DatabaseError) -> [UInt8]? {
     if arrival == batch.edits { return try [UInt8](cursor.value) }
     let home = try batch.place(of: tree)
@@ -45,14 +46,15 @@ public struct UpdateCursor: ~Copyable, ~Escapable {
     return try home.withKey(place.span.bytes) { (key) throws(DatabaseError) in try batch.get(home.id, key) != nil }
   }
 
-  /// Removes the entry; false where there is none. The cursor then stands where it was, between the neighbours.
+  /// Deletes the current entry and leaves the cursor between its neighbours. Returns false if there is no entry.
   @discardableResult
   public func delete() throws(DatabaseError) -> Bool {
     let home = try batch.place(of: tree)
     return try home.withKey(place.span.bytes) { (key) throws(DatabaseError) in try batch.edited.delete(home.id, key) }
   }
 
-  /// Gives the entry another value; false, and nothing is done, where there is none. Throws `valueLength`, `noSpace`.
+  /// Replaces the current value. Returns false, and changes nothing, if the cursor is not on an entry. Throws
+  /// `valueLength` or `noSpace`.
   @discardableResult
   public func put(_ value: RawSpan) throws(DatabaseError) -> Bool {
     guard try isAtEntry() else { return false }
@@ -65,33 +67,33 @@ public struct UpdateCursor: ~Copyable, ~Escapable {
 
   // MARK: Moving
 
-  /// To the first entry whose key is not smaller than `key`; false where there is none.
+  /// Moves to the first entry whose key is not less than `key`. Returns false if there is none.
   @_lifetime(self: copy self)
   public mutating func seek(_ key: RawSpan) throws(DatabaseError) -> Bool {
     try refresh()
     return try arrive(key.withUnsafeBytes { (key) throws(DatabaseError) in try cursor.seek(key) })
   }
-  /// To the first entry; false where the tree is empty. O(log n). Throws `corrupt`.
+  /// Moves to the first entry. Returns false if the tree is empty. O(log n). Throws `corrupt`.
   @_lifetime(self: copy self)
   public mutating func first() throws(DatabaseError) -> Bool {
     try refresh()
     return try arrive(cursor.first())
   }
-  /// To the last entry; false where the tree is empty. O(log n). Throws `corrupt`.
+  /// Moves to the last entry. Returns false if the tree is empty. O(log n). Throws `corrupt`.
   @_lifetime(self: copy self)
   public mutating func last() throws(DatabaseError) -> Bool {
     try refresh()
     return try arrive(cursor.last())
   }
 
-  /// To the first entry behind the cursor's key. False: there is none, and the cursor is nowhere.
+  /// Moves to the next entry. If there is none, returns false and leaves the cursor unpositioned.
   @_lifetime(self: copy self)
   public mutating func next() throws(DatabaseError) -> Bool {
     guard !place.isEmpty else { return false }
     return try arrive(isBack() ? cursor.next() : cursor.isValid)
   }
 
-  /// To the last entry before the cursor's key. False: there is none, and the cursor is nowhere.
+  /// Moves to the previous entry. If there is none, returns false and leaves the cursor unpositioned.
   @_lifetime(self: copy self)
   public mutating func previous() throws(DatabaseError) -> Bool {
     guard !place.isEmpty else { return false }
@@ -136,7 +138,7 @@ public struct UpdateCursor: ~Copyable, ~Escapable {
 }
 
 extension Update {
-  /// A position in a tree as this update has left it so far. Any number of them, and of edits beside them.
+  /// Returns a cursor that sees this update's changes. Any number of cursors can be used together with other edits.
   @_lifetime(borrow self)
   public func cursor(in tree: TreeName) throws(DatabaseError) -> UpdateCursor {
     _overrideLifetime(try UpdateCursor(batch, tree), borrowing: self)

@@ -1,36 +1,39 @@
 // The write side for programs that embed the engine.
 
-/// How far a batch must have come when `update` returns.
+/// The guarantee that holds when `update` returns.
 public enum Durability: Sendable {
-  /// Visible to readers; on disk at the next checkpoint. A crash before it undoes the batch, never a part of it.
+  /// The update is visible to readers and becomes durable at the next `sync`, durable update or `close`. A crash before
+  /// then can lose the whole update, but never a part of it.
   case published
-  /// On disk.
+  /// The update is visible to readers and synced to disk.
   case durable
 }
 
-/// The edits of one `update` call: a view of a `WriteBatch` that can't leave it.
+/// A write transaction. It is valid only inside the closure passed to `Database.update(_:_:)`.
 public struct Update: ~Copyable, ~Escapable {
   let batch: WriteBatch
 
   @_lifetime(immortal)
   fileprivate init(_ batch: WriteBatch) { self.batch = batch }
 
-  /// The tree of that name, created empty where there is none. Any number of them; the first 48 with names of up to 31 bytes
-  /// are the fastest. A name has 1 to 32,768 bytes, else it throws `treeName`.
+  /// Returns the tree with the given name, and creates it if it does not exist.
+  ///
+  /// The first 48 trees with names of up to 31 bytes are the fastest. Throws `treeName` unless the name has 1 to 32,768
+  /// bytes.
   public func tree(_ name: String) throws(DatabaseError) -> TreeName {
     TreeName(name: name, place: try batch.openPlace(name), placesGiven: batch.placesGiven)
   }
 
-  /// Removes the tree of that name with all that is in it; false where there is none. Costs its pages, as `deleteAll`.
+  /// Removes the named tree and all its entries. Returns false if it does not exist. O(pages), like `deleteAll`.
   ///
-  /// Readers that began before see it to their end. What `tree` gave for it throws `noSuchTree` until
-  /// there is one of that name again.
+  /// Snapshots that began earlier still see the tree. Calls with its `TreeName` throw `noSuchTree` until a tree of that
+  /// name is created again.
   @discardableResult
   public func dropTree(_ name: String) throws(DatabaseError) -> Bool { try batch.edited.dropPlace(name) }
 
-  /// Sets `key` to `value`. O(log n), and a copy of both.
+  /// Sets `key` to `value`, copying both. O(log n).
   ///
-  /// Throws `keyLength`, `valueLength`, `noSpace`, `corrupt`; the entry then is as before.
+  /// Throws `keyLength`, `valueLength`, `noSpace` or `corrupt`, and then leaves the entry unchanged.
   public func put(_ key: RawSpan, _ value: RawSpan, in tree: TreeName) throws(DatabaseError) {
     guard 1...longKeyMax ~= key.byteCount else { throw .keyLength(key.byteCount, maximum: longKeyMax) }
     let place = try batch.place(of: tree)
@@ -39,16 +42,16 @@ public struct Update: ~Copyable, ~Escapable {
     }
   }
 
-  /// Removes `key`; false where it was not there. O(log n). Throws `corrupt`.
+  /// Deletes `key`. Returns false if it was absent. O(log n). Throws `corrupt`.
   public func delete(_ key: RawSpan, in tree: TreeName) throws(DatabaseError) -> Bool {
     let place = try batch.place(of: tree)
     return try place.withKey(key) { (key) throws(DatabaseError) in try batch.edited.delete(place.id, key) }
   }
 
-  /// Removes the keys from `from` on, up to and without `to`, and returns how many they were. Whole subtrees are cut off:
-  /// entries inside them are not looked at, so that a large range costs little more than its pages.
+  /// Deletes the keys from `from` (inclusive) to `to` (exclusive) and returns their number.
   ///
-  /// Throws `corrupt`; nothing is removed then.
+  /// Whole subtrees are removed at once, so the cost depends on the number of pages rather than entries. Throws
+  /// `corrupt`, and then deletes nothing.
   public func delete(from: RawSpan, to: RawSpan, in tree: TreeName) throws(DatabaseError) -> UInt64 {
     let place = try batch.place(of: tree)
     return try place.withKey(from) { (from) throws(DatabaseError) in
@@ -56,16 +59,15 @@ public struct Update: ~Copyable, ~Escapable {
     }
   }
 
-  /// Removes every key of `tree` and returns how many they were. Costs a look at its pages. Throws `corrupt`; nothing is
-  /// removed then.
+  /// Deletes every key of `tree` and returns their number. O(pages). Throws `corrupt`, and then deletes nothing.
   public func deleteAll(in tree: TreeName) throws(DatabaseError) -> UInt64 {
     try batch.edited.deleteAll(try batch.place(of: tree))
   }
 
-  /// Adds an entry behind all others of `tree`: the way to load sorted input, which leaves pages full and needs no search.
-  /// O(1) amortised.
+  /// Appends an entry after the last key of `tree`. Amortised O(1).
   ///
-  /// Throws `unsorted` where `key` is not greater than the tree's last key, and what `put` throws.
+  /// Use this to load sorted input: it needs no search and leaves pages full. Throws `unsorted` if `key` is not greater
+  /// than the last key, and the same errors as `put`.
   public func append(_ key: RawSpan, _ value: RawSpan, in tree: TreeName) throws(DatabaseError) {
     let place = try batch.place(of: tree)
     guard _fastPath(place.share == 0) else { return try appendShared(key, value, in: tree) }
@@ -84,23 +86,23 @@ public struct Update: ~Copyable, ~Escapable {
     try put(key, value, in: tree)
   }
 
-  /// Says that edits of `keys` come next: what they need of a tree larger than the processor's caches is then loaded for
-  /// all of them at once. Worth while for some 16 keys at a time; changes nothing.
+  /// Loads the parts of `tree` that edits of `keys` will need into the CPU caches. Changes no data.
+  ///
+  /// This helps with trees that are larger than the caches. Pass about 16 keys at a time.
   public func prefetch(_ keys: borrowing KeyList, in tree: TreeName) throws(DatabaseError) {
     let place = try batch.place(of: tree)
     guard place.share == 0 else { return }
     try keys.withKeys { (_, keys) in batch.prefetch(place.id, keys) }
   }
 
-  /// The value of `key` as the update has left it so far, as a copy: further edits may move the original. O(log n). Throws
-  /// `corrupt`.
+  /// Returns a copy of the value of `key`, including this update's changes, or nil. O(log n). Throws `corrupt`.
   public func get(_ key: RawSpan, in tree: TreeName) throws(DatabaseError) -> [UInt8]? {
     let place = try batch.place(of: tree)
     return try place.withKey(key) { (key) throws(DatabaseError) in try batch.get(place.id, key).map { [UInt8]($0) } }
   }
 
-  /// The values of many keys, as `get`, in the keys' order. In a tree that this update has not changed the cache misses of up
-  /// to 16 lookups overlap. Throws `corrupt`.
+  /// Returns copies of the values of `keys`, in list order. If this update has not changed the tree, the cache misses
+  /// of up to 16 lookups overlap. Throws `corrupt`.
   public func get(_ keys: borrowing KeyList, in tree: TreeName) throws(DatabaseError) -> [[UInt8]?] {
     let place = try batch.place(of: tree)
     let view = try batch.view(place.id)
@@ -122,7 +124,8 @@ public struct Update: ~Copyable, ~Escapable {
     return copies
   }
 
-  /// Entries whose key is smaller than `key`, as the update has left the tree so far. O(log n). Throws `corrupt`.
+  /// Returns the number of entries whose key is less than `key`, including this update's changes. O(log n). Throws
+  /// `corrupt`.
   public func rank(of key: RawSpan, in tree: TreeName) throws(DatabaseError) -> UInt64 {
     let place = try batch.place(of: tree)
     let view = try batch.view(place.id)
@@ -130,7 +133,8 @@ public struct Update: ~Copyable, ~Escapable {
     return try place.withKey(key) { (key) throws(DatabaseError) in try view.rank(key) } - first
   }
 
-  /// Entries of `tree` as the update has left it so far; 0 where it was dropped. O(1), for trees behind the first 48 O(log n).
+  /// Returns the number of entries in `tree`, including this update's changes, or 0 if the tree was dropped. O(1) for
+  /// the first 48 trees, O(log n) for the others.
   public func count(in tree: TreeName) -> UInt64 {
     do throws(DatabaseError) {
       let place = try batch.place(of: tree)
@@ -144,8 +148,8 @@ public struct Update: ~Copyable, ~Escapable {
   }
 }
 
-/// A tree found by name, for edits: in the update that found it and in later ones of the same database. It stands for the name:
-/// where the tree is gone, calls throw `noSuchTree`.
+/// A handle that identifies a tree by name. It remains valid in later updates of the same database. Calls throw
+/// `noSuchTree` while no tree has that name.
 public struct TreeName: Sendable {
   let name: String
   let place: TreePlace
@@ -168,12 +172,12 @@ extension WriteBatch {
 }
 
 extension Database {
-  /// Runs `body` and publishes its edits at once; when it throws, nothing happened. One update at a time: others wait.
+  /// Runs `body` as a write transaction and publishes its edits atomically, or rolls them back if `body` throws.
   ///
-  /// Durable updates of several threads share their syncs.
+  /// Updates run one at a time. Concurrent durable updates share their syncs.
   ///
-  /// Throws what `body` throws; `noSpace` (nothing happened); `io`, and `latched` from then on; `closed`; `inUse` inside another
-  /// update of the same thread and in a forked child.
+  /// Rethrows errors from `body`. Also throws `noSpace` (the update is rolled back), `io` (later writes then throw
+  /// `latched`), `closed`, and `inUse` inside another update on the same thread or in a forked child.
   public func update<R>(_ durability: Durability = .published, _ body: (borrowing Update) throws -> R) throws -> R {
     makeRoom()
     var newest: UInt64 = 0
@@ -187,8 +191,8 @@ extension Database {
     return result
   }
 
-  /// Makes everything published so far durable: two disk syncs, or none where there is nothing to do.
+  /// Makes all published updates durable. This takes two disk syncs, or none if nothing has changed.
   ///
-  /// Throws `io`, `noSpace`, `latched`, `closed`, and `inUse` inside an update.
+  /// Throws `io`, `noSpace`, `latched`, `closed`, or `inUse` inside an update.
   public func sync() throws(DatabaseError) { try checkpoint() }
 }

@@ -4,45 +4,45 @@
 import CNeedletail
 import Glibc
 
-/// What a check saw: figures per tree, and everything that is wrong (at most `problemsMax` of it).
+/// The result of `Database.check()`: statistics for each tree, and up to `problemsMax` problems.
 public struct CheckReport: Sendable {
-  /// What a check found of one tree.
+  /// The statistics of one checked tree.
   public struct Tree: Sendable {
     /// The tree's name.
     public var name: String
-    /// Pages from root to leaf; 0 where the tree is empty.
+    /// The height of the tree in pages, or 0 if it is empty.
     public var levels = 0
-    /// Entries that were met.
+    /// The number of entries found.
     public var entries: UInt64 = 0
-    /// Pages that hold entries.
+    /// The number of leaf pages.
     public var leafPages: UInt64 = 0
-    /// Pages above the leaves.
+    /// The number of branch pages.
     public var branchPages: UInt64 = 0
-    /// Pages of values that have pages of their own.
+    /// The number of overflow pages, which hold large values.
     public var overflowPages: UInt64 = 0
     /// Bytes used in leaf and branch pages, of `(leafPages + branchPages) × page size`.
     public var usedBytes: UInt64 = 0
   }
-  /// Something that is not as it should be.
+  /// One instance of corruption.
   public struct Problem: Sendable, Equatable {
-    /// The page's number: `needletail db dump-page` shows it.
+    /// The page number. `needletail db dump-page` prints the page.
     public var page: UInt32
-    /// What kind of fault it is.
+    /// The kind of corruption.
     public var reason: CorruptionReason
-    /// Where exactly, for people.
+    /// Human-readable details.
     public var detail: String
   }
-  /// A report names at most this many problems.
+  /// The maximum number of problems in a report.
   public static let problemsMax = 100
   /// One report for each tree.
   public internal(set) var trees: [Tree] = []
-  /// What is wrong; empty in a sound database.
+  /// The problems found. Empty if the database is intact.
   public internal(set) var problems: [Problem] = []
-  /// Pages of the file.
+  /// The number of pages in the file.
   public internal(set) var pages: UInt64 = 0
-  /// Pages that nothing lives in.
+  /// The number of free pages.
   public internal(set) var freePages: UInt64 = 0
-  /// Whether nothing is wrong.
+  /// Whether the check found no problems.
   public var isClean: Bool { problems.isEmpty }
 }
 
@@ -288,8 +288,9 @@ struct TreeChecker {
 }
 
 extension Database {
-  /// Checks the published snapshot, whole: it reads every page. Writers wait while it runs: the free-space bitmap must not change
-  /// under it. What is wrong is in the report; throws `closed`, and `inUse` inside an update.
+  /// Reads and verifies every page of the newest published state. Writers are blocked until the check finishes.
+  ///
+  /// Corruption is listed in the report. Throws `closed`, or `inUse` inside an update.
   public func check() throws(DatabaseError) -> CheckReport {
     try checkOutside()
     return try withWriter { (writer) throws(DatabaseError) in

@@ -3,41 +3,41 @@
 
 import CNeedletail
 
-/// A tree as one snapshot shows it.
+/// The statistics of one tree in a snapshot.
 public struct TreeStatistics: Sendable, Equatable {
   /// The tree's name.
   public var name = ""
-  /// Its entries.
+  /// The number of entries.
   public var entries: UInt64 = 0
-  /// Pages from root to leaf; 0 where the tree is empty.
+  /// The height of the tree in pages, or 0 if it is empty.
   public var levels = 0
-  /// Pages that hold entries.
+  /// The number of leaf pages.
   public var leafPages: UInt64 = 0
-  /// Pages above the leaves.
+  /// The number of branch pages.
   public var branchPages: UInt64 = 0
-  /// Values in pages of their own.
+  /// The number of values stored in overflow pages.
   public var overflowValues: UInt64 = 0
-  /// The pages that those take.
+  /// The number of overflow pages.
   public var overflowPages: UInt64 = 0
-  /// Bytes of leaf pages that are in use, headers included.
+  /// The bytes used in leaf pages, including headers.
   public var leafBytes: UInt64 = 0
-  /// Bytes of branch pages that are in use, headers included.
+  /// The bytes used in branch pages, including headers.
   public var branchBytes: UInt64 = 0
-  /// Bytes of all keys, as they were put.
+  /// The total length of all keys in bytes, before prefix compression.
   public var keyBytes: UInt64 = 0
-  /// Bytes of all values, as they were put.
+  /// The total length of all values in bytes.
   public var valueBytes: UInt64 = 0
 
-  /// All pages of the tree.
+  /// The total number of pages in the tree.
   public var pages: UInt64 { leafPages + branchPages + overflowPages }
 }
 
 extension Database {
-  /// Figures of every tree in the published snapshot, in the order of `treeNames`. O(pages): it reads every leaf and
-  /// branch.
+  /// Returns the statistics of every tree in the newest published state, in the order of `treeNames`. O(pages): it
+  /// reads every leaf and branch page.
   ///
-  /// Trees beyond the first 48 share pages: one counts for the tree whose entry is the first in it, those that hold the
-  /// trees' names for the first of these trees. Throws `corrupt`, `readersFull`, `closed`, `inUse`.
+  /// Trees beyond the first 48 share pages. A shared page counts towards the tree that owns its first entry, and pages
+  /// that hold tree names count towards the first of these trees. Throws `corrupt`, `readersFull`, `closed` or `inUse`.
   public func treeStatistics() throws(DatabaseError) -> [TreeStatistics] {
     let reader = try makeReader()
     defer { reader.free() }

@@ -44,14 +44,14 @@ public enum StatusCode: UInt32, Sendable, CaseIterable {
   }
 }
 
-/// A request's failure as it goes over the wire: a code and a text.
+/// An error returned by a server: a status code and a message.
 public struct StatusError: Error, Equatable, Sendable, CustomStringConvertible {
-  /// gRPC's number, for programs to branch on.
+  /// The gRPC status code.
   public let code: StatusCode
-  /// The text for people; etcd's where etcd has the same error.
+  /// The human-readable message. It matches etcd's if etcd has the same error.
   public let message: String
 
-  /// An error with a text of its own.
+  /// Creates an error with the given code and message.
   public init(_ code: StatusCode, _ message: String) {
     self.code = code
     self.message = message
@@ -63,32 +63,32 @@ public struct StatusError: Error, Equatable, Sendable, CustomStringConvertible {
 
 /// etcd's texts, word for word: its clients compare them.
 extension StatusError {
-  /// A request names no key.
+  /// The request has an empty key.
   public static let emptyKey = StatusError(.invalidArgument, "etcdserver: key is not provided")
-  /// A put that keeps value or lease names a key that is not there.
+  /// A put with `ignoreValue` or `ignoreLease` names a key that does not exist.
   public static let keyNotFound = StatusError(.invalidArgument, "etcdserver: key not found")
-  /// A put that keeps the value brings one.
+  /// A put with `ignoreValue` also provides a value.
   public static let valueProvided = StatusError(.invalidArgument, "etcdserver: value is provided")
-  /// A put that keeps the lease brings one.
+  /// A put with `ignoreLease` also provides a lease.
   public static let leaseProvided = StatusError(.invalidArgument, "etcdserver: lease is provided")
-  /// A range's order is not one of `SortOrder` or `SortTarget`.
+  /// A range request has an invalid `SortOrder` or `SortTarget`.
   public static let invalidSortOption = StatusError(.invalidArgument, "etcdserver: invalid sort option")
   /// A request is larger than the server's `--max-request-bytes`.
   public static let requestTooLarge = StatusError(.invalidArgument, "etcdserver: request is too large")
-  /// The revision asked for is older than the last compaction.
+  /// The requested revision has been compacted.
   public static let compacted = StatusError(
     .outOfRange, "etcdserver: mvcc: required revision has been compacted")
-  /// The revision asked for has not happened yet.
+  /// The requested revision is newer than the store's current revision.
   public static let futureRevision = StatusError(
     .outOfRange, "etcdserver: mvcc: required revision is a future revision")
-  /// The store has reached its quota, or its disk is full: reads and deletions go on.
+  /// The store has reached its quota, or its disk is full. Reads and deletions still work.
   public static let noSpace = StatusError(
     .resourceExhausted, "etcdserver: mvcc: database space exceeded")
-  /// There is no lease of that id, or it has run out.
+  /// The lease does not exist or has expired.
   public static let leaseNotFound = StatusError(.notFound, "etcdserver: requested lease not found")
-  /// The server has as much to do as it takes at once: try again.
+  /// The server is overloaded. Retry later.
   public static let tooManyRequests = StatusError(.unknown, "etcdserver: too many requests")
-  /// Too many large answers are under way: try again.
+  /// Too many large range responses are in flight. Retry later.
   public static let tooManyLargeRanges = StatusError(
     .resourceExhausted, "needletail: too many large ranges are being sent")
   /// A large answer that was not taken has lost its place to somebody else's.
@@ -103,89 +103,89 @@ extension StatusError {
     StatusError(
       .resourceExhausted, "trying to send message larger than max (\(size) vs. \(FrameLimits.answerBodyBytes))")
   }
-  /// The server had no memory for the answer.
+  /// The server could not allocate memory for the response.
   public static let outOfMemory = StatusError(.resourceExhausted, "needletail: out of memory")
-  /// The cluster has no leader now: try again.
+  /// The cluster has no leader. Retry later.
   public static let noLeader = StatusError(.unavailable, "etcdserver: no leader")
-  /// The server is stopping. Another endpoint may answer.
+  /// The server is shutting down. Try another endpoint.
   public static let stopped = StatusError(.unavailable, "etcdserver: server stopped")
-  /// The server gave the request up. A write may still happen.
+  /// The request timed out on the server. A write may still be executed.
   public static let timedOut = StatusError(.unavailable, "etcdserver: request timed out")
-  /// The members' stores differ: nothing more is written.
+  /// The members' stores are inconsistent, and the cluster rejects writes.
   public static let corrupt = StatusError(.dataLoss, "etcdserver: corrupt cluster")
-  /// There is no member of that id.
+  /// No member has that ID.
   public static let memberNotFound = StatusError(.notFound, "etcdserver: member not found")
-  /// A member's addresses are no URLs.
+  /// A member's URLs are invalid.
   public static let badMemberURLs = StatusError(.invalidArgument, "etcdserver: given member URLs are invalid")
-  /// Another member has one of the addresses.
+  /// Another member already uses one of the peer URLs.
   public static let peerURLExists = StatusError(.failedPrecondition, "etcdserver: Peer URLs already exists")
-  /// The member that shall be promoted has a vote already.
+  /// The member to promote is already a voting member.
   public static let memberNotLearner = StatusError(
     .failedPrecondition, "etcdserver: can only promote a learner member")
-  /// The change would leave too few members at work.
+  /// The membership change would leave too few started members for a quorum.
   public static let notEnoughStarted = StatusError(
     .unknown, "etcdserver: re-configuration failed due to not enough started members")
-  /// A member without a vote answers only what may be old.
+  /// The member is a learner, which serves only serializable reads and status requests.
   public static let notForLearners = StatusError(
     .failedPrecondition, "etcdserver: rpc not supported for learner")
-  /// The member that shall lead cannot.
+  /// The target of a leadership transfer cannot become the leader.
   public static let badLeaderTransferee = StatusError(
     .failedPrecondition, "etcdserver: bad leader transferee")
-  /// The caller gave the request up.
+  /// The caller cancelled the request.
   public static let cancelled = StatusError(.cancelled, "context canceled")
-  /// The request's time ran out at the server. A write may still happen.
+  /// The request's deadline passed on the server. A write may still be executed.
   public static let deadlineExceeded = StatusError(.deadlineExceeded, "context deadline exceeded")
 
   // Of users and roles.
-  /// Nobody is logged in, and the request needs somebody; or it names no user.
+  /// The request requires authentication and has no credentials, or its user name is empty.
   public static let emptyUserName = StatusError(.invalidArgument, "etcdserver: user name is empty")
-  /// The user may not do this.
+  /// The user lacks the required permission.
   public static let permissionDenied = StatusError(.permissionDenied, "etcdserver: permission denied")
-  /// The token is none, or is over: log in again.
+  /// The token is invalid or has expired. Log in again.
   public static let invalidAuthToken = StatusError(.unauthenticated, "etcdserver: invalid auth token")
-  /// Users or roles have changed since the token was made: log in again.
+  /// Users or roles have changed since the token was issued. Log in again.
   public static let oldAuthRevision = StatusError(
     .invalidArgument, "etcdserver: revision of auth store is old")
-  /// Name and password don't belong together.
+  /// The user name or password is wrong.
   public static let authenticationFailed = StatusError(
     .invalidArgument, "etcdserver: authentication failed, invalid user ID or password")
-  /// Nobody need log in.
+  /// Authentication is not enabled.
   public static let authenticationNotEnabled = StatusError(
     .failedPrecondition, "etcdserver: authentication is not enabled")
-  /// There is no user `root`.
+  /// The user `root` does not exist.
   public static let noRootUser = StatusError(.failedPrecondition, "etcdserver: root user does not exist")
-  /// The user `root` lacks the role of that name.
+  /// The user `root` does not have the role `root`.
   public static let noRootRole = StatusError(
     .failedPrecondition, "etcdserver: root user does not have root role")
-  /// What `root` needs can't be taken away while users are asked for; or a permission is for no keys.
+  /// The request would remove the `root` user or role while authentication is enabled, or grant an empty key range.
   public static let invalidAuthManagement = StatusError(
     .invalidArgument, "etcdserver: invalid auth management")
-  /// There is a user of that name.
+  /// A user with that name already exists.
   public static let userExists = StatusError(.failedPrecondition, "etcdserver: user name already exists")
-  /// There is no user of that name.
+  /// No user has that name.
   public static let userNotFound = StatusError(.failedPrecondition, "etcdserver: user name not found")
-  /// A role has no name.
+  /// The role name is empty.
   public static let emptyRoleName = StatusError(.invalidArgument, "etcdserver: role name is empty")
-  /// There is a role of that name.
+  /// A role with that name already exists.
   public static let roleExists = StatusError(.failedPrecondition, "etcdserver: role name already exists")
-  /// There is no role of that name.
+  /// No role has that name.
   public static let roleNotFound = StatusError(.failedPrecondition, "etcdserver: role name not found")
   /// The user does not have the role.
   public static let roleNotGranted = StatusError(
     .failedPrecondition, "etcdserver: role is not granted to the user")
-  /// The request names no permission.
+  /// The request specifies no permission.
   public static let permissionNotGiven = StatusError(.invalidArgument, "etcdserver: permission not given")
   /// The role does not have the permission.
   public static let permissionNotGranted = StatusError(
     .failedPrecondition, "etcdserver: permission is not granted to the role")
 
   // Of the recipes that etcd's server runs with a client of its own: all of them are Unknown.
-  /// The lease behind a lock ran out while it was waited for.
+  /// The session's lease expired while it was waiting for a lock.
   public static let sessionExpired = StatusError(.unknown, "mutex: session is expired")
-  /// Somebody else leads the election by now.
+  /// The caller is no longer the leader of the election.
   public static let notLeader = StatusError(.unknown, "election: not leader")
-  /// Nobody leads the election.
+  /// The election has no leader.
   public static let noElectionLeader = StatusError(.unknown, "election: no leader")
-  /// A request to an election names no leadership.
+  /// An election request has no leader key.
   public static let missingLeaderKey = StatusError(.unknown, "\"leader\" field must be provided")
 }
