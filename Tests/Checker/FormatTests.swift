@@ -49,18 +49,18 @@ import Testing
 
   @Test func jepsenRefusals() {
     let cases: [(String, Int, String)] = [
-      ("INFO  jepsen.util - 0 :invoke :wri", 1, "ends early"),
-      ("INFO  jepsen.util - x :invoke :read nil", 1, "no process"),
-      ("INFO  jepsen.util - 0 :invoke :write", 1, "ends early"),
+      ("INFO  jepsen.util - 0 :invoke :wri", 1, "too few fields"),
+      ("INFO  jepsen.util - x :invoke :read nil", 1, "invalid process number"),
+      ("INFO  jepsen.util - 0 :invoke :write", 1, "too few fields"),
       ("INFO  jepsen.util - 0 :invoke :cas [1 ", 1, "ends inside"),
-      ("INFO  jepsen.util - 0 :invoke :cas [1]", 1, "does not have"),
+      ("INFO  jepsen.util - 0 :invoke :cas [1]", 1, "invalid arguments"),
       ("INFO  jepsen.util - 0 :invoke :write 99999999999999999999", 1, "neither a number"),
-      ("INFO  jepsen.util - 0 :invoke :read nil\nwhat?", 2, "no line of a Jepsen log"),
+      ("INFO  jepsen.util - 0 :invoke :read nil\nwhat?", 2, "not a line of a Jepsen log"),
       ("INFO  jepsen.util - 0 :ok :read 1", 1, "has not begun"),
       ("INFO  jepsen.util - 0 :invoke :read nil\nINFO  jepsen.util - 0 :invoke :read nil", 2, "that of line 1 is open"),
-      ("INFO  jepsen.util - 0 :invoke :write 1\nINFO  jepsen.util - 0 :ok :write 2", 2, "other values"),
-      ("INFO  jepsen.util - 0 :invoke :write 1\nINFO  jepsen.util - 0 :ok :read 2", 2, "began as"),
-      ("INFO  jepsen.util - 0 :invoke :write 1\nINFO  jepsen.util - 0 :maybe :write 1", 2, "no kind of event"),
+      ("INFO  jepsen.util - 0 :invoke :write 1\nINFO  jepsen.util - 0 :ok :write 2", 2, "response differ"),
+      ("INFO  jepsen.util - 0 :invoke :write 1\nINFO  jepsen.util - 0 :ok :read 2", 2, "was invoked as"),
+      ("INFO  jepsen.util - 0 :invoke :write 1\nINFO  jepsen.util - 0 :maybe :write 1", 2, "unknown event type"),
     ]
     for (text, line, reason) in cases {
       let error = refusal(text)
@@ -84,17 +84,17 @@ import Testing
     let begin = "{:process 0, :type :invoke, :f :put, :key \"k\", :value \"v\"}\n"
     let cases: [(String, Int, String)] = [
       ("{:process 0, :type :invoke, :f :put, :key \"k\"}", 1, ":value is missing"),
-      ("{:process 0, :type :invoke, :f :push, :key \"k\"}", 1, ":f is :push"),
-      ("{:process 0, :type :invoke, :f :put, :key 3, :value \"v\"}", 1, ":key is no string"),
+      ("{:process 0, :type :invoke, :f :push, :key \"k\"}", 1, "unknown function :push"),
+      ("{:process 0, :type :invoke, :f :put, :key 3, :value \"v\"}", 1, ":key is not a string"),
       ("{:process 0, :type :invoke, :f :put, :key \"k\", :value \"v", 1, "ends inside a string"),
-      ("{:process 0, :process 1}", 1, ":process twice"),
+      ("{:process 0, :process 1}", 1, "duplicate key :process"),
       ("{:process}", 1, "has no value"),
-      ("{:process 0} x", 1, "behind the end"),
+      ("{:process 0} x", 1, "after the entry"),
       (String(repeating: "{:a ", count: 100_000), 1, "too deeply"),
-      (begin + "{:process 0, :type :ok, :f :put, :key \"k\", :value \"w\"}", 2, "another value"),
-      (begin + "{:process 0, :type :ok, :f :put, :key \"l\", :value \"v\"}", 2, "another function or key"),
+      (begin + "{:process 0, :type :ok, :f :put, :key \"k\", :value \"w\"}", 2, "the value differs"),
+      (begin + "{:process 0, :type :ok, :f :put, :key \"l\", :value \"v\"}", 2, "function or key differs"),
       (begin + "{:process 1, :type :ok, :f :put, :key \"k\", :value \"v\"}", 2, "has not begun"),
-      (begin + "[1 2]", 2, "no map"),
+      (begin + "[1 2]", 2, "not a map"),
     ]
     for (text, line, reason) in cases {
       let error = refusal(text)
@@ -112,17 +112,17 @@ import Testing
       ("{:history :other, :version 1}", 1, "version 1"),
       ("{:history :needletail, :version 2}", 1, "version 1"),
       (FormatTests.store + "{:process 0, :type :invoke, :f :put, :key \"k\", :value \"v\"}", 2, ":time is missing"),
-      (FormatTests.store + put + "{:process 0, :time 4, :type :ok}", 3, ":time goes back"),
+      (FormatTests.store + put + "{:process 0, :time 4, :type :ok}", 3, ":time decreases"),
       (FormatTests.store + put + "{:process 0, :time 9223372036854775807, :type :ok}", 3, "30 years"),
-      (FormatTests.store + put + "{:process 0, :time 6, :type :ok, :revision 0}", 3, "a revision of 0"),
-      (FormatTests.store + put + "{:process 0, :time 6, :type :ok, :revision 4294967296}", 3, "a revision of"),
-      (FormatTests.store + put + "{:process 0, :time 6, :type :ok, :prev [1 2]}", 3, "a pair that is not"),
-      (FormatTests.store + put + "{:process 0, :time 6, :type :fail, :error :nonsense}", 3, ":error is :nonsense"),
+      (FormatTests.store + put + "{:process 0, :time 6, :type :ok, :revision 0}", 3, "invalid revision 0"),
+      (FormatTests.store + put + "{:process 0, :time 6, :type :ok, :revision 4294967296}", 3, "invalid revision"),
+      (FormatTests.store + put + "{:process 0, :time 6, :type :ok, :prev [1 2]}", 3, "create mod version"),
+      (FormatTests.store + put + "{:process 0, :time 6, :type :fail, :error :nonsense}", 3, "unknown error :nonsense"),
       (FormatTests.store + "{:process 0, :time 6, :type :invoke, :f :grant, :lease 0, :ttl 1}", 2, ":lease is 0"),
       (FormatTests.store + "{:process 0, :time 6, :type :invoke, :f :txn, :if [[:mod \"k\"]]}", 2, "a comparison"),
       (
         FormatTests.store + "{:process 0, :time 6, :type :invoke, :f :txn, :then [[:put \"k\"]]}", 2,
-        ":put with arguments"
+        "arguments for :put"
       ),
     ]
     for (text, line, reason) in cases {

@@ -398,7 +398,7 @@ private final class Counter: @unchecked Sendable {
     let broken = try run(server, "load", "-", input: (lines[..<40] + ["{oops"] + lines[40...]).joined(separator: "\n"))
     #expect(broken.status == 1 && broken.output == "loaded 40\n" && server.contents.count == 40)
     #expect(broken.errors.contains("standard input, line 41: expected a string at byte 2"))
-    #expect(broken.errors.contains("go on with --skip 40"))
+    #expect(broken.errors.contains("resume with --skip 40"))
     // Going on where it ended.
     let rest = try run(server, "load", "-", "--skip", "40", input: lines.joined(separator: "\n"))
     #expect(rest.status == 0 && rest.output == "loaded 100\n" && server.contents.count == 100)
@@ -407,7 +407,7 @@ private final class Counter: @unchecked Sendable {
     server.onRequest { $0.key == Array("k70".utf8) ? .hangUp : .serve }
     let cut = try run(server, "load", "-", input: lines.joined(separator: "\n"))
     #expect(cut.status == 1 && cut.output == "loaded 70\n")
-    #expect(cut.errors.contains("go on with --skip 70"))
+    #expect(cut.errors.contains("resume with --skip 70"))
     // The server refuses one line.
     server.onRequest { $0.key == Array("k7".utf8) ? .fail(.resourceExhausted, "no room") : .serve }
     let refused = try run(server, "load", "-", input: lines.joined(separator: "\n"))
@@ -416,7 +416,7 @@ private final class Counter: @unchecked Sendable {
     let missing = try run(server, "load", "/nonexistent/file")
     #expect(missing.status == 1 && missing.errors.hasPrefix("Error: can't open /nonexistent/file: "))
     let short = try run(server, "load", "-", "--skip", "5", input: lines[0])
-    #expect(short.status == 1 && short.errors.contains("has only 1 lines, --skip says 5"))
+    #expect(short.status == 1 && short.errors.contains("has only 1 lines, but --skip is 5"))
   }
 
   @Test func filesAsPeopleSaveThem() throws {
@@ -437,8 +437,8 @@ private final class Counter: @unchecked Sendable {
     }
     let broken = try run(server, "load", "-", input: "\n\n" + lines[0] + "\n\nx\n")
     #expect(broken.output == "loaded 1\n" && broken.errors.contains("line 5: expected '{'"))
-    #expect(broken.errors.contains("go on with --skip 1"))
-    #expect(try run(server, "load", "-", input: "[" + lines[0] + "]").errors.contains("each object stands on a line"))
+    #expect(broken.errors.contains("resume with --skip 1"))
+    #expect(try run(server, "load", "-", input: "[" + lines[0] + "]").errors.contains("one object per line"))
     let wide = try run(server, ["load", "-"], input: Data([0xFF, 0xFE, 0x7B, 0]))
     #expect(wide.status == 3 && wide.errors.contains("is UTF-16: save it as UTF-8"))
   }

@@ -8,24 +8,25 @@ struct CheckHistoryCommand: ParsableCommand {
     commandName: "check-history",
     abstract: "Check recorded histories of concurrent clients for linearizability.",
     discussion: """
-      Prints a line for each file: its name, then `linearizable`, `not-linearizable` or `unknown`. Jepsen's register logs, \
-      key-value logs and this project's own histories are told apart by what they say (docs/internals/checker.md).
+      Prints one line per file: its name, then `linearizable`, `not-linearizable` or `unknown`. The format is detected \
+      from the content: a Jepsen register log, a key-value log or a Needletail history (docs/internals/checker.md).
 
-      Unknown is no pass: a limit was met before there was a verdict, or the file is no history; standard error says which.
+      `unknown` is not a pass. It means that the search reached a limit or that the file is not a valid history. \
+      Parse errors go to standard error, and --explain reports which limit was reached.
 
-      Exit status: 0 if all are linearizable, 1 if one is not, or is unknown, 2 if a file is no history.
+      Exit status: 0 if all files are linearizable, 1 if one is not or reached a limit, 2 if a file is invalid.
       """)
 
-  @Argument(help: "Histories.")
+  @Argument(help: "History files.")
   var files: [String]
 
-  @Option(help: "Most seconds for a file.")
+  @Option(help: "Time limit per file, in seconds.")
   var seconds = 60.0
 
-  @Option(name: .customLong("memory-mib"), help: "Most memory for the search of a file, in MiB.")
+  @Option(name: .customLong("memory-mib"), help: "Memory limit per file, in MiB.")
   var memory_mib = 1024
 
-  @Flag(help: "Say on standard error which answer no order explains, and which limit was met.")
+  @Flag(help: "Report on standard error which response cannot be linearized, or which limit was reached.")
   var explain = false
 
   func validate() throws {
@@ -60,9 +61,9 @@ extension Verdict {
     switch self {
     case .linearizable: nil
     case .notLinearizable(let refutation):
-      ":\(refutation.answerLine): no order explains the answers up to here (the call is on line \(refutation.callLine))"
-    case .unknown(.time): ": no verdict in the time there was"
-    case .unknown(.memory): ": no verdict in the memory there was"
+      ":\(refutation.answerLine): no linearization explains this response (the call is on line \(refutation.callLine))"
+    case .unknown(.time): ": no verdict within the time limit; raise --seconds"
+    case .unknown(.memory): ": no verdict within the memory limit; raise --memory-mib"
     }
   }
 }

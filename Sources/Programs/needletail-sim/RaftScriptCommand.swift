@@ -8,7 +8,7 @@ struct RaftScriptCommand: ParsableCommand {
     commandName: "raft-script",
     abstract: "Replay Raft scripts; print each with the actual output in place of the expected one.")
 
-  @Argument(help: "Scripts: interaction, confchange or quorum, told apart by what they say.")
+  @Argument(help: "Script files. The kind (interaction, confchange or quorum) is detected from the content.")
   var files: [String]
 
   func run() throws {

@@ -8,25 +8,27 @@ import NeedletailSimulator
 struct ReplayCommand: ParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "replay",
-    abstract: "Run one seed again and tell what happens in it.")
+    abstract: "Run one seed again and print a trace of its events.")
 
   @Argument(help: "The seed.")
   var seed: UInt64
 
   @OptionGroup var options: RunOptions
 
-  @Option(help: "Only these of its faults happen: numbers with commas, or none.")
+  @Option(help: "Inject only these faults: comma-separated numbers, or none.")
   var faults: String?
 
-  @Option(help: "Only these of its clients work: numbers with commas, or none.")
+  @Option(help: "Run only these clients: comma-separated numbers, or none.")
   var clients: String?
 
-  @Option(help: "Where to put the clients' history, for check-history.")
+  @Option(help: "Write the clients' history to this file, for check-history.")
   var history: String?
 
   func validate() throws {
     for list in [faults, clients] {
-      if let list, ClusterSettings.numbers(list) == nil { throw ValidationError("\(list) is no list of numbers") }
+      if let list, ClusterSettings.numbers(list) == nil {
+        throw ValidationError("invalid list '\(list)': expected comma-separated numbers, or none")
+      }
     }
   }
 
@@ -36,9 +38,9 @@ struct ReplayCommand: ParsableCommand {
     settings.clients = clients.flatMap(ClusterSettings.numbers)
     let report = SimulationReport.run(seed: seed, settings: settings) { print($0) }
     if let history { try write(report.history, to: history) }
-    print("seed \(seed): \(report.steps) steps, \(report.answered) answers, hash \(String(report.hash, radix: 16))")
+    print("seed \(seed): \(report.steps) steps, \(report.answered) responses, hash \(String(report.hash, radix: 16))")
     print(report.faults.summary)
-    print(report.failure.map { "FAILED: \($0)" } ?? "all was right")
+    print(report.failure.map { "FAILED: \($0)" } ?? "passed")
     if report.failure != nil { throw ExitCode(1) }
   }
 
@@ -59,7 +61,7 @@ struct ReplayCommand: ParsableCommand {
 struct ShrinkCommand: ParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "shrink",
-    abstract: "Leave out all that a failing seed can do without, and tell the story of what is left.")
+    abstract: "Minimize the faults, clients and duration of a failing seed, and print the trace.")
 
   @Argument(help: "The seed.")
   var seed: UInt64
@@ -88,8 +90,8 @@ struct Story {
     shrinker.progress = { complain($0) }
     shrinker.shrink()
     let report = SimulationReport.run(seed: seed, settings: shrinker.settings) { print($0) }
-    print("FAILED: \(report.failure ?? "not any more")")
-    print("again: needletail-sim replay \(seed) \(shrinker.settings.words)")
+    print("FAILED: \(report.failure ?? "the failure did not reproduce")")
+    print("to reproduce: needletail-sim replay \(seed) \(shrinker.settings.words)")
     throw ExitCode(1)
   }
 }

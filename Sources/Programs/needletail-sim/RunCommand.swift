@@ -12,7 +12,7 @@ struct RunOptions: ParsableArguments {
   @Option(help: "Seconds of virtual time with faults, for each seed.")
   var seconds = 2.0
 
-  @Option(help: "bounded, or unbounded: rates differ by more than leases allow, and stale reads are to be found.")
+  @Option(help: "Clock drift. With unbounded, it exceeds the limit of lease reads, so stale reads are expected.")
   var clocks = ClusterSettings.Clocks.bounded
 
   func validate() throws {
@@ -30,16 +30,17 @@ struct RunOptions: ParsableArguments {
 struct RunCommand: ParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "run",
-    abstract: "Simulate clusters with faults, a seed each; say which seeds fail.",
+    abstract: "Simulate one cluster with faults per seed, and report the seeds that fail.",
     discussion: """
-      Raft, log, engine and store are the real ones; disks, network and time are simulated. Rules of consensus are looked \
-      at in every step, progress when all faults are healed, and what clients saw is checked for linearizability. \
-      Standard error shows progress. A line for each seed that failed goes to standard output, then a summary.
+      The simulation runs the real Raft, WAL, engine and store code on simulated disks, network and time. It checks \
+      Raft's invariants at every step, progress after all faults are healed, and the linearizability of the clients' \
+      history. Progress goes to standard error. Each failed seed and a summary go to standard output.
 
-      Exit status: 0 if no seed failed and faults of every kind came up, else 1. docs/internals/simulator.md says more.
+      Exit status: 1 if a seed fails, or if a kind of fault never occurs in 300 or more seeds; otherwise 0. \
+      See docs/internals/simulator.md.
       """)
 
-  @Option(help: "How many seeds.")
+  @Option(help: "Number of seeds.")
   var seeds: UInt64 = 100
 
   @Option(help: "The first seed.")
@@ -47,17 +48,19 @@ struct RunCommand: ParsableCommand {
 
   @OptionGroup var options: RunOptions
 
-  @Flag(help: "Run every seed twice and compare what happened.")
+  @Flag(help: "Run every seed twice and check that the runs are identical.")
   var twice = false
 
-  @Flag(help: "Stop at the first seed that fails; name each on standard error before it runs.")
+  @Flag(help: "Stop at the first failing seed. Print each seed to standard error before it runs.")
   var first = false
 
-  @Flag(help: "Stop at the first seed that fails, make its run small and tell its story.")
+  @Flag(help: "Stop at the first failing seed, minimize it and print the trace.")
   var shrink = false
 
   func validate() throws {
-    guard seeds > 0, seeds <= 1 << 40, from < 1 << 60 else { throw ValidationError("too many seeds") }
+    guard seeds > 0, seeds <= 1 << 40, from < 1 << 60 else {
+      throw ValidationError("--seeds must be 1 to 2^40, and --from must be less than 2^60")
+    }
   }
 
   func run() throws {
@@ -87,12 +90,12 @@ struct RunCommand: ParsableCommand {
       let done = seed - from + 1
       if done % 50 == 0 { complain("\(done) of \(seeds) seeds, \(failed) failed, \(clock.now - start)") }
     }
-    print("\(seeds) seeds, \(failed) failed, \(steps) steps, \(answered) answers, in \(clock.now - start)")
+    print("\(seeds) seeds, \(failed) failed, \(steps) steps, \(answered) responses, in \(clock.now - start)")
     print(faults.summary)
     // Few seeds may not meet everything; many that meet too little prove nothing.
     let isQuiet = seeds >= 300 && !faults.missing.isEmpty
     if isQuiet {
-      print("never came up: \(faults.missing.map(\.name).joined(separator: ", ")). This run proves nothing")
+      print("never occurred: \(faults.missing.map(\.name).joined(separator: ", ")). Fault coverage is incomplete")
     }
     if failed > 0 || isQuiet { throw ExitCode(1) }
   }

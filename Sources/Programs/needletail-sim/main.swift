@@ -5,7 +5,7 @@ import ArgumentParser
 struct NeedletailSim: ParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "needletail-sim",
-    abstract: "Checks Needletail's consensus: replays scripts, judges histories, simulates clusters.",
+    abstract: "Test Needletail's consensus: replay Raft scripts, check histories and simulate clusters.",
     subcommands: [
       RaftScriptCommand.self, CheckHistoryCommand.self, RunCommand.self, ReplayCommand.self, ShrinkCommand.self,
     ])

@@ -9,13 +9,14 @@ extension DatabaseCommand {
   static let backup = DatabaseCommand(
     name: "backup", usage: "PATH FILE [--skip-damaged]", summary: "Writes a snapshot file of a stopped server's data",
     details: """
-      FILE is compressed and checked (docs/internals/format-snapshot.md); needletailctl snapshot status shows what is in it. It
-      appears whole or not at all, and replaces a file of that name. Restore it with needletail db restore, or for a
-      server with needletailctl snapshot restore. Of a running server, take one with needletailctl snapshot save.
-      A page that is damaged, or that the disk does not give, ends the command. With --skip-damaged everything else is
-      saved, and what is missing is listed; meanwhile this takes room for a second copy beside FILE.
+      FILE is compressed and checksummed (docs/internals/format-snapshot.md). It is written atomically and replaces an
+      existing file. Inspect it with needletailctl snapshot status. Restore it with needletailctl snapshot restore for
+      a server, or with needletail db restore for a database file. Back up a running server with
+      needletailctl snapshot save.
+      A corrupt or unreadable page fails the command. With --skip-damaged, the command saves all other pages and lists
+      the skipped ones. This temporarily needs disk space for a second copy next to FILE.
       """,
-    flags: [Flag("skip-damaged", isSwitch: true, "save what can be read, and say what was skipped")]
+    flags: [Flag("skip-damaged", isSwitch: true, "skip corrupt or unreadable pages, and list them")]
   ) { line throws(Failure) in
     try line.expect(2)
     if line.isOn("skip-damaged") { return try salvage(line.arguments[0], to: line.arguments[1]) }
@@ -52,11 +53,11 @@ extension DatabaseCommand {
   }
 
   static let compact = DatabaseCommand(
-    name: "compact", usage: "PATH OUTPUT [--page-size N]", summary: "Writes a compacted copy: full pages, nothing free",
+    name: "compact", usage: "PATH OUTPUT [--page-size N]", summary: "Writes a compacted copy without free pages",
     details: """
-      OUTPUT is a new database file with everything that PATH holds; it must not exist, and appears whole or not at all.
-      To put it in a stopped server's place, move it to member/db of the data directory; its log goes with it as it is.
-      With --page-size keys must fit the new pages: at most a quarter of a page less 24 bytes.
+      OUTPUT is a new database file with the contents of PATH. It must not exist, and is written atomically.
+      To use it for a stopped server, move it to member/db in the data directory and leave the WAL as it is.
+      With --page-size, every key must fit the new pages: the limit is a quarter of a page minus 24 bytes.
       """,
     flags: [pageSizeFlag]
   ) { line throws(Failure) in
@@ -73,10 +74,10 @@ extension DatabaseCommand {
   }
 
   static let restore = DatabaseCommand(
-    name: "restore", usage: "SNAPSHOT OUTPUT [--page-size N]", summary: "Makes a database file of a snapshot file",
+    name: "restore", usage: "SNAPSHOT OUTPUT [--page-size N]", summary: "Creates a database file from a snapshot file",
     details: """
-      OUTPUT is a new database file; it must not exist, and appears only when the whole snapshot was found sound. For a
-      server use needletailctl snapshot restore, which makes a whole data directory of a snapshot.
+      OUTPUT must not exist. It is created only if the whole snapshot passes verification. To create a data directory
+      for a server, use needletailctl snapshot restore.
       """,
     flags: [pageSizeFlag]
   ) { line throws(Failure) in
@@ -102,8 +103,8 @@ extension DatabaseCommand {
   private static func warnOfLog(_ path: String) {
     guard isDirectory(path) else { return }
     printError(
-      "note: after a crash the write-ahead log may hold writes that the database file lacks: start the server once, and "
-        + "stop it, to have them in it")
+      "note: after a crash the write-ahead log may hold writes that the database file lacks: to include them, "
+        + "start and stop the server first")
   }
 }
 

@@ -8,10 +8,10 @@ extension DatabaseCommand {
   static let check = DatabaseCommand(
     name: "check", usage: "PATH", summary: "Checks every page: checksums, order, counts, free space",
     details: """
-      Every page must be reachable exactly once or free, keys in order and inside their fences, counts and checksums
-      right, values in pages of their own included. Of a server's file, revisions, leases and the versions of keys must be such
-      as a server writes. What is wrong is listed by page (at most 100 problems); look at one
-      with needletail db dump-page.
+      Verifies that every page is either free or reachable exactly once, that keys are ordered and within their fence
+      keys, and that counts and checksums are correct, including those of overflow pages. For a server's database, it
+      also validates revisions, leases and key versions. Up to 100 problems are listed by page. Inspect a page with
+      needletail db dump-page.
       """
   ) { line throws(Failure) in
     try line.expect(1)
@@ -27,8 +27,8 @@ extension DatabaseCommand {
     }
     if let problem = StoreJudge.problem(of: database) {
       throw .failed(
-        "\(file): its pages are sound, but no server writes what they hold: \(problem). Restore a snapshot: needletailctl "
-          + "snapshot restore FILE --data-dir DIR")
+        "\(file): the pages are intact, but their contents are invalid: \(problem). Restore a snapshot: "
+          + "needletailctl snapshot restore FILE --data-dir DIR")
     }
     print("\(file): clean")
   }
@@ -50,12 +50,11 @@ extension DatabaseCommand {
   private static func percent(_ part: UInt64, of whole: UInt64) -> UInt64 { whole == 0 ? 0 : part * 100 / whole }
 
   static let stats = DatabaseCommand(
-    name: "stats", usage: "PATH", summary: "Prints figures of the file and of each tree",
+    name: "stats", usage: "PATH", summary: "Prints statistics of the file and of each tree",
     details: """
-      For each tree: entries, levels from root to leaf, bytes of keys and values, pages by kind and how full they are,
-      values that lie in pages of their own. For the file: bytes used and free, and the state it shows.
-      A stopped server's file has no readers; a running one tells of its oldest reader under /metrics, as
-      needletail_oldest_reader_*.
+      For each tree, prints the number of entries, the depth, the bytes of keys and values, and the number and fill
+      factor of leaf, branch and overflow pages. For the file, prints used and free bytes and the last transaction.
+      A running server reports its oldest reader at /metrics, as needletail_oldest_reader_*.
       """
   ) { line throws(Failure) in
     try line.expect(1)
@@ -87,25 +86,25 @@ extension DatabaseCommand {
   }
 
   static let dumpPage = DatabaseCommand(
-    name: "dump-page", usage: "PATH NUMBER [NUMBER…] [flags]", summary: "Prints pages for people, damaged ones too",
+    name: "dump-page", usage: "PATH NUMBER [NUMBER…] [flags]", summary: "Prints pages as text, even corrupt ones",
     details: """
-      Shows what kind of page it is, whether its checksum is right, and its entries: records of a leaf, children of a
-      branch, used pages of a bitmap, the fields of a meta page. Damage is shown as such. This works on any file, also on
-      one that cannot be opened, and on one that a server has open: then a page may change while it is read.
+      Prints the page type, whether the checksum matches, and the contents: the records of a leaf, the children of a
+      branch, the used pages of a bitmap, or the fields of a meta page. Corruption is marked. The command also works on
+      a file that cannot be opened as a database, and on a file in use, whose pages may change while they are read.
       """,
     flags: [
-      Flag("hex", isSwitch: true, "keys and values as hexadecimal digits"),
-      Flag("all", isSwitch: true, "whole keys and values, not only their first 64 bytes"),
-      Flag("page-size", "bytes per page, where the file's first meta page is damaged"),
+      Flag("hex", isSwitch: true, "print keys and values in hexadecimal"),
+      Flag("all", isSwitch: true, "print whole keys and values instead of the first 64 bytes"),
+      Flag("page-size", "page size in bytes; needed if the first meta page is corrupt"),
     ]
   ) { line throws(Failure) in
     guard line.arguments.count >= 2 else { throw .usage("arguments are missing") }
     let file = try RawDatabaseFile(file(in: line.arguments[0]), pageSize: try line.pageSize())
     defer { file.close() }
-    if file.isInUse { printError("note: a running program has this file open; pages may change while they are read") }
+    if file.isInUse { printError("note: a running process has this file open; pages may change while they are read") }
     var isMissing = false
     for text in line.arguments.dropFirst() {
-      guard let number = UInt64(text) else { throw .usage("'\(text)' is no page number") }
+      guard let number = UInt64(text) else { throw .usage("'\(text)' is not a page number") }
       if let text = try file.text(ofPage: number, isHex: line.isOn("hex"), showsAll: line.isOn("all")) {
         print(text, terminator: "")
       } else {
@@ -139,7 +138,7 @@ private struct RawDatabaseFile {
     let start = Self.read(descriptor, 4096, at: 0)
     guard let size = pageSize ?? start.flatMap({ $0.withUnsafeBytes { PageDump.pageSize(start: $0) } }) else {
       Glibc.close(descriptor)
-      throw .failed("\(path): the first meta page is damaged, or this is no database; give --page-size to look anyway")
+      throw .failed("\(path): the first meta page is corrupt, or this is not a database; set --page-size to read it")
     }
     self.pageSize = size
   }

@@ -29,18 +29,18 @@ struct DatabaseCommand: Sendable {
     static let all = [database, log]
 
     static let database = Group(
-      word: "db", title: "Look at, copy and restore database files.",
+      word: "db", title: "Inspect, copy and restore database files.",
       notes: """
-            PATH is a database file, or a server's data directory, which stands for the file member/db in it. Nothing in it is
-            ever changed. A file that a server has open is locked: all commands but dump-page refuse it. Of a running server,
-            needletailctl snapshot save takes a copy, /metrics has the figures, and its scrub checks the file.
+            PATH is a database file, or a data directory, in which case member/db is used. PATH is never modified.
+            A running server locks its database, and only dump-page can read a locked file. For a running server, use
+            needletailctl snapshot save for a copy and /metrics for statistics. Its background scrub verifies the file.
         """,
       commands: [check, stats, dumpPage, backup, compact, restore])
 
     static let log = Group(
-      word: "wal", title: "Look at a write-ahead log, and cut a corrupt one.",
+      word: "wal", title: "Check a write-ahead log, or truncate a corrupt one.",
       notes: """
-            DIR is the data directory of a server that is stopped.
+            DIR is the data directory of a stopped server.
         """,
       commands: [logCheck, logRepair])
 
@@ -94,8 +94,8 @@ struct DatabaseCommand: Sendable {
 
         \(group.notes)
 
-          Exit status: 0 done, and clean; 1 damaged, or not done; 2 a wrong command line.
-          needletail \(group.word) COMMAND --help says more.
+          Exit status: 0 on success, 1 on corruption or another failure, 2 on invalid arguments.
+          Run needletail \(group.word) COMMAND --help for details.
 
         """
   }
@@ -165,7 +165,7 @@ extension DatabaseCommand {
     }
   }
 
-  static let pageSizeFlag = Flag("page-size", "bytes per page of the new file, 512 to 65536 (as the original)")
+  static let pageSizeFlag = Flag("page-size", "page size of the new file in bytes, 512 to 65536 (default: unchanged)")
 
   /// A data directory's database file, or the file itself.
   static func file(in path: String) -> String { isDirectory(path) ? path + "/member/db" : path }
@@ -183,8 +183,8 @@ extension DatabaseCommand {
     do { return try Database.open(file(in: path), options) } catch {
       if case .inUse = error {
         throw .failed(
-          "\(file(in: path)) is in use by a running program. Stop it first; or, of a running server, take a copy with "
-            + "needletailctl snapshot save, see the figures under /metrics, and let its scrub check the file.")
+          "\(file(in: path)) is in use by another process. Stop it first. For a running server, use "
+            + "needletailctl snapshot save for a copy and /metrics for statistics.")
       }
       throw .failed("\(error)")
     }

@@ -5,11 +5,11 @@ import NeedletailWAL
 
 extension DatabaseCommand {
   static let logCheck = DatabaseCommand(
-    name: "check", usage: "DIR", summary: "Reads the whole log and says what it holds",
+    name: "check", usage: "DIR", summary: "Verifies the write-ahead log and reports its contents",
     details: """
-      Every record is read and checked, as a start of the server would; nothing is changed. A torn tail is what a crash
-      leaves of writes that were never acknowledged: the next start cuts it by itself. Damage to what was acknowledged is
-      corruption: then this says what would be lost, and the server does not start.
+      Verifies every record, as the server does at startup, and changes nothing. A torn tail consists of unacknowledged
+      writes left by a crash; the server truncates it at the next start. If acknowledged entries are corrupt, the server
+      does not start, and this command reports which entries a repair would lose.
       """
   ) { line throws(Failure) in
     try line.expect(1)
@@ -22,13 +22,13 @@ extension DatabaseCommand {
   }
 
   static let logRepair = DatabaseCommand(
-    name: "repair", usage: "DIR [--lose-entries]", summary: "Cuts a corrupt log at the damage, if told so",
+    name: "repair", usage: "DIR [--lose-entries]", summary: "Truncates a corrupt log at the first corrupt record",
     details: """
-      A log that is not corrupt is left as it is. Of one that is, this says what a cut would lose, and does it only with
-      --lose-entries: writes that were acknowledged are gone then. What is cut away stays in the log's directory, as
-      torn-… and lost-….wal. Where other members or a recent snapshot have the data, restore from there instead.
+      An intact log is not changed. For a corrupt log, the command reports which entries would be lost, and truncates
+      the log only with --lose-entries. This can lose acknowledged writes. The removed data is kept in the WAL directory
+      as torn-… and lost-….wal. If other members or a recent snapshot have the data, restore from them instead.
       """,
-    flags: [Flag("lose-entries", isSwitch: true, "cut, and lose the entries behind the damage")]
+    flags: [Flag("lose-entries", isSwitch: true, "truncate the log, and lose all entries from the corruption on")]
   ) { line throws(Failure) in
     try line.expect(1)
     let care = try openLog(line.arguments[0])
@@ -36,20 +36,20 @@ extension DatabaseCommand {
     let findings = care.look()
     show(findings)
     guard let corruption = findings.corruption else {
-      if let failure = findings.failure { throw .failed("this can't be repaired here: \(failure)") }
+      if let failure = findings.failure { throw .failed("truncating the log cannot repair this error: \(failure)") }
       return print("\(line.arguments[0]): clean, nothing to repair")
     }
     guard line.isOn("lose-entries") else {
-      throw .failed("\(corruption.file) is corrupt at \(corruption.offset); --lose-entries cuts the log there")
+      throw .failed("\(corruption.file) is corrupt at \(corruption.offset); --lose-entries truncates the log there")
     }
     do {
       let report = try care.cut()
-      for name in report.lost { print("put aside  \(name)") }
+      for name in report.lost { print("set aside  \(name)") }
       if let torn = report.torn, !torn.copy.isEmpty { print("copied     \(torn.copy), \(torn.length) bytes") }
     } catch {
       throw .failed("\(error)")
     }
-    print("\(line.arguments[0]): cut at \(corruption.file) offset \(corruption.offset)")
+    print("\(line.arguments[0]): truncated at \(corruption.file) offset \(corruption.offset)")
   }
 
   private static func openLog(_ path: String) throws(Failure) -> LogCare {
@@ -65,7 +65,7 @@ extension DatabaseCommand {
     if let torn = findings.report?.torn {
       print(
         "torn tail  \(torn.file) offset \(torn.offset), \(torn.length) bytes: \(torn.reason); never acknowledged, "
-          + "the next start cuts it")
+          + "the next start truncates it")
     }
     guard let corruption = findings.corruption else { return }
     print(
@@ -73,9 +73,9 @@ extension DatabaseCommand {
         + "the log held entries up to \(corruption.lastIndex)")
     if let lost = findings.lost {
       let count = lost.upperBound - lost.lowerBound + 1
-      print("a cut loses entries \(lost.lowerBound) to \(lost.upperBound): \(count) acknowledged at the most")
+      print("truncation loses entries \(lost.lowerBound) to \(lost.upperBound): at most \(count) acknowledged")
     } else {
-      print("a cut loses nothing: the database holds all of these entries")
+      print("truncation loses nothing: the database holds all of these entries")
     }
   }
 

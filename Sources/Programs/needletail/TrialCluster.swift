@@ -16,17 +16,18 @@ struct TrialCluster {
   }
 
   static let command = DatabaseCommand(
-    name: "cluster", usage: "[--members N] [--dir DIR] [--port PORT] [FLAG …]",
-    summary: "Starts a cluster on this machine.",
+    name: "cluster", usage: "[--members N] [--dir DIR] [--port PORT] [-- FLAG …]",
+    summary: "Starts a test cluster on this machine.",
     details: """
-      For trying things out: all members run in this terminal, until Ctrl-C. Their data stays in DIR, with which the same
-      command goes on. A member that is killed is started again after five seconds. FLAG: of a server, behind a --, for each.
+      All members run in this terminal until you press Ctrl-C. Their data stays in DIR, so the same command resumes the
+      cluster. A member that exits is restarted after five seconds. Server flags after -- are passed to every member.
       """,
     flags: [
-      Flag("members", "how many, 1 to 9 (3)"), Flag("dir", "where their data directories lie (./cluster.needletail)"),
+      Flag("members", "number of members, 1 to 9 (default: 3)"),
+      Flag("dir", "parent of the members' data directories (default: ./cluster.needletail)"),
       Flag(
         "port",
-        "of the first member for clients; the next one's is 10 higher, and each takes the port behind it too (2379)"),
+        "first client port; each further member adds 10, and a peer port is the client port + 1 (default: 2379)"),
     ]
   ) { line throws(DatabaseCommand.Failure) in
     func number(_ name: String, _ range: ClosedRange<Int>, _ standard: Int) throws(DatabaseCommand.Failure) -> Int {
@@ -95,7 +96,7 @@ struct TrialCluster {
 
   private mutating func start(_ place: Int) {
     var ends: [Int32] = [-1, -1]
-    guard pipe(&ends) == 0 else { return say("no pipe: \(String(cString: strerror(errno)))") }
+    guard pipe(&ends) == 0 else { return say("cannot create a pipe: \(String(cString: strerror(errno)))") }
     defer { close(ends[1]) }
     for end in ends { _ = fcntl(end, F_SETFD, FD_CLOEXEC) }
     var actions = posix_spawn_file_actions_t()
@@ -155,9 +156,9 @@ struct TrialCluster {
       if member.process > 0, waitpid(member.process, &status, WNOHANG) == member.process {
         members[place].process = 0
         members[place].startDue_ms = now_ms + TrialCluster.pause_ms
-        let how = status & 0x7f == 0 ? "with status \(status >> 8 & 0xff)" : "by signal \(status & 0x7f)"
+        let how = status & 0x7f == 0 ? "with status \(status >> 8 & 0xff)" : "on signal \(status & 0x7f)"
         say(
-          "\(member.name) has ended \(how)" + (isEnding ? "" : "; it starts again in \(TrialCluster.pause_ms / 1000) s")
+          "\(member.name) exited \(how)" + (isEnding ? "" : "; restarting in \(TrialCluster.pause_ms / 1000) s")
         )
       }
       if !isEnding, member.process == 0, member.startDue_ms > 0, member.startDue_ms <= now_ms { start(place) }

@@ -26,7 +26,8 @@ func start() throws(FlagError) -> Int32 {
     return TrialCluster.command.run(Array(arguments.dropFirst()), behind: "needletail")
   }
   if let mode = arguments.first, ["gateway", "grpc-proxy", "proxy"].contains(mode) {
-    throw FlagError(description: "\(mode): this program is a server and no proxy")
+    throw FlagError(
+      description: "\(mode): this mode is not supported: there is no proxy, so connect clients to the members")
   }
   let flags = try FlagValues(arguments, environment: variables(), table: .server) {
     (path) throws(FlagError) in try ConfigFile(path: path)

@@ -6,12 +6,12 @@ import NeedletailMessages
 extension Command {
   static let authEnable = Command(
     words: ["auth", "enable"], usage: "", summary: "Enables authentication",
-    details: "There must be a user root. It gets the role root, if it does not have it."
+    details: "The user root must exist. It is granted the role root if it does not have that role."
   ) { line throws(Failure) in try AuthCommand.enable(line) }
 
   static let authDisable = Command(
     words: ["auth", "disable"], usage: "", summary: "Disables authentication",
-    details: "Users and roles stay as they are."
+    details: "Users and roles are retained."
   ) { line throws(Failure) in try AuthCommand.disable(line) }
 
   static let authStatus = Command(

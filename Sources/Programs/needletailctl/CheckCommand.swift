@@ -6,15 +6,15 @@ import NeedletailClient
 extension Command {
   private static let loads = "s(small), m(medium), l(large), xl(xLarge)"
   private static let compact = Flag("auto-compact", "compact storage with last revision after test is finished")
-  private static let afterwards = Flag("auto-defrag", "give free space back to the file system after test is finished")
+  private static let afterwards = Flag("auto-defrag", "defragment storage after test is finished")
 
   static let checkPerf = Command(
     words: ["check", "perf"], usage: "", summary: "Check the performance of the etcd cluster",
-    details: "Puts at a set rate from many clients for a minute, then deletes what it has put.",
+    details: "Writes keys at a fixed rate from many clients for one minute, then deletes them.",
     flags: [
       compact, afterwards,
-      Flag("load", value: "LOAD", "the performance check's workload model: \(loads) (s)"),
-      Flag("prefix", value: "PREFIX", "the prefix for writing the performance check's keys (/etcdctl-check-perf/)"),
+      Flag("load", value: "LOAD", "the performance check's workload model: \(loads) (default: s)"),
+      Flag("prefix", value: "PREFIX", "prefix of the test keys (default: /etcdctl-check-perf/)"),
     ]
   ) { line throws(Failure) in try CheckCommand.perf(line) }
 
@@ -24,8 +24,8 @@ extension Command {
     details: "If multiple endpoints are provided, first endpoint will be used.",
     flags: [
       compact, afterwards,
-      Flag("load", value: "LOAD", "the datascale check's workload model: \(loads) (s)"),
-      Flag("prefix", value: "PREFIX", "the prefix for writing the datascale check's keys (/etcdctl-check-datascale/)"),
+      Flag("load", value: "LOAD", "the datascale check's workload model: \(loads) (default: s)"),
+      Flag("prefix", value: "PREFIX", "prefix of the test keys (default: /etcdctl-check-datascale/)"),
     ]
   ) { line throws(Failure) in try CheckCommand.datascale(line) }
 }
@@ -104,7 +104,7 @@ enum CheckCommand {
     let isCut = interruption.hasCome
     interruption.letThrough()
     try removeKeys(options, client)
-    if isCut { throw .message("interrupted; the keys of the check are deleted", status: ExitStatus.interrupted) }
+    if isCut { throw .message("interrupted; the test keys were deleted", status: ExitStatus.interrupted) }
   }
 
   private static func removeKeys(_ options: Options, _ client: BlockingClient) throws(Failure) {

@@ -27,7 +27,7 @@ struct Command: Sendable {
 
   /// What stands for no command: the overview, of a group's commands where only the group is named.
   static let root = Command(
-    words: [], usage: "", summary: "", flags: [Flag("version", "show this program's version")]
+    words: [], usage: "", summary: "", flags: [Flag("version", "print the version")]
   ) { line throws(Failure) in
     if line.isOn("version") { return StandardOutput.write(VersionCommand.text) }
     let words = line.arguments.map { String(decoding: $0, as: UTF8.self) }

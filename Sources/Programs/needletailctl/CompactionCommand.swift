@@ -5,9 +5,9 @@ import NeedletailClient
 extension Command {
   static let compaction = Command(
     words: ["compaction"], usage: "REVISION", summary: "Compacts the event history",
-    details: "Revisions below REVISION can't be read any more; REVISION itself can.",
+    details: "Revisions before REVISION can no longer be read. REVISION itself remains readable.",
     flags: [
-      Flag("physical", "wait until the space of what was given up is free")
+      Flag("physical", "wait until the compacted revisions are physically removed")
     ]
   ) { line throws(Failure) in try CompactionCommand.run(line) }
 }

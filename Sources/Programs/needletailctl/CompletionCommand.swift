@@ -4,7 +4,7 @@ extension Command {
   static let completion = Command(
     words: ["completion"], usage: "bash|zsh|fish", summary: "Writes the completion script for a shell",
     details: """
-      For this session:
+      To enable completion in the current shell:
         bash  source <(needletailctl completion bash)
         zsh   source <(needletailctl completion zsh)
         fish  needletailctl completion fish | source
@@ -45,7 +45,7 @@ enum Completion {
       for word in "${COMP_WORDS[@]:1:COMP_CWORD-1}"; do
         case "$word" in -*) ;; *) words="${words:+$words }$word" ;; esac
       done
-      # Behind the command's own words stand keys and values: what is longer is cut until a command is left.
+      # Keys and values follow the command: drop trailing words until a command remains.
       while :; do
         case "$words" in
     \(cases)    esac

@@ -5,7 +5,7 @@ import NeedletailClient
 extension Command {
   static let del = Command(
     words: ["del"], usage: "KEY [END]", summary: "Removes the specified key or range of keys [KEY, END)",
-    details: "Shows how many keys were deleted.",
+    details: "Prints the number of deleted keys.",
     flags: [
       Flag("prefix", "delete keys with matching prefix"),
       Flag("from-key", "delete keys that are greater than or equal to the given key using byte compare"),

@@ -8,15 +8,15 @@ import NeedletailMessages
 
 extension Command {
   static let dump = Command(
-    words: ["dump"], usage: "", summary: "Writes all pairs as JSON lines, as of one revision",
+    words: ["dump"], usage: "", summary: "Writes all key-value pairs at one revision as JSON lines",
     details: """
-      Lines are {"key": "...", "value": "..."}, or {"key64": "...", "value64": "..."} with base64 where bytes are
-      not UTF-8. 'load' takes them back.
+      Each line is {"key": "...", "value": "..."}. Data that is not UTF-8 is written in base64, as
+      {"key64": "...", "value64": "..."}. The load command reads this format.
       """,
     flags: [
-      Flag("prefix", value: "P", "only keys that begin with P"),
-      Flag("rev", value: "REVISION", "the store as it was at that revision"),
-      Flag("consistency", value: "l|s", "linearizable (l) or serializable (s) (l)"),
+      Flag("prefix", value: "P", "dump only keys that begin with P"),
+      Flag("rev", value: "REVISION", "dump the store at this revision"),
+      Flag("consistency", value: "l|s", "linearizable (l) or serializable (s) (default: l)"),
     ]
   ) { line throws(Failure) in try DumpCommand.run(line) }
 }

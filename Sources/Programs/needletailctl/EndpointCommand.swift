@@ -26,7 +26,7 @@ extension Command {
   static let endpointHashKV = Command(
     words: ["endpoint", "hashkv"], usage: "",
     summary: "Prints the KV history hash for each endpoint in --endpoints",
-    details: "Hashes of two endpoints can be compared if both have compacted to the same revision.",
+    details: "The hashes of two endpoints are comparable if both have compacted to the same revision.",
     flags: [cluster, Flag("rev", value: "REVISION", "maximum revision to hash (default: all revisions)")]
   ) { line throws(Failure) in try EndpointCommand.hashKV(line) }
 }

@@ -48,7 +48,7 @@ struct ParsedLine {
 
   mutating func set(_ flag: Flag, _ text: [UInt8]) throws(Failure) {
     if flag.isToggle {
-      guard let on = ParsedLine.boolean(text) else { throw .badFlag(flag.name, text, "it is true or false") }
+      guard let on = ParsedLine.boolean(text) else { throw .badFlag(flag.name, text, "expected true or false") }
       texts[flag.name] = on ? Array("true".utf8) : Array("false".utf8)
     } else {
       texts[flag.name] = text
@@ -72,7 +72,7 @@ struct ParsedLine {
   func number(_ name: String) throws(Failure) -> Int64? {
     guard let text = texts[name] else { return nil }
     guard let number = Int64(String(decoding: text, as: UTF8.self)) else {
-      throw .badFlag(name, text, "it is a whole number")
+      throw .badFlag(name, text, "expected an integer")
     }
     return number
   }
@@ -81,7 +81,7 @@ struct ParsedLine {
   func duration(_ name: String) throws(Failure) -> Duration? {
     guard let text = texts[name] else { return nil }
     guard let duration = DurationText.parse(text), duration >= .zero else {
-      throw .badFlag(name, text, "it is a duration with a unit, such as 500ms or 5s")
+      throw .badFlag(name, text, "expected a duration with a unit, such as 500ms or 5s")
     }
     return duration
   }

@@ -6,19 +6,19 @@ extension Command {
   static let get = Command(
     words: ["get"], usage: "KEY [END]", summary: "Gets the key or a range of keys",
     details: """
-      Shows each pair as a line with the key and a line with the value.
-      With END, the range is KEY <= key < END. 'get "" --prefix' is everything.
+      Prints each key on one line and its value on the next.
+      With END, the range is KEY <= key < END. 'get "" --prefix' returns all keys.
       """,
     flags: [
       Flag("prefix", "get keys with matching prefix"),
       Flag("from-key", "get keys that are greater than or equal to the given key using byte compare"),
       Flag("limit", value: "N", "maximum number of results; 0 is no limit"),
-      Flag("rev", value: "REVISION", "read the store as it was at that revision"),
+      Flag("rev", value: "REVISION", "read the store at this revision"),
       Flag("keys-only", "get only the keys"),
       Flag("count-only", "get only the count"),
       Flag("print-value-only", "only write values when using the simple output format"),
-      Flag("sort-by", value: "TARGET", "CREATE, KEY, MODIFY, VALUE or VERSION"),
-      Flag("order", value: "ORDER", "ASCEND or DESCEND (ASCEND)"),
+      Flag("sort-by", value: "TARGET", "sort target: CREATE, KEY, MODIFY, VALUE or VERSION"),
+      Flag("order", value: "ORDER", "sort order: ASCEND or DESCEND (default: ASCEND)"),
       GetCommand.consistency,
     ]
   ) { line throws(Failure) in try GetCommand.run(line) }
@@ -71,7 +71,7 @@ enum GetCommand {
     return request
   }
 
-  static let consistency = Flag("consistency", value: "l|s", "linearizable (l) or serializable (s) (l)")
+  static let consistency = Flag("consistency", value: "l|s", "linearizable (l) or serializable (s) (default: l)")
 
   static func isSerializable(_ line: ParsedLine) throws(Failure) -> Bool {
     switch line.text("consistency") ?? "l" {

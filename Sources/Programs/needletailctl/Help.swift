@@ -4,7 +4,7 @@ enum Help {
   static func overview(of commands: [Command]) -> String {
     var text = """
       NAME:
-        needletailctl - A command line client for Needletail. It takes etcdctl's commands and flags.
+        needletailctl - A command line client for Needletail. It accepts etcdctl's commands and flags.
 
       USAGE:
         needletailctl <command> [arguments] [flags]
@@ -22,7 +22,7 @@ enum Help {
     text += "\n" + section("GLOBAL FLAGS:", GlobalOptions.flags)
     text += """
 
-      Every global flag can also be set in the environment: --dial-timeout as ETCDCTL_DIAL_TIMEOUT.
+      Each global flag has an environment variable: ETCDCTL_DIAL_TIMEOUT sets --dial-timeout.
       Run 'needletailctl <command> --help' for a command's own flags.
 
       """

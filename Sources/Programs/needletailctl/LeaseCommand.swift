@@ -9,7 +9,8 @@ extension Command {
   ) { line throws(Failure) in try LeaseCommand.grant(line) }
 
   static let leaseRevoke = Command(
-    words: ["lease", "revoke"], usage: "ID", summary: "Revokes leases", details: "Deletes the keys attached to it, too."
+    words: ["lease", "revoke"], usage: "ID", summary: "Revokes leases",
+    details: "Also deletes the keys attached to the lease."
   ) { line throws(Failure) in try LeaseCommand.revoke(line) }
 
   static let leaseTimeToLive = Command(

@@ -10,15 +10,15 @@ import NeedletailMessages
 
 extension Command {
   static let load = Command(
-    words: ["load"], usage: "FILE|-", summary: "Puts pairs from a file of JSON lines, pipelined",
+    words: ["load"], usage: "FILE|-", summary: "Imports key-value pairs from a file of JSON lines",
     details: """
       Each line is {"key": "...", "value": "..."}, or {"key64": "...", "value64": "..."} with base64.
-      Blank lines don't count. The last line of standard output is 'loaded N': the first N lines of the file are stored.
-      It is printed after a failure too; 'load FILE --skip N' then goes on where it ended.
+      Blank lines are not counted. The last line of standard output is 'loaded N': the first N lines are stored.
+      It is also printed after a failure. To resume, run 'load FILE --skip N'.
       """,
     flags: [
-      Flag("skip", value: "N", "leave out the first N lines, which are stored already"),
-      Flag("window", value: "N", "most requests on their way at a time (1024)"),
+      Flag("skip", value: "N", "skip the first N lines"),
+      Flag("window", value: "N", "maximum number of requests in flight (default: 1024)"),
     ]
   ) { line throws(Failure) in try LoadCommand.run(line) }
 }
@@ -31,9 +31,9 @@ enum LoadCommand {
     }
     let skip = try line.number("skip") ?? 0
     let window = try line.number("window") ?? Int64(FrameLimits.streams)
-    guard skip >= 0 else { throw .badFlag("skip", line.bytes("skip") ?? [], "it is not negative") }
+    guard skip >= 0 else { throw .badFlag("skip", line.bytes("skip") ?? [], "must not be negative") }
     guard window > 0, window <= 1 << 20 else {
-      throw .badFlag("window", line.bytes("window") ?? [], "it lies between 1 and 1048576")
+      throw .badFlag("window", line.bytes("window") ?? [], "must be between 1 and 1048576")
     }
     let file = try InputFile(path)
     let connection = try connect(options)
@@ -48,7 +48,7 @@ enum LoadCommand {
     guard let failure else { return }
     if case .message(let why, let status) = failure {
       throw .message(
-        "\(why)\n\(loader.stored) lines are surely stored; go on with --skip \(loader.stored)", status: status)
+        "\(why)\n\(loader.stored) lines are confirmed as stored; resume with --skip \(loader.stored)", status: status)
     }
     throw failure
   }
@@ -104,7 +104,7 @@ final class Loader {
   func skip(_ count: UInt64) throws(Failure) {
     while lineNumber < count {
       guard try file.nextFilledLine() != nil else {
-        throw .message("\(file.name) has only \(lineNumber) lines, --skip says \(count)")
+        throw .message("\(file.name) has only \(lineNumber) lines, but --skip is \(count)")
       }
       lineNumber += 1
       stored += 1
@@ -165,7 +165,7 @@ final class Loader {
 
   private func take(_ answer: Answer) throws(ClientError) {
     guard let (line, place, bytes) = linesInFlight.removeValue(forKey: answer.stream) else {
-      throw .protocolViolation("\(connection.endpoint) answered a request that was not made")
+      throw .protocolViolation("\(connection.endpoint) sent a response that matches no request")
     }
     bytesInFlight -= bytes
     if let error = answer.error {

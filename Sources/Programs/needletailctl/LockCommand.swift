@@ -7,17 +7,17 @@ extension Command {
   static let lock = Command(
     words: ["lock"], usage: "NAME [PROGRAM ARGUMENT…]", summary: "Acquires a named lock",
     details: """
-      Waits for the lock, shows its key and holds it until SIGINT or SIGTERM; or runs the program, with ETCD_LOCK_KEY and
-      ETCD_LOCK_REV in its environment, holds the lock as long as it runs, and ends with its exit status. Flags of the
-      program go behind --:
+      Waits for the lock, prints its key, and holds it until SIGINT or SIGTERM. With PROGRAM, holds the lock while the
+      program runs and exits with the program's status. The program receives the environment variables ETCD_LOCK_KEY
+      and ETCD_LOCK_REV. Put -- before a program that has flags:
         needletailctl lock NAME -- sh -c 'echo "$ETCD_LOCK_KEY"'
       """,
-    flags: [Flag("ttl", value: "SECONDS", "how long the lock outlives a holder that vanished (10)")]
+    flags: [Flag("ttl", value: "SECONDS", "TTL of the lock's lease (default: 10)")]
   ) { line throws(Failure) in try LockCommand.lock(line) }
 
   static let elect = Command(
     words: ["elect"], usage: "NAME [PROPOSAL]", summary: "Observes and participates in leader election",
-    details: "Waits for leadership, shows its key and the proposal, and leads until SIGINT or SIGTERM.",
+    details: "Waits for leadership, prints the leader key and the proposal, and leads until SIGINT or SIGTERM.",
     flags: [Flag("listen", short: "l", "observation mode")]
   ) { line throws(Failure) in try LockCommand.elect(line) }
 }

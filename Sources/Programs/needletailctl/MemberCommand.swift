@@ -40,8 +40,8 @@ extension Command {
 
   static let defrag = Command(
     words: ["defrag"], usage: "",
-    summary: "Has the members with given endpoints give free space back",
-    details: "Reads and writes go on meanwhile.",
+    summary: "Defragments the storage of the members with the given endpoints",
+    details: "Returns free space to the file system. Reads and writes are not blocked.",
     flags: [Flag("cluster", "use all endpoints from the cluster member list")]
   ) { line throws(Failure) in try MemberCommand.defrag(line) }
 }

@@ -6,18 +6,18 @@ extension Command {
   static let makeMirror = Command(
     words: ["make-mirror"], usage: "DESTINATION", summary: "Makes a mirror at the destination etcd cluster",
     details: """
-      DESTINATION is the endpoints of another cluster. All pairs of one revision are copied, then each transaction by
-      itself, in order, until the command is stopped. Every 30 seconds it shows how many changes it has made.
-      Keys that only the destination has stay as they are. Leases are not mirrored.
+      DESTINATION lists the endpoints of another cluster. The command copies all keys at one revision, then replays
+      each transaction in order until it is stopped. It prints the number of changes every 30 seconds.
+      Keys that exist only at the destination are retained. Leases are not mirrored.
       """,
     flags: [
       Flag("prefix", value: "PREFIX", "mirror only keys that begin with PREFIX"),
-      Flag("dest-prefix", value: "PREFIX", "what stands in place of --prefix at the destination (the same)"),
-      Flag("no-dest-prefix", "leave --prefix out at the destination"),
-      Flag("rev", value: "REVISION", "copy no pairs, only the changes from this revision on"),
-      Flag("dest-user", value: "NAME[:PASSWORD]", "who calls at the destination; --user says it of the source alone"),
-      Flag("dest-password", value: "PASSWORD", "the password there; --dest-user is then the name alone"),
-      Flag("dest-insecure-transport", "connections are not encrypted, which is all there is so far"),
+      Flag("dest-prefix", value: "PREFIX", "replace --prefix with this prefix at the destination"),
+      Flag("no-dest-prefix", "remove --prefix from the keys at the destination"),
+      Flag("rev", value: "REVISION", "skip the initial copy, and mirror changes from this revision"),
+      Flag("dest-user", value: "NAME[:PASSWORD]", "user at the destination; --user applies only to the source"),
+      Flag("dest-password", value: "PASSWORD", "password at the destination; --dest-user is then only the name"),
+      Flag("dest-insecure-transport", "accepted for compatibility; the global TLS flags apply to both clusters"),
     ]
   ) { line throws(Failure) in
     let mirror = try Mirror(line)

@@ -39,7 +39,7 @@ struct PairLineReader: ~Copyable {
     var hasKey = false
     var hasValue = false
     guard !cursor.take(UInt8(ascii: "[")) else {
-      let why = "each object stands on a line of its own, not in a list: unexpected '['"
+      let why = "expected one object per line, not an array: unexpected '['"
       throw PairLineError(why: why, column: cursor.at)
     }
     try cursor.expect(UInt8(ascii: "{"))
@@ -58,7 +58,7 @@ struct PairLineReader: ~Copyable {
         try cursor.value(isBase64: name == "value64", into: &valueBytes, &scratch)
         hasValue = true
       case "key", "key64", "value", "value64":
-        throw PairLineError(why: "member \"\(name)\" comes second", column: column)
+        throw PairLineError(why: "member \"\(name)\" repeats the key or the value", column: column)
       default:
         throw PairLineError(why: "unknown member \"\(name)\"", column: column)
       }
@@ -155,11 +155,11 @@ private struct Cursor {
         at += 1
       }
     }
-    throw fail("string does not end")
+    throw fail("unterminated string")
   }
 
   private mutating func escape(into out: inout OutBuffer) throws(PairLineError) {
-    guard let letter = next else { throw fail("string does not end") }
+    guard let letter = next else { throw fail("unterminated string") }
     at += 1
     switch letter {
     case UInt8(ascii: "\""), UInt8(ascii: "\\"), UInt8(ascii: "/"): out.append(byte: letter)
@@ -183,10 +183,10 @@ private struct Cursor {
     {
       at += 2
       let low = try fourDigits()
-      guard low >= 0xDC00 && low < 0xE000 else { throw fail("half a surrogate pair") }
+      guard low >= 0xDC00 && low < 0xE000 else { throw fail("unpaired surrogate") }
       value = 0x1_0000 + (value - 0xD800) << 10 + (low - 0xDC00)
     }
-    guard let scalar = Unicode.Scalar(value) else { throw fail("half a surrogate pair") }
+    guard let scalar = Unicode.Scalar(value) else { throw fail("unpaired surrogate") }
     for unit in UTF8.encode(scalar).unsafelyUnwrapped { out.append(byte: unit) }
   }
 

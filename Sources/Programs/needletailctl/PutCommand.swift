@@ -8,7 +8,7 @@ extension Command {
   static let put = Command(
     words: ["put"], usage: "KEY [VALUE]", summary: "Puts the given key into the store",
     details: """
-      Without VALUE, the value is read from standard input, all of it, as it comes; an empty input is refused:
+      Without VALUE, all of standard input is used as the value, unchanged. Empty input is rejected:
         cat file | needletailctl put KEY
       A VALUE that begins with '-' goes after '--':
         needletailctl put KEY -- -value
@@ -48,7 +48,7 @@ enum PutCommand {
     var lease: Int64 = 0
     if let text = line.bytes("lease") {
       guard let id = Int64(String(decoding: text, as: UTF8.self), radix: 16) else {
-        throw .arguments("bad lease ID (\(String(decoding: text, as: UTF8.self))): it is a hexadecimal number")
+        throw .arguments("bad lease ID (\(String(decoding: text, as: UTF8.self))): expected a hexadecimal number")
       }
       lease = id
     }

@@ -29,7 +29,7 @@ extension Command {
   static let roleGrantPermission = Command(
     words: ["role", "grant-permission"], usage: "ROLE read|write|readwrite KEY [END]",
     summary: "Grants a key to a role",
-    details: "END is the first key after a range of them.",
+    details: "With END, the permission covers the range [KEY, END).",
     flags: [
       Flag("prefix", "grant a prefix permission"),
       Flag("from-key", "grant a permission of keys that are greater than or equal to the given key using byte compare"),
@@ -38,7 +38,7 @@ extension Command {
 
   static let roleRevokePermission = Command(
     words: ["role", "revoke-permission"], usage: "ROLE KEY [END]", summary: "Revokes a key from a role",
-    details: "The keys must be named as they were granted: no part of a range can be revoked.",
+    details: "Specify the key or range exactly as it was granted. Part of a range cannot be revoked.",
     flags: [
       Flag("prefix", "revoke a prefix permission"),
       Flag(

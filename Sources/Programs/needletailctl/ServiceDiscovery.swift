@@ -13,11 +13,11 @@ enum ServiceDiscovery {
     for (service, scheme) in [("etcd-client-ssl", "https"), ("etcd-client", "http")] {
       let name = "_\(service)\(suffix.isEmpty ? "" : "-")\(suffix)._tcp.\(domain)"
       guard let answer = ask(name) else {
-        problems.append("error querying DNS SRV records for \(name): no answer")
+        problems.append("error querying DNS SRV records for \(name): no response")
         continue
       }
       guard let servers = ServiceRecords.servers(in: answer) else {
-        problems.append("error querying DNS SRV records for \(name): a broken answer")
+        problems.append("error querying DNS SRV records for \(name): malformed response")
         continue
       }
       if servers.isEmpty { problems.append("error querying DNS SRV records for \(name): no such host") }

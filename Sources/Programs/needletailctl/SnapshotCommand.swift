@@ -10,19 +10,19 @@ extension Command {
   static let snapshotSave = Command(
     words: ["snapshot", "save"], usage: "FILE", summary: "Stores a snapshot of the whole store to a file",
     details: """
-      Asks one server, named by --endpoints, while it goes on serving. The file is compressed and checked; it gets its
-      name when all of it has come, was verified and is on disk. Until then it is FILE.part: a command that was cut short
-      goes on where it stopped when it is given again within a minute, as long as the server still keeps the snapshot;
-      else it begins anew.
+      Downloads a compressed snapshot from the one server in --endpoints, which continues to serve requests. The data
+      is written to FILE.part, and renamed to FILE once it is complete, verified and durable. If you repeat an
+      interrupted command within a minute and the server still has the snapshot, the download resumes. Otherwise it
+      restarts.
       """
   ) { line throws(Failure) in try SnapshotCommand.save(line) }
 
   static let snapshotStatus = Command(
-    words: ["snapshot", "status"], usage: "FILE", summary: "Verifies a snapshot file and tells what is in it",
+    words: ["snapshot", "status"], usage: "FILE", summary: "Verifies a snapshot file and prints its status",
     details: """
-      Every byte is checked: checksums, order, totals and the SHA-256 of the file, of which the first 32 bits are shown as
-      its hash. When --write-out is set to simple, the items are hash, revision, total keys, total size. Keys are counted
-      as etcd counts them: each version that is kept, deletions too. An etcd snapshot gives what etcdctl says of it.
+      Verifies the checksums, key order, totals and SHA-256 of the whole file. The simple format prints the hash (the
+      first 32 bits of the SHA-256), revision, total keys and total size. As in etcd, total keys counts every retained
+      version, including deletions. For an etcd snapshot, the output is the same as etcdctl's.
       """
   ) { line throws(Failure) in try SnapshotCommand.status(line) }
 }
@@ -51,7 +51,7 @@ enum SnapshotCommand {
         return
       } catch {
         guard case .reported = error else { throw error }
-        StandardError.write("the server no longer keeps the snapshot that \(path).part is of: beginning anew\n")
+        StandardError.write("cannot resume \(path).part: the server no longer has that snapshot; restarting\n")
       }
     }
     try receive(client, path, resuming: nil)
@@ -63,7 +63,7 @@ enum SnapshotCommand {
     for name in [path, path + ".part"] {
       var information = stat()
       guard stat(name, &information) == 0, information.st_mode & S_IFMT != S_IFREG else { continue }
-      let kind = information.st_mode & S_IFMT == S_IFDIR ? "a directory" : "no regular file"
+      let kind = information.st_mode & S_IFMT == S_IFDIR ? "a directory" : "not a regular file"
       throw .arguments("can't save to \(name): it is \(kind)")
     }
   }

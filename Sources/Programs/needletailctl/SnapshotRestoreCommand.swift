@@ -8,31 +8,31 @@ extension Command {
   static let snapshotRestore = Command(
     words: ["snapshot", "restore"], usage: "FILE", summary: "Restores a snapshot to a server's data directory",
     details: """
-      The directory must not exist, or be empty; it gets its name when the whole snapshot was verified and all is on disk.
-      Keys, their history and revisions are the snapshot's, members are not: the restored server is a cluster of its own.
-      Start it with needletail --data-dir DIR. For a cluster of several, restore the same file once for each member, with
-      its --name and --initial-advertise-peer-urls and the same --initial-cluster, and start all of them. A restore that is
-      killed leaves DIR.restoring-…, which can be removed.
+      The data directory must be empty or not exist. It is created only after the whole snapshot is verified and
+      durable. Keys, history and revisions are restored, but the membership is not: the restored server forms a new
+      cluster. Start it with needletail --data-dir DIR. For several members, restore the same file once per member,
+      with that member's --name and --initial-advertise-peer-urls and the same --initial-cluster, then start them all.
+      A restore that is killed leaves a directory DIR.restoring-…, which you can remove.
 
-      FILE may be a snapshot of etcd 3.4 to 3.6: keys, revisions, versions, leases and what the file has of the history
-      are as they were, and so are users and roles. Create it with `etcdctl snapshot save`. Do not restore etcd's
+      FILE may be a snapshot of etcd 3.4 to 3.6. Its keys, revisions, versions, leases, history, users and roles are
+      preserved. Create it with `etcdctl snapshot save`. Do not restore etcd's
       member/snap/db: it lacks the newest acknowledged writes if etcd was killed or is running.
       """,
     flags: [
-      Flag("data-dir", value: "DIR", "the directory to make (./NAME.needletail)"),
-      Flag("name", value: "NAME", "this member's name (default)"),
-      Flag("skip-hash-check", "don't compare the file's SHA-256"),
-      Flag("bump-revision", value: "N", "go on from N revisions later, so that no client has seen what comes"),
-      Flag("mark-compacted", "compact all before them, so that watchers are told; with --bump-revision"),
-      Flag("wal-dir", value: "DIR", "where its log shall lie (in the data directory)"),
-      Flag("initial-cluster", value: "LIST", "all members as NAME=URL, with commas (this one alone)"),
-      Flag("initial-cluster-token", value: "TOKEN", "tells clusters with the same addresses apart (etcd-cluster)"),
-      Flag("initial-advertise-peer-urls", value: "LIST", "where others reach this member (http://localhost:2380)"),
+      Flag("data-dir", value: "DIR", "data directory to create (default: ./NAME.needletail)"),
+      Flag("name", value: "NAME", "name of this member (default: default)"),
+      Flag("skip-hash-check", "do not verify the file's SHA-256"),
+      Flag("bump-revision", value: "N", "increase the revision by N, so that clients never see it decrease"),
+      Flag("mark-compacted", "mark earlier revisions as compacted; required with --bump-revision"),
+      Flag("wal-dir", value: "DIR", "separate directory for the write-ahead log"),
+      Flag("initial-cluster", value: "LIST", "all members as comma-separated NAME=URL (default: only this member)"),
+      Flag("initial-cluster-token", value: "TOKEN", "token that identifies the new cluster (default: etcd-cluster)"),
+      Flag("initial-advertise-peer-urls", value: "LIST", "peer URLs of this member (default: http://localhost:2380)"),
     ]
   ) { line throws(Failure) in
     let path = try SnapshotCommand.file(line, "restore")
     let name = line.text("name") ?? "default"
-    guard !name.isEmpty, !name.contains("/") else { throw Failure.message("--name must be a plain word") }
+    guard !name.isEmpty, !name.contains("/") else { throw Failure.message("--name must not be empty or contain '/'") }
     let directory = line.text("data-dir") ?? "./\(name).needletail"
     guard !directory.isEmpty else { throw Failure.message("--data-dir must not be empty") }
     var bar = SnapshotBar("read")
@@ -90,7 +90,7 @@ extension Command {
     options.cluster = try plan(line)
     if let text = line.bytes("bump-revision") {
       guard let count = UInt64(String(decoding: text, as: UTF8.self)) else {
-        throw .badFlag("bump-revision", text, "it is a number of revisions")
+        throw .badFlag("bump-revision", text, "expected a number of revisions")
       }
       options.revisionsPassed = count
     }

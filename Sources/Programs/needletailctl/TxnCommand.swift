@@ -7,8 +7,8 @@ extension Command {
   static let txn = Command(
     words: ["txn"], usage: "", summary: "Txn processes all the requests in one transaction",
     details: """
-      Reads three parts from standard input, each ended by an empty line: comparisons, requests to run if all of them
-      hold, requests to run if not.
+      Reads three sections from standard input, each terminated by an empty line: the comparisons, the requests to run
+      if all comparisons are true, and the requests to run otherwise.
         mod("key1") > "0"
 
         put key1 "overwrote-key1"
@@ -18,7 +18,7 @@ extension Command {
 
       Comparisons are TARGET("KEY") OP "CONSTANT". TARGET is one of ver, version, c, create, m, mod, val, value, lease
       (its constant is a lease ID in hexadecimal); OP is one of = != < >. Requests are get, put and del with their flags.
-      Quoted text has Go's escapes.
+      Quoted text uses Go's escape sequences.
       """,
     flags: [Flag("interactive", short: "i", "input transaction in interactive mode")]
   ) { line throws(Failure) in try TxnCommand.run(line) }
@@ -54,7 +54,7 @@ enum TxnCommand {
   /// The next line without white space around it; nil for the empty line that ends a part. The input may not end before
   /// all three parts have: a script that was cut off must not run.
   private static func nextLine(_ input: InputFile) throws(Failure) -> [UInt8]? {
-    guard let line = try input.nextLine() else { throw .input("EOF before the empty line that ends a part") }
+    guard let line = try input.nextLine() else { throw .input("EOF before the empty line that ends a section") }
     let text = TxnScript.trim([UInt8](line))
     return text.isEmpty ? nil : text
   }

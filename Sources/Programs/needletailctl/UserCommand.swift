@@ -5,14 +5,14 @@ import NeedletailMessages
 
 extension Command {
   private static let interactive = Flag(
-    "interactive", "ask on the terminal, twice (true); false: a line of standard input is the password")
+    "interactive", "prompt for the password; if false, read one line of standard input (default: true)")
 
   static let userAdd = Command(
     words: ["user", "add"], usage: "NAME[:PASSWORD]", summary: "Adds a new user",
-    details: "Without PASSWORD it is asked for.",
+    details: "Prompts for the password if none is given.",
     flags: [
-      interactive, Flag("new-user-password", value: "PASSWORD", "the password; NAME is then the name alone"),
-      Flag("no-password", "a user that cannot log in: client certificates with this common name are it"),
+      interactive, Flag("new-user-password", value: "PASSWORD", "password of the new user; NAME is then only the name"),
+      Flag("no-password", "create a user that authenticates only by the common name of a client certificate"),
     ]
   ) { line throws(Failure) in try UserCommand.add(line) }
 

@@ -8,17 +8,17 @@ extension Command {
     words: ["watch"], usage: "[KEY] [RANGE_END] [--] [PROGRAM ARGUMENT…]",
     summary: "Watches events stream on keys or prefixes",
     details: """
-      Shows every change of a key, of the keys in [KEY, RANGE_END), or with --prefix of all that begin with KEY, from
-      revision --rev on or from now on. When a server is lost it goes on at another where it was.
-      ETCDCTL_WATCH_KEY and ETCDCTL_WATCH_RANGE_END may name the keys instead.
+      Prints every change to KEY, to the range [KEY, RANGE_END), or with --prefix to all keys that begin with KEY.
+      The watch starts at --rev, or at the current revision. If the server fails, the watch resumes on another endpoint.
+      The environment variables ETCDCTL_WATCH_KEY and ETCDCTL_WATCH_RANGE_END can replace the arguments.
 
-      A program behind -- is run for each event, with ETCD_WATCH_REVISION, ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY and
+      A program after -- is run for each event, with ETCD_WATCH_REVISION, ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY and
       ETCD_WATCH_VALUE in its environment.
 
-      With -i, lines of standard input say what to do:
+      With -i, these commands are read from standard input:
         watch [OPTIONS] KEY [RANGE_END] [-- PROGRAM …]
         progress
-        cancel NUMBER     ends the watch that was begun so manieth, from 1 on
+        cancel NUMBER     cancels a watch; watches are numbered from 1 in order of creation
       """,
     flags: WatchCommand.flags + [Flag("interactive", short: "i", "interactive mode")]
   ) { line throws(Failure) in try WatchCommand.run(line) }
@@ -28,8 +28,8 @@ enum WatchCommand {
   static let flags = [
     Flag("prefix", "watch all keys that begin with KEY"),
     Flag("rev", value: "REVISION", "revision to start watching at (0: now)"),
-    Flag("prev-kv", "show the pair as it was before the event"),
-    Flag("progress-notify", "have the server tell how far it is when nothing happens"),
+    Flag("prev-kv", "also print the key-value pair before the event"),
+    Flag("progress-notify", "request periodic progress notifications while the watch is idle"),
   ]
 
   static func run(_ line: ParsedLine) throws(Failure) {

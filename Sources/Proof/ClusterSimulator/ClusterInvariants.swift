@@ -58,13 +58,13 @@ struct ClusterInvariants {
   /// A command is done once, however often it was proposed.
   mutating func check(command number: Int, at index: UInt64) throws(Violation) {
     guard let known = places.updateValue(index, forKey: number), known != index else { return }
-    throw Violation("command \(number) is done twice, by entries \(known) and \(index)")
+    throw Violation("command \(number) was applied twice, by entries \(known) and \(index)")
   }
 
   /// Applying an entry comes to the same everywhere.
   mutating func check(outcome: UInt64, of index: UInt64, at node: NodeID) throws(Violation) {
     guard let known = outcomes.updateValue(outcome, forKey: index), known != outcome else { return }
-    throw Violation("applying entry \(index) came to something else at \(node) than before")
+    throw Violation("applying entry \(index) gave a different result at \(node) than before")
   }
 
   /// A change of the membership leads to the same everywhere. The membership before, where nobody has applied it yet.
@@ -77,7 +77,7 @@ struct ClusterInvariants {
     }
     // Whoever applies first does so in order: nobody is ahead of the newest.
     guard let last = memberships.last, last.index < index else {
-      throw Violation("\(node) changes the membership at \(index), where nobody else did")
+      throw Violation("\(node) changes the membership at \(index), but no other member did")
     }
     memberships.append((index, state))
     return last.state

@@ -44,7 +44,7 @@ extension SimulatedCluster {
     guard isDamage(error) else { return false }
     let isLog = isOfLog(error)
     guard isLog ? member.isLogDamaged : member.isTreeDamaged else { return false }
-    note("\(member.id) has noticed that its \(isLog ? "log" : "tree") is damaged")
+    note("\(member.id) detected that its \(isLog ? "log" : "tree") is corrupt")
     faults[.damageNoticed] += 1
     if isLog, !member.seemsAlone, random.chance(perMille: 800), givesUpLog(error, member) {
       stop(member, powerCut: random.chance(perMille: 500), restarts: true)
@@ -100,7 +100,7 @@ extension SimulatedCluster {
       let at = random.below(segment.end / 512) * 512
       SimulatedCluster.spoil(&bytes, at, &random)
       faults[.logDamage] += 1
-      note("a sector at \(at) of \(segment.name) of \(member.id) is damaged")
+      note("a sector at \(at) of \(segment.name) of \(member.id) is corrupted")
     }
     member.log.overwrite(segment.name, bytes)
   }
@@ -128,7 +128,7 @@ extension SimulatedCluster {
       }
     }
     faults[isMisdirected ? .misdirectedTreeWrite : .treeDamage] += 1
-    note("\(count) pages of \(member.id)'s tree are \(isMisdirected ? "others" : "damaged")")
+    note("\(count) pages of \(member.id)'s tree are \(isMisdirected ? "misdirected" : "corrupted")")
   }
 
   /// A sector is zeros, noise, or has one wrong bit.
@@ -156,7 +156,7 @@ extension SimulatedCluster {
   /// Once it has again all that it may have promised, the cluster can bear the next damage.
   func noteRefetched(_ member: SimulatedMember, _ process: SimulatedMember.Process) {
     guard member.hasGivenUpLog, process.replica.termFile.promised == nil else { return }
-    note("\(member.id) has its entries again")
+    note("\(member.id) has recovered its entries")
     (member.hasGivenUpLog, member.isLogDamaged) = (false, false)
   }
 
@@ -172,7 +172,7 @@ extension SimulatedCluster {
       queue.add(.restart(member.id, life: member.life), after: 50_000_000)
       return
     }
-    note("\(member.id) takes the tree of \(donor.id), as of \(snapshot.index)")
+    note("\(member.id) copies the tree of \(donor.id), as of \(snapshot.index)")
     guard let pages = try? taken(image.pages) else { return }
     member.pages = pages
     member.isTreeDamaged = false

@@ -75,7 +75,7 @@ extension SimulatedCluster {
     let isLopsided = random.chance(perMille: 400)
     network.partition(side, isLopsided: isLopsided)
     faults[isLopsided ? .lopsidedPartition : .partition] += 1
-    note("\(side.sorted()) \(isLopsided ? "are not heard by" : "are cut off from") the others")
+    note("\(side.sorted()) \(isLopsided ? "cannot send to" : "are partitioned from") the others")
     queue.add(.heal, after: random.between(100_000_000...800_000_000))
   }
 
@@ -90,13 +90,13 @@ extension SimulatedCluster {
     network.lossPerMille = random.below(200)
     network.repeatPerMille = random.below(200)
     queue.add(.heal, after: random.between(50_000_000...600_000_000))
-    note("the network loses \(network.lossPerMille) and repeats \(network.repeatPerMille) in a thousand")
+    note("the network loses \(network.lossPerMille) and duplicates \(network.repeatPerMille) of 1000 messages")
   }
 
   private func transfer(from member: SimulatedMember, _ random: inout SimulatedRandom) throws {
     guard member.isAwake, let target = pickMember(&random)?.id else { return }
     faults[.transfer] += 1
-    note("leadership is to go to \(target)")
+    note("leadership transfer requested to \(target)")
     try guarded(member) { process in
       process.replica.transferLeader(to: target)
       try work(member, process)
@@ -144,7 +144,7 @@ extension SimulatedCluster {
   func makeRoom(_ member: SimulatedMember) {
     member.log.capacity = .max
     member.pages.spaceLimit = .max
-    note("the disk of \(member.id) has room")
+    note("the disk of \(member.id) has free space again")
   }
 
   // MARK: The end

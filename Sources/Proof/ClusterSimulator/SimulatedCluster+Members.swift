@@ -48,7 +48,7 @@ extension SimulatedCluster {
     guard !state.everybody.contains(member.id), member.condition != .retired else { return }
     let knows: (NodeID) -> Bool = { [self] id in self.member(id).process?.tree.members == state }
     guard state.hasQuorum(knows) else { return queue.add(.retire(member.id), after: 50_000_000) }
-    note("\(member.id) is gone")
+    note("\(member.id) is shut down permanently")
     member.condition = .retired
     if member.process != nil { stop(member, powerCut: true, restarts: false) }
   }
@@ -84,7 +84,7 @@ extension SimulatedCluster {
   }
 
   private func change(_ change: ConfigChange, at member: SimulatedMember) throws {
-    note("\(member.id) is asked for \(change.changes.isEmpty ? "an end of the joint membership" : change.operations)")
+    note("\(member.id) receives the change \(change.changes.isEmpty ? "leave joint consensus" : change.operations)")
     try guarded(member) { process in
       do { try process.replica.propose(change) } catch RaftError.proposalDropped {}
       try work(member, process)

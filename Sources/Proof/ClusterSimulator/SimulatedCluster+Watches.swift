@@ -58,10 +58,10 @@ extension SimulatedCluster {
       watchers[number].isSynced = reached == has
     } catch MVCCError.compacted {
       guard watcher.position + 1 < compacted else {
-        throw Violation("watcher \(number) at \(watcher.position) was told of a compaction at \(compacted)")
+        throw Violation("watcher \(number) at \(watcher.position) was notified of a compaction at \(compacted)")
       }
       faults[.watchCompacted] += 1
-      note("watcher \(number) begins anew after \(has): revision \(compacted) is compacted")
+      note("watcher \(number) restarts after \(has): revision \(compacted) is compacted")
       watchers[number].position = has
     }
   }
@@ -76,11 +76,13 @@ extension SimulatedCluster {
       // What a compacted revision replaced can't be told any more.
       if expected.kv.modRevision <= compacted { expected.prevKV = nil }
       guard let event = given.popFirst(), event == expected else {
-        throw Violation("watcher \(number) was not given the change of revision \(expected.kv.modRevision)")
+        throw Violation("watcher \(number) missed the event of revision \(expected.kv.modRevision)")
       }
     }
-    if let extra = given.first { throw Violation("watcher \(number) was given one more of \(extra.kv.modRevision)") }
-    guard reached <= oracle.revision else { throw Violation("watcher \(number) is at \(reached), before anything was") }
+    if let extra = given.first {
+      throw Violation("watcher \(number) received an extra event of revision \(extra.kv.modRevision)")
+    }
+    guard reached <= oracle.revision else { throw Violation("watcher \(number) is at the future revision \(reached)") }
     watchers[number].position = reached
     hash.add(UInt64(reached))
   }

@@ -127,7 +127,8 @@ extension SimulatedCluster {
         try process.replica.applied(to: process.tree.applied.index, changes: done.changes)
       }
       guard ConfigState(process.raft.config) == process.tree.members else {
-        throw Violation("\(member.id) goes by \(process.raft.config), and has applied \(process.tree.members)")
+        throw Violation(
+          "\(member.id) uses the configuration \(process.raft.config), and has applied \(process.tree.members)")
       }
       try answerReads(member, process)
       if process.tree.applied.index > process.replica.entries.firstIndex + 60 { try checkpoint(process) }

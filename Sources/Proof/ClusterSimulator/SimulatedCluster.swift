@@ -147,7 +147,7 @@ package final class SimulatedCluster {
   }
 
   func step() throws {
-    guard let event = queue.next() else { throw Violation("nothing is left to happen") }
+    guard let event = queue.next() else { throw Violation("the event queue is empty") }
     steps += 1
     hash.add(UInt64(bitPattern: now_ns))
     switch event {
@@ -264,7 +264,9 @@ package final class SimulatedCluster {
       stop(member, powerCut: random.chance(perMille: 300), restarts: true)
     } catch  where isDamage(error) {
       note("\(member.id) stops: \(error)")
-      guard notice(error, at: member) else { throw Violation("\(member.id) found damage nobody did: \(error)") }
+      guard notice(error, at: member) else {
+        throw Violation("\(member.id) found corruption that was not injected: \(error)")
+      }
     }
   }
 

@@ -192,12 +192,12 @@ final class SimulatedMember {
     let state = opened.entries.hardState
     guard state.term > promise.term || (state.term == promise.term && (state.vote == promise.vote || promise.vote == 0))
     else {
-      throw Violation("\(id) promised term \(promise.term) and vote \(promise.vote), and has \(state)")
+      throw Violation("\(id) persisted term \(promise.term) and vote \(promise.vote), and has \(state)")
     }
     let last = promise.last
     if let promised = opened.termFile.promised {
       guard EntryID(promised) < last, last.index < promise.replacedFrom, opened.entries.last < last else { return }
-      throw Violation("\(id) had \(last), and has given up its log as one that ended at \(promised)")
+      throw Violation("\(id) had \(last), but discarded its log as if it ended at \(promised)")
     }
     guard last.index >= opened.entries.firstIndex, last.index < promise.replacedFrom else { return }
     // Another's tree has something of a later term before it: then it was never committed, and another entry takes its place.
@@ -206,7 +206,7 @@ final class SimulatedMember {
       let entries = opened.entries
       throw Violation(
         "\(id) lost entry \(last.index) of term \(last.term), which was durable: the log ends at \(opened.report.last), and "
-          + "of it \(entries.firstIndex) to \(entries.lastIndex) were kept behind \(tree.applied)")
+          + "entries \(entries.firstIndex) to \(entries.lastIndex) were kept after \(tree.applied)")
     }
   }
 

@@ -31,10 +31,10 @@ struct StoreOracle {
     switch answer {
     case .failure(let error):
       guard error == refusal.map({ StatusError($0) }) else {
-        throw Violation("entry \(index) was refused: \(error), and not \(refusal as Any)")
+        throw Violation("entry \(index) was rejected with \(error); expected \(refusal as Any)")
       }
     case .success(let body):
-      if let refusal { throw Violation("entry \(index) was not refused: \(refusal)") }
+      if let refusal { throw Violation("entry \(index) was accepted; expected \(refusal)") }
       // Whatever the answer, its first field is the header.
       let told = try body.withUnsafeBytes { try CompactionResponse($0).header.revision }
       guard told == revision else { throw Violation("entry \(index) led to revision \(told), not \(revision)") }

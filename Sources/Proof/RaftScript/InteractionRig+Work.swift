@@ -112,7 +112,7 @@ extension InteractionRig {
     let members = chosen.isEmpty ? self.members : chosen
     // A healthy cluster comes to rest; one that doesn't must not hang whoever watches.
     for _ in 0..<1000 where try !round(members) { return }
-    throw ScriptFailure("the cluster doesn't come to rest")
+    throw ScriptFailure("the cluster does not stabilize")
   }
 
   /// False: there was nothing to do.

@@ -18,7 +18,9 @@ extension FlagValues {
       if let revisions = Int64(text), revisions >= 0 { return revisions == 0 ? .off : .revision(revisions) }
     default: throw FlagError(description: "--auto-compaction-mode is one of periodic, revision, not '\(mode)'")
     }
-    throw FlagError(description: "--auto-compaction-retention: '\(text)' is no retention for the mode \(mode)")
+    throw FlagError(
+      description: "--auto-compaction-retention: invalid value '\(text)' for the mode \(mode): "
+        + "expected hours or a duration (periodic), or a number of revisions (revision)")
   }
 
   func milliseconds(_ name: String, min: Int64 = 1) throws(FlagError) -> UInt64? {

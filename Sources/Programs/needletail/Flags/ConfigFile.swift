@@ -47,7 +47,7 @@ struct ConfigFile: Equatable {
     secondDocumentLine = ignored
     guard let root = document else { return }
     guard case .mapping(let pairs) = root else {
-      throw FlagError(description: "the file is no mapping of names to values")
+      throw FlagError(description: "the file contains no mapping of flag names to values")
     }
     for pair in pairs {
       // etcd matches keys without regard to case.
@@ -78,7 +78,9 @@ struct ConfigFile: Equatable {
     case .sequence(let parts):
       var texts: [String] = []
       for part in parts {
-        guard case .scalar(let text) = part else { throw FlagError(description: "\(name) is no list of plain values") }
+        guard case .scalar(let text) = part else {
+          throw FlagError(description: "\(name) must be a list of plain values")
+        }
         texts.append(text ?? "")
       }
       settings.append(Setting(name: name, value: texts.joined(separator: ",")))

@@ -5,70 +5,81 @@ extension FlagTable {
     title: "Configuration file",
     flags: [
       Flag(
-        "config-file", .text, "", "YAML file with any of these flags; all other flags and variables are then ignored.")
+        "config-file", .text, "",
+        "Path to a YAML configuration file. If set, all other flags and environment variables are ignored.")
     ])
 
-  private static let noTracing = "requests are not traced; slow ones are logged"
+  private static let noTracing = "requests are not traced; slow requests are logged"
 
   static let security = Group(
     title: "Security",
     flags: [
       Flag(
         "cert-file", .text, "",
-        "The certificate for https:// and unixs:// URLs of clients, with those between it and its CA."),
-      Flag("key-file", .text, "", "Its key."),
+        "Path to the server certificate chain for https:// and unixs:// client URLs."),
+      Flag("key-file", .text, "", "Path to the private key of --cert-file."),
       Flag(
-        "client-cert-file", .text, "", .idle("etcd's gateway calls its own server with it; this one needs no call"),
-        "The certificate as a client of itself."),
-      Flag("client-key-file", .text, "", .idle("it belongs to --client-cert-file"), "Its key."),
-      Flag("client-cert-auth", .boolean, "false", "Clients must have certificates that --trusted-ca-file verifies."),
-      Flag("client-crl-file", .text, "", "Certificates of clients that are revoked."),
+        "client-cert-file", .text, "", .idle("the JSON gateway runs inside the server and opens no connection"),
+        "Certificate for the server's connections to itself."),
+      Flag(
+        "client-key-file", .text, "", .idle("--client-cert-file is not used"),
+        "Path to the private key of --client-cert-file."),
+      Flag("client-cert-auth", .boolean, "false", "Require client certificates signed by --trusted-ca-file."),
+      Flag("client-crl-file", .text, "", "Path to the revocation list for client certificates."),
       Flag(
         "client-cert-allowed-hostname", .text, "",
-        "Hosts that clients' certificates may be for, separated by commas; one of them is enough."),
+        "Comma-separated host names. A client certificate must be valid for one of them."),
       Flag(
-        "client-cert-allowed-cn", .text, "", "Common names that client certificates may have, separated by commas."),
-      Flag("trusted-ca-file", .text, "", "Who signs clients' certificates. With it clients must have one."),
-      Flag("auto-tls", .boolean, "false", "Make a certificate for clients, in the data directory."),
+        "client-cert-allowed-cn", .text, "", "Comma-separated common names allowed in client certificates."),
       Flag(
-        "peer-cert-file", .text, "", "The certificate for https:// URLs of members, with those between it and its CA."),
-      Flag("peer-key-file", .text, "", "Its key."),
-      Flag("peer-client-cert-file", .text, "", "The certificate as a client of other members, if it is another."),
-      Flag("peer-client-key-file", .text, "", "Its key."),
+        "trusted-ca-file", .text, "",
+        "Path to the CA certificates that verify clients. If set, client certificates are required."),
+      Flag("auto-tls", .boolean, "false", "Generate a self-signed certificate for client URLs in the data directory."),
+      Flag(
+        "peer-cert-file", .text, "", "Path to the certificate chain for https:// peer URLs."),
+      Flag("peer-key-file", .text, "", "Path to the private key of --peer-cert-file."),
+      Flag("peer-client-cert-file", .text, "", "Path to a separate certificate for outgoing peer connections."),
+      Flag("peer-client-key-file", .text, "", "Path to the private key of --peer-client-cert-file."),
       Flag(
         "peer-client-cert-auth", .boolean, "false",
-        "Members must have certificates that --peer-trusted-ca-file verifies."),
-      Flag("peer-trusted-ca-file", .text, "", "Who signs members' certificates. With it members must have one."),
-      Flag("peer-cert-allowed-cn", .text, "", "Common names that members' certificates may have, separated by commas."),
+        "Require peer certificates signed by --peer-trusted-ca-file."),
       Flag(
-        "peer-cert-allowed-hostname", .text, "", "Hosts that members' certificates may be for, separated by commas."),
+        "peer-trusted-ca-file", .text, "",
+        "Path to the CA certificates that verify peers. If set, peer certificates are required."),
+      Flag("peer-cert-allowed-cn", .text, "", "Comma-separated common names allowed in peer certificates."),
       Flag(
-        "peer-auto-tls", .boolean, "false", "Make a certificate for members, in the data directory. Nobody verifies it."
-      ),
-      Flag("peer-crl-file", .text, "", "Certificates of members that are revoked."),
+        "peer-cert-allowed-hostname", .text, "",
+        "Comma-separated host names. A peer certificate must be valid for one of them."),
+      Flag(
+        "peer-auto-tls", .boolean, "false",
+        "Generate a self-signed peer certificate in the data directory. Peers are not authenticated."),
+      Flag("peer-crl-file", .text, "", "Path to the revocation list for peer certificates."),
       Flag(
         "peer-skip-client-san-verification", .boolean, "false",
         aliases: ["experimental-peer-skip-client-san-verification"],
-        "Don't compare where a member connects from with its certificate."),
-      Flag("self-signed-cert-validity", .integer, "1", "Years that a made certificate lasts."),
+        "Do not check a peer's source address against its certificate."),
+      Flag("self-signed-cert-validity", .integer, "1", "Validity of generated certificates, in years."),
       Flag(
-        "cipher-suites", .text, "", "Cipher suites of TLS 1.2 by Go's names, separated by commas, the preferred first."),
-      Flag("tls-min-version", .text, "TLS1.2", "The oldest TLS: TLS1.2 or TLS1.3."),
-      Flag("tls-max-version", .text, "", "The newest TLS."),
-      Flag("cors", .text, "*", "Origins of web pages that may use the JSON gateway; * or nothing is all of them."),
+        "cipher-suites", .text, "", "Comma-separated TLS 1.2 cipher suites, by Go name, in order of preference."),
+      Flag("tls-min-version", .text, "TLS1.2", "Minimum TLS version: TLS1.2 or TLS1.3."),
+      Flag("tls-max-version", .text, "", "Maximum TLS version: TLS1.2 or TLS1.3."),
       Flag(
-        "host-whitelist", .text, "*", "Host names that HTTP requests may be for; * or nothing is all of them."),
+        "cors", .text, "*",
+        "Comma-separated origins allowed to use the JSON gateway (CORS). * or an empty value allows all."),
+      Flag(
+        "host-whitelist", .text, "*",
+        "Comma-separated host names accepted in HTTP requests. * or an empty value allows all."),
     ])
 
   static let auth = Group(
-    title: "Auth",
+    title: "Authentication",
     flags: [
       Flag(
         "auth-token", .text, "simple",
-        "What users are given who log in: simple, or jwt,sign-method=M,pub-key=FILE,priv-key=FILE,ttl=5m."),
-      Flag("auth-token-ttl", .integer, "300", "Seconds that a simple token lives without being used."),
-      Flag("bcrypt-cost", .integer, "10", "The cost of hashing passwords, 4 to 31: each step doubles the work."),
-      Flag("auth-min-password-length", .integer, "0", "Bytes that a new password must have, up to 72."),
+        "Token type: simple, or jwt,sign-method=METHOD,pub-key=FILE,priv-key=FILE,ttl=5m."),
+      Flag("auth-token-ttl", .integer, "300", "Seconds after which an unused simple token expires."),
+      Flag("bcrypt-cost", .integer, "10", "Cost of password hashing, from 4 to 31. Each step doubles the work."),
+      Flag("auth-min-password-length", .integer, "0", "Minimum length of a new password in bytes, up to 72."),
     ])
 
   /// Whether the flag restricts access or detects corruption. Such a setting is never dropped without a warning.
@@ -85,66 +96,74 @@ extension FlagTable {
     flags: [
       Flag(
         "enable-pprof", .boolean, "false",
-        .idle("there is no Go runtime to profile; perf shows this program's functions"), "Serve profiles."),
+        .idle("there is no Go runtime; profile the server with perf"), "Serve Go runtime profiles."),
       Flag(
-        "metrics", .text, "basic", "What /metrics has: basic, or extensive with a histogram for each method."),
+        "metrics", .text, "basic",
+        "Level of detail of /metrics: basic, or extensive to add a latency histogram for each method."),
       Flag(
         "listen-metrics-urls",
-        "Extra addresses that serve only metrics and health: http://host:port or unix://path."),
+        "Additional URLs that serve only metrics and health checks: http://host:port or unix://path."),
       Flag(
         "enable-distributed-tracing", .boolean, "false", aliases: ["experimental-enable-distributed-tracing"],
-        .idle(noTracing), "Trace requests by OpenTelemetry."),
+        .idle(noTracing), "Trace requests with OpenTelemetry."),
       Flag(
         "distributed-tracing-address", .text, "localhost:4317", aliases: ["experimental-distributed-tracing-address"],
-        .idle(noTracing), "Where traces go."),
+        .idle(noTracing), "Address of the trace collector."),
       Flag(
         "distributed-tracing-service-name", .text, "etcd",
-        aliases: ["experimental-distributed-tracing-service-name"], .idle(noTracing), "Under what name."),
+        aliases: ["experimental-distributed-tracing-service-name"], .idle(noTracing), "Service name in traces."),
       Flag(
         "distributed-tracing-instance-id", .text, "", aliases: ["experimental-distributed-tracing-instance-id"],
-        .idle(noTracing), "Under what number."),
+        .idle(noTracing), "Instance ID in traces."),
       Flag(
         "distributed-tracing-sampling-rate", .integer, "0",
-        aliases: ["experimental-distributed-tracing-sampling-rate"], .idle(noTracing), "How many of a million."),
+        aliases: ["experimental-distributed-tracing-sampling-rate"], .idle(noTracing),
+        "Number of spans sampled per million."),
     ])
 
   static let logging = Group(
     title: "Logging",
     flags: [
-      Flag("log-level", .text, "info", "Lowest level that is logged: debug, info, warn, error, panic or fatal."),
+      Flag("log-level", .text, "info", "Minimum log level: debug, info, warn, error, panic or fatal."),
       Flag(
         "log-outputs", .text, "default", aliases: ["log-output"],
-        "Where to: default (stderr), stderr, stdout or files, separated by commas."),
-      Flag("log-format", .text, "console", "How: console, a line of words; or json, an object a line as etcd's."),
+        "Comma-separated log destinations: default (stderr), stderr, stdout or file paths."),
       Flag(
-        "logger", .text, "console", "zap is --log-format json, capnslog --log-format console, where that isn't given."),
-      Flag("debug", .boolean, "false", "The same as --log-level debug."),
+        "log-format", .text, "console",
+        "Log format: console for plain text, or json for one object per line, as in etcd."),
       Flag(
-        "log-package-levels", .text, "", .idle("all parts have the level of --log-level"),
-        "Levels of single packages."),
+        "logger", .text, "console", "Sets the default of --log-format: zap selects json, capnslog console."),
+      Flag("debug", .boolean, "false", "Same as --log-level debug."),
+      Flag(
+        "log-package-levels", .text, "", .idle("--log-level applies to all components"),
+        "Log levels of individual packages."),
       Flag(
         "enable-log-rotation", .boolean, "false",
-        .idle("files are appended to: logrotate with copytruncate cuts them"), "Begin new log files."),
+        .idle("log files are only appended to; use logrotate with copytruncate"), "Rotate log files."),
       Flag(
         "log-rotation-config-json", .text,
         #"{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}"#,
-        .idle("files are appended to"), "When new log files begin."),
+        .idle("log files are only appended to; use logrotate with copytruncate"), "Settings of log rotation."),
     ])
 
   private static let noProxy = "there is no v2 proxy"
 
   static let past = Group(
-    title: "Of earlier etcd releases",
+    title: "Flags of earlier etcd releases",
     flags: [
-      Flag("proxy", .text, "off", .refused(noProxy), "Be a proxy: off, readonly or on."),
-      Flag("proxy-failure-wait", .integer, "5000", .idle(noProxy), "The proxy's times."),
-      Flag("proxy-refresh-interval", .integer, "30000", .idle(noProxy), "The proxy's times."),
-      Flag("proxy-dial-timeout", .integer, "1000", .idle(noProxy), "The proxy's times."),
-      Flag("proxy-write-timeout", .integer, "5000", .idle(noProxy), "The proxy's times."),
-      Flag("proxy-read-timeout", .integer, "0", .idle(noProxy), "The proxy's times."),
+      Flag("proxy", .text, "off", .refused(noProxy), "Mode of the v2 proxy: off, readonly or on."),
+      Flag(
+        "proxy-failure-wait", .integer, "5000", .idle(noProxy),
+        "Milliseconds for which the v2 proxy avoids a failed endpoint."),
+      Flag(
+        "proxy-refresh-interval", .integer, "30000", .idle(noProxy),
+        "Milliseconds between the v2 proxy's endpoint refreshes."),
+      Flag("proxy-dial-timeout", .integer, "1000", .idle(noProxy), "Dial timeout of the v2 proxy, in milliseconds."),
+      Flag("proxy-write-timeout", .integer, "5000", .idle(noProxy), "Write timeout of the v2 proxy, in milliseconds."),
+      Flag("proxy-read-timeout", .integer, "0", .idle(noProxy), "Read timeout of the v2 proxy, in milliseconds."),
       Flag(
         "experimental-enable-v2v3", .text, "",
-        .refused("keys of the v2 API have a store of their own: see --enable-v2"),
-        "Serve v2 requests under a prefix."),
+        .refused("v2 keys are kept in a separate store; use --enable-v2"),
+        "Serve the v2 API from a prefix of the v3 store."),
     ])
 }

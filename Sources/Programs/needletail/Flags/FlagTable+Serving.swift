@@ -4,65 +4,75 @@ extension FlagTable {
   static let member = Group(
     title: "Member",
     flags: [
-      Flag("name", .text, "default", "This member's name."),
-      Flag("data-dir", .text, "${name}.needletail", "Where the data lies."),
-      Flag("wal-dir", "Where the write-ahead log lies, if not in the data directory."),
+      Flag("name", .text, "default", "Name of this member."),
+      Flag("data-dir", .text, "${name}.needletail", "Path to the data directory."),
+      Flag("wal-dir", "Path to a separate directory for the write-ahead log (WAL)."),
       Flag(
         "snapshot-count", .integer, "0",
-        "Checkpoint the database after this many writes at most; 0: by size and time only."),
+        "Maximum number of writes between checkpoints. With 0, only size and time trigger a checkpoint."),
       Flag(
         "heartbeat-interval", .integer, "100",
-        "Milliseconds between a leader's heartbeats."),
+        "Milliseconds between the leader's heartbeats."),
       Flag(
         "election-timeout", .integer, "1000",
-        "Milliseconds without a heartbeat until an election. Half as much again, in whole seconds, is the shortest life of a "
-          + "lease."),
+        "Milliseconds without a heartbeat before an election starts. "
+          + "The minimum lease TTL is 1.5 times this value, rounded up to seconds."),
       Flag(
         "initial-election-tick-advance", .boolean, "true",
-        .idle("a member that is alone leads at once, and others wait for their time"),
-        "Fast-forward the first election's ticks."),
+        .idle("a single-member cluster elects itself at once; other members wait for the election timeout"),
+        "Shorten the first election timeout after startup."),
       Flag(
         "listen-peer-urls", .text, "http://localhost:2380",
-        "Addresses to accept other members on: http://host:port, or https:// with TLS."),
+        "Comma-separated URLs to listen on for peers: http://host:port or https://host:port."),
       Flag(
         "listen-client-urls", .text, "http://127.0.0.1:2379",
-        "Addresses to accept clients on: http://host:port or unix://path, https:// or unixs:// with TLS, separated by commas."
-      ),
+        "Comma-separated URLs to listen on for clients: http://host:port or unix://path, and https:// or "
+          + "unixs:// for TLS."),
       Flag(
         "listen-client-http-urls",
-        "Addresses for HTTP alone: the JSON gateway, health and metrics. The client URLs then serve no HTTP/1."),
-      Flag("enable-grpc-gateway", .boolean, "true", "Serve the JSON gateway below /v3/. If false, it returns 404."),
+        "URLs that serve only HTTP: the JSON gateway, health checks and metrics. "
+          + "If set, the client URLs do not serve HTTP/1."),
       Flag(
-        "max-snapshots", .integer, "5", .idle("the database's file is checkpointed in place: no files pile up"),
-        "Snapshot files to keep."),
+        "enable-grpc-gateway", .boolean, "true", "Serve the JSON gateway under /v3/. If false, it returns 404."),
       Flag(
-        "max-wals", .integer, "5", .idle("segments of the log are used again when a checkpoint has what they hold"),
-        "Log files to keep."),
+        "max-snapshots", .integer, "5", .idle("the database is checkpointed in place, so no snapshot files accumulate"),
+        "Maximum number of snapshot files to retain."),
+      Flag(
+        "max-wals", .integer, "5", .idle("WAL segments are recycled after a checkpoint"),
+        "Maximum number of WAL files to retain."),
       Flag(
         "quota-backend-bytes", .integer, "0",
-        "Bytes in use at which the NOSPACE alarm is raised; 0 is 2 GiB, below 0 none."),
+        "Database bytes in use at which the NOSPACE alarm is raised. 0 means 2 GiB. "
+          + "A negative value disables the quota."),
       Flag(
-        "backend-batch-interval", .duration, "0", .idle("a batch is what has become durable: there is no waiting"),
-        "The longest time before a commit."),
+        "backend-batch-interval", .duration, "0", .idle("writes are committed as soon as they are durable"),
+        "Maximum time before a backend commit."),
       Flag(
-        "backend-batch-limit", .integer, "0", .idle("a batch is what has become durable, however much"),
-        "Most operations before a commit."),
+        "backend-batch-limit", .integer, "0", .idle("writes are committed as soon as they are durable"),
+        "Maximum number of operations in a backend commit."),
       Flag(
         "backend-bbolt-freelist-type", .text, "map", aliases: ["experimental-backend-bbolt-freelist-type"],
-        .idle("there is no bbolt: free pages are bitmaps"), "The free list's form."),
-      Flag("max-txn-ops", .integer, "128", "Most operations of one transaction."),
+        .idle("there is no bbolt; free pages are tracked in bitmaps"), "Type of bbolt's freelist."),
+      Flag("max-txn-ops", .integer, "128", "Maximum number of operations in a transaction."),
       Flag(
         "max-request-bytes", .integer, "1572864",
-        "Largest write of a client; gRPC messages may have 512 KiB more."),
+        "Maximum size of a write request in bytes. A gRPC message may be 512 KiB larger."),
       Flag(
         "max-concurrent-streams", .integer, "256",
-        "Most gRPC streams open at a time on one connection. If given, also most calls over the JSON gateway."),
-      Flag("grpc-keepalive-min-time", .duration, "5s", "Least time between a gRPC client's pings while it has calls."),
-      Flag("grpc-keepalive-interval", .duration, "2h", "How often a quiet gRPC client is pinged; 0 is never."),
+        "Maximum number of concurrent gRPC streams per connection. "
+          + "If set, it also limits concurrent JSON gateway calls."),
       Flag(
-        "grpc-keepalive-timeout", .duration, "20s", "How long a ping's answer is waited for; 0 is for ever."),
+        "grpc-keepalive-min-time", .duration, "5s",
+        "Minimum interval between the pings of a gRPC client with active calls."),
       Flag(
-        "socket-reuse-port", .boolean, "false", .idle("one server has a port"), "Set SO_REUSEPORT on listeners."),
+        "grpc-keepalive-interval", .duration, "2h",
+        "Interval at which idle gRPC connections are pinged. 0 disables pings."),
+      Flag(
+        "grpc-keepalive-timeout", .duration, "20s",
+        "Time to wait for the response to a ping before closing the connection. 0 disables the timeout."),
+      Flag(
+        "socket-reuse-port", .boolean, "false", .idle("ports are not shared between servers"),
+        "Set SO_REUSEPORT on listeners."),
       Flag(
         "socket-reuse-address", .boolean, "false", .idle("SO_REUSEADDR is always set"),
         "Set SO_REUSEADDR on listeners."),
@@ -72,99 +82,118 @@ extension FlagTable {
     title: "Clustering",
     flags: [
       Flag(
-        "initial-advertise-peer-urls", .text, "http://localhost:2380", "Addresses that other members are told to use."),
+        "initial-advertise-peer-urls", .text, "http://localhost:2380",
+        "Comma-separated peer URLs of this member, advertised to the other members."),
       Flag(
         "initial-cluster", .text, "default=http://localhost:2380",
-        "The members that form the cluster: name=URL, separated by commas."),
+        "Members that bootstrap the cluster, as comma-separated name=URL entries."),
       Flag(
         "initial-cluster-state", .text, "new",
-        "'new' founds the cluster, 'existing' joins it: the others must have added this member."),
-      Flag("initial-cluster-token", .text, "etcd-cluster", "Tells one new cluster from another."),
-      Flag("advertise-client-urls", .text, "the listen URLs", "Addresses that clients are told to use."),
-      Flag("discovery", .text, "", .refused(noDiscovery), "A discovery service's URL."),
-      Flag("discovery-endpoints", .text, "", .refused(noDiscovery), "Discovery by an etcd cluster: its endpoints."),
-      Flag("discovery-token", .text, "", .refused(noDiscovery), "Discovery by an etcd cluster: the token."),
-      Flag("discovery-srv", .text, "", "The domain whose DNS records name the members that form the cluster."),
-      Flag("discovery-srv-name", .text, "", "What ends the services' names in them."),
-      Flag("discovery-fallback", .text, "proxy", .idle("there is no discovery"), "What is done when discovery fails."),
-      Flag("discovery-proxy", .text, "", .idle("there is no discovery"), "A proxy to reach the discovery service."),
+        "Use new to bootstrap a cluster, or existing to join one after member add."),
       Flag(
-        "strict-reconfig-check", .boolean, "true", "Refuse changes that would cost the majority."),
-      Flag("pre-vote", .boolean, "true", "Ask before an election whether it could be won."),
+        "initial-cluster-token", .text, "etcd-cluster",
+        "Token that distinguishes this cluster from others during bootstrap."),
+      Flag(
+        "advertise-client-urls", .text, "the listen URLs",
+        "Comma-separated client URLs of this member, advertised to clients."),
+      Flag("discovery", .text, "", .refused(noDiscovery), "URL of a v2 discovery service."),
+      Flag("discovery-endpoints", .text, "", .refused(noDiscovery), "Endpoints of a v3 discovery service."),
+      Flag("discovery-token", .text, "", .refused(noDiscovery), "Cluster token for a v3 discovery service."),
+      Flag("discovery-srv", .text, "", "Domain whose DNS SRV records list the members that bootstrap the cluster."),
+      Flag("discovery-srv-name", .text, "", "Suffix of the DNS SRV service name used by --discovery-srv."),
+      Flag(
+        "discovery-fallback", .text, "proxy", .idle("the discovery service is not supported"),
+        "Behaviour when the discovery service fails."),
+      Flag(
+        "discovery-proxy", .text, "", .idle("the discovery service is not supported"),
+        "HTTP proxy for the discovery service."),
+      Flag(
+        "strict-reconfig-check", .boolean, "true", "Reject membership changes that would cause a loss of quorum."),
+      Flag(
+        "pre-vote", .boolean, "true",
+        "Run Raft's pre-vote phase, so that a rejoining member does not disrupt the leader."),
       Flag(
         "auto-compaction-retention", .text, "0",
-        "History that is kept: hours or a duration, or a number of revisions; 0 is all."),
-      Flag("auto-compaction-mode", .text, "periodic", "What the retention means: periodic or revision."),
-      Flag("enable-v2", .boolean, "false", "Serve the v2 API, whose keys are a store of their own."),
-      Flag("v2-deprecation", .text, "not-yet", .idle("--enable-v2 alone decides"), "How far the v2 API is gone."),
-      Flag("max-learners", .integer, "1", aliases: ["experimental-max-learners"], "Most learners."),
+        "History to retain: hours or a duration in periodic mode, a number of revisions in revision mode. "
+          + "0 disables automatic compaction."),
+      Flag(
+        "auto-compaction-mode", .text, "periodic",
+        "Interpretation of --auto-compaction-retention: periodic or revision."),
+      Flag("enable-v2", .boolean, "false", "Serve the v2 API. Its keys are separate from the v3 keys."),
+      Flag(
+        "v2-deprecation", .text, "not-yet", .idle("only --enable-v2 controls the v2 API"),
+        "Deprecation stage of the v2 API."),
+      Flag(
+        "max-learners", .integer, "1", aliases: ["experimental-max-learners"],
+        "Maximum number of learners in the cluster."),
     ])
 
-  private static let noDiscovery = "members are named by --initial-cluster"
+  private static let noDiscovery = "the discovery service is not supported; use --initial-cluster or --discovery-srv"
 
   static let tuning = Group(
     title: "Tuning",
     flags: [
       Flag(
         "watch-progress-notify-interval", .duration, "10m", aliases: ["experimental-watch-progress-notify-interval"],
-        "How often a quiet watch with progress_notify is sent its revision."),
+        "Interval of progress notifications on idle watches that request them."),
       Flag(
         "warning-apply-duration", .duration, "100ms", aliases: ["experimental-warning-apply-duration"],
-        "Commits that take longer are logged and counted."),
+        "Log and count commits that take longer than this."),
       Flag(
         "warning-unary-request-duration", .duration, "300ms",
-        aliases: ["experimental-warning-unary-request-duration"], "Requests that take longer are logged."),
+        aliases: ["experimental-warning-unary-request-duration"], "Log requests that take longer than this."),
       Flag(
         "compaction-batch-limit", .integer, "1000", aliases: ["experimental-compaction-batch-limit"],
-        "Most revisions that a compaction removes at a time."),
+        "Maximum number of revisions removed in one compaction batch."),
       Flag(
         "compaction-sleep-interval", .duration, "10ms", aliases: ["experimental-compaction-sleep-interval"],
-        .idle("compaction is paced by the load"), "Pause between two removals."),
+        .idle("compaction adapts its pace to the load"), "Pause between compaction batches."),
       Flag(
         "enable-lease-checkpoint", .boolean, "true", aliases: ["experimental-enable-lease-checkpoint"],
-        .idle("what is left of leases is always written down"), "Write down what is left of leases."),
+        .idle("leases are always checkpointed"), "Checkpoint the remaining TTL of leases."),
       Flag(
         "enable-lease-checkpoint-persist", .boolean, "true",
-        aliases: ["experimental-enable-lease-checkpoint-persist"], .idle("it is always kept"),
-        "Keep it over a restart."),
+        aliases: ["experimental-enable-lease-checkpoint-persist"], .idle("lease checkpoints are always persisted"),
+        "Persist lease checkpoints across restarts."),
       Flag(
         "initial-corrupt-check", .boolean, "false", aliases: ["experimental-initial-corrupt-check"],
-        "Compare the data with other members' before serving it, and don't start where it differs."),
+        "Compare this member's data with its peers' before serving clients, and exit if it differs."),
       Flag(
         "corrupt-check-time", .duration, "0", aliases: ["experimental-corrupt-check-time"],
-        "How often the leader compares the data of all members; 0 is never. Whose differs gets the CORRUPT alarm."),
+        "Interval at which the leader compares the members' hashes. "
+          + "A CORRUPT alarm is raised for a member whose hash differs. 0 disables the check."),
       Flag(
         "compact-hash-check-enabled", .boolean, "false", aliases: ["experimental-compact-hash-check-enabled"],
-        "Compare the data of all members behind compactions."),
+        "Compare the members' hashes after compactions."),
       Flag(
         "compact-hash-check-time", .duration, "1m", aliases: ["experimental-compact-hash-check-time"],
-        "How often the leader looks for compactions to compare at."),
+        "Interval at which the leader checks for new compactions to compare."),
       Flag(
         "downgrade-check-time", .duration, "5s", aliases: ["experimental-downgrade-check-time"],
-        .idle("there is no downgrade"),
-        "How often a downgrade is looked for."),
+        .idle("the downgrade API is not supported"),
+        "Interval between checks of the downgrade status."),
       Flag(
         "snapshot-catchup-entries", .integer, "100000", aliases: ["experimental-snapshot-catchup-entries"],
-        "Entries kept in memory for members that are behind; older ones are read from the log."),
+        "Number of log entries kept in memory for lagging followers. Older entries are read from the WAL."),
       Flag(
         "bootstrap-defrag-threshold-megabytes", .integer, "0",
         aliases: ["experimental-bootstrap-defrag-threshold-megabytes"],
-        .idle("free pages are used again, and the file's free tail is given back while it runs"),
-        "Free space at which the database is defragmented at a start."),
+        .idle("free pages are reused, and the file shrinks while the server runs"),
+        "Free space in MB above which the database is defragmented at startup."),
       Flag(
         "stop-grpc-service-on-defrag", .boolean, "false", aliases: ["experimental-stop-grpc-service-on-defrag"],
-        .idle("defragmentation does not stop anything"), "Stop serving while defragmenting."),
+        .idle("defragmentation does not block requests"), "Stop serving gRPC during defragmentation."),
       Flag(
         "memory-mlock", .boolean, "false", aliases: ["experimental-memory-mlock"],
-        .idle("the page cache decides what stays in memory"), "Keep the database in memory."),
+        .idle("the kernel's page cache decides which pages stay in memory"), "Lock the database in memory."),
       Flag(
         "txn-mode-write-with-shared-buffer", .boolean, "true",
-        aliases: ["experimental-txn-mode-write-with-shared-buffer"], .idle("there are no such buffers"),
-        "Share the buffer of writing transactions."),
+        aliases: ["experimental-txn-mode-write-with-shared-buffer"], .idle("there is no such buffer"),
+        "Use a shared buffer in write transactions."),
       Flag(
         "feature-gates", .text, "",
-        "etcd's feature gates as NAME=true|false, separated by commas. InitialCorruptCheck sets --initial-corrupt-check. "
-          + "CompactHashCheck sets --compact-hash-check-enabled."),
+        "Comma-separated etcd feature gates, each NAME=true or NAME=false. "
+          + "InitialCorruptCheck sets --initial-corrupt-check. CompactHashCheck sets --compact-hash-check-enabled."),
     ])
 
   static let unsafe = Group(
@@ -172,59 +201,66 @@ extension FlagTable {
     flags: [
       Flag(
         "force-new-cluster", .boolean, "false",
-        "Form a cluster of this member alone, with the data that it has. For a majority that is lost for good."),
+        "Create a single-member cluster from this member's data. Use it only after a permanent loss of quorum."),
       Flag(
-        "unsafe-no-fsync", .boolean, "false", .idle("what is acknowledged is always on disk"),
-        "Acknowledge writes that are not on disk."),
+        "unsafe-no-fsync", .boolean, "false", .idle("acknowledged writes are always durable"),
+        "Acknowledge writes before they are durable."),
     ])
 
   static let own = Group(
-    title: "Needletail's own",
+    title: "Needletail-specific",
     flags: [
       Flag(
-        "checkpoint-mib", .integer, "64", "Checkpoint the database after this many MiB of writes at most."),
+        "checkpoint-mib", .integer, "64", "Maximum MiB of writes between checkpoints."),
       Flag(
         "experimental-backend-slack-percent", .integer, "0",
-        "Free space that the database's file may grow by, so that heavy writes lie together; 100: as much as the data."),
+        "Extra free space allowed in the database file, as a percentage of the data (0 to 100). "
+          + "It makes heavy writes more sequential."),
       Flag("reactors", .integer, "its processors, 4 at most", "Threads that serve connections."),
       Flag("reactor", .text, "auto", "I/O method of these threads: auto, io_uring or epoll."),
       Flag(
         "busy-poll", .duration, "0",
-        "How long a reactor polls before it sleeps, up to 1ms; try 50us. Lowers latency, and costs CPU time under load."
-      ),
+        "Time for which a reactor polls before it sleeps, up to 1ms. Try 50us. "
+          + "Polling lowers latency and costs CPU time."),
       Flag(
         "experimental-balancing", .text, "load",
         "When connections move between reactors: load (away from a busy reactor), never, or always (for tests)."),
-      Flag("wal-io", .text, "auto", "How the log is written: auto, io_uring or pwritev2."),
-      Flag("max-connections", .integer, "16384 for each reactor", "Client connections at once."),
+      Flag("wal-io", .text, "auto", "I/O method of the WAL: auto, io_uring or pwritev2."),
+      Flag("max-connections", .integer, "16384 for each reactor", "Maximum number of client connections."),
       Flag(
         "max-connections-per-address", .integer, "0",
-        "Client connections at once from one IPv4 address or IPv6 network of 64 bits; 0 is any number."),
+        "Maximum number of client connections from one IPv4 address or IPv6 /64 network. 0 means no limit."),
       Flag(
         "max-client-buffer-bytes", .integer, "a sixteenth of the memory, 16 MiB to 512 MiB",
-        "Bytes that unfinished requests and untaken answers of all clients may hold; 64 KiB of each are not counted."),
+        "Maximum bytes of incomplete requests and unread responses of all clients. "
+          + "The first 64 KiB of each client are exempt."),
       Flag(
         "max-watch-buffer-bytes", .integer, "a sixteenth of the memory, 16 MiB to 256 MiB",
-        "Bytes of events on their way to all watch streams; 4 KiB of each always may be."),
+        "Maximum bytes of events buffered for all watch streams. Each stream can always buffer 4 KiB."),
       Flag(
         "experimental-page-size", .integer, "4096",
-        "Bytes of a page of a new database: a power of two from 4096 to 65536. One that is there keeps its own."),
+        "Page size of a new database in bytes: a power of two from 4096 to 65536. "
+          + "An existing database keeps its page size."),
       Flag(
         "experimental-head-search", .text, "auto",
-        "How keys are found in a page: auto, the best way that the processor has; or scalar, one by one."),
+        "Key search within a page: auto uses SIMD instructions if the CPU has them, and scalar does not."),
       Flag(
-        "experimental-wal-group-kib", .integer, "1024", "KiB that one write of the log holds at most; a multiple of 4."),
-      Flag("experimental-wal-depth", .integer, "4", "Writes of the log on their way at once; with pwritev2 it is one."),
-      Flag(
-        "experimental-log-retention-mib", .integer, "1024",
-        "MiB of the log that a leader keeps for members that are behind; who needs more gets a snapshot."),
-      Flag(
-        "experimental-lease-reads", .boolean, "false",
-        "The leader answers linearizable reads without asking the others. Give it to all members; it trusts their clocks."
+        "experimental-wal-group-kib", .integer, "1024", "Maximum size of one WAL write in KiB. Must be a multiple of 4."
       ),
       Flag(
+        "experimental-wal-depth", .integer, "4", "Maximum number of WAL writes in flight. With pwritev2 it is always 1."
+      ),
+      Flag(
+        "experimental-log-retention-mib", .integer, "1024",
+        "MiB of WAL that the leader retains for lagging followers. "
+          + "A follower that needs older entries receives a snapshot."),
+      Flag(
+        "experimental-lease-reads", .boolean, "false",
+        "Serve linearizable reads under a leader lease, without contacting a quorum. Set it on all members. "
+          + "It relies on bounded clock drift."),
+      Flag(
         "experimental-scrub-rate", .integer, "8",
-        "MiB of the database checked on disk a second, once an hour at most; 0 is off."),
-      Flag("stop-timeout", .integer, "5000", "Milliseconds given to requests in flight at a stop."),
+        "MiB per second at which the database is verified on disk, at most once an hour. 0 disables the scrub."),
+      Flag("stop-timeout", .integer, "5000", "Milliseconds to wait for in-flight requests at shutdown."),
     ])
 }

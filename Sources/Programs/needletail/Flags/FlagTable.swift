@@ -50,24 +50,24 @@ struct FlagTable: Sendable {
         Start a server.
 
       needletail --version
-        Show the versions.
+        Show version information.
 
       needletail -h | --help
         Show all flags.
 
       needletail --config-file FILE
-        Take everything from a YAML file. Other flags and variables are then ignored, as etcd ignores them.
+        Read all settings from a YAML file. As in etcd, other flags and environment variables are then ignored.
 
       needletail cluster
-        Try a cluster of three out on this machine; see needletail cluster --help.
+        Run a three-member test cluster on this machine; see needletail cluster --help.
 
       needletail db COMMAND …
         Check, dump, back up, compact or restore database files; see needletail db --help.
 
       needletail wal COMMAND …
-        Check a write-ahead log, or cut a corrupt one; see needletail wal --help.
+        Check a write-ahead log, or truncate a corrupt one; see needletail wal --help.
 
-    Each flag is also a variable: --data-dir is ETCD_DATA_DIR. The flag goes before the variable.
+    Each flag has an environment variable: ETCD_DATA_DIR sets --data-dir. The flag takes precedence.
 
     """
 

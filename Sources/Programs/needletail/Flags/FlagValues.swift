@@ -46,7 +46,7 @@ struct FlagValues {
       try take(try load(path), path)
       line.values["config-file"] = nil
       for name in line.values.keys.sorted() {
-        warn("flag is ignored: the configuration file stands for all", "--\(name)", "--config-file is given")
+        warn("flag is ignored: set it in the configuration file", "--\(name)", "--config-file is given")
       }
       warnAboutProtective(environment)
     } else {

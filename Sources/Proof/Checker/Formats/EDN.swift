@@ -42,7 +42,7 @@ private struct EDNReader {
 
   mutating func finish() throws(HistoryError) {
     skipBlanks()
-    guard peek == nil else { throw failure("something behind the end of the entry") }
+    guard peek == nil else { throw failure("unexpected text after the entry") }
   }
 
   mutating func form(depth: Int) throws(HistoryError) -> EDN {
@@ -78,11 +78,11 @@ private struct EDNReader {
     while true {
       skipBlanks()
       if peek == UInt8(ascii: "}") { break }
-      guard case .keyword(let name) = try form(depth: depth + 1) else { throw failure("a map's key is no keyword") }
+      guard case .keyword(let name) = try form(depth: depth + 1) else { throw failure("a map key is not a keyword") }
       skipBlanks()
       guard peek != UInt8(ascii: "}") else { throw failure(":\(name) has no value") }
       guard entries.updateValue(try form(depth: depth + 1), forKey: name) == nil else {
-        throw failure(":\(name) twice")
+        throw failure("duplicate key :\(name)")
       }
     }
     at += 1
@@ -92,7 +92,7 @@ private struct EDNReader {
   private mutating func word() throws(HistoryError) -> String {
     let start = at
     while let byte = peek, isWord(byte) { at += 1 }
-    guard at > start else { throw failure("a word expected") }
+    guard at > start else { throw failure("expected a word") }
     return String(decoding: bytes[start..<at], as: UTF8.self)
   }
 
@@ -112,7 +112,7 @@ private struct EDNReader {
     case "true": return .bool(true)
     case "false": return .bool(false)
     default:
-      guard let value = Int64(word) else { throw failure("neither a number nor a word that is known: \(word)") }
+      guard let value = Int64(word) else { throw failure("neither a number nor a known word: \(word)") }
       return .integer(value)
     }
   }
@@ -143,7 +143,7 @@ private struct EDNReader {
       else { throw failure("\\x without two hexadecimal digits") }
       at += 2
       return value
-    default: throw failure("an escape that is not known")
+    default: throw failure("unknown escape sequence")
     }
   }
 }

@@ -6,7 +6,7 @@ struct EDNMap {
 
   init(_ text: ArraySlice<UInt8>, line: Int) throws(HistoryError) {
     guard case .map(let entries) = try EDN(text, line: line) else {
-      throw HistoryError(line: line, "the line is no map")
+      throw HistoryError(line: line, "the line is not a map")
     }
     self.entries = entries
     self.line = line
@@ -29,7 +29,7 @@ struct EDNMap {
     switch self[name] {
     case nil: return nil
     case .integer(let value): return value
-    default: throw failure(":\(name) is no integer")
+    default: throw failure(":\(name) is not an integer")
     }
   }
 
@@ -37,7 +37,7 @@ struct EDNMap {
     switch self[name] {
     case nil: throw failure(":\(name) is missing")
     case .keyword(let word): return word
-    default: throw failure(":\(name) is no keyword")
+    default: throw failure(":\(name) is not a keyword")
     }
   }
 
@@ -50,7 +50,7 @@ struct EDNMap {
     switch self[name] {
     case nil: return nil
     case .string(let text): return text
-    default: throw failure(":\(name) is no string")
+    default: throw failure(":\(name) is not a string")
     }
   }
 
@@ -58,7 +58,7 @@ struct EDNMap {
     switch self[name] {
     case nil: return nil
     case .vector(let elements): return elements
-    default: throw failure(":\(name) is no vector")
+    default: throw failure(":\(name) is not a vector")
     }
   }
 

@@ -14,7 +14,7 @@ enum HistoryFormat {
     {
       self = .jepsen
     } else {
-      throw HistoryError(line: number, "neither a Jepsen log, nor a key-value log, nor a history of this project's")
+      throw HistoryError(line: number, "unknown format: expected a Jepsen log, a key-value log or a Needletail history")
     }
   }
 }

@@ -66,13 +66,15 @@ struct JepsenLog {
     let isBlank: (UInt8) -> Bool = { $0 == 32 || $0 == 9 || $0 == 13 }
     let words = text.split(maxSplits: 6, whereSeparator: isBlank).map { String(decoding: $0, as: UTF8.self) }
     guard let level = words.first, ["INFO", "WARN", "DEBUG", "ERROR", "TRACE"].contains(level) else {
-      throw HistoryError(line: line, "no line of a Jepsen log")
+      throw HistoryError(line: line, "not a line of a Jepsen log")
     }
     guard words.count > 1, words[1] == "jepsen.util" else { return nil }
-    guard words.count > 3, words[2] == "-" else { throw HistoryError(line: line, "the line ends early") }
+    guard words.count > 3, words[2] == "-" else { throw HistoryError(line: line, "the line has too few fields") }
     if words[3].hasPrefix(":nemesis") { return nil }
-    guard let process = Int64(words[3]), process >= 0 else { throw HistoryError(line: line, "no process: \(words[3])") }
-    guard words.count == 7 else { throw HistoryError(line: line, "the line ends early") }
+    guard let process = Int64(words[3]), process >= 0 else {
+      throw HistoryError(line: line, "invalid process number: \(words[3])")
+    }
+    guard words.count == 7 else { throw HistoryError(line: line, "the line has too few fields") }
     let value = try EDN(ArraySlice(words[6].utf8), line: line)
     return Fields(line: line, process: process, type: words[4], function: words[5], value: value)
   }
@@ -83,7 +85,8 @@ struct JepsenLog {
     }
     let request = try journal.request(of: fields.process, line: fields.line)
     guard fields.function == JepsenLog.name(request) else {
-      throw HistoryError(line: fields.line, "\(fields.function) ends what began as \(JepsenLog.name(request))")
+      throw HistoryError(
+        line: fields.line, "\(fields.function) completes a call that was invoked as \(JepsenLog.name(request))")
     }
     journal.end(fields.process, try JepsenLog.answer(fields, to: request), line: fields.line)
   }
@@ -106,7 +109,7 @@ struct JepsenLog {
       }
     default: break
     }
-    throw HistoryError(line: fields.line, "\(fields.function) with arguments that it does not have")
+    throw HistoryError(line: fields.line, "invalid arguments for \(fields.function)")
   }
 
   private static func answer(_ fields: Fields, to request: Request) throws(HistoryError) -> Answer? {
@@ -115,23 +118,23 @@ struct JepsenLog {
     case (":ok", .read):
       if fields.value == .none { return .read(nil) }
       guard case .integer(let value) = fields.value else {
-        throw HistoryError(line: fields.line, "a read of something that is no integer")
+        throw HistoryError(line: fields.line, "the value of a read is not an integer")
       }
       return .read(value)
     case (":ok", _):
       guard try JepsenLog.request(fields) == request else {
-        throw HistoryError(line: fields.line, "answered with other values than it was asked with")
+        throw HistoryError(line: fields.line, "the values of the response differ from those of the call")
       }
       return .done
     case (":fail", .compareAndSet):
       // Values: it was compared and refused. A reason: it never came so far.
       guard case .vector = fields.value else { return .void }
       guard try JepsenLog.request(fields) == request else {
-        throw HistoryError(line: fields.line, "refused with other values than it was asked with")
+        throw HistoryError(line: fields.line, "the values of the failure differ from those of the call")
       }
       return .refused
     case (":fail", _): return .void
-    default: throw HistoryError(line: fields.line, "\(fields.type) is no kind of event")
+    default: throw HistoryError(line: fields.line, "unknown event type \(fields.type)")
     }
   }
 }

@@ -41,7 +41,7 @@ struct KeyValueLog {
   private mutating func add(_ map: EDNMap) throws(HistoryError) {
     let process = try map.integer("process")
     let name = try map.keyword("f")
-    guard let function = Function(rawValue: name) else { throw map.failure(":f is :\(name)") }
+    guard let function = Function(rawValue: name) else { throw map.failure("unknown function :\(name)") }
     let key = try map.string("key")
     let type = try map.keyword("type")
     if type == "invoke" {
@@ -50,7 +50,7 @@ struct KeyValueLog {
     }
     let request = try journal.request(of: process, line: map.line)
     guard request.function == function, request.key == key else {
-      throw map.failure("another function or key than process \(process) began with")
+      throw map.failure("the function or key differs from the call of process \(process)")
     }
     journal.end(process, try KeyValueLog.answer(type, map, to: request), line: map.line)
   }
@@ -59,11 +59,13 @@ struct KeyValueLog {
     switch type {
     case "ok":
       if request.function == .get { return .got(try map.optionalString("value") ?? []) }
-      guard try map.string("value") == request.value else { throw map.failure("answered with another value") }
+      guard try map.string("value") == request.value else {
+        throw map.failure("the value differs from that of the call")
+      }
       return .done
     case "fail": return .void
     case "info": return nil
-    default: throw map.failure(":type is :\(type)")
+    default: throw map.failure("unknown event type :\(type)")
     }
   }
 }

@@ -52,7 +52,7 @@ struct StoreLog {
     granted = []
     for line in lines {
       let time = try line.integer("time")
-      guard time >= now, time <= StoreLog.timeMax_ns else { throw line.failure(":time goes back, or beyond 30 years") }
+      guard time >= now, time <= StoreLog.timeMax_ns else { throw line.failure(":time decreases, or exceeds 30 years") }
       now = time
       try add(line, time)
     }
@@ -83,9 +83,9 @@ struct StoreLog {
     case "fail":
       let error = try line.keyword("error")
       if error == "refused" { return .void }
-      guard let refusal = StoreRefusal(rawValue: error) else { throw line.failure(":error is :\(error)") }
+      guard let refusal = StoreRefusal(rawValue: error) else { throw line.failure("unknown error :\(error)") }
       return .answered(.refused(refusal))
-    default: throw line.failure(":type is :\(type)")
+    default: throw line.failure("unknown event type :\(type)")
     }
   }
 }

@@ -24,7 +24,7 @@ struct StoreReader {
     case "revoke": return .revoke(lease: try leaseNumber(line))
     case "keepalive": return .keepAlive(lease: try leaseNumber(line))
     case "ttl": return .timeToLive(lease: try leaseNumber(line))
-    case let name: throw line.failure(":f is :\(name)")
+    case let name: throw line.failure("unknown function :\(name)")
     }
   }
 
@@ -43,7 +43,7 @@ struct StoreReader {
     for element in try line.optionalVector("if") ?? [] {
       guard case .vector(let parts) = element, parts.count == 4, case .keyword(let target) = parts[0],
         case .string(let key) = parts[1], case .keyword(let sign) = parts[2], let relation = relation(sign)
-      else { throw line.failure("a comparison that is not [:target \"key\" :sign value]") }
+      else { throw line.failure("expected a comparison of the form [:target \"key\" :sign value]") }
       let kind: StoreComparison.Target
       switch (target, parts[3]) {
       case ("value", .string(let value)): kind = .value(names.value(value))
@@ -51,7 +51,7 @@ struct StoreReader {
       case ("mod", .integer(let number)): kind = .mod(try revision(number, line, least: 0))
       case ("version", .integer(let number)): kind = .version(try revision(number, line, least: 0))
       case ("lease", .integer(let number)): kind = .lease(lease(number))
-      default: throw line.failure("a comparison of :\(target) with what it does not have")
+      default: throw line.failure("invalid target or value in a comparison of :\(target)")
       }
       all.append(StoreComparison(key: names.key(key), target: kind, relation: relation))
     }
@@ -74,7 +74,7 @@ struct StoreReader {
     for element in try line.optionalVector(name) ?? [] {
       guard case .vector(let parts) = element, parts.count > 1, case .keyword(let kind) = parts[0],
         case .string(let key) = parts[1]
-      else { throw line.failure("an operation that is not [:kind \"key\" …]") }
+      else { throw line.failure("expected an operation of the form [:kind \"key\" …]") }
       switch (kind, parts.count > 2 ? parts[2] : .none, parts.count > 3 ? parts[3] : .none) {
       case ("put", .string(let value), .none):
         all.append(.put(key: names.key(key), value: names.value(value), lease: nil))
@@ -84,7 +84,7 @@ struct StoreReader {
       case ("delete", .string(let end), .none): all.append(.delete(names.range(key, end)))
       case ("range", .none, .none): all.append(.range(RangeQuery(keys: names.range(key, nil))))
       case ("range", .string(let end), .none): all.append(.range(RangeQuery(keys: names.range(key, end))))
-      default: throw line.failure(":\(kind) with arguments that it does not have")
+      default: throw line.failure("invalid operation or arguments for :\(kind)")
       }
     }
     return all
@@ -116,11 +116,11 @@ struct StoreReader {
       guard let keys = try line.optionalVector("keys") else { return .lives(keys: nil) }
       var numbers: [Int] = []
       for key in keys {
-        guard case .string(let text) = key else { throw line.failure("a key that is no string") }
+        guard case .string(let text) = key else { throw line.failure("a key is not a string") }
         numbers.append(names.key(text))
       }
       return .lives(keys: numbers.sorted())
-    case .expire: throw line.failure("nobody asks for this")
+    case .expire: throw line.failure("a lease expiry is not a client request")
     }
   }
 
@@ -128,7 +128,7 @@ struct StoreReader {
   private mutating func results(_ line: EDNMap) throws(HistoryError) -> [ActionResult] {
     var all: [ActionResult] = []
     for element in try line.optionalVector("results") ?? [] {
-      guard case .vector(let parts) = element else { throw line.failure("a result that is no vector") }
+      guard case .vector(let parts) = element else { throw line.failure("a result is not a vector") }
       switch (parts.first, parts.count > 1 ? parts[1] : .none, parts.count > 2 ? parts[2] : .none) {
       case (.keyword("put"), .none, .none): all.append(.put(previous: .not))
       case (.keyword("delete"), .integer(let number), .none):
@@ -136,7 +136,7 @@ struct StoreReader {
       case (.keyword("range"), .integer(let number), .vector(let found)):
         all.append(
           .range(RangeResult(count: try count(number, line), pairs: try pairs(found, line, keysOnly: false))))
-      default: throw line.failure("a result that is of no kind")
+      default: throw line.failure("unknown kind of result")
       }
     }
     return all
@@ -165,7 +165,7 @@ struct StoreReader {
     guard case .vector(let parts) = element, parts.count == 6, case .string(let key) = parts[0],
       case .string(let value) = parts[1], case .integer(let create) = parts[2], case .integer(let mod) = parts[3],
       case .integer(let version) = parts[4], case .integer(let id) = parts[5]
-    else { throw line.failure("a pair that is not [\"key\" \"value\" create mod version lease]") }
+    else { throw line.failure("expected [\"key\" \"value\" create mod version lease]") }
     return ObservedPair(
       key: names.key(key), value: keysOnly ? nil : names.value(value), create: try revision(create, line),
       mod: try revision(mod, line), version: try revision(version, line), lease: lease(id))
@@ -185,12 +185,12 @@ struct StoreReader {
   }
 
   private func revision(_ number: Int64, _ line: EDNMap, least: Int64 = 1) throws(HistoryError) -> Int64 {
-    guard number >= least, number <= Int64(UInt32.max) else { throw line.failure("a revision of \(number)") }
+    guard number >= least, number <= Int64(UInt32.max) else { throw line.failure("invalid revision \(number)") }
     return number
   }
 
   private func count(_ number: Int64, _ line: EDNMap) throws(HistoryError) -> Int64 {
-    guard number >= 0 else { throw line.failure("a count of \(number)") }
+    guard number >= 0 else { throw line.failure("invalid count \(number)") }
     return number
   }
 }
