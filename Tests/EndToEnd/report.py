@@ -12,7 +12,8 @@ from browser import Browser, program
 from harness import main, varint
 
 RESULTS = os.path.join(os.path.dirname(__file__), "../../perf/results")
-RECORDED = [os.path.join(RESULTS, name) for name in sorted(os.listdir(RESULTS)) if name.endswith(".jsonl")]
+# peers.jsonl is written by perf/peers/run, in a format of its own.
+RECORDED = [os.path.join(RESULTS, name) for name in sorted(os.listdir(RESULTS)) if name.endswith(".jsonl") and name != "peers.jsonl"]
 
 
 def written(folder: str, name: str, lines: list[dict], first: dict | None = None) -> str:

@@ -1,6 +1,7 @@
 """perf/figures in a tiny checkout, with a stub of needletail-bench."""
 
 import json
+import os
 import random
 import shutil
 import subprocess
@@ -18,18 +19,29 @@ stub |= json.loads(pathlib.Path(__file__).with_name("stub.json").read_text())
 labels = sorted({"needletail", "needletail-grpc", "etcd", "redis", "valkey", "floor"} - {stub["missing"]})
 if sys.argv[1] == "--version":
     print("Git SHA:", stub["commit"])
+elif sys.argv[1] == "report" and len(sys.argv) == 3:
+    print(f"server, 1 repetition\n\nreads: needletail, {stub['rate']}/s.\n  needletail  client-bound\n\n! A warning.")
+elif "--print" in sys.argv:
+    print("configurations:\n  valkey: {server: valkey}")
 elif sys.argv[1] == "report":
     pathlib.Path(sys.argv[-1]).write_text("<svg/>\n")
 elif "--dry-run" in sys.argv:
     print("configurations:", *(f"  {label}: {label}" for label in labels), sep="\n")
 else:
     header = {"schema": 3, "commit": stub["commit"], "build": stub["build"], "cpu": "CPU", "cores": 2, "kernel": "6.1",
-              "programs": {"etcd": {"version": "etcd Version: 3.5.1"}}}
+              "args": " ".join(sys.argv[1:]), "programs": {"etcd": {"version": "etcd Version: 3.5.1"}}}
     rows = [{"label": label, "server": label, "test": "get", "connections": 1, "depth": 1, "rep": 1, "ops_per_s": stub["rate"],
-             "server_cpu_us_per_request": 2, "foreign_cpu": 0} for label in labels]
+             "value_bytes": 4096, "server_cpu_us_per_request": 2, "foreign_cpu": 0} for label in labels]
     if "puts" in sys.argv[2]:
         rows[-1]["foreign_cpu"] = stub["foreign_cpu"]
     pathlib.Path(sys.argv[sys.argv.index("--out") + 1]).write_text("".join(json.dumps(row) + "\n" for row in [header, *rows]))
+"""
+PEERS = r"""#!/usr/bin/env python3
+import json, pathlib, sys
+header = {"schema": 3, "commit": "0123456789ab", "build": "release", "cpu": "CPU", "cores": 2, "kernel": "6.1"}
+rows = [{"label": "lmdb", "server": "lmdb", "test": "get", "metric": "gets", "rep": rep, "ops_per_s": rate, "own_client_per_s": 1000,
+         "foreign_cpu": 0} for rep, rate in enumerate([900, 1100, 1200])]
+pathlib.Path(sys.argv[-1]).write_text("".join(json.dumps(row) + "\n" for row in [header, *rows]))
 """
 
 
@@ -49,6 +61,15 @@ def measure(checkout: Path, only: str = "puts", **stub: object) -> subprocess.Co
 def replace(path: Path, old: str, new: str) -> None:
     assert old in path.read_text()
     path.write_text(path.read_text().replace(old, new))
+
+
+def published(checkout: Path, name: str) -> str:
+    """Adds a block to README.md, measures it, and returns the page."""
+    replace(checkout / "README.md", "<!-- figure: puts -->", f"<!-- figure: {name} -->")
+    done = measure(checkout, name)
+    assert done.returncode == 0, done.stderr
+    assert figures(checkout, "--check").returncode == 0
+    return (checkout / "README.md").read_text()
 
 
 @pytest.fixture
@@ -130,6 +151,55 @@ def test_rejected_run_stores_nothing(checkout: Path, stub: dict, message: str) -
     done = measure(checkout, rate=2000, **stub)
     assert done.returncode == 1 and message in done.stderr
     assert git(checkout, "status", "--porcelain") == ""
+
+
+def test_example_shows_the_terminal_report(checkout: Path) -> None:
+    text = published(checkout, "comparison-example")
+    assert "```text\nreads: needletail, 1000/s.\n  needletail  client-bound\n```\n\n`client-bound`: " in text
+    assert "`comparison-example`: Commit 0123456. CPU, 2 cores" in text
+    # A newer binary rewrites the report without measuring.
+    (checkout / ".build-stub/stub.json").write_text('{"rate": 7}')
+    assert figures(checkout, "--render", "--programs", ".build-stub").returncode == 0
+    assert "needletail, 7/s." in (checkout / "README.md").read_text()
+
+
+@pytest.mark.parametrize("path, old, new, message", [
+    ("README.md", "1000/s", "9000/s", "differ from the stored results"),
+    ("perf/results/comparison-example.jsonl", '"ops_per_s":', '"ops_per_s":9', "was not generated from the stored result"),
+    ("perf/results/comparison-example.jsonl", "--reps 5", "--reps 3", "the result is not that of `needletail-bench server"),
+])
+def test_changed_example_fails_the_check(checkout: Path, path: str, old: str, new: str, message: str) -> None:
+    published(checkout, "comparison-example")
+    replace(checkout / path, old, new)
+    done = figures(checkout, "--check")
+    assert done.returncode == 1 and message in done.stderr, done.stderr
+
+
+def test_rejected_example_stores_nothing(checkout: Path) -> None:
+    done = measure(checkout, "comparison-example", build="debug")
+    assert done.returncode == 1 and "not stored: comparison-example" in done.stderr
+    assert git(checkout, "status", "--porcelain") == ""
+
+
+def test_readme_has_the_measured_command(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.syspath_prepend(ROOT / "perf")
+    from publish.results import EXAMPLE_ARGUMENTS
+
+    assert f"needletail-bench {EXAMPLE_ARGUMENTS}" in " ".join((ROOT / "README.md").read_text(encoding="utf-8").replace("\\\n", " ").split())
+
+
+def test_read_sweep(checkout: Path) -> None:
+    assert "| 4,096-byte values, 1 × 1 | 2.00 µs |" in published(checkout, "read-sweep")
+
+
+def test_peers(checkout: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (checkout / "perf/peers/run").write_text(PEERS)
+    git(checkout, "commit", "--quiet", "-am", "Stub")
+    for name in ("etcd", "go", "redis-server", "redis-benchmark", "c++"):
+        (checkout / ".build-stub" / name).touch(0o755)
+    monkeypatch.setenv("PATH", str(checkout / ".build-stub"), prepend=os.pathsep)
+    text = published(checkout, "peers")
+    assert "| LMDB, gets | 1.00 k | 1.10 k | 1.10× (0.900–1.20) |" in text and "`peers`: Commit 0123456. CPU, 2 cores" in text
 
 
 def test_percentiles_match_the_report(tools: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

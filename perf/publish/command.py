@@ -6,8 +6,8 @@ import re
 import sys
 from pathlib import Path
 
-from .measure import check_reports, measure, prepare, sources, write_reports
-from .results import ROOT, FigureError, Unpublishable
+from .measure import check_reports, measure, prepare, sources, write_example_report, write_reports
+from .results import EXAMPLE, RESULTS, ROOT, FigureError, Unpublishable
 from .tables import FIGURES
 
 BLOCK = re.compile(r"^<!-- figure: (\S+) -->\n(?:(?!<!-- figure).)*?^<!-- /figure -->$", re.M | re.S)
@@ -50,13 +50,15 @@ def run() -> None:
     parser = argparse.ArgumentParser(description=__doc__, epilog="Measurements: " + ", ".join(sources()))
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--check", action="store_true", help="measure nothing; fail if a stored result is unpublishable or a page differs from it")
-    mode.add_argument("--render", action="store_true", help="measure nothing; rewrite the blocks, and with --programs also docs/read-path.*")
-    mode.add_argument("--only", metavar="NAMES", help="take only these measurements, comma-separated")
+    mode.add_argument("--render", action="store_true", help="measure nothing; rewrite the blocks, and with --programs also the reports")
+    mode.add_argument("--only", metavar="NAMES", help="run only these measurements, comma-separated")
     parser.add_argument("--programs", metavar="DIR", type=Path, help="use the release binaries in DIR instead of building")
     options = parser.parse_args()
     problems = []
     if options.render and options.programs:
         write_reports(options.programs.resolve())
+        if (RESULTS / f"{EXAMPLE}.jsonl").exists():
+            write_example_report(options.programs.resolve())
     elif not options.check and not options.render:
         names = options.only.split(",") if options.only else sources()
         programs = prepare(names, options.programs)

@@ -10,30 +10,37 @@ import resource
 import shlex
 import shutil
 import subprocess
+import tempfile
 from pathlib import Path
 
-from .results import RESULTS, ROOT, FigureError, Row, Unpublishable, is_disturbed, is_exact, origin, read, stored, validate
+from .results import EXAMPLE, EXAMPLE_ARGUMENTS, RESULTS, ROOT, FigureError, Row, Unpublishable
+from .results import is_disturbed, is_exact, origin, read, stamp, stored, validate
 
 PUBLISHED = ROOT / "perf/published"
 PYTHON = ".venv-test/bin/python"
 # Matrices that needletail-bench has built in.
-BUILT_IN = ["larger-than-memory", "busy-poll"]
+BUILT_IN = ["larger-than-memory", "read-sweep", "busy-poll"]
 # Measurements that no matrix can express. Their output is stored.
 SCRIPTS = {
     "kubernetes": PYTHON + " Tests/EndToEnd/kubernetes.py --server {programs}/needletail --peer pip --objects 100000 --operations 5000 --disk",
     "catch-up": PYTHON + " Tests/EndToEnd/catchup.py --programs {programs} --joiner 2048",
     "crowd": PYTHON + " Tests/EndToEnd/crowd.py --programs {programs} --seconds 60 --scale 1 --judge",
 }
+# Commands that produce JSON lines, but cannot resume.
+COMMANDS = {
+    EXAMPLE: "{programs}/needletail-bench " + EXAMPLE_ARGUMENTS,
+    "peers": "{root}/perf/peers/run --bench {programs}/needletail-bench --rounds 5 --n 200000 --out peers.jsonl",
+}
 REPORTS = {"docs/read-path.html": "--out", "docs/read-path.svg": "--svg"}
 GENERATED = ["perf/results", "README.md", "docs/performance.md", *REPORTS]
 
 
 def sources() -> list[str]:
-    return sorted([*BUILT_IN, *SCRIPTS, *(path.stem for path in PUBLISHED.glob("*.yaml"))])
+    return sorted([*BUILT_IN, *SCRIPTS, *COMMANDS, *(path.stem for path in PUBLISHED.glob("*.yaml"))])
 
 
-def run(*command: str | Path, capture: bool = False) -> str:
-    done = subprocess.run(command, cwd=ROOT, text=True, stdout=subprocess.PIPE if capture else None)
+def run(*command: str | Path, capture: bool = False, directory: Path = ROOT) -> str:
+    done = subprocess.run(command, cwd=directory, text=True, stdout=subprocess.PIPE if capture else None)
     if done.returncode:
         raise FigureError(f"{shlex.join(map(str, command))} exited with status {done.returncode}\n{done.stdout or ''}".strip())
     return done.stdout or ""
@@ -52,7 +59,7 @@ def definition(name: str, programs: Path) -> str:
     """The text of a matrix, or the command of a script."""
     if name in BUILT_IN:
         return run(programs / "needletail-bench", "matrix", name, "--print", capture=True)
-    return SCRIPTS.get(name) or (PUBLISHED / f"{name}.yaml").read_text()
+    return (SCRIPTS | COMMANDS).get(name) or (PUBLISHED / f"{name}.yaml").read_text()
 
 
 def matrix(name: str, programs: Path) -> list[str | Path]:
@@ -63,14 +70,15 @@ def matrix(name: str, programs: Path) -> list[str | Path]:
 
 
 def script_peers(name: str) -> list[str]:
-    """The binaries of a script's comparison systems."""
-    return {"kubernetes": [str(ROOT / (newer_etcd() or ".venv-test/etcd"))]}.get(name, [])
+    """The binaries of a script's comparison systems and of their clients."""
+    return {"kubernetes": [str(ROOT / (newer_etcd() or ".venv-test/etcd"))],
+            "peers": ["etcd", "go", "redis-server", "redis-benchmark", "c++"]}.get(name, [])
 
 
 def check_peers(name: str, programs: Path) -> None:
     """Scripts and matrices skip a comparison system that is missing."""
     missing = [peer for peer in script_peers(name) if not shutil.which(peer)]
-    if name not in SCRIPTS:
+    if name not in SCRIPTS | COMMANDS:
         plan = subprocess.run([*matrix(name, programs), "--dry-run"], cwd=ROOT, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
         if plan.returncode:
             raise FigureError(f"{name}: {plan.stdout.strip()}")
@@ -128,6 +136,18 @@ def run_matrix(name: str, programs: Path, out: Path) -> None:
     write(out, [header, *rows])
 
 
+def run_command(name: str, programs: Path, out: Path) -> None:
+    """The command's last word names its result file."""
+    words, before = [word.format(programs=programs, root=ROOT) for word in COMMANDS[name].split()], cpu_seconds()
+    with tempfile.TemporaryDirectory() as directory:
+        run(*words, directory=Path(directory))
+        header, *rows = read(Path(directory, words[-1]))
+    if not all("foreign_cpu" in row for row in rows):
+        header["foreign_cpu"] = foreign_cpu(before)
+    validate(name, header, rows)
+    write(out, [header, *rows])
+
+
 def run_script(name: str, programs: Path, out: Path) -> None:
     before = cpu_seconds()
     text = run(*(word.format(programs=programs) for word in SCRIPTS[name].split()), capture=True)
@@ -166,25 +186,27 @@ def measure(name: str, programs: Path) -> None:
     out = ROOT / ".build-bench/figures" / hashlib.sha256(inputs).hexdigest()[:12] / f"{name}.{'txt' if name in SCRIPTS else 'jsonl'}"
     out.parent.mkdir(parents=True, exist_ok=True)
     if not out.exists():
-        (run_script if name in SCRIPTS else run_matrix)(name, programs, out)
+        (run_script if name in SCRIPTS else run_command if name in COMMANDS else run_matrix)(name, programs, out)
     shutil.copyfile(out, RESULTS / out.name)
     if name == "read-path":
         write_reports(programs)
+    elif name == EXAMPLE:
+        write_example_report(programs)
 
 
-def report_stamp() -> str:
-    """The last line of each report. It ties the report to the stored result, so that a check needs no binary."""
-    return f"<!-- SHA-256 of perf/results/read-path.jsonl: {hashlib.sha256(stored('read-path.jsonl').read_bytes()).hexdigest()} -->\n"
+def write_example_report(programs: Path) -> None:
+    text = run(programs / "needletail-bench", "report", stored(f"{EXAMPLE}.jsonl"), capture=True)
+    (RESULTS / f"{EXAMPLE}.txt").write_text(text + stamp(EXAMPLE), encoding="utf-8")
 
 
 def write_reports(programs: Path) -> None:
     for path, flag in REPORTS.items():
         run(programs / "needletail-bench", "report", "perf/results/read-path.jsonl", flag, path, capture=True)
         with (ROOT / path).open("a", encoding="utf-8") as report:
-            report.write(report_stamp())
+            report.write(stamp("read-path"))
 
 
 def check_reports() -> None:
     for path in REPORTS:
-        if not (ROOT / path).read_text(encoding="utf-8").endswith(report_stamp()):
+        if not (ROOT / path).read_text(encoding="utf-8").endswith(stamp("read-path")):
             raise FigureError(f"{path} was not generated from the stored result: run `perf/figures --render --programs DIR`")

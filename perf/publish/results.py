@@ -1,6 +1,7 @@
 """Stored results: reading them, merging their histograms, and stating their conditions."""
 
 import base64
+import hashlib
 import json
 import re
 import zlib
@@ -14,6 +15,9 @@ RESULTS = ROOT / "perf/results"
 MAX_FOREIGN_CPU = 0.1
 PEERS = {"lmdb": "LMDB", "rocksdb": "RocksDB", "etcd": "etcd", "redis": "Redis", "valkey": "Valkey"}
 Row = dict[str, Any]
+# The comparison that README.md shows, and its arguments for needletail-bench.
+EXAMPLE = "comparison-example"
+EXAMPLE_ARGUMENTS = "server --servers needletail,needletail-grpc --tests get --loads 64x16 --reps 5 --seconds 0.5 --out comparison.jsonl"
 
 
 class FigureError(Exception):
@@ -39,6 +43,11 @@ def stored(file: str) -> Path:
     if not (RESULTS / file).exists():
         raise Unpublishable(Path(file).stem, f"perf/results/{file} is missing")
     return RESULTS / file
+
+
+def stamp(name: str) -> str:
+    """The last line of a report. It ties the report to the stored result, so that a check needs no binary."""
+    return f"<!-- SHA-256 of perf/results/{name}.jsonl: {hashlib.sha256(stored(f'{name}.jsonl').read_bytes()).hexdigest()} -->\n"
 
 
 def validate(name: str, header: Row, rows: list[Row]) -> None:

@@ -6,7 +6,8 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from statistics import median
 
-from .results import ROOT, Row, Unpublishable, conditions, distinct, is_saturated, load, percentile, stored, where
+from .results import EXAMPLE, EXAMPLE_ARGUMENTS, PEERS, ROOT, Row, Unpublishable
+from .results import conditions, distinct, is_saturated, load, percentile, stamp, stored, where
 
 Cell = Callable[[list[Row]], str]
 # The titles of columns, in their order. Other labels follow as they are.
@@ -19,11 +20,11 @@ SYSTEMS = {
     **{title: title for title in ("serializable", "linearizable", "plaintext", "TLS", "authentication", "both")},
 }
 TESTS = {
-    "get": "gets", "getfresh": "gets, a transaction each", "zipf": "gets of popular keys", "miss": "gets of missing keys",
+    "get": "gets", "getfresh": "gets, one transaction each", "zipf": "gets, Zipfian keys", "miss": "gets of missing keys",
     "multiget": "keys in batches of 16", "scan100": "records in scans of 100", "full": "records in a full scan",
     "count": "counts of a tenth of the keys", "load": "random inserts, one sync", "ow1000": "overwrites, no sync",
-    "ow1000sync": "overwrites, one sync", "churn": "overwrites of uniform keys", "commit1": "commits of 1 record", "commit100": "commits of 100 records",
-    "a": "A: 50% reads, 50% updates", "b": "B: 95% reads, 5% updates", "c": "C: reads", "d": "D: 95% reads of the newest, 5% inserts",
+    "ow1000sync": "overwrites, one sync", "churn": "overwrites, uniform keys", "commit1": "commits of 1 record", "commit100": "commits of 100 records",
+    "a": "A: 50% reads, 50% updates", "b": "B: 95% reads, 5% updates", "c": "C: reads", "d": "D: 95% reads of the latest records, 5% inserts",
     "e": "E: 95% scans, 5% inserts", "f": "F: 50% reads, 50% read-modify-writes",
 }
 CLIENT_BOUND = "† The client was over 90% busy in at least one repetition, so the server may be faster."
@@ -147,14 +148,14 @@ def larger_than_memory() -> str:
 
 
 def servers(name: str) -> str:
-    return pivot(by_load(name), "requests/s (CPU time each)", load_title, cost)
+    return pivot(by_load(name), "requests/s (CPU time per request)", load_title, cost)
 
 
 def variants(name: str, column: Callable[[Row], str], detail: str = "") -> str:
     """A row for each server and load, and a column for each variant of the server. `detail` is a format of a row's fields."""
     rows = [row | {"label": column(row), "title": f"{system_title(row | {'label': row['server']})}{detail.format(**row)}: {load_title(row)}"}
             for row in sorted(by_load(name), key=lambda row: (list(SYSTEMS).index(row["server"]), row.get("endpoint") == "follower"))]
-    return pivot(rows, "requests/s (CPU time each)", lambda row: row["title"], cost)
+    return pivot(rows, "requests/s (CPU time per request)", lambda row: row["title"], cost)
 
 
 def security(row: Row) -> str:
@@ -162,7 +163,7 @@ def security(row: Row) -> str:
 
 
 def ranges() -> str:
-    return pivot(by_load("grpc"), "p50 (CPU time each)", lambda row: f"range of {row['limit']:,} keys" if row["test"] == "range" else "count",
+    return pivot(by_load("grpc"), "p50 (CPU time per request)", lambda row: f"range of {row['limit']:,} keys" if row["test"] == "range" else "count",
                  lambda own: f"{latency(own, [50])} ({cpu_time(own)})")
 
 
@@ -171,18 +172,23 @@ def open_loops(name: str) -> str:
     return pivot(rows, "p50, p99", lambda row: f"{row['target_per_s']:,.0f} {row['test']}s/s", latency)
 
 
+def read_sweep() -> str:
+    rows = sorted(by_load("read-sweep"), key=lambda row: row["value_bytes"])
+    return pivot(rows, "server CPU time per get", lambda row: f"{row['value_bytes']:,}-byte values, {row['connections']} × {row['depth']}", cpu_time)
+
+
 def busy_poll() -> str:
     def title(row: Row) -> str:
         return f"{row['target_per_s']:,.0f} gets/s" if row["loop"] == "open" else load_title(row)
 
     rows = sorted(load("busy-poll"), key=lambda row: row.get("target_per_s") or 0)
-    return pivot(rows, "p50, p99 (CPU time each)", title, lambda own: f"{latency(own)} ({cpu_time(own)})")
+    return pivot(rows, "p50, p99 (CPU time per request)", title, lambda own: f"{latency(own)} ({cpu_time(own)})")
 
 
 def watch() -> str:
     rows = load("watch")
-    groups = grouped(rows, lambda row: f"{row['watchers']:,} on {'one key' if row['test'] == 'one' else 'a key each'}")
-    return table(rows, ["watchers", "events/s", "CPU time per put", "per event"], (
+    groups = grouped(rows, lambda row: f"{row['watchers']:,} on {'one key' if row['test'] == 'one' else 'one key each'}")
+    return table(rows, ["watchers", "events/s", "CPU time per put", "CPU time per event"], (
         [name, scaled(middle(own, "events_per_s"), "", "k", "M"), cpu_time(own, "put"), cpu_time(own, "event")]
         for name, own in groups.items()))
 
@@ -190,9 +196,9 @@ def watch() -> str:
 def mvcc() -> str:
     lines: dict[str, tuple[str, Cell]] = {
         "range100": ("range of 100 keys: p50, p99", latency), "range10000": ("range of 10,000 keys: p50, p99", latency),
-        "limit1": ("`limit 1` of all keys, with their count: p50, p99", latency), "past": ("get at a past revision: p50, p99", latency),
+        "limit1": ("range over all keys with `limit 1`: p50, p99", latency), "past": ("get at a past revision: p50, p99", latency),
         "compact": ("p99 of gets during a compaction ÷ before it", lambda own: digits(middle(own, "p99_ratio")) + "×"),
-        "restart": ("restart until the first response", duration("first_answer_ms")),
+        "restart": ("restart, time to the first response", duration("first_answer_ms")),
         "restartkilled": ("restart after SIGKILL", duration("first_answer_ms")),
     }
     rows = load("mvcc")
@@ -213,7 +219,7 @@ def headline_engine() -> str:
     baseline = where(rows, label="lmdb")
     return table(rows, [f"{rows[0]['n']:,} records, one thread", *systems(rows).values()], [
         ["gets/s", *across(rows, rows, rate)],
-        ["÷ LMDB (range)", *across(rows, rows, lambda own: "1" if own == baseline else ratio(own, baseline))]])
+        ["ratio to LMDB (range)", *across(rows, rows, lambda own: "1" if own == baseline else ratio(own, baseline))]])
 
 
 def headline_server() -> str:
@@ -225,11 +231,35 @@ def headline_server() -> str:
     loads = grouped(rows, lambda row: f"gets/s, {row['connections']} connections × {row['depth']} in flight")
     return table(rows, [f"{rows[0]['n']:,} keys", *systems(rows).values()], [
         *([name, *across(rows, group, rate)] for name, group in loads.items()),
-        ["best load ÷ etcd's best load", *across(rows, rows, lambda own: digits(peak(own) / peak(where(rows, label="etcd"))) + "×")]])
+        ["peak throughput ÷ etcd's peak", *across(rows, rows, lambda own: digits(peak(own) / peak(where(rows, label="etcd"))) + "×")]])
 
 
 def picture(directory: str) -> str:
     return f"![Read latency of each server]({directory}read-path.svg)\n\n{conditions(load('read-path'))}"
+
+
+def comparison_example() -> str:
+    """The terminal report. Its heading is replaced by the conditions, and its warnings repeat the notes of its table."""
+    rows, text = load(EXAMPLE), stored(f"{EXAMPLE}.txt").read_text(encoding="utf-8")
+    if rows[0]["header"].get("args") != EXAMPLE_ARGUMENTS:
+        raise Unpublishable(EXAMPLE, f"the result is not that of `needletail-bench {EXAMPLE_ARGUMENTS}`")
+    if not text.endswith(stamp(EXAMPLE)):
+        raise Unpublishable(EXAMPLE, f"perf/results/{EXAMPLE}.txt was not generated from the stored result")
+    lines = [line.rstrip() for line in text.splitlines()[1:-1] if line and not line.startswith("! ")]
+    note = ["`client-bound`: the client was over 90% busy, so the server may be faster.", ""] * ("client-bound" in text)
+    return "\n".join(["```text", *lines, "```", "", *note, conditions(rows)])
+
+
+def peers() -> str:
+    """A row of the file is one round: the result of needletail-bench, and that of the system's own client."""
+    def line(title: str, own: list[Row]) -> list[str]:
+        reference = [row | {"ops_per_s": row["own_client_per_s"]} for row in own]
+        return [title, rate(reference), rate(own), ratio(own, reference)]
+
+    rows = load("peers")
+    groups = grouped(rows, lambda row: f"{PEERS[row['label']]}, {row['metric']}")
+    return table(rows, ["per second", "own client", "needletail-bench", "needletail-bench ÷ own client (range)"],
+                 (line(title, own) for title, own in groups.items()))
 
 
 def transcript(name: str) -> str:
@@ -256,5 +286,5 @@ FIGURES: dict[str, Callable[[], str]] = {
     **{name: partial(open_loops, name) for name in ("read-path", "cluster-rates")},
     **{name: partial(transcript, name) for name in ("kubernetes", "catch-up", "crowd")},
     "footprint": footprint, "watch": watch, "mvcc": mvcc, "grpc": ranges, "thresholds": thresholds,
-    "busy-poll": busy_poll,
+    "read-sweep": read_sweep, "busy-poll": busy_poll, "peers": peers, EXAMPLE: comparison_example,
 }
