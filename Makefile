@@ -63,22 +63,23 @@ SHELL := /usr/bin/env --default-signal=INT,QUIT /bin/sh
 endif
 
 .PHONY: help deps deps-python deps-test build build-tests build-released static install deb serve cluster quick test test-unit \
-        test-released test-end-to-end list-end-to-end test-speed bench figures check lint docs messages sanitize soak soak-crowd mutants fuzz
+        test-released test-end-to-end list-end-to-end test-speed bench figures check lint docs messages sanitize soak soak-crowd mutants fuzz \
+        server-flags
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-deps: ## Install what a build of the server needs (Debian packages, only those missing)
+deps: ## Install the missing Debian packages that the build needs
 	@bash .ci/dependencies build
 
 deps-python:
 	@bash .ci/dependencies python
 	@bash .ci/test-venv
 
-deps-test: deps deps-python ## Install the tools of tests and benchmarks; starts no service (OFFLINE=1: install nothing)
+deps-test: deps deps-python ## Install the test and benchmark tools; starts no service (OFFLINE=1: install nothing)
 	@bash .ci/dependencies test
 
-build: deps ## Build the server and the command line client, optimised
+build: deps ## Build needletail and needletailctl in release mode, into .build/release
 	$(SWIFT) build -c release --product needletail
 	$(SWIFT) build -c release --product needletailctl
 
@@ -89,22 +90,22 @@ build-tests: deps-test
 build-released: deps-test
 	.ci/previous-release .build-released
 
-static: deps ## Build the server, the client and needletail-bench so that they run without Swift, for `make install`
+static: deps ## Build needletail, needletailctl and needletail-bench with the Swift runtime linked in
 	$(SWIFT) build $(STATIC) --product needletail
 	$(SWIFT) build $(STATIC) --product needletailctl
 	$(SWIFT) build $(STATIC) --product needletail-bench
 
-install: ## Copy what `make static` has built to PREFIX (/usr/local), with a systemd unit, man pages and completions
+install: ## Install the binaries of `make static`, a systemd unit, man pages and completions (PREFIX=/usr/local)
 	packaging/install .build-static/release $(PREFIX) $(DESTDIR)
 
-deb: static ## Make a Debian package of the programs, in .build-static
+deb: static ## Build a Debian package in .build-static
 	packaging/deb .build-static/release .build-static
 
 serve: deps ## Build and run the server on ./default.needletail (DATA=dir, SERVE="more flags")
 	$(SWIFT) build -c release --product needletail
 	$(PRODUCTS)/needletail --data-dir $(DATA) $(SERVE)
 
-cluster: deps ## Build and run three members in this terminal, to try a cluster out (SERVE="--members 5")
+cluster: deps ## Build and run a three-member test cluster in this terminal (SERVE="--members 5")
 	$(SWIFT) build -c release --product needletail
 	$(PRODUCTS)/needletail cluster $(SERVE)
 
@@ -112,13 +113,13 @@ quick: ## Build in debug mode and run the fast unit tests; installs nothing (FIL
 	$(SWIFT) build --scratch-path .build-quick --build-tests
 	bash .ci/unit-tests $(SWIFT) test --scratch-path .build-quick --skip-build --filter '$(or $(FILTER),$(QUICK))'
 
-test: test-unit test-released test-end-to-end test-speed ## Everything a change must pass: unit tests, what was released, the real programs end to end, what requests may cost
+test: test-unit test-released test-end-to-end test-speed ## Run all tests that a change must pass: test-unit, test-released, test-end-to-end and test-speed
 
-test-unit: build-tests ## The Swift tests, optimised and with assertions (FILTER=regex: those suites and tests)
+test-unit: build-tests ## Run the Swift tests, optimised and with assertions (FILTER=regex: only matching tests)
 	bash .ci/unit-tests $(SWIFT) test $(TESTBUILD) --skip-build --no-parallel $(if $(FILTER),--filter '$(FILTER)')
 
 # All four programs in one folder, and a user's program, which is built unoptimised as users do while they write it.
-test-released: build build-tests ## Compatibility with the data, interfaces and Swift API of releases 0.1.0 and 0.2.0
+test-released: build build-tests ## Test compatibility with the data, interfaces and Swift API of releases 0.1.0 and 0.2.0
 	mkdir -p .build-test/programs
 	ln -sf $(CURDIR)/$(PRODUCTS)/needletail $(CURDIR)/$(PRODUCTS)/needletailctl \
 	  $(CURDIR)/.build-test/release/needletail-bench $(CURDIR)/.build-test/release/needletail-sim .build-test/programs
@@ -132,17 +133,17 @@ test-released: build build-tests ## Compatibility with the data, interfaces and 
 
 # The previous release takes minutes to build, and only these tests run it.
 test-end-to-end: $(if $(SCRIPTS),$(if $(filter safety test_mixed_versions test_old_directories,$(SCRIPTS)),build-released),build-released)
-test-end-to-end: build build-tests ## The binaries end to end, with pytest (SCRIPTS="names": those tests; JOBS=n: workers)
+test-end-to-end: build build-tests ## Run the end-to-end tests with pytest (SCRIPTS="names": only those tests; JOBS=n: workers)
 	$(PYTHON) -m pytest Tests/EndToEnd -v --numprocesses=$(JOBS) --programs=$(PRODUCTS) --tools=.build-test/release \
 	  --scripts='$(SCRIPTS)'
 
 list-end-to-end: deps-python ## List the names that SCRIPTS accepts
 	@$(PYTHON) -m pytest --list
 
-test-speed: deps-test build ## What requests cost in instructions, allocations and locks, against perf/thresholds.json
+test-speed: deps-test build ## Check the instructions, allocations and locks per request against perf/thresholds.json
 	perf/count-calls --server $(PRODUCTS)/needletail
 
-bench: deps-test build ## Which server reads fastest at which load, in up to 15 minutes; results in .build-bench (MATRIX=engine and others ask more)
+bench: deps-test build ## Compare the servers' read performance, in up to 15 minutes; writes to .build-bench (MATRIX=name: another matrix)
 	$(SWIFT) build -c release --product needletail-bench
 	perf/bench
 
@@ -153,21 +154,24 @@ check: deps-test lint build ## Check style, generated files and published figure
 	python3 .ci/messages --check
 	perf/figures --check
 
-lint: deps-python ## Check Swift style, Python mistakes and types, and that imports go downwards
+lint: deps-python ## Check Swift style, Python errors and types, and the layering of imports
 	$(SWIFT) format lint -s -p -r $(SOURCES)
 	.ci/ruff check
 	.ci/mypy
 	.ci/imports
 
-docs: deps ## Write the reference of the three libraries to .build/docs, as web pages
+docs: deps ## Generate the API reference of the three libraries as HTML in .build/docs
 	$(SWIFT) build --target NeedletailSnapshot
 	$(SWIFT) build --target NeedletailClient
 	.ci/docs .build/debug .build/docs
 
-messages: deps-test ## Write Sources/Messages/Generated again, after a change in proto/
+messages: deps-test ## Regenerate Sources/Messages/Generated after a change in proto/
 	python3 .ci/messages
 
-sanitize: deps-test ## The Swift tests under the address sanitizer, those with threads under the thread sanitizer, and readers beside a writer for a minute
+server-flags: $(if $(PROGRAMS),,build) ## Regenerate docs/reference/server-flags.md from the server's help (PROGRAMS=dir skips the build)
+	python3 packaging/pages --flags $(or $(PROGRAMS),$(PRODUCTS))/needletail > docs/reference/server-flags.md
+
+sanitize: deps-test ## Run the Swift tests under the address sanitizer, and the concurrent ones under the thread sanitizer
 	$(SWIFT) build --sanitize=address --scratch-path .build-asan $(SANITIZED) --build-tests
 	ASAN_OPTIONS=detect_leaks=0 bash .ci/unit-tests $(SWIFT) test --sanitize=address --scratch-path .build-asan $(SANITIZED) --skip-build --no-parallel
 	$(LEAKS) bash .ci/unit-tests $(SWIFT) test --sanitize=address --scratch-path .build-asan $(SANITIZED) --skip-build --no-parallel \
@@ -181,7 +185,7 @@ sanitize: deps-test ## The Swift tests under the address sanitizer, those with t
 # More seeds and operations for the tests that take them, then the real programs. A failing line names its own seed, which repeats
 # that one test.
 soak: export NEEDLETAIL_SEED = $(FRESH)
-soak: build build-tests ## Long runs: many fresh seeds (NEEDLETAIL_SEED=n repeats them), SOAK_IMAGES crash images, SOAK_CYCLES kills under load, SOAK_CLUSTER_CYCLES in clusters (counted in the file SOAK_TALLY), random corruption
+soak: build build-tests ## Run the long randomized tests (NEEDLETAIL_SEED=n repeats a run; sizes: SOAK_IMAGES, SOAK_CYCLES, SOAK_CLUSTER_CYCLES; SOAK_TALLY=file counts kills)
 	@echo "soak: NEEDLETAIL_SEED=$(FRESH) make soak repeats this"
 	NEEDLETAIL_SEEDS=10 NEEDLETAIL_OPS=100000 NEEDLETAIL_SECONDS=60 \
 	  bash .ci/unit-tests $(SWIFT) test $(TESTBUILD) --skip-build --no-parallel
@@ -217,16 +221,16 @@ soak: build build-tests ## Long runs: many fresh seeds (NEEDLETAIL_SEED=n repeat
 	$(PYTHON) Tests/EndToEnd/abuse.py --server $(PRODUCTS)/needletail --seconds 10
 	$(PYTHON) -m pytest Tests/EndToEnd -m soak -v --capture=no --programs=$(PRODUCTS) --tools=.build-test/release
 
-soak-crowd: deps-test build ## Ten minutes of greedy, slow and broken clients beside an ordinary one, whose latencies are judged
+soak-crowd: deps-test build ## Check a normal client's latency during ten minutes of greedy, slow and broken clients
 	python3 Tests/EndToEnd/crowd.py --programs $(PRODUCTS) --seconds 600 --scale 1 --judge
 
 # --build-tests makes the programs, too; a build of one product besides would compile every module a second time.
-mutants: deps ## Tests and simulations against each seeded bug (MUTANTS="names": those alone), in a build of their own; prints what caught it
+mutants: deps ## Run the tests and the simulator against each seeded bug, and report which detect it (MUTANTS="names": only those)
 	$(SWIFT) build --build-tests --traits default,Mutants --scratch-path .build-mutants $(TESTFLAGS)
 	.ci/mutants .build-mutants $(MUTANTS)
 
 # A package of its own (Fuzz/Package.swift says why), with the address sanitizer. What is found lands in .build-fuzz.
-fuzz: deps ## libFuzzer on what reads input, FUZZ_SECONDS for each target (FUZZED="names": those alone)
+fuzz: deps ## Run each libFuzzer target for FUZZ_SECONDS (FUZZED="names": only those targets)
 	FUZZER_RUNTIME=$$(find $$(dirname $$(dirname $$(readlink -f $$(command -v $(SWIFT))))) -name \
 	  'libclang_rt.fuzzer_no_main-*.a' | head -1) \
 	  $(SWIFT) build --package-path Fuzz --scratch-path .build-fuzz -c release --sanitize=address
