@@ -1,23 +1,92 @@
-"""The manual's commands, run as they stand: those of each page in an empty folder. And what its pages name: flags, metrics, links."""
+"""Runs the `sh` blocks of every page of the manual, and checks the flags, metrics, links and paths that the pages name.
 
+The blocks of a page run in order in one shell, in an empty directory, with the four binaries on PATH.
+"""
+
+import contextlib
+import difflib
+import fnmatch
 import glob
 import os
 import re
+import shutil
 import signal
+import socket
 import subprocess
+import sys
+import time
 import urllib.request
 
-from harness import Server, free_port, main
+from harness import Failure, Server, free_port, main
 from harness.servers import ROOT, environment
 
-# These start a server themselves.
-ALONE = ["README.md", "docs/operate/configuration.md", "docs/operate/operations.md", "docs/operate/security.md"]
-BESIDE_A_SERVER = ["docs/develop/http.md", "docs/develop/etcd.md"]
+PAGES = sorted(
+    ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"] + glob.glob("docs/**/*.md", root_dir=ROOT, recursive=True))
+FLAGS_PAGE = "docs/reference/server-flags.md"
+# A page should take less than a minute. The rest is a margin for a busy machine.
+TIME_LIMIT_SECONDS = 120
+# The ports of three members of `needletail cluster`. Each page gets a free range instead.
+PORTS = range(2379, 2401)
+# Text that a page's commands must print, and how many times at least.
+EXPECTED_OUTPUT = {
+    "README.md": ("OK\ngreeting\nhello\n", 1),
+    "docs/operate/backup.md": ("greeting\nhello\n", 1),
+    "docs/operate/cluster.md": ("greeting\nhello\n", 2),
+    "docs/start/migrating-from-etcd.md": ("greeting\nhello\n", 1),
+}
+# Flags of other programs that the manual mentions.
+FOREIGN_FLAGS = {
+    "--keep",  # every script of Tests/EndToEnd
+}
+# Top-level directories whose files the manual may name.
+SOURCE_DIRECTORIES = ["Sources", "Tests", "Benchmarks", "Fuzz", "Plugins", "proto", "perf", "packaging", "docs", ".ci"]
+# Phrases that the manual and the help must not use, with the standard term for each.
+DIALECT = {
+    r"users (are|aren't|are not) asked for|asks? for users": "authentication is enabled",
+    r"most members": "a quorum",
+    r"port for others": "peer port",
+    r"own frames": "native protocol",
+    r"processor time": "CPU time",
+    r"encipher(s|ed|ing)?": "encrypt",
+    r"(shakes?|shaking|shook) hands": "handshake",
+    r"untaken": "unread",
+    r"under way|on (its|their) way": "in flight",
+    r"in turns": "interleaved",
+    r"founds|founding|founders?": "bootstrap",
+    r"strangers?": "unauthenticated client",
+    r"lone (member|server)s?": "single-member",
+    r"whoever": "a noun, such as client or user",
+}
 
-# `make` is only asked whether it knows what it is to make. Nobody types so fast that a server is stopped before it has started.
-# Whatever fails ends the page; no server outlives it.
+# `make` only checks that its target exists, except that `serve` and `cluster` start the binary under test in the background.
+# `kill` waits for the server to start, as a reader would. The first failure ends the page, and no server outlives it.
 PRELUDE = r"""
-make() { command make --dry-run --directory "$ROOT" "$@" > make.log; }
+make() {
+  command make --dry-run --directory "$MANUAL_ROOT" "$@" > make.log || return
+  local word target data=./default.needletail flags=
+  for word; do
+    case $word in
+      serve | cluster) target=$word ;;
+      DATA=*) data=${word#*=} ;;
+      SERVE=*) flags=${word#*=} ;;
+    esac
+  done
+  [ "$target" ] || return 0
+  # Both targets use the same port, so the reader has pressed Ctrl-C in between.
+  if [ "$served" ] && builtin kill "$served" 2> /dev/null; then wait "$served"; fi
+  if [ "$target" = serve ]; then
+    needletail --data-dir "$data" $flags > serve.log 2>&1 &
+  else
+    needletail cluster --port "$MANUAL_PORT" $flags > serve.log 2>&1 &
+  fi
+  served=$!
+  until needletailctl endpoint health > /dev/null 2>&1; do
+    builtin kill -0 "$served" || { cat serve.log; return 1; }
+    sleep 0.1
+  done
+}
+sudo() { if [ "$1" = make ]; then "$@"; fi; }
+systemctl() { :; }
 kill() { needletailctl endpoint health > /dev/null 2>&1 || true; builtin kill "$@"; }
 end() {
   status=$?
@@ -33,92 +102,278 @@ trap 'echo "exit status $?: $BASH_COMMAND"' ERR
 trap end EXIT
 set -e
 """
+FENCED = re.compile(r"^ *```(\w*)\n(.*?)^ *```$", re.M | re.S)
 
 
-def read(page):
-    with open(os.path.join(ROOT, page), encoding="utf-8") as file:
+def read(path):
+    with open(os.path.join(ROOT, path), encoding="utf-8", errors="replace") as file:
         return file.read()
 
 
-def run_page(report, programs, folder, page, port, variables):
-    commands = "".join(re.findall(r"^```sh\n(.*?)^```$", read(page), re.M | re.S))
+def blocks(page, language):
+    return [body for kind, body in FENCED.findall(read(page)) if kind == language]
+
+
+def prose(page):
+    return FENCED.sub("", read(page))
+
+
+def code_spans(page):
+    return re.findall(r"`([^`]+)`", prose(page))
+
+
+def check_pages(report, name, find_problems, pages=PAGES):
+    """One check per page, so that a failure names its page. `find_problems(page)` returns strings."""
+    with report.part(name):
+        for page in pages:
+            problems = sorted(set(find_problems(page)))
+            report.check(not problems, f"{page}: {name}", "\n".join(problems))
+
+
+# Commands
+
+
+def free_range():
+    """The first of as many consecutive free ports as PORTS has."""
+    while True:
+        first = free_port()
+        with contextlib.suppress(OSError), contextlib.ExitStack() as probes:
+            for port in range(first, first + len(PORTS)):
+                probes.enter_context(socket.socket()).bind(("127.0.0.1", port))
+            return first
+
+
+def stop_group(shell):
+    """Stops the shell and its descendants. SIGTERM comes first, because `needletail cluster` must stop its members."""
+    with contextlib.suppress(ProcessLookupError):
+        os.killpg(shell.pid, signal.SIGTERM)
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            shell.wait(15)
+        os.killpg(shell.pid, signal.SIGKILL)
+    shell.wait()
+
+
+def run_page(report, binaries, folder, page):
+    commands = "".join(blocks(page, "sh"))
+    if not commands and page not in EXPECTED_OUTPUT:
+        return
+    for tool in ("etcd", "etcdctl"):
+        if re.search(rf"(^| ){tool} ", re.sub("#.*", "", commands), re.M) and not shutil.which(tool):
+            return report.skip(page, f"{tool} is not installed")
     place = os.path.join(folder, page.replace("/", "-"))
     os.makedirs(os.path.join(place, ".build"))
     os.mkdir(os.path.join(place, "fast"))
-    os.symlink(os.path.dirname(programs.server), os.path.join(place, ".build", "release"))
-    ports = {"2379": str(port), "2380": str(free_port())}
-    commands = re.sub("2379|2380", lambda found: ports[found[0]], commands).replace("/mnt/fast", os.path.join(place, "fast"))
-    path = os.path.dirname(programs.server) + os.pathsep + os.environ["PATH"]
-    shell = subprocess.Popen(
-        ["bash", "-c", PRELUDE + commands], cwd=place, env=environment() | variables | {"PATH": path, "ROOT": ROOT},
-        stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, start_new_session=True)
-    try:
-        output, _ = shell.communicate(timeout=60)
-    except subprocess.TimeoutExpired:
-        os.killpg(shell.pid, signal.SIGKILL)
-        output = shell.communicate()[0] + "\nstill running after a minute"
-    report.check(commands and shell.returncode == 0, f"{page}: its commands run", output)
-    return output
+    os.symlink(binaries, os.path.join(place, ".build", "release"))
+    port = free_range()
+    ports = {str(old): str(port + offset) for offset, old in enumerate(PORTS)}
+    commands = re.sub(r"\b\d{4}\b", lambda found: ports.get(found[0], found[0]), commands)
+    commands = commands.replace("/mnt/fast", os.path.join(place, "fast"))
+    variables = {name: value for name, value in environment().items() if not name.startswith("ETCDCTL_")} | {
+        "PATH": binaries + os.pathsep + os.environ["PATH"],
+        "MANUAL_ROOT": ROOT,
+        "MANUAL_PORT": str(port),
+        # For commands that rely on the default port.
+        "ETCD_LISTEN_CLIENT_URLS": f"http://127.0.0.1:{port}",
+        "ETCDCTL_ENDPOINTS": f"127.0.0.1:{port}",
+    }
+    started = time.monotonic()
+    # A pipe would stay open as long as any leaked server runs.
+    with open(place + ".log", "a+", errors="replace") as log:
+        shell = subprocess.Popen(
+            ["bash", "-c", PRELUDE + commands], cwd=place, env=variables, stdin=subprocess.DEVNULL, stdout=log,
+            stderr=subprocess.STDOUT, start_new_session=True)
+        try:
+            status = shell.wait(TIME_LIMIT_SECONDS)
+        except subprocess.TimeoutExpired:
+            status = f"still running after {TIME_LIMIT_SECONDS} s"
+        finally:
+            stop_group(shell)
+        log.seek(0)
+        output = log.read()
+    name = f"{page}: its commands succeed ({time.monotonic() - started:.0f} s)"
+    if report.check(status == 0, name, f"{output}\nstatus: {status}") and page in EXPECTED_OUTPUT:
+        text, count = EXPECTED_OUTPUT[page]
+        report.check(output.count(text) >= count, f"{page}: they print the stored value", output)
 
 
-def check_flags(report, programs):
-    """Flags in running text are flags of one of the programs."""
-    helps = [[programs.server], *([programs.server, group, command] for group, command in [
-        ("db", "backup"), ("db", "compact"), ("wal", "repair")]), [programs.ctl], [programs.ctl, "compaction"],
-             [programs.ctl, "snapshot", "restore"]]
-    known = "".join(subprocess.run([*words, "--help"], capture_output=True, text=True).stdout for words in helps)
-    for page in [*ALONE, *BESIDE_A_SERVER, "docs/reference/limits.md"]:
-        unknown = {flag for flag in re.findall(r"`(--[a-z0-9-]+)", read(page)) if not re.search(flag + r"\b(?!-)", known)}
-        report.check(not unknown, f"{page}: its flags exist", unknown)
+# Flags
 
 
-def check_metrics(report, server):
-    with urllib.request.urlopen(f"{server.url}/metrics", timeout=10) as answer:
-        known = answer.read().decode()
-    named = set(re.findall(r"\b(?:etcd|needletail)_[a-z_]+", read("docs/operate/operations.md")))
-    report.check(len(named) > 5 and not [name for name in named if name not in known], "the metrics that it names exist",
-                 [name for name in named if name not in known])
+def help_texts(binaries):
+    """The help of the four binaries and of all their subcommands, by command line."""
+    texts = {}
+
+    def visit(command, flag="--help"):
+        program, *words = command.split()
+        texts[command] = subprocess.run(
+            [os.path.join(binaries, program), *words, flag], capture_output=True, encoding="utf-8", check=True, timeout=60
+        ).stdout
+        return texts[command]
+
+    for command in re.findall(r"^  (needletail [a-z]+)", visit("needletail"), re.M):
+        for subcommand in re.findall(rf"^  ({command} [a-z-]+)", visit(command), re.M):
+            visit(subcommand)
+    for name in re.findall(r"^  ([a-z-]+(?: [a-z-]+)?)  ", visit("needletailctl").partition("COMMANDS:")[2], re.M):
+        visit(f"needletailctl {name}")
+    for program in ("needletail-bench", "needletail-sim"):
+        for name in re.findall(r"^  ([a-z][a-z-]*)", visit(program).partition("SUBCOMMANDS:")[2], re.M):
+            visit(f"{program} {name}", "--help-hidden")
+    return texts
+
+
+def flags_in(text):
+    return set(re.findall(r"(?<![\w-])--[a-z][a-z0-9-]*", text))
+
+
+def exists(name, known):
+    """A name that ends in a separator, as in `--peer-*` or `etcd_disk_*`, is a prefix."""
+    return any(other.startswith(name) for other in known) if name[-1] in "-_" else name in known
+
+
+def check_flags(report, helps, files):
+    known = flags_in("\n".join(helps.values())) | FOREIGN_FLAGS
+
+    def unknown(page):
+        # A page may also use the flags of the repository's scripts that it names.
+        text = "\n".join(code_spans(page) + blocks(page, "console"))
+        words = set(re.findall(r"[\w./-]+", text))
+        scripts = [path for path in files if path in words or (path.endswith(".py") and os.path.basename(path) in words)]
+        allowed = known.union(*(flags_in(read(path)) for path in scripts if read(path).startswith(("#!", '"""'))))
+        return [flag for flag in flags_in(text) if not exists(flag, allowed)]
+
+    check_pages(report, "flags exist", unknown)
+
+
+def check_flags_page(report, programs):
+    generated = subprocess.run(
+        [sys.executable, os.path.join(ROOT, "packaging/pages"), "--flags", programs.server], capture_output=True,
+        encoding="utf-8", check=True).stdout
+    difference = "\n".join(difflib.unified_diff(read(FLAGS_PAGE).splitlines(), generated.splitlines(), lineterm="", n=0))
+    report.check(not difference, f"{FLAGS_PAGE} matches the help", f"{difference}\nRun `make server-flags`.")
+
+
+# Metrics, links, paths and terms
+
+
+def check_metrics(report, programs, folder):
+    with Server(programs.server, os.path.join(folder, "data"), more=["--metrics=extensive"]) as server:
+        with urllib.request.urlopen(f"{server.url}/metrics", timeout=10) as response:
+            text = response.read().decode()
+    known = set(re.findall(r"^(?:# TYPE )?(\w+)", text, re.M))
+
+    def named(page):
+        return re.findall(r"(?<![\w./-])(?:etcd|needletail|grpc_server|process)_[a-z0-9_]+", read(page))
+
+    report.check(len(named("docs/operate/monitoring.md")) > 5, "metric names are recognized in the pages")
+    check_pages(report, "metrics exist", lambda page: [name for name in named(page) if not exists(name, known)])
 
 
 def anchors(page):
-    """As GitHub makes them of headings."""
-    headings = re.findall(r"^#+ (.*)$", re.sub(r"^```.*?^```$", "", read(page), flags=re.M | re.S), re.M)
-    return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
+    """The anchors that GitHub derives from the page's headings."""
+    found = set()
+    for heading in re.findall(r"^#+ (.*)$", prose(page), re.M):
+        anchor = first = re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-")
+        repeats = 0
+        while anchor in found:
+            repeats += 1
+            anchor = f"{first}-{repeats}"
+        found.add(anchor)
+    return found
 
 
-def check_links(report):
-    pages = ["README.md", "CONTRIBUTING.md", "SECURITY.md", *sorted(glob.glob("docs/**/*.md", root_dir=ROOT, recursive=True))]
-    broken = []
-    for page in pages:
-        for link in re.findall(r"\]\(([^)\s]+)\)", read(page)):
-            if "://" in link:
-                continue
-            path, _, anchor = link.partition("#")
-            target = os.path.normpath(os.path.join(os.path.dirname(page), path)) if path else page
-            if not os.path.exists(os.path.join(ROOT, target)) or (anchor and anchor not in anchors(target)):
-                broken.append(f"{page}: {link}")
-    report.check(not broken, "links between pages lead somewhere", "\n".join(broken))
+def is_target(path, anchor):
+    return os.path.exists(os.path.join(ROOT, path)) and (not anchor or anchor in anchors(path))
+
+
+def broken_links(page):
+    text = re.sub(r"`[^`]+`", "", prose(page))
+    for link in re.findall(r"\]\(([^)\s]+)\)", text) + re.findall(r"^\[[^]]+\]: (\S+)", text, re.M):
+        path, _, anchor = link.partition("#")
+        target = os.path.normpath(os.path.join(os.path.dirname(page), path)) if path else page
+        if ":" not in path and not is_target(target, anchor):
+            yield link
+
+
+def source_files():
+    """The files in SOURCE_DIRECTORIES, without build products."""
+    files = []
+    for top in SOURCE_DIRECTORIES:
+        for directory, children, names in os.walk(os.path.join(ROOT, top)):
+            children[:] = [child for child in children if not child.startswith((".", "__pycache__"))]
+            files += [os.path.relpath(os.path.join(directory, name), ROOT) for name in names]
+    return files
+
+
+def check_source_paths(report, files):
+    """A path may be relative to any directory, as in `Replica/Log/`. It may contain * and NAME."""
+    paths = {"/" + path for path in files + os.listdir(ROOT)}
+    paths |= {path[:at] for path in paths for at, character in enumerate(path) if character == "/"}
+    modules = os.listdir(os.path.join(ROOT, "Sources"))
+
+    def missing(page):
+        for word in " ".join(code_spans(page) + blocks(page, "console")).split():
+            top, slash, _ = word.partition("/")
+            if re.fullmatch(r"[\w.+*/-]+", word) and (
+                    (slash and top in SOURCE_DIRECTORIES + modules) or re.search(r"\w\.(swift|py|proto)$", word)):
+                pattern = ("/" if top in SOURCE_DIRECTORIES else "*/") + word.rstrip("/").replace("NAME", "*")
+                if not fnmatch.filter(paths, pattern):
+                    yield word
+
+    # The changelog also names files that were removed.
+    check_pages(report, "source paths exist", missing, [page for page in PAGES if page != "CHANGELOG.md"])
+
+
+def check_page_references(report, files):
+    """Comments, help texts and scripts name pages too. The files in Tests/Released are frozen."""
+    broken = [
+        f"{path}: {found[0]}"
+        for path in [*files, "Makefile", "Package.swift"] if not path.startswith("Tests/Released/")
+        for found in re.finditer(r"(?<![\w/.-])(docs/[\w/-]+\.md)(?:#([\w-]+))?", read(path)) if not is_target(*found.groups())
+    ]
+    report.check(not broken, "pages that the source names exist", "\n".join(broken))
+
+
+def dialect(text):
+    text = " ".join(re.sub(r"`[^`]+`", "", text).split())
+    return [
+        f'"{found[0]}": write {term}'
+        for phrase, term in DIALECT.items() for found in re.finditer(rf"\b(?:{phrase})\b", text, re.I)
+    ]
+
+
+def link_binaries(programs, tools, folder):
+    """Returns a directory with all four binaries."""
+    binaries = os.path.join(folder, "bin")
+    os.mkdir(binaries)
+    directory = os.path.abspath(tools or os.path.dirname(programs.server))
+    for path in (programs.server, programs.ctl, f"{directory}/needletail-bench", f"{directory}/needletail-sim"):
+        if not os.access(path, os.X_OK):
+            raise Failure(f"{path} is missing; run `make build-tests` and pass --tools .build-test/release")
+        os.symlink(path, os.path.join(binaries, os.path.basename(path)))
+    return binaries
 
 
 def run(report, programs, folder, options, rng):
-    for page in ALONE:
-        port = free_port()
-        variables = {"ETCD_LISTEN_CLIENT_URLS": f"http://127.0.0.1:{port}", "ETCDCTL_ENDPOINTS": f"127.0.0.1:{port}"}
-        output = run_page(report, programs, folder, page, port, variables)
-        if page == "README.md":
-            report.check("OK\ngreeting\nhello\n" in output, "and what was put is got", output)
-    output = run_page(report, programs, folder, "docs/operate/cluster.md", free_port(), {})
-    report.check(output.count("greeting\nhello\n") == 2, "and both ways back from a lost majority keep the data", output)
-    with Server(programs.server, os.path.join(folder, "data"), more=["--enable-v2"]) as server:
-        for page in BESIDE_A_SERVER:
-            if "etcdctl " in read(page) and subprocess.run(["which", "etcdctl"], capture_output=True).returncode:
-                report.skip(page, "there is no etcdctl")
-            else:
-                run_page(report, programs, folder, page, server.port, {})
-        check_metrics(report, server)
-    check_flags(report, programs)
-    check_links(report)
+    binaries = link_binaries(programs, options.tools, folder)
+    for page in PAGES:
+        if re.search(options.run, page):
+            run_page(report, binaries, folder, page)
+    helps, files = help_texts(binaries), source_files()
+    check_flags(report, helps, files)
+    check_flags_page(report, programs)
+    check_metrics(report, programs, folder)
+    check_pages(report, "links resolve", broken_links)
+    check_source_paths(report, files)
+    check_page_references(report, files)
+    check_pages(report, "uses standard terms", lambda page: dialect(prose(page)))
+    problems = sorted({f"{command.split()[0]}: {problem}" for command, text in helps.items() for problem in dialect(text)})
+    report.check(not problems, "the help uses standard terms", "\n".join(problems))
+
+
+def arguments(parser):
+    parser.add_argument("--tools", help="directory of needletail-bench and needletail-sim (default: --programs)")
+    parser.add_argument("--run", default="", metavar="REGEX", help="run the commands only of pages whose path matches")
 
 
 if __name__ == "__main__":
-    main("the manual's commands", run)
+    main("the manual", run, arguments)
