@@ -5,7 +5,7 @@ import NeedletailCommit
 @main
 struct Bench: ParsableCommand {
   static let configuration = CommandConfiguration(
-    commandName: "needletail-bench", abstract: "Measures Needletail beside its peers.",
+    commandName: "needletail-bench", abstract: "Benchmarks Needletail and comparison systems.",
     version: "Git SHA: \(buildCommit())",
     subcommands: [
       MatrixCommand.self, ReportCommand.self, CompareCommand.self, EngineCommand.self, ServerCommand.self,

@@ -63,7 +63,7 @@ def stores(report, bench, folder):
     for test in ("get", "getfresh", "multiget", "zipf", "scan100", "full", "count"):
         done, lines = engine(bench, folder, "--engines", "backend", "--tests", test, "--n", "4000", "--stores", kept)
         report.check(
-            done.returncode == 1 and not lines and b"the store holds something else" in done.stderr,
+            done.returncode == 1 and not lines and b"the store contains other records" in done.stderr,
             f"stores: {test} in a store of other records fails", done.stderr)
 
 
@@ -255,7 +255,7 @@ def interrupts(report, bench, programs, folder):
                 lines = [json.loads(line) for line in file]
             done = subprocess.run([bench, "report", name], capture_output=True, timeout=60)
             report.check(
-                run.returncode == 130 and len(lines) > 2 and f"is in {name}." in errors and "Error" not in errors and done.returncode == 0,
+                run.returncode == 130 and len(lines) > 2 and f"are in {name}." in errors and "Error" not in errors and done.returncode == 0,
                 f"{suite}: an interrupt leaves whole lines in {os.path.basename(name)}", (errors, done.stderr))
 
 
@@ -310,13 +310,13 @@ def matrices(report, bench, programs, folder):
             env={**os.environ, "TMPDIR": folder}, start_new_session=True)
 
     for text, words in (
-        (SMALL_MATRIX.replace("seconds", "secnds"), "line 13: a matrix has no 'secnds'; did you mean 'seconds'?"),
-        (SMALL_MATRIX.replace("depth", "dephts"), "line 11: a load has no 'dephts'; did you mean 'depth'?"),
-        (SMALL_MATRIX.replace("needletail-grpc", "nonsense"), "line 7: 'server' is one of needletail"),
-        (SMALL_MATRIX.replace("test: get", "test: fly"), "line 8: there is no test 'fly'; there are get"),
+        (SMALL_MATRIX.replace("seconds", "secnds"), "line 13: unknown key 'secnds' in a matrix; did you mean 'seconds'?"),
+        (SMALL_MATRIX.replace("depth", "dephts"), "line 11: unknown key 'dephts' in a load; did you mean 'depth'?"),
+        (SMALL_MATRIX.replace("needletail-grpc", "nonsense"), "line 7: 'server' has the invalid value 'nonsense': expected one of needletail"),
+        (SMALL_MATRIX.replace("test: get", "test: fly"), "line 8: unknown test 'fly'; expected one of get"),
         (SMALL_MATRIX + "budget: 2s", "--budget 1m"),
         ("", "--print"),
-        ("- a", "a matrix is a mapping"),
+        ("- a", "a matrix must be a mapping"),
     ):
         run = start(text)
         output, errors = run.communicate(timeout=20)
@@ -354,7 +354,7 @@ def matrices(report, bench, programs, folder):
     page = out.replace(".jsonl", ".html")
     report.check(f"Page: {page}\n" in errors and os.path.getsize(page) > 10_000, "matrix: ends with the path of its page", errors)
     _, errors = start(SMALL_MATRIX, "--out", out, "--resume").communicate(timeout=20)
-    report.check("nothing is missing" in errors and "reads" in errors, "matrix: --resume of a whole run answers at once", errors)
+    report.check("already complete" in errors and "reads" in errors, "matrix: --resume of a whole run answers at once", errors)
     output, errors = start(SMALL_MATRIX.replace("epoll]", "io_uring]"), "--out", out, "--resume").communicate(timeout=20)
     report.check("other settings" in errors, "matrix: --resume does not mix settings", errors)
 
@@ -381,9 +381,9 @@ def comparisons(report, bench, folder):
         ("the same program", written("same"), 0, "0 changed"),
         ("a slower one", written("slower", needletail=1.2), 1, "worse, sure"),
         ("a faster one", written("faster", needletail=0.8), 0, "better, sure"),
-        ("a slower machine", written("machine", needletail=1.2, redis=1.2), 2, "the machine did"),
+        ("a slower machine", written("machine", needletail=1.2, redis=1.2), 2, "the machine's speed differed"),
         ("another redis", written("redis", redis=1.2, program="y"), 0, "worse, sure"),
-        ("another machine", written("host", host="b"), 2, "two machines"),
+        ("another machine", written("host", host="b"), 2, "different machines"),
         ("two repetitions", written("two", reps=2), 2, "fewer than 3 repetitions"),
         ("no file", os.path.join(folder, "none"), 2, "cannot read"),
     ):
@@ -418,7 +418,7 @@ def ycsb(report, bench, programs, folder):
         return
     wanted = {(label, test, rep) for label in engines + servers for test in "abcdef" for rep in (1, 2) if (label, test) != ("redis", "e")}
     found = {(line["label"], line["test"], line["rep"]) for line in lines}
-    report.check(found == wanted and b"redis: has no order" in done.stderr, "ycsb: all workloads but redis's scans", wanted ^ found)
+    report.check(found == wanted and b"redis: has no key order" in done.stderr, "ycsb: all workloads but redis's scans", wanted ^ found)
     report.check(not figures(lines, ("ops_per_s", "p50_ns", "p99_ns")), "ycsb: every figure is one", figures(lines, ("ops_per_s",)))
     sums = {}
     for line in lines:

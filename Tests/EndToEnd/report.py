@@ -56,15 +56,15 @@ def answers(report, bench: str, folder: str, rng: random.Random) -> None:
     report.check("5,000 reads/s, 99th percentile" in out, "a p99 of 5,000 requests", out)
 
     out = told(bench, written(folder, "limit", measured(rng, {"quick": 50.0, "slow": 150.0, "stuck": 500.0}, [1_000, 5_000])))
-    report.check("5,000 reads/s, median: quick, " in out and "Sure." in out.splitlines()[2], "the best one is named", out)
-    report.check("answers 2 k/s at most" in out, "who fell behind has a rate and no latency", out)
+    report.check("5,000 reads/s, median: quick, " in out and "Statistically significant." in out.splitlines()[2], "the best one is named", out)
+    report.check("saturated at 2 k/s" in out, "who fell behind has a rate and no latency", out)
 
     first = {"matrix": "small", "ask": {"rate": 1_000, "latency": "p99"}}
     out = told(bench, written(folder, "asked", measured(rng, speeds, [1_000, 5_000]), first))
     report.check(out.startswith("small, 10 rep") and "1,000 reads/s, 99th percentile" in out.splitlines()[2], "what was asked comes first", out)
 
     few = measured(rng, {"quick": 50.0, "slow": 500.0}, [1_000], reps=2)
-    report.check("Not sure." in told(bench, written(folder, "few", few)), "two repetitions are not sure of anything")
+    report.check("Too few repetitions" in told(bench, written(folder, "few", few)), "two repetitions are not sure of anything")
     path = written(folder, "again", few)
     report.check("2 repetitions" in told(bench, path, path), "one file twice is not more repetitions")
     more = written(folder, "more", measured(rng, {"quick": 50.0, "slow": 500.0}, [1_000], reps=4))
@@ -102,13 +102,13 @@ def files(report, bench: str, folder: str, rng: random.Random) -> None:
         return told(bench, path)
 
     out = some("cut", text[:-40])
-    report.check("last line is cut" in out and "median: one" in out, "a cut last line is left out, and told", out)
+    report.check("last line is truncated" in out and "median: one" in out, "a cut last line is left out, and told", out)
     for name, content, words in (
         ("empty", "", "is empty"),
-        ("first-line", text.splitlines()[0] + "\n", "no result behind"),
-        ("prose", "Dear diary\nno results\n", "line 1: no result of needletail-bench"),
-        ("other-json", '{"a": 1}\n', "line 1: no result of needletail-bench"),
-        ("broken", text.replace('"rep": 3', '"rep" 3'), "no result of needletail-bench"),
+        ("first-line", text.splitlines()[0] + "\n", "no measurements follow"),
+        ("prose", "Dear diary\nno results\n", "line 1: not a needletail-bench result"),
+        ("other-json", '{"a": 1}\n', "line 1: not a needletail-bench result"),
+        ("broken", text.replace('"rep": 3', '"rep" 3'), "not a needletail-bench result"),
     ):
         out = some(name, content)
         report.check(out.startswith("exit 1") and words in out and name in out, f"refused: {name}", out)

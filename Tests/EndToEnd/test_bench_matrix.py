@@ -92,7 +92,7 @@ REJECTED: dict[str, tuple[dict[str, str], str]] = {
     "unknown event": ({"load": "events: [reboot@0.1s]"}, "line 5: 'events'"),
     "cold hash table": ({"configuration": "engine: hash", "load": "cache: cold"}, "hash has no files"),
     "memory of a hash table": (ENGINE | {"configuration": "engine: hash, memory: 1GiB"}, "hash has no files"),
-    "memory of an engine's writes": (ENGINE | {"configuration": "engine: backend, memory: 1GiB", "top": "test: load"}, "is for reading tests"),
+    "memory of an engine's writes": (ENGINE | {"configuration": "engine: backend, memory: 1GiB", "top": "test: load"}, "supports only read tests"),
     "YCSB and other tests": (YCSB | {"top": "tests: [ycsb-a, get]"}, "a matrix of their own"),
     "YCSB with a cold engine": (YCSB | {"load": "cache: cold"}, "take one load"),
     "YCSB with an engine's memory": (YCSB | {"configuration": "engine: backend, memory: 1GiB"}, "take one load"),

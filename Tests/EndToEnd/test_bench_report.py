@@ -82,7 +82,7 @@ def test_a_stall_decides_the_ranking_but_is_not_significant(bench: Bench) -> Non
     text = bench.report(lines, first={"ask": {"rate": 2000, "latency": "p99"}})
     assert re.search(r"99th percentile: even, 20\d µs. Not significant", text)
     assert re.search(r"stalls +(49.\d|50(.\d)?) ms +100 µs .* slower, not significant", text)
-    assert "median: stalls, 100 µs. Sure." in text
+    assert "median: stalls, 100 µs. Statistically significant." in text
 
 
 def test_a_percentile_needs_ten_slower_requests_in_total(bench: Bench) -> None:
@@ -173,7 +173,7 @@ def test_labels_stay_text_in_every_format(bench: Bench, command: str) -> None:
 def test_equal_runs_are_rarely_called_different(bench: Bench) -> None:
     rng = random.Random(2)
     outputs = [bench.run("compare", noisy(rng, 1e5), noisy(rng, 1e5)) for _ in range(20)]
-    assert all("figures" in done.stdout for done in outputs)
+    assert all("metrics" in done.stdout for done in outputs)
     assert sum(", sure" in done.stdout for done in outputs) <= 1
 
 

@@ -106,6 +106,6 @@ struct Limits {
   }
 
   func text(_ load: Load, _ label: String) -> String {
-    "answers \(readable(limits[load.kind]?[label]?.rate ?? 0))/s at most"
+    "saturated at \(readable(limits[load.kind]?[label]?.rate ?? 0))/s"
   }
 }

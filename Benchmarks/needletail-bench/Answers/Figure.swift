@@ -28,7 +28,7 @@ enum Figure: Hashable {
     var seen: Set<Figure> = []
     return try text.components(separatedBy: ",").map { name in
       guard let figure = Figure(name: name.trimmingCharacters(in: .whitespaces)), allowing(figure) else {
-        throw ValidationError("\(option) has '\(name)'; give \(expected)")
+        throw ValidationError("invalid value '\(name)' for \(option): expected \(expected)")
       }
       return figure
     }.filter { seen.insert($0).inserted }
@@ -81,7 +81,7 @@ enum Figure: Hashable {
   var name: String {
     switch self {
     case .rate: "rate"
-    case .cpu: "server CPU a request"
+    case .cpu: "server CPU per request"
     case .maximum: "maximum"
     case .p50: "median"
     case .percentile: "123".contains(share.suffix(1)) ? "p" + share : share + "th percentile"

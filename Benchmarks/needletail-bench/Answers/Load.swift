@@ -100,7 +100,7 @@ struct Load: Hashable, Comparable {
     let isYCSB = self["suite"] == "ycsb" || workload != self["test"]
     let test = isYCSB ? "YCSB " + (workload.count == 1 ? workload.uppercased() : workload) : workload
     guard let target else { return plain ?? test }
-    return grouped(JSONLine.figure(target)) + (plain.map { " \($0)/s" } ?? "/s of \(test)")
+    return grouped(JSONLine.figure(target)) + (plain.map { " \($0)/s" } ?? " \(test) requests/s")
   }
 }
 

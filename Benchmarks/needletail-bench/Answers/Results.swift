@@ -59,7 +59,7 @@ struct Results {
   init(paths: [String]) throws {
     for path in paths { try read(path) }
     if lines.isEmpty {
-      throw BenchError("\(paths.joined(separator: ", ")): there is no result behind the line that describes the run")
+      throw BenchError("\(paths.joined(separator: ", ")): no measurements follow the header line")
     }
   }
 
@@ -84,9 +84,9 @@ struct Results {
       {
         add(fields, String(row), &run)
       } else if number > 0, number == rows.count - 1, data.last != UInt8(ascii: "\n") {
-        remarks.append("\(path): its last line is cut, as an interrupted run leaves it, and does not count")
+        remarks.append("\(path): the last line is truncated and was ignored; the run may have been interrupted")
       } else {
-        throw BenchError("\(path), line \(number + 1): no result of needletail-bench")
+        throw BenchError("\(path), line \(number + 1): not a needletail-bench result")
       }
     }
   }

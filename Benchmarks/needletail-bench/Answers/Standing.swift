@@ -37,7 +37,7 @@ struct Standing {
     for entrant in contest.entrants {
       if entrant.fellBehind {
         let few =
-          entrant.behind < entrant.lines.count ? "fell behind in \(entrant.behind) of \(entrant.lines.count)" : nil
+          entrant.behind < entrant.lines.count ? "saturated in \(entrant.behind) of \(entrant.lines.count)" : nil
         missing.append(Missing(label: entrant.label, why: few ?? limits.text(load, entrant.label)))
       } else if let found = entrant.series(figure) {
         series.append((entrant, found))
@@ -91,44 +91,45 @@ extension Standing {
   /// `needletail or redis`
   var winner: String {
     let names = best.map(\.label)
-    if names.isEmpty { return "nobody" }
+    if names.isEmpty { return "none" }
     if names.count > 5 { return listed(names.prefix(4) + ["one of \(names.count - 4) others"], "or") }
     return listed(names, "or")
   }
 
   var certainty: String {
     switch verdict {
-    case .sure: "Sure."
-    case .likely: "Likely, not sure."
+    case .sure: "Statistically significant."
+    case .likely: "Likely, but not statistically significant."
     case .unclear: "Too close to call."
     case .noisy: "Not significant: the repetitions disagree."
-    case nil: places.count < 2 ? "" : "Not sure."
+    case nil: places.count < 2 ? "" : "Too few repetitions for a significance test."
     }
   }
 
   /// `Half of all reads take at most 946 µs; redis, the next, takes 2.7 times as long.`
   var text: String {
     guard let first = places.first else {
-      return floors.isEmpty ? "All fell behind: less is the most that they answer." : "Only the floor has a result."
+      return floors.isEmpty ? "All configurations are saturated at this rate." : "Only the floor has a result."
     }
     let value = figure.text(first.series.value)
     let fact =
       switch figure {
-      case .rate: "It answers \(value)"
-      case .p50: "Half of all requests take at most \(value)"
-      case .percentile, .maximum: "\(figure.share) % of all requests take at most \(value)"
-      case .cpu: "A request takes \(value) of the server's processor time"
+      case .rate: "The throughput is \(value)"
+      case .p50: "The median latency is \(value)"
+      case .percentile, .maximum: "The p\(figure.share) latency is \(value)"
+      case .cpu: "The server uses \(value) of CPU time per request"
       }
     if places.count < 2 { return fact + "." }
     if verdict == .unclear {
       let values = listed(best.prefix(5).map { figure.text($0.series.value) }, "and")
-      return "\(repetitions) repetitions cannot tell them apart: \(values)."
+      return "No significant difference in \(repetitions) repetitions: \(values)."
     }
     let factor = times(figure.isRate ? 1 / places[1].ratio : places[1].ratio).dropLast()
     let next = places[1].label
     return fact
       + (figure.isRate
-        ? ", \(factor) times as much as \(next), the next." : "; \(next), the next, takes \(factor) times as much.")
+        ? ", \(factor) times that of the runner-up, \(next)."
+        : ". The runner-up, \(next), takes \(factor) times as long.")
   }
 
   /// `slower, sure`

@@ -15,10 +15,11 @@ extension Answers {
     let isUnmerged = standings.contains { $0.figure.isLatency && !$0.places.allSatisfy(\.series.isMerged) }
     let found: [String?] = [
       affected { $0.errors > 0 }.map { "Requests failed: \($0)." },
-      affected(\.isClientBound).map { "The client was the limit: \($0). Raise client-threads." },
+      affected(\.isClientBound).map { "The client was the bottleneck: \($0). Raise client-threads." },
       foreign > 0.1
-        ? "Other programs took \(percent(min(1, foreign))) of the processors. Trust the order before the times." : nil,
-      isUnsure ? "Fewer than 3 repetitions tell nothing for sure. 3 show large differences, 10 small ones." : nil,
+        ? "Other processes used \(percent(min(1, foreign))) of the CPU time. Rely on the ranking, not on the values."
+        : nil,
+      isUnsure ? "A significance test requires 3 repetitions. Use 10 to detect small differences." : nil,
       isUnmerged ? "Results without histograms show the median of their repetitions' percentiles." : nil,
     ]
     return found.compactMap { $0 } + missingPercentiles + results.remarks.map(\.harmless)
@@ -53,6 +54,6 @@ extension Answers {
     else { return nil }
     let part = late > 0.9 * best.series.value ? "Nearly all" : percent(late / best.series.value)
     return
-      "\(part) of \(best.label)'s time is the client's own delay, \(standing.figure.text(late)). A quiet machine shows the server's."
+      "\(part) of \(best.label)'s latency is client delay (\(standing.figure.text(late))). Measure on an idle machine."
   }
 }

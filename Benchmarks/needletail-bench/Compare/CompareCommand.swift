@@ -4,35 +4,38 @@ import Foundation
 
 struct CompareCommand: ParsableCommand {
   static let configuration = CommandConfiguration(
-    commandName: "compare", abstract: "Tells whether results got worse.",
+    commandName: "compare", abstract: "Compares two runs and detects regressions.",
     discussion: """
-      Compares rate, median, p99 and server CPU of each test that both files have. One file is compared with itself where it was measured with
-      --against: each configuration with the one before, repetition by repetition, which sees smaller changes than two runs do.
+      Compares the throughput, median latency, p99 latency and server CPU time of each test that both files contain. \
+      A single file must have been measured with --against: each configuration is then compared with its older \
+      version, repetition by repetition. This detects smaller changes than two separate runs do.
 
-      The exit code is 1 when Needletail or a --target surely got worse, and 0 when not.
-      It is 2 when nobody can tell: the files have no test in common, or fewer than 3 repetitions, are of two machines, differ in the
-      consistency of reads, or a comparison system changed whose program is the same: then the machine did.
+      The exit status is 1 for a statistically significant regression of Needletail or of a --target, and 0 \
+      otherwise. It is 2 if no verdict is possible: the files have no test in common, have fewer than 3 repetitions, \
+      come from different machines or differ in read consistency, or the results of an unchanged comparison system \
+      have changed.
 
-      Sure: more than --threshold, and significant at --alpha over all figures of the files. Likely: the same of a single figure,
-      or all repetitions of one side beyond those of the other. Take 10 repetitions; with 3 only large changes can be sure.
+      A change is marked 'sure' if it exceeds --threshold and is significant at --alpha after correction for all \
+      compared metrics. It is marked 'likely' if it is significant only without that correction, or if the \
+      repetitions of the two sides do not overlap. Use 10 repetitions; 3 detect only large changes.
       """)
 
-  @Argument(help: "Results of --out, before.") var old: String
-  @Argument(help: "Results of --out, after; when left out, the first file has both.") var new: String?
+  @Argument(help: "The result file of the baseline run.") var old: String
+  @Argument(help: "The result file of the new run. Omit it if the first run used --against.") var new: String?
 
   @Option(help: "Changes up to this size are ignored.") var threshold = "5%"
   @Option(help: "The significance level.") var alpha = 0.05
-  @Option(help: "What to compare: rate, cpu and any percentile, such as p99.9.") var metrics = "rate,p50,p99,cpu"
+  @Option(help: "Metrics to compare: rate, cpu and any percentile, such as p99.9.") var metrics = "rate,p50,p99,cpu"
   @Option(help: ArgumentHelp("Compare only results with this field value. Repeatable.", valueName: "key=value"))
   var filter: [String] = []
-  @Option(help: "All formats but text also list unchanged metrics.") var format = ResultTable.Format.text
+  @Option(help: "The output format. All except text also list unchanged metrics.") var format = ResultTable.Format.text
 
   private func rules() throws -> Comparison.Rules {
     guard threshold.hasSuffix("%"), let percent = Double(threshold.dropLast()), (0...1e6).contains(percent) else {
-      throw ValidationError("--threshold is '\(threshold)'; give a percentage such as 5%")
+      throw ValidationError("invalid value '\(threshold)' for --threshold: expected a percentage such as 5%")
     }
     guard alpha > 0, alpha <= 0.5 else {
-      throw ValidationError("--alpha is \(alpha); give a number above 0 and up to 0.5")
+      throw ValidationError("invalid value \(alpha) for --alpha: expected a number above 0 and up to 0.5")
     }
     let figures = try Figure.list(metrics, "--metrics", "rate, cpu or a percentile such as p99.9") { _ in true }
     return Comparison.Rules(figures: figures, threshold: percent / 100, alpha: alpha)
@@ -41,7 +44,9 @@ struct CompareCommand: ParsableCommand {
   private func filters() throws -> [ResultFilter] {
     try filter.map { text in
       let parts = text.split(separator: "=", maxSplits: 1).map(String.init)
-      guard parts.count == 2 else { throw ValidationError("--filter is '\(text)'; give KEY=VALUE, such as test=get") }
+      guard parts.count == 2 else {
+        throw ValidationError("invalid value '\(text)' for --filter: expected KEY=VALUE, such as test=get")
+      }
       // Flags and matrix keys use hyphens where result fields use underscores.
       return ResultFilter(key: parts[0].replacing("-", with: "_"), value: parts[1])
     }

@@ -35,7 +35,9 @@ struct Comparison {
     let shared = Set(old.entrants.keys).intersection(new.entrants.keys)
     let mismatch = Self.consistencyMismatch(old, new)
     if shared.isEmpty { throw BenchError(mismatch ?? "the files have no test in common") }
-    if old.hosts != new.hosts { throw BenchError("the files are of two machines: compare ratios within each") }
+    if old.hosts != new.hosts {
+      throw BenchError("the files come from different machines: measure both runs on one machine")
+    }
     let names = LoadNames(shared.map(\.load))
     let tests = Dictionary(grouping: shared) { cell in
       var test = cell
@@ -63,7 +65,7 @@ struct Comparison {
     let drifted = rows.first { row in
       row.verdict == .sure && !row.cell.isSubject && old.programs[row.cell.label] == new.programs[row.cell.label]
     }
-    doubt = mismatch ?? drifted.map { "\($0.title) changed, too, and its program did not: the machine did" }
+    doubt = mismatch ?? drifted.map { "\($0.title) changed although its binary did not: the machine's speed differed" }
     caveats = shared.flatMap { cell in
       [("before", old), ("after", new)].compactMap { side, file -> String? in
         guard let entrant = file.entrants[cell], !entrant.caveats.isEmpty else { return nil }
@@ -132,12 +134,12 @@ struct Comparison {
   var notes: [String] {
     var lines = caveats.map { "! " + $0 }
     lines.append(
-      "\(rows.count) figures, \(rows.count(where: \.verdict.isChange)) changed, \(rows.count(where: \.isWorse)) of them surely for the worse"
+      "\(rows.count) metrics, \(rows.count(where: \.verdict.isChange)) changed, \(rows.count(where: \.isWorse)) significantly worse"
     )
     let seen = rows.map(\.detectable).sorted()
     if let least = seen.first, let most = seen.last {
       lines.append(
-        "a change for sure would have been seen from \(Self.factor(least)) in the quietest figure to \(Self.factor(most)) in the worst"
+        "smallest detectable change: \(Self.factor(least)) in the steadiest metric, \(Self.factor(most)) in the noisiest"
       )
     }
     if let doubt { lines.append("no verdict: \(doubt)") }

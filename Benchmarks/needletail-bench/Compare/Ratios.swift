@@ -66,7 +66,8 @@ struct Ratios {
       isOne
       ? ""
       : found.isEmpty
-        ? "fewer than 3 repetitions: no ratio is sure" : "×? likely, ×~ too close to call; --reps 10 tells more"
+        ? "fewer than 3 repetitions: no significance test"
+        : "×? likely, ×~ too close to call; use --reps 10 for more confidence"
   }
 
   private static func series(_ values: [Double]) -> Series? {

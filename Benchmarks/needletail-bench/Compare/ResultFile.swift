@@ -76,7 +76,7 @@ struct ResultFile {
       }
     }
     if old.entrants.isEmpty {
-      throw BenchError("no configuration is there twice: measure with --against OLD-PROGRAM, or name two files")
+      throw BenchError("the file has no baseline: measure with --against OLD-BINARY, or pass two files")
     }
     return (old, new)
   }

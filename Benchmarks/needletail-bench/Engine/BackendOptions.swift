@@ -19,7 +19,7 @@ struct BackendOptions {
       let value = parts.count == 2 ? parts[1] : ""
       func isOn(_ yes: String = "yes", _ no: String = "no") throws -> Bool {
         guard let answer = [yes: true, no: false][value] else {
-          throw BenchError("backend: \(parts[0]) is \(yes) or \(no)")
+          throw BenchError("backend: \(parts[0]) must be \(yes) or \(no)")
         }
         return answer
       }
@@ -35,11 +35,11 @@ struct BackendOptions {
       case "head-search": searchesOneByOne = try isOn("scalar", "auto")
       case "prefetch": announces = try isOn()
       default:
-        throw BenchError("backend: no option '\(word)'; there are " + Self.names.joined(separator: ", "))
+        throw BenchError("backend: unknown option '\(word)'; expected one of " + Self.names.joined(separator: ", "))
       }
     }
     if searchesOneByOne, nt_search_one_by_one(1) == 0 {
-      throw BenchError("backend: this processor has but one way to search heads")
+      throw BenchError("backend: this CPU supports only one search method for key heads; remove the option")
     }
   }
 

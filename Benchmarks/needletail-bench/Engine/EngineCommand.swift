@@ -6,59 +6,66 @@ extension RecordShape: ExpressibleByArgument {}
 
 struct EngineCommand: ParsableCommand {
   static let configuration = CommandConfiguration(
-    commandName: "engine", abstract: "Workload W on the engine and its peers, interleaved in one process.",
+    commandName: "engine", abstract: "Benchmarks the storage engine, LMDB and RocksDB in one process.",
     discussion: """
-      Tests: load bulk get getfresh multiget zipf miss scan100 full count ow1000 churn commit1 commit100; only by name ow1000sync churnzipf churnseq.
-      Some have the names of RocksDB's db_bench, too: \(DBBenchTest.summary).
-      Engines: backend lmdb lmdb-writemap rocksdb; and hash, a table in memory: the limit for the reading tests. With options they are configurations of your own, each under its name:
-      --with 'large=backend page-size=16384' --with 'cold=lmdb MDB_NORDAHEAD' --with 'rocks=rocksdb write_buffer_size=268435456'.
-      Results are JSON lines on standard output (or in --out), progress and a table of ratios go to standard error.
-      A checksum that differs between engines or repetitions ends the run with exit code 1.
+      Tests: load, bulk, get, getfresh, multiget, zipf, miss, scan100, full, count, ow1000, churn, commit1 and \
+      commit100. The tests ow1000sync, churnzipf and churnseq run only if --tests names them. These names of \
+      RocksDB's db_bench are also accepted: \(DBBenchTest.summary).
+
+      Engines: backend (Needletail), lmdb, lmdb-writemap, rocksdb and hash. hash is an in-memory table that shows \
+      the upper limit for read tests. --with adds a named configuration of an engine:
+        --with 'large=backend page-size=16384'
+        --with 'cold=lmdb MDB_NORDAHEAD'
+        --with 'rocks=rocksdb write_buffer_size=268435456'
+
+      The engines are measured interleaved. Results are written as JSON lines to standard output or --out. Progress \
+      and a table of ratios go to standard error. If a checksum differs between engines or repetitions, the run \
+      exits with status 1.
       """)
 
   @Option(help: "Shape of the records: \(RecordShape.allCases.map(\.rawValue).joined(separator: ", ")).")
   var shape = RecordShape.pods
-  @Option(help: "Records, as 250000, 250k or 1M.", transform: number) var n: UInt64 = 1_000_000
-  @Option(help: "Bytes of a key, from 8, comma-separated.") var keySize: String?
-  @Option(help: "Bytes of a value, up to 1MiB, comma-separated.") var valueSize: String?
+  @Option(help: "Number of records, such as 250k or 1M.", transform: number) var n: UInt64 = 1_000_000
+  @Option(help: "Key size in bytes, at least 8, comma-separated.") var keySize: String?
+  @Option(help: "Value size in bytes, up to 1MiB, comma-separated.") var valueSize: String?
   @Option(help: "warm, or cold: reopen the store with its files evicted, and skip the warm-up.") var cache: String?
-  @Option(help: "A cgroup memory limit for the reading tests, as 256MiB. Needs root.") var memory: String?
+  @Option(help: "A cgroup memory limit for read tests, such as 256MiB. Requires root.") var memory: String?
   @Option(help: "Reader threads, comma-separated.") var threads = "1,2"
-  @Option(help: "Tests, comma-separated; all when left out.") var tests: String?
-  @Option(help: "Engines, comma-separated; all installed ones but hash when left out and there is no --with.")
+  @Option(help: "Tests, comma-separated. The default is all regular tests.") var tests: String?
+  @Option(help: "Engines, comma-separated. Without --with, the default is all installed engines except hash.")
   var engines: String?
   @Option(
     help: ArgumentHelp(
-      "An engine with options, under a name of its own. As often as you like.", valueName: "name=engine option …"))
+      "Add a named configuration of an engine. Repeatable.", valueName: "name=engine option …"))
   var with: [String] = []
-  @Option(help: "Repetitions.") var reps = 3
-  @Flag(help: "Run each reading test a second time beside a thread that overwrites records at full speed.")
+  @Option(help: "Number of repetitions.") var reps = 3
+  @Flag(help: "Repeat each read test while another thread overwrites records at full speed.")
   var writer = false
-  @Flag(help: "JSON lines on standard output. The default.") var json = false
-  @Option(help: "Write the JSON lines to this file instead.") var out: String?
-  @Flag(help: "Write the results beside --out as a table, too, for spreadsheets.") var csv = false
-  @Option(help: "Folder for the stores; a temporary one when left out.") var dir: String?
-  @Option(help: "Folder in which the loaded stores stay; where a run left some there, they are opened as they are.")
+  @Flag(help: "Write JSON lines to standard output. This is the default.") var json = false
+  @Option(help: "Write the JSON lines to this file instead of standard output.") var out: String?
+  @Flag(help: "Also write the results as a CSV file next to the --out file.") var csv = false
+  @Option(help: "Directory for the data. The default is a temporary directory.") var dir: String?
+  @Option(help: "Keep the loaded stores in this directory, and reuse those of earlier runs.")
   var stores: String?
-  @Option(help: "Do one in so many of the operations of each reading test: for stores that do not fit in memory.")
+  @Option(help: "Divide the operation count of each read test by this number, for stores larger than memory.")
   var thin = 1
 
   func validate() throws {
-    if csv, out == nil { throw ValidationError("--csv writes beside --out: name that") }
+    if csv, out == nil { throw ValidationError("--csv requires --out FILE") }
     guard n >= 1, n <= 400_000_000 else {
-      throw ValidationError("--n must be 1 … 400000000: keys have nine digits")
+      throw ValidationError("--n must be from 1 to 400000000: keys have nine digits")
     }
     guard thin >= 1 else { throw ValidationError("--thin must be at least 1") }
     if stores != nil, testNames.contains(where: { WriteTest(rawValue: $0) != nil }) {
-      throw ValidationError("--stores is for reading tests: others change the stores")
+      throw ValidationError("--stores supports only read tests: select them with --tests")
     }
     guard reps >= 1 else { throw ValidationError("--reps must be at least 1") }
     _ = try parsedThreads()
     _ = try parsedEngines()
     for name in testNames where ReadTest(rawValue: name) == nil && WriteTest(rawValue: name) == nil {
-      throw ValidationError("there is no test '\(name)'")
+      throw ValidationError("unknown test '\(name)'")
     }
-    if testNames.isEmpty { throw ValidationError("no tests") }
+    if testNames.isEmpty { throw ValidationError("--tests must name at least one test") }
   }
 
   private var testNames: [String] {

@@ -48,7 +48,7 @@ struct EngineSuite {
     defer { for (_, slot) in slots { slot.close() } }
     for repetition in 1...repetitions {
       guard repetition == 1 || pace.hasRoom(for: Self.seconds(reads, writes, engines.count, n: n)) else {
-        output.progress("the budget is used up: \(repetition - 1) of \(repetitions) repetitions")
+        output.progress("time budget exhausted after \(repetition - 1) of \(repetitions) repetitions")
         break
       }
       for (setup, slot) in slots { try load(setup, slot, repetition) }
@@ -205,9 +205,9 @@ struct EngineSuite {
       padded(pace.text, 10) + padded("  \(place.repetition)/\(repetitions) \(id) ", -titleWidth)
         + padded(setup.label + " ", -14)
         + padded(readable(rate), 10) + " \(unit)/s   " + latencies.summary
-        + (deviceBytes.map { "   \(readable(Double($0)))B to the disk" } ?? "")
+        + (deviceBytes.map { "   \(readable(Double($0)))B written to disk" } ?? "")
         + (slot.handicap.map { "   (\($0))" } ?? "")
-        + (measured.tries > 1 ? "   (the quietest of \(measured.tries))" : ""))
+        + (measured.tries > 1 ? "   (least disturbed of \(measured.tries))" : ""))
     if rates[id] == nil { order.append(id) }
     rates[id, default: [:]][setup.label, default: []].append(rate)
     handicaps[setup.label] = slot.handicap

@@ -28,7 +28,7 @@ final class HashEngine: Engine {
   /// Zeros, in huge pages, as the files of other engines are mapped.
   private static func memory(_ bytes: Int) throws -> UnsafeMutableRawPointer {
     let start = mmap(nil, max(1, bytes), PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0)
-    guard let start, start != MAP_FAILED else { throw BenchError("hash: no memory for \(bytes) bytes") }
+    guard let start, start != MAP_FAILED else { throw BenchError("hash: cannot allocate \(bytes) bytes") }
     madvise(start, bytes, MADV_HUGEPAGE)
     return start
   }
@@ -36,7 +36,7 @@ final class HashEngine: Engine {
   // MARK: Loading
 
   func write(_ block: RecordBlock, durable: Bool) throws {
-    guard !durable, count + block.count <= capacity else { throw BenchError("hash takes part in reading tests only") }
+    guard !durable, count + block.count <= capacity else { throw BenchError("hash supports only read tests") }
     memcpy(records + count * Record.length, block.key(0), block.count * Record.length)
     count += block.count
   }
@@ -59,7 +59,7 @@ final class HashEngine: Engine {
     munmap(unsorted, capacity * Record.length)
   }
 
-  func beginBulk() throws { throw BenchError("hash takes part in reading tests only") }
+  func beginBulk() throws { throw BenchError("hash supports only read tests") }
   func bulk(_ records: RecordBlock) throws {}
   func endBulk() throws {}
   func settle() {}

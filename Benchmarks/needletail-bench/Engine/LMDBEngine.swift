@@ -36,7 +36,8 @@ class LMDBEngine: Engine {
     try EngineLibrary.lmdb.require()
     flags = try (Self.words + options).reduce(0) { flags, word in
       guard let flag = LMDBFlag.named[word] else {
-        throw BenchError("lmdb: no flag '\(word)'; there are \(LMDBFlag.named.keys.sorted().joined(separator: ", "))")
+        throw BenchError(
+          "lmdb: unknown flag '\(word)'; expected one of \(LMDBFlag.named.keys.sorted().joined(separator: ", "))")
       }
       return flags | flag
     }

@@ -97,7 +97,9 @@ enum ReadTest: String, CaseIterable {
 
   /// A store that holds other records than this run reads would be measured under the wrong name.
   private static func expect(_ found: Int, _ wanted: Int, _ what: String) throws {
-    if found != wanted { throw BenchError("found \(found) \(what), not \(wanted): the store holds something else") }
+    if found != wanted {
+      throw BenchError("found \(found) \(what), expected \(wanted): the store contains other records")
+    }
   }
 
   /// What some reads found.

@@ -179,7 +179,7 @@ enum Record {
     let isRight =
       table?.values.map { $0[Int(id)].starts(with: value.prefix(8)) }
       ?? (found(0) == word(0, of: id) && found(last) == word(last, of: id))
-    guard isRight else { throw BenchError("record \(id): another value than was put") }
+    guard isRight else { throw BenchError("record \(id): the value differs from the one that was written") }
   }
 
   /// What a read contributes to the checksum. It touches both ends of the value, so that a value that was not delivered

@@ -52,7 +52,7 @@ final class FrameCaller {
   private func receive() throws -> ArraySlice<UInt8> {
     try read(FrameHeader.byteCount)
     let header = answer.withUnsafeBytes { bytes in bytes.baseAddress.map { FrameHeader(loading: $0) } }
-    guard let header else { throw BenchError("no header") }
+    guard let header else { throw BenchError("the response has no header") }
     let length = Int(header.length)
     if answer.count < length { answer = [UInt8](repeating: 0, count: 2 * length) }
     try read(length)

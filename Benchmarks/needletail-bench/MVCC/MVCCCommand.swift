@@ -4,25 +4,28 @@ import Foundation
 
 struct MVCCCommand: ParsableCommand {
   static let configuration = CommandConfiguration(
-    commandName: "mvcc", abstract: "Ranges, history, compaction beside reads, and restarts of a Needletail server.",
+    commandName: "mvcc", abstract: "Benchmarks ranges, historical reads, compaction and restarts.",
     discussion: """
-      Starts the server itself in a temporary folder and loads records of workload W. Latencies are one client's with one request
-      on its way; answers are checked. Results are JSON lines as of the other suites.
+      Starts a Needletail server in a temporary directory and loads generated records. One client measures latency \
+      with one request in flight, and verifies the responses. Results are written as JSON lines.
       """)
 
   @Option(help: "Tests, comma-separated: \(MVCCTest.names).") var tests = MVCCTest.names
-  @Option(help: "Records, as 250000, 250k or 1M.", transform: number) var n: UInt64 = 1_000_000
-  @Option(help: "Seconds of each measurement.") var seconds = 3.0
-  @Option(help: "Repetitions.") var reps = 3
-  @Flag(help: "Leave the processors to the kernel.") var noPin = false
-  @Option(help: "The needletail to start; the one beside this program when left out.") var needletail: String?
-  @Flag(help: "JSON lines on standard output. The default.") var json = false
-  @Option(help: "Write the JSON lines to this file instead.") var out: String?
-  @Option(help: "Folder for the store; a temporary one when left out.") var dir: String?
+  @Option(help: "Number of records, such as 250k or 1M.", transform: number) var n: UInt64 = 1_000_000
+  @Option(help: "Duration of each measurement, in seconds.") var seconds = 3.0
+  @Option(help: "Number of repetitions.") var reps = 3
+  @Flag(help: "Do not pin the servers and the client to CPUs.") var noPin = false
+  @Option(help: "Path of the needletail binary. The default is the one next to needletail-bench.") var needletail:
+    String?
+  @Flag(help: "Write JSON lines to standard output. This is the default.") var json = false
+  @Option(help: "Write the JSON lines to this file instead of standard output.") var out: String?
+  @Option(help: "Directory for the data. The default is a temporary directory.") var dir: String?
 
   func validate() throws {
-    guard n >= 100, n <= 400_000_000 else { throw ValidationError("--n must be 100 … 400000000") }
-    guard reps >= 1, seconds > 0, seconds <= 600 else { throw ValidationError("--reps or --seconds is out of range") }
+    guard n >= 100, n <= 400_000_000 else { throw ValidationError("--n must be from 100 to 400000000") }
+    guard reps >= 1, seconds > 0, seconds <= 600 else {
+      throw ValidationError("--reps must be at least 1, and --seconds above 0 and at most 600")
+    }
     _ = try parsedTests()
   }
 

@@ -157,8 +157,9 @@ final class MVCCSuite {
     try output.result(line)
     progress(
       .compact, repetition,
-      "removed in \(JSONLine.figure(took)) s; p99 of gets "
-        + "\(duration(UInt64(median(quiet) * 1e3))) without, \(duration(UInt64(median(busy) * 1e3))) beside it")
+      "compacted in \(JSONLine.figure(took)) s; p99 of gets "
+        + "\(duration(UInt64(median(quiet) * 1e3))) before, \(duration(UInt64(median(busy) * 1e3))) during the compaction"
+    )
   }
 
   private func restart(_ test: MVCCTest, killed: Bool, _ repetition: Int) throws {
@@ -169,11 +170,11 @@ final class MVCCSuite {
     let caller = try FrameCaller(port: try running().port)
     let body = try caller.call(.range, message(key: key(records / 2), end: []))
     let took = Double(nanoseconds() &- started) / 1e6
-    guard try count(in: body) == 1 else { throw BenchError("the record is not there") }
+    guard try count(in: body) == 1 else { throw BenchError("a record is missing after the restart") }
     var line = begin(test, repetition)
     line.add("first_answer_ms", figure: took)
     try output.result(line)
-    progress(test, repetition, "first answer after \(JSONLine.figure(took)) ms")
+    progress(test, repetition, "first response after \(JSONLine.figure(took)) ms")
   }
 
   private func memory(_ repetition: Int) throws {
@@ -199,7 +200,7 @@ final class MVCCSuite {
       let started = nanoseconds()
       var now = started
       repeat {
-        guard try call() else { throw BenchError("a wrong answer") }
+        guard try call() else { throw BenchError("a response failed verification") }
         let end = nanoseconds()
         if counts {
           _ = timed.latencies.record(end &- now)
@@ -284,7 +285,7 @@ final class MVCCSuite {
         if tag.field == 1 { return UInt64(clamping: try ResponseHeader(reader.bytes(tag)).revision) }
         try reader.skip(tag)
       }
-      throw BenchError("an answer without a header")
+      throw BenchError("the response has no header")
     }
   }
 

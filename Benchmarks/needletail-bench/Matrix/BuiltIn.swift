@@ -10,28 +10,28 @@ enum BuiltIn {
   private static let readPath = """
     name: read-path
     question: Which server reads fastest at my load?
-    ask: {rate: 20000, latency: p50}  # what the answer at the end is about, chosen before measuring
+    ask: {rate: 20000, latency: p50}  # the rate and percentile that the report shows first
     records: {n: 100000, shape: pods}
-    configurations:                   # what is compared; the first is the baseline
+    configurations:                   # the first is the baseline of the ratios
       needletail:      {server: needletail}
       needletail-grpc: {server: needletail-grpc}
       redis:           {server: redis}
       valkey:          {server: valkey}
       etcd:            {server: etcd}
-      floor:           {server: floor}  # responds with a constant: what the kernel and the client cost
+      floor:           {server: floor}  # responds with a constant: the cost of kernel and client
     test: get
-    loads:                            # each with every configuration, in turns
+    loads:                            # each runs on every configuration, interleaved
       - {loop: open, connections: 16, rates: auto}
       - {loop: closed, connections: [1, 8, 32], depth: [1, 16], repetitions: 3}
     repetitions: 10
-    seconds: 1                        # of each measurement
-    budget: 15m                       # does not start what cannot fit, and says what would
+    seconds: 1                        # duration of each measurement
+    budget: 15m                       # a run that would take longer is rejected
 
     """
 
   private static let reactors = """
     name: reactors
-    question: Which way of waiting reads fastest?
+    question: Which reactor type and count read fastest?
     ask: {rate: 20000, latency: p50}
     records: {n: 100000, shape: pods}
     configurations:
@@ -51,7 +51,7 @@ enum BuiltIn {
 
   private static let writePath = """
     name: write-path
-    question: Which server writes fastest, each write on disk when it is acknowledged?
+    question: Which server has the fastest durable writes?
     ask: {rate: 1000, latency: p50}
     records: {n: 100000, shape: pods}
     configurations:
@@ -151,7 +151,7 @@ enum BuiltIn {
 
   private static let busyPoll = """
     name: busy-poll
-    question: What does polling before sleeping gain and cost?
+    question: What does busy polling gain and cost?
     records: {n: 20k}
     configurations:
       sleeping: {server: needletail}

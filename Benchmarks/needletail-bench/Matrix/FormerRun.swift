@@ -23,13 +23,13 @@ struct FormerRun {
     var lines: [[String: Any]] = []
     for (number, text) in whole.split(separator: 10).enumerated() {
       guard let line = try? JSONSerialization.jsonObject(with: text) as? [String: Any], line["suite"] != nil else {
-        throw BenchError("\(source), line \(number + 1): no result of needletail-bench")
+        throw BenchError("\(source), line \(number + 1): not a needletail-bench result")
       }
       lines.append(line)
     }
     guard let head = lines.first else { return nil }
     guard let run = head["run"] as? String, head["matrix"] != nil else {
-      throw BenchError("\(source) is no matrix's: --resume goes on with those")
+      throw BenchError("\(source) was not written by `matrix` and cannot be resumed: use another --out")
     }
     (self.head, self.run) = (head, run)
     for line in lines.dropFirst() {

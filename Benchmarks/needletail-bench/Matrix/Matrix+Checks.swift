@@ -5,7 +5,7 @@ extension Matrix {
 
   func checkCombinations() throws {
     try require(
-      Set(labels).count == labels.count, "two configurations have one name: " + labels.joined(separator: ", "))
+      Set(labels).count == labels.count, "configuration names must be unique: " + labels.joined(separator: ", "))
     if case .engines(let engines) = subject { return try check(engines) }
     if hasScenarios { return try checkScenarios() }
     try checkRecords()
@@ -20,7 +20,7 @@ extension Matrix {
     let isSuited = isPlain && records.source == .generated && workloads.allSatisfy { $0.test == .get }
     guard !isSuited, !others.isEmpty, others.count < servers.count else { return }
     subject = .servers(others)
-    warnings.append("floor is left out: it runs only get, on generated records, without events, writer or cold cache")
+    warnings.append("floor is skipped: it runs only get, on generated records, without events, writer or cold cache")
   }
 
   mutating func warnAboutPartialEffects(of flags: Settings) {
@@ -58,7 +58,7 @@ extension Matrix {
       !evicts || !engines.contains { $0.base == .hash }, "hash has no files: it takes no 'memory' or 'cache: cold'")
     try require(
       !isLimited || tests.allSatisfy { ReadTest(rawValue: $0) != nil },
-      "an engine's 'memory' is for reading tests: name them in 'tests'")
+      "an engine's 'memory' supports only read tests: name them in 'tests'")
   }
 
   private func checkScenarios() throws {
@@ -89,9 +89,11 @@ extension Matrix {
 
   private func checkRecords() throws {
     if records.source == .existing {
-      try require(servers.allSatisfy(\.server.isTarget), "'existing' reads a running server's keys: give only targets")
+      try require(
+        servers.allSatisfy(\.server.isTarget),
+        "'existing' reads a running server's keys: every configuration must be a target")
       try require(records.prefix != nil, "'existing' needs a 'prefix'; an empty one means all keys")
-      try require(!loads.contains(where: \.besideWriter), "'existing' writes nothing: leave out 'writer'")
+      try require(!loads.contains(where: \.besideWriter), "'existing' writes nothing: remove 'writer'")
     } else if servers.contains(where: \.server.isTarget) {
       try require(records.prefix != "", "a target's 'prefix' must not be empty")
     }
@@ -128,7 +130,8 @@ extension Matrix {
     for setup in servers {
       let isStarted = !setup.server.isTarget && setup.base != .floor
       try require(
-        isStarted || !load.isCold.contains(true), "'cache: cold' restarts the server, which '\(setup.label)' cannot")
+        isStarted || !load.isCold.contains(true),
+        "'cache: cold' restarts the server, but '\(setup.label)' cannot be restarted")
       for event in load.events {
         try require(
           isStarted && setup.base.isEtcdCompatible, "\(event) needs a needletail or etcd that the benchmark starts")
@@ -139,8 +142,9 @@ extension Matrix {
       }
     }
     let kills = load.events.count { $0.kind == .killLeader }
-    try require(kills <= 1, "a load can kill one leader")
+    try require(kills <= 1, "a load can have only one kill-leader event")
     try require(
-      kills == 0 || !load.besideWriter, "'writer' does not survive kill-leader: use a test with writes, such as ycsb-b")
+      kills == 0 || !load.besideWriter,
+      "'writer' cannot be combined with kill-leader: use a test with writes, such as ycsb-b")
   }
 }

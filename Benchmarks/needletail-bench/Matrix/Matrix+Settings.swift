@@ -5,7 +5,7 @@ extension Matrix {
   static func rate(_ text: String) -> Double? { parseCount(text, 1...10_000_000).map(Double.init) }
 
   static func seconds(_ settings: Settings) throws -> Double? {
-    try settings.value("seconds", "a time up to 600s") { parseSeconds($0).flatMap { $0 <= 600 ? $0 : nil } }
+    try settings.value("seconds", "a duration of up to 600s") { parseSeconds($0).flatMap { $0 <= 600 ? $0 : nil } }
   }
 
   /// Where a setting of `records` can be unsupported.
@@ -41,7 +41,7 @@ extension Matrix {
     if let named = try settings.values(field, "a list of tests", { $0 }) {
       if let test = named.first(where: { !known.contains($0) }) {
         let place = settings.place(field).prefix { $0 != ":" }
-        throw BenchError("\(place): there is no test '\(test)'; there are " + known.joined(separator: ", "))
+        throw BenchError("\(place): unknown test '\(test)'; expected one of " + known.joined(separator: ", "))
       }
       (tests, workloadFile) = (named, nil)
     }
@@ -80,7 +80,7 @@ extension Matrix.Load {
   mutating func read(_ settings: Settings) throws {
     clientThreads = try settings.counts("client-threads", 1...256) ?? clientThreads
     try readCache(settings)
-    interval = try settings.value("interval", "a time, as 100ms or 1s", parseSeconds) ?? interval
+    interval = try settings.value("interval", "a duration such as 100ms or 1s", parseSeconds) ?? interval
     let kinds = ServerEvent.Kind.allCases.map { $0.rawValue + "@10s" }.joined(separator: ", ")
     events = try settings.values("events", "a list such as \(kinds)", ServerEvent.init) ?? events
   }
@@ -93,7 +93,7 @@ extension Setup<ServerName> {
   /// A server that is already running. Without a name it is called by its address.
   init(target settings: Settings, named name: String? = nil) throws {
     if case .scalar(let text?) = settings["target"]?.node, text.contains("@") {
-      throw settings.error("target", "takes no credentials in the address: use 'user'")
+      throw settings.error("target", "must not contain credentials: use 'user'")
     }
     let urls =
       try settings.values("target", "HOST:PORT, separated by commas") { text in
@@ -154,7 +154,7 @@ extension Setup<ServerName> {
 
   private func check(_ settings: Settings) throws {
     if server.members > 1, !base.isEtcdCompatible {
-      throw settings.error("members", "is for needletail and etcd, not for \(base.rawValue)")
+      throw settings.error("members", "applies only to needletail and etcd, not to \(base.rawValue)")
     }
     if server.members == 1, server.endpoint == .follower {
       throw settings.error("endpoint", "follower needs more than 1 member")

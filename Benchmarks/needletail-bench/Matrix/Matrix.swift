@@ -123,7 +123,7 @@ struct Matrix {
     let labels = try names.flatMap { one in
       let found = all.contains(one) ? [one] : all.filter { $0.hasPrefix(one + " ") }
       if found.isEmpty {
-        throw BenchError("there is no configuration '\(one)' in \(name): " + all.joined(separator: ", "))
+        throw BenchError("unknown configuration '\(one)' in \(name); expected one of " + all.joined(separator: ", "))
       }
       return found
     }

@@ -4,33 +4,37 @@ import Foundation
 
 struct MatrixCommand: ParsableCommand {
   static let configuration = CommandConfiguration(
-    commandName: "matrix", abstract: "Compares configurations under many loads, and answers a question.",
+    commandName: "matrix", abstract: "Runs a benchmark matrix: every configuration under every load.",
     discussion: """
-      Takes a matrix that comes with the program (--list), or a YAML file: `matrix read-path --print` gives one to start from. All configurations are
-      measured in turns. What other programs disturbed (they took more than a tenth of the processors) is measured again, twice at most. Servers
-      that are not installed are left out.
+      The argument is a built-in matrix (see --list) or a YAML file. `matrix read-path --print` prints a file to \
+      start from.
 
-      Lines are written as they come. An interrupted run says how to go on with it.
+      Configurations are measured interleaved. If other processes use more than 10% of the CPU time, a measurement \
+      is repeated, at most twice. Servers that are not installed are skipped.
+
+      Each result is written immediately, so --resume can continue an interrupted run.
       """)
 
-  @Argument(help: ArgumentHelp("The matrix.", valueName: "name|file.yaml")) var matrix: String?
-  @Flag(help: "List the matrices that come with the program.") var list = false
-  @Flag(help: "Print the matrix as YAML, to start from.") var print = false
-  @Flag(help: "Tell what would be measured, and how long that takes.") var dryRun = false
-  @Flag(help: "Go on with what --out has, and measure what is missing.") var resume = false
-  @Flag(help: "3 repetitions: only large differences can be sure.") var quick = false
-  @Option(help: "Repetitions; loads that name fewer keep theirs.") var reps: Int?
-  @Option(help: "The time it may take, as 90s, 20m or 2h.") var budget: String?
+  @Argument(help: ArgumentHelp("A built-in matrix or a YAML file.", valueName: "name|file.yaml")) var matrix: String?
+  @Flag(help: "List the built-in matrices.") var list = false
+  @Flag(help: "Print the matrix as YAML.") var print = false
+  @Flag(help: "Print the planned measurements and their estimated duration.") var dryRun = false
+  @Flag(help: "Continue the run in --out with its missing measurements.") var resume = false
+  @Flag(help: "Run 3 repetitions, which detect only large differences.") var quick = false
+  @Option(help: "Number of repetitions. A load that specifies fewer keeps its own number.") var reps: Int?
+  @Option(help: "Time limit of the run, such as 90s, 20m or 2h.") var budget: String?
   @Option(help: "Compare only these configurations, comma-separated.") var only: String?
   @OptionGroup var options: RunOptions
   @OptionGroup(title: "Settings that override the matrix") var flags: MatrixFlags
 
   func validate() throws {
     if list { return }
-    if matrix == nil { throw ValidationError("name a matrix or a YAML file; --list shows those that there are") }
-    if let reps, !(1...1_000).contains(reps) { throw ValidationError("--reps must be 1 … 1000") }
-    if let budget, parseSeconds(budget) == nil { throw ValidationError("--budget is a time, as 90s, 20m or 2h") }
-    if resume, options.out == nil { throw ValidationError("--resume needs the --out of the run to go on with") }
+    if matrix == nil { throw ValidationError("name a matrix or a YAML file; --list shows the built-in matrices") }
+    if let reps, !(1...1_000).contains(reps) { throw ValidationError("--reps must be from 1 to 1000") }
+    if let budget, parseSeconds(budget) == nil {
+      throw ValidationError("--budget must be a duration such as 90s, 20m or 2h")
+    }
+    if resume, options.out == nil { throw ValidationError("--resume requires the --out file of the interrupted run") }
   }
 
   func run() throws {
@@ -64,8 +68,9 @@ struct MatrixCommand: ParsableCommand {
     if let known = BuiltIn.all.first(where: { $0.name == asked }) { return (known.name, Array(known.text.utf8)) }
     guard asked.contains("/") || asked.contains(".") || FileManager.default.fileExists(atPath: asked) else {
       let names = BuiltIn.all.map(\.name)
-      let hint = nearest(asked, names).map { "did you mean '\($0)'?" } ?? "there are " + names.joined(separator: ", ")
-      throw BenchError("there is no matrix '\(asked)'; \(hint)")
+      let hint =
+        nearest(asked, names).map { "did you mean '\($0)'?" } ?? "expected one of " + names.joined(separator: ", ")
+      throw BenchError("unknown matrix '\(asked)'; \(hint)")
     }
     guard let bytes = FileManager.default.contents(atPath: asked) else { throw BenchError("cannot read \(asked)") }
     return (URL(fileURLWithPath: asked).deletingPathExtension().lastPathComponent, Array(bytes))
@@ -96,7 +101,7 @@ struct MatrixCommand: ParsableCommand {
 
   private func run(_ matrix: Matrix, _ all: [Setup<EngineName>]) throws {
     if options.against != nil {
-      throw BenchError("--against is for servers: engines are part of this program; use `compare`")
+      throw BenchError("--against supports only servers; for engines, use `compare` on two runs")
     }
     let engines = all.withoutMissingEngines()
     if engines.isEmpty { throw BenchError("none of the engines is installed") }

@@ -10,7 +10,7 @@ extension Matrix {
     do {
       node = try YAMLNode.parse(text) { warnings.append("line \($0): a second YAML document has no effect") }
     } catch { throw BenchError(error.description) }
-    guard let node else { throw BenchError("the file is empty; `matrix read-path --print` gives one to start from") }
+    guard let node else { throw BenchError("the file is empty; `matrix read-path --print` prints one to start from") }
     let top = try Settings(
       node, line: 1, "a matrix",
       [
@@ -22,7 +22,7 @@ extension Matrix {
     question = try top.value("question", "a sentence") { $0 } ?? ""
     if let ask = top["ask"] { try readAsk(top.nested(ask.node, line: ask.line, "'ask'", ["rate", "latency"])) }
     repetitions = try top.value("repetitions", "a number from 1 to 1000") { parseCount($0, 1...1_000) } ?? repetitions
-    budget = try top.value("budget", "a time, as 90s, 20m or 2h", parseSeconds)
+    budget = try top.value("budget", "a duration such as 90s, 20m or 2h", parseSeconds)
     if let entry = top["records"] {
       let names = ["n", "shape", "key-size", "value-size", "prefix", "data-file", "existing"]
       let records = try top.nested(entry.node, line: entry.line, "'records'", names)
@@ -35,7 +35,7 @@ extension Matrix {
   }
 
   private mutating func readAsk(_ settings: Settings) throws {
-    ask.rate = try settings.value("rate", "requests a second", Self.rate)
+    ask.rate = try settings.value("rate", "a rate in requests/s", Self.rate)
     ask.latency =
       try settings.value("latency", "p50, p90, p99, p99.9 or p99.99") { text in
         ["p50", "p90", "p99", "p999", "p9999"].first { $0 == text.lowercased().filter { $0 != "." } }
@@ -48,7 +48,7 @@ extension Matrix {
     guard case .mapping(let configurations) = try top.required("configurations").node, !configurations.isEmpty else {
       throw top.error(
         "configurations",
-        "is a mapping of names to what they stand for, as 'epoll: {server: needletail, flags: [--reactor, epoll]}'")
+        "must map names to settings, such as 'epoll: {server: needletail, flags: [--reactor, epoll]}'")
     }
     var servers: [Setup<ServerName>] = []
     var engines: [Setup<EngineName>] = []
@@ -70,13 +70,13 @@ extension Matrix {
       } else {
         var setup: Setup<ServerName> = try setup(one, settings, "server")
         setup.program = try settings.value("program", "a path") { $0 }
-        setup.wrapper = try settings.values("under", "a program and its words") { $0 } ?? []
+        setup.wrapper = try settings.values("under", "a command and its arguments") { $0 } ?? []
         servers += try setup.variants(settings)
       }
       warnings += try settings.finish("in the configuration '\(one.name)'")
     }
     guard servers.isEmpty || engines.isEmpty else {
-      throw top.error("configurations", "has servers and engines, which can't be compared: they do different work")
+      throw top.error("configurations", "mixes servers and engines: put them in separate matrices")
     }
     return engines.isEmpty ? .servers(servers) : .engines(engines)
   }
@@ -100,10 +100,10 @@ extension Matrix {
   private mutating func readLoads(_ top: Settings) throws {
     guard let entry = top["loads"] else {
       if servers.isEmpty || hasScenarios { return loads = [Load(connections: [16])] }
-      throw BenchError("line 1: a matrix needs 'loads', as '- {loop: closed, connections: [1, 8], depth: 16}'")
+      throw BenchError("line 1: a matrix needs 'loads', such as '- {loop: closed, connections: [1, 8], depth: 16}'")
     }
     guard case .sequence(let nodes) = entry.node, !nodes.isEmpty else {
-      throw top.error("loads", "is a list of mappings")
+      throw top.error("loads", "must be a list of mappings")
     }
     let names = [
       "loop", "connections", "depth", "rates", "writer", "repetitions", "seconds", "client-threads", "cache",
@@ -111,7 +111,7 @@ extension Matrix {
       "events",
     ]
     loads = try nodes.map { node in
-      guard case .mapping(let parts) = node else { throw top.error("loads", "is a list of mappings") }
+      guard case .mapping(let parts) = node else { throw top.error("loads", "must be a list of mappings") }
       let line = parts.first?.line ?? entry.line ?? 1
       if hasScenarios { return try watchLoad(top, node, line: line) }
       guard servers.isEmpty else {
@@ -147,7 +147,7 @@ extension Matrix {
     if let rates = settings["rates"] {
       guard load.isOpen else { throw settings.error("rates", "needs an open loop: add 'loop: open'") }
       if rates.node != .scalar("auto") {
-        load.rates = try settings.values("rates", "auto, or a list of requests a second", rate)
+        load.rates = try settings.values("rates", "auto, or a list of rates in requests/s", rate)
       }
     }
     load.besideWriter = try settings.boolean("writer") ?? false

@@ -6,20 +6,20 @@ struct MatrixFlags: ParsableArguments {
   @Option(help: "A file of YCSB core properties, or workloada to workloadf.") var workloadFile: String?
   @Option(help: "Keys per range, from a random key towards the end of the prefix. The default is 100.") var limit:
     String?
-  @Option(help: "Which records are popular: uniform, zipfian or latest.") var distribution: String?
-  @Option(help: "Requests/s of open loops, comma-separated, as 500,20k.") var rates: String?
-  @Option(help: "Length of each measurement, as 3, 500ms or 1m.") var seconds: String?
+  @Option(help: "Distribution of the requested keys: uniform, zipfian or latest.") var distribution: String?
+  @Option(help: "Open-loop rates in requests/s, comma-separated, such as 500,20k.") var rates: String?
+  @Option(help: "Duration of each measurement, such as 3, 500ms or 1m.") var seconds: String?
   @Option(help: "Client threads, which share the connections. The default is 1.") var clientThreads: String?
   @Option(help: "warm, or cold: restart the server with its files evicted, and skip the warm-up.") var cache: String?
-  @Option(help: "Record latency over time in intervals of this length, as 100ms.") var interval: String?
-  @Option(help: "What happens during each measurement: kill-leader@10s, compact@T, defrag@T, snapshot@T.")
+  @Option(help: "Record latency over time in intervals of this length, such as 100ms.") var interval: String?
+  @Option(help: "Events during each measurement: kill-leader@10s, compact@T, defrag@T, snapshot@T.")
   var events: String?
 
-  @Option(help: "Records, as 250000, 250k or 1M. The default is 100k.") var n: String?
+  @Option(help: "Number of records, such as 250k or 1M. The default is 100k.") var n: String?
   @Option(help: "Shape of the records: \(RecordShape.allCases.map(\.rawValue).joined(separator: ", ")).") var shape:
     String?
-  @Option(help: "Bytes of a key, from 8.") var keySize: String?
-  @Option(help: "Bytes of a value, up to 1MiB.") var valueSize: String?
+  @Option(help: "Key size in bytes, at least 8.") var keySize: String?
+  @Option(help: "Value size in bytes, up to 1MiB.") var valueSize: String?
   @Option(help: "Load these records, written by `needletailctl dump`, instead of generated ones.") var dataFile: String?
   @Option(help: "The prefix of all keys. On a target the default is \(Dataset.targetPrefix).") var prefix: String?
   @Flag(help: "Read the first --n keys that the target has under --prefix, and write nothing.") var existing = false
@@ -32,10 +32,10 @@ struct MatrixFlags: ParsableArguments {
   var endpoint: String?
   @Flag(help: "Start the servers with a generated certificate, and connect over TLS.") var tls = false
   @Flag(help: "Start the servers with authentication, and connect as a generated user.") var auth = false
-  @Option(help: "A cgroup memory limit for each member, as 256MiB. Needs root.") var memory: String?
+  @Option(help: "A cgroup memory limit for each member, such as 256MiB. Requires root.") var memory: String?
 
   @Option(
-    help: ArgumentHelp("A server that is already running; endpoints separated by commas.", valueName: "host:port"))
+    help: ArgumentHelp("Comma-separated endpoints of a running server.", valueName: "host:port"))
   var target: String?
   @Option(help: "The target's protocol: etcd, redis or native (Needletail's own).") var `protocol`: String?
   @Option(help: "The CA that signed the target's certificate.") var cacert: String?
@@ -45,7 +45,7 @@ struct MatrixFlags: ParsableArguments {
   var user: String?
   @Flag(help: "Do not verify the target's certificate.") var insecureSkipTlsVerify = false
   @Option(
-    help: "Most bytes of keys and values to put on the target, as 64MiB. Half of a reported free quota still applies.")
+    help: "Write limit for the target, such as 64MiB. Writes also stop at half of its free quota.")
   var maxWriteBytes: String?
 
   var settings: Settings {
@@ -71,7 +71,7 @@ extension Matrix {
       for i in loads.indices {
         try loads[i].read(settings)
         if loads[i].isOpen {
-          loads[i].rates = try settings.values("rates", "requests a second", Self.rate) ?? loads[i].rates
+          loads[i].rates = try settings.values("rates", "a rate in requests/s", Self.rate) ?? loads[i].rates
         }
       }
     } else {

@@ -43,8 +43,8 @@ extension Matrix {
     }
     let minutes = Int((needed / 60).rounded(.up))
     throw BenchError(
-      "\(name) takes about \(readable(seconds: needed)), and its budget is \(readable(seconds: budget)). "
-        + (fewer.map { "--reps \($0) fits, or give it more: " } ?? "Not even one repetition fits; give it more: ")
+      "\(name) takes about \(readable(seconds: needed)), but its budget is \(readable(seconds: budget)). "
+        + (fewer.map { "Use --reps \($0) or " } ?? "Not even one repetition fits. Use ")
         + "--budget \(minutes)m")
   }
 }

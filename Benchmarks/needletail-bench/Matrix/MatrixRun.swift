@@ -5,16 +5,17 @@ import Foundation
 /// The programs and files of a run.
 struct RunOptions: ParsableArguments {
   @Option(help: "Write the JSON lines to this file instead of standard output.") var out: String?
-  @Flag(help: "Write the results beside --out as a table, too, for spreadsheets.") var csv = false
-  @Option(help: "An older needletail: each configuration of ours runs with it, too, as 'NAME before'.")
+  @Flag(help: "Also write the results as a CSV file next to the --out file.") var csv = false
+  @Option(help: "Also run each Needletail configuration with this older binary, as 'NAME before'.")
   var against: String?
-  @Option(help: "The needletail to start; the one beside this program when left out.") var needletail: String?
-  @Option(help: "The etcd to start as 'etcd'; the one in PATH when left out.") var etcd: String?
-  @Option(help: "Another etcd, to start as 'etcd2': versions differ in what a request costs.") var etcd2: String?
-  @Flag(help: "Leave the processors to the kernel.") var noPin = false
-  @Option(help: "Folder for the stores; a temporary one when left out.") var dir: String?
+  @Option(help: "Path of the needletail binary. The default is the one next to needletail-bench.") var needletail:
+    String?
+  @Option(help: "Path of the etcd binary. The default is the one in PATH.") var etcd: String?
+  @Option(help: "Path of a second etcd binary, which runs as the server 'etcd2'.") var etcd2: String?
+  @Flag(help: "Do not pin the servers and the client to CPUs.") var noPin = false
+  @Option(help: "Directory for the data. The default is a temporary directory.") var dir: String?
 
-  func validate() throws { if csv, out == nil { throw ValidationError("--csv writes beside --out: name that") } }
+  func validate() throws { if csv, out == nil { throw ValidationError("--csv requires --out FILE") } }
 
   var programs: ServerPrograms { ServerPrograms(needletail: needletail, etcd: etcd, etcd2: etcd2, against: against) }
 }
@@ -47,7 +48,7 @@ struct MatrixRun {
     guard resumes, let out = options.out, let former = try FormerRun(path: out) else { return nil }
     guard former.head["settings"] as? String == settings else {
       throw BenchError(
-        "\(out) was measured with other settings or programs: leave out --resume to start again, or name another --out")
+        "\(out) was measured with other settings or binaries: omit --resume to start again, or use another --out")
     }
     try former.begin()
     return former
@@ -59,7 +60,7 @@ struct MatrixRun {
       word.contains { !($0.isLetter || $0.isNumber || "-_./=,:+@%".contains($0)) }
         ? "'" + word.replacingOccurrences(of: "'", with: "'\\''") + "'" : word
     }.joined(separator: " ")
-    return { "Go on with: \(text)" }
+    return { "To resume, run: \(text)" }
   }
 
   /// What the figures say, for people, and where their page is. `folder` is a place for them where they went into no file.
@@ -82,7 +83,7 @@ struct MatrixRun {
     try? FileManager.default.removeItem(atPath: page)
     _ = Binary.own.flatMap { Machine.output($0.path, ["report", results, "--out", page]) }
     if FileManager.default.fileExists(atPath: page) { return "Page: \(page)" }
-    return "There is no page; `needletail-bench report \(results) --out \(page)` tells why."
+    return "No HTML report was written; `needletail-bench report \(results) --out \(page)` shows the error."
   }
 
   /// The first line of the results.

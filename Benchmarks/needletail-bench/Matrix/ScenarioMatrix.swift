@@ -72,7 +72,7 @@ struct ScenarioMatrix {
     let watch = WatchSuite(seconds: matrix.seconds, pinned: pinning?.description ?? "not pinned", output: output)
     for repetition in 1...matrix.repetitions {
       guard repetition == 1 || pace.hasRoom(for: Double(suites.count * scenarios.count) * secondsOfEach) else {
-        output.progress("the budget is used up: \(repetition - 1) of \(matrix.repetitions) repetitions")
+        output.progress("time budget exhausted after \(repetition - 1) of \(matrix.repetitions) repetitions")
         break
       }
       var rng = Rng(seed: UInt64(repetition))

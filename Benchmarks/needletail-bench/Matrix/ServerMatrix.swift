@@ -13,7 +13,7 @@ struct ServerMatrix {
     contestants = try setups.flatMap { setup in
       do { return try programs.contestants([setup]) } catch {
         if setup.base.isOurs || setup.program != nil { throw error }
-        say("\(setup.label) is left out: \(error)")
+        say("\(setup.label) is skipped: \(error)")
         return []
       }
     }
@@ -116,7 +116,7 @@ struct ServerMatrix {
     let missing = matrix.datasets.filter { dataset in
       !contestants.allSatisfy { former?.hasAll(loads(dataset), $0.setup.label) == true }
     }
-    if missing.isEmpty { output.progress("nothing is missing") }
+    if missing.isEmpty { output.progress("all measurements are already complete") }
     // A target on this machine is not pinned, so pinning the client would only take processors from it.
     let isPinned = !run.options.noPin && !contestants.contains(where: \.setup.server.isTarget)
     let pinning = isPinned ? Pinning(clientThreads: matrix.loads.flatMap(\.clientThreads).max() ?? 1) : nil
@@ -134,7 +134,7 @@ struct ServerMatrix {
     Record.use(dataset, table: try table(dataset, running.first))
     let targets =
       dataset.source == .existing ? [] : try running.map { try TargetRecords(on: $0, prefix: dataset.keyPrefix) }
-    for server in running { session.output.progress("\(server.label) was not started here: its CPU time is unknown") }
+    for server in running { session.output.progress("\(server.label) is an external target: its CPU time is unknown") }
     let folder = session.folder + "/servers"
     defer { try? FileManager.default.removeItem(atPath: folder) }
     let started = try contestants.filter { !$0.setup.server.isTarget }.enumerated().map {
@@ -175,7 +175,7 @@ struct ServerMatrix {
         session.pace.finish(load.expected, took: load.expected)
         session.output.progress(
           padded(session.pace.text, 10)
-            + "  probe: \(server.label) answers \(readable(rate)) \(workload.title) a second")
+            + "  probe: \(server.label) reaches \(readable(rate)) requests/s in \(workload.title)")
         found[workload.title, default: [:]][server.label] = rate
       }
     }

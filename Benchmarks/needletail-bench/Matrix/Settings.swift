@@ -40,7 +40,7 @@ final class Settings {
   /// An unknown name is an error that tells its line and what was probably meant.
   init(_ node: YAMLNode, line: Int, _ what: String, _ names: [String], directory: String? = nil) throws {
     guard case .mapping(let pairs) = node else {
-      throw BenchError("line \(line): \(what) is a mapping with the names " + names.joined(separator: ", "))
+      throw BenchError("line \(line): \(what) must be a mapping with the keys " + names.joined(separator: ", "))
     }
     (self.what, self.line, self.directory) = (what, line, directory)
     entries = pairs.filter { $0.node != .scalar(nil) }.map { Entry(name: $0.name, node: $0.node, line: $0.line) }
@@ -48,10 +48,11 @@ final class Settings {
     for pair in pairs {
       guard names.contains(pair.name) else {
         let hint =
-          nearest(pair.name, names).map { "did you mean '\($0)'?" } ?? "there are " + names.joined(separator: ", ")
-        throw BenchError("line \(pair.line): \(what) has no '\(pair.name)'; \(hint)")
+          nearest(pair.name, names).map { "did you mean '\($0)'?" } ?? "expected one of "
+          + names.joined(separator: ", ")
+        throw BenchError("line \(pair.line): unknown key '\(pair.name)' in \(what); \(hint)")
       }
-      if !seen.insert(pair.name).inserted { throw BenchError("line \(pair.line): '\(pair.name)' stands here twice") }
+      if !seen.insert(pair.name).inserted { throw BenchError("line \(pair.line): duplicate key '\(pair.name)'") }
     }
   }
 
@@ -105,7 +106,7 @@ final class Settings {
   /// One value.
   func value<Value>(_ name: String, _ expected: String, _ make: (String) -> Value?) throws -> Value? {
     guard let entry = self[name] else { return nil }
-    guard case .scalar(let text?) = entry.node else { throw error(name, "is \(expected)") }
+    guard case .scalar(let text?) = entry.node else { throw error(name, "must be \(expected)") }
     return try made(name, text, expected, make)
   }
 
@@ -118,7 +119,7 @@ final class Settings {
       for case .scalar(let text?) in nodes { texts.append(text) }
       if texts.count < nodes.count { texts = [] }
     }
-    if texts.isEmpty { throw error(name, "is \(expected)") }
+    if texts.isEmpty { throw error(name, "must be \(expected)") }
     var seen: Set<String> = []
     return try texts.filter { ["flags", "options", "under", "events"].contains(name) || seen.insert($0).inserted }.map {
       try made(name, $0, expected, make)
@@ -147,7 +148,7 @@ final class Settings {
   {
     if let value = make(text) { return value }
     guard line(of: name) != nil else { throw BenchError("invalid value '\(text)' for --\(name): expected \(expected)") }
-    throw error(name, "is \(expected), not '\(text)'")
+    throw error(name, "has the invalid value '\(text)': expected \(expected)")
   }
 
   /// Call after reading. Returns the warnings about settings that nothing has read. `context`: `for an engine`.

@@ -28,12 +28,12 @@ struct YCSBMatrix {
 
   func check() throws {
     guard Self.counts.contains(Int(clamping: dataset.count)) else {
-      throw BenchError("--n or recordcount must be 1000 … 100000000")
+      throw BenchError("--n or recordcount must be from 1000 to 100000000")
     }
     guard Self.counts.contains(operations) else {
-      throw BenchError("--operations or operationcount must be 1000 … 100000000")
+      throw BenchError("--operations or operationcount must be from 1000 to 100000000")
     }
-    guard most < 1 << 30 else { throw BenchError("that many inserts: take fewer --operations or --reps") }
+    guard most < 1 << 30 else { throw BenchError("too many inserts: lower --operations or --reps") }
   }
 
   var plan: MatrixPlan {

@@ -10,7 +10,7 @@ struct AnswerMarkup {
     let certainty = standing.certainty.isEmpty ? "" : "<span class=\"sure\">\(standing.certainty)</span> "
     let isAlone = looks.order.count < 2
     let value = (standing.places + standing.floors).first.map { standing.figure.text($0.series.value) }
-    let headline = isAlone ? value ?? "Fell behind" : standing.winner
+    let headline = isAlone ? value ?? "Saturated" : standing.winner
     return """
       <div><p class="win\(headline.count > 40 ? " long" : "")">\(headline.markup)</p>
       <p class="say">\(certainty)\(standing.text.markup)</p>\(list.isEmpty ? "" : "<ul class=\"warn\">\(list)</ul>")</div>
@@ -75,20 +75,20 @@ extension Figure {
     switch self {
     case .rate: "Rate"
     case .p50: "Median"
-    case .percentile: "\(share) % within"
+    case .percentile: "p\(share)"
     case .maximum: "Maximum"
-    case .cpu: "CPU a request"
+    case .cpu: "CPU/request"
     }
   }
 
   /// What somebody cares about.
   var wish: String {
     switch self {
-    case .rate: "the rate"
-    case .p50: "the median latency"
-    case .percentile(let value): "the slowest \(Self.digits(100 - value)) %"
-    case .maximum: "the slowest request"
-    case .cpu: "the server's processor time"
+    case .rate: "throughput"
+    case .p50: "median latency"
+    case .percentile: "p\(share) latency"
+    case .maximum: "maximum latency"
+    case .cpu: "server CPU time"
     }
   }
 }

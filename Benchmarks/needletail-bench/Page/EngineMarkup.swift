@@ -34,7 +34,7 @@ struct EngineMarkup {
       """
     }
     return """
-      <h2 id="h-e">How fast are the engines without a server?</h2><p class="sub">\(summary(rows, base)) \(sure(verdicts))</p>
+      <h2 id="h-e">Storage engines</h2><p class="sub">\(summary(rows, base)) \(sure(verdicts))</p>
       <table class="rank engine"><thead><tr><th scope="col">Test</th><th class="strip" aria-hidden="true">\(axis.labels(times))</th>
       <th scope="col" class="n">Ratio</th><th scope="col" class="n vd">Verdict</th></tr></thead><tbody>\(body.joined())</tbody></table>
       """
@@ -57,12 +57,12 @@ struct EngineMarkup {
         ? nil : "\(label.markup) \(times(exp(logs.reduce(0, +) / Double(logs.count)))) (\(logs.count) tests)"
     }
     let rest = means.count > 4 ? "" : " Geometric means: \(means.joined(separator: ", "))."
-    return "Operations a second as a multiple of \(base.markup)'s.\(rest)"
+    return "Operations per second, relative to \(base.markup).\(rest)"
   }
 
   private func sure(_ verdicts: [Verdict?]) -> String {
     verdicts.contains(nil)
-      ? "Too few repetitions to be sure of any."
-      : "\(verdicts.count { $0 == .sure }) of \(verdicts.count) differences are sure."
+      ? "Too few repetitions for a significance test."
+      : "\(verdicts.count { $0 == .sure }) of \(verdicts.count) differences are statistically significant."
   }
 }

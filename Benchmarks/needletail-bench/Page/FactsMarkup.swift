@@ -22,7 +22,7 @@ struct FactsMarkup {
         }
       ),
       (
-        "Kernel, files",
+        "Kernel, file system",
         all { run in
           [run.fields.text("kernel"), run.fields.text("filesystem")].filter { !$0.isEmpty }.joined(separator: ", ")
         }
@@ -33,18 +33,18 @@ struct FactsMarkup {
           ["commit", "build", "compiler"].map { run.fields.text($0) }.filter { !$0.isEmpty }.joined(separator: ", ")
         }
       ),
-      ("Programs", all { Self.programs($0) }),
-      ("Configurations", configured.count > 20 ? "" : configured.sorted().joined(separator: "; ")),
+      ("Binaries", all { Self.programs($0) }),
+      ("Configurations", configured.count > 20 ? "" : configured.sorted().joined(separator: " | ")),
       ("Date", all { $0.fields.text("date").replacing("T", with: " ").replacing("Z", with: " UTC") }),
       ("Command", all { run in run.fields["args"] == nil ? "" : "needletail-bench " + run.fields.text("args") }),
-      ("Percentiles", "of all requests of all repetitions, and only where ten requests were slower"),
-      ("Median of reps", "the median of the repetitions' own results; rates and CPU times are such medians"),
+      ("Percentiles", "computed over all requests of all repetitions; shown only if ten requests were slower"),
+      ("Median of reps", "the median of the per-repetition results; throughput and CPU time are such medians"),
       (
         "Range",
-        "95 % of what 2,000 draws of whole repetitions give; with fewer than 5 repetitions all that was measured"
+        "95 % bootstrap interval of 2,000 resamples; with fewer than 5 repetitions, the measured range"
       ),
-      ("Sure", "more than 5 %, and equal configurations would show any such difference in one of 20 such tables"),
-      ("Likely", "more than 5 %, and the same holds for this pair alone, or all repetitions point the same way"),
+      ("Sure", "statistically significant: a difference above 5 %, with p < 0.05 after Holm's correction"),
+      ("Likely", "a difference above 5 %, with p < 0.05 before the correction or with all repetitions in agreement"),
     ]
     return facts.filter { !$0.1.isEmpty }.map { "<dt>\($0.0)</dt><dd>\($0.1.harmless.markup)</dd>" }.joined()
   }
@@ -52,6 +52,6 @@ struct FactsMarkup {
   private static func programs(_ run: Run) -> String {
     run.programs.keys.sorted().map { label in
       "\(label): \(run.program(label).text("version")), SHA-256 \(run.program(label).text("sha256").prefix(12))"
-    }.joined(separator: "; ")
+    }.joined(separator: " | ")
   }
 }

@@ -25,7 +25,7 @@ struct MatrixMarkup {
         view("\(test): \(figure.name)", contests, isMore: figure.isRate, figure.text) { $0.series(figure)?.value }
       }
         + [
-          view("\(test): how busy the server was", contests, isMore: true, percent) { entrant in
+          view("\(test): server CPU utilization", contests, isMore: true, percent) { entrant in
             let shares = entrant.lines.compactMap { $0.fields.number("server_cpu") }
             return shares.isEmpty ? nil : median(shares)
           }

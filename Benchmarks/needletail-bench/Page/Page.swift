@@ -31,7 +31,7 @@ struct Page {
   private let content: Content
 
   init(_ answers: Answers) throws {
-    guard let first = answers.first else { throw BenchError("these results have neither rates nor latencies to show") }
+    guard let first = answers.first else { throw BenchError("the results contain no throughput or latency to show") }
     let looks = Looks(answers.configurations)
     (self.answers, self.looks, self.first) = (answers, looks, first)
     let table = TableMarkup(answers, looks)
@@ -91,15 +91,15 @@ struct Page {
     """
     <body>
     <svg width="0" height="0" style="position:absolute" aria-hidden="true">\(Self.shapes)</svg>
-    <a class="skip" href="#answer">Skip to the answer</a>
+    <a class="skip" href="#answer">Skip to the result</a>
     <div class="bar"><div><span>\(answers.heading.markup)</span><fieldset id="show" class="live"><legend class="sr">Configurations to show</legend>\(checks)</fieldset></div></div>
     <main\(looks.order.count > 1 ? "" : " class=\"alone\"")>
     <section id="answer" aria-labelledby="q"><h1 id="q">\(question.markup)</h1>
-    <p class="ask">For <label><span class="sr">load</span><select id="load" class="live"></select><b class="still">\(answers.names[first.load].markup)</b></label>
-    I care about <label><span class="sr">figure</span><select id="figure" class="live"></select><b class="still">\(first.figure.wish)</b></label></p>
+    <p class="ask"><label>Load <select id="load" class="live"></select><b class="still">\(answers.names[first.load].markup)</b></label>
+    <label>Metric <select id="figure" class="live"></select><b class="still">\(first.figure.wish)</b></label></p>
     <div class="first" id="first" aria-live="polite">\(AnswerMarkup(answers: answers, looks: looks).text(first))</div></section>
     \(charts)\(timeline)\(matrix)\(engine)
-    <section class="fig" aria-labelledby="h-w"><h2 id="h-w">Where and how it was measured</h2><dl>\(FactsMarkup(answers: answers).text)</dl></section>
+    <section class="fig" aria-labelledby="h-w"><h2 id="h-w">Environment and method</h2><dl>\(FactsMarkup(answers: answers).text)</dl></section>
     <section class="fig" aria-labelledby="h-t"><h2 id="h-t">All results</h2>
     <div class="tools live"><label class="versus">Compare <select id="by"></select></label><label class="versus">with <select id="base"></select></label>
     <label>Find <input type="search" id="find"></label><span id="count" role="status"></span></div>
@@ -111,7 +111,8 @@ struct Page {
 
   private var question: String {
     let asked = answers.results.first("question", as: String.self)?.harmless ?? ""
-    return !asked.isEmpty ? asked : looks.order.count > 1 ? "Which configuration is best?" : "What does it answer?"
+    return !asked.isEmpty
+      ? asked : looks.order.count > 1 ? "Which configuration is best?" : "How fast is this configuration?"
   }
 
   private var checks: String {
@@ -127,23 +128,23 @@ struct Page {
       content.charts.percentiles.isEmpty
       ? ""
       : """
-      <section class="fig" id="percentiles" aria-labelledby="h-p"><h2 id="h-p">How slow are the slow ones?</h2><p class="sub"></p><p class="read"></p><figure></figure></section>
+      <section class="fig" id="percentiles" aria-labelledby="h-p"><h2 id="h-p">Latency by percentile</h2><p class="sub"></p><p class="read"></p><figure></figure></section>
       """
     let loads =
       content.charts.points.isEmpty
       ? ""
       : """
-      <section class="fig" id="loads" aria-labelledby="h-l"><h2 id="h-l">How much load can each take?</h2><p class="sub"></p><figure></figure></section>
+      <section class="fig" id="loads" aria-labelledby="h-l"><h2 id="h-l">Latency by throughput</h2><p class="sub"></p><figure></figure></section>
       """
     if curves.isEmpty && loads.isEmpty { return "" }
     return "<div class=\"\(curves.isEmpty || loads.isEmpty ? "one" : "two") live\">\(curves)\(loads)</div>"
-      + "<noscript><p>Two charts need JavaScript. All figures are below.</p></noscript>"
+      + "<noscript><p>Two charts need JavaScript. All results are listed below.</p></noscript>"
   }
 
   private var timeline: String {
     if content.charts.timelines.isEmpty { return "" }
     return """
-      <section class="fig live" id="timeline" aria-labelledby="h-o"><h2 id="h-o">How does latency change over time?</h2><p class="sub"></p>
+      <section class="fig live" id="timeline" aria-labelledby="h-o"><h2 id="h-o">Latency over time</h2><p class="sub"></p>
       <div class="tools"><label>Show <select id="over"></select></label><label>Repetition <select id="rep"></select></label></div>
       <p class="read"></p><figure></figure></section>
       """
@@ -152,8 +153,8 @@ struct Page {
   private var matrix: String {
     guard let view = content.matrix.first else { return "" }
     return """
-      <section class="fig" aria-labelledby="h-m"><h2 id="h-m">What do more connections bring?</h2>
-      <p class="sub">Each connection keeps so many requests on their way and sends the next when an answer comes. The stronger the shade, the better; all share one scale.\(limit)</p>
+      <section class="fig" aria-labelledby="h-m"><h2 id="h-m">Scaling with connections</h2>
+      <p class="sub">Closed loops: each connection keeps a fixed number of requests in flight. A stronger shade is better; all tables share one scale.\(limit)</p>
       <div class="tools live"><label>Show <select id="shown"></select></label></div><p class="still">\(view.name.markup)</p><div class="multi" id="matrix">\(view.html)</div></section>
       """
   }

@@ -13,7 +13,7 @@ struct Picture {
   private let standings: [Standing]
 
   init(_ answers: Answers) throws {
-    guard let first = answers.first else { throw BenchError("these results have neither rates nor latencies to show") }
+    guard let first = answers.first else { throw BenchError("the results contain no throughput or latency to show") }
     let rates = answers.standings.filter { $0.figure.isRate && !($0.load == first.load && first.figure.isRate) }
     (self.answers, standings) = (answers, Array(([first] + rates).prefix(Self.panelsMax)))
   }

@@ -4,29 +4,33 @@ import Foundation
 
 struct ReportCommand: ParsableCommand {
   static let configuration = CommandConfiguration(
-    commandName: "report", abstract: "Tells which configuration is best, and how sure that is; with --out as a page.",
+    commandName: "report", abstract: "Ranks the configurations in result files, as text or as an HTML report.",
     discussion: """
-      Takes results of every suite and version. Several files count together: more repetitions of the same programs, or other programs beside them.
+      Reads the results of any subcommand and version. Several files are combined: runs of the same binaries add \
+      repetitions, and other binaries add configurations.
 
-      Sure: more than 5 %, and equal configurations would differ as much in one of 20 such tables. Likely: the same of this pair alone, or in every
-      repetition. Take 10 repetitions; with 3 only large differences can be sure. Percentiles are of all requests of all repetitions. A
-      latency is left out where fewer than ten requests were slower, and where the server fell behind.
+      A difference is marked 'sure' if it exceeds 5% and is statistically significant (p < 0.05) after correction \
+      for all comparisons in its table. It is marked 'likely' if it is significant only without that correction, or \
+      appears in every repetition. Use 10 repetitions; 3 detect only large differences.
+
+      Percentiles are computed over all requests of all repetitions. A percentile is omitted if fewer than ten \
+      requests were slower, or if the server was saturated.
       """)
 
-  @Argument(help: "Results of --out.") var results: [String]
+  @Argument(help: "Result files, as written with --out.") var results: [String]
 
   @Option(
-    help: ArgumentHelp("Write a page to this file: charts, a table, and all that was measured.", valueName: "file.html")
+    help: ArgumentHelp("Write an HTML report with charts and all results to this file.", valueName: "file.html")
   )
   var out: String?
 
-  @Option(help: ArgumentHelp("Write a bar chart of the first answer and up to five rates.", valueName: "file.svg"))
+  @Option(help: ArgumentHelp("Write a bar chart of the main result and up to five rates.", valueName: "file.svg"))
   var svg: String?
 
   @Option(help: ArgumentHelp("Show these percentiles for every load, such as 50,99,99.99.", valueName: "list"))
   var percentiles: String?
 
-  @Option(help: "The format of standard output. All but text list every load and metric.") var format:
+  @Option(help: "The format of standard output. All except text list every load and metric.") var format:
     ResultTable.Format?
 
   func run() throws {
@@ -39,7 +43,7 @@ struct ReportCommand: ParsableCommand {
     guard let format = format ?? (out == nil && svg == nil ? .text : nil) else { return }
     if format == .text {
       let text = answers.terminal
-      print(text.isEmpty ? "no rates and no latencies to compare: --out shows all that was measured" : text)
+      print(text.isEmpty ? "the results contain no throughput or latency to compare" : text)
     } else {
       ResultTable(rows: answers.standings.flatMap(answers.rows)).write(format, notes: answers.warnings)
     }
@@ -47,7 +51,7 @@ struct ReportCommand: ParsableCommand {
 
   private func write(_ text: String, to out: String, flag: String) throws {
     if results.contains(where: { URL(fileURLWithPath: $0).standardized == URL(fileURLWithPath: out).standardized }) {
-      throw ValidationError("\(flag) names a file of results, which the page would replace")
+      throw ValidationError("\(flag) would overwrite a result file: use another name")
     }
     do { try Data(text.utf8).write(to: URL(fileURLWithPath: out), options: .atomic) } catch {
       throw BenchError("cannot write \(out): \(error.localizedDescription)")

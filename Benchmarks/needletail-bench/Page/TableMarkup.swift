@@ -107,7 +107,7 @@ struct TableMarkup {
     let corrected = holm(differences.map { $0?.0?.p ?? 1 })
     let rows = entries.indices.map { i -> Ratio in
       guard let (difference, own, other) = differences[i] else {
-        return Ratio(verdict: entries[i].entrant.fellBehind ? "fell behind" : "")
+        return Ratio(verdict: entries[i].entrant.fellBehind ? "saturated" : "")
       }
       let ratio = own.value / other.value
       let label = base ?? answers.standing(entries[i].contest.load, figure)?.places.first?.label

@@ -9,10 +9,10 @@ func list(_ text: String) -> [String] {
 
 func parsed<Item>(_ text: String, _ what: String, _ make: (String) -> Item?) throws -> [Item] {
   let items = try list(text).map { part in
-    guard let item = make(part) else { throw ValidationError("'\(part)' is no \(what)") }
+    guard let item = make(part) else { throw ValidationError("'\(part)' is not a valid \(what)") }
     return item
   }
-  if items.isEmpty { throw ValidationError("no \(what) is named") }
+  if items.isEmpty { throw ValidationError("expected at least one \(what)") }
   return items
 }
 
@@ -21,7 +21,7 @@ func parsed<Item>(_ text: String, _ what: String, _ make: (String) -> Item?) thr
 /// `1000000`, `1_000_000`, `16.1k` or `1M`.
 func number(_ text: String) throws -> UInt64 {
   guard let value = scaled(text, ["k": 1e3, "K": 1e3, "M": 1e6, "G": 1e9]).flatMap(whole) else {
-    throw ValidationError("'\(text)' is no number such as 250000, 250k or 1M")
+    throw ValidationError("invalid number '\(text)': expected one such as 250000, 250k or 1M")
   }
   return UInt64(value)
 }
@@ -104,7 +104,7 @@ struct Setup<Base: RawRepresentable<String>> {
   init(_ name: String, _ base: Base, _ words: [String]) throws {
     // It names a folder, too.
     guard !name.isEmpty, !name.hasPrefix("."), !name.contains("/"), name.utf8.count <= 64 else {
-      throw ValidationError("'\(name)' can't be a name: it has up to 64 bytes, no '/', and no '.' in front")
+      throw ValidationError("invalid name '\(name)': expected at most 64 bytes, without '/' or a leading '.'")
     }
     (label, self.base, self.words) = (name, base, words)
   }
@@ -114,10 +114,12 @@ struct Setup<Base: RawRepresentable<String>> {
     let parts = text.split(separator: "=", maxSplits: 1).map(String.init)
     let words = parts.last.map { $0.split(whereSeparator: \.isWhitespace).map(String.init) } ?? []
     guard parts.count == 2, let first = words.first else {
-      throw ValidationError("'\(text)' should be a name, '=', and what it stands for")
+      throw ValidationError("invalid value '\(text)' for --with: expected 'NAME=SYSTEM OPTIONS'")
     }
     let name = parts[0].trimmingCharacters(in: .whitespaces)
-    guard let base = Base(rawValue: first) else { throw ValidationError("\(name): there is no '\(first)'") }
+    guard let base = Base(rawValue: first) else {
+      throw ValidationError("\(name): unknown system '\(first)'; --help lists the systems")
+    }
     try self.init(name, base, Array(words.dropFirst()))
   }
 }
@@ -132,6 +134,6 @@ func setups<Base: RawRepresentable<String>>(
   } else if own.isEmpty {
     result = usual.map { Setup($0) }
   }
-  if Set(result.map(\.label)).count != result.count { throw ValidationError("two \(what)s have one name") }
+  if Set(result.map(\.label)).count != result.count { throw ValidationError("\(what) names must be unique") }
   return result
 }

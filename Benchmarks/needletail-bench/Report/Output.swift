@@ -20,7 +20,7 @@ final class Output {
 
   /// Results to `path`, or to standard output when there is none.
   convenience init(path: String?) throws {
-    try self.init(path: path, after: nil) { "`needletail-bench compare` reads it as it is. Start again for the rest." }
+    try self.init(path: path, after: nil) { "`report` and `compare` can read the file. This run cannot be resumed." }
   }
 
   /// Goes on after the lines of an interrupted run, if there are any. `advice` says how to go on after an interrupt.
@@ -68,7 +68,7 @@ final class Output {
     if descriptor != STDOUT_FILENO, descriptor >= 0 { close(descriptor) }
     guard let target, access(target.partial, F_OK) == 0 else { return }
     // The first line only describes the run.
-    if order > 1 { progress("what was measured until then is in \(target.partial)") } else { unlink(target.partial) }
+    if order > 1 { progress("the partial results are in \(target.partial)") } else { unlink(target.partial) }
   }
 
   /// The run has succeeded. `table`: the results go beside the file as CSV, too.
@@ -81,13 +81,15 @@ final class Output {
   }
 
   private func writeTable(_ results: String) {
-    do { progress("as a table: \(try FlatTable.write(beside: results))") } catch { progress("no table: \(error)") }
+    do { progress("CSV: \(try FlatTable.write(beside: results))") } catch {
+      progress("cannot write the CSV file: \(error)")
+    }
   }
 
   private static func stop() {
     lock.lock()
     _ = write(
-      "\nInterrupted. The lines that were written until now are whole; --out FILE would keep them.\n", STDERR_FILENO)
+      "\nInterrupted. The result lines so far are complete. Use --out FILE to save results.\n", STDERR_FILENO)
   }
 
   /// Whoever interrupts a run has its whole lines: under their own name, unless an earlier result has it.
@@ -102,7 +104,7 @@ final class Output {
     let hasFormer = access(target.path, F_OK) == 0
     let isMoved = !hasFormer && rename(target.partial, target.path) == 0
     let place = isMoved ? target.path : target.partial
-    _ = write("\nInterrupted. What was measured until now is in \(place).\n\(advice)\n", STDERR_FILENO)
+    _ = write("\nInterrupted. The partial results are in \(place).\n\(advice)\n", STDERR_FILENO)
   }
 
   /// Held for a line, and for good by an interrupt: no line is cut.

@@ -88,6 +88,6 @@ struct Pinning: CustomStringConvertible {
     process.standardOutput = FileHandle.nullDevice
     try process.run()
     process.waitUntilExit()
-    if process.terminationStatus != 0 { throw BenchError("taskset failed; --no-pin does without it") }
+    if process.terminationStatus != 0 { throw BenchError("taskset failed; use --no-pin to run without CPU pinning") }
   }
 }

@@ -44,7 +44,7 @@ final class RunningServer: MeasuredServer, @unchecked Sendable {
   func processorTime() -> UInt64? { nil }
   var footprint: Footprint? { nil }
   var lastWords: String { "" }
-  func perform(_ event: ServerEvent.Kind) throws { throw BenchError("a target takes no events") }
+  func perform(_ event: ServerEvent.Kind) throws { throw BenchError("events are not supported on a target") }
   func recover() {}
   func restartCold() throws -> UInt64 { throw BenchError("a target is never restarted") }
 }

@@ -4,48 +4,54 @@ import Foundation
 
 struct ServerCommand: ParsableCommand {
   static let configuration = CommandConfiguration(
-    commandName: "server", abstract: "Measures Needletail, etcd, Redis and Valkey over the network.",
+    commandName: "server", abstract: "Benchmarks Needletail, etcd, Redis and Valkey over the network.",
     discussion: """
-      Starts the servers on free ports and in temporary directories, loads the same records into each, and measures them interleaved.
-      Every response is checked. With two or more processors, the client has the last one for itself. The default tests are get
-      and put, for 3 s each. A comma-separated list of sizes, members and the like measures each value.
+      Starts the servers on free ports and in temporary directories, loads the same records into each, and measures \
+      them interleaved. Every response is verified. With two or more CPUs, the last one is reserved for the client. \
+      The default tests are get and put, for 3 s each. If an option such as --value-size or --members has a \
+      comma-separated list, each value is measured.
 
-      needletail uses the native protocol; needletail-grpc, etcd and etcd2 use gRPC. floor responds to every get with a constant,
-      which shows what the kernel and the client cost. --with adds a server with flags under a name of its own:
-      --with 'polling=needletail --reactor epoll' --with 'io=redis --io-threads 4'.
+      needletail uses the native protocol; needletail-grpc, etcd and etcd2 use gRPC. floor responds to every get \
+      with a constant, which shows the cost of the kernel and the client. --with adds a named configuration of a \
+      server:
+        --with 'polling=needletail --reactor epoll'
+        --with 'io=redis --io-threads 4'
 
-      Without --rates, each response is followed by the next request. With --rates, requests are due at random times, and latencies
-      count from then. A server whose backlog keeps growing is saturated: its latencies grow with --seconds.
+      Without --rates, the load is a closed loop: each response is followed by the next request. With --rates, it is \
+      an open loop: requests are scheduled at random times, and latency is measured from the scheduled time. A \
+      server whose backlog keeps growing is saturated: its latencies grow with --seconds.
 
-      --target measures a server that is already running; its CPU time is unknown. With --existing nothing is written.
-      Otherwise all keys are under --prefix, which must have no keys. They are deleted at the end, also after SIGINT, SIGTERM or SIGHUP.
-      Writes stop at half of the target's free quota, or earlier at --max-write-bytes. The target is never compacted, so it keeps
-      the history of the records until its next compaction.
+      --target measures a server that is already running; its CPU time is unknown. With --existing nothing is \
+      written. Otherwise all keys are written under --prefix, which must have no keys. They are deleted at the end, \
+      also after SIGINT, SIGTERM or SIGHUP. Writes stop at half of the target's free quota, or earlier at \
+      --max-write-bytes. The target is never compacted, so it keeps the history of the records until its next \
+      compaction.
       """)
 
   @Option(
     help: """
-      Servers, comma-separated: \(ServerName.allCases.map(\.rawValue).joined(separator: ", ")). Without it, --with and --target: \
-      needletail, and redis and valkey where they are installed.
+      Servers, comma-separated: \(ServerName.allCases.map(\.rawValue).joined(separator: ", ")). \
+      Without --with and --target, the default is needletail, plus redis and valkey if they are installed.
       """)
   var servers: String?
   @Option(
     help: ArgumentHelp(
-      "A server with flags, under a name of its own. As often as you like.", valueName: "name=server flag …"))
+      "Add a named configuration of a server. Repeatable.", valueName: "name=server flag …"))
   var with: [String] = []
-  @Option(help: "Connections x requests in flight on each, comma-separated.") var loads = "1x1,8x1,64x16"
+  @Option(help: "Loads as CONNECTIONSxDEPTH, comma-separated. DEPTH is the requests in flight per connection.")
+  var loads = "1x1,8x1,64x16"
   @Flag(help: "Measure reads while another client puts at full speed.") var writer = false
-  @Option(help: "Repetitions.") var reps = 3
+  @Option(help: "Number of repetitions.") var reps = 3
   @OptionGroup var flags: MatrixFlags
   @OptionGroup var options: RunOptions
-  @Flag(help: "JSON lines on standard output. The default.") var json = false
+  @Flag(help: "Write JSON lines to standard output. This is the default.") var json = false
 
   func validate() throws {
     guard reps >= 1 else { throw ValidationError("--reps must be at least 1") }
     let matrix: Matrix
     do { matrix = try self.matrix() } catch let error as BenchError { throw ValidationError("\(error)") }
     if matrix.servers.contains(where: { $0.base == .etcd2 }), options.etcd2 == nil {
-      throw ValidationError("etcd2 needs --etcd2 PATH")
+      throw ValidationError("etcd2 requires --etcd2 PATH")
     }
   }
 
@@ -62,7 +68,7 @@ struct ServerCommand: ParsableCommand {
     let settings = flags.settings
     let variants = try setups.flatMap { try $0.variants(settings) }
     var matrix = Matrix(name: "server", subject: .servers(variants), repetitions: reps, seconds: 3)
-    matrix.loads = try parsed(loads, "load (as 64x16)") { LoadShape($0) }.map { shape in
+    matrix.loads = try parsed(loads, "load (such as 64x16)") { LoadShape($0) }.map { shape in
       Matrix.Load(
         isOpen: flags.rates != nil, connections: [shape.connections], depth: [shape.depth], besideWriter: writer)
     }
@@ -75,7 +81,7 @@ struct ServerCommand: ParsableCommand {
     let matrix = try matrix()
     for warning in matrix.warnings { say("warning: " + warning) }
     if hasDefaultServers, suitsRedis, !matrix.servers.contains(where: { $0.base == .redis }) {
-      say("redis-server is not installed: left out")
+      say("redis-server is not installed: skipped")
     }
     var servers = ServerMatrix(matrix, try options.programs.contestants(matrix.servers))
     try servers.run(MatrixRun(options: options))

@@ -40,7 +40,7 @@ enum ServerName: String, CaseIterable {
     let folders = (ProcessInfo.processInfo.environment["PATH"] ?? "").split(separator: ":")
     let paths = name.contains("/") ? [name] : folders.map { $0 + "/" + name }
     guard let path = paths.first(where: { Glibc.access($0, X_OK) == 0 }) else {
-      throw BenchError("\(rawValue): there is no program \(name)" + (name.contains("/") ? "" : " in PATH"))
+      throw BenchError("\(rawValue): cannot find the binary \(name)" + (name.contains("/") ? "" : " in PATH"))
     }
     return path
   }

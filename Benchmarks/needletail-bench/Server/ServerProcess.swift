@@ -110,7 +110,7 @@ final class ServerProcess {
   func waitUntilReady() throws {
     let deadline = nanoseconds() + 60_000_000_000
     while nanoseconds() < deadline {
-      guard process.isRunning else { throw BenchError("\(label) exited at once:\n\(lastWords)") }
+      guard process.isRunning else { throw BenchError("\(label) exited during startup:\n\(lastWords)") }
       if isReady { return }
       usleep(1_000)
     }

@@ -61,7 +61,7 @@ struct ServerSuite {
     for repetition in 1...max(1, last) {
       let due = loads.filter { repetition <= $0.repetitions }
       guard repetition == 1 || pace.hasRoom(for: seconds(loads, servers, repetition) { !$0 }) else {
-        output.progress("the budget is used up: \(repetition - 1) of \(last) repetitions")
+        output.progress("time budget exhausted after \(repetition - 1) of \(last) repetitions")
         break
       }
       // In another order each time: none always follows the same one.
@@ -117,10 +117,10 @@ struct ServerSuite {
     let cost = usage.server.flatMap { result.requests > 0 ? Double($0) / 1e3 / Double(result.requests) : nil } ?? .nan
     try output.result(line(load, server, repetition, driven, cost: cost))
     let notes = [
-      cost.isNaN ? nil : "server CPU \(JSONLine.figure(cost)) µs a request",
+      cost.isNaN ? nil : "server CPU \(JSONLine.figure(cost)) µs per request",
       result.errors > 0 ? "\(result.errors) errors" : nil,
       driven.isClientBound ? "(client-bound: raise client-threads)" : nil,
-      driven.tries > 1 ? "(the quietest of \(driven.tries))" : nil,
+      driven.tries > 1 ? "(least disturbed of \(driven.tries))" : nil,
       result.reachedWriteLimit ? "(stopped at the write limit)" : nil,
     ]
     output.progress(
@@ -139,7 +139,7 @@ struct ServerSuite {
     output.progress("")
     output.progress(
       "n = \(driver.records), \(counted("\(repetitions)", "repetition")): median requests/s and ratio to \(base), latency of all requests, "
-        + "server CPU a request")
+        + "server CPU per request")
     let ratios = Ratios(to: base, rates)
     let rows = loads.map { load in [load.name] + servers.map { cell(load.name, $0, ratios) } }
     for row in aligned([[""] + servers] + rows) { output.progress(row) }

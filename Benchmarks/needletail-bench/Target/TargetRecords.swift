@@ -56,7 +56,7 @@ final class TargetRecords: Sendable {
       do { try delete(written) } catch {
         throw BenchError("\(server.label): cleanup failed: \(error); delete the keys under \(prefix) yourself")
       }
-      say("\(server.label): the records are removed again")
+      say("\(server.label): the benchmark's records were deleted")
     }
   }
 

@@ -4,30 +4,36 @@ import Foundation
 
 struct WatchCommand: ParsableCommand {
   static let configuration = CommandConfiguration(
-    commandName: "watch", abstract: "Fan-out of changes to watchers.",
+    commandName: "watch", abstract: "Benchmarks the delivery of events to watchers.",
     discussion: """
-      Starts a server on a free port and in a temporary folder, opens the watchers over some connections, and puts; a put
-      follows when the events of one before have all come, so that at most `window` puts are on their way. Every event is
-      checked: each watcher gets each change of its key once and in order. Latency is from the put's sending to the event's
-      arrival, through the log; with 0 watchers, to the put's answer. Where there are two processors or more, the client has the last one for itself.
-      Results are JSON lines as of the server suite.
+      Starts a Needletail server on a free port and in a temporary directory, opens the watchers, and sends puts. A \
+      put is in flight until all its events have arrived, and at most --window puts are in flight. The benchmark \
+      verifies that each watcher receives each change of its key once and in order.
+
+      Latency is measured from sending a put to receiving its event, so it includes the WAL write. With 0 watchers, \
+      it ends at the put's response. With two or more CPUs, the last one is reserved for the client. Results are \
+      written as JSON lines.
       """)
 
-  @Option(help: "Watchers, comma-separated.") var watchers = "1,1000,10000"
-  @Option(help: "Layouts, comma-separated: one (all on one key), spread (a key for each).") var layouts = "one,spread"
+  @Option(help: "Numbers of watchers, comma-separated.") var watchers = "1,1000,10000"
+  @Option(help: "Layouts, comma-separated: one (all watch the same key), spread (one key per watcher).") var layouts =
+    "one,spread"
   @Option(help: "Connections that the watchers share, one stream on each.") var connections = 16
-  @Option(help: "Puts whose events have not all come, at most.") var window = 4
-  @Option(help: "Bytes of a value.") var valueBytes = 256
-  @Option(help: "Seconds of each measurement.") var seconds = 3.0
-  @Option(help: "Repetitions.") var reps = 3
-  @Flag(help: "Leave the processors to the kernel.") var noPin = false
-  @Option(help: "The needletail to start; the one beside this program when left out.") var needletail: String?
-  @Flag(help: "JSON lines on standard output. The default.") var json = false
-  @Option(help: "Write the JSON lines to this file instead.") var out: String?
-  @Option(help: "Folder for the store; a temporary one when left out.") var dir: String?
+  @Option(help: "Maximum number of puts in flight.") var window = 4
+  @Option(help: "Value size in bytes.") var valueBytes = 256
+  @Option(help: "Duration of each measurement, in seconds.") var seconds = 3.0
+  @Option(help: "Number of repetitions.") var reps = 3
+  @Flag(help: "Do not pin the servers and the client to CPUs.") var noPin = false
+  @Option(help: "Path of the needletail binary. The default is the one next to needletail-bench.") var needletail:
+    String?
+  @Flag(help: "Write JSON lines to standard output. This is the default.") var json = false
+  @Option(help: "Write the JSON lines to this file instead of standard output.") var out: String?
+  @Option(help: "Directory for the data. The default is a temporary directory.") var dir: String?
 
   func validate() throws {
-    guard reps >= 1, seconds > 0, seconds <= 600 else { throw ValidationError("--reps or --seconds is out of range") }
+    guard reps >= 1, seconds > 0, seconds <= 600 else {
+      throw ValidationError("--reps must be at least 1, and --seconds above 0 and at most 600")
+    }
     guard (1...1024).contains(connections), (1...1024).contains(window), (16...1 << 20).contains(valueBytes) else {
       throw ValidationError("--connections, --window or --value-bytes is out of range")
     }

@@ -191,13 +191,15 @@ final class WatchLoad {
       case 2: watch = Int(try response.int64(tag))
       case 11:
         let value = try Self.value(try response.bytes(tag))
-        guard value.count >= 16, seen[connection].indices.contains(watch) else { throw BenchError("a strange event") }
+        guard value.count >= 16, seen[connection].indices.contains(watch) else {
+          throw BenchError("an event has an unknown watch ID or a truncated value")
+        }
         let number = value.loadUnaligned(as: UInt64.self)
         let sent = value.loadUnaligned(fromByteOffset: 8, as: UInt64.self)
         let step = layout == .one ? 1 : UInt64(watchers)
         let last = seen[connection][watch]
         guard last == 0 || number == last + step else {
-          throw BenchError("watch \(watch): put \(number) after \(last)")
+          throw BenchError("watch \(watch): the event of put \(number) arrived after that of put \(last)")
         }
         seen[connection][watch] = number
         missing[Int(number % UInt64(window))] -= 1

@@ -66,7 +66,7 @@ struct WatchSuite {
     output.progress(
       padded("\(repetition) \(fanout.name) ", -20) + padded(setup.label, -16) + padded(readable(rate), 10)
         + " events/s   \(result.latencies.summary)   server CPU "
-        + "\(JSONLine.figure((cost * 1000).rounded() / 1000)) µs an event, \(JSONLine.figure(putCost.rounded())) µs a put"
+        + "\(JSONLine.figure((cost * 1000).rounded() / 1000)) µs per event, \(JSONLine.figure(putCost.rounded())) µs per put"
     )
   }
 

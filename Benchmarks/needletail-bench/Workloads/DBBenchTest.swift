@@ -20,8 +20,8 @@ enum DBBenchTest: String, CaseIterable {
   private var remark: String {
     switch self {
     case .fillseq: ", sorted into an empty store"
-    case .fillrandom, .overwrite: ", 1,000 a batch"
-    case .fillsync: ", each on disk"
+    case .fillrandom, .overwrite: ", 1,000 per batch"
+    case .fillsync: ", each synced"
     case .multireadrandom: ", 16 keys at a time"
     case .seekrandom: ", with 100 nexts"
     default: ""

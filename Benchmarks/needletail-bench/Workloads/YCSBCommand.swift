@@ -4,38 +4,43 @@ import Foundation
 
 struct YCSBCommand: ParsableCommand {
   static let configuration = CommandConfiguration(
-    commandName: "ycsb", abstract: "YCSB's core workloads on engines and servers, in turns.",
+    commandName: "ycsb", abstract: "Runs YCSB's core workloads on engines and servers, interleaved.",
     discussion: """
       \(YCSBWorkload.core.map(\.summary).joined(separator: "; ")).
-      Popular records follow YCSB's scrambled Zipf distribution (0.99), in d the newest are the most popular; scans read 1 to 100 records.
-      A record is ten fields of 100 bytes, stored as one value; an update writes all of them (YCSB's writeallfields).
 
-      Engines: backend lmdb lmdb-writemap rocksdb. Each operation is a transaction, a write is on disk when it returns with --durable only.
-      Servers: needletail needletail-grpc redis valkey etcd. A client is a connection that waits for each answer; all writes are durable. redis has no order of keys:
-      it does not take part in e. etcd counts all keys behind a scan's first one, which takes it the longer the more there are.
+      Keys follow YCSB's scrambled Zipf distribution (0.99). Workload d prefers the latest records. Scans read 1 to \
+      100 records. A record has ten fields of 100 bytes and is stored as one value; an update writes all fields \
+      (YCSB's writeallfields).
 
-      Each workload runs for --operations. With --seconds, --rates, --target or another flag of `server` except --n, --reads and
-      --workload-file, it runs for a time instead and only on servers, as `server --tests ycsb-a` does.
+      Engines: backend, lmdb, lmdb-writemap and rocksdb. Each operation is one transaction. Writes are synced only \
+      with --durable.
 
-      Results are JSON lines on standard output (or in --out), progress and a table of ratios go to standard error. All must have read the same:
-      a checksum that differs ends the run with exit code 1.
+      Servers: needletail, needletail-grpc, redis, valkey and etcd. A client is one connection with one request in \
+      flight. All writes are durable. redis and valkey have no key order, so they skip workload e. etcd counts all \
+      keys after the first key of a scan, so its scans take longer on larger stores.
+
+      Each workload runs for --operations. With --seconds, --rates, --target or any other flag of `server` except \
+      --n, --reads and --workload-file, it runs for a fixed time and only on servers, like `server --tests ycsb-a`.
+
+      Results are written as JSON lines to standard output or --out. Progress and a table of ratios go to standard \
+      error. If a checksum differs between systems, the run exits with status 1.
       """)
 
   @Option(help: "Workloads, comma-separated. The default is a,b,c,d,e,f.") var workloads: String?
-  @Option(help: "Engines, comma-separated. When left out, and --servers, too: backend, lmdb, rocksdb.") var engines:
+  @Option(help: "Engines, comma-separated. Without --servers, the default is backend,lmdb,rocksdb.") var engines:
     String?
   @Option(help: "Servers, comma-separated.") var servers: String?
   @Option(
     help: ArgumentHelp(
-      "An engine or a server with options, under a name of its own. As often as you like.",
+      "Add a named configuration of an engine or a server. Repeatable.",
       valueName: "name=engine option …"))
   var with: [String] = []
-  @Option(help: "Operations of each workload, all clients together. The default is 100k.", transform: number)
+  @Option(help: "Total operations per workload. The default is 100k.", transform: number)
   var operations: UInt64?
-  @Option(help: "Clients: an engine's threads, a server's connections.") var threads = 1
-  @Flag(help: "An engine's writes are on disk when they return.") var durable = false
-  @Option(help: "Repetitions.") var reps = 3
-  @Flag(help: "JSON lines on standard output. The default.") var json = false
+  @Option(help: "Number of clients: threads for an engine, connections for a server.") var threads = 1
+  @Flag(help: "Sync each write of an engine to disk.") var durable = false
+  @Option(help: "Number of repetitions.") var reps = 3
+  @Flag(help: "Write JSON lines to standard output. This is the default.") var json = false
   @OptionGroup var flags: MatrixFlags
   @OptionGroup var options: RunOptions
 
@@ -45,7 +50,7 @@ struct YCSBCommand: ParsableCommand {
     }
     if flags.tests != nil { throw ValidationError("--tests is not supported: name the workloads with --workloads") }
     guard (1...256).contains(threads), reps >= 1 else {
-      throw ValidationError("--threads must be 1 … 256, --reps at least 1")
+      throw ValidationError("--threads must be from 1 to 256, and --reps at least 1")
     }
     do {
       if isTimed { _ = try timedMatrix() } else { try countedMatrix(parsedEngines()).check() }
@@ -67,7 +72,7 @@ struct YCSBCommand: ParsableCommand {
       let base = text.split(separator: "=", maxSplits: 1).last?.split(whereSeparator: \.isWhitespace).first.map(
         String.init)
       guard let base, EngineName(rawValue: base) != nil || ServerName(rawValue: base) != nil else {
-        throw ValidationError("'\(text)' names no engine and no server")
+        throw ValidationError("'\(text)' names neither an engine nor a server")
       }
       return Base(rawValue: base) != nil
     }
@@ -81,7 +86,7 @@ struct YCSBCommand: ParsableCommand {
   private func parsedServers() throws -> [Setup<ServerName>] {
     let found: [Setup<ServerName>] = try setups(servers, own(ServerName.self), usual: [], "server")
     if found.contains(where: { $0.base == .etcd2 }), options.etcd2 == nil {
-      throw ValidationError("etcd2 needs --etcd2 PATH")
+      throw ValidationError("etcd2 requires --etcd2 PATH")
     }
     if found.contains(where: { $0.base == .floor }) {
       throw ValidationError("floor stores nothing: it runs only 'get'")

@@ -11,7 +11,7 @@ extension YCSBTarget {
     case .lmdb: return try make(LMDBEngine.self, setup, folder, most, durable, writesTogether: false)
     case .lmdbWriteMap: return try make(LMDBWriteMapEngine.self, setup, folder, most, durable, writesTogether: false)
     case .rocksdb: return try make(RocksDBEngine.self, setup, folder, most, durable, writesTogether: true)
-    case .hash: throw BenchError("hash takes part in the reading tests of 'engine' only")
+    case .hash: throw BenchError("hash supports only the read tests of `engine`")
     }
   }
 

@@ -115,7 +115,7 @@ private final class YCSBConnections<Wire: ServerWire> {
     var events = [epoll_event](repeating: epoll_event(), count: clients.count)
     while active > 0 {
       let ready = epoll_wait(poll, &events, Int32(events.count), 60_000)
-      if ready == 0 { throw BenchError("no answer for a minute") }
+      if ready == 0 { throw BenchError("no response for 60 s") }
       if ready < 0, errno != EINTR { throw BenchError("epoll_wait: \(String(cString: strerror(errno)))") }
       for event in events.prefix(max(0, Int(ready))) where try !serve(clients[Int(event.data.u64)]) { active -= 1 }
     }

@@ -27,7 +27,7 @@ struct YCSBSuite {
       output.progress("\(target.label): \(readable(Double(records.count))) records to load")
       try target.load(records, 0..<records.count)
       if !target.canScan, workloads.contains(where: \.scans) {
-        output.progress("\(target.label): has no order of keys, so no workload with scans")
+        output.progress("\(target.label): has no key order; workloads with scans are skipped")
       }
     }
     for repetition in 1...repetitions {

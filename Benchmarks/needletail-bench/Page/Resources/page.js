@@ -54,7 +54,7 @@ const shortened = (text, length) => {
 }
 function frame(figure, names) {
   const width = Math.max(280, Math.floor(figure.clientWidth)), isNarrow = width < 520
-  const length = isNarrow ? 12 : 22
+  const length = isNarrow ? 12 : width < 900 ? 22 : 30
   const right = 14 + 7.6 * Math.max(6, ...names.map(name => Math.min(length, name.length)))
   return { width, height: Math.round(Math.max(300, Math.min(440, width * .6))), left: 58, right: width - right, top: 12, length }
 }
@@ -78,22 +78,22 @@ function percentiles() {
   const found = data.charts.percentiles.find(some => some.load === loadIndex()), figure = section.querySelector('figure')
   const lines = found?.lines.filter(line => isShown(line.configuration)) ?? []
   section.querySelector('.sub').textContent = lines.length
-    ? `${data.loads[found.load].name}. All requests of all repetitions; a curve ends where fewer than ten were slower.${found.late.length ? ' Where it follows the dashed line, the client was late, not the server.' : ''}`
-    : 'These results have no histogram, or nobody kept up.'
+    ? `${data.loads[found.load].name}. All requests of all repetitions; a curve ends where fewer than ten requests were slower.${found.late.length ? ' The dashed line is the client’s own delay, which every latency includes.' : ''}`
+    : 'The results have no histograms, or every configuration was saturated.'
   section.querySelector('.read').textContent = figure.innerHTML = ''
   if (!lines.length) return
   const name = line => data.configurations[line.configuration]
-  const f = frame(figure, [...lines.map(name), found.late.length ? 'client’s delay' : '']), bottom = f.height - 44
+  const f = frame(figure, [...lines.map(name), found.late.length ? 'client delay' : '']), bottom = f.height - 44
   const end = Math.max(1, ...lines.map(line => (line.values.length - 1) * step))
   const low = Math.min(...lines.map(line => line.values[0])) * .85, high = Math.max(...lines.map(line => line.values.at(-1))) * 1.25
   const x = k => f.left + k / end * (f.right - f.left), y = logarithmic(low, high, bottom, f.top)
   const points = values => values.map((value, i) => [x(i * step), y(Math.max(value, low))])
   const late = found.late.map((value, i) => [value, i]).filter(([value, i]) => value >= low && i * step <= end)
   const labels = lines.map(line => ({ y: y(line.values.at(-1)), name: name(line), i: line.configuration }))
-  if (late.length > 1) labels.push({ y: y(Math.min(high, late.at(-1)[0])), name: 'client’s delay', i: -1 })
+  if (late.length > 1) labels.push({ y: y(Math.min(high, late.at(-1)[0])), name: 'client delay', i: -1 })
   const marks = [[.30103, '50 %'], [1, '90 %'], [2, '99 %'], [3, '99.9 %'], [4, '99.99 %'], [5, '99.999 %']].filter(([k]) => k <= end + .01)
     .reduce((kept, next) => kept.length && x(next[0]) - x(kept.at(-1)[0]) < 8.5 * next[1].length ? kept : [...kept, next], [])
-  figure.innerHTML = svg(f, `Latency by percentile, ${data.loads[found.load].name}`, axes(f, bottom, y, ticks(low, high), x, marks, 'are at least as fast')
+  figure.innerHTML = svg(f, `Latency by percentile, ${data.loads[found.load].name}`, axes(f, bottom, y, ticks(low, high), x, marks, 'percentile')
     + `<path class="late" d="${path(late.map(([value, i]) => [x(i * step), y(Math.min(high, value))]))}"/>`
     + lines.map(line => `<path class="line ${colour(line.configuration)}" d="${path(points(line.values))}"/>` + mark(line.configuration, ...points(line.values)[6] ?? points(line.values).at(-1))).join('')
     + names(labels, f, bottom) + `<path class="hair"/>`)
@@ -101,7 +101,7 @@ function percentiles() {
     const i = Math.round(Math.min(cross, end) / step), share = 100 * (1 - 10 ** (-i * step))
     figure.querySelector('.hair').setAttribute('d', `M${x(i * step)} ${f.top}V${bottom}`)
     section.querySelector('.read').innerHTML = `<b>${+share.toFixed(i * step < 2 ? 0 : Math.floor(i * step) - 1)} %</b>`
-      + lines.filter(line => i < line.values.length).map(line => `<span class="${colour(line.configuration)}">${escaped(shortened(name(line), 22))} ${duration(line.values[i])}</span>`).join('')
+      + lines.filter(line => i < line.values.length).map(line => `<span class="${colour(line.configuration)}">${escaped(shortened(name(line), 40))} ${duration(line.values[i])}</span>`).join('')
   }
   const move = k => { cross = Math.max(0, Math.min(end, k)); show() }
   figure.onpointermove = event => {
@@ -125,7 +125,7 @@ function loads() {
   const by = measured.includes(state.figure) ? state.figure : measured[0] ?? 'p50'
   const known = points.filter(point => !point.fellBehind && point.latencies[by])
   const what = by === 'p50' ? 'Median latency' : `The ${by.replace(/^p999/, 'p99.9')} latency`
-  section.querySelector('.sub').textContent = `${what} as the load grows; bars are ranges. An open mark: the server fell behind, and a latency would only say how long the run was.`
+  section.querySelector('.sub').textContent = `${what} as the load grows; bars are ranges. An open mark is a saturated server, whose latency grows with the duration of the run.`
   figure.innerHTML = ''
   if (!known.length) return
   const shown = [...new Set(points.map(point => point.configuration))].sort((a, b) => a - b)
@@ -151,8 +151,8 @@ function loads() {
   const beside = tops.filter(label => label.isBeside).map(label =>
     `<text x="${label.x + 12}" y="${f.top + 4}" class="k ${colour(label.i)}">${escaped(shortened(label.name, f.length))}</text>`).join('')
   const own = points.find(point => point.load === loadIndex() && !point.fellBehind)
-  const yours = own ? `<path class="late" d="M${x(own.rate)} ${f.top}V${bottom}"/><text x="${x(own.rate) + 5}" y="${bottom - 7}">your load</text>` : ''
-  figure.innerHTML = svg(f, section.querySelector('.sub').textContent, axes(f, bottom, y, ticks(low, high), x, ticks(least, most).map(t => [t, amount(t)]), 'answers a second')
+  const yours = own ? `<path class="late" d="M${x(own.rate)} ${f.top}V${bottom}"/><text x="${x(own.rate) + 5}" y="${bottom - 7}">selected load</text>` : ''
+  figure.innerHTML = svg(f, section.querySelector('.sub').textContent, axes(f, bottom, y, ticks(low, high), x, ticks(least, most).map(t => [t, amount(t)]), 'responses/s')
     + yours + lines.join('') + beside + names(labels.filter(label => !label.isBeside), f, bottom))
 }
 
@@ -170,7 +170,7 @@ function timeline() {
   $('rep').innerHTML = repetitions.map(n => option(n, n === worst ? `${n} (slowest request)` : n)).join('')
   $('over').value = metric
   $('rep').value = repetition
-  section.querySelector('.sub').textContent = `${data.loads[load].name}. The ${metric} of each interval, by the time a request was due. A gap has no responses, a cross marks errors.`
+  section.querySelector('.sub').textContent = `${data.loads[load].name}. The ${metric} of each interval, by the time a request was due. A gap means no responses, and a cross marks errors.`
   section.querySelector('.read').textContent = figure.innerHTML = ''
   const lines = own.filter(line => line.repetition === repetition), name = line => data.configurations[line.configuration]
   if (!lines.length) return
@@ -194,7 +194,7 @@ function timeline() {
     + names(lines.map(line => ({ y: last(line) ? y(last(line)[column]) : bottom, name: name(line), i: line.configuration })), f, bottom))
   const total = line => line.intervals.reduce((sum, part) => sum + part[2], 0)
   section.querySelector('.read').innerHTML = lines.map(line =>
-    `<span class="${colour(line.configuration)}">${escaped(shortened(name(line), 22))}: max ${peak(line) ? duration(peak(line)) : '–'}${total(line) ? `, errors ${digits(total(line))}` : ''}</span>`).join('')
+    `<span class="${colour(line.configuration)}">${escaped(shortened(name(line), 40))}: max ${peak(line) ? duration(peak(line)) : '–'}${total(line) ? `, errors ${digits(total(line))}` : ''}</span>`).join('')
 }
 // Each configuration records an event at a slightly different time. One mark stands for all within a quarter of a second.
 function eventMarks(lines) {
