@@ -130,6 +130,6 @@ package func decode<Message>(
   do {
     return try body.withUnsafeBytes { bytes throws(ProtoError) in try read(bytes) }
   } catch {
-    throw .protocolViolation("broken answer: \(error)")
+    throw .protocolViolation("malformed response: \(error)")
   }
 }

@@ -55,7 +55,7 @@ extension Client {
     let channel = BoundedChannel<[KeyValue]>(bytesMax: 1 << 20)
     let start: @Sendable ([Endpoint]) -> Void = { [timeout, dialTimeout] endpoints in
       if !RangeThread.start(RangeDownload(endpoints, request, timeout: timeout, dialTimeout: dialTimeout), channel) {
-        channel.finish(throwing: ClientError.unreachable("no thread is to be had"))
+        channel.finish(throwing: ClientError.unreachable("cannot create a thread"))
       }
     }
     let deadline = Instant.now + timeout

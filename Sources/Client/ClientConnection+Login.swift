@@ -54,7 +54,7 @@ extension ClientConnection {
       return true
     }
     let token: String
-    do { token = try AuthenticateResponse(answer.body).token } catch { throw reject("broken answer: \(error)") }
+    do { token = try AuthenticateResponse(answer.body).token } catch { throw reject("malformed response: \(error)") }
     endpoint.identity?.keep(token)
     present(token)
     return true

@@ -231,7 +231,7 @@ package final class ClientConnection {
     if let error = answer.error { throw fail(.disconnected("\(endpoint) closed the connection: \(error.message)")) }
     guard answer.rawMethod == Method.hello.rawValue else { return }
     do { hello = try Hello(answer.body) } catch {
-      throw fail(.protocolViolation("\(endpoint) sent a broken hello: \(error)"))
+      throw fail(.protocolViolation("\(endpoint) sent a malformed handshake: \(error)"))
     }
     logIn()
   }
@@ -394,7 +394,7 @@ package final class ClientConnection {
     }
     guard let size else { return false }
     guard size > 0 else {
-      let doubt = hello == nil && inBytes.isEmpty ? " without a word; is it a Needletail server?" : ""
+      let doubt = hello == nil && inBytes.isEmpty ? " without responding; is it a Needletail server?" : ""
       throw fail(.disconnected("\(endpoint) closed the connection\(doubt)"))
     }
     inBytes.advance(size)

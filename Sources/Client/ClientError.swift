@@ -33,7 +33,8 @@ public enum ClientError: Error, Equatable, Sendable, CustomStringConvertible {
     case .unreachable(let why): "no endpoint can be reached: \(why)"
     // etcd's words, which scripts look for.
     case .deadlineExceeded(let why): why.isEmpty ? "context deadline exceeded" : "context deadline exceeded (\(why))"
-    case .outcomeUnknown(let why): "connection lost before the answer came, the request may have been executed: \(why)"
+    case .outcomeUnknown(let why):
+      "connection lost before the response arrived; the request may have been executed: \(why)"
     case .disconnected(let why): why
     case .protocolViolation(let why): why
     case .server(let status): status.message

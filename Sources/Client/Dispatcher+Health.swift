@@ -51,7 +51,7 @@ extension Dispatcher {
     guard !reads.isEmpty || !streams.isEmpty else { return }
     for other in slots.indices { dial(other, now) }
     guard slots.indices.contains(where: { standing($0) ?? .silent <= .reserve }) else { return }
-    let why = "\(slots[at].endpoint) is cut off from its cluster"
+    let why = "\(slots[at].endpoint) is unresponsive or has no leader"
     for (stream, operation) in reads {
       slots[at].inFlight[stream] = nil
       operation.lastFailure = why

@@ -41,7 +41,7 @@ public struct Endpoint: Sendable, Equatable, CustomStringConvertible {
       security = scheme == .secure ? .standard : nil
       // sockaddr_un holds 108 bytes, the closing zero included.
       guard !path.isEmpty, path.utf8.count < 108, !path.utf8.contains(0) else {
-        throw .invalidEndpoint(text, "a unix socket's path has 1 to 107 bytes")
+        throw .invalidEndpoint(text, "a Unix socket path must have 1 to 107 bytes")
       }
       address = .unix(path: String(path))
       return
@@ -56,7 +56,7 @@ public struct Endpoint: Sendable, Equatable, CustomStringConvertible {
     }
     security = scheme == .secure ? .standard : nil
     if rest.last == "/" { rest = rest.dropLast() }
-    guard !rest.contains("/") else { throw .invalidEndpoint(text, "an address has no path") }
+    guard !rest.contains("/") else { throw .invalidEndpoint(text, "the address must not include a path") }
     let (host, port) = try Endpoint.split(rest, text)
     guard !host.isEmpty || rest.first == ":", !host.utf8.contains(0) else {
       throw .invalidEndpoint(text, "the host is missing")
@@ -73,7 +73,7 @@ public struct Endpoint: Sendable, Equatable, CustomStringConvertible {
       guard let last = trimmed.lastIndex(where: { !$0.isWhitespace }) else { continue }
       endpoints.append(try Endpoint(String(trimmed[...last])))
     }
-    guard !endpoints.isEmpty else { throw .invalidEndpoint(text, "it names no server") }
+    guard !endpoints.isEmpty else { throw .invalidEndpoint(text, "expected at least one address") }
     return endpoints
   }
 
@@ -88,7 +88,7 @@ public struct Endpoint: Sendable, Equatable, CustomStringConvertible {
     var host = text
     var portText: Substring?
     if text.first == "[" {
-      guard let close = text.firstIndex(of: "]") else { throw .invalidEndpoint(whole, "a bracket is not closed") }
+      guard let close = text.firstIndex(of: "]") else { throw .invalidEndpoint(whole, "missing closing bracket") }
       host = text[text.index(after: text.startIndex)..<close]
       let after = text[text.index(after: close)...]
       if after.first == ":" {
@@ -103,7 +103,7 @@ public struct Endpoint: Sendable, Equatable, CustomStringConvertible {
     }
     guard let portText else { return (host, defaultPort) }
     guard portText.allSatisfy(\.isASCII), let port = UInt16(portText), port > 0, portText.first != "+" else {
-      throw .invalidEndpoint(whole, "the port is a number from 1 to 65535")
+      throw .invalidEndpoint(whole, "the port must be a number from 1 to 65535")
     }
     return (host, port)
   }

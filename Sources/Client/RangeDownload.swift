@@ -75,7 +75,7 @@ struct RangeDownload {
       let answer = try receive(connection)
       let piece: RangeResponse
       do { piece = try RangeResponse(streamed: answer.body) } catch {
-        throw connection.reject("broken answer: \(error)")
+        throw connection.reject("malformed response: \(error)")
       }
       failuresInRow = 0
       if !piece.kvs.isEmpty {
@@ -97,7 +97,7 @@ struct RangeDownload {
     do {
       return try RangeResponse(answer.body)
     } catch {
-      throw connection.reject("broken answer: \(error)")
+      throw connection.reject("malformed response: \(error)")
     }
   }
 

@@ -65,7 +65,7 @@ struct SecureSocket {
       case .failed(let failure): throw .refused(failure.description)
       }
       guard let count = try receive(socket) else { return .unfinished }
-      guard count > 0 else { throw .refused("the server ended the connection while hands were shaken") }
+      guard count > 0 else { throw .refused("the server closed the connection during the TLS handshake") }
       incoming = UnsafeRawBufferPointer(start: room.start, count: count)
     }
   }

@@ -66,7 +66,7 @@ extension BlockingClient {
       let piece = try decode(try answer.get()) { bytes throws(ProtoError) in try SnapshotPiece(bytes) }
       id = piece.snapshotID
       guard piece.offset == wanted, piece.isLast || piece.bytes.count == Int(BlockingClient.pieceBytes) else {
-        throw .protocolViolation("a snapshot's answer holds other bytes than were asked for")
+        throw .protocolViolation("a snapshot response does not match the requested range")
       }
       guard take(piece) else { return }
       if piece.isLast { break }

@@ -39,7 +39,7 @@ struct SocketAddress {
       }
       entry = info.ai_next
     }
-    guard !addresses.isEmpty else { throw .unreachable("\(endpoint): the name has no address") }
+    guard !addresses.isEmpty else { throw .unreachable("\(endpoint): the host name resolves to no address") }
     return addresses
   }
 

@@ -167,7 +167,7 @@ package final class WatchSession {
   private func take(_ body: UnsafeRawBufferPointer) {
     let response: WatchResponse
     do { response = try WatchResponse(body) } catch {
-      return endAll(.protocolViolation("broken watch response: \(error)"))
+      return endAll(.protocolViolation("malformed watch response: \(error)"))
     }
     hasBeenOpen = true
     if response.created { return takeCreated(response) }

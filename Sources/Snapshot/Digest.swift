@@ -12,13 +12,13 @@ package final class Digest {
   package init() throws(SnapshotError) {
     guard let context = EVP_MD_CTX_new() else { throw .library("OpenSSL: out of memory") }
     self.context = context
-    guard EVP_DigestInit_ex(context, EVP_sha256(), nil) == 1 else { throw .library("OpenSSL: no SHA-256") }
+    guard EVP_DigestInit_ex(context, EVP_sha256(), nil) == 1 else { throw .library("OpenSSL: SHA-256 is unavailable") }
   }
 
   private init(copying other: Digest) throws(SnapshotError) {
     guard let context = EVP_MD_CTX_new() else { throw .library("OpenSSL: out of memory") }
     self.context = context
-    guard EVP_MD_CTX_copy_ex(context, other.context) == 1 else { throw .library("OpenSSL: a digest can't be copied") }
+    guard EVP_MD_CTX_copy_ex(context, other.context) == 1 else { throw .library("OpenSSL: cannot copy a digest") }
   }
 
   deinit { EVP_MD_CTX_free(context) }

@@ -50,13 +50,13 @@ extension SnapshotError: CustomStringConvertible {
   /// A one-line message that describes the error.
   public var description: String {
     switch self {
-    case .damaged(let damage, let offset): "the snapshot is damaged at byte \(offset): \(damage.rawValue)"
+    case .damaged(let damage, let offset): "the snapshot is corrupt at byte \(offset): \(damage.rawValue)"
     case .notASnapshot(let path): "\(path) is not a Needletail snapshot"
     case .unsupportedVersion(let found, let supported):
-      "the snapshot has format version \(found); this program reads version \(supported)"
+      "the snapshot has format version \(found); this release supports up to version \(supported): upgrade Needletail"
     case .io(let operation, let path, let code): "\(operation) \(path): \(String(cString: strerror(code)))"
-    case .noSpace(let path): "no space left for \(path)"
-    case .exists(let path): "\(path) exists already: restore to another place, or move it away"
+    case .noSpace(let path): "no space left for \(path): free disk space, or choose another path"
+    case .exists(let path): "\(path) already exists: choose another path, or move the existing file"
     case .database(let error): "database: \(error)"
     case .library(let what): what
     case .cancelled: "cancelled"

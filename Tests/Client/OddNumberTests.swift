@@ -115,7 +115,7 @@ private func pair(_ key: String, revision: Int64) -> KeyValue {
       }
     }
     let client = BlockingClient([server.endpoint])
-    #expect(throws: ClientError.protocolViolation("a snapshot's answer holds other bytes than were asked for")) {
+    #expect(throws: ClientError.protocolViolation("a snapshot response does not match the requested range")) {
       try client.readSnapshot { _ in true }
     }
   }

@@ -306,7 +306,7 @@ extension Database {
         writer.checkpointNumber < Meta.countersEnd - Self.transactionsPerLife
       else {
         throw .noValidMeta(
-          path: path, detail: "its counters are at their end; needletail db compact makes a copy that begins anew")
+          path: path, detail: "the file's counters are exhausted; reset them with needletail db compact")
       }
       if readers.current.pointee.transaction.load(ordering: .relaxed) < next {
         republish(&writer, transaction: next)
@@ -366,7 +366,7 @@ extension Database {
         header.checksum(pageSize: pageSize) == header.crc
       else { continue }
       throw .noValidMeta(
-        path: path, detail: "the newest meta page holds zeros, and the checkpoint before it is not all there was")
+        path: path, detail: "the newest meta page is zeroed, and the previous checkpoint lacks later writes")
     }
     return true
   }
@@ -379,7 +379,7 @@ extension Database {
     guard let problem = report.problems.first else { return }
     throw .noValidMeta(
       path: path,
-      detail: "one meta page is damaged and the checkpoint of the other is not whole: page \(problem.page): "
+      detail: "one meta page is corrupt, and so is the checkpoint of the other: page \(problem.page): "
         + problem.reason.rawValue)
   }
 

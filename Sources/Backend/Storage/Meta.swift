@@ -126,10 +126,10 @@ struct Meta: Equatable {
     self.init(
       checkpoint: page.u64(16), transaction: page.u64(24), pages: page.u64(32), storeID: page.u64(40))
     guard pages <= fileSize / UInt64(pageSize), pages <= UInt64(dirtyBit) else {
-      throw .damaged("it names \(pages) pages, more than the file holds")
+      throw .damaged("page count \(pages) exceeds the file size")
     }
     let firstPage = UInt64(FileLayout.metaPages(pageSize: pageSize) + 2)
-    guard pages >= firstPage else { throw .damaged("it names \(pages) pages, fewer than any database has") }
+    guard pages >= firstPage else { throw .damaged("page count \(pages) is below the minimum") }
     guard 1..<Self.countersEnd ~= checkpoint, 1..<Self.countersEnd ~= transaction else { throw .damaged("counters") }
     version = page.u32(8)
     bitmap = page.u32(52)

@@ -121,7 +121,7 @@ struct TreeChecker {
     guard reach(id, count: 1) else { return }
     let page = source.address(id)
     let header = PageHeader(page)
-    guard header.id == id else { return problem(id, .identity, "it says \(header.id)") }
+    guard header.id == id else { return problem(id, .identity, "the header has page number \(header.id)") }
     guard header.kind == PageHeader.kind(level: expected.level) else {
       return problem(id, .kind, "type \(header.type) level \(header.level), expected level \(expected.level)")
     }
@@ -183,7 +183,7 @@ struct TreeChecker {
       previous = key
     }
     if recordBytes + leaf.header.garbage != pageSize - leaf.header.upper {
-      problem(id, .bounds, "\(recordBytes) record bytes and \(leaf.header.garbage) garbage behind \(leaf.header.upper)")
+      problem(id, .bounds, "\(recordBytes) record bytes and \(leaf.header.garbage) garbage after \(leaf.header.upper)")
     }
     if report.problems.count == known { checkEditable(page, id, tree, expected) }
     let last = report.trees.count - 1
@@ -209,7 +209,7 @@ struct TreeChecker {
           fault(expected.low == nil ? nil : low, expected.high == nil ? nil : high)
         }
       }
-    if let reason { problem(id, reason, "no writer makes such a page") }
+    if let reason { problem(id, reason, "invalid page layout") }
   }
 
   /// Labels of long keys ascend as the keys do.
