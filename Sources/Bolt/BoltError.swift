@@ -12,8 +12,8 @@ extension BoltError: CustomStringConvertible {
   package var description: String {
     switch self {
     case .io(let operation, let code): "\(operation): \(String(cString: strerror(code)))"
-    case .notBolt: "no bbolt file"
-    case .damaged(let page, let why): "page \(page) is damaged: \(why)"
+    case .notBolt: "not a bbolt file"
+    case .damaged(let page, let why): "page \(page) is corrupt: \(why)"
     }
   }
 }

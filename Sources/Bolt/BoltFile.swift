@@ -88,7 +88,7 @@ package final class BoltFile {
 
   /// Reads a page and those that continue it.
   func page(_ id: UInt64) throws(BoltError) -> BoltPage {
-    guard id >= 2, id < pages else { throw .damaged(page: id, why: "it does not exist, and is referred to") }
+    guard id >= 2, id < pages else { throw .damaged(page: id, why: "it is referenced but does not exist") }
     let first = try read(id, pages: 1)
     let run = UInt64(UnsafeRawBufferPointer(first).number(12, UInt32.self)) + 1
     if run == 1 {
@@ -97,7 +97,7 @@ package final class BoltFile {
     }
     first.deallocate()
     guard run <= pages - id, run * UInt64(pageSize) <= BoltFile.pageRunMax else {
-      throw .damaged(page: id, why: "it is said to be \(run) pages long")
+      throw .damaged(page: id, why: "invalid length of \(run) pages")
     }
     try visit(id..<(id + run), orFree: nil)
     return try BoltPage(try read(id, pages: Int(run)), id: id)
@@ -107,7 +107,7 @@ package final class BoltFile {
     for page in run {
       guard visited[Int(page / 64)] >> (page % 64) & 1 == 0 else {
         memory?.deallocate()
-        throw .damaged(page: page, why: "it is referred to twice")
+        throw .damaged(page: page, why: "it is referenced twice")
       }
       visited[Int(page / 64)] |= 1 << (page % 64)
     }

@@ -42,7 +42,7 @@ final class BoltPage {
     let valueAt = keyAt + Int(bytes.number(element + 8, UInt32.self))
     let end = valueAt + Int(bytes.number(element + 12, UInt32.self))
     guard keyAt >= BoltPage.headSize + count * BoltPage.elementSize, end <= bytes.count else {
-      throw damaged("element \(i) lies outside of it")
+      throw damaged("element \(i) is out of bounds")
     }
     return BoltItem(
       key: UnsafeRawBufferPointer(rebasing: bytes[keyAt..<valueAt]),

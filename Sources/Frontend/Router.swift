@@ -335,11 +335,11 @@ package struct Router: Handler {
     switch notice {
     case .acceptFailed(let code):
       logger.error(
-        "connections can't be accepted", metadata: ["error": "\(ReactorError(call: "accept", code: code))"])
+        "failed to accept connections", metadata: ["error": "\(ReactorError(call: "accept", code: code))"])
     case .connectionLimit(let limit):
-      logger.warning("too many connections: more are refused", metadata: ["limit": "\(limit)"])
+      logger.warning("too many connections: rejecting new ones", metadata: ["limit": "\(limit)"])
     case .cutOff(let count):
-      logger.warning("connections were cut off unfinished", metadata: ["count": "\(count)"])
+      logger.warning("closed connections with unfinished requests at shutdown", metadata: ["count": "\(count)"])
     }
   }
 }

@@ -87,7 +87,7 @@ enum MetaName {
     guard name.first == MetaName.alarm else { return nil }
     guard name.count == alarmSize,
       let kind = Alarm.Kind(rawValue: UInt32(bigEndian: name.loadUnaligned(fromByteOffset: 1, as: UInt32.self)))
-    else { throw .corrupt("an alarm's name") }
+    else { throw .corrupt("malformed alarm key") }
     return Alarm(kind, member: UInt64(bigEndian: name.loadUnaligned(fromByteOffset: 5, as: UInt64.self)))
   }
 }

@@ -43,7 +43,9 @@ struct History {
     let bytes = try LogKey(target).withBytes { (name) throws(MVCCError) in try log.find(name) }
     guard let bytes else { throw .corrupt("no log row at \(target.main).\(target.sub)") }
     let row = try LogRow(bytes)
-    guard compareBytes(row.key, key) == 0 else { throw .corrupt("the log row at \(target.main).\(target.sub)") }
+    guard compareBytes(row.key, key) == 0 else {
+      throw .corrupt("the log row at \(target.main).\(target.sub) belongs to another key")
+    }
     let older = try row.replacedVersion()
     // Strictly older each time: damaged links can't make this go round in a circle.
     if let older, older.revision >= target { throw .corrupt("a version at \(target.main) that is not older") }

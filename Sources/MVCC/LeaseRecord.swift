@@ -25,11 +25,11 @@ package struct LeaseRecord: Equatable, Sendable {
   }
 
   init(_ bytes: UnsafeRawBufferPointer) throws(MVCCError) {
-    guard bytes.count == LeaseRecord.size else { throw .corrupt("a lease of \(bytes.count) bytes") }
+    guard bytes.count == LeaseRecord.size else { throw .corrupt("invalid lease record of \(bytes.count) bytes") }
     ttl = Int64(littleEndian: bytes.loadUnaligned(fromByteOffset: 0, as: Int64.self))
     remaining = Int64(littleEndian: bytes.loadUnaligned(fromByteOffset: 8, as: Int64.self))
     guard ttl <= StoreWriter.leaseTTLMax, remaining >= 0, remaining <= max(0, ttl) else {
-      throw .corrupt("a lease of \(ttl) seconds, of which \(remaining) are left")
+      throw .corrupt("invalid lease: TTL of \(ttl) seconds, \(remaining) remaining")
     }
   }
 
@@ -70,7 +70,7 @@ struct LeaseName {
   }
 
   static func id(_ name: UnsafeRawBufferPointer) throws(MVCCError) -> Int64 {
-    guard name.count >= idSize else { throw .corrupt("a lease's name of \(name.count) bytes") }
+    guard name.count >= idSize else { throw .corrupt("invalid lease ID of \(name.count) bytes") }
     return Int64(bitPattern: UInt64(bigEndian: name.loadUnaligned(as: UInt64.self)))
   }
 }
@@ -84,9 +84,9 @@ struct LongLeaseKeys {
 
   mutating func next() throws(MVCCError) -> UnsafeRawBufferPointer? {
     guard at < bytes.count else { return nil }
-    guard bytes.count - at >= 4 else { throw .corrupt("a lease's long keys") }
+    guard bytes.count - at >= 4 else { throw .corrupt("malformed list of a lease's long keys") }
     let count = Int(UInt32(littleEndian: bytes.loadUnaligned(fromByteOffset: at, as: UInt32.self)))
-    guard count <= bytes.count - at - 4 else { throw .corrupt("a lease's long keys") }
+    guard count <= bytes.count - at - 4 else { throw .corrupt("malformed list of a lease's long keys") }
     defer { at += 4 + count }
     return UnsafeRawBufferPointer(rebasing: bytes[(at + 4)..<(at + 4 + count)])
   }

@@ -37,14 +37,14 @@ struct LogRow {
   init(_ bytes: UnsafeRawBufferPointer) throws(MVCCError) {
     guard bytes.count >= LogRow.fixedSize, bytes[0] & 0xcc == 0,
       let kind = Kind(rawValue: bytes[0] & 3), let replaced = Replaced(rawValue: bytes[0] >> 4 & 3)
-    else { throw .corrupt("a log row's head") }
+    else { throw .corrupt("malformed log row header") }
     let keyEnd = LogRow.fixedSize + Int(UInt32(littleEndian: bytes.loadUnaligned(fromByteOffset: 1, as: UInt32.self)))
-    guard keyEnd <= bytes.count else { throw .corrupt("a log row's key") }
+    guard keyEnd <= bytes.count else { throw .corrupt("truncated key in a log row") }
     self.kind = kind
     self.replaced = replaced
     key = UnsafeRawBufferPointer(rebasing: bytes[LogRow.fixedSize..<keyEnd])
     rest = UnsafeRawBufferPointer(rebasing: bytes[keyEnd...])
-    guard (replaced == .nothing) == (rest.count == 0) else { throw .corrupt("a log row's replaced version") }
+    guard (replaced == .nothing) == (rest.count == 0) else { throw .corrupt("malformed previous version in a log row") }
   }
 
   /// The version that this change replaced; nil where there was none.

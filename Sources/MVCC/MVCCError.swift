@@ -72,21 +72,22 @@ package enum MVCCError: Error, Equatable, Sendable {
     case .requestTooLarge: "etcdserver: request is too large"
     case .futureRevision: "etcdserver: mvcc: required revision is a future revision"
     case .compacted: "etcdserver: mvcc: required revision has been compacted"
-    case .answerTooLarge(let limit): "needletail: the answer is larger than \(limit) bytes; ask with a limit"
-    case .sortTooLarge(let limit): "needletail: sorted ranges would hold more than \(limit) bytes; ask with a limit"
+    case .answerTooLarge(let limit): "needletail: the response is larger than \(limit) bytes; set a limit on the range"
+    case .sortTooLarge(let limit):
+      "needletail: sorted ranges would hold more than \(limit) bytes; set a limit on the range"
     case .tooMuchToRead(let limit):
-      "needletail: nothing was done: more than \(limit) pairs and changes would be looked at; ask for less at a time"
+      "needletail: nothing was changed: the request would scan more than \(limit) records; use smaller ranges"
     case .givenUp: "context canceled"
     case .deletedTooLarge(let limit):
-      "needletail: nothing was deleted: the pairs to be deleted, and returned, are larger than \(limit) bytes; delete "
-        + "without prev_kv, or in parts"
+      "needletail: nothing was deleted: the key-value pairs to return are larger than \(limit) bytes; delete without "
+        + "prev_kv, or in smaller ranges"
     case .noSpace: "etcdserver: mvcc: database space exceeded"
     case .corruptCluster: "etcdserver: corrupt cluster"
     case .refused(_, let text): text
     case .corrupt(let what): "etcdserver: corrupt store: \(what)"
     case .unknownFormat(let format): "needletail: the store has MVCC format \(format), which this version cannot read"
     case .unknownCommand(let what):
-      "needletail: a later release wrote it (\(what), which this program does not know): start that release"
+      "needletail: written by a later release (unknown \(what)): start that release"
     case .storage(let error): "etcdserver: storage error: \(error)"
     }
   }

@@ -167,7 +167,7 @@ struct PastScan: ~Copyable, RangeScan {
       return livingKey != nil || deadKey != nil
     }
     let order = compareBytes(livingKey, deadKey)
-    guard order != 0 else { throw .corrupt("a key is both living and deleted") }
+    guard order != 0 else { throw .corrupt("a key is both live and deleted") }
     position = (order < 0) != descends ? .living : .dead
     return true
   }

@@ -41,7 +41,7 @@ struct LogKey {
   }
 
   static func decode(_ bytes: UnsafeRawBufferPointer) throws(MVCCError) -> Revision {
-    guard bytes.count == size else { throw .corrupt("a log key of \(bytes.count) bytes") }
+    guard bytes.count == size else { throw .corrupt("invalid log key of \(bytes.count) bytes") }
     return Revision(
       main: UInt64(bigEndian: bytes.loadUnaligned(fromByteOffset: 0, as: UInt64.self)),
       sub: UInt32(bigEndian: bytes.loadUnaligned(fromByteOffset: 8, as: UInt32.self)))

@@ -66,7 +66,7 @@ struct TransactionReading {
         // Each level moves what lies within once more.
         state.budget.spend(bytes: out.count - start)
       case .put, .deleteRange, .none:
-        guard isRehearsal else { throw .corrupt("a change in a transaction that only reads") }
+        guard isRehearsal else { throw .corrupt("a write in a read-only transaction") }
         // Its previous pair. Deleted ones are judged apart.
         if case .put(let command) = operation, command.prevKV {
           try store.rangePart(state, RangeQuery(key: command.key), bound, into: &out)

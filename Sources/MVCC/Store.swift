@@ -126,7 +126,7 @@ extension Store {
       let found = StoreIdentity(
         clusterID: batch.word(StoreWord.clusterID), memberID: batch.word(StoreWord.memberID))
       guard found == identity else {
-        throw MVCCError.corrupt("the tree belongs to member \(found.memberID), not to \(identity.memberID)")
+        throw MVCCError.corrupt("the database belongs to member \(found.memberID), not to \(identity.memberID)")
       }
       _ = try StoreCheck(words: (0..<StoreWord.count).map { batch.word($0) })
       return (

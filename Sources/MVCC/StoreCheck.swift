@@ -19,14 +19,14 @@ package struct StoreCheck: Sendable {
     revision = word(StoreWord.revision)
     let (compacted, removed) = (word(StoreWord.compactedRevision), word(StoreWord.removedRevision))
     guard (Store.firstRevision...StoreCheck.numberMax).contains(revision) else {
-      throw .corrupt("it is said to be at revision \(revision), which no server reaches")
+      throw .corrupt("revision \(revision) is out of range")
     }
     guard compacted <= revision, removed <= compacted else {
-      throw .corrupt("it is said to be at revision \(revision), compacted at \(compacted), removed up to \(removed)")
+      throw .corrupt("inconsistent revisions: current \(revision), compacted at \(compacted), removed up to \(removed)")
     }
     for (name, place) in [("log entry", StoreWord.appliedIndex), ("term", StoreWord.appliedTerm)]
     where word(place) > StoreCheck.numberMax {
-      throw .corrupt("it is said to hold \(name) \(word(place)), which no server reaches")
+      throw .corrupt("\(name) \(word(place)) is out of range")
     }
   }
 
@@ -62,7 +62,9 @@ package struct StoreCheck: Sendable {
     guard fields.createRevision > Store.firstRevision, fields.createRevision <= main, fields.version > 0,
       fields.version <= main
     else {
-      throw .corrupt("a pair of revision \(main), made at \(fields.createRevision), in version \(fields.version)")
+      throw .corrupt(
+        "invalid key-value pair: mod revision \(main), create revision \(fields.createRevision), version "
+          + "\(fields.version)")
     }
   }
 

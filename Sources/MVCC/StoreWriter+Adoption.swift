@@ -21,7 +21,9 @@ extension StoreWriter {
   }
 
   package func adopt(_ batch: WriteBatch, lease id: Int64, _ lease: LeaseRecord) throws(MVCCError) {
-    guard id != 0, lease.ttl <= StoreWriter.leaseTTLMax else { throw .corrupt("a lease of \(lease.ttl) seconds") }
+    guard id != 0, lease.ttl <= StoreWriter.leaseTTLMax else {
+      throw .corrupt("invalid lease with a TTL of \(lease.ttl) seconds")
+    }
     try putLease(batch, id, lease)
   }
 
@@ -46,15 +48,17 @@ extension StoreWriter {
   }
 
   private func judge(_ key: UnsafeRawBufferPointer, _ revision: Revision, _ pair: RecordFields?) throws(MVCCError) {
-    guard key.count > 0, key.count <= store.keyLimit else { throw .corrupt("a key of \(key.count) bytes") }
+    guard key.count > 0, key.count <= store.keyLimit else { throw .corrupt("invalid key of \(key.count) bytes") }
     guard revision.main > Store.firstRevision, revision.main <= StoreCheck.numberMax, revision.sub < UInt32.max else {
-      throw .corrupt("a change at revision \(revision.main)")
+      throw .corrupt("invalid change at revision \(revision.main)")
     }
     guard let pair else { return }
     guard pair.modRevision == revision.main, pair.createRevision > Store.firstRevision,
       pair.createRevision <= revision.main, pair.version > 0, pair.version <= revision.main
     else {
-      throw .corrupt("a pair of revision \(revision.main), made at \(pair.createRevision), in version \(pair.version)")
+      throw .corrupt(
+        "invalid key-value pair: mod revision \(revision.main), create revision \(pair.createRevision), version "
+          + "\(pair.version)")
     }
   }
 

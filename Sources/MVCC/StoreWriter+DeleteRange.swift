@@ -94,7 +94,7 @@ extension StoreWriter {
     version.append(byte: 0)
     let removed: UInt64
     do { removed = try batch.delete(store.current, from: first, to: version.bytes) } catch { throw .storage(error) }
-    guard removed == count else { throw .corrupt("\(removed) keys gone of \(count) that were deleted") }
+    guard removed == count else { throw .corrupt("removed \(removed) keys, expected \(count)") }
   }
 
   private func detachVictims(_ batch: WriteBatch) throws(MVCCError) {

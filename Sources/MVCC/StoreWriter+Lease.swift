@@ -42,7 +42,9 @@ extension StoreWriter {
   /// Deleting takes the attachment away too.
   private func delete(_ batch: WriteBatch, leased key: [UInt8]) throws(MVCCError) {
     try key.withBytes { (key) throws(MVCCError) in
-      guard let record = try find(batch, store.current, key) else { throw .corrupt("a lease's key is not there") }
+      guard let record = try find(batch, store.current, key) else {
+        throw .corrupt("a key attached to a lease does not exist")
+      }
       try delete(batch, key, record, main: revision + 1, keepsPrevious: false)
       try relieve(batch)
     }

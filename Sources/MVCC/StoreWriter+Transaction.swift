@@ -80,7 +80,7 @@ extension StoreWriter {
         part = .transaction
         TransactionAnswer.appendEmptyHeader(to: &out)
         try execute(batch, nested, &run, into: &out)
-      case .none: throw .corrupt("an operation of a transaction that is none")
+      case .none: throw .corrupt("empty operation in a transaction")
       }
       if run.refusal == nil, out.count - run.mark > answerLimit { run.refusal = .answerTooLarge(limit: answerLimit) }
       if run.refusal != nil { out.truncate(to: start) } else { TransactionAnswer.wrap(part, from: start, in: &out) }

@@ -115,7 +115,7 @@ package final class StoreWriter {
   func change(_ body: () throws(MVCCError) -> Void) throws(MVCCError) {
     do { try body() } catch {
       guard sub > 0, !error.isFatal else { throw error }
-      throw .corrupt("a change ended half-way: \(error)")
+      throw .corrupt("a write was only partly applied: \(error)")
     }
     if sub > 0 { revision += 1 }
     sub = 0
@@ -164,7 +164,7 @@ package final class StoreWriter {
     do { (latest, place) = try batch.locate(store.current, command.key) } catch { throw .storage(error) }
     let old = try latest.map { (bytes) throws(MVCCError) in try RecordFields(try Version(record: bytes).fields) }
     let version = old?.version ?? 0
-    guard version < StoreCheck.numberMax else { throw .corrupt("a pair in version \(version)") }
+    guard version < StoreCheck.numberMax else { throw .corrupt("key version \(version) is out of range") }
 
     // The answer first: the old record's bytes are valid until the first edit.
     let main = revision + 1

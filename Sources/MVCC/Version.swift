@@ -22,7 +22,7 @@ struct Version {
 
   init(tombstone bytes: UnsafeRawBufferPointer) throws(MVCCError) {
     head = try VersionHead(bytes)
-    guard bytes.count == head.size + 8 else { throw .corrupt("a graveyard entry of \(bytes.count) bytes") }
+    guard bytes.count == head.size + 8 else { throw .corrupt("invalid graveyard entry of \(bytes.count) bytes") }
     let main = UInt64(littleEndian: bytes.loadUnaligned(fromByteOffset: head.size, as: UInt64.self))
     revision = Revision(main: main, sub: head.sub)
     fields = UnsafeRawBufferPointer(start: nil, count: 0)
@@ -66,13 +66,13 @@ package struct RecordFields {
     if at < fields.count, fields[at] == Tag.value {
       at += 1
       guard let length = readVarint(fields, &at), length <= UInt64(fields.count - at) else {
-        throw .corrupt("a record's value")
+        throw .corrupt("malformed value in a record")
       }
       value = UnsafeRawBufferPointer(rebasing: fields[at..<(at + Int(length))])
       at += Int(length)
     }
     if at < fields.count { lease = try RecordFields.integer(fields, &at, Tag.lease) }
-    guard at == fields.count else { throw .corrupt("bytes behind a record") }
+    guard at == fields.count else { throw .corrupt("trailing bytes after a record") }
   }
 
   /// Only the revision of the last change: the two leading integers.
@@ -89,7 +89,7 @@ package struct RecordFields {
   ) throws(MVCCError) -> UInt64 {
     guard at < fields.count, fields[at] == tag else { throw .corrupt("field \(tag >> 3) of a record is missing") }
     at &+= 1
-    guard let value = readVarint(fields, &at) else { throw .corrupt("field \(tag >> 3) of a record is cut") }
+    guard let value = readVarint(fields, &at) else { throw .corrupt("field \(tag >> 3) of a record is truncated") }
     return value
   }
 

@@ -33,7 +33,7 @@ struct VersionHead {
     if first == 0 { return 1 }
     let linkCount = Int(first & 0x7f)
     let size = fixedSize &+ linkCount &* linkSize
-    guard first >= 0x80, linkCount <= maxLinks, size <= bytes.count else { throw .corrupt("a version's head") }
+    guard first >= 0x80, linkCount <= maxLinks, size <= bytes.count else { throw .corrupt("malformed version header") }
     return size
   }
 

@@ -279,7 +279,9 @@ package final class Applier {
     let logged = Entry(term: entry.pointee.term, index: entry.pointee.index, bytes: entry.bytes)
     var status: UInt32 = 0
     do throws(StatusError) {
-      guard let change = try? ConfigChange.decode(logged) else { throw StatusError(.internal, "needletail: no change") }
+      guard let change = try? ConfigChange.decode(logged) else {
+        throw StatusError(.internal, "needletail: malformed membership change")
+      }
       var changed = members
       try changed.apply(change)
       members = changed
@@ -366,7 +368,7 @@ package final class Applier {
     } catch let error as DatabaseError {
       throw .storage(error)
     } catch {
-      throw .corrupt("removing what was compacted: \(error)")
+      throw .corrupt("removing compacted revisions: \(error)")
     }
   }
 

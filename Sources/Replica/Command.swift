@@ -102,7 +102,7 @@ package struct Command {
 
   package init(_ bytes: UnsafeRawBufferPointer) throws(MVCCError) {
     guard bytes.count >= Command.headSize, bytes[0] & ~Command.namedBit > 0, bytes[1] > 0 else {
-      throw .corrupt("it is no command")
+      throw .corrupt("invalid command header")
     }
     let version = bytes[0] & ~Command.namedBit
     guard let rules = CommandRules(rawValue: version) else { throw .unknownCommand("command version \(version)") }
@@ -110,11 +110,13 @@ package struct Command {
     self.rules = rules
     self.tag = tag
     let isNamed = bytes[0] & Command.namedBit != 0
-    guard !isNamed || bytes.count >= Command.namedSize else { throw .corrupt("a proposal's name is cut short") }
+    guard !isNamed || bytes.count >= Command.namedSize else { throw .corrupt("truncated proposal ID") }
     name = isNamed ? ProposalName(UnsafeRawBufferPointer(rebasing: bytes[Command.headSize...])) : nil
     request = UnsafeRawBufferPointer(rebasing: bytes[(isNamed ? Command.namedSize : Command.headSize)...])
     guard tag == .called else { return }
-    guard let (proposer, tag, request) = Proposer.read(request) else { throw .corrupt("a command of nobody's") }
+    guard let (proposer, tag, request) = Proposer.read(request) else {
+      throw .corrupt("malformed proposer of a command")
+    }
     (self.proposer, self.tag, self.request) = (proposer, tag, request)
   }
 
@@ -142,21 +144,21 @@ package struct Command {
     writer.rules = rules
     switch tag {
     case .put:
-      guard let request = try? PutRequestView(request) else { throw .corrupt("a put that does not parse") }
+      guard let request = try? PutRequestView(request) else { throw .corrupt("malformed put command") }
       try writer.put(batch, PutCommand(request), term: term, into: &out)
     case .deleteRange:
       guard let request = try? DeleteRangeRequestView(request) else {
-        throw .corrupt("a delete that does not parse")
+        throw .corrupt("malformed delete command")
       }
       try writer.deleteRange(batch, DeleteRangeCommand(request), term: term, into: &out)
     case .txn:
       guard let transaction = try? Transaction(parsing: request) else {
-        throw .corrupt("a transaction that does not parse")
+        throw .corrupt("malformed transaction command")
       }
       try writer.transaction(batch, transaction, term: term, into: &out)
     case .compact:
       guard let request = try? CompactionRequest(request) else {
-        throw .corrupt("a compaction that does not parse")
+        throw .corrupt("malformed compaction command")
       }
       try writer.compact(batch, to: request.revision, term: term, into: &out)
     case .leaseGrant:
@@ -172,17 +174,17 @@ package struct Command {
       try applyAlarm(writer, batch, term: term, into: &out)
     case .noSpace:
       let member: AlarmMember
-      do { member = try AlarmMember(request) } catch { throw .corrupt("an alarm that does not parse") }
+      do { member = try AlarmMember(request) } catch { throw .corrupt("malformed alarm command") }
       if !mutant(.noSpaceOnlyRefuses) { try writer.raise(batch, Alarm(.noSpace, member: member.memberID)) }
       // The alarm stands; this is the answer of the request that it took the place of.
       throw .noSpace
     case .v2: try writer.applyV2(batch, try V2Command(parsing: request), into: &out)
     case .memberAttributes, .configChange, .configChangeV2:
-      throw .corrupt("a change of members among those of keys")
+      throw .corrupt("unexpected membership change among key-value commands")
     case .authEnable, .authDisable, .userAdd, .userDelete, .userChangePassword, .userGrantRole, .userRevokeRole,
       .roleAdd,
       .roleDelete, .roleGrantPermission, .roleRevokePermission, .authenticate, .called:
-      throw .corrupt("a change of users among those of keys")
+      throw .corrupt("unexpected user or role change among key-value commands")
     }
   }
 }
@@ -193,7 +195,7 @@ extension Command {
   ) throws(MVCCError) {
     guard let request = try? AlarmRequest(request),
       let action = AlarmRequest.Action(rawValue: request.rawAction), action != .get
-    else { throw .corrupt("an alarm that does not parse") }
+    else { throw .corrupt("malformed alarm command") }
     guard let kind = Alarm.Kind(rawValue: UInt32(bitPattern: request.member.alarm)) else {
       return writer.raiseNothing(term: term, into: &out)
     }
@@ -216,7 +218,7 @@ extension Command {
 }
 
 extension Command {
-  private static var brokenLease: MVCCError { .corrupt("a lease command that does not parse") }
+  private static var brokenLease: MVCCError { .corrupt("malformed lease command") }
 
   private func leaseGrant() throws(MVCCError) -> LeaseGrantRequest {
     do { return try LeaseGrantRequest(request) } catch { throw Command.brokenLease }

@@ -55,7 +55,7 @@ extension RecoveryError: CustomStringConvertible {
     case .database(let error): "database: \(error)"
     case .log(let error): "\(error)"
     case .store(.corrupt(let what)):
-      "the database is damaged, or was changed by something else than a server: \(what). \(RecoveryError.remedy)"
+      "the database is corrupt, or was modified by another program: \(what). \(RecoveryError.remedy)"
     case .store(let error): "store: \(error)"
     case .snapshot(let error): "snapshot: \(error)"
     case .system(let operation, let path, let code): "\(operation) \(path): \(String(cString: strerror(code)))"
@@ -63,12 +63,13 @@ extension RecoveryError: CustomStringConvertible {
       "\(path) is in use by another needletail: stop it first, or choose another --data-dir"
     case .badIdentity(let path, let why): "\(path): \(why)"
     case .logElsewhere(let log, let wanted):
-      "the write-ahead log lies in \(log), not in \(wanted): with the server stopped, move its files there and remove the "
-        + "directory that they were in, or start without --wal-dir"
+      "the write-ahead log is in \(log), not in \(wanted): stop the server, move the log's files to the new directory "
+        + "and remove the old one, or start without --wal-dir"
     case .directoryNotEmpty(let path): "\(path) exists and is not empty: restore to another directory"
     case .nothingToJoin(let path):
-      "\(path) holds no store, and --initial-cluster-state existing says that there is one, but --initial-cluster names nobody else "
-        + "to join. Check --data-dir, name the other members, or begin an empty store with --initial-cluster-state new"
+      "cannot join a cluster: \(path) holds no store and --initial-cluster-state is existing, but --initial-cluster "
+        + "names no other member. Check --data-dir, list the other members, or bootstrap an empty store with "
+        + "--initial-cluster-state new"
     case .bootstrapInterrupted(let path):
       "the first start on \(path) was interrupted before it stored the cluster's members, and the current flags describe a "
         + "different cluster. Start with the same --name, --initial-cluster, --initial-cluster-token and --initial-cluster-state "
@@ -77,21 +78,24 @@ extension RecoveryError: CustomStringConvertible {
       "\(path) has not received the cluster's data yet, so --force-new-cluster would serve an empty store. Use the flag on "
         + "another member, or restore a snapshot"
     case .treeLost(let path):
-      "\(path) is missing or holds no database, but this directory held a store: to start would be to serve an empty one. "
-        + "Put the file back if you can. \(RecoveryError.remedy)"
+      "\(path) is missing or holds no database, but this directory held a store: starting would serve an empty store. "
+        + "Restore the file if you can. \(RecoveryError.remedy)"
     case .logLost(let path):
-      "\(path) holds no write-ahead log, but this directory held a store: writes since the last checkpoint are in its log "
-        + "alone. Put its files back if you can; `needletail db backup` saves what the database file has. \(RecoveryError.remedy)"
+      "\(path) holds no write-ahead log, but this directory held a store: writes since the last checkpoint exist only "
+        + "in the log. Restore the log's files if you can; `needletail db backup` saves the content of the database "
+        + "file. \(RecoveryError.remedy)"
     case .logGap(let applied, let found):
-      "the write-ahead log begins at entry \(found), but the tree has applied only up to \(applied): entries between "
-        + "are missing; restore the data directory from a backup or a snapshot"
+      "the write-ahead log begins at entry \(found), but the database has applied only up to \(applied): entries "
+        + "between are missing; restore the data directory from a backup or a snapshot"
     case .logEndsEarly(let applied, let last):
-      "the write-ahead log ends at entry \(last), but the tree has applied entries up to \(applied): the log's end is "
-        + "missing, as in a copy of a running server's files; put it back, or restore the data directory from a snapshot"
+      "the write-ahead log ends at entry \(last), but the database has applied entries up to \(applied): the log's "
+        + "end is missing, as in a copy of a running server's files; restore the log's files, or restore the data "
+        + "directory from a snapshot"
     case .membersUnknown:
-      "this member has been in a cluster, but its database and log no longer name the other members. If they run, remove this one "
-        + "and add it again with an empty data directory; if it is alone, start it once with --force-new-cluster"
-    case .badEntry(let index, let why): "entry \(index) of the write-ahead log can't be applied: \(why)"
+      "this member has been in a cluster, but its database and log no longer name the other members. If they are "
+        + "running, remove this member and add it again with an empty data directory; if it is the only member, start "
+        + "it once with --force-new-cluster"
+    case .badEntry(let index, let why): "entry \(index) of the write-ahead log cannot be applied: \(why)"
     }
   }
 

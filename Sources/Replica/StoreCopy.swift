@@ -39,7 +39,9 @@ package struct StoreCopy {
   func write(to batch: WriteBatch, diskID: UInt64) throws -> MemberTable {
     guard [StoreWord.clusterID, StoreWord.format].allSatisfy({ words[$0] == batch.word($0) }),
       words[StoreWord.appliedIndex] > batch.word(StoreWord.appliedIndex)
-    else { throw SnapshotError.library("the snapshot is of another cluster, or no newer than this member's data") }
+    else {
+      throw SnapshotError.library("the snapshot belongs to another cluster, or is not newer than this member's data")
+    }
     try batch.emptyTrees()
     let ids = try trees.map { try batch.openTree($0) }
     try forEachRecord { (tree, key, value) throws(DatabaseError) in

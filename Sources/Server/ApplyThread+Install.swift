@@ -51,7 +51,7 @@ extension ApplyThread {
         guard case .noSpace = failure else { throw failure }
       }
       if goesOn {
-        logger.error("a peer's snapshot can't be taken: another will be fetched", metadata: ["why": "\(error)"])
+        logger.error("cannot install a peer's snapshot; fetching another", metadata: ["why": "\(error)"])
       }
       return false
     }

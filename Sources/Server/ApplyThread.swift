@@ -237,7 +237,7 @@ package final class ApplyThread: @unchecked Sendable {
       removalDue_ns = begun + UInt64(ApplyThread.stall_ms) * 1_000_000
       return true
     } catch {
-      latch.fail("removing what was compacted: \(error)")
+      latch.fail("removing compacted revisions: \(error)")
       return false
     }
   }
@@ -258,7 +258,7 @@ package final class ApplyThread: @unchecked Sendable {
           if begun >= stallNoticeDue_ns {
             stallNoticeDue_ns = begun + 60 * 1_000_000_000
             hasToldOfStall = true
-            logger.error("no space left for the database: applying waits until there is room")
+            logger.error("no space left for the database: applying is paused until disk space is freed")
           }
         }
         guard waitForRoom(part) else { return false }
@@ -285,7 +285,7 @@ package final class ApplyThread: @unchecked Sendable {
     if applier.hasCompacted { isRemoving = true }
     if status.isApplyStalled.exchange(false, ordering: .relaxed), hasToldOfStall {
       hasToldOfStall = false
-      logger.notice("disk has room again: applying")
+      logger.notice("disk space is available again: applying resumed")
     }
     let took_ns = monotonicNanoseconds() - begun
     status.commits.record(took_ns, times: 1)

@@ -124,11 +124,11 @@ extension Node {
       guard try opener.giveUp(for: error) else { throw error }
       let outlook =
         options.forcesNewCluster
-        ? "writes that the database does not have are lost"
-        : "this member can't lead until a leader has sent it the entries. If the others can elect none without it, start one of "
-          + "them with --force-new-cluster"
+        ? "writes that were not yet applied to the database are lost"
+        : "this member cannot become leader until a leader has sent it the missing entries. If the other members "
+          + "cannot elect a leader without it, start one of them with --force-new-cluster"
       logger.error(
-        "the write-ahead log is damaged, and was put aside: \(outlook)",
+        "the write-ahead log is corrupt and was moved aside: \(outlook)",
         metadata: ["why": "\(error)"])
     }
     return try open()

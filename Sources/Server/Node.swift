@@ -120,7 +120,7 @@ package final class Node: @unchecked Sendable {
     replayedEntries = recovered.replayed
     if let torn = opened.report.torn {
       logger.warning(
-        "the write-ahead log had a torn tail, never acknowledged: cut, and kept aside",
+        "truncated a torn tail of the write-ahead log and saved a copy; it held no acknowledged write",
         metadata: ["copy": "\(torn.copy)", "bytes": "\(torn.length)", "why": "\(torn.reason)"])
     }
 
@@ -131,7 +131,7 @@ package final class Node: @unchecked Sendable {
       status.proposalBytesPending.wrappingAdd(recovered.rest.byteCount, ordering: .relaxed)
       status.isApplyStalled.store(true, ordering: .relaxed)
       logger.error(
-        "no space left for the database: writes are refused until there is room, and entries of the log wait for it",
+        "no space left for the database: log replay is paused and writes are rejected until disk space is freed",
         metadata: ["entries": "\(recovered.rest.count)"])
     }
     status.checkpointed.store(database.durableWords[StoreWord.appliedIndex], ordering: .relaxed)

@@ -30,12 +30,12 @@ extension ServerError: CustomStringConvertible {
       "\(operation) \(path): \(String(cString: strerror(code)))"
     case .thread(let error): "\(error)"
     case .tooFewDescriptors(let limit, let needed):
-      "the limit of \(limit) open files is too low: at least \(needed) are needed, and one more for each connection; raise it "
-        + "by `ulimit -n` or LimitNOFILE="
+      "the limit of \(limit) open files is too low: at least \(needed) are needed, and one more for each connection; "
+        + "raise it with `ulimit -n` or LimitNOFILE="
     case .cluster(let error): "\(error)"
     case .inconsistent(let members):
-      "found data inconsistency with peers (\(members.map { String($0, radix: 16) }.joined(separator: ", "))): where this "
-        + "member's data is the wrong one, remove it, and add it again with an empty directory"
+      "found data inconsistency with peers (\(members.map { String($0, radix: 16) }.joined(separator: ", "))): if "
+        + "this member's data is wrong, remove the member, and add it again with an empty data directory"
     case .listen(let error): "\(error)"
     case .security(let error): "\(error)"
     }

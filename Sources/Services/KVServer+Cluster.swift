@@ -64,7 +64,7 @@ extension KVServer {
       try askLeases(.timeToLive(request.id, withKeys: request.keys, reply), reply)
     case .hashKV: try hashKV(body, reply: reply)
     case .snapshot: try snapshot(body, reply: reply)
-    default: throw StatusError(.unimplemented, "needletail: members don't pass \(rpc.name) on")
+    default: throw StatusError(.unimplemented, "needletail: \(rpc.name) cannot be forwarded between members")
     }
   }
 

@@ -131,6 +131,6 @@ extension KVServer {
     let isAnswered = try recipes.withView { (view) throws(StatusError) in
       try txn(body, pin: { view }, reply: reply, by: caller, into: &out)
     }
-    if isAnswered { throw StatusError(.internal, "needletail: a change that changes nothing") }
+    if isAnswered { throw StatusError(.internal, "needletail: a lock or election update contained no write") }
   }
 }

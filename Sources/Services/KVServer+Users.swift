@@ -77,7 +77,7 @@ extension KVServer {
       try passwords.post(reply, from: source) { (reply) throws(StatusError) in try self.logIn(request, reply) }
     default:
       guard let tag = CommandTag(changingUsers: rpc) else {
-        throw StatusError(.internal, "needletail: \(rpc.name) changes no users")
+        throw StatusError(.internal, "needletail: \(rpc.name) is not a user or role change")
       }
       try propose(tag, body, reply, by: caller)
     }

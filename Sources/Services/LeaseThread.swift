@@ -309,7 +309,7 @@ package final class LeaseThread: WorkerService, @unchecked Sendable {
     for id in table.expired(now_ns: now, most: options.revocationsPerTick) {
       if let refusal = propose(.leaseRevoke, LeaseRequest(id).encoded()) {
         table.notRevoked(id)
-        logger.warning("a lease's revocation was refused", metadata: ["id": "\(id)", "why": "\(refusal)"])
+        logger.warning("failed to revoke lease", metadata: ["id": "\(id)", "why": "\(refusal)"])
       }
     }
   }
@@ -324,7 +324,7 @@ package final class LeaseThread: WorkerService, @unchecked Sendable {
   private func propose(_ leases: [(id: Int64, remaining: Int64)]) {
     let request = LeaseCheckpointRequest(leases.map { LeaseCheckpoint(id: $0.id, remainingTTL: $0.remaining) })
     if let refusal = propose(.leaseCheckpoint, request.encoded()) {
-      logger.warning("a checkpoint of leases was refused", metadata: ["why": "\(refusal)"])
+      logger.warning("failed to checkpoint leases", metadata: ["why": "\(refusal)"])
     }
   }
 

@@ -17,7 +17,7 @@ package enum SelfSigned {
       return (certificate, key)
     }
     guard let texts = make(hosts: hosts, seconds: years * 365 * 86_400, isClientToo: isClientToo) else {
-      throw certificate.error("no certificate could be made")
+      throw certificate.error("failed to generate a self-signed certificate")
     }
     try makeFolder(folder, certificate)
     // The key first: a certificate without its key would be of no use to the next start.

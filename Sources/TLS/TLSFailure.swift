@@ -22,7 +22,7 @@ package struct TLSFailure: Error, Equatable, Sendable, CustomStringConvertible {
       }
       text = text ?? ERR_reason_error_string(code).map { "tls: " + String(cString: $0) }
     }
-    return TLSFailure(verdict ?? text ?? "tls: the connection broke")
+    return TLSFailure(verdict ?? text ?? "tls: connection lost")
   }
 
   private static func drained(_ text: String) -> TLSFailure {

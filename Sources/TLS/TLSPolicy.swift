@@ -45,14 +45,14 @@ package final class TLSPolicy: @unchecked Sendable {
 
   private static var reason: String {
     let code = ERR_peek_last_error()
-    return ERR_reason_error_string(code).map { String(cString: $0) } ?? "it can't be used"
+    return ERR_reason_error_string(code).map { String(cString: $0) } ?? "OpenSSL rejected the file"
   }
 
   private static func certificates(_ file: TLSFile) throws(TLSFileError) -> [OpaquePointer] {
     let (found, isDamaged) = TLSFile.objects(in: try file.read()) { nt_tls_read_certificate($0) }
     guard !isDamaged, !found.isEmpty else {
       for certificate in found { X509_free(certificate) }
-      throw file.error(isDamaged ? "a certificate in it is damaged" : "there is no certificate in it (PEM)")
+      throw file.error(isDamaged ? "the file contains a malformed certificate" : "no PEM certificate found")
     }
     return found
   }
@@ -74,7 +74,7 @@ package final class TLSPolicy: @unchecked Sendable {
     let (keys, _) = TLSFile.objects(in: text) { nt_tls_read_key($0) }
     defer { for key in keys { EVP_PKEY_free(key) } }
     guard let key = keys.first else {
-      throw file.error("there is no private key in it that could be read (PEM, without a password)")
+      throw file.error("no private key found: expected PEM without a password")
     }
     // OpenSSL keeps one certificate and key per algorithm, so it would accept a key of another algorithm unchecked.
     if let certificate = SSL_CTX_get0_certificate(context), X509_check_private_key(certificate, key) != 1 {
@@ -109,7 +109,7 @@ package final class TLSPolicy: @unchecked Sendable {
     }
     defer { for list in lists { X509_CRL_free(list) } }
     guard !isDamaged, !lists.isEmpty else {
-      throw file.error("there is no list of revoked certificates in it that can be read")
+      throw file.error("no valid certificate revocation list (CRL) found")
     }
     var serials: Set<[UInt8]> = []
     for list in lists {

@@ -168,7 +168,7 @@ package final class TLSStream: @unchecked Sendable {
       }
       return reading
     }
-    reading.failure = TLSFailure("tls: more came than there is room for")
+    reading.failure = TLSFailure("tls: decrypted data exceeds the receive buffer")
     return reading
   }
 

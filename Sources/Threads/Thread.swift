@@ -8,8 +8,8 @@ package struct ThreadError: Error, Equatable, Sendable, CustomStringConvertible 
   package let code: Int32
 
   package var description: String {
-    "can't start the thread \(name): \(String(cString: strerror(code))); raise the limit of threads (ulimit -u, TasksMax=) or "
-      + "of memory"
+    "cannot start the thread \(name): \(String(cString: strerror(code))); raise the limit of threads (ulimit -u, "
+      + "TasksMax=) or of memory"
   }
 }
 

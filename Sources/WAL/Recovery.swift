@@ -168,7 +168,7 @@ struct Recovery {
         group: end, offset: end, end: end, mark: nil, reason: "the next segment does not follow this one")
     } else if successor == nil, bad == nil || bad?.nature == .unwritten, !reader.isWhole {
       problem = SegmentReader.Bad(
-        group: end, offset: end, end: end, mark: nil, reason: "the file is shorter than it was made")
+        group: end, offset: end, end: end, mark: nil, reason: "the file is shorter than its allocated size")
     }
     guard let problem else { return (end, chain, nil) }
     return (end, chain, try judge(&reader, name, problem, end, successors))
@@ -287,7 +287,7 @@ struct Recovery {
     let mark = LogMark(index: record.index, term: record.term)
     switch record.kind {
     case .segmentHeader:
-      guard isRepeated else { throw refuse("a segment header amid the records") }
+      guard isRepeated else { throw refuse("unexpected segment header between records") }
       return
     case .entry:
       guard state.terms.accepts(mark.index) else { throw refuse("the entry leaves a gap") }

@@ -105,11 +105,11 @@ struct SegmentReader: ~Copyable {
     let group = GroupHeader.read(
       base, at: LogPosition(generation: generation, offset: 0), segmentSize: UInt64(blockSize), scan: rules)
     if version != SegmentHeader.version, group == nil { throw .unsupportedVersion(file: name, version: version) }
-    guard group != nil else { throw corrupt("the segment header is damaged") }
+    guard group != nil else { throw corrupt("the segment header is corrupt") }
     guard let record = RecordHeader.read(base + GroupHeader.size, salt: rules.salt), record.kind == .segmentHeader,
       record.length == SegmentHeader.size,
       checksum(0, UnsafeRawBufferPointer(start: payload, count: SegmentHeader.size)) == record.payloadChecksum
-    else { throw corrupt("the segment header is damaged") }
+    else { throw corrupt("the segment header is corrupt") }
     if version != SegmentHeader.version { throw .unsupportedVersion(file: name, version: version) }
     guard header.generation == generation else {
       throw corrupt("the segment header names generation \(header.generation)")

@@ -77,16 +77,16 @@ extension WALError: CustomStringConvertible {
         + "\(place.term == 0 ? "unknown" : String(place.term)): \(place.reason); the log held entries up to index "
         + "\(place.lastIndex), term \(place.lastTerm)"
     case .endMissing(let generation):
-      "the write-ahead log's newest segment, \(segmentName(generation)), is missing: put it back, or go on without its writes by "
-        + "--force-new-cluster"
+      "the write-ahead log's newest segment, \(segmentName(generation)), is missing: restore the file, or start with "
+        + "--force-new-cluster to continue without its writes"
     case .termLost:
-      "the file `term` beside the write-ahead log is damaged, so this member does not know what it has promised to others: "
-        + "remove it from its cluster, and add it again with an empty data directory. If it is the only member, delete the file"
-    case .missing: "write-ahead log: there is none where there must be one"
+      "the write-ahead log's `term` file is corrupt, so this member has lost its Raft term and vote: remove it from "
+        + "its cluster, and add it again with an empty data directory. If it is the only member, delete the file"
+    case .missing: "write-ahead log: no segment files found"
     case .missingSegment(let generation, let successor):
       "write-ahead log: segment \(segmentName(generation)) is missing before \(segmentName(successor))"
     case .unsupportedVersion(let file, let version):
-      "write-ahead log: \(file) has format version \(version), this program reads \(SegmentHeader.version)"
+      "write-ahead log: \(file) has format version \(version), but this release reads version \(SegmentHeader.version)"
     case .foreignSegment(let file):
       "write-ahead log: \(file) belongs to another store"
     case .recordTooLarge(let length, let limit):
@@ -98,8 +98,8 @@ extension WALError: CustomStringConvertible {
     case .unavailable(let path, let code):
       "write-ahead log: \(path) is not available: \(systemMessage(code))"
     case .threadRefused(let code):
-      "write-ahead log: can't start a thread: \(systemMessage(code)); raise the limit of threads (ulimit -u, TasksMax=) or of "
-        + "memory"
+      "write-ahead log: cannot start a thread: \(systemMessage(code)); raise the limit of threads (ulimit -u, "
+        + "TasksMax=) or of memory"
     case .replayRefused(let why):
       "write-ahead log: replay stopped: \(why)"
     case .closed:

@@ -90,7 +90,7 @@ def cve_2018_16886_common_name_only_when_asked(site: Site) -> Findings:
 def cve_2020_15113_modes(site: Site) -> Findings:
     data = Path(site.server.folder, "data")
     yield "what the server makes", {path.stat().st_mode & 0o777 for path in [data, *data.rglob("*")]}, {0o700, 0o600}
-    yield "no warning of it", "others than the server's user" in site.server.log() + site.secure.log(), False
+    yield "no warning of it", "other users" in site.server.log() + site.secure.log(), False
     wide, key, secret = (Path(site.folder, name) for name in ("wide", "wide.key", "wide.secret"))
     wide.mkdir()
     for path in (key, secret):
@@ -98,7 +98,7 @@ def cve_2020_15113_modes(site: Site) -> Findings:
     with Started(site.programs.server, site.folder, f"--data-dir={wide}", "--cert-file", site.files["server.pem"], f"--key-file={key}",
                  f"--auth-token=jwt,sign-method=HS256,priv-key={secret}") as server:
         for path in (wide, key, secret):
-            yield f"a warning of {path.name}", bool(re.search(rf"others than the server's user.*{path}(?!\.)", server.log())), True
+            yield f"a warning of {path.name}", bool(re.search(rf"other users.*{path}(?!\.)", server.log())), True
 
 
 def cve_2020_15114_15136_one_tls_policy(site: Site) -> Findings:

@@ -126,11 +126,11 @@ def damage(member: Member, what: str) -> None:
 def damaged_logs(report: Report, cluster: Cluster) -> None:
     for what in ("without its header", "gone"):
         victim = cluster.leader()
-        before = victim.log().count("was put aside")
+        before = victim.log().count("was moved aside")
         victim.kill()
         damage(victim, what)
         cluster.start(victim)
-        is_back = is_level(cluster) and victim.log().count("was put aside") == before + 1
+        is_back = is_level(cluster) and victim.log().count("was moved aside") == before + 1
         report.check(is_back, f"a member whose log is {what} rejoins", victim.log()[-1500:])
 
 

@@ -244,7 +244,7 @@ def damaged(report, programs, folder, file, rng):
             for element in range(int.from_bytes(data[page * 4096 + 10 : page * 4096 + 12], "little")):
                 data[page * 4096 + 24 + element * 16 : page * 4096 + 32 + element * 16] = page.to_bytes(8, "little")
     done = attempt(data, "--skip-hash-check")
-    report.check(done.returncode == 1 and b"referred to twice" in done.stderr, "pages in a circle", done)
+    report.check(done.returncode == 1 and b"referenced twice" in done.stderr, "pages in a circle", done)
     done = attempt(whole[: len(whole) // 8192 * 4096], "--skip-hash-check")
     report.check(done.returncode == 1 and b"the file ends there" in done.stderr, "half a file", done)
 

@@ -108,7 +108,7 @@ def run_without_descriptors(report, programs, folder, kind):
     old = resource.prlimit(server.pid, resource.RLIMIT_NOFILE)
     resource.prlimit(server.pid, resource.RLIMIT_NOFILE, (10, old[1]))
     waiting = [socket.create_connection(("127.0.0.1", server.port), timeout=30) for _ in range(10)]
-    says(report, server, name + "says so", "connections can't be accepted")
+    says(report, server, name + "says so", "failed to accept connections")
     before = processor_seconds(server.pid)
     time.sleep(2)
     used = processor_seconds(server.pid) - before

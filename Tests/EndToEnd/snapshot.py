@@ -123,7 +123,7 @@ def kill_and_resume(report, programs, folder, server):
             return report.check(False, "saving is killed midway", "it was done before")
         sizes.append(os.path.getsize(part))
         report.check(not os.path.exists(file), f"killed with {sizes[-1]} bytes saved: nothing has the name")
-    begun = server.log().count("snapshot begun")
+    begun = server.log().count("snapshot started")
     # A torn end, as a crash of the machine would leave it.
     with open(part, "r+b") as torn:
         torn.seek(-100, os.SEEK_END)
@@ -132,7 +132,7 @@ def kill_and_resume(report, programs, folder, server):
         client.put(b"/busy/later", b"not in the snapshot")
     done = programs.run_ctl(server.port, "snapshot", "save", file)
     report.check(done.returncode == 0, "saving goes on where it was killed", done.stderr.decode())
-    report.check(server.log().count("snapshot begun") == begun, "the server did not begin anew", server.log()[-1000:])
+    report.check(server.log().count("snapshot started") == begun, "the server did not begin anew", server.log()[-1000:])
     restored(report, programs, folder, server, file, "resumed")
 
     # A part whose snapshot the server does not know.

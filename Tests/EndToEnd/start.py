@@ -120,7 +120,7 @@ def wrong_combinations(report: Report, program: str, folder: str) -> None:
         # An empty label: no name server is asked for it.
         ("--listen-peer-urls=http://no..name:2380", "use an address of this machine"),
         ("--advertise-client-urls=foo", "give the URL that clients reach"),
-        ("--initial-cluster-state=bogus", "use existing to join"),
+        ("--initial-cluster-state=bogus", "or existing to join"),
         (f"--initial-cluster=other={peer}", "set --name to one of"),
         (f"--initial-cluster=default={peer}", "give both the same URLs"),
         ("--auth-token=bogus", "use simple"),
@@ -188,7 +188,7 @@ def run(report, programs, folder, options, rng):
         with Started(program, folder, "--data-dir", data, "--listen-client-urls", f"http://127.0.0.1:{first}") as again:
             report.check(get(first, "/v3/kv/range", "POST", '{"key":"YQ=="}') == 200 and again.stop() == 0,
                          "without --wal-dir it finds the log there")
-        refused(report, program, folder, ["--data-dir", data, "--wal-dir", "elsewhere"], 1, "the write-ahead log lies in", wal)
+        refused(report, program, folder, ["--data-dir", data, "--wal-dir", "elsewhere"], 1, "the write-ahead log is in", wal)
 
     calls, pages = free_port(), free_port()
     with Started(program, folder, "--listen-client-urls", f"http://127.0.0.1:{calls}", "--listen-client-http-urls", f"http://127.0.0.1:{pages}",

@@ -221,7 +221,7 @@ def reload(report, programs, folder, certificates):
         taken = eventually(lambda: "second" in seen, 20)
         with open(os.path.join(own, "own.key"), "w", encoding="utf-8") as file:
             file.write("broken")
-        said = eventually(lambda: "changed certificates can't be used" in server.log(), 20)
+        said = eventually(lambda: "failed to reload the certificates" in server.log(), 20)
         time.sleep(0.5)
         stop.set()
         for thread in threads:

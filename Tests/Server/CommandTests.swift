@@ -102,7 +102,7 @@ private final class Replay {
     #expect(replay.applier.failedIndex == 2)
     #expect(throws: MVCCError.unknownCommand("command kind 200")) { try replay.apply([[1, 200, 1]]) }
     for bytes: Bytes in [[1], [0, 1, 1], [1, 0]] {
-      #expect(throws: MVCCError.corrupt("it is no command")) { try replay.apply([bytes]) }
+      #expect(throws: MVCCError.corrupt("invalid command header")) { try replay.apply([bytes]) }
     }
     #expect(try replay.look().revision == 2)
   }

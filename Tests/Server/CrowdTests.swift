@@ -152,7 +152,7 @@ import Testing
       return try client.messages(stream, 1)[0].withUnsafeBytes { try WatchResponse($0) }
     }
     #expect(answers.map(\.canceled) == [false, false, false, true])
-    #expect(answers[3].cancelReason == "needletail: a connection may have 3 watches")
+    #expect(answers[3].cancelReason == "needletail: a connection may have at most 3 watches")
     let other = try GRPCSocket(server)
     let stream = try other.open(GRPCPath.watch, create, isEnd: false)
     #expect(try !other.messages(stream, 1)[0].withUnsafeBytes { try WatchResponse($0) }.canceled)

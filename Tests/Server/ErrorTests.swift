@@ -245,7 +245,7 @@ private enum Text {
       try connection.succeed(.put, PutRequest(key: [UInt8(i)], value: value).encoded())
     }
     let everything = TxnOperation.range(RangeRequest(.all))
-    let tooLarge = "needletail: the answer is larger than 200000 bytes; ask with a limit"
+    let tooLarge = "needletail: the response is larger than 200000 bytes; set a limit on the range"
     try connection.check([
       Refusal(.txn, ErrorTests.txn([everything]), .resourceExhausted, tooLarge),
       Refusal(.txn, ErrorTests.txn([.put(ErrorTests.put()), everything]), .resourceExhausted, tooLarge),

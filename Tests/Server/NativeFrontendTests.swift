@@ -216,7 +216,7 @@ import Testing
     let server = try RunningServer(kind)
     defer { server.stop() }
     for (bytes, message) in [
-      (Array("NEEDLE\0\u{2}".utf8), "version 2 is not spoken here"), ([0x16, 0x03, 0x01], "neither the native"),
+      (Array("NEEDLE\0\u{2}".utf8), "unsupported protocol version 2"), ([0x16, 0x03, 0x01], "neither the native"),
     ] {
       let socket = try PlainSocket(server.port)
       try socket.send(bytes)

@@ -68,7 +68,7 @@ extension RunningNode {
     #expect(try running.compact(revision, physical: true).status == 0)
     let asked = try running.defragment()
     let answer = try #require(running.sink.wait(for: asked))
-    #expect(answer.status == StatusCode.failedPrecondition.rawValue && answer.text.contains("still being read"))
+    #expect(answer.status == StatusCode.failedPrecondition.rawValue && answer.text.contains("still reading"))
     reader.unpin()
     reader.free()
     #expect(try running.sink.wait(for: running.defragment()) == Self.done)

@@ -252,12 +252,12 @@ private func isStill(_ endpoint: TLSEndpoint) -> Bool { if case nil = endpoint.l
       refusal { $0.key = TLSFile(flag: "--key-file", path: "/nonexistent") }
         == "--key-file /nonexistent: No such file or directory")
     #expect(refusal { $0.key = try file("alice.key") }?.hasSuffix("tls: private key does not match public key") == true)
-    #expect(refusal { $0.certificate = try file("server.key") }?.contains("no certificate in it") == true)
+    #expect(refusal { $0.certificate = try file("server.key") }?.contains("no PEM certificate") == true)
     #expect(
       refusal { $0.certificate = try written("-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n") }?
-        .contains("damaged") == true)
+        .contains("malformed certificate") == true)
     #expect(refusal { $0.key = try written("") }?.contains("no private key") == true)
-    #expect(refusal { $0.revoked = try written("x") }?.contains("revoked certificates") == true)
+    #expect(refusal { $0.revoked = try written("x") }?.contains("revocation list") == true)
     #expect(refusal { $0.trusted = TLSFile(flag: "--given", path: folder.path) }?.contains("Is a directory") == true)
     #expect(refusal { _ in } == nil)
   }

@@ -299,7 +299,7 @@ struct SecureReactorTests {
     #expect(try standing.receive(exactly: 6) == request("E", "x"))
     #expect(eventually { server.echo.connections() == 1 && server.pool.pendingCount == 0 })
     // Newcomers took the places of some.
-    let reasons = ["tls: handshake deadline exceeded", "tls: handshake given up for a newer one"]
+    let reasons = ["tls: handshake deadline exceeded", "tls: too many pending handshakes"]
     #expect(server.refusals.filter { reasons.contains($0) }.count == half.count && Set(server.refusals).count == 2)
     let next = try SecureSocket(server)
     try next.send(request("E", "y"))

@@ -98,7 +98,7 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
       (["--log-level", "loud"], "log-level"), (["--log-format", "xml"], "log-format"),
       (["--auto-compaction-mode", "x"], "periodic"), (["--metrics", "all"], "extensive"),
       (["--listen-metrics-urls", "http://0.0.0.0:2379"], "port or path"),
-      (["--warning-apply-duration", "100"], "parse error"), (["--name", "a/b"], "plain word"),
+      (["--warning-apply-duration", "100"], "parse error"), (["--name", "a/b"], "contain '/'"),
     ] {
       let error = refusal(of: words)
       #expect(error?.description.contains(part) == true, "\(words): \(error?.description ?? "taken")")
@@ -162,8 +162,8 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
       (
         trusted + ["--peer-cert-allowed-cn", "a,b", "--peer-cert-allowed-hostname", "h"],
         "AllowedCNs and AllowedHostnames are mutually exclusive (cns=[a b], hostnames=[h])"
-      ), (["--peer-auto-tls", "--peer-client-cert-auth"], "nobody can verify what --peer-auto-tls makes"),
-      (pair + ["--listen-peer-urls", "https://127.0.0.1:1,http://127.0.0.1:1"], "take another port"),
+      ), (["--peer-auto-tls", "--peer-client-cert-auth"], "--peer-auto-tls certificates have no CA"),
+      (pair + ["--listen-peer-urls", "https://127.0.0.1:1,http://127.0.0.1:1"], "use separate ports"),
     ] {
       let error = refusal(of: https + words)
       #expect(error?.description.contains(part) == true, "\(words): \(error?.description ?? "taken")")

@@ -77,7 +77,7 @@ extension GRPCFrontend {
     do { answer = try ServiceReflection.own.answer(body) } catch {
       throw calls.server.malformed("ServerReflectionRequest", error)
     }
-    guard let answer else { throw StatusError(.invalidArgument, "needletail: the request asks for nothing") }
+    guard let answer else { throw StatusError(.invalidArgument, "needletail: empty reflection request") }
     guard session.send(stream, isLast: false, { answer.encode(to: &$0) }) else { throw StatusError.outOfMemory }
   }
 }

@@ -123,16 +123,16 @@ package struct ServiceReflection: Sendable {
       case 1: host = try reader.string(tag)
       case 3:
         let name = try reader.string(tag)
-        content = described(by: files[name] == nil ? nil : name, "there is no file \(name)")
+        content = described(by: files[name] == nil ? nil : name, "file not found: \(name)")
       case 4:
         let name = try reader.string(tag)
-        content = described(by: symbols[name], "there is no symbol \(name)")
+        content = described(by: symbols[name], "symbol not found: \(name)")
       case 5:
         _ = try reader.bytes(tag)
-        content = .missing("there are no extensions")
+        content = .missing("extension not found")
       case 6:
         let name = try reader.string(tag)
-        content = messages.contains(name) ? .extensions(of: name) : .missing("there is no message \(name)")
+        content = messages.contains(name) ? .extensions(of: name) : .missing("message not found: \(name)")
       case 7:
         _ = try reader.string(tag)
         content = .services(services)

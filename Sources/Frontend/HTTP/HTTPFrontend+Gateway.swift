@@ -24,10 +24,10 @@ extension HTTPFrontend {
       return refuse(
         400, "CommonName of client sending a request against gateway will be ignored and not used as expected\n")
     }
-    if head.hasUnknownCoding { return refuse(501, "the body's coding is not read here\n") }
+    if head.hasUnknownCoding { return refuse(501, "unsupported transfer or content encoding\n") }
     guard case .route(let route) = found else {
       if head.hasBody { manner.keepsAlive = false }
-      return answer(connection, manner, StatusError(.unimplemented, "this method is not served yet"))
+      return answer(connection, manner, StatusError(.unimplemented, "this method is not implemented"))
     }
     if case .bytes(let count) = head.body, count > textMax {
       manner.keepsAlive = false

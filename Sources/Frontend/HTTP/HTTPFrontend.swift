@@ -62,7 +62,7 @@ struct HTTPFrontend: Frontend {
     switch HTTPRequestHead.parse(rest, limit: HTTPFrontend.headLimit) {
     case .incomplete: return nil
     case .tooLarge:
-      refuse(connection, 431, "the request head is larger than 16 KiB\n")
+      refuse(connection, 431, "the request headers are larger than 16 KiB\n")
       return rest.count
     case .malformed:
       refuse(connection, 400, "malformed request\n")
@@ -92,10 +92,10 @@ struct HTTPFrontend: Frontend {
     }
     guard isServed(&calls, head.host) else {
       manner.keepsAlive = false
-      return answer(connection, manner, 421, "the request is for a host that --host-whitelist does not name\n")
+      return answer(connection, manner, 421, "the request's host is not listed in --host-whitelist\n")
     }
     if manner.allowedOrigin == nil, isCallFromAnotherSite(head) {
-      return refuse(connection, 403, "the request comes from an origin that --cors does not name\n")
+      return refuse(connection, 403, "the request's origin is not listed in --cors\n")
     }
     if let path = CleanPath.of(head.path) {
       if head.hasBody { manner.keepsAlive = false }

@@ -47,7 +47,7 @@ extension NativeFrontend {
     if !frame.header.isEndOfStream || frame.body.count > 0 {
       do throws(StatusError) {
         guard rpc == entry.rpc else {
-          throw StatusError(.invalidArgument, "needletail: the stream is another method's")
+          throw StatusError(.invalidArgument, "needletail: the stream was opened for another method")
         }
         guard frame.body.count <= calls.context.requestBytesMax else { throw StatusError.requestTooLarge }
         try take(&calls, connection, frame, entry)

@@ -27,7 +27,7 @@ struct NativeFrontend: Frontend {
     guard version == Preface.version else {
       refuse(
         connection, .unimplemented,
-        "protocol version \(version) is not spoken here; this server speaks \(Preface.version)")
+        "unsupported protocol version \(version); this server supports version \(Preface.version)")
       return false
     }
     guard !connection.pointee.isOverLimit else {
@@ -56,7 +56,7 @@ struct NativeFrontend: Frontend {
     case .left: leave(&calls, connection)
     // In the middle of a frame nothing can be said.
     case _ where connection.pointee.isProducing: connection.pointee.finish()
-    case .greetingTimeout: refuse(connection, .deadlineExceeded, "no protocol was spoken in time")
+    case .greetingTimeout: refuse(connection, .deadlineExceeded, "timed out waiting for the handshake")
     case .stalled: refuse(connection, .deadlineExceeded, "no progress for too long")
     case .truncated: refuse(connection, .invalidArgument, "the stream ended within a frame")
     }

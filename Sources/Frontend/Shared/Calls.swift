@@ -151,7 +151,7 @@ struct Calls {
   /// An answer ended in the middle. What clients bring about themselves is not worth a line each.
   func tellBrokenOff(_ error: StatusError) {
     let isTheirs = error.code == .cancelled || error.code == .resourceExhausted
-    context.logger.log(level: isTheirs ? .debug : .error, "a range broke off", metadata: ["why": "\(error)"])
+    context.logger.log(level: isTheirs ? .debug : .error, "a range response was aborted", metadata: ["why": "\(error)"])
   }
 
   /// Clients have left so much untaken that each may leave little.
@@ -234,7 +234,7 @@ struct Calls {
       .userRevokeRole, .roleAdd, .roleDelete, .roleGrantPermission, .roleRevokePermission:
       try server.changeUsers(rpc, body, reply: reply, by: caller, from: connection.pointee.source)
     case .range, .rangeStream, .watch, .observe, .healthWatch, .reflect, .reflectAlpha:
-      throw StatusError(.internal, "needletail: \(rpc.name) is no call of one answer")
+      throw StatusError(.internal, "needletail: \(rpc.name) is not a unary method")
     }
     connection.pointee.deferAnswer()
     return .deferred

@@ -52,7 +52,7 @@ private struct V2Change {
 
   mutating func apply(_ command: V2Command) throws -> Outcome? {
     guard command.path.depth < V2Path.depthMax else {
-      throw V2Failure(.invalidField, "a key has fewer than \(V2Path.depthMax) parts")
+      throw V2Failure(.invalidField, "a key must have fewer than \(V2Path.depthMax) path segments")
     }
     switch command.action {
     case .set: return try set(command)

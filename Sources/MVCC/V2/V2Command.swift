@@ -49,7 +49,7 @@ package struct V2Command: Equatable, Sendable {
 extension V2Command: ProtoEncodable {
   package init(parsing body: UnsafeRawBufferPointer) throws(MVCCError) {
     self.init(.sync, now_ns: 0)
-    do throws(ProtoError) { try read(body) } catch { throw .corrupt("a v2 command that does not parse") }
+    do throws(ProtoError) { try read(body) } catch { throw .corrupt("malformed v2 command") }
   }
 
   private mutating func read(_ body: UnsafeRawBufferPointer) throws(ProtoError) {

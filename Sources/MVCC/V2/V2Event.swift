@@ -26,9 +26,9 @@ package struct V2Event: Equatable, Sendable {
   }
 
   init(_ index: UInt64, row: UnsafeRawBufferPointer) throws(MVCCError) {
-    guard row.count >= V2Event.headSize else { throw .corrupt("event \(index) of the v2 API") }
+    guard row.count >= V2Event.headSize else { throw .corrupt("malformed v2 event \(index)") }
     let length = Int(UInt32(littleEndian: row.loadUnaligned(fromByteOffset: 1, as: UInt32.self)))
-    guard length <= row.count - V2Event.headSize else { throw .corrupt("event \(index) of the v2 API") }
+    guard length <= row.count - V2Event.headSize else { throw .corrupt("malformed v2 event \(index)") }
     self.index = index
     path = V2Path(stored: row[V2Event.headSize..<(V2Event.headSize + length)])
     text = Array(row[(V2Event.headSize + length)...])

@@ -22,7 +22,7 @@ struct V2Node: Equatable {
 
 extension V2Node {
   init(row: UnsafeRawBufferPointer) throws(MVCCError) {
-    guard row.count >= V2Node.headSize, row[0] <= 1 else { throw .corrupt("a node of the v2 API") }
+    guard row.count >= V2Node.headSize, row[0] <= 1 else { throw .corrupt("malformed v2 node") }
     isDirectory = row[0] == 1
     created = UInt64(littleEndian: row.loadUnaligned(fromByteOffset: 1, as: UInt64.self))
     modified = UInt64(littleEndian: row.loadUnaligned(fromByteOffset: 9, as: UInt64.self))

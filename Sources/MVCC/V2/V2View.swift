@@ -15,7 +15,7 @@ struct V2View {
   var index: UInt64 {
     get throws(MVCCError) {
       guard let row = try find(V2Row.index) else { return 0 }
-      guard row.count == 8 else { throw .corrupt("the index of the v2 API") }
+      guard row.count == 8 else { throw .corrupt("malformed v2 index") }
       return UInt64(littleEndian: row.loadUnaligned(as: UInt64.self))
     }
   }
@@ -56,7 +56,7 @@ struct V2View {
   /// What expires next, or nothing.
   func nextExpiry() throws(MVCCError) -> (time_ns: Int64, path: V2Path, row: [UInt8])? {
     guard let row = try first(V2Row.expiries) else { return nil }
-    guard row.count >= V2Row.expiryPrefix else { throw .corrupt("an expiry of the v2 API") }
+    guard row.count >= V2Row.expiryPrefix else { throw .corrupt("malformed v2 expiry record") }
     let time = row[1..<V2Row.expiryPrefix].reduce(UInt64(0)) { $0 << 8 | UInt64($1) }
     return (Int64(clamping: time), V2Path(stored: row[V2Row.expiryPrefix...]), row)
   }

@@ -63,7 +63,7 @@ struct ClusterConfiguration {
       found.append("--advertise-client-urls: '\(url)' is not http://host:port: give the URL that clients reach")
     }
     if let state = flags["initial-cluster-state"], state != "new", state != "existing" {
-      found.append("--initial-cluster-state is one of new, existing, not '\(state)': use existing to join a cluster")
+      found.append("invalid value '\(state)' for --initial-cluster-state: expected new, or existing to join a cluster")
     }
     return found
   }
@@ -86,7 +86,7 @@ struct ClusterConfiguration {
       }
       guard !addresses.contains(where: { $0.address == address.address && $0.mode != address.mode }) else {
         throw FlagError(
-          description: "--listen-peer-urls: \(url) is also given without TLS, or with it: take another port")
+          description: "--listen-peer-urls: \(url) is listed both with and without TLS: use separate ports")
       }
       if !addresses.contains(address) { addresses.append(address) }
     }

@@ -32,7 +32,7 @@ struct ClusterDiscovery: Sendable {
     for (service, scheme) in [("etcd-server-ssl", "https"), ("etcd-server", "http")] {
       let name = "_\(service)\(suffix.isEmpty ? "" : "-")\(suffix)._tcp.\(domain)"
       guard let servers = ask(name).flatMap(ServiceRecords.servers) else {
-        problems.append("error querying DNS SRV records for \(name): no answer")
+        problems.append("error querying DNS SRV records for \(name): no response")
         continue
       }
       if servers.isEmpty { problems.append("error querying DNS SRV records for \(name): no such host") }

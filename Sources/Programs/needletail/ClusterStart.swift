@@ -61,13 +61,13 @@ struct ClusterStart {
     try? discover(&plan)
     let others = ClusterStart.otherURLs(plan)
     guard !others.isEmpty else { return false }
-    logger.error("the database can't be used: asking other members for theirs", metadata: ["why": "\(error)"])
+    logger.error("the database is unusable: fetching a copy from another member", metadata: ["why": "\(error)"])
     do throws(RecoveryError) {
       let rescue = try TreeRescue(configuration.dataDirectory, log: configuration.walDirectory, security, logger)
       defer { rescue.close() }
       return rescue.fetch(from: others)
     } catch {
-      logger.error("no other data can be fetched", metadata: ["why": "\(error)"])
+      logger.error("cannot fetch the database from another member", metadata: ["why": "\(error)"])
       return false
     }
   }
@@ -79,7 +79,8 @@ struct ClusterStart {
         return try ClusterConfiguration.standardListener.listen().map { PeerListener($0, isSecure: false) }
       } catch {
         logger.notice(
-          "no other member can join this one: give it an address by --listen-peer-urls", metadata: ["why": "\(error)"])
+          "cannot listen on the default peer URL, so no other member can join: set --listen-peer-urls",
+          metadata: ["why": "\(error)"])
         return []
       }
     }
@@ -92,7 +93,7 @@ struct ClusterStart {
       } catch {
         // Only a member that has its data may start with a name, and it is not kept from its clients for that.
         if url.hasHostName {
-          logger.warning("other members can't reach this one at \(url.texts[0])", metadata: ["why": "\(error)"])
+          logger.warning("cannot listen on peer URL \(url.texts[0])", metadata: ["why": "\(error)"])
           continue
         }
         for socket in sockets { close(socket.descriptor) }

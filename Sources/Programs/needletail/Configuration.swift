@@ -63,7 +63,9 @@ struct Configuration {
 
   init(_ flags: FlagValues) throws(FlagError) {
     name = flags["name"] ?? "default"
-    guard !name.isEmpty, !name.contains("/") else { throw FlagError(description: "--name must be a plain word") }
+    guard !name.isEmpty, !name.contains("/") else {
+      throw FlagError(description: "--name must not be empty or contain '/'")
+    }
     dataDirectory = flags["data-dir"] ?? "./\(name).needletail"
     usesDefaultDataDirectory = flags["data-dir"] == nil
     guard !dataDirectory.isEmpty else { throw FlagError(description: "--data-dir must not be empty") }
@@ -156,8 +158,8 @@ struct Configuration {
       guard let url = ListenURL(part) else {
         throw FlagError(
           description:
-            "--\(flag): '\(part)' is neither http://host:port nor unix://path, nor one of them with TLS: https "
-            + "or unixs")
+            "--\(flag): invalid URL '\(part)': expected http://host:port, https://host:port, unix://path or "
+            + "unixs://path")
       }
       guard let known = addresses.firstIndex(where: { $0.address == url.address }), !url.address.isAnyPort else {
         addresses.append(url)
@@ -175,12 +177,14 @@ struct Configuration {
   private func checkAddresses() throws(FlagError) {
     for (flag, addresses) in [("listen-metrics-urls", metricsAddresses), ("listen-client-http-urls", httpAddresses)] {
       for address in addresses where clientAddresses.contains(where: { $0.sharesPlace(with: address) }) {
-        throw FlagError(description: "--\(flag): \(address.texts[0]) has a port or path of --listen-client-urls")
+        throw FlagError(
+          description: "--\(flag): \(address.texts[0]) uses the same port or path as --listen-client-urls")
       }
     }
     for address in metricsAddresses where httpAddresses.contains(where: { $0.sharesPlace(with: address) }) {
       throw FlagError(
-        description: "--listen-metrics-urls: \(address.texts[0]) has a port or path of --listen-client-http-urls")
+        description:
+          "--listen-metrics-urls: \(address.texts[0]) uses the same port or path as --listen-client-http-urls")
     }
   }
 
@@ -194,7 +198,7 @@ struct Configuration {
     switch flags["metrics"] ?? "basic" {
     case "basic": options.showsHandlingTimes = false
     case "extensive": options.showsHandlingTimes = true
-    case let other: throw FlagError(description: "--metrics is one of basic, extensive, not '\(other)'")
+    case let other: throw FlagError(description: "invalid value '\(other)' for --metrics: expected basic or extensive")
     }
     if let streams = try streams(flags) { options.places = GatewayPlaces(streams) }
     return options

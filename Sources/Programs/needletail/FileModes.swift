@@ -6,13 +6,13 @@ enum FileModes {
   /// Those that the server makes itself are its user's alone.
   static func check(_ configuration: Configuration, _ logger: Logger) {
     for case let path? in [configuration.dataDirectory, configuration.walDirectory] {
-      warn("others than the server's user have access to the directory; mode 700 is recommended", path, logger)
+      warn("other users have access to the directory; mode 700 is recommended", path, logger)
     }
     if let path = configuration.users.privateKeyPath { check(privateKey: path, logger) }
   }
 
   static func check(privateKey path: String, _ logger: Logger) {
-    warn("others than the server's user may read the private key", path, logger)
+    warn("other users can read the private key; mode 600 is recommended", path, logger)
   }
 
   private static func warn(_ message: Logger.Message, _ path: String, _ logger: Logger) {

@@ -13,7 +13,7 @@ struct LogConfiguration: Equatable {
     level = flags.isOn("debug") ? .debug : try LogConfiguration.level(flags["log-level"] ?? "info")
     let logger = flags["logger"] ?? "console"
     guard ["zap", "capnslog", "console"].contains(logger) else {
-      throw FlagError(description: "--logger is one of zap, capnslog, console, not '\(logger)'")
+      throw FlagError(description: "invalid value '\(logger)' for --logger: expected zap, capnslog or console")
     }
     format = try flags.choice("log-format", LogFormat.self) ?? (logger == "zap" ? .json : .console)
     let words = flags.list("log-outputs") ?? ["default"]
@@ -30,7 +30,8 @@ struct LogConfiguration: Equatable {
     case "error": return .error
     case "dpanic", "panic", "fatal": return .critical
     default:
-      throw FlagError(description: "--log-level is one of debug, info, warn, error, panic, fatal, not '\(text)'")
+      throw FlagError(
+        description: "invalid value '\(text)' for --log-level: expected debug, info, warn, error, panic or fatal")
     }
   }
 }

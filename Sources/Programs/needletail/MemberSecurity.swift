@@ -61,7 +61,7 @@ struct MemberSecurity {
 
   /// Takes over files that have changed.
   func look() {
-    rules.accepting.look(logger, "for members that connect")
-    rules.dialling.look(logger, "as a client of members")
+    rules.accepting.look(logger, "for incoming peer connections")
+    rules.dialling.look(logger, "for outgoing peer connections")
   }
 }

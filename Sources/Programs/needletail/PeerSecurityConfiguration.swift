@@ -83,13 +83,13 @@ struct PeerSecurityConfiguration: Sendable {
     if let rule = rules.first(where: { flags.isSet($0) }) {
       throw FlagError(
         description: isAutomatic
-          ? "--\(rule) needs --peer-cert-file and --peer-trusted-ca-file: nobody can verify what --peer-auto-tls makes"
-          : "--\(rule) needs --peer-trusted-ca-file: it says whose certificates are good")
+          ? "--\(rule) needs --peer-cert-file and --peer-trusted-ca-file: --peer-auto-tls certificates have no CA"
+          : "--\(rule) needs --peer-trusted-ca-file, the CA that verifies peer certificates")
     }
     warn(
-      isAutomatic ? "members don't verify each other" : "members that connect need no certificate",
+      isAutomatic ? "peer certificates are not verified" : "peers can connect without a client certificate",
       isAutomatic ? "--peer-auto-tls" : "--peer-trusted-ca-file",
-      "whoever reaches the port for members may speak as one")
+      "any host that can reach the peer port can impersonate a member")
   }
 
   private static func sides(

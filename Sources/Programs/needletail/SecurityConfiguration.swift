@@ -48,7 +48,7 @@ struct SecurityConfiguration: Sendable {
   private static func unused(_ flags: FlagValues) -> [FlagValues.Warning] {
     files.filter { flags.isSet($0) }.map {
       FlagValues.Warning(
-        message: "flag has no effect", name: "--\($0)", why: "no URL for clients begins with https:// or unixs://")
+        message: "flag has no effect", name: "--\($0)", why: "no client URL begins with https:// or unixs://")
     }
   }
 
@@ -76,11 +76,13 @@ struct SecurityConfiguration: Sendable {
     }
     // etcd would verify by the system's roots, and let in whoever has a certificate of the public web.
     guard !asksForCertificates || !(flags["trusted-ca-file"] ?? "").isEmpty else {
-      throw FlagError(description: "--client-cert-auth needs --trusted-ca-file: it says whose certificates are good")
+      throw FlagError(
+        description: "--client-cert-auth needs --trusted-ca-file, the CA that verifies client certificates")
     }
     let rules = ["client-crl-file", "client-cert-allowed-hostname", "client-cert-allowed-cn"].filter(flags.isSet)
     if let rule = rules.first, (flags["trusted-ca-file"] ?? "").isEmpty {
-      throw FlagError(description: "--\(rule) needs --trusted-ca-file: without it clients have no certificates")
+      throw FlagError(
+        description: "--\(rule) needs --trusted-ca-file: without it, client certificates are not requested")
     }
   }
 

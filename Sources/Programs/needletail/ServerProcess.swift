@@ -20,7 +20,7 @@ struct ServerProcess {
     var signals = sigset_t()
     ServerProcess.blockSignals(&signals)
     do throws(ServerError) { return try serve(&signals) } catch {
-      logger.critical("can't serve: \(error)")
+      logger.critical("cannot serve: \(error)")
       return 1
     }
   }
@@ -33,7 +33,7 @@ struct ServerProcess {
         "reactors": "\(configuration.reactors)",
       ])
     if configuration.searchesOneByOne, nt_search_one_by_one(1) == 0 {
-      logger.warning("--experimental-head-search has no effect: this processor has but one way")
+      logger.warning("--experimental-head-search has no effect: this CPU supports only one search method")
     }
     try DescriptorBudget.prepare(reactors: configuration.reactors)
     for warning in configuration.security.warnings + configuration.cluster.security.warnings
@@ -160,11 +160,11 @@ struct ServerProcess {
         ])
     }
     for refused in Set(transports.filter { $0.contains("refused") }) {
-      logger.warning("io_uring is unavailable: epoll serves instead", metadata: ["reactor": "\(refused)"])
+      logger.warning("io_uring is unavailable: falling back to epoll", metadata: ["reactor": "\(refused)"])
     }
     if let wanted = configuration.connectionsMax, connectionsMax < wanted {
       logger.warning(
-        "the limit of open files allows fewer connections than --max-connections: raise it by `ulimit -n` or LimitNOFILE=",
+        "the limit of open files allows fewer connections than --max-connections: raise `ulimit -n` or LimitNOFILE=",
         metadata: ["connections-max": "\(connectionsMax)", "wanted": "\(wanted)"])
     }
     logger.info(
@@ -183,7 +183,7 @@ struct ServerProcess {
     }
     for (name, addresses) in [("HTTP", served.http), ("metrics", served.metrics)]
     where !addresses.isEmpty {
-      logger.info("serving \(name) alone", metadata: ["urls": "\(ServerProcess.text(addresses))"])
+      logger.info("serving \(name) only", metadata: ["urls": "\(ServerProcess.text(addresses))"])
     }
   }
 

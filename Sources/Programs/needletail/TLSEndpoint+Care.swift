@@ -17,7 +17,7 @@ extension TLSEndpoint {
     case nil: break
     case .reloaded: logger.info("reloaded the certificates \(who)")
     case .failed(let error):
-      logger.error("changed certificates can't be used: the ones before stay", metadata: ["error": "\(error)"])
+      logger.error("failed to reload the certificates: keeping the previous ones", metadata: ["error": "\(error)"])
     }
   }
 }

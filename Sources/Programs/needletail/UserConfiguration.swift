@@ -21,7 +21,7 @@ struct UserConfiguration: Sendable {
       warnings.append(
         FlagValues.Warning(
           message: "use default bcrypt cost instead of the invalid given cost", name: "--bcrypt-cost",
-          why: "\(cost) is not from \(UserOptions.costs.lowerBound) to \(UserOptions.costs.upperBound)"))
+          why: "\(cost) is not between \(UserOptions.costs.lowerBound) and \(UserOptions.costs.upperBound)"))
     }
     options.passwordBytesMin = try flags.integer("auth-min-password-length", in: 0...72) ?? 0
     options.tokens = try tokens(flags["auth-token"] ?? "simple")

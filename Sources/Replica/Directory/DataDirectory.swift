@@ -125,7 +125,7 @@ extension DataDirectory {
     if let found {
       throw .badIdentity(
         path: directory + "/identity",
-        why: "missing, although the directory holds \(found): put it back, or restore the directory from a backup")
+        why: "missing, although the directory holds \(found): restore the file, or restore the directory from a backup")
     }
     let file = IdentityFile(identity, parts: [])
     try file.save(directory)

@@ -65,11 +65,11 @@ extension IdentityFile {
     func word(_ offset: Int) -> UInt64 {
       bytes[offset..<offset + 8].reversed().reduce(0) { $0 << 8 | UInt64($1) }
     }
-    guard bytes.count >= 28 else { throw BadFile(why: "\(bytes.count) bytes are too few") }
+    guard bytes.count >= 28 else { throw BadFile(why: "the file is too short (\(bytes.count) bytes)") }
     switch word(0) {
     case IdentityFile.magic: version = 2
     case IdentityFile.magicOfVersion1: version = 1
-    default: throw BadFile(why: "not an identity that this release knows")
+    default: throw BadFile(why: "not an identity file in a format that this release supports")
     }
     let size = IdentityFile.sizes[version] ?? 0
     guard bytes.count == size else { throw BadFile(why: "\(bytes.count) bytes where \(size) are expected") }

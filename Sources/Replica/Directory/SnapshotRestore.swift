@@ -90,7 +90,9 @@ package enum SnapshotRestore {
     do throws(SnapshotError) {
       let found = try SnapshotReader(snapshot).header.words
       let format = found[StoreWord.format]
-      guard format == Store.format else { throw SnapshotError.library("it holds no store of a server (\(format))") }
+      guard format == Store.format else {
+        throw SnapshotError.library("not a snapshot of a server (store format \(format))")
+      }
       let words = words(found, identity, options)
       _ = try Database.restore(
         snapshot, to: database, pageSize: nil, checksDigest: !options.skipsHashCheck, progress: progress,

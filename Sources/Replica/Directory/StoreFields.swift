@@ -42,7 +42,7 @@ package enum StoreJudge {
   }
 
   private static func refusal(_ error: MVCCError) -> SnapshotError {
-    .library("the snapshot is whole, but holds what no server writes: \(text(error)); take another one")
+    .library("the snapshot's checksums match, but its content is invalid: \(text(error)); take another one")
   }
 
   private static func text(_ error: MVCCError) -> String {

@@ -70,13 +70,15 @@ final class EtcdImport {
         compacted = max(compacted, try EtcdRevision(value, self.snapshot.path).main)
       }
     } catch { throw .snapshot(error) }
-    guard compacted <= StoreCheck.numberMax else { throw .store(.corrupt("a compaction to revision \(compacted)")) }
+    guard compacted <= StoreCheck.numberMax else {
+      throw .store(.corrupt("compaction revision \(compacted) is out of range"))
+    }
     return compacted
   }
 
   private func addLeases() throws(RecoveryError) {
     try addAll(of: "lease") { (batch, item) throws in
-      guard item.key.count == 8 else { throw MVCCError.corrupt("a lease's name of \(item.key.count) bytes") }
+      guard item.key.count == 8 else { throw MVCCError.corrupt("invalid lease ID of \(item.key.count) bytes") }
       let id = Int64(bigEndian: item.key.loadUnaligned(as: Int64.self))
       var lease = LeaseRecord(ttl: 0)
       var reader = ProtoReader(item.value)
@@ -95,7 +97,7 @@ final class EtcdImport {
   private func addRows() throws(RecoveryError) {
     try addAll(of: "key") { (batch, item) throws in
       let at = try EtcdRevision(item.key, self.snapshot.path)
-      guard at.main <= StoreCheck.numberMax else { throw MVCCError.corrupt("a change at revision \(at.main)") }
+      guard at.main <= StoreCheck.numberMax else { throw MVCCError.corrupt("revision \(at.main) is out of range") }
       self.revision = max(self.revision, at.main)
       // A restore that raised the revision left a row without a key.
       guard !item.value.isEmpty else { return }
@@ -179,9 +181,9 @@ final class EtcdImport {
     case let error as RecoveryError: error
     case let error as SnapshotError: .snapshot(error)
     case let error as DatabaseError: .database(error)
-    case MVCCError.corrupt(let what): .snapshot(.library("the etcd snapshot holds what etcd does not write: \(what)"))
+    case MVCCError.corrupt(let what): .snapshot(.library("the etcd snapshot has invalid content: \(what)"))
     case let error as MVCCError: .store(error)
-    default: .snapshot(.library("the etcd snapshot is damaged: \(error)"))
+    default: .snapshot(.library("the etcd snapshot is corrupt: \(error)"))
     }
   }
 }

@@ -63,7 +63,7 @@ package struct EtcdSnapshot {
     switch error {
     case .io(let operation, let code): .io(operation: operation, path: path, errno: code)
     case .notBolt: .notASnapshot(path: path)
-    case .damaged: .library("the etcd snapshot is damaged: \(error)")
+    case .damaged: .library("the etcd snapshot is corrupt: \(error)")
     }
   }
 
@@ -124,7 +124,7 @@ struct EtcdRevision {
 
   init(_ name: UnsafeRawBufferPointer, _ path: String) throws(SnapshotError) {
     guard name.count == 17 || (name.count == 18 && name[17] == UInt8(ascii: "t")), name[8] == UInt8(ascii: "_") else {
-      throw .library("\(path) is no etcd snapshot: it has a revision of \(name.count) bytes")
+      throw .library("\(path) is not an etcd snapshot: it has a revision of \(name.count) bytes")
     }
     main = UInt64(bigEndian: name.loadUnaligned(as: UInt64.self))
     sub = UInt64(bigEndian: name.loadUnaligned(fromByteOffset: 9, as: UInt64.self))

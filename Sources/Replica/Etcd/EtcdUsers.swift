@@ -33,7 +33,7 @@ extension UserTable {
 
   private static func decoded<Found>(_ body: () throws(ProtoError) -> Found) throws(SnapshotError) -> Found {
     do throws(ProtoError) { return try body() } catch {
-      throw .library("the etcd snapshot has a user or role that makes no sense: \(error)")
+      throw .library("the etcd snapshot has a malformed user or role: \(error)")
     }
   }
 

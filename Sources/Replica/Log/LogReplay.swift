@@ -44,7 +44,7 @@ struct LogReplay {
     _ index: UInt64, _ term: UInt64, _ payload: UnsafeRawBufferPointer
   ) throws(RecoveryError) {
     let applied = tree.applied.index
-    guard term <= StoreCheck.numberMax else { throw .badEntry(index: index, why: "no server reaches term \(term)") }
+    guard term <= StoreCheck.numberMax else { throw .badEntry(index: index, why: "term \(term) is out of range") }
     // Nobody will ask for it.
     if index <= applied, index + tree.catchUp <= applied {
       hasBegun = true
@@ -120,7 +120,7 @@ struct LogReplay {
       // The tree's entries were durable in the log before they were applied: a log that ends before them lost its tail.
       guard isContinued else { throw .logEndsEarly(applied: applied.index, last: report.last.index) }
       throw .badEntry(
-        index: applied.index, why: "it has term \(term ?? 0), the tree applied it with term \(applied.term)")
+        index: applied.index, why: "it has term \(term ?? 0), but the database applied it with term \(applied.term)")
     }
     entries.restart(after: EntryID(term: applied.term, index: applied.index))
     return true

@@ -24,7 +24,7 @@ package struct Founding {
     guard found.diskID == 0 else {
       throw .badIdentity(
         path: directory.databasePath,
-        why: "it belongs to another data directory: put the right one back, or restore a snapshot")
+        why: "the file belongs to another data directory: restore the original file, or restore a snapshot")
     }
     var table = found == MemberTable() ? try initialTable() : found
     table.diskID = diskID

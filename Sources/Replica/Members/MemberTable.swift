@@ -127,15 +127,17 @@ extension MemberTable {
     switch name.first {
     case Row.member where name.count == 9:
       let record = value.withUnsafeBytes { MemberRecord(bytes: $0) }
-      guard let record, record.member.id == id else { throw .corrupt("member \(id)") }
+      guard let record, record.member.id == id else { throw .corrupt("malformed record of member \(id)") }
       records.append(record)
     case Row.removed where name.count == 9: removed.append(id)
     case 3 where name.count == 1:
-      guard let state = value.withUnsafeBytes({ ConfigState(bytes: $0) }) else { throw .corrupt("the membership") }
+      guard let state = value.withUnsafeBytes({ ConfigState(bytes: $0) }) else {
+        throw .corrupt("malformed membership configuration")
+      }
       config = state
     case 4 where value.count == 8: logBegin = MemberTable.number(value)
     case 5 where value.count == 8: diskID = MemberTable.number(value)
-    default: throw .corrupt("a row of the members")
+    default: throw .corrupt("unknown row in the member table")
     }
   }
 

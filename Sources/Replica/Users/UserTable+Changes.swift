@@ -25,12 +25,12 @@ extension UserTable {
       case .roleDelete: return try deleteRole(Name(AuthNameRequest(request).name.utf8))
       case .roleGrantPermission: return try grantPermission(request)
       case .roleRevokePermission: return try revokePermission(RoleRevokePermissionRequest(request))
-      default: throw StatusError(.internal, "needletail: no change of users")
+      default: throw StatusError(.internal, "needletail: not a user or role change")
       }
     } catch let error as StatusError {
       throw error
     } catch {
-      throw StatusError(.invalidArgument, "needletail: malformed change of users: \(error)")
+      throw StatusError(.invalidArgument, "needletail: malformed user or role change: \(error)")
     }
   }
 
@@ -155,7 +155,7 @@ extension UserTable {
     } else {
       guard role.permissions.count < UserTable.permissionsMax else {
         throw StatusError(
-          .resourceExhausted, "needletail: a role has no more than \(UserTable.permissionsMax) permissions")
+          .resourceExhausted, "needletail: a role may have at most \(UserTable.permissionsMax) permissions")
       }
       role.permissions.insert(given, at: place)
     }

@@ -74,12 +74,12 @@ extension UserTable {
     case 0 where name.isEmpty:
       let state = try AuthRecord(value)
       guard state.revision > 0, state.revision <= StoreCheck.numberMax else {
-        throw MVCCError.corrupt("users at revision \(state.revision)")
+        throw MVCCError.corrupt("invalid auth revision \(state.revision)")
       }
       (isEnabled, revision, validFrom) = (state.isEnabled, state.revision, state.validFrom)
     case 1 where !name.isEmpty: users[name] = try UserRecord(value)
     case 2 where !name.isEmpty: roles[name] = try RoleRecord(value)
-    default: throw MVCCError.corrupt("a row of users")
+    default: throw MVCCError.corrupt("unknown row in the user table")
     }
   }
 

@@ -173,7 +173,7 @@ package final class ComparisonThread: @unchecked Sendable {
       let alarm = AlarmMember(memberID: member, alarm: Int32(bitPattern: Alarm.Kind.corrupt.rawValue))
       AlarmRequest(.activate, alarm).encoded().withUnsafeBytes { body in
         do throws(StatusError) { try consensus.proposeOwn(.alarm, body, status) } catch {
-          logger.warning("the alarm was refused", metadata: ["why": "\(error.message)"])
+          logger.warning("failed to raise the CORRUPT alarm", metadata: ["why": "\(error.message)"])
         }
       }
     }
@@ -237,7 +237,7 @@ package final class ComparisonThread: @unchecked Sendable {
         if let hash = response(answer, member) { comparison.others.append((member, hash)) }
       }
     }
-    for member in waiting.values.sorted() { complain(member, "no answer") }
+    for member in waiting.values.sorted() { complain(member, "no response") }
     return comparison
   }
 

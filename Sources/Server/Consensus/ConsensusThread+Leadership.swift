@@ -62,7 +62,8 @@ extension ConsensusThread {
     if isUnfit != replica.isUnfit {
       replica.isUnfit = isUnfit
       if isUnfit, !hasNoRoom {
-        logger.warning("disk stall: a write of the log does not end", metadata: ["took_ms": "\(waited_ns / 1_000_000)"])
+        logger.warning(
+          "disk stall: a write-ahead log write has not completed", metadata: ["took_ms": "\(waited_ns / 1_000_000)"])
       }
     }
     guard isUnfit, replica.standing.role == .leader, now >= resignDue_ns, let heir = heir(),

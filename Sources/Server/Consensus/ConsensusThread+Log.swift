@@ -20,14 +20,14 @@ extension ConsensusThread {
     if replica.log.isFull { return try becomeFull("a write", ENOSPC) }
     guard isFull else { return }
     status.isLogFull.store(false, ordering: .releasing)
-    logger.notice("the write-ahead log has room again: writes are taken")
+    logger.notice("the write-ahead log is writable again: accepting writes")
   }
 
   func noteFull(_ what: String, _ code: Int32) {
     status.isLogFull.store(true, ordering: .releasing)
     let lacksSpace = code != EMFILE && code != ENFILE
     logger.error(
-      "no \(lacksSpace ? "space" : "descriptor") left for the write-ahead log: writes are refused until there is room",
+      "no \(lacksSpace ? "space" : "descriptor") left for the write-ahead log: rejecting writes",
       metadata: ["at": "\(what)", "error": "\(String(cString: strerror(code)))"])
   }
 

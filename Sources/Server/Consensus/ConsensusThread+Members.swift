@@ -99,7 +99,7 @@ extension ConsensusThread {
       try rules.checkURLs(of: member)
       try propose(member, .update, call, now)
     case .moveLeader: try move(call)
-    default: throw StatusError(.internal, "needletail: \(call.rpc.name) changes no membership")
+    default: throw StatusError(.internal, "needletail: \(call.rpc.name) is not a membership change")
     }
   }
 

@@ -84,13 +84,14 @@ extension ConsensusThread {
         status.members.table[message.from] != nil
       {
         return latch.fail(
-          "this member has acknowledged entry \(message.commit), and its log ends at \(replica.standing.lastIndex): the data "
-            + "directory is an older copy, or has lost its end. Remove this member, and add it again with an empty directory"
+          "this member has acknowledged entry \(message.commit), but its log ends at \(replica.standing.lastIndex): "
+            + "the data directory is an older copy, or its log was truncated. Remove this member, and add it again "
+            + "with an empty data directory"
         )
       }
       if case .malformed(let why) = error {
         logger.warning(
-          "a message of a peer makes no sense",
+          "received a malformed Raft message from a peer",
           metadata: ["from": "\(String(message.from, radix: 16))", "why": "\(why)"])
       }
     }

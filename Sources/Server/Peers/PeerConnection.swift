@@ -64,7 +64,7 @@ final class PeerCipher {
     let reading = stream.read(bytes, into: room, answer: &wire)
     input.append(contentsOf: UnsafeRawBufferPointer(rebasing: room[..<reading.count]))
     if let why = reading.failure { failure = why }
-    if backlog > PeerCipher.wireMax { failure = TLSFailure("tls: the other side does not take its answers") }
+    if backlog > PeerCipher.wireMax { failure = TLSFailure("tls: the peer is not reading from the connection") }
     return !reading.isEnd && failure == nil
   }
 

@@ -23,12 +23,12 @@ final class PeerConversation {
         return frame
       }
       guard isThere, !socket.hasFailed else {
-        let why = socket.cipher?.failure?.description ?? "does it belong to a member of this program?"
-        throw PeerFrameError("the connection ended: \(why)")
+        let why = socket.cipher?.failure?.description ?? "check that the URL is the peer URL of a Needletail member"
+        throw PeerFrameError("connection closed: \(why)")
       }
       let wanted = socket.wantsToSend ? POLLIN | POLLOUT : POLLIN
       var wait = pollfd(fd: socket.descriptor, events: Int16(wanted), revents: 0)
-      guard poll(&wait, 1, patience_ms) > 0 else { throw PeerFrameError("no answer") }
+      guard poll(&wait, 1, patience_ms) > 0 else { throw PeerFrameError("timed out waiting for a response") }
     }
   }
 }

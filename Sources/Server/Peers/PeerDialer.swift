@@ -26,13 +26,16 @@ enum PeerDialer {
 
   static func connect(_ url: String, _ security: PeerSecurity?) throws(PeerFrameError) -> PeerConnection {
     guard let place = ListenURL(url) else {
-      throw PeerFrameError("\(url) is no address that members are reached at")
+      throw PeerFrameError("invalid peer URL \(url): expected http://host:port or https://host:port")
     }
-    guard case .tcp(let host, let port) = place.address else { throw PeerFrameError("\(url): members use TCP") }
+    guard case .tcp(let host, let port) = place.address else {
+      throw PeerFrameError("invalid peer URL \(url): peers require TCP")
+    }
     guard place.mode == .tls else { return PeerConnection(try connect(to: host, port, url)) }
     guard let security else {
       throw PeerFrameError(
-        "\(url): this member has no TLS for members: give it --peer-trusted-ca-file and its own files")
+        "\(url): peer TLS is not configured on this member: set --peer-cert-file, --peer-key-file and "
+          + "--peer-trusted-ca-file")
     }
     let connection = PeerConnection(try connect(to: host, port, url))
     do { connection.cipher = try security.greet(connection.descriptor, host) } catch {

@@ -67,15 +67,15 @@ enum PeerFrame {
       bytes.withUnsafeBytes { UInt32(littleEndian: $0.loadUnaligned(fromByteOffset: start + offset, as: UInt32.self)) }
     }
     let length = Int(word(0))
-    guard length <= bodyMax else { throw PeerFrameError("a frame of \(length) bytes") }
+    guard length <= bodyMax else { throw PeerFrameError("frame of \(length) bytes is too large") }
     guard let kind = Kind(rawValue: bytes[start + 4]) else {
-      throw PeerFrameError("a frame of kind \(bytes[start + 4])")
+      throw PeerFrameError("unknown frame kind \(bytes[start + 4])")
     }
-    guard word(12) == number else { throw PeerFrameError("frame \(word(12)) after \(number - 1)") }
+    guard word(12) == number else { throw PeerFrameError("frame \(word(12)) is out of sequence after \(number - 1)") }
     let body = start + headSize..<start + headSize + length
     guard bytes.count >= body.upperBound else { return nil }
     let sum = bytes.withUnsafeBytes { all in all.baseAddress.map { nt_crc32c(0, $0 + body.lowerBound, length) } ?? 0 }
-    guard length == 0 || sum == word(8) else { throw PeerFrameError("a frame's checksum is wrong") }
+    guard length == 0 || sum == word(8) else { throw PeerFrameError("frame checksum mismatch") }
     return (kind, body)
   }
 }
@@ -93,13 +93,13 @@ struct PeerReader {
   var isAtEnd: Bool { at == bytes.endIndex }
 
   mutating func take(_ count: Int) throws(PeerFrameError) -> ArraySlice<UInt8> {
-    guard count >= 0, count <= bytes.endIndex - at else { throw PeerFrameError("a body is cut short") }
+    guard count >= 0, count <= bytes.endIndex - at else { throw PeerFrameError("truncated frame body") }
     defer { at += count }
     return bytes[at..<at + count]
   }
 
   private mutating func integer<Number: FixedWidthInteger & BitwiseCopyable>() throws(PeerFrameError) -> Number {
-    guard MemoryLayout<Number>.size <= bytes.endIndex - at else { throw PeerFrameError("a body is cut short") }
+    guard MemoryLayout<Number>.size <= bytes.endIndex - at else { throw PeerFrameError("truncated frame body") }
     let offset = at - bytes.startIndex
     at += MemoryLayout<Number>.size
     return bytes.withUnsafeBytes { Number(littleEndian: $0.loadUnaligned(fromByteOffset: offset, as: Number.self)) }
@@ -152,7 +152,7 @@ extension PeerFrame {
   static func readMessage(_ body: ArraySlice<UInt8>) throws(PeerFrameError) -> Message {
     var reader = PeerReader(body)
     let rawType = try reader.byte()
-    guard let type = MessageType(rawValue: rawType) else { throw PeerFrameError("a message of type \(rawType)") }
+    guard let type = MessageType(rawValue: rawType) else { throw PeerFrameError("unknown message type \(rawType)") }
     var message = Message(type)
     message.reject = try reader.byte() == 1
     message.from = try reader.number()
@@ -165,17 +165,19 @@ extension PeerFrame {
     message.context = Array(try reader.field())
     let count = try reader.number()
     // Each takes more than twenty bytes.
-    guard count <= UInt64(body.count / 20) else { throw PeerFrameError("\(count) entries in \(body.count) bytes") }
+    guard count <= UInt64(body.count / 20) else {
+      throw PeerFrameError("\(count) entries do not fit in \(body.count) bytes")
+    }
     message.entries.reserveCapacity(Int(count))
     for _ in 0..<count {
       let (term, index, rawKind) = (try reader.number(), try reader.number(), try reader.byte())
-      guard let kind = EntryKind(rawValue: rawKind) else { throw PeerFrameError("an entry of kind \(rawKind)") }
+      guard let kind = EntryKind(rawValue: rawKind) else { throw PeerFrameError("unknown entry kind \(rawKind)") }
       message.entries.append(Entry(term: term, index: index, kind: kind, data: Array(try reader.field())))
     }
     if type == .snapshot {
       message.snapshot = NeedletailRaft.Snapshot(index: try reader.number(), term: try reader.number())
     }
-    guard reader.isAtEnd else { throw PeerFrameError("more than a message") }
+    guard reader.isAtEnd else { throw PeerFrameError("trailing bytes after the message") }
     return message
   }
 }

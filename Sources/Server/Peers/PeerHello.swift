@@ -38,7 +38,7 @@ struct PeerHello: Equatable {
     var reader = PeerReader(body)
     let rawChannel = try reader.byte()
     guard let channel = Channel(rawValue: rawChannel) else {
-      throw PeerFrameError("a connection of kind \(rawChannel)")
+      throw PeerFrameError("unknown connection kind \(rawChannel)")
     }
     self.channel = channel
     clusterID = try reader.number()

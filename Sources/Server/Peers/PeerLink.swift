@@ -52,12 +52,12 @@ final class PeerLink {
     if rival.life != life { rival = (life, now_ns) }
     guard socket.answeredPing_ns > rival.since_ns else {
       socket.ping(now_ns: now_ns)
-      return PeerRefusal(.other, "another process was this member a moment ago")
+      return PeerRefusal(.other, "another process with this member ID is still connected")
     }
     return PeerRefusal(
       .copied,
-      "member \(String(peer, radix: 16)) runs elsewhere, and this data directory is a copy of its one. For a further member, use "
-        + "needletailctl member add and an empty directory")
+      "member \(String(peer, radix: 16)) is already running elsewhere, and this data directory is a copy of its "
+        + "directory. To add a member, use needletailctl member add and an empty data directory")
   }
 
   /// An append without entries must not overtake those with: the follower would refuse it, and get them all again.

@@ -74,7 +74,7 @@ final class PeerNetwork {
     for (place, listener) in listeners.enumerated() {
       _ = nt_set_blocking(listener.descriptor, 0)
       guard !poller.add(listener.descriptor, tag: PeerNetwork.firstListener + UInt64(place)) else { continue }
-      logger.error("a peer address can't be served: memory is short, or fs.epoll.max_user_watches is too low")
+      logger.error("cannot listen on a peer URL: out of memory, or fs.epoll.max_user_watches is too low")
     }
   }
 
@@ -272,7 +272,7 @@ final class PeerNetwork {
     count(socket)
     guard socket.isDialled, let link = links[socket.peer] else { return }
     // With TLS 1.3 whoever dials has finished before the other side judges its certificate.
-    let why = socket.cipher?.failure?.description ?? (link.activeSince_ns != 0 ? "the connection ended" : nil)
+    let why = socket.cipher?.failure?.description ?? (link.activeSince_ns != 0 ? "connection closed" : nil)
     for channel in link.lines.indices where link.lines[channel].socket === socket {
       if let why { complain(link, why, channel) } else { link.lost(channel) }
     }
@@ -314,7 +314,7 @@ final class PeerNetwork {
 
   private func end(_ socket: PeerSocket, because why: String) {
     logger.warning(
-      "a peer connection was ended", metadata: ["why": "\(why)", "peer": "\(String(socket.peer, radix: 16))"])
+      "closed a peer connection", metadata: ["why": "\(why)", "peer": "\(String(socket.peer, radix: 16))"])
     socket.fail()
   }
 
@@ -336,11 +336,11 @@ final class PeerNetwork {
     switch kind {
     case .hello: try meet(try PeerHello(body), socket, now_ns)
     case .refusal where socket.isDialled: refused(try PeerRefusal(body), socket)
-    case _ where socket.phase != .open: throw PeerFrameError("a frame before the other side is known")
+    case _ where socket.phase != .open: throw PeerFrameError("frame received before the handshake")
     case .message where !socket.isDialled:
       let message = try PeerFrame.readMessage(body)
       guard message.from == socket.peer, message.to == identity.memberID else {
-        throw PeerFrameError("a message in another member's name")
+        throw PeerFrameError("message with the wrong sender or recipient ID")
       }
       events.append(.message(message))
     case .ping: socket.send(.pong) { $0 += body }
@@ -359,12 +359,12 @@ final class PeerNetwork {
       var reader = PeerReader(body)
       let (number, status) = (try reader.number(), try reader.number())
       events.append(.answer(number: number, status: UInt32(truncatingIfNeeded: status), body: body.dropFirst(16)))
-    case .message, .call, .answer, .refusal: throw PeerFrameError("a frame that has no place here")
+    case .message, .call, .answer, .refusal: throw PeerFrameError("unexpected frame kind on this connection")
     }
   }
 
   private func meet(_ hello: PeerHello, _ socket: PeerSocket, _ now_ns: UInt64) throws(PeerFrameError) {
-    guard socket.phase == .introduced else { throw PeerFrameError("a second introduction") }
+    guard socket.phase == .introduced else { throw PeerFrameError("duplicate handshake") }
     if socket.isDialled {
       // What is wrong with the other side is no reason for this member to end.
       if let refusal = objection(to: hello) { return refused(PeerRefusal(.other, refusal.text), socket) }
@@ -375,7 +375,7 @@ final class PeerNetwork {
     socket.peer = hello.from
     if let refusal = objection(to: hello) ?? links[hello.from]?.objection(toLife: hello.life, now_ns: now_ns) {
       logger.warning(
-        "refused a peer", metadata: ["remote-peer-id": "\(String(hello.from, radix: 16))", "why": "\(refusal.text)"])
+        "rejected a peer", metadata: ["remote-peer-id": "\(String(hello.from, radix: 16))", "why": "\(refusal.text)"])
       socket.send(.refusal) { $0 += refusal.bytes }
       return socket.phase = .ending
     }
@@ -433,20 +433,22 @@ final class PeerNetwork {
         .otherCluster,
         "cluster ID mismatch: \(String(hello.clusterID, radix: 16)) is not \(String(identity.clusterID, radix: 16))")
     }
-    guard hello.to == identity.memberID else { return PeerRefusal(.other, "this is another member than was asked for") }
+    guard hello.to == identity.memberID else {
+      return PeerRefusal(.other, "member ID mismatch: the peer URL belongs to another member")
+    }
     guard !table.removed.contains(hello.from) else {
       return PeerRefusal(.removed, "the member has been permanently removed from the cluster")
     }
     guard let known = table[hello.from] else {
       // Who decides alone knows all members. Any other may have to hear of a new one first.
       guard table.config.isAlone(identity.memberID) else { return nil }
-      return PeerRefusal(.other, "no member of this cluster: add it first, by needletailctl member add")
+      return PeerRefusal(.other, "not a member of this cluster: add it with needletailctl member add")
     }
     guard known.diskID != 0, known.diskID != hello.diskID else { return nil }
     return PeerRefusal(
       .wiped,
-      "member \(String(hello.from, radix: 16)) has another data directory than before: what it promised others is lost. Remove "
-        + "this member, and add it again")
+      "member \(String(hello.from, radix: 16)) has a different data directory than before, so its votes and log "
+        + "entries are lost. Remove this member, and add it again")
   }
 
   private func refused(_ refusal: PeerRefusal, _ socket: PeerSocket) {
@@ -459,6 +461,6 @@ final class PeerNetwork {
     guard link.complaint != why else { return }
     link.complaint = why
     logger.error(
-      "a peer refuses this member", metadata: ["remote-peer-id": "\(String(link.peer, radix: 16))", "why": "\(why)"])
+      "a peer rejected this member", metadata: ["remote-peer-id": "\(String(link.peer, radix: 16))", "why": "\(why)"])
   }
 }

@@ -10,7 +10,7 @@ struct PeerPages {
   func answer(_ text: ArraySlice<UInt8>, _ table: MemberTable, _ identity: StoreIdentity) -> String? {
     guard text.first.map({ (UInt8(ascii: "A")...UInt8(ascii: "Z")).contains($0) }) ?? false,
       text.count <= PeerPages.headMax
-    else { return page(400, "neither a member nor HTTP\n", identity) }
+    else { return page(400, "expected the peer protocol or HTTP\n", identity) }
     let head = String(decoding: text, as: UTF8.self)
     guard head.contains("\r\n\r\n") || head.contains("\n\n") else { return nil }
     let words = head.prefix { !$0.isNewline }.split(separator: " ")
@@ -23,7 +23,7 @@ struct PeerPages {
         isJSON: true)
     case "/raft/probing": return page(200, "{\"OK\":true}\n", identity, isJSON: true)
     case let path where path.hasPrefix("/raft"):
-      return page(404, "needletail: members speak another protocol here\n", identity)
+      return page(404, "needletail: etcd's peer protocol is not supported\n", identity)
     default: return page(404, "404 page not found\n", identity)
     }
   }

@@ -22,21 +22,22 @@ package enum PeerQuestion {
         why = "\(url): \(error)"
       }
     }
-    throw JoinError("can't join the cluster: \(why)")
+    throw JoinError("cannot join the cluster: \(why)")
   }
 
   private static func identity(of plan: ClusterPlan, _ answer: PeerHello) throws(PeerFrameError) -> StoreIdentity {
     let list = answer.members.withUnsafeBytes { try? MemberResponse($0) }
-    guard let members = list?.members else { throw PeerFrameError("its answer names no members") }
+    guard let members = list?.members else { throw PeerFrameError("the response has no member list") }
     let mine = Set(plan.peerURLs)
     guard let own = members.first(where: { Set($0.peerURLs) == mine }) else {
       throw PeerFrameError(
-        "no member has the addresses \(plan.peerURLs.joined(separator: ",")): add it first, by needletailctl member add, or "
-          + "correct --initial-advertise-peer-urls")
+        "no member has the peer URLs \(plan.peerURLs.joined(separator: ",")): add the member with needletailctl "
+          + "member add, or correct --initial-advertise-peer-urls")
     }
     guard own.name.isEmpty else {
       throw PeerFrameError(
-        "member \(String(own.id, radix: 16)) has started before, and its data directory is empty: remove it, and add it again"
+        "member \(String(own.id, radix: 16)) has started before, but its data directory is empty: remove the member, "
+          + "and add it again"
       )
     }
     return StoreIdentity(clusterID: answer.clusterID, memberID: own.id)

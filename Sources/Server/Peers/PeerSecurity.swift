@@ -35,7 +35,7 @@ package struct PeerSecurity: Sendable {
   func greet(_ descriptor: Int32, _ host: String) throws(TLSFailure) -> PeerCipher {
     guard let policy = dialling.policy,
       let stream = TLSStream(policy, protocols: [PeerHandshake.protocols[0]], serverName: host)
-    else { throw TLSFailure("tls: there are no certificates yet") }
+    else { throw TLSFailure("tls: no certificates are loaded yet") }
     return try PeerHandshake(descriptor)(stream, dialling)
   }
 
@@ -45,7 +45,7 @@ package struct PeerSecurity: Sendable {
     let first = try handshake.firstByte()
     guard first == 0x16 else { throw PeerSecurity.refuse(first, handshake) }
     guard let policy = accepting.policy, let stream = TLSStream(policy, protocols: PeerHandshake.protocols) else {
-      throw TLSFailure("tls: there are no certificates yet")
+      throw TLSFailure("tls: no certificates are loaded yet")
     }
     let cipher = try handshake(stream, accepting)
     guard checksOrigins, let hosts = stream.peerHosts else { return cipher }
@@ -62,9 +62,9 @@ package struct PeerSecurity: Sendable {
     if first == PeerFrame.preface[0] {
       answer = []
       PeerFrame.append(.refusal, 1, to: &answer) {
-        $0 += PeerRefusal(.other, "this member is reached by https://, with TLS").bytes
+        $0 += PeerRefusal(.other, "this member requires TLS: use an https:// peer URL").bytes
       }
-      why = "a member without TLS"
+      why = "a peer connected without TLS"
     } else if first < UInt8(ascii: "A") || first > UInt8(ascii: "Z") {
       return TLSFailure("tls: first record does not look like a TLS handshake")
     }

@@ -27,7 +27,7 @@ final class SnapshotDownload {
   func take(_ body: some Sequence<UInt8>) throws(PeerFrameError) {
     let result: Result<SnapshotRequest?, PeerFrameError> = [UInt8](body).withUnsafeBytes { bytes in
       guard let part = try? SnapshotResponseView(bytes) else {
-        return .failure(PeerFrameError("a part that makes no sense"))
+        return .failure(PeerFrameError("malformed snapshot chunk"))
       }
       snapshotID = part.snapshotID
       guard write(part.blob, at: part.offset) else {

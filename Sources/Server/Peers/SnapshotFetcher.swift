@@ -74,7 +74,7 @@ package final class SnapshotFetcher: @unchecked Sendable {
   private func begin(_ peer: UInt64) {
     let file: SnapshotDownload
     do throws(PeerFrameError) { file = try SnapshotDownload(path) } catch {
-      logger.error("no snapshot can be fetched", metadata: ["why": "\(error)"])
+      logger.error("cannot create the file for a peer's snapshot", metadata: ["why": "\(error)"])
       return end()
     }
     logger.info("fetching a snapshot from a peer", metadata: ["remote-peer-id": "\(String(peer, radix: 16))"])
@@ -104,7 +104,7 @@ package final class SnapshotFetcher: @unchecked Sendable {
   private func retry(_ why: String) {
     download?.failures += 1
     guard let failures = download?.failures, failures < Self.failuresMax else {
-      logger.warning("gave a peer's snapshot up", metadata: ["why": "\(why)"])
+      logger.warning("failed to fetch a peer's snapshot", metadata: ["why": "\(why)"])
       return end()
     }
     guard worker.pause(ns: 200_000_000) else { return }
@@ -126,7 +126,7 @@ package final class SnapshotFetcher: @unchecked Sendable {
       return status == StatusCode.notFound.rawValue ? end() : retry(why)
     }
     do throws(PeerFrameError) { try download?.file.take(body) } catch {
-      logger.error("a snapshot can't be written down", metadata: ["why": "\(error)"])
+      logger.error("cannot save a peer's snapshot", metadata: ["why": "\(error)"])
       return end(hasFailed: true)
     }
     download?.failures = 0
@@ -136,7 +136,7 @@ package final class SnapshotFetcher: @unchecked Sendable {
   private func finish() {
     let index: UInt64
     do throws(SnapshotError) { index = try SnapshotReader(path).header.words[StoreWord.appliedIndex] } catch {
-      logger.error("a peer's snapshot can't be taken", metadata: ["why": "\(error)"])
+      logger.error("cannot read a peer's snapshot", metadata: ["why": "\(error)"])
       return end()
     }
     letGo()

@@ -35,7 +35,7 @@ package struct TreeRescue {
         return true
       } catch {
         unlink(install.downloadPath)
-        logger.warning("no data from a peer", metadata: ["remote-peer-url": "\(url)", "why": "\(error)"])
+        logger.warning("failed to fetch data from a peer", metadata: ["remote-peer-url": "\(url)", "why": "\(error)"])
       }
     }
     return false
@@ -44,13 +44,13 @@ package struct TreeRescue {
   private func fetch(_ url: String, to path: String) throws(PeerFrameError) {
     let identity = directory.identity
     let peer = try PeerQuestion.ask(url, security)
-    guard peer.clusterID == identity.clusterID else { throw PeerFrameError("it belongs to another cluster") }
-    guard peer.from != identity.memberID else { throw PeerFrameError("it is this member") }
+    guard peer.clusterID == identity.clusterID else { throw PeerFrameError("the peer belongs to another cluster") }
+    guard peer.from != identity.memberID else { throw PeerFrameError("the peer has this member's ID") }
     let talk = try PeerConversation(url, security, patience_ms: TreeRescue.patience_ms)
     var hello = PeerHello(clusterID: identity.clusterID, from: identity.memberID, to: peer.from)
     (hello.channel, hello.diskID) = (.data, directory.identityFile.diskID)
     talk.socket.send(.hello) { $0 += hello.bytes }
-    guard try talk.next().kind == .hello else { throw PeerFrameError("it does not introduce itself") }
+    guard try talk.next().kind == .hello else { throw PeerFrameError("the peer sent no handshake") }
     talk.socket.phase = .open
     let download = try SnapshotDownload(path)
     var (number, failures) = (UInt64(0), 0)

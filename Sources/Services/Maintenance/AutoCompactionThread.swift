@@ -104,7 +104,7 @@ package final class AutoCompactionThread: WorkerService {
         continue
       }
       if let refusal = propose(wanted) {
-        logger.warning("automatic compaction was refused", metadata: ["why": "\(refusal)"])
+        logger.warning("automatic compaction failed", metadata: ["why": "\(refusal)"])
       } else {
         schedule.proposed(wanted)
         logger.info("compacting", metadata: ["revision": "\(wanted)", "current": "\(revision)"])

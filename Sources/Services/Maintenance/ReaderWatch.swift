@@ -55,7 +55,7 @@ package final class ReaderWatch: @unchecked Sendable {
     guard age_ms >= nextWarning_ms else { return }
     nextWarning_ms = age_ms + warningAge_ms
     logger?.warning(
-      "a reader has held an old snapshot for long: pages replaced since are kept, and the file grows",
+      "a long-running reader pins an old snapshot: replaced pages cannot be reused, so the database file grows",
       metadata: [
         "age_s": "\(age_ms / 1000)", "transaction": "\(oldest.transaction)", "held_bytes": "\(oldest.heldBytes)",
       ])

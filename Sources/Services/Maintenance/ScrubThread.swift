@@ -37,7 +37,7 @@ package final class ScrubFigures: Sendable {
   package var illness: String? {
     let count = damagedPages.load(ordering: .relaxed)
     guard count > 0, let first = firstDamage.withLock({ $0 }) else { return nil }
-    return "CORRUPT: \(count) damaged on disk: \(first)"
+    return "CORRUPT: \(count) corrupt page(s) on disk: \(first)"
   }
 }
 
@@ -66,7 +66,7 @@ package final class ScrubThread: WorkerService, @unchecked Sendable {
   func run() {
     guard let scrubber = open() else { return }
     if !scrubber.isDirect {
-      logger.notice("the file system refuses direct reads: the scrub sees the page cache where it has a page")
+      logger.notice("the file system does not support O_DIRECT: the scrub may read cached pages instead of the disk")
     }
     guard worker.pause(ns: UInt64(options.delay_ms) * 1_000_000) else { return }
     while pass(scrubber) {}
@@ -108,7 +108,7 @@ package final class ScrubThread: WorkerService, @unchecked Sendable {
     let what = "page \(damage.page) of \(damage.place): \(damage.error ?? damage.reason.rawValue)"
     figures.noteDamage(what)
     logger.error(
-      "the database file is damaged on disk: restore this member from a snapshot, and replace the disk",
+      "the database file is corrupt on disk: restore this member from a snapshot, and replace the disk",
       metadata: ["damage": "\(what)", "path": "\(database.filePath)"])
   }
 }

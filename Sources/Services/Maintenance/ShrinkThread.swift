@@ -128,7 +128,7 @@ package final class ShrinkThread: WorkerService, @unchecked Sendable {
       switch report.outcome {
       case .shrunk:
         logger.notice(
-          "gave free space back to the file system",
+          "returned free space to the file system",
           metadata: ["before": "\(report.before)", "after": "\(report.after)"])
         return nil
       case .compact: return nil
@@ -143,8 +143,8 @@ package final class ShrinkThread: WorkerService, @unchecked Sendable {
     } catch .corrupt(let page, let reason) {
       // Scrubbing and reads will say so too; a shorter file is not worth stopping for.
       logger.error(
-        "a damaged page keeps the database file from shrinking", metadata: ["page": "\(page)", "reason": "\(reason)"])
-      return StatusError(.dataLoss, "needletail: page \(page) is damaged: \(reason)")
+        "a corrupt page keeps the database file from shrinking", metadata: ["page": "\(page)", "reason": "\(reason)"])
+      return StatusError(.dataLoss, "needletail: page \(page) is corrupt: \(reason)")
     } catch {
       latch.fail("shrinking the database: \(error)")
       return .stopped
@@ -153,15 +153,15 @@ package final class ShrinkThread: WorkerService, @unchecked Sendable {
 
   private static let isHeld = StatusError(
     .failedPrecondition,
-    "needletail: no space was given back: the end of the database file is still being read, by a snapshot, a hash or a "
-      + "long range; try again when that has ended")
+    "needletail: no space was reclaimed: a snapshot, a hash or a long range is still reading the end of the database "
+      + "file; try again when it has finished")
   private static let isNeeded = StatusError(
     .failedPrecondition,
-    "needletail: no space was given back: writers are using what is free in the database file; try again when there are "
-      + "fewer writes")
+    "needletail: no space was reclaimed: concurrent writes are using the free pages of the database file; try again "
+      + "when there are fewer writes")
   private static let removalGoesOn = StatusError(
     .failedPrecondition,
-    "needletail: only a part of the space was given back: what was compacted is still being removed; try again later")
+    "needletail: space was only partly reclaimed: compacted revisions are still being removed; try again later")
 
   private func answer(_ client: ReplyAddress, _ refusal: StatusError?) {
     if let refusal { return sink.refuse(client, refusal) }

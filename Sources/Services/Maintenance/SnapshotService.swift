@@ -147,7 +147,7 @@ package final class SnapshotService: WorkerService, @unchecked Sendable {
   private func letGo(_ id: UInt64, _ session: Session) {
     sessions[id] = nil
     logger.warning(
-      "a snapshot was let go: its client asked for nothing more",
+      "dropped a snapshot: its client stopped reading",
       metadata: ["snapshot": "\(String(id, radix: 16))", "bytes": "\(session.stream.position)"])
   }
 
@@ -172,20 +172,20 @@ package final class SnapshotService: WorkerService, @unchecked Sendable {
     if request.snapshotID != 0 {
       guard let session = sessions[request.snapshotID] else {
         throw StatusError(
-          .notFound, "needletail: this snapshot is no longer kept here: begin a new one")
+          .notFound, "needletail: this snapshot is no longer available on this member: start a new one")
       }
       return session
     }
     makeRoom()
     guard sessions.count < options.sessionsMax else {
-      throw StatusError(.resourceExhausted, "needletail: \(options.sessionsMax) snapshots are being taken already")
+      throw StatusError(.resourceExhausted, "needletail: \(options.sessionsMax) snapshots are already in progress")
     }
     let stream: SnapshotStream
     do { stream = try SnapshotStream(store.database, describe: StoreFields.describe) } catch { throw status(error) }
     let session = Session(stream)
     sessions[stream.header.snapshotID] = session
     logger.info(
-      "snapshot begun",
+      "snapshot started",
       metadata: [
         "snapshot": "\(String(stream.header.snapshotID, radix: 16))", "revision": "\(stream.header.store.revision)",
         "entries": "\(stream.header.entries)",
@@ -200,7 +200,9 @@ package final class SnapshotService: WorkerService, @unchecked Sendable {
     // A client reads on from what it has; one that asks for what lies far ahead would have all before it made for
     // nothing.
     guard offset <= session.produced + SnapshotOptions.readAheadMax else {
-      throw StatusError(.outOfRange, "needletail: the snapshot has come to byte \(session.produced) only")
+      throw StatusError(
+        .outOfRange,
+        "needletail: offset \(offset) is too far beyond the snapshot's current position, byte \(session.produced)")
     }
     do throws(SnapshotError) {
       if offset < session.start {
@@ -228,7 +230,8 @@ package final class SnapshotService: WorkerService, @unchecked Sendable {
     session.produced = max(session.produced, session.stream.position)
     if session.stream.isAtEnd { session.fileBytes = session.stream.position }
     guard blob.count > 0 || request.offset == session.fileBytes else {
-      throw StatusError(.outOfRange, "needletail: the snapshot has \(session.fileBytes) bytes")
+      throw StatusError(
+        .outOfRange, "needletail: the offset is beyond the snapshot's size of \(session.fileBytes) bytes")
     }
   }
 

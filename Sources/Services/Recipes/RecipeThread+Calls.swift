@@ -9,7 +9,7 @@ extension RecipeThread {
       let name = CallName(call.reply)
       // No honest client has two calls on one stream.
       guard patient[name.connection]?[name.stream] == nil else {
-        return fail(call, StatusError(.invalidArgument, "needletail: the stream has a call already"))
+        return fail(call, StatusError(.invalidArgument, "needletail: the stream already has a call in flight"))
       }
       patient[name.connection, default: [:]][name.stream] = call
     }
@@ -99,7 +99,7 @@ extension RecipeThread {
         }
       }
     } catch {
-      fail(call, StatusError(.internal, "needletail: a broken answer: \(error)"))
+      fail(call, StatusError(.internal, "needletail: malformed response: \(error)"))
     }
   }
 
@@ -129,7 +129,7 @@ extension RecipeThread {
         return propose(call, place.showing(call.value, lease: call.lease), RecipeThread.transact)
       }
     } else {
-      return fail(call, StatusError(.internal, "needletail: a place that neither was there nor was taken"))
+      return fail(call, StatusError(.internal, "needletail: the lock or election key was neither found nor created"))
     }
     call.place = place
     guard !call.isAbandoned else {

@@ -100,7 +100,7 @@ extension RecipeThread {
     }
     if let failure { throw failure }
     do { return try RangeResponse(out.bytes).kvs } catch {
-      throw StatusError(.internal, "needletail: a broken range: \(error)")
+      throw StatusError(.internal, "needletail: malformed range response: \(error)")
     }
   }
 
@@ -197,7 +197,7 @@ extension RecipeThread {
   func leaveLater(_ place: QueuePlace, _ why: StatusError) {
     // What passes is waited for; what stays is for the lease to end.
     guard why.code == .unavailable || why == .tooManyRequests || why == .noSpace, why != .stopped else {
-      return logger.warning("a place in a queue could not be given up", metadata: ["why": "\(why)"])
+      return logger.warning("failed to delete a lock or election key", metadata: ["why": "\(why)"])
     }
     retries.append(place)
   }

@@ -58,7 +58,7 @@ package final class LoginSink: ReplySink {
     var token: [UInt8] = []
     while token.count < 24 {
       var byte: UInt8 = 0
-      guard getrandom(&byte, 1, 0) == 1 else { throw StatusError(.internal, "needletail: no random numbers") }
+      guard getrandom(&byte, 1, 0) == 1 else { throw StatusError(.internal, "needletail: getrandom failed") }
       // Beyond the last whole round some letters would come more often.
       if Int(byte) < 256 / letters.count * letters.count { token.append(letters[Int(byte) % letters.count]) }
     }

@@ -25,7 +25,7 @@ enum Password {
     guard getrandom(&salt, salt.count, 0) == salt.count,
       crypt_gensalt_rn("$2b$", UInt(cost), &salt, Int32(salt.count), &setting, Int32(setting.count)) != nil,
       var hash = hash(password, setting: setting)
-    else { throw StatusError(.internal, "needletail: the password can't be hashed") }
+    else { throw StatusError(.internal, "needletail: failed to hash the password") }
     hash[variant] = UInt8(ascii: "a")
     return String(decoding: hash, as: UTF8.self)
   }

@@ -126,7 +126,7 @@ package final class V2Service: WorkerService, @unchecked Sendable {
     do throws(MVCCError) {
       guard let next = try store.nextV2Expiry(view), next <= now else { return }
     } catch {
-      return logger.error("keys of the v2 API can't expire", metadata: ["why": "\(error)"])
+      return logger.error("failed to expire v2 keys", metadata: ["why": "\(error)"])
     }
     let refusal: StatusError? = V2Command(.sync, now_ns: now).encoded().withUnsafeBytes { body in
       do throws(StatusError) {
@@ -137,7 +137,7 @@ package final class V2Service: WorkerService, @unchecked Sendable {
       }
     }
     // The next turn tries again.
-    if let refusal { logger.debug("expired keys of the v2 API stay for now", metadata: ["why": "\(refusal)"]) }
+    if let refusal { logger.debug("failed to delete expired v2 keys; retrying", metadata: ["why": "\(refusal)"]) }
   }
 
   // MARK: Watches

@@ -46,7 +46,7 @@ extension WatchHub {
       throw Refused(reason: Refusal.tooMany)
     }
     guard connectionCounts[stream.connection, default: 0] < options.connectionWatchersMax else {
-      throw Refused(reason: "needletail: a connection may have \(options.connectionWatchersMax) watches")
+      throw Refused(reason: "needletail: a connection may have at most \(options.connectionWatchersMax) watches")
     }
     if request.watchID != 0 {
       guard stream.watchers[request.watchID] == nil else { throw Refused(reason: Refusal.duplicateID) }

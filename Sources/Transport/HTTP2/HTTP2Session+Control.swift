@@ -8,20 +8,20 @@ extension HTTP2Session {
     }
     if state.pointee.reading.stage == .settings {
       guard head.kind == HTTP2Kind.settings, !head.has(HTTP2Flag.ack) else {
-        throw HTTP2Violation(.protocolError, "the first frame is no SETTINGS")
+        throw HTTP2Violation(.protocolError, "the first frame is not SETTINGS")
       }
     }
     switch head.kind {
     case HTTP2Kind.priority:
       try check(head, length: 5)
-      guard head.stream != 0 else { throw HTTP2Violation(.protocolError, "PRIORITY of no stream") }
+      guard head.stream != 0 else { throw HTTP2Violation(.protocolError, "PRIORITY on stream 0") }
     case HTTP2Kind.reset: try takeReset(head)
     case HTTP2Kind.settings: try takeSettings(head, payload)
     case HTTP2Kind.pushPromise: throw HTTP2Violation(.protocolError, "PUSH_PROMISE from a client")
     case HTTP2Kind.ping: try takePing(head, payload)
     case HTTP2Kind.goAway:
       try checkConnection(head)
-      guard head.length >= 8 else { throw HTTP2Violation(.frameSizeError, "GOAWAY is cut") }
+      guard head.length >= 8 else { throw HTTP2Violation(.frameSizeError, "truncated GOAWAY") }
       state.pointee.clientLeaves = true
     case HTTP2Kind.windowUpdate: try takeWindowUpdate(head, payload)
     case HTTP2Kind.continuation: try takeContinuation(head, payload)
@@ -35,7 +35,7 @@ extension HTTP2Session {
   }
 
   private func checkConnection(_ head: HTTP2FrameHead) throws(HTTP2Violation) {
-    guard head.stream == 0 else { throw HTTP2Violation(.protocolError, "a stream's number on a connection's frame") }
+    guard head.stream == 0 else { throw HTTP2Violation(.protocolError, "connection-level frame with a stream ID") }
   }
 
   // MARK: Streams
@@ -56,7 +56,7 @@ extension HTTP2Session {
     try check(head, length: 4)
     let size = Int(payload.bigEndian32() & UInt32(HTTP2FrameHead.numberMax))
     if head.stream == 0 {
-      guard size > 0 else { throw HTTP2Violation(.protocolError, "WINDOW_UPDATE of nothing") }
+      guard size > 0 else { throw HTTP2Violation(.protocolError, "WINDOW_UPDATE with increment 0") }
       state.pointee.sendWindow += size
       guard state.pointee.sendWindow <= HTTP2FrameHead.numberMax else {
         throw HTTP2Violation(.flowControlError, "a window of more than 2 GiB")
@@ -87,7 +87,7 @@ extension HTTP2Session {
       try check(head, length: 0)
       return state.pointee.acknowledged()
     }
-    guard head.length % HTTP2Setting.byteCount == 0 else { throw HTTP2Violation(.frameSizeError, "SETTINGS are cut") }
+    guard head.length % HTTP2Setting.byteCount == 0 else { throw HTTP2Violation(.frameSizeError, "truncated SETTINGS") }
     var window = state.pointee.firstSendWindow
     for at in stride(from: 0, to: head.length, by: HTTP2Setting.byteCount) {
       let number = UInt16(bigEndian: payload.loadUnaligned(fromByteOffset: at, as: UInt16.self))
@@ -104,7 +104,7 @@ extension HTTP2Session {
       case HTTP2Setting.frameSize:
         // None that is sent here is larger than the smallest that a client may ask for.
         guard value >= FrameCuts.frameSize, value < 1 << 24 else {
-          throw HTTP2Violation(.protocolError, "a frame size that there is none of")
+          throw HTTP2Violation(.protocolError, "invalid SETTINGS_MAX_FRAME_SIZE")
         }
       default: break
       }

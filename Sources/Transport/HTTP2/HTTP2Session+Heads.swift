@@ -27,15 +27,15 @@ extension HTTP2Session {
   ) throws(HTTP2Violation) -> UnsafeRawBufferPointer {
     var (from, end) = (0, payload.count)
     if head.has(HTTP2Flag.padded) {
-      guard let padding = payload.first else { throw HTTP2Violation(.frameSizeError, "HEADERS are cut") }
+      guard let padding = payload.first else { throw HTTP2Violation(.frameSizeError, "truncated HEADERS") }
       from = 1
       end -= Int(padding)
     }
     if head.has(HTTP2Flag.priority) {
       from += 5
-      guard from <= payload.count else { throw HTTP2Violation(.frameSizeError, "HEADERS are cut") }
+      guard from <= payload.count else { throw HTTP2Violation(.frameSizeError, "truncated HEADERS") }
     }
-    guard from <= end else { throw HTTP2Violation(.protocolError, "more padding than HEADERS") }
+    guard from <= end else { throw HTTP2Violation(.protocolError, "padding exceeds the HEADERS payload") }
     return UnsafeRawBufferPointer(rebasing: payload[from..<end])
   }
 
@@ -46,7 +46,7 @@ extension HTTP2Session {
     guard let stream = stream(id) else {
       try checkClosed(id)
       guard state.pointee.abandoned.contains(id) else {
-        throw HTTP2Violation(.protocolError, "HEADERS on an old stream")
+        throw HTTP2Violation(.protocolError, "HEADERS on a closed stream")
       }
       return nil
     }
@@ -80,7 +80,7 @@ extension HTTP2Session {
     // It was told by GOAWAY that none is taken.
     if state.pointee.isLeaving { return nil }
     // Who has said that it knows how many there may be does not open more.
-    guard !state.pointee.isAcknowledged else { throw HTTP2Violation(.protocolError, "more streams than there may be") }
+    guard !state.pointee.isAcknowledged else { throw HTTP2Violation(.protocolError, "too many concurrent streams") }
     sendReset(id, .refusedStream)
     return nil
   }
@@ -89,7 +89,7 @@ extension HTTP2Session {
 
   func takeContinuation(_ head: HTTP2FrameHead, _ payload: UnsafeRawPointer) throws(HTTP2Violation) {
     guard head.stream == state.pointee.block.stream, head.stream != 0 else {
-      throw HTTP2Violation(.protocolError, "CONTINUATION of nothing")
+      throw HTTP2Violation(.protocolError, "CONTINUATION without HEADERS")
     }
     state.pointee.block.continuations += 1
     guard state.pointee.block.continuations <= state.pointee.pool.pointee.limits.continuations else {
@@ -133,7 +133,7 @@ extension HTTP2Session {
       let used = nghttp2_hd_inflate_hd2(state.pointee.inflater, &field, &found, at, left, isWhole ? 1 : 0)
       guard used >= 0 else {
         let isMemory = used == Int(NGHTTP2_ERR_NOMEM.rawValue)
-        throw HTTP2Violation(isMemory ? .internalError : .compressionError, "HEADERS can't be decoded")
+        throw HTTP2Violation(isMemory ? .internalError : .compressionError, "cannot decode HEADERS")
       }
       at += used
       left -= used

@@ -76,12 +76,12 @@ extension HTTP2Session {
     let missing = try restWanted() - state.pointee.reading.rest.count
     let count = min(missing, end - at)
     state.pointee.reading.rest.append(at, count)
-    guard !state.pointee.reading.rest.isRefused else { throw HTTP2Violation(.internalError, "no memory") }
+    guard !state.pointee.reading.rest.isRefused else { throw HTTP2Violation(.internalError, "out of memory") }
     // With its head, the frame may want more.
     if let start = state.pointee.reading.rest.start, try restWanted() == state.pointee.reading.rest.count {
       if state.pointee.reading.stage == .preface {
         guard HTTP2Preface.match(state.pointee.reading.rest.bytes) == .matched else {
-          throw HTTP2Violation(.protocolError, "no preface")
+          throw HTTP2Violation(.protocolError, "invalid connection preface")
         }
         state.pointee.reading.stage = .settings
       } else {
@@ -118,7 +118,7 @@ extension HTTP2Session {
       guard length > 0 else { throw HTTP2Violation(.frameSizeError, "DATA without the length of its padding") }
       padding = Int(payload.load(as: UInt8.self))
       length -= 1
-      guard padding <= length else { throw HTTP2Violation(.protocolError, "more padding than DATA") }
+      guard padding <= length else { throw HTTP2Violation(.protocolError, "padding exceeds the DATA payload") }
       length -= padding
     }
     let isHeard = try isHeard(head)
@@ -136,7 +136,7 @@ extension HTTP2Session {
     let window = state.pointee.connectionWindow
     state.pointee.receivedBytes &+= head.length
     guard state.pointee.receivedBytes <= window else {
-      throw HTTP2Violation(.flowControlError, "more DATA than the connection's window")
+      throw HTTP2Violation(.flowControlError, "DATA exceeds the connection's flow-control window")
     }
     if _slowPath(state.pointee.receivedBytes >= window / 2) {
       sendWindowUpdate(0, state.pointee.receivedBytes)

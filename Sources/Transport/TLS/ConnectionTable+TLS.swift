@@ -142,7 +142,7 @@ extension ConnectionTable {
     touch(connection)
     secure.isAway = false
     if mail.pointee.status != 0 {
-      if secure.stage != .over { refuse(connection, secure, TLSFailure("tls: handshake given up for a newer one")) }
+      if secure.stage != .over { refuse(connection, secure, TLSFailure("tls: too many pending handshakes")) }
       return
     }
     secure.wire.append(secure.answer.bytes)

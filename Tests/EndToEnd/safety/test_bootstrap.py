@@ -10,7 +10,7 @@ from harness.testbed import NO_RECONFIG_CHECK, Node, Testbed, copy_directory, du
 
 ADVICE = re.compile(r"--initial-cluster|member add|add it again|empty (data )?directory")
 # A joiner that does not know its ID yet exits if no member responds. A service manager restarts it.
-CANNOT_REACH_CLUSTER = "can't join the cluster"
+CANNOT_REACH_CLUSTER = "cannot join the cluster"
 
 
 def assert_never_leads(testbed: Testbed, *nodes: Node) -> None:

@@ -195,7 +195,7 @@ private func meet(_ dialler: PeerSecurity, _ listener: PeerSecurity) throws -> (
     let socket = PeerSocket(id: 1, dialled, isDialled: true)
     socket.send(.hello) { $0 += PeerHello(clusterID: 1, from: 2, to: 3).bytes }
     socket.flush()
-    #expect(throws: TLSFailure("a member without TLS")) { try listener.welcome(accepted.descriptor) }
+    #expect(throws: TLSFailure("a peer connected without TLS")) { try listener.welcome(accepted.descriptor) }
     let room = UnsafeMutableRawBufferPointer.allocate(byteCount: 64 << 10, alignment: 16)
     defer { room.deallocate() }
     #expect(socket.receive(room, now_ns: 0))

@@ -20,7 +20,8 @@ extension HTTPFrontend {
     if case .bytes(let count) = head.body { isLarge = count > textMax }
     guard !isLarge, !head.hasUnknownCoding, !head.isPacked else {
       manner.keepsAlive = false
-      let (code, text) = isLarge ? (413, "the request is too large\n") : (501, "the body's coding is not read here\n")
+      let (code, text) =
+        isLarge ? (413, "the request is too large\n") : (501, "unsupported transfer or content encoding\n")
       return answer(connection, manner, code, text)
     }
     let state = HTTPConnection.made(for: connection)

@@ -26,7 +26,7 @@ extension HTTPFrontend {
       text = "{\"leader\":\"\(memberID(&calls))\",\"followers\":{\(followers)}}"
     case "/v2/auth/enable" where exchange.method == "GET": text = "{\"enabled\":false}\n"
     case _ where path.hasPrefix("/v2/auth/"):
-      let message = "needletail: users of the v2 API are not served"
+      let message = "needletail: v2 authentication is not supported"
       return end(connection, exchange, 501, "{\"message\":\"\(message)\"}", type: type)
     default: return end(connection, exchange, 404, "404 page not found\n", type: HTTPFrontend.plainText)
     }
