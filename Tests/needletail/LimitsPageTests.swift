@@ -69,7 +69,7 @@ private func constant(_ name: String, in file: String) throws -> UInt64 {
     var rows: [String: String] = [:]
     for line in try text("docs/reference/limits.md").split(separator: "\n") where line.hasPrefix("| ") {
       let cells = line.split(separator: "|").map { $0.trimmingCharacters(in: .whitespaces) }
-      guard cells.count >= 2, cells[1] != "limit", cells[0] != "---" else { continue }
+      guard cells.count >= 2, cells[1] != "Limit", cells[0] != "---" else { continue }
       let section = rows[cells[0]] == nil ? cells[0] : "\(cells[0]) (embedded)"
       rows[section] = cells[1]
     }
@@ -86,29 +86,31 @@ private func constant(_ name: String, in file: String) throws -> UInt64 {
   }
 
   private func data() throws -> [String: String] {
-    #expect(try text("docs/reference/limits.md").contains("`--max-request-bytes`, up to \(size(HTTP2Limits.requestBytesMax)) |"))
+    #expect(
+      try text("docs/reference/limits.md").contains(
+        "`--max-request-bytes`, up to \(size(HTTP2Limits.requestBytesMax)) |"))
     return [
-      "write request, with all its keys and values": size(standard.requestBytesMax),
-      "operations of a transaction": count(standard.txnOperationsMax),
-      "conditions and operations of a transaction with those nested in it": count(
+      "Write request size": size(standard.requestBytesMax),
+      "Operations per transaction": count(standard.txnOperationsMax),
+      "Comparisons and operations, including nested transactions": count(
         try constant("partsPerOperation", in: "Services/KVServer") * UInt64(standard.txnOperationsMax)),
-      "key": size(Database.keyLengthMax - 8),
-      "answer to a range": size(node.answerLimit),
-      "answer to a transaction, or to a deletion with `prev_kv`": size(node.reads.wholeAnswerBytes),
-      "pairs that a deletion without `prev_kv` takes": "none",
-      "records that a transaction looks at, if it may change anything": count(node.reads.appliedRecords),
-      "records that a transaction looks at, if it only reads": count(node.reads.transactionRecords),
+      "Key size": size(Database.keyLengthMax - 8),
+      "Range response": size(node.answerLimit),
+      "Response to a transaction, or a delete with `prev_kv`": size(node.reads.wholeAnswerBytes),
+      "Keys per delete without `prev_kv`": "none",
+      "Records scanned by a transaction that can write": count(node.reads.appliedRecords),
+      "Records scanned by a read-only transaction": count(node.reads.transactionRecords),
       // Sorted ranges may look at twice as many as others.
-      "keys under the name of a lock or an election": count(2 * node.reads.inlineRecords),
-      "transactions and other calls that look at many records, waiting": count(
+      "Keys per lock or election": count(2 * node.reads.inlineRecords),
+      "Queued requests that scan many records": count(
         try constant("waitingMax", in: "Services/LongReads")),
-      "ranges being sorted by something else than the key, together": size(try constant("sortLimit", in: "MVCC/Store")),
-      "database, bytes in use": size(QuotaOptions.standardBytes),
-      "largest quota without a warning": size(QuotaOptions.suggestedBytesMax),
-      "shortest lease": "\(standard.leaseTTLMin) s",
-      "parts of a v2 API's key": count(V2Path.depthMax - 1),
-      "changes of v2 keys that can be watched afterwards": count(V2Event.kept),
-      "longest lease": "\(count(StoreWriter.leaseTTLMax)) s",
+      "Total memory for ranges not sorted by key": size(try constant("sortLimit", in: "MVCC/Store")),
+      "Database size in use": size(QuotaOptions.standardBytes),
+      "Largest quota without a warning": size(QuotaOptions.suggestedBytesMax),
+      "Minimum lease TTL": "\(standard.leaseTTLMin) s",
+      "Path segments of a v2 key": count(V2Path.depthMax - 1),
+      "Events in the v2 watch history": count(V2Event.kept),
+      "Maximum lease TTL": "\(count(StoreWriter.leaseTTLMax)) s",
     ]
   }
 
@@ -120,72 +122,72 @@ private func constant(_ name: String, in file: String) throws -> UInt64 {
     #expect(try constant("rangesMax", in: "Frontend/GRPC/GRPCFrontend+Chunks") == ranges)
     let handshakes = HandshakePool.Limits(threads: 1)
     return [
-      "connections of each reactor thread": count(reactor.connections),
-      "output buffers that a reactor thread keeps for reuse": size(BufferPool.bytesMax),
-      "connections from one IPv4 address or IPv6 network of 64 bits": "none",
-      "logins that wait": count(try constant("waitingMax", in: "Services/Users/PasswordQueue")),
+      "Connections per reactor": count(reactor.connections),
+      "Pooled output buffers per reactor": size(BufferPool.bytesMax),
+      "Connections per address": "none",
+      "Queued logins": count(try constant("waitingMax", in: "Services/Users/PasswordQueue")),
       "TLS handshake": time(reactor.greeting_ms),
-      "TLS handshakes under way, from one IPv4 address or IPv6 network of 64 bits": count(handshakes.pendingOfSource),
-      "TLS handshakes under way": count(handshakes.pending),
-      "gRPC streams open on a connection": count(http2.streams),
-      "calls of all clients over the JSON gateway at a time": standard.http.places == nil ? "none" : "some",
-      "gRPC message beyond the write request in it": size(http2.messageBytes - standard.requestBytesMax),
-      "gRPC header fields of a request": size(http2.headerListBytes),
-      "gRPC requests of a connection that their client resets before they are answered":
+      "TLS handshakes in flight per address": count(handshakes.pendingOfSource),
+      "TLS handshakes in flight": count(handshakes.pending),
+      "gRPC streams per connection": count(http2.streams),
+      "Concurrent JSON gateway requests, including watches": standard.http.places == nil ? "none" : "some",
+      "gRPC message size above the write request limit": size(http2.messageBytes - standard.requestBytesMax),
+      "gRPC request headers": size(http2.headerListBytes),
+      "Resets of pending gRPC requests per connection":
         "\(count(http2.resetBurst)) at once, \(count(http2.resetsPerSecond)) a second",
-      "gRPC requests of a connection that are unfinished or wait": size(http2.waitingBytes),
-      "head of an HTTP request": size(try constant("headLimit", in: http)),
-      "body of an HTTP request": "\(count((standard.requestBytesMax * 2 + 64 << 10) >> 10)) KiB",
-      "message of an HTTP stream": size(try constant("messageTextMax", in: http + "+Streams")),
-      "nesting of JSON": count(JSONScanner.depthMax),
-      "native requests in flight on a connection": count(FrameLimits.streams),
-      "answers that a client does not take": size(reactor.outputBacklog),
-      "unfinished requests and untaken answers of all clients": sixteenth(Configuration.clientBufferBytesMax),
-      "ranges over \(size(node.inlineAnswerLimit)) that a reactor thread answers at a time, native or gRPC": count(
+      "Incomplete or queued gRPC requests per connection": size(http2.waitingBytes),
+      "HTTP request headers": size(try constant("headLimit", in: http)),
+      "HTTP request body": "\(count((standard.requestBytesMax * 2 + 64 << 10) >> 10)) KiB",
+      "Message in an HTTP stream": size(try constant("messageTextMax", in: http + "+Streams")),
+      "JSON nesting depth": count(JSONScanner.depthMax),
+      "Native requests in flight per connection": count(FrameLimits.streams),
+      "Unread responses per connection": size(reactor.outputBacklog),
+      "Incomplete requests and unread responses of all clients": sixteenth(Configuration.clientBufferBytesMax),
+      "Concurrent native or gRPC ranges over \(size(node.inlineAnswerLimit)) per reactor": count(
         ranges),
-      "the same over HTTP": count(try constant("rangesMax", in: http + "+Chunks")),
+      "Concurrent HTTP ranges of that size per reactor": count(try constant("rangesMax", in: http + "+Chunks")),
     ]
   }
 
   private func sixteenth(_ most: Int) -> String {
-    "a sixteenth of the memory, \(size(Configuration.bufferBytesMin)) to \(size(most))"
+    "1/16 of memory, \(size(Configuration.bufferBytesMin)) to \(size(most))"
   }
 
   private func times() -> [String: String] {
     [
-      "from connecting to the first bytes": time(reactor.greeting_ms),
-      "unfinished request, or untaken answer, without progress": "\(reactor.stall_ms / 1_000) s",
-      "until a write that can't be applied is answered `request timed out`": time(standard.requestTimeout_ms),
-      "between a gRPC client's pings": time(standard.http2.pingInterval_ms),
-      "until a quiet gRPC client is pinged": time(standard.http2.keepAlive_ms),
-      "until it must have answered": time(standard.http2.keepAliveAnswer_ms),
-      "for a long read whose client has ended its side of the connection": time(reactor.leave_ms),
-      "for requests in flight at a stop": time(standard.stop_ms),
+      "First bytes of a connection": time(reactor.greeting_ms),
+      "Incomplete request or unread response without progress": "\(reactor.stall_ms / 1_000) s",
+      "Write, until `request timed out`": time(standard.requestTimeout_ms),
+      "Minimum interval of gRPC client pings": time(standard.http2.pingInterval_ms),
+      "Idle time before a gRPC client is pinged": time(standard.http2.keepAlive_ms),
+      "Response to that ping": time(standard.http2.keepAliveAnswer_ms),
+      "Long read on a half-closed connection": time(reactor.leave_ms),
+      "Requests in flight at shutdown": time(standard.stop_ms),
     ]
   }
 
   private func watches() -> [String: String] {
     [
-      "watches": count(node.watch.watchersMax),
-      "watches of a connection": count(node.watch.connectionWatchersMax),
-      "events on their way to all clients": sixteenth(Configuration.watchBufferBytesMax),
-      "keys of all watches": size(node.watch.keyBytesMax),
-      "events on their way to the client of a stream": size(node.watch.streamBytes),
-      "events of one revision for a watch": size(node.watch.wholeBytes),
-      "until a quiet watch with `progress_notify` hears how far it is": time(standard.watchProgress_ms),
-      "snapshots being saved at a time": count(node.snapshots.sessionsMax),
-      "until a snapshot that nobody goes on reading is dropped": time(node.snapshots.idle_ms),
+      "Watches": count(node.watch.watchersMax),
+      "Watches per connection": count(node.watch.connectionWatchersMax),
+      "Buffered events of all streams": sixteenth(Configuration.watchBufferBytesMax),
+      "Total size of watched keys": size(node.watch.keyBytesMax),
+      "Buffered events per stream": size(node.watch.streamBytes),
+      "Events of one revision per watch": size(node.watch.wholeBytes),
+      "Interval of `progress_notify` on an idle watch": time(standard.watchProgress_ms),
+      "Concurrent snapshot downloads": count(node.snapshots.sessionsMax),
+      "Idle time before a snapshot download is dropped": time(node.snapshots.idle_ms),
     ]
   }
 
   private func engine() -> [String: String] {
     let options = DatabaseOptions()
     return [
-      "key (embedded)": size(Database.keyLengthMax),
-      "value": size(valueMax),
-      "name of a tree": size(treeNameMax),
-      "database file": size(options.reservation),
-      "readers": count(options.readersMax),
+      "Key size (embedded)": size(Database.keyLengthMax),
+      "Value size": size(valueMax),
+      "Tree name": size(treeNameMax),
+      "Database file": size(options.reservation),
+      "Readers": count(options.readersMax),
     ]
   }
 }
