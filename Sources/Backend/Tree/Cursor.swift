@@ -1,7 +1,6 @@
 // A position in a tree, moving in key order in both directions. It keeps the path from the root, so a step costs O(1)
 // amortised and touches one page.
 
-import CNeedletail
 import Glibc
 
 /// Valid while its reader is pinned (in a batch: until the next edit). Starts nowhere: seek, or go to an end, first.
@@ -21,11 +20,7 @@ package struct Cursor: ~Copyable {
   /// Longest rest of a key, behind the leaf's prefix, that is the whole of it.
   private var restMax = 0
   package private(set) var isValid = false
-  /// What is left to fetch of the leaf that comes next, once the cursor moves through leaves in order.
-  private var ahead: UnsafeRawPointer
-  private var aheadLength = 0
-  /// More of it at each step, because there are few.
-  private var hasFewSteps = false
+  private var leafAhead: LeafAhead
   /// What is asked of the disk ahead; nil where the file stays in memory.
   private var readAhead: ReadAhead?
   private var valueAhead = ValueAhead()
@@ -42,7 +37,7 @@ package struct Cursor: ~Copyable {
     path = InlineArray(repeating: Step(page: nowhere, index: 0))
     depth = min(Int(tree.root.level), depthLimit - 1)
     leaf = LeafPage(nowhere)
-    ahead = nowhere
+    leafAhead = LeafAhead(nowhere)
     readAhead = tree.source.isLargerThanMemory && depth > 0 ? ReadAhead() : nil
   }
 
@@ -104,7 +99,7 @@ package struct Cursor: ~Copyable {
 
   /// What the page holds of the key, as `key`.
   var storedKey: UnsafeRawBufferPointer {
-    mutating get throws(DatabaseError) {
+    @inline(__always) mutating get throws(DatabaseError) {
       precondition(isValid)
       // The prefix stays in the buffer while the leaf stays the same.
       if _slowPath(keyLeaf != leaf.page) { beginKeys() }
@@ -152,11 +147,14 @@ package struct Cursor: ~Copyable {
   @inline(never) private mutating func unusualEntry()
     throws(DatabaseError) -> (key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer)
   {
-    guard tree.source.scratch == nil, let run = try overflow, leaf.keyLength(index) <= tree.source.keyMax else {
+    let record = leaf.recordOffset(index, count: leafCount)
+    guard tree.source.scratch == nil, leaf.isRecordInside(record, pageSize: tree.source.pageSize),
+      let run = leaf.overflow(at: record), leaf.page.u16(record) <= restMax
+    else {
       return (try key, try tree.source.unusualValue(of: leaf, index))
     }
     valueAhead.willRead(index, of: leaf, tree.source)
-    return (try storedKey, try tree.source.overflowValue(run, of: leaf.page, isRequested: true))
+    return (try storedKey, try tree.source.storedValue(run, of: leaf.page, isRequested: true))
   }
 
   /// How many entries of this leaf, from the current one on, are known to be smaller than `key`. Only while `isValid`.
@@ -185,7 +183,7 @@ package struct Cursor: ~Copyable {
     guard _fastPath(key.count <= tree.source.keyMax) else { return try move(toRank: try tree.find(long: key).rank) }
     if seekInLeaf(bytes, key.count) { return true }
     isValid = false
-    aheadLength = 0
+    leafAhead.isAfterSeek = true
     if readAhead != nil { readAhead = ReadAhead() }
     valueAhead = ValueAhead()
     guard tree.root.page != 0 else { return false }
@@ -198,9 +196,8 @@ package struct Cursor: ~Copyable {
       guard branch.prefixLength <= key.count else { throw tree.source.damaged(page) }
       let child = branch.childIndex(bytes, key.count, pageSize: tree.source.pageSize)
       path[step] = Step(page: page, index: child)
-      let id = branch.child(child)
-      fetch(id)
-      if step == depth &- 1, child < branch.count { expect(branch.child(child &+ 1)) }
+      tree.source.prefetchHeader(branch.child(child))
+      if step == depth &- 1, child < branch.count { tree.source.prefetchHeader(branch.child(child &+ 1)) }
       page = try tree.source.child(branch, child, level: depth &- step &- 1)
     }
     try enter(page)
@@ -216,7 +213,7 @@ package struct Cursor: ~Copyable {
   /// To the entry that so many others come before; false: there are not as many.
   private mutating func move(toRank rank: UInt64) throws(DatabaseError) -> Bool {
     isValid = false
-    aheadLength = 0
+    leafAhead.isAfterSeek = true
     if readAhead != nil { readAhead = ReadAhead() }
     valueAhead = ValueAhead()
     guard rank < tree.root.live else { return false }
@@ -273,7 +270,7 @@ package struct Cursor: ~Copyable {
   @inline(__always) @discardableResult
   package mutating func next() throws(DatabaseError) -> Bool {
     guard isValid else { return false }
-    if aheadLength > 0 { fetchAhead() }
+    fetchAhead(1)
     index &+= 1
     if _fastPath(index < leafCount) { return true }
     return try nextLeaf()
@@ -282,7 +279,7 @@ package struct Cursor: ~Copyable {
   @inline(__always) @discardableResult
   package mutating func previous() throws(DatabaseError) -> Bool {
     guard isValid else { return false }
-    if aheadLength > 0 { fetchAhead() }
+    fetchAhead(-1)
     if _fastPath(index > 0) {
       index &-= 1
       return true
@@ -297,7 +294,6 @@ package struct Cursor: ~Copyable {
     guard leaf.isWellFormed(pageSize: tree.source.pageSize) else { throw tree.source.damaged(page) }
     leafCount = leaf.count
     restMax = tree.source.keyMax &- leaf.prefixLength
-    hasFewSteps = leafCount &* 6 < tree.source.pageSize &>> 6
   }
 
   private func checkedBranch(_ page: UnsafeRawPointer) throws(DatabaseError) -> BranchPage {
@@ -351,8 +347,8 @@ package struct Cursor: ~Copyable {
         continue
       }
       path[step].index = child
-      if step == depth &- 1, child < branch.count { expect(branch.child(child &+ 1)) }
       try descend(from: step, toLast: false, scanning: true)
+      lookAhead(1, steps: leafCount, isFirst: step != depth &- 1)
       if leafCount > 0 {
         index = 0
         isValid = true
@@ -373,9 +369,8 @@ package struct Cursor: ~Copyable {
       }
       let child = path[step].index &- 1
       path[step].index = child
-      let branch = BranchPage(path[step].page)
-      if step == depth &- 1, child > 0 { expect(branch.child(child &- 1)) }
       try descend(from: step, toLast: true, scanning: true)
+      lookAhead(-1, steps: leafCount, isFirst: step != depth &- 1)
       if leafCount > 0 {
         index = leafCount &- 1
         isValid = true
@@ -386,32 +381,21 @@ package struct Cursor: ~Copyable {
     return false
   }
 
-  /// The lines of a page that a search reads first.
-  @inline(__always) private func fetch(_ id: PageID) {
-    guard id < tree.source.limit else { return }
-    let page = tree.source.address(id)
-    for line in 0..<3 { nt_prefetch(page + line &* 64) }
+  /// Call before the cursor moves to a neighbouring entry. `direction` is 1 or -1.
+  @inline(__always) private mutating func fetchAhead(_ direction: Int) {
+    if _slowPath(leafAhead.isAfterSeek) { beginScan(direction) }
+    leafAhead.step()
   }
 
-  /// The leaf that follows the one the cursor is about to enter. Its lines are fetched a few at each step through that one:
-  /// all at once would fill the processor's miss buffers and stall, none (or the first lines alone) leaves a scan waiting at
-  /// every leaf, because its pages follow each other in key order, not in memory (a quarter to a third of a scan's time).
-  @inline(__always) private mutating func expect(_ id: PageID) {
-    guard id < tree.source.limit else { return }
-    ahead = tree.source.address(id)
-    aheadLength = tree.source.pageSize
+  @inline(never) private mutating func beginScan(_ direction: Int) {
+    let steps = leafAhead.begin(in: leaf, at: index, direction)
+    // Reading the next leaf's header could wait for the disk, which has not been asked for it yet.
+    if depth > 0, readAhead == nil { lookAhead(direction, steps: steps, isFirst: true) }
   }
 
-  @inline(__always) private mutating func fetchAhead() {
-    for line in 0..<6 { nt_prefetch(ahead + line &* 64) }
-    ahead += 384
-    aheadLength &-= 384
-    if hasFewSteps { fetchMoreAhead() }
-  }
-
-  @inline(never) private mutating func fetchMoreAhead() {
-    for line in 0..<10 { nt_prefetch(ahead + line &* 64) }
-    ahead += 640
-    aheadLength &-= 640
+  @inline(__always) private mutating func lookAhead(_ direction: Int, steps: Int, isFirst: Bool) {
+    let above = path[depth &- 1]
+    leafAhead.enter(
+      child: above.index, of: BranchPage(above.page), direction, steps: steps, isFirst: isFirst, tree.source)
   }
 }

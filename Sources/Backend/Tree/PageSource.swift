@@ -146,11 +146,18 @@ struct PageSource {
     (run.length &+ UInt64(headerSize &+ pageSize &- 1)) &>> shift
   }
 
-  /// The value that a leaf refers to. `isRequested`: the disk has been asked for its pages.
+  /// The value that a leaf refers to.
   @inline(never) func overflowValue(
-    _ run: OverflowReference, of leaf: UnsafeRawPointer, isRequested: Bool = false
+    _ run: OverflowReference, of leaf: UnsafeRawPointer
   ) throws(DatabaseError) -> UnsafeRawBufferPointer {
     if let bytes = scratch?._withUnsafeGuaranteedRef({ $0.overflowValue(run.first) }) { return bytes }
+    return try storedValue(run, of: leaf, isRequested: false)
+  }
+
+  /// The same for a value in the file. `isRequested`: the disk has been asked for its pages.
+  @inline(__always) func storedValue(
+    _ run: OverflowReference, of leaf: UnsafeRawPointer, isRequested: Bool
+  ) throws(DatabaseError) -> UnsafeRawBufferPointer {
     guard run.length <= UInt64(Int32.max) else { throw .corrupt(page: run.first, reason: .bounds) }
     let pages = pages(of: run)
     guard run.first < fileLimit, UInt64(run.first) + pages <= UInt64(fileLimit) else {
