@@ -152,7 +152,7 @@ let package = Package(
       name: "NeedletailFrontend",
       dependencies: [
         "CNeedletail", "NeedletailBackend", "NeedletailMVCC", "NeedletailMessages", "NeedletailReplica",
-        "NeedletailServices", "NeedletailTransport", program("Logging", "swift-log"),
+        "NeedletailServices", "NeedletailThreads", "NeedletailTransport", program("Logging", "swift-log"),
       ], path: "Sources/Frontend", swiftSettings: settings),
     // Puts a server together.
     .target(
@@ -204,6 +204,10 @@ let package = Package(
       resources: [.embedInCode("Page/Resources/page.css"), .embedInCode("Page/Resources/page.js")],
       // The engines' transactions can't be copied, nor escape.
       swiftSettings: settings + [.enableExperimentalFeature("SuppressedAssociatedTypes")]),
+
+    .executableTarget(
+      name: "swift-client-bench", dependencies: ["NeedletailClient"], path: "Benchmarks/swift-client-bench",
+      swiftSettings: settings),
 
     // One folder of tests per module, and what they share.
     .target(name: "TestSupport", path: "Tests/Support", exclude: ["certificates.sh"], swiftSettings: settings),

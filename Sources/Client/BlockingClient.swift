@@ -127,9 +127,13 @@ package final class BlockingClient {
 package func decode<Message>(
   _ body: [UInt8], _ read: (UnsafeRawBufferPointer) throws(ProtoError) -> Message
 ) throws(ClientError) -> Message {
-  do {
-    return try body.withUnsafeBytes { bytes throws(ProtoError) in try read(bytes) }
-  } catch {
+  try body.withUnsafeBytes { bytes in Result { () throws(ClientError) in try decode(bytes, read) } }.get()
+}
+
+func decode<Message>(
+  _ body: UnsafeRawBufferPointer, _ read: (UnsafeRawBufferPointer) throws(ProtoError) -> Message
+) throws(ClientError) -> Message {
+  do { return try read(body) } catch {
     throw .protocolViolation("malformed response: \(error)")
   }
 }

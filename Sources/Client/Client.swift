@@ -1,12 +1,8 @@
-// The client for programs that use async/await. One thread turns the dispatcher's wheel; calls from any number of tasks
-// are pipelined over its connections.
-//
-// The thread and the tasks meet in a mailbox behind a mutex; a pipe wakes the thread. Nothing else is shared.
+// The client for programs that use async/await. Calls from any number of tasks are pipelined over the connections of one
+// `ClientDriver`.
 
-import Glibc
 import NeedletailMessages
 import NeedletailTLS
-import NeedletailThreads
 
 /// A client of a Needletail cluster.
 ///
@@ -174,7 +170,15 @@ public final class Client: Sendable {
 
   /// Returns the key-value pair for `key`, or nil if the key does not exist.
   public func get(_ key: String) async throws(ClientError) -> KeyValue? {
-    try await range(RangeRequest(.key([UInt8](key.utf8)))).kvs.first
+    var key = key
+    let request = key.withUTF8 { key in
+      var view = RangeRequestView()
+      view.key = UnsafeRawBufferPointer(key)
+      return view.encoded()
+    }
+    return try await perform(Operation(.range, body: request, kind: .read, endpoint: nil, deadline: .now + timeout)) {
+      .get($0)
+    }
   }
 
   /// Sets `key` to `value` and returns the revision of the write.
@@ -195,152 +199,19 @@ public final class Client: Sendable {
     if let endpoint, !driver.endpointIndices.contains(endpoint) {
       throw .unreachable("there is no endpoint number \(endpoint)")
     }
-    let call = PendingCall()
-    let deadline = Instant.now + timeout
+    let operation = Operation(method, body: body, kind: kind, endpoint: endpoint, deadline: .now + timeout)
+    return try await perform(operation) { .task($0) }
+  }
+
+  private func perform<Value: Sendable>(
+    _ operation: Operation,
+    _ completion: (UnsafeContinuation<Result<Value, ClientError>, Never>) -> Operation.Completion
+  ) async throws(ClientError) -> Value {
     let result = await withTaskCancellationHandler {
-      await withCheckedContinuation { continuation in
-        driver.submit(call, method, body, kind, endpoint, deadline, continuation)
-      }
+      await withUnsafeContinuation { driver.submit(operation, completion($0)) }
     } onCancel: {
-      driver.cancel(call)
+      driver.cancel(operation)
     }
     return try result.get()
-  }
-}
-
-/// Names a call between the task that makes it and the thread that carries it out.
-///
-/// Unchecked: `operation` is touched by the driver's thread alone, or under its mutex before that thread saw the call.
-final class PendingCall: @unchecked Sendable {
-  var operation: Operation?
-  var isCancelled = false
-}
-
-/// What the client's thread turns: calls, watches, leases.
-final class ClientLoop {
-  let dispatcher: Dispatcher
-  let watches: WatchSession
-  let leases: LeaseKeeper
-
-  init(_ dispatcher: Dispatcher) {
-    self.dispatcher = dispatcher
-    watches = WatchSession(dispatcher)
-    leases = LeaseKeeper(dispatcher)
-  }
-}
-
-/// The thread and its mailbox.
-///
-/// Unchecked: `mailbox` and the flags are touched only under `monitor`; the dispatcher only by the thread (and by no one
-/// before it starts). The thread holds the driver, so that memory outlives it; `close` lets it end.
-final class ClientDriver: @unchecked Sendable {
-  let endpointIndices: Range<Int>
-  private let loop: ClientLoop
-  private var dispatcher: Dispatcher { loop.dispatcher }
-  private let monitor = Monitor()
-  /// The pipe's ends: a byte in it means that the mailbox has changed.
-  private let wakeRead: Int32
-  private let wakeWrite: Int32
-  private var submitted: [PendingCall] = []
-  private var cancelled: [PendingCall] = []
-  private var jobs: [@Sendable (ClientLoop) -> Void] = []
-  private var isClosed = false
-
-  init(_ endpoints: [Endpoint], _ options: DispatcherOptions) throws(ClientError) {
-    endpointIndices = endpoints.indices
-    loop = ClientLoop(Dispatcher(endpoints, options))
-    var ends: [Int32] = [-1, -1]
-    let failure = pipe(&ends) == 0 ? 0 : errno
-    wakeRead = ends[0]
-    wakeWrite = ends[1]
-    guard failure == 0 else { throw .unreachable("pipe: \(ClientError.systemText(failure))") }
-    for end in ends {
-      _ = fcntl(end, F_SETFL, O_NONBLOCK)
-      _ = fcntl(end, F_SETFD, FD_CLOEXEC)
-    }
-    do { try Thread("needletail") { self.run() }.detach() } catch {
-      throw .unreachable("thread: \(ClientError.systemText(error.code))")
-    }
-  }
-
-  deinit {
-    if wakeRead >= 0 {
-      Glibc.close(wakeRead)
-      Glibc.close(wakeWrite)
-    }
-  }
-
-  func submit(
-    _ call: PendingCall, _ method: Method, _ body: [UInt8], _ kind: Operation.Kind, _ endpoint: Int?,
-    _ deadline: Instant, _ continuation: CheckedContinuation<Result<[UInt8], ClientError>, Never>
-  ) {
-    let operation = Operation(method, body: body, kind: kind, endpoint: endpoint, deadline: deadline) {
-      continuation.resume(returning: $0)
-    }
-    // The thread takes all submitted calls at once, so only the first has to wake it.
-    var isFirst = false
-    let refusal: ClientError? = monitor.locked {
-      if isClosed { return .closed }
-      // Cancelled before it was submitted: the handler ran first.
-      if call.isCancelled { return .cancelled }
-      call.operation = operation
-      isFirst = submitted.isEmpty
-      submitted.append(call)
-      return nil
-    }
-    if let refusal { operation.finish(.failure(refusal)) } else if isFirst { ring() }
-  }
-
-  /// Has the thread run `job`. False after the client's end.
-  @discardableResult
-  func run(_ job: @escaping @Sendable (ClientLoop) -> Void) -> Bool {
-    let isTaken = monitor.locked {
-      if !isClosed { jobs.append(job) }
-      return !isClosed
-    }
-    ring()
-    return isTaken
-  }
-
-  func cancel(_ call: PendingCall) {
-    monitor.locked {
-      call.isCancelled = true
-      cancelled.append(call)
-    }
-    ring()
-  }
-
-  func close() {
-    monitor.locked { isClosed = true }
-    ring()
-  }
-
-  private func run() {
-    var bell = [UInt8](repeating: 0, count: 64)
-    while true {
-      let (calls, dropped, work, closed) = monitor.locked {
-        defer {
-          submitted = []
-          cancelled = []
-          jobs = []
-        }
-        return (submitted, cancelled, jobs, isClosed)
-      }
-      for job in work { job(loop) }
-      for call in calls { if let operation = call.operation { dispatcher.submit(operation) } }
-      // A finished operation finishes no second time; the dispatcher forgets it when it meets it.
-      for call in dropped { call.operation?.finish(.failure(.cancelled)) }
-      if closed { return dispatcher.shutDown(.closed) }
-      let next = loop.leases.turn()
-      dispatcher.step(until: next, wake: wakeRead)
-      // One read empties it mostly; bytes left over wake the thread once more, which does no harm.
-      _ = read(wakeRead, &bell, bell.count)
-    }
-  }
-
-  private func ring() {
-    var byte: UInt8 = 1
-    // A full pipe takes no more, and needs none: the thread has not looked yet.
-    _ = write(wakeWrite, &byte, 1)
   }
 }

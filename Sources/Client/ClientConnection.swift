@@ -32,11 +32,12 @@ package final class ClientConnection {
   }
 
   package let endpoint: Endpoint
-  package private(set) var state = State.connecting
+  @exclusivity(unchecked) package private(set) var state = State.connecting
   /// What the server said of itself; nil until it came.
   package private(set) var hello: Hello?
   /// Whether requests can be made: it is open, and the server knows who calls.
-  package var isReady: Bool { state == .open && !login.isUnderWay }
+  package var isReady: Bool { if case .open = state { !login.isUnderWay } else { false } }
+  var isConnecting: Bool { if case .connecting = state { true } else { false } }
   /// The largest request that the server takes: what it says, or as long as it has not, what all do.
   var requestBytesMax: Int {
     guard let said = hello?.maxBodyBytes, said > 0 else { return FrameLimits.requestBodyBytes }
@@ -44,10 +45,10 @@ package final class ClientConnection {
   }
   /// Bytes ever submitted and ever taken by the kernel, the preface included. A frame that ends beyond `sentBytes`
   /// can't have been executed: the server hasn't got it whole.
-  package private(set) var submittedBytes: UInt64 = 0
-  package private(set) var sentBytes: UInt64 = 0
+  @exclusivity(unchecked) package private(set) var submittedBytes: UInt64 = 0
+  @exclusivity(unchecked) package private(set) var sentBytes: UInt64 = 0
   /// Requests without an answer.
-  package private(set) var inFlight = 0
+  @exclusivity(unchecked) package private(set) var inFlight = 0
 
   /// Whether the first thing that the other side said was no word of the protocol: no server of ours, which always
   /// greets before it does anything.
@@ -61,11 +62,11 @@ package final class ClientConnection {
   private var secure: SecureSocket?
   /// The socket is connected, and hands are shaken.
   private var isShakingHands = false
-  private var out = OutBuffer()
-  private var outSent = 0
-  private var inBytes = OutBuffer()
-  private var inStart = 0
-  private var nextStream: UInt32 = 1
+  @exclusivity(unchecked) private var out = OutBuffer()
+  @exclusivity(unchecked) private var outSent = 0
+  @exclusivity(unchecked) private var inBytes = OutBuffer()
+  @exclusivity(unchecked) private var inStart = 0
+  @exclusivity(unchecked) private var nextStream: UInt32 = 1
   var login = LoginState()
 
   /// Starts to connect; `state` tells when it is done.
@@ -209,7 +210,8 @@ package final class ClientConnection {
       var parser = FrameParser(bytes, side: .client, bodyLimit: FrameLimits.answerBodyBytes)
       let frame: Frame?
       do { frame = try parser.next() } catch {
-        throw fail(.protocolViolation("\(endpoint) does not speak Needletail's protocol: \(error)"))
+        let remedy = hello == nil && secure == nil ? "; if the server requires TLS, connect with TLS and its CA" : ""
+        throw fail(.protocolViolation("\(endpoint) does not speak Needletail's protocol: \(error)\(remedy)"))
       }
       guard let frame else { return nil }
       inStart += parser.consumed
@@ -254,7 +256,7 @@ package final class ClientConnection {
   /// Does what the socket is ready for.
   package func advance(_ events: Int16) throws(ClientError) {
     if case .closed(let error) = state { throw error }
-    if state == .connecting {
+    if isConnecting {
       if !isShakingHands {
         guard events & (Int16(POLLOUT) | Int16(POLLERR) | Int16(POLLHUP)) != 0 else { return }
         try finishConnecting()

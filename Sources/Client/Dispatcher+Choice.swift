@@ -16,15 +16,20 @@ extension Dispatcher {
       dial(at, now)
       return slots[at].isOpen ? at : nil
     }
-    let order = slots.indices.map { (turn + $0) % slots.count }
-    guard let next = order.first(where: { standing($0) == .healthy }) else { return lastResort(order, now) }
+    return healthySlot(for: operation, now) ?? lastResort(slots.indices.map { (turn + $0) % slots.count }, now)
+  }
+
+  func healthySlot(for operation: Operation?, _ now: Instant) -> Int? {
+    let (first, count) = (turn, slots.count)
+    guard let skipped = slots.indices.first(where: { standing((first + $0) % count) == .healthy }) else { return nil }
+    let next = (first + skipped) % count
     guard options.takesTurns else {
       turn = next
       return next
     }
     // Those that were skipped get their connections for a later turn. A preference needs to know them all.
-    for at in order.prefix(while: { $0 != next || options.routing.hasPreference }) where slots[at].isListed {
-      dial(at, now)
+    for step in 0..<(options.routing.hasPreference ? count : skipped) where slots[(first + step) % count].isListed {
+      dial((first + step) % count, now)
     }
     if let operation, let at = preferredSlot(for: operation) { return at }
     turn = (next + 1) % slots.count

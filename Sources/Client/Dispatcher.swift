@@ -47,22 +47,27 @@ package final class Dispatcher {
   }
 
   let options: DispatcherOptions
-  var slots: [Slot]
+  @exclusivity(unchecked) var slots: [Slot]
   /// The first slots are the caller's endpoints.
   let givenCount: Int
-  var turn: Int
+  @exclusivity(unchecked) var turn: Int
   /// When health is checked next, and whether an operation came since the last time.
   var checkAt = Instant(nanoseconds: 0)
-  var wasUsed = false
+  @exclusivity(unchecked) var wasUsed = false
   /// When the members are asked for next, and the cluster that they belong to.
   var syncAt: Instant
   var clusterID: UInt64?
-  private var waiting: [Operation] = []
+  @exclusivity(unchecked) private var waiting: [Operation] = []
   var waitingStreams: [StreamCall] = []
   /// No operation's time runs out before this. May lie too early, never too late.
-  private var nextExpiry = Instant.never
+  @exclusivity(unchecked) private var nextExpiry = Instant.never
   /// Whether this step has told somebody something: whoever waits for just that must get the turn before any more waiting.
   var hasNews = false
+  /// Of the current step: an entry for each slot and one for `wake`, and when its wait ends.
+  private var polls: [pollfd] = []
+  private var waitsUntil = Instant.never
+  /// The memory of `waiting`, kept for the next step.
+  private var candidates: [Operation] = []
 
   /// `endpoints` must hold at least one.
   package init(_ endpoints: [Endpoint], _ options: DispatcherOptions = DispatcherOptions()) {
@@ -75,38 +80,80 @@ package final class Dispatcher {
   }
 
   /// Operations that are not finished.
-  package var pendingCount: Int { slots.reduce(waiting.count) { $0 + $1.inFlight.count } }
+  package var pendingCount: Int { slots.indices.reduce(waiting.count) { $0 + slots[$1].inFlight.count } }
 
   package func submit(_ operation: Operation) {
+    accept(operation, .now)
+    waiting.append(operation)
+  }
+
+  private func accept(_ operation: Operation, _ now: Instant) {
     if options.routing.hasPreference, operation.method == .range {
       operation.isSerializable = operation.body.withUnsafeBytes { (try? RangeRequestView($0))?.serializable ?? false }
     }
     wasUsed = true
-    operation.waitingSince = .now
-    waiting.append(operation)
+    operation.waitingSince = now
     nextExpiry = min(nextExpiry, operation.deadline)
+  }
+
+  /// Whether `sendAtOnce` may be called: nothing could share the system call, and no name has to be resolved, which would block.
+  var isIdle: Bool { pendingCount == 0 && slots.indices.allSatisfy { slots[$0].isOpen || isRetired($0) } }
+
+  /// As `submit`, and writes the request to its socket. For another thread than the one in `wait`. False if that wait must be ended,
+  /// because something remains to be done or is due before the wait ends.
+  func sendAtOnce(_ operation: Operation) -> Bool {
+    let now = Instant.now
+    accept(operation, now)
+    guard let at = operation.endpoint ?? healthySlot(for: operation, now), let connection = slots[at].connection,
+      !isTooEarly(operation, at)
+    else {
+      waiting.append(operation)
+      return false
+    }
+    send(operation, at, now)
+    // The next step deals with a failure: the socket must stay open while it is polled.
+    try? connection.advance(Int16(POLLOUT))
+    return connection.pollEvents == Int16(POLLIN) && min(nextExpiry, nextCheck) >= waitsUntil
   }
 
   /// Waits until something happens, `wake` is readable or `deadline` comes, and does what there is to do.
   package func step(until deadline: Instant, wake: Int32 = -1) {
-    var now = Instant.now
+    wait(timeout_ms: beginStep(until: deadline, wake: wake))
+    endStep()
+  }
+
+  /// Returns the timeout for `wait`.
+  func beginStep(until deadline: Instant, wake: Int32) -> Int32 {
+    let now = Instant.now
     hasNews = false
     syncMembers(now)
     expire(now)
     assign(now)
-    var polls: [pollfd] = []
-    var polled: [Int] = []
+    polls.removeAll(keepingCapacity: true)
     for at in slots.indices {
-      guard let connection = slots[at].connection else { continue }
-      polls.append(pollfd(fd: connection.descriptor, events: connection.pollEvents, revents: 0))
-      polled.append(at)
+      // poll ignores a negative descriptor.
+      let connection = slots[at].connection
+      polls.append(pollfd(fd: connection?.descriptor ?? -1, events: connection?.pollEvents ?? 0, revents: 0))
     }
-    if wake >= 0 { polls.append(pollfd(fd: wake, events: Int16(POLLIN), revents: 0)) }
-    let until = hasNews ? now : min(deadline, nextEvent(now))
-    let ready = poll(&polls, nfds_t(polls.count), until.pollTimeout(from: now))
-    now = .now
-    if ready > 0 {
-      for (entry, at) in zip(polls, polled) where entry.revents != 0 { serve(at, entry.revents, now) }
+    polls.append(pollfd(fd: wake, events: Int16(POLLIN), revents: 0))
+    waitsUntil = hasNews ? now : min(deadline, nextEvent(now))
+    return waitsUntil.pollTimeout(from: now)
+  }
+
+  /// Touches nothing but `polls`, so `sendAtOnce` may run meanwhile. True if `wake` is readable.
+  @discardableResult
+  func wait(timeout_ms: Int32) -> Bool {
+    poll(&polls, nfds_t(polls.count), timeout_ms) > 0 && polls[polls.count - 1].revents != 0
+  }
+
+  func endStep() {
+    let now = Instant.now
+    for at in 0..<polls.count - 1 {
+      if polls[at].revents != 0 {
+        serve(at, polls[at].revents, now)
+      } else if case .closed = slots[at].connection?.state {
+        serve(at, Int16(POLLERR), now)
+      }
     }
     dropSlowDials(now)
     checkHealth(now)
@@ -122,7 +169,7 @@ package final class Dispatcher {
       slots[at].inFlight = [:]
       slots[at].connection = nil
     }
-    for operation in operations { operation.finish(.failure(error)) }
+    for operation in operations { operation.fail(error) }
     let streams = waitingStreams + slots.flatMap { $0.streams.values }
     waitingStreams = []
     for at in slots.indices { slots[at].streams = [:] }
@@ -132,9 +179,9 @@ package final class Dispatcher {
     }
   }
 
-  private func finish(_ operation: Operation, _ result: Result<[UInt8], ClientError>) {
+  private func fail(_ operation: Operation, _ error: ClientError) {
     hasNews = true
-    operation.finish(result)
+    operation.fail(error)
   }
 
   // MARK: From waiting to in flight
@@ -144,19 +191,19 @@ package final class Dispatcher {
     assignStreams(now)
     guard !waiting.isEmpty else { return }
     var stillWaiting: [Operation] = []
-    let candidates = waiting
-    waiting = []
+    swap(&candidates, &waiting)
     for operation in candidates where !operation.isFinished {
       if operation.notBefore > now {
         stillWaiting.append(operation)
       } else if let at = openSlot(endpoint: operation.endpoint, for: operation, now) {
         if isTooEarly(operation, at) { stillWaiting.append(operation) } else { send(operation, at, now) }
       } else if let why = unreachable(endpoint: operation.endpoint, since: operation.waitingSince, now) {
-        finish(operation, .failure(why))
+        fail(operation, why)
       } else {
         stillWaiting.append(operation)
       }
     }
+    candidates.removeAll(keepingCapacity: candidates.capacity <= 4_096)
     waiting += stillWaiting
     for at in slots.indices where slots[at].isOpen {
       guard let connection = slots[at].connection else { continue }
@@ -188,7 +235,7 @@ package final class Dispatcher {
     guard let connection = slots[at].connection else { return }
     // The server would end the connection, and with it what others have on it.
     guard operation.body.count <= connection.requestBytesMax else {
-      return finish(operation, .failure(.server(.requestTooLarge)))
+      return fail(operation, .server(.requestTooLarge))
     }
     let left = operation.deadline == .never ? 0 : (operation.deadline - now).frameDeadline
     let stream = operation.body.withUnsafeBytes {
@@ -236,7 +283,7 @@ package final class Dispatcher {
     if takeForProbe(answer, at, now) || takeForStream(answer, at, now) { return }
     // The answer to an operation whose time ran out has no taker any more.
     guard let operation = slots[at].inFlight.removeValue(forKey: answer.stream) else { return }
-    guard let error = answer.error else { return finish(operation, .success([UInt8](answer.body))) }
+    guard let error = answer.error else { return operation.succeed(answer.body) }
     if error.wantsLogin, !operation.hasRenewedLogin, renewsLogin(at, operation.frameEnd, now) {
       operation.hasRenewedLogin = true
       retry(operation, after: .zero, now)
@@ -249,9 +296,9 @@ package final class Dispatcher {
       retry(operation, after: pause, now)
     } else if error.code == .deadlineExceeded {
       // The server's clock was a little ahead of ours.
-      finish(operation, .failure(.deadlineExceeded(operation.lastFailure)))
+      fail(operation, .deadlineExceeded(operation.lastFailure))
     } else {
-      finish(operation, .failure(.server(error)))
+      fail(operation, .server(error))
     }
   }
 
@@ -273,7 +320,7 @@ package final class Dispatcher {
         retry(operation, after: .zero, now)
         operation.waitingSince = waitingSince
       } else {
-        finish(operation, .failure(.outcomeUnknown(error.description)))
+        fail(operation, .outcomeUnknown(error.description))
       }
     }
     loseStreams(at, error, now)
@@ -295,7 +342,7 @@ package final class Dispatcher {
     func isRefused(_ endpoint: Int?) -> Bool { endpoint.map { $0 == at } ?? isOnly }
     let operations = waiting.filter { isRefused($0.endpoint) }
     waiting.removeAll { isRefused($0.endpoint) }
-    for operation in operations { finish(operation, .failure(error)) }
+    for operation in operations { fail(operation, error) }
     refuseStreams(error, now, where: isRefused)
   }
 
@@ -313,7 +360,7 @@ package final class Dispatcher {
 
   private func dropSlowDials(_ now: Instant) {
     for at in slots.indices {
-      guard let connection = slots[at].connection, connection.state == .connecting,
+      guard let connection = slots[at].connection, connection.isConnecting,
         slots[at].dialedAt + options.dialTimeout <= now
       else { continue }
       lose(at, .unreachable("\(slots[at].endpoint): connection timed out"), now)
@@ -336,7 +383,7 @@ package final class Dispatcher {
         expired.append((operation, operation.lastFailure))
       }
     }
-    for (operation, why) in expired { finish(operation, .failure(.deadlineExceeded(why))) }
+    for (operation, why) in expired { fail(operation, .deadlineExceeded(why)) }
   }
 
   /// Whether the operation's time ran out; if not, takes note of when it will.
@@ -357,8 +404,8 @@ package final class Dispatcher {
   /// When there is something to do even if no socket says so.
   private func nextEvent(_ now: Instant) -> Instant {
     var next = min(nextExpiry, nextCheck, syncAt)
-    for slot in slots where slot.connection?.state == .connecting {
-      next = min(next, slot.dialedAt + options.dialTimeout)
+    for at in slots.indices where slots[at].connection?.isConnecting == true {
+      next = min(next, slots[at].dialedAt + options.dialTimeout)
     }
     for operation in waiting {
       next = min(next, self.next(operation.endpoint, operation.waitingSince, operation.notBefore, now))

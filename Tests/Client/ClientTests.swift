@@ -52,6 +52,46 @@ import Testing
     #expect(await second.value == .cancelled)
   }
 
+  /// The client's thread sleeps without a deadline, and has to learn of the one that the call brings.
+  @Test(.timeLimit(.minutes(1))) func callOnAnIdleConnectionTimesOut() async throws {
+    let server = try FakeServer()
+    defer { server.stop() }
+    let client = try await idleClient(of: server, timeout: .seconds(1))
+    // Until the first call's deadline has passed, the thread would wake for that one.
+    try await Task.sleep(for: .seconds(1))
+    server.onRequest { _ in .ignore }
+    await #expect(throws: ClientError.deadlineExceeded("")) { try await client.get("a") }
+    #expect(server.connectionCount == 1)
+  }
+
+  @Test(.timeLimit(.minutes(1))) func callOnAnIdleConnectionCanBeCancelled() async throws {
+    let server = try FakeServer()
+    defer { server.stop() }
+    let client = try await idleClient(of: server, timeout: .seconds(30))
+    server.onRequest { _ in .ignore }
+    let before = server.received.count
+    let task = Task { () -> ClientError? in
+      await failure { () async throws(ClientError) in _ = try await client.get("a") }
+    }
+    while server.received.count == before { try await Task.sleep(for: .milliseconds(1)) }
+    task.cancel()
+    #expect(await task.value == .cancelled)
+    server.onRequest { _ in .serve }
+    #expect(try await client.get("a")?.value == Array("1".utf8))
+    #expect(server.connectionCount == 1)
+  }
+
+  /// Without the pause, the call may be written to the closed socket before the client's thread has seen it close.
+  @Test(arguments: [false, true]) func callAfterTheIdleConnectionWasClosed(pauses: Bool) async throws {
+    let server = try FakeServer()
+    defer { server.stop() }
+    let client = try await idleClient(of: server, timeout: .seconds(30))
+    server.dropConnections()
+    if pauses { try await Task.sleep(for: .milliseconds(50)) }
+    #expect(try await client.get("a")?.value == Array("1".utf8))
+    #expect(server.connectionCount == 2)
+  }
+
   @Test func closing() async throws {
     let server = try FakeServer()
     defer { server.stop() }
@@ -69,6 +109,14 @@ import Testing
   @Test func noEndpoints() {
     #expect(throws: ClientError.unreachable("no endpoints are given")) { try Client(endpoints: []) }
   }
+}
+
+/// A client that has set "a" to "1" and whose thread has had time to fall asleep, so that the next call writes its own request.
+private func idleClient(of server: FakeServer, timeout: Duration) async throws -> Client {
+  let client = try Client(endpoints: [server.endpoint], timeout: timeout)
+  try await client.put("a", "1")
+  try await Task.sleep(for: .milliseconds(50))
+  return client
 }
 
 /// The error that `body` throws.
