@@ -27,9 +27,9 @@ package struct DescriptorBudget: Equatable, Sendable {
     guard self.limit >= least else { throw .tooFewDescriptors(limit: self.limit, needed: least) }
   }
 
-  /// Call when everything is open that stays open, but for one descriptor of each reactor.
+  /// Call when everything is open that stays open, but for two descriptors of each reactor.
   package init(reactors: Int) {
-    sockets = max(1, DescriptorBudget.limit - DescriptorBudget.openCount - reactors - DescriptorBudget.reserve)
+    sockets = max(1, DescriptorBudget.limit - DescriptorBudget.openCount - 2 * reactors - DescriptorBudget.reserve)
   }
 
   private static var limit: Int { Int(clamping: ProcessFigures.descriptorsMax) }

@@ -156,8 +156,9 @@ static inline int nt_ring_cancel(struct nt_reactor_ring *_Nonnull r, uint64_t ta
 static inline int nt_ring_wait(struct nt_reactor_ring *_Nonnull r, int timeout_ms) {
   struct io_uring_cqe *first = NULL;
   struct __kernel_timespec time = {.tv_sec = timeout_ms / 1000, .tv_nsec = (timeout_ms % 1000) * 1000000ll};
-  int rc = timeout_ms > 0 ? io_uring_submit_and_wait_timeout(&r->ring, &first, 1, &time, NULL)
-                          : io_uring_submit_and_get_events(&r->ring);
+  int rc = timeout_ms < 0   ? io_uring_submit_and_wait(&r->ring, 1)
+           : timeout_ms > 0 ? io_uring_submit_and_wait_timeout(&r->ring, &first, 1, &time, NULL)
+                            : io_uring_submit_and_get_events(&r->ring);
   return rc == -ETIME || rc == -EINTR || rc == -EAGAIN || rc == -EBUSY || rc >= 0 ? 0 : rc;
 }
 

@@ -16,10 +16,11 @@ struct BusyPoll {
   /// One long pause is clamped, so that it does not disable polling for many requests.
   mutating func record(idle_ns period: UInt64) { idle_ns = (7 * idle_ns + min(period, 4 * limit_ns)) / 8 }
 
-  /// `wait` waits for at most so many milliseconds, and returns whether the reactor has something to do. Returns the time spent polling.
+  /// `wait` waits for at most so many milliseconds, or without limit for -1, and returns whether the reactor has something to do.
+  /// Returns the time spent polling.
   @inline(__always)
   mutating func wait(sleep_ms: Int32, _ wait: (Int32) -> Bool) -> UInt64 {
-    guard _slowPath(limit_ns > 0), sleep_ms > 0 else {
+    guard _slowPath(limit_ns > 0), sleep_ms != 0 else {
       _ = wait(sleep_ms)
       return 0
     }

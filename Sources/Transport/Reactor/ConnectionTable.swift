@@ -20,7 +20,7 @@ package struct ConnectionTable {
   private let freeSlots: UnsafeMutablePointer<UInt32>
   private var freeCount = 0
   private(set) var used = 0
-  private(set) var count = 0
+  package private(set) var count = 0
   let capacity: Int
 
   /// Lists of slots, each connection in each at most once (its flag tells).
@@ -92,7 +92,7 @@ package struct ConnectionTable {
   /// How long the loop may sleep.
   var sleep_ms: Int32 {
     if resumedCount > 0 { return 0 }
-    let most: Int32 = stopDeadline_ms == nil ? 500 : 20
+    let most: Int32 = stopDeadline_ms == nil ? SweepTimer.period_ms : 20
     guard wakeBy_ns != .max else { return most }
     let now = nt_nanoseconds()
     return wakeBy_ns <= now ? 0 : min(most, Int32(clamping: (wakeBy_ns - now) / 1_000_000 + 1))
@@ -445,7 +445,8 @@ package struct ConnectionTable {
   mutating func beginSweep() {
     if _slowPath(group.memory.isSpent != isMemoryShort) { adapt() }
     guard now_ms >= nextSweep_ms else { return }
-    nextSweep_ms = now_ms + (stopDeadline_ms == nil ? 500 : 20)
+    // A little early: the clock is coarse, and a sweep that is not yet due when the timer expires would wait a whole period.
+    nextSweep_ms = now_ms + (stopDeadline_ms == nil ? UInt64(SweepTimer.period_ms) - 10 : 20)
     sweepSlot = 0
     excusedCount = 0
     buffers.trim()

@@ -15,6 +15,7 @@ package struct EpollTransport: Transport {
   private let epoll: Int32
   private var listeners: Listeners
   private var busyPoll: BusyPoll
+  private let timer: SweepTimer
 
   private let events: UnsafeMutablePointer<epoll_event>
   private(set) var eventCount = 0
@@ -33,6 +34,7 @@ package struct EpollTransport: Transport {
   /// A socket is read only when at least this much of the arena is free.
   private static let receiveRoom = 64 << 10
   private static let mailboxTag: UInt64 = 1 << 63
+  private static let timerTag: UInt64 = 1 << 63 | 1
   private static let listenerTag: UInt64 = 1 << 62
 
   /// `listeners` become the transport's: it closes them.
@@ -41,6 +43,10 @@ package struct EpollTransport: Transport {
   ) throws(ReactorError) {
     epoll = nt_epoll_create()
     guard epoll >= 0 else { throw ReactorError(call: "epoll_create", code: -epoll) }
+    do { timer = try SweepTimer() } catch {
+      close(epoll)
+      throw error
+    }
     mailbox = group.mailbox(index)
     table = ConnectionTable(limits: limits, group: group, index: index)
     self.listeners = Listeners(listeners, group.secure)
@@ -49,6 +55,7 @@ package struct EpollTransport: Transport {
     arena = .allocate(byteCount: EpollTransport.arenaSize, alignment: 4096)
     arrivals = .allocate(capacity: EpollTransport.eventCapacity)
     try watch(mailbox.eventDescriptor, EpollTransport.mailboxTag)
+    try watch(timer.descriptor, EpollTransport.timerTag)
     for listener in listeners {
       try watch(listener, EpollTransport.listenerTag | UInt64(UInt32(bitPattern: listener)))
     }
@@ -86,7 +93,7 @@ package struct EpollTransport: Transport {
   private mutating func poll() throws(ReactorError) {
     var n: Int32 = 0
     let sleep_ms = listeners.sleep_ms(table.sleep_ms, table.now_ms)
-    table.meter.polled_ns &+= busyPoll.wait(sleep_ms: sleep_ms) { [epoll, events] in
+    table.meter.polled_ns &+= busyPoll.wait(sleep_ms: SweepTimer.timeout(sleep_ms)) { [epoll, events] in
       n = nt_epoll_wait(epoll, events, Int32(EpollTransport.eventCapacity), $0)
       return n != 0
     }
@@ -98,6 +105,7 @@ package struct EpollTransport: Transport {
   @inline(__always)
   private mutating func serve(_ tag: UInt64, _ ready: UInt32) {
     if _slowPath(tag >= EpollTransport.listenerTag) {
+      if tag == EpollTransport.timerTag { return timer.acknowledge() }
       if tag != EpollTransport.mailboxTag { listeners.note(Int32(truncatingIfNeeded: tag)) }
       return
     }
@@ -261,6 +269,7 @@ package struct EpollTransport: Transport {
     let cutOff = table.free(closed)
     close(epoll)
     listeners.free()
+    timer.close()
     events.deallocate()
     arena.deallocate()
     arrivals.deallocate()

@@ -19,6 +19,7 @@ package struct RingTransport: Transport {
   private let ring: UnsafeMutablePointer<nt_reactor_ring>
   private var listeners: Listeners
   private var busyPoll: BusyPoll
+  private let timer: SweepTimer
   /// The kernel took no order to watch the mailbox or a listener: all are given again in the next turn.
   private var mustWatch = false
 
@@ -37,6 +38,7 @@ package struct RingTransport: Transport {
     static let listener: UInt64 = 3 << 60
     static let mail: UInt64 = 4 << 60
     static let cancel: UInt64 = 5 << 60
+    static let timer: UInt64 = 6 << 60
     static let mask: UInt64 = 15 << 60
   }
 
@@ -64,6 +66,11 @@ package struct RingTransport: Transport {
       ring.deallocate()
       throw ReactorError(call: refused.map { String(cString: $0) } ?? "io_uring", code: -code)
     }
+    do { timer = try SweepTimer() } catch {
+      nt_ring_close(ring)
+      ring.deallocate()
+      throw error
+    }
     mailbox = group.mailbox(index)
     table = ConnectionTable(limits: limits, group: group, index: index)
     busyPoll = BusyPoll(limit_ns: limits.busyPoll_ns)
@@ -79,6 +86,7 @@ package struct RingTransport: Transport {
   private mutating func watchAll() {
     mustWatch = false
     watch(mailbox.eventDescriptor, Tag.mail)
+    watch(timer.descriptor, Tag.timer)
     for i in 0..<listeners.count { watch(listeners.descriptor(i), RingTransport.tag(listeners.descriptor(i))) }
   }
 
@@ -96,7 +104,9 @@ package struct RingTransport: Transport {
     nt_ring_publish_buffers(ring)
     let sleep_ms = listeners.sleep_ms(table.sleep_ms, table.now_ms)
     var rc: Int32 = 0
-    table.meter.polled_ns &+= busyPoll.wait(sleep_ms: retryCount > 0 ? min(sleep_ms, 1) : sleep_ms) { [ring, head] in
+    // While a submission is outstanding, neither its completion nor the timer's can be relied on.
+    let timeout_ms = retryCount > 0 || mustWatch ? min(sleep_ms, 1) : SweepTimer.timeout(sleep_ms)
+    table.meter.polled_ns &+= busyPoll.wait(sleep_ms: timeout_ms) { [ring, head] in
       rc = nt_ring_wait(ring, $0)
       return rc != 0 || nt_ring_tail(ring) != head
     }
@@ -152,6 +162,9 @@ package struct RingTransport: Transport {
       sent(completion)
     case Tag.listener, Tag.mail:
       noticed(completion)
+    case Tag.timer:
+      timer.acknowledge()
+      if completion.flags & UInt32(IORING_CQE_F_MORE) == 0 { watch(timer.descriptor, Tag.timer) }
     default:
       break
     }
@@ -383,6 +396,7 @@ package struct RingTransport: Transport {
     nt_ring_close(ring)
     ring.deallocate()
     listeners.free()
+    timer.close()
     retries.deallocate()
     return cutOff
   }

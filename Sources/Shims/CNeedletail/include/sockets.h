@@ -14,6 +14,8 @@
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
+#include <sys/timerfd.h>
+#include <sys/uio.h>
 #include <sys/un.h>
 #include <time.h>
 #include <unistd.h>
@@ -132,6 +134,27 @@ static inline long nt_send(int fd, const void *_Nonnull bytes, size_t count) {
   do n = send(fd, bytes, count, MSG_NOSIGNAL | MSG_DONTWAIT);
   while (n < 0 && errno == EINTR);
   return n < 0 ? -errno : n;
+}
+
+/// `nt_send` of several pieces.
+static inline long nt_send_pieces(int fd, struct iovec *_Nonnull pieces, size_t count) {
+  struct msghdr message = {.msg_iov = pieces, .msg_iovlen = count};
+  ssize_t n;
+  do n = sendmsg(fd, &message, MSG_NOSIGNAL | MSG_DONTWAIT);
+  while (n < 0 && errno == EINTR);
+  return n < 0 ? -errno : n;
+}
+
+/// A timerfd that expires periodically. The period is below one second.
+static inline int nt_periodic_timer(int period_ms) {
+  int fd = timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC | TFD_NONBLOCK);
+  if (fd < 0) return -errno;
+  struct timespec period = {.tv_nsec = period_ms * 1000000l};
+  struct itimerspec setting = {.it_interval = period, .it_value = period};
+  if (timerfd_settime(fd, 0, &setting, NULL) == 0) return fd;
+  int code = errno;
+  close(fd);
+  return -code;
 }
 
 static inline int nt_epoll_create(void) {
