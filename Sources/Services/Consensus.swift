@@ -99,12 +99,18 @@ extension Consensus {
 
 /// Counters and states that threads tell each other; all monotone or rare.
 package final class NodeStatus: Sendable {
+  /// Every reactor reads the fields between the two paddings for every get. They share no cache line with the reference count or with
+  /// the counters of commits.
+  private let paddingBefore = InlineArray<16, UInt64>(repeating: 0)
   package let term: Atomic<UInt64>
   /// Who leads; 0: nobody that is known of.
   package let leader = Atomic<UInt64>(0)
   /// Nobody has led for three elections' time: streams whose clients want a leader end.
   package let isLeaderless = Atomic<Bool>(false)
   package let isLearner = Atomic<Bool>(false)
+  package let users = UserBoard()
+  package let reads = ReadGate()
+  private let paddingAfter = InlineArray<16, UInt64>(repeating: 0)
   package let leaderChanges = Atomic<UInt64>(0)
   /// Highest entry that is durable.
   package let committed: Atomic<UInt64>
@@ -129,6 +135,8 @@ package final class NodeStatus: Sendable {
   package let defragmentations = LatencyHistogram()
   /// Snapshots that a client has taken to the end; the snapshot thread records.
   package let snapshots = LatencyHistogram()
+  /// Gets that waited off their reactor for the disk.
+  package let diskWaits = Atomic<UInt64>(0)
   /// What /health has answered.
   package let healthSuccesses = Atomic<UInt64>(0)
   package let healthFailures = Atomic<UInt64>(0)
@@ -140,10 +148,8 @@ package final class NodeStatus: Sendable {
   package let isRemoving = Atomic<Bool>(true)
   package let alarms = AlarmBoard()
   package let members = MemberBoard()
-  package let users = UserBoard()
   package let tokens = TokenBoard()
   package let peers = PeerBoard()
-  package let reads = ReadGate()
   /// What the scrub of the tree's file has found.
   package let scrub = ScrubFigures()
   /// No further proposal is taken.

@@ -29,6 +29,26 @@ struct MoveTests {
     #expect(server.counter(.closed) == 0)
   }
 
+  /// A fully busy reactor counts as four connections, so it still gets its part of a burst. The acceptor wins a tie.
+  @Test func newConnectionsAvoidABusyReactor() throws {
+    let group = try ReactorGroup(count: 2)
+    defer { group.free() }
+    group.publish(load: 1_000, of: 0)
+    let chosen: [Int?] = (0..<8).map { _ in group.assign(acceptor: 0, capacity: 100) }
+    let expected: [Int?] = [1, 1, 1, 1, 0, 1, 0, 1]
+    #expect(chosen == expected)
+  }
+
+  @Test func capacityCountsConnectionsAndNotLoad() throws {
+    let group = try ReactorGroup(count: 2)
+    defer { group.free() }
+    group.publish(load: 1_000, of: 0)
+    let chosen: [Int?] = (0..<5).map { _ in group.assign(acceptor: 0, capacity: 2) }
+    let expected: [Int?] = [1, 1, 0, 0, nil]
+    #expect(chosen == expected)
+    #expect(group.connections(0) == 2 && group.connections(1) == 2)
+  }
+
   @Test func anImbalanceMustLast() {
     var balancer = Balancer()
     let gaps = [(900, 0), (100, 0), (900, 0), (900, 100), (900, 0), (900, 800), (250, 0), (250, 0)].map {

@@ -56,11 +56,13 @@ struct RecordHint {
 
   @inline(__always) var offset: Int { Int(place.pointee.load(ordering: .relaxed)) &<< Int(truncatingIfNeeded: unit) }
 
-  /// True where the guess was right; else it is put right.
+  /// True if the hint was right. A wrong one is corrected only sometimes: two keys that share a hint would otherwise write it
+  /// alternately for ever, and each write takes the cache line from all other readers.
   @inline(__always) func confirm(_ record: Int) -> Bool {
     let found = UInt8(truncatingIfNeeded: record &>> Int(truncatingIfNeeded: unit))
-    if place.pointee.load(ordering: .relaxed) == found { return true }
-    place.pointee.store(found, ordering: .relaxed)
+    let guessed = place.pointee.load(ordering: .relaxed)
+    if guessed == found { return true }
+    if guessed == 0 || nt_one_in_eight() != 0 { place.pointee.store(found, ordering: .relaxed) }
     return false
   }
 }

@@ -13,6 +13,8 @@ final class Pass {
   let standing: UserStanding
   /// Nil where keys are not to be read by it without further questions.
   private let rights: KeyRights?
+  /// Until then the session is not consulted. All reactors share it, and each use would write its reference count.
+  private var validUntil_ns: UInt64 = 0
 
   fileprivate init(_ proof: [UInt8], _ session: TokenSession?, _ standing: UserStanding, version: UInt64) {
     self.proof = proof
@@ -26,6 +28,16 @@ final class Pass {
   func mayRead(_ request: RangeRequestView) -> Bool {
     guard let rights else { return false }
     return rights.isRoot || rights.reads.contains(request.key, request.rangeEnd)
+  }
+
+  @inline(__always)
+  fileprivate func use(now_ns: UInt64) -> Bool { _fastPath(now_ns < validUntil_ns) || useSession(now_ns: now_ns) }
+
+  @inline(never)
+  private func useSession(now_ns: UInt64) -> Bool {
+    guard let session, session.use(now_ns: now_ns) else { return false }
+    validUntil_ns = min(session.end_ns, now_ns + 50_000_000)
+    return true
   }
 
   @inline(__always)
@@ -49,14 +61,14 @@ struct Callers {
 
   /// Behind the snapshot's pin.
   @inline(__always)
-  mutating func refresh(_ users: UserBoard) {
-    let now = users.version.load(ordering: .acquiring)
-    if _slowPath(now != version) { take(users.table, now) }
+  mutating func refresh(_ server: KVServer) {
+    let now = server.status.users.version.load(ordering: .acquiring)
+    if _slowPath(now != version) { take(from: server, now) }
   }
 
   @inline(never)
-  private mutating func take(_ table: UserTable, _ version: UInt64) {
-    rights = RightsBook(table)
+  private mutating func take(from server: KVServer, _ version: UInt64) {
+    rights = RightsBook(server.status.users.table)
     self.version = version
     certificates = [:]
   }
@@ -68,7 +80,7 @@ struct Callers {
   ) throws(StatusError) -> Pass {
     let bare = _slowPath(token.count > 7 && token[6] == 0x20) ? Callers.bare(token) : token
     let place = Callers.place(of: bare)
-    if let pass = known[place], pass.version == version, pass.isOf(bare), pass.session?.use(now_ns: now_ns) ?? false {
+    if let pass = known[place], pass.version == version, pass.isOf(bare), pass.use(now_ns: now_ns) {
       return pass
     }
     let pass = try find(bare, source, server, now_ns: now_ns)

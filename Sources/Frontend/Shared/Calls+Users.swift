@@ -12,7 +12,7 @@ extension Calls {
   mutating func judgeRange(
     _ body: UnsafeRawBufferPointer, _ connection: ConnectionPointer, stream: UInt32
   ) throws(StatusError) {
-    callers.refresh(server.status.users)
+    callers.refresh(server)
     if let pass = try pass(connection, stream: stream), let request = try? RangeRequestView(body),
       pass.mayRead(request)
     {
@@ -29,7 +29,7 @@ extension Calls {
   ) throws(StatusError) -> Caller? {
     if rpc.access == .nobody { return nil }
     let view = view()
-    callers.refresh(server.status.users)
+    callers.refresh(server)
     let standing = try pass(connection, stream: stream)?.standing
     let leases: LeasedKeys = rpc.isWrite ? .later : .view(server.store, view)
     try RequestJudge(standing, leases, partsMax: server.partsMax).judge(rpc, body)
@@ -78,7 +78,7 @@ extension Calls {
   mutating func mayKnow(_ token: [UInt8], _ connection: ConnectionPointer) -> Bool {
     if token.isEmpty || asksFirst { return true }
     _ = view()
-    callers.refresh(server.status.users)
+    callers.refresh(server)
     return (try? pass(token, connection)) != nil
   }
 
@@ -91,7 +91,7 @@ extension Calls {
     let revision = view().word(StoreWord.revision)
     var asker = WatchAsker(nil)
     if _slowPath(asksForUsers) {
-      callers.refresh(server.status.users)
+      callers.refresh(server)
       do throws(StatusError) {
         asker = WatchAsker(try pass(connection, stream: answers.address.stream)?.standing.caller)
       } catch {

@@ -30,6 +30,9 @@ package final class TokenSession: Sendable {
     return true
   }
 
+  /// When it expires unless it is used again. This time never decreases.
+  package var end_ns: UInt64 { until_ns.load(ordering: .relaxed) }
+
   func isOver(now_ns: UInt64) -> Bool { until_ns.load(ordering: .relaxed) <= now_ns }
 }
 

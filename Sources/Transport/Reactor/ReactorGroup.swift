@@ -74,21 +74,19 @@ package struct ReactorGroup: @unchecked Sendable {
     for i in 0..<count { mailboxes[i].stop(within_ms: within_ms) }
   }
 
-  /// The reactor with the fewest connections, the accepting one among equals last, counted one more. Nil when each has
-  /// as many as it may: so there are never more sockets than that, also while they are on their way to another reactor.
+  /// Chooses the reactor for a new connection and counts the connection: the one with the fewest, where being fully busy counts as
+  /// four. Nil if all are at capacity, which includes the sockets that are on their way to a reactor.
   func assign(acceptor: Int, capacity: Int) -> Int? {
-    var best = acceptor
-    var least = loads[acceptor].load(ordering: .relaxed)
-    for step in 1..<max(count, 1) where count > 1 {
+    var best: Int?
+    var least = Int.max
+    for step in 0..<count {
       let candidate = (acceptor + step) % count
-      let load = loads[candidate].load(ordering: .relaxed)
-      if load < least {
-        best = candidate
-        least = load
-      }
+      let connections = loads[candidate].load(ordering: .relaxed)
+      // The busy time is as old as the last sweep, so it must not attract a whole burst of connections to one reactor.
+      let weight = connections + busy[candidate].load(ordering: .relaxed) / 250
+      if connections < capacity, weight < least { (best, least) = (candidate, weight) }
     }
-    guard least < capacity else { return nil }
-    loads[best].wrappingAdd(1, ordering: .relaxed)
+    if let best { loads[best].wrappingAdd(1, ordering: .relaxed) }
     return best
   }
   func release(_ reactor: Int) { loads[reactor].wrappingSubtract(1, ordering: .relaxed) }

@@ -12,6 +12,17 @@ static inline void nt_prefetch(const void *_Nonnull address) { __builtin_prefetc
 /// Orders loads and stores for the compiler only: the processor's half is membarrier's job.
 static inline void nt_compiler_fence(void) { __atomic_signal_fence(__ATOMIC_SEQ_CST); }
 
+/// True about one time in eight. It takes the CPU's counter, because a generator would need state for each thread.
+static inline int nt_one_in_eight(void) {
+  unsigned long long ticks = 0;
+#if defined(__x86_64__)
+  ticks = __builtin_ia32_rdtsc();
+#elif defined(__aarch64__)
+  __asm__ volatile("mrs %0, cntvct_el0" : "=r"(ticks));
+#endif
+  return ticks * 0x9e3779b97f4a7c15ull >> 61 == 0;
+}
+
 /// Registers the process for private expedited membarriers. 0, or -1 where the kernel or a sandbox refuses.
 static inline int nt_membarrier_register(void) { return (int)syscall(SYS_membarrier, 1 << 4, 0, 0); }
 
