@@ -159,6 +159,8 @@ package final class TLSStream: @unchecked Sendable {
       let result = SSL_read_ex(ssl, start + reading.count, room.count - reading.count, &count)
       if result == 1 {
         reading.count += count
+        // Another read would only allocate OpenSSL's buffer and find nothing.
+        if io.pointee.in_count == 0, SSL_has_pending(ssl) == 0 { return reading }
         continue
       }
       switch SSL_get_error(ssl, result) {
