@@ -139,7 +139,7 @@ def kill_and_resume(report, programs, folder, server):
     with open(file, "rb") as whole, open(part, "wb") as copy:
         copy.write(whole.read()[: os.path.getsize(file) // 2])
     done = programs.run_ctl(server.port, "snapshot", "save", file)
-    report.check(done.returncode == 0 and b"beginning anew" in done.stderr, "an old part is begun anew", done.stderr.decode())
+    report.check(done.returncode == 0 and b"no longer has that snapshot" in done.stderr, "an old part is begun anew", done.stderr.decode())
     report.check(status(programs, file, "simple")[0] == 0, "and is whole")
     # A port that is taken and never listens.
     with socket.socket() as closed:

@@ -90,10 +90,18 @@ struct Meta: Equatable {
   }
 
   /// What is wrong with a meta page, for the error when neither is good.
-  enum Problem: Error, Equatable {
+  enum Problem: Error, Equatable, CustomStringConvertible {
     case notOurs
     case version(UInt32)
     case damaged(String)
+
+    var description: String {
+      switch self {
+      case .notOurs: "not a meta page"
+      case .version(let version): "unknown format version \(version)"
+      case .damaged(let field): "corrupt (\(field))"
+      }
+    }
   }
 
   /// The page size a meta page states; nil unless the page is whole.

@@ -93,11 +93,11 @@ extension StatusError {
     .resourceExhausted, "needletail: too many large ranges are being sent")
   /// A large answer that was not taken has lost its place to somebody else's.
   package static let answerNotTaken = StatusError(
-    .resourceExhausted, "needletail: the answer was not taken, and others wait to be sent theirs")
+    .resourceExhausted, "needletail: the client did not read a large response while other requests were waiting")
   /// Untaken answers fill the memory for them.
   package static let tooManyAnswers = StatusError(
     .resourceExhausted,
-    "needletail: no room for the answer: clients have not taken too many others; if it was a write, it was done")
+    "needletail: unread responses fill --max-client-buffer-bytes; if this request was a write, it was applied")
   /// grpc-go's words.
   package static func answerTooLarge(_ size: Int) -> StatusError {
     StatusError(
