@@ -20,6 +20,18 @@ package struct FrameCuts {
     (count + frameSize + headSize - 1) / (frameSize + headSize) * headSize
   }
 
+  /// Appends bytes around the places of the frame headers, so that none has to move.
+  package mutating func append(_ bytes: UnsafeRawBufferPointer, to out: inout OutBuffer) {
+    var rest = bytes[...]
+    while !rest.isEmpty {
+      cut(&out)
+      // One byte beyond a full frame makes `cut` begin the next.
+      let count = min(rest.count, next - out.count + 1)
+      out.append(UnsafeRawBufferPointer(rebasing: rest.prefix(count)))
+      rest = rest.dropFirst(count)
+    }
+  }
+
   /// Makes room in what lies beyond the next head's place.
   package mutating func cut(_ out: inout OutBuffer) {
     let end = out.count

@@ -68,6 +68,8 @@ package struct Router: Handler {
     if !deliveries.isEmpty { deliver(&table) }
     if !calls.changed.isEmpty { calls.touchChanged(&table) }
     if _slowPath(!calls.waiting.isEmpty) { resumeReads(&table) }
+    calls.disk.turn(now_ns: calls.now_ns, connections: table.count)
+    if _slowPath(!calls.disk.waiting.isEmpty) { resumeFetched(&table) }
     native.turn(&calls, &table)
     http.turn(&calls, &table)
     grpc.turn(&calls, &table)
@@ -98,6 +100,18 @@ package struct Router: Handler {
       resume(batch, failure, &table)
       batch.free()
     }
+  }
+
+  /// Serves gets whose pages have been fetched. They have the leader's confirmation already, and never wait for the disk twice.
+  @inline(never)
+  private mutating func resumeFetched(_ table: inout ConnectionTable) {
+    let (isOn, readsWait) = (calls.disk.isOn, calls.readsWait)
+    (calls.disk.isOn, calls.readsWait) = (false, false)
+    while let batch = calls.disk.waiting.take(granted: calls.disk.fetchedTicket) {
+      resume(batch, nil, &table)
+      calls.disk.waiting.giveBack(batch)
+    }
+    (calls.disk.isOn, calls.readsWait) = (isOn, readsWait)
   }
 
   /// Serves calls that have waited, or tells them why nothing comes.

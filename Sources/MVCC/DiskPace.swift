@@ -8,21 +8,21 @@ struct DiskPace {
   private static var slice_ns: UInt64 { 200_000 }
 
   private var deadline_ns = nt_nanoseconds() + DiskPace.slice_ns
-  private let blocks = DiskPace.blocksRead
+  private let blocks = blocksReadByThread()
 
   /// True if the slice has had its time and has read from the disk. A slice that is only busy continues.
   mutating func isOver() -> Bool {
     let now = nt_nanoseconds()
     guard now >= deadline_ns else { return false }
     deadline_ns = now + Self.slice_ns
-    return Self.blocksRead != blocks
+    return blocksReadByThread() != blocks
   }
+}
 
-  /// By this thread, read-ahead included.
-  private static var blocksRead: Int {
-    var usage = rusage()
-    // RUSAGE_THREAD, which Glibc exports only with _GNU_SOURCE.
-    getrusage(1, &usage)
-    return usage.ru_inblock
-  }
+/// The blocks of 512 bytes that the calling thread has read from the disk, read-ahead included.
+package func blocksReadByThread() -> UInt64 {
+  var usage = rusage()
+  // RUSAGE_THREAD, which Glibc exports only with _GNU_SOURCE.
+  getrusage(1, &usage)
+  return UInt64(usage.ru_inblock)
 }

@@ -167,8 +167,10 @@ package final class RangeStream {
   }
 
   /// Appends about so many bytes more, at least one pair, or nothing where there was much to look at. True when that was the last
-  /// piece.
-  package func write(into out: inout OutBuffer, bytesMax: Int) throws(MVCCError) -> Bool {
+  /// piece. `cuts` is as in `RangeQuery`.
+  package func write(
+    into out: inout OutBuffer, bytesMax: Int, cuts: UnsafeMutablePointer<FrameCuts>? = nil
+  ) throws(MVCCError) -> Bool {
     let mark = out.count
     if !isBegun, form == .measured { out.append(head.bytes) }
     isBegun = true
@@ -177,11 +179,13 @@ package final class RangeStream {
       if let sorted {
         while out.count - mark < bytesMax, let entry = sorted.next() {
           try range.appendEntry(entry.key, entry.fields, keysOnly: query.keysOnly, to: &out)
+          cuts?.pointee.cut(&out)
         }
       } else {
         var entry = ScanEntry()
         while out.count - mark < bytesMax, try next(&entry) {
           try range.appendEntry(entry.key, entry.fields, keysOnly: query.keysOnly, to: &out)
+          cuts?.pointee.cut(&out)
         }
       }
       guard out.count - mark < bytesMax else { return false }

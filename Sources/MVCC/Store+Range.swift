@@ -1,6 +1,4 @@
-// Range: one answer body from one pinned snapshot. The point get of the latest revision is the main street: it neither
-// allocates nor locks, and copies the stored fields once.
-import CNeedletail
+// Range: one response body from one pinned snapshot.
 import NeedletailBackend
 import NeedletailBytes
 import Synchronization
@@ -44,46 +42,6 @@ extension Store {
     try ReadBudget.with(.max, goesOn: goesOn) { (budget) throws(MVCCError) in
       try generalRange(state(view, budget), query, answerLimit, into: &out)
     }
-  }
-
-  @inline(__always)
-  private func pointGet(_ view: SnapshotView, _ query: RangeQuery, into out: inout OutBuffer) throws(MVCCError) {
-    let record = query.key.count <= keyLimit ? try view.tree(current).find(query.key) : nil
-    try append(query.key, record, revision: view.word(StoreWord.revision), term: query.term, to: &out)
-  }
-
-  /// Finds the records of several plain gets at once: their cache misses overlap. The keys are neither empty nor longer than
-  /// `keyLimit`. False where one of them needs an error of its own: then each takes the way of a single get.
-  package func find(
-    _ view: SnapshotView, _ keys: UnsafeBufferPointer<UnsafeRawBufferPointer>,
-    into records: UnsafeMutablePointer<UnsafeRawBufferPointer?>
-  ) -> Bool {
-    do { try view.tree(current).get(keys, into: records) } catch { return false }
-    // All of them are copied next; of the engine's callers most read less.
-    for i in 0..<keys.count {
-      guard let start = records[i]?.baseAddress else { continue }
-      for line in 1..<5 { nt_prefetch(start + 64 &* line) }
-    }
-    return true
-  }
-
-  /// Appends a plain get's answer, the RangeResponse body of `key` and its record, or of none.
-  @inline(__always)
-  package func append(
-    _ key: UnsafeRawBufferPointer, _ record: UnsafeRawBufferPointer?, revision: UInt64, term: UInt64,
-    to out: inout OutBuffer
-  ) throws(MVCCError) {
-    guard let record else {
-      let start = out.reserve(AnswerHeader.maxSize)
-      out.advance(header.write(start, revision: revision, term: term) - start)
-      return
-    }
-    let fields = UnsafeRawBufferPointer(rebasing: record[(try VersionHead.size(of: record))...])
-    let start = out.reserve(AnswerHeader.maxSize &+ keyValueOverhead &+ key.count &+ fields.count &+ 2)
-    var at = header.write(start, revision: revision, term: term)
-    at = writeKeyValue(at, tag: AnswerTag.rangeKVs, key: key, fields: fields)
-    at = writeByte(1, writeByte(AnswerTag.rangeCount, at))
-    out.advance(at - start)
   }
 
   private func generalRange(

@@ -43,6 +43,8 @@ package struct NodeOptions: Sendable {
   package var snapshots = SnapshotOptions()
   package var watch = WatchOptions()
   package var scrub = ScrubOptions()
+  /// Read the database into the page cache after the start, if it fits.
+  package var warmsCache = false
   package var shrink = ShrinkOptions()
   package var quota = QuotaOptions()
   package var member = MemberOptions()
@@ -63,6 +65,8 @@ package struct NodeOptions: Sendable {
     self.dataDirectory = dataDirectory
     // The log needs the same disk, and operators watch the file's size.
     database.slack = 0
+    // A reactor pins once for a whole batch, so its fence is cheap. `membarrier` would interrupt every reactor twice a commit.
+    database.membarrier = false
   }
 }
 
@@ -93,6 +97,7 @@ package final class Node: @unchecked Sendable {
   package let watch: WatchHub
   private let recipes: RecipeThread
   private let scrub: ScrubThread
+  private let warm: WarmThread?
   private let v2: V2Service?
 
   /// Takes the directory's lock, opens the tree, and brings it up to the end of the log: when this returns, reads see
@@ -201,6 +206,7 @@ package final class Node: @unchecked Sendable {
     // An entry must fit a segment.
     let requestLimit = min(options.requestLimit, opened.log.maximumPayload)
     scrub = ScrubThread(database, figures: status.scrub, options: options.scrub, logger: logger)
+    warm = options.warmsCache ? WarmThread(path: database.filePath, hugePages: options.database.hugePages) : nil
     snapshots = SnapshotService(store, status: status, sink: sink, options: options.snapshots, logger: logger)
     hashes = HashService(store, status: status, sink: sink)
     watch = WatchHub(store, status: status, sink: sink, latch: latch, options: options.watch, logger: logger)
@@ -249,6 +255,7 @@ package final class Node: @unchecked Sendable {
     try reads.start()
     try passwords.start()
     try scrub.start()
+    try warm?.start()
     if replayedEntries > 0, checkpointsAfterReplay { checkpoints.ask() }
   }
 
@@ -270,6 +277,7 @@ package final class Node: @unchecked Sendable {
     v2?.stop()
     leases.stop()
     scrub.stop()
+    warm?.stop()
     snapshots.stop()
     hashes.stop()
     reads.stop()

@@ -87,8 +87,26 @@ package final class KVServer: Sendable {
   /// module retains it.
   package func find(
     _ view: SnapshotView, _ keys: UnsafeBufferPointer<UnsafeRawBufferPointer>,
-    into records: UnsafeMutablePointer<UnsafeRawBufferPointer?>
-  ) -> Bool { store.find(view, keys, into: records) }
+    into records: UnsafeMutablePointer<UnsafeRawBufferPointer?>, readsAhead: Bool
+  ) -> Bool { store.find(view, keys, into: records, readsAhead: readsAhead) }
+
+  package func find(_ view: SnapshotView, _ key: UnsafeRawBufferPointer, into record: inout UnsafeRawBufferPointer?)
+    -> Bool
+  {
+    store.find(view, key, into: &record)
+  }
+
+  package func isInMemory(_ view: SnapshotView, _ key: UnsafeRawBufferPointer) -> Bool { store.isInMemory(view, key) }
+
+  /// See `Store.appendStart`.
+  package func appendStart(
+    _ key: UnsafeRawBufferPointer, _ record: UnsafeRawBufferPointer, revision: UInt64, into out: inout OutBuffer
+  ) throws(StatusError) -> UnsafeRawBufferPointer {
+    let term = status.term.load(ordering: .relaxed)
+    do { return try store.appendStart(key, record, revision: revision, term: term, to: &out) } catch {
+      throw StatusError(error)
+    }
+  }
 
   /// Appends the RangeResponse body of a plain get whose record was looked up.
   @inline(__always)

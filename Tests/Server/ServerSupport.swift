@@ -49,7 +49,7 @@ final class RunningServer: @unchecked Sendable {
       node.status, figures: figures, group: group, threads: metrics, quotaBytes: 0,
       watch: node.watch.figures)
     let context = FrontendContext(
-      server: node.server, memory: group.memory, figures: figures, latch: node.latch, logger: logger,
+      server: node.server, group: group, figures: figures, latch: node.latch, logger: logger,
       requestBytesMax: 1_572_864, slowRequest_ms: 300, http2: http2, http: http, metricsPage: page.render)
     try node.start()
     transports = try reactors.start(context, metrics: metrics) { _ in }

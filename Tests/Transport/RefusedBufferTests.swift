@@ -127,6 +127,35 @@ import Testing
     }
   }
 
+  /// `written` bytes are in the buffer already, and may have passed the place of a header without a cut.
+  @Test(arguments: [0, 1, 16_383, 16_384, 16_385, 40_000])
+  func appendingAroundHeadersEqualsCuttingAfterwards(_ written: Int) {
+    let period = FrameCuts.headSize + FrameCuts.frameSize
+    func framed(_ count: Int, isAround: Bool) -> (bytes: [UInt8], next: Int) {
+      var buffer = OutBuffer()
+      defer { buffer.free() }
+      for _ in 0..<FrameCuts.headSize { buffer.append(byte: 0) }
+      var cuts = FrameCuts(start: buffer.count)
+      for _ in 0..<written { buffer.append(byte: 0xee) }
+      let value = (0..<count).map { UInt8($0 % 251) }
+      value.withUnsafeBytes { (bytes: UnsafeRawBufferPointer) in
+        if isAround { cuts.append(bytes, to: &buffer) } else { buffer.append(bytes) }
+      }
+      cuts.cut(&buffer)
+      var bytes = contents(buffer)
+      // The room for a header holds whatever was there before.
+      for at in bytes.indices where at % period < FrameCuts.headSize { bytes[at] = 0 }
+      return (bytes, cuts.next)
+    }
+    for count in [0, 1, 2, 16_383, 16_384, 16_385, 32_767, 32_768, 32_769, 100_000] {
+      let around = framed(count, isAround: true)
+      let afterwards = framed(count, isAround: false)
+      let isEqual = around.bytes == afterwards.bytes
+      #expect(isEqual, "\(count) bytes")
+      #expect(around.next == afterwards.next, "\(count) bytes")
+    }
+  }
+
   @Test func whatIsTakenOutOfTheMiddle() {
     var buffer = OutBuffer.refusable
     defer { buffer.free() }

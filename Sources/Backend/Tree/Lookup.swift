@@ -61,15 +61,16 @@ extension TreeView {
   /// The values of `keys`, in their order, nil for keys that are not there; `values` has room for as many. As many calls
   /// of `get`, but the misses of up to 16 lookups overlap: all take one step at a time (a branch's samples, its block, the
   /// leaf's heads, the record), and every step ends by fetching what the next will read.
+  /// Without `readsAhead` the disk is asked for nothing: a caller whose recent reads were all cached saves those system calls.
   package func get(
     _ keys: UnsafeBufferPointer<UnsafeRawBufferPointer>,
-    into values: UnsafeMutablePointer<UnsafeRawBufferPointer?>
+    into values: UnsafeMutablePointer<UnsafeRawBufferPointer?>, readsAhead: Bool = true
   ) throws(DatabaseError) {
     try withUnsafeTemporaryAllocation(of: nt_lookup.self, capacity: Self.inFlight) { (lookups) throws(DatabaseError) in
       guard let lookups = lookups.baseAddress else { return }
       var pages = source.pages
       // Then the misses that are waited for together are the disk's.
-      let isLarge = source.isLargerThanMemory
+      let isLarge = readsAhead && source.isLargerThanMemory
       var start = 0
       while start < keys.count {
         let count = min(keys.count &- start, Self.inFlight)

@@ -114,30 +114,40 @@ extension GRPCFrontend {
         }
       }
       guard session.begin(stream) else { return true }
-      let before = stream.pointee.heldBytes
-      var failure: MVCCError?
-      var isLast = false
-      let isHeld = session.hold(stream, begins: form == .pieces) { out in
-        do throws(MVCCError) {
-          let isWhole = form == .measured
-          isLast =
-            isWhole
-            ? try range.write(into: &out, bytesMax: GRPCFrontend.chunkBytes) : try GRPCFrontend.chunk(range, &out)
-        } catch {
-          failure = error
-        }
-      }
-      if let failure { throw failure }
-      guard isHeld else {
+      guard let (size, isLast) = try writeChunk(session, stream, range, form) else {
         breakOff(&calls, session, stream, entry, .outOfMemory)
         return true
       }
       if isLast { endStream(&calls, session, stream, entry, nil) }
-      return isLast || stream.pointee.heldBytes > before
+      return isLast || size > 0
     } catch {
       breakOff(&calls, session, stream, entry, StatusError(error))
       return true
     }
+  }
+
+  /// Writes straight to the output if the client's windows admit the chunk. Nil if memory was refused.
+  private func writeChunk(
+    _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ range: RangeStream, _ form: RangeStream.Form
+  ) throws(MVCCError) -> (size: Int, isLast: Bool)? {
+    var isLast = Result<Bool, MVCCError>.success(false)
+    func write(_ out: inout OutBuffer, _ cuts: UnsafeMutablePointer<FrameCuts>?) {
+      isLast = Result { () throws(MVCCError) in
+        form == .pieces
+          ? try Self.chunk(range, &out) : try range.write(into: &out, bytesMax: Self.chunkBytes, cuts: cuts)
+      }
+    }
+    // The message's prefix may still be held.
+    session.pump()
+    let held = stream.pointee.heldBytes
+    let size: Int?
+    if form == .measured, session.windowsAdmit(Self.chunkBytes, on: stream) {
+      size = session.sendPart(stream, write)
+    } else {
+      size = session.hold(stream, begins: form == .pieces, { write(&$0, nil) }) ? stream.pointee.heldBytes - held : nil
+    }
+    let ends = try isLast.get()
+    return size.map { ($0, ends) }
   }
 
   mutating func breakOff(

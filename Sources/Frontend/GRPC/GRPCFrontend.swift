@@ -1,5 +1,6 @@
 // gRPC: HTTP/2 streams in, the RPC table, the handlers that all frontends share, messages and trailers out.
 import CNeedletail
+import NeedletailMVCC
 import NeedletailTransport
 
 struct GRPCFrontend: Frontend {
@@ -139,7 +140,7 @@ struct GRPCFrontend: Frontend {
       var call = Call(rpc, requestBytes: body.count, startedAt_ns: calls.now_ns)
       call.body = body
       stream.pointee.flags.insert(.served)
-      if _slowPath(calls.readsWait), try asksFirst(&calls, session, stream, rpc, body) { return }
+      if _slowPath(calls.readsWait || calls.disk.isOn), try waits(&calls, session, stream, rpc, body) { return }
       answer(&calls, session, stream, call, found)
       session.forgetInput(stream)
     } catch {
@@ -147,8 +148,17 @@ struct GRPCFrontend: Frontend {
     }
   }
 
-  /// Whether the call waits for word from the leader.
   @inline(never)
+  private func waits(
+    _ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ rpc: RPC,
+    _ body: UnsafeRawBufferPointer
+  ) throws(StatusError) -> Bool {
+    guard !stream.pointee.flags.contains(.hasWaited) else { return false }
+    if calls.readsWait, try asksFirst(&calls, session, stream, rpc, body) { return true }
+    return calls.disk.isOn && rpc == .range && calls.waitsForDisk(body, session.connection, stream: stream.pointee.id)
+  }
+
+  /// Whether the call waits for the leader's confirmation.
   private func asksFirst(
     _ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ rpc: RPC,
     _ body: UnsafeRawBufferPointer
@@ -168,12 +178,14 @@ struct GRPCFrontend: Frontend {
     _ failure: StatusError?
   ) {
     guard let session = session(connection), let stream = session.stream(call.stream) else { return }
-    if let failure {
-      session.end(stream, failure.code.rawValue, failure.message)
-    } else {
-      stream.pointee.flags.remove(.served)
-      serve(&calls, session, stream)
-    }
+    if let failure { return session.end(stream, failure.code.rawValue, failure.message) }
+    stream.pointee.flags.remove(.served)
+    if connection.pointee.hasRoom, session.mayServe { return serve(&calls, session, stream) }
+    // Calls that wait produce no output, so the limits on unread responses have not applied to them yet.
+    _ = gets.take(stream)
+    stream.pointee.flags.insert(.hasWaited)
+    session.putBack(stream)
+    if !connection.pointee.hasRoom { connection.pointee.pauseUntilDrained() }
   }
 
   /// The message itself; valid until the next is unpacked.
@@ -234,6 +246,11 @@ struct GRPCFrontend: Frontend {
         guard session.closeMessage(stream, start, isLast: true) else { throw StatusError.outOfMemory }
         return calls.chain.finished(call, Outcome(code: .ok, answerBytes: 2), connection)
       }
+      var found = found
+      if found == nil, call.rpc == .range { found = calls.find(call.body) }
+      if let found, _slowPath(found.largeRecord != nil) {
+        return try answerLarge(&calls, session, stream, call, found, start)
+      }
       let reply = address(&calls, session, stream, call)
       let outcome =
         if let found { try calls.answer(found, call.body, connection, stream: reply.stream) } else {
@@ -256,6 +273,24 @@ struct GRPCFrontend: Frontend {
       if let at { session.dropMessage(at) }
       fail(&calls, session, stream, call, error)
     }
+  }
+
+  /// Completes the message at `start`, by reference if the connection and the client's windows allow it.
+  @inline(never)
+  private func answerLarge(
+    _ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ call: Call, _ found: FoundGet,
+    _ start: Int
+  ) throws(StatusError) {
+    guard let record = found.record else { return }
+    let connection = session.connection
+    let fields = try calls.beginAnswer(found, record, call.body, connection, stream: stream.pointee.id)
+    let size = connection.pointee.output.count - start + fields.count + Store.getEnd.count
+    if !session.closeMessage(stream, start, referring: fields, end: Store.getEnd, calls.references) {
+      session.cuts?.pointee.append(fields, to: &connection.pointee.output)
+      connection.pointee.output.append(Store.getEnd)
+      guard session.closeMessage(stream, start, isLast: true) else { throw StatusError.outOfMemory }
+    }
+    calls.chain.finished(call, Outcome(code: .ok, answerBytes: size), connection)
   }
 
   @inline(never)

@@ -1,4 +1,5 @@
 // The native protocol: frames in, interceptors, handlers, frames out. docs/reference/protocol.md has every byte.
+import NeedletailMVCC
 import NeedletailTransport
 
 struct NativeFrontend: Frontend {
@@ -100,6 +101,10 @@ struct NativeFrontend: Frontend {
           let count = calls.isMemoryShort ? 1 : 1 + skipGets(like: frame, &parser)
           let frames = UnsafeRawBufferPointer(rebasing: bytes[start..<parser.consumed])
           wait(&calls, connection, frames, count: count, wait_ms: frame.header.status)
+        } else if _slowPath(calls.disk.isOn), frame.header.rawMethod == Method.range.rawValue,
+          calls.waitsForDisk(frame.body, connection, frame: .init(rebasing: bytes[start..<parser.consumed]))
+        {
+          continue
         } else if parser.hasMore, gets.gather(frame, at: start, &parser, calls.readyGets) {
           serveGets(&calls, connection, &parser)
         } else {
@@ -133,6 +138,11 @@ struct NativeFrontend: Frontend {
     let mark = connection.pointee.output.count
     do throws(StatusError) {
       try calls.chain.admit(call)
+      var found = found
+      if found == nil, rpc == .range { found = calls.find(frame.body) }
+      if let found, _slowPath(found.largeRecord != nil), try sendByReference(&calls, connection, frame, call, found) {
+        return
+      }
       let outcome = try handle(&calls, rpc, connection, frame, found)
       if _slowPath(openTicket != 0) { settleTicket(&calls, isDeferred: outcome == .deferred) }
       switch outcome {
@@ -147,6 +157,26 @@ struct NativeFrontend: Frontend {
       if openTicket != 0 { settleTicket(&calls, isDeferred: false) }
       fail(&calls, connection, call, frame.header, error)
     }
+  }
+
+  /// False if the value has to be copied; nothing has been appended then.
+  @inline(never)
+  private func sendByReference(
+    _ calls: inout Calls, _ connection: ConnectionPointer, _ frame: Frame, _ call: Call, _ found: FoundGet
+  ) throws(StatusError) -> Bool {
+    guard let record = found.largeRecord, calls.references.admit(1, on: connection) else { return false }
+    let at = connection.pointee.output.openFrame()
+    let fields = try calls.beginAnswer(found, record, frame.body, connection, stream: frame.header.stream)
+    let size = connection.pointee.output.count - at + fields.count + Store.getEnd.count
+    guard let start = connection.pointee.output.start else { throw StatusError.outOfMemory }
+    FrameHeader(
+      length: UInt32(size - FrameHeader.byteCount), rawMethod: frame.header.rawMethod,
+      flags: FrameFlags.answer | FrameFlags.endOfStream, stream: frame.header.stream, status: 0
+    ).store(to: start + at)
+    calls.references.refer(to: fields, on: connection)
+    connection.pointee.output.append(Store.getEnd)
+    calls.chain.finished(call, Outcome(code: .ok, answerBytes: size), connection)
+    return true
   }
 
   private func mustWait(_ calls: inout Calls, _ connection: ConnectionPointer, _ frame: Frame) -> Bool {
@@ -202,6 +232,10 @@ struct NativeFrontend: Frontend {
   ) {
     let frames = batch.frames(of: call)
     if let failure { return refuse(connection, frames, failure) }
+    let streams = call.token == nil ? nil : NativeStreams.of(connection)
+    let latest = streams?.token
+    if let token = call.token { streams?.token = token }
+    defer { if let latest { streams?.token = latest } }
     // An answer can't stand within one that is being sent in chunks.
     let served = connection.pointee.isProducing ? 0 : receive(&calls, connection, frames)
     guard served < frames.count, !connection.pointee.isFinishing || connection.pointee.isProducing else { return }

@@ -40,6 +40,8 @@ struct Calls {
   /// What reads of this batch wait for; 0: none does.
   var ticket: UInt64 = 0
   var pacing = ReadPacing()
+  var disk = DiskWaits()
+  let references = OutputReferences()
   /// The consensus thread is woken once, for all that the batch has for it.
   private var mustWake = false
 
@@ -70,6 +72,8 @@ struct Calls {
   func free() {
     reader.free()
     waiting.free()
+    disk.free()
+    references.free()
     chain.metrics.free()
   }
 
@@ -100,6 +104,7 @@ struct Calls {
   mutating func endBatch() {
     unpin()
     ticket = 0
+    disk.endBatch()
     if _slowPath(!pacing.isIdle), let due = pacing.endBatch(now_ns: now_ns), server.status.reads.want(due) {
       mustWake = true
     }
@@ -112,6 +117,7 @@ struct Calls {
 
   mutating func unpin() {
     guard pinned != nil else { return }
+    precondition(references.isEmpty, "a response refers to the snapshot")
     reader.unpin()
     pinned = nil
   }

@@ -17,13 +17,14 @@ package final class FrontendContext: Sendable {
   package let slowRequest_ms: UInt64
   package let http2: HTTP2Limits
   package let http: HTTPOptions
+  let group: ReactorGroup
   /// What all connections hold.
-  package let memory: MemoryBudget
+  package var memory: MemoryBudget { group.memory }
   /// The common name of a client's certificate is its user's.
   package let usesCertificates: Bool
 
   package init(
-    server: KVServer, memory: MemoryBudget, figures: ServerFigures, latch: Latch, logger: Logger, requestBytesMax: Int,
+    server: KVServer, group: ReactorGroup, figures: ServerFigures, latch: Latch, logger: Logger, requestBytesMax: Int,
     slowRequest_ms: UInt64,
     http2: HTTP2Limits = HTTP2Limits(), http: HTTPOptions = HTTPOptions(), usesCertificates: Bool = false,
     metricsPage: @escaping @Sendable (_ keys: UInt64) -> String
@@ -32,7 +33,7 @@ package final class FrontendContext: Sendable {
     self.http2 = http2
     self.http = http
     self.server = server
-    self.memory = memory
+    self.group = group
     self.metricsPage = metricsPage
     self.figures = figures
     self.latch = latch

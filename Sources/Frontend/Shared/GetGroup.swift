@@ -11,6 +11,12 @@ struct FoundGet {
   /// Nil: there is no such key.
   let record: UnsafeRawBufferPointer?
   let revision: UInt64
+
+  /// The record, if it is worth sending by reference.
+  @inline(__always) var largeRecord: UnsafeRawBufferPointer? {
+    guard let record, record.count >= OutputReferences.bytesMin else { return nil }
+    return record
+  }
 }
 
 /// Which gets can be answered without word from the leader.
@@ -57,17 +63,38 @@ struct GetGroup<Request> {
   /// False where each is for the way of a single get: it is alone, memory is short, or one needs an error of its own.
   @inline(__always)
   mutating func find(_ calls: inout Calls) -> Bool {
-    guard count > 1, !calls.isMemoryShort else { return false }
+    guard count > 1, !calls.isMemoryShort, !calls.disk.isOn else { return false }
     // First by itself: an argument before it would be retained.
     let view = calls.view()
     revision = view.word(StoreWord.revision)
-    return calls.server.find(view, UnsafeBufferPointer(start: keys, count: count), into: records)
+    return calls.server.find(
+      view, UnsafeBufferPointer(start: keys, count: count), into: records, readsAhead: calls.disk.readsAhead)
   }
 }
 
 extension Calls {
   /// Where users are asked for, any may have to wait: see `mustWait`.
-  var readyGets: ReadyGets { !readsWait ? .all : keepsTokens ? .none : .serializable }
+  var readyGets: ReadyGets { disk.isOn ? .none : !readsWait ? .all : keepsTokens ? .none : .serializable }
+
+  /// Looks up a get that is in no group. Nil if it is to be served like any other range.
+  @inline(__always)
+  mutating func find(_ body: UnsafeRawBufferPointer) -> FoundGet? {
+    guard let get = PlainGet(body), !isMemoryShort else { return nil }
+    let view = view()
+    var record: UnsafeRawBufferPointer?
+    guard server.find(view, get.key, into: &record) else { return nil }
+    return FoundGet(key: get.key, record: record, revision: view.word(StoreWord.revision))
+  }
+
+  /// As `answer`, up to the record's fields, which it returns. `Store.getEnd` follows them.
+  mutating func beginAnswer(
+    _ found: FoundGet, _ record: UnsafeRawBufferPointer, _ body: UnsafeRawBufferPointer,
+    _ connection: ConnectionPointer,
+    stream: UInt32
+  ) throws(StatusError) -> UnsafeRawBufferPointer {
+    if asksForUsers { try judgeRange(body, connection, stream: stream) }
+    return try server.appendStart(found.key, record, revision: found.revision, into: &connection.pointee.output)
+  }
 
   /// As `answer`, for a get of a group.
   @inline(__always)

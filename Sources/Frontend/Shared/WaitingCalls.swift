@@ -6,7 +6,7 @@ import NeedletailBackend
 import NeedletailServices
 import NeedletailTransport
 
-/// A call, or native frames in a row. Trivial.
+/// A call, or native frames in a row.
 struct WaitingCall {
   /// The connection.
   let slot: UInt32
@@ -21,6 +21,8 @@ struct WaitingCall {
   var start: Int
   var end: Int
   var memory = CallMemory()
+  /// The token that the connection had when the frames arrived, if it matters. A later Credential frame must not apply to them.
+  var token: [UInt8]?
 }
 
 /// Where a frontend keeps a call and its request, which leave the caches while they wait. Only to be prefetched: both may be gone.
@@ -97,7 +99,7 @@ struct WaitingCalls {
 
   /// False where the frame waits with the one before it.
   mutating func add(
-    _ connection: ConnectionPointer, _ frame: UnsafeRawBufferPointer, until_ns: UInt64, ticket: UInt64
+    _ connection: ConnectionPointer, _ frame: UnsafeRawBufferPointer, token: [UInt8]?, until_ns: UInt64, ticket: UInt64
   ) throws(StatusError) -> Bool {
     try begin(ticket, until_ns)
     let start = open.bytes.count
@@ -107,7 +109,7 @@ struct WaitingCalls {
     // After an expiry, another connection's frames may lie between the last call's and this one.
     if last >= 0, open.calls[last].slot == connection.pointee.slot,
       open.calls[last].generation == connection.pointee.generation, open.calls[last].stream == 0,
-      open.calls[last].end == start,
+      open.calls[last].end == start, open.calls[last].token == token,
       max(open.calls[last].until_ns, until_ns) - min(open.calls[last].until_ns, until_ns) <= WaitingCalls.merge_ns
     {
       open.calls[last].end = open.bytes.count
@@ -116,6 +118,7 @@ struct WaitingCalls {
     }
     append(connection, stream: 0, wantsLeader: false, until_ns: until_ns, end: start)
     open.calls[last + 1].end = open.bytes.count
+    open.calls[last + 1].token = token
     return true
   }
 
@@ -143,13 +146,13 @@ struct WaitingCalls {
   }
 
   /// Frames that could not be served yet.
-  mutating func postpone(_ connection: ConnectionPointer, _ frames: UnsafeRawBufferPointer) {
+  mutating func postpone(_ connection: ConnectionPointer, _ frames: UnsafeRawBufferPointer, token: [UInt8]?) {
     var batch = WaitingBatch()
     batch.bytes.append(frames)
     batch.calls = [
       WaitingCall(
         slot: connection.pointee.slot, generation: connection.pointee.generation, stream: 0, wantsLeader: false,
-        until_ns: .max, start: 0, end: frames.count)
+        until_ns: .max, start: 0, end: frames.count, token: token)
     ]
     postponed.append(batch)
     count += 1
@@ -287,9 +290,16 @@ extension Calls {
   ) throws(StatusError) {
     guard !isMemoryShort || frames.count < 1 << 10 else { throw .tooManyRequests }
     let patience = wait_ms == 0 ? Calls.patience_ns : min(Calls.patience_ns, UInt64(wait_ms) * 1_000_000)
-    if try waiting.add(connection, frames, until_ns: now_ns + patience, ticket: joinedTicket(reads: count)) {
+    if try waiting.add(
+      connection, frames, token: token(of: connection), until_ns: now_ns + patience, ticket: joinedTicket(reads: count))
+    {
       connection.pointee.deferAnswer()
     }
+  }
+
+  /// See `WaitingCall.token`.
+  func token(of connection: ConnectionPointer) -> [UInt8]? {
+    keepsTokens ? NativeStreams.of(connection)?.token ?? [] : nil
   }
 
   /// All that came in this batch was sent before: one ticket is for all.
@@ -301,7 +311,7 @@ extension Calls {
 
   /// Puts back frames that could not be served yet.
   mutating func postpone(_ connection: ConnectionPointer, _ frames: UnsafeRawBufferPointer) {
-    waiting.postpone(connection, frames)
+    waiting.postpone(connection, frames, token: token(of: connection))
     connection.pointee.deferAnswer()
   }
 

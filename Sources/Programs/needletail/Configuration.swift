@@ -55,6 +55,7 @@ struct Configuration {
   let connectionsOfAddress: Int
   let stop_ms: Int32
   let scrubRate_mib: Int
+  let warmsCache: Bool
   let quotaBytes: Int64
   let watchProgress_ms: UInt64
   /// What all clients together may have on their way: requests and answers, and events.
@@ -102,7 +103,7 @@ struct Configuration {
     cluster = try ClusterConfiguration(
       flags, name: name, heartbeat_ms: election.heartbeat_ms, election_ms: election.timeout_ms)
     self.objections = objections + cluster.objections
-    reactors = try flags.integer("reactors", in: 1...64) ?? min(Processors.count, 4)
+    reactors = try flags.integer("reactors", in: 1...64) ?? min(Processors.count, 32)
     reactorKind = try flags.choice("reactor", ReactorKind.self) ?? .auto
     let pollText = flags["busy-poll"] ?? "0"
     guard let busyPoll = GoDuration(pollText)?.nanoseconds, (0...1_000_000).contains(busyPoll) else {
@@ -123,6 +124,7 @@ struct Configuration {
     searchesOneByOne = try flags.choice("experimental-head-search", HeadSearch.self) == .scalar
     connectionsMax = try flags.integer("max-connections", in: 1...1 << 20)
     connectionsOfAddress = try flags.integer("max-connections-per-address", in: 0...1 << 20) ?? 0
+    warmsCache = flags["experimental-warm-cache"] == nil || flags.isOn("experimental-warm-cache")
     scrubRate_mib = try flags.integer("experimental-scrub-rate", in: 0...1 << 20) ?? 8
     quotaBytes = Int64(try flags.integer("quota-backend-bytes", in: Int.min...Int.max) ?? 0)
     watchProgress_ms = try flags.milliseconds("watch-progress-notify-interval") ?? 600_000

@@ -61,7 +61,7 @@ struct ServerProcess {
       showsHandlingTimes: configuration.http.showsHandlingTimes, memberID: node.directory.identity.memberID,
       peerSecurity: memberSecurity?.rules)
     let context = FrontendContext(
-      server: node.server, memory: group.memory, figures: figures, latch: node.latch, logger: logger,
+      server: node.server, group: group, figures: figures, latch: node.latch, logger: logger,
       requestBytesMax: configuration.requestBytesMax, slowRequest_ms: configuration.slowRequest_ms,
       http2: configuration.http2, http: httpOptions(reactors), usesCertificates: configuration.users.usesCertificates,
       metricsPage: page.render)
@@ -230,6 +230,7 @@ struct ServerProcess {
     options.member.name = configuration.name
     options.member.clientURLs = ServedAddresses(configuration, reactors).advertised
     options.quota.configuredBytes = configuration.quotaBytes
+    options.warmsCache = configuration.warmsCache
     options.scrub.rate_mib = configuration.scrubRate_mib
     options.watch.progress_ms = configuration.watchProgress_ms
     options.watch.allStreamsBytes = configuration.watchBufferBytes

@@ -177,6 +177,12 @@ extension Metric {
     Metric("needletail_oldest_reader_held_bytes", .gauge, "Bytes of replaced pages retained only for the oldest pin.") {
       $0.figures.readers.oldestHeldBytes.now
     },
+    Metric("needletail_major_page_faults_total", .counter, "Page faults that waited for the disk.") { _ in
+      ProcessFigures.majorFaults
+    },
+    Metric("needletail_disk_waits_total", .counter, "Gets that waited for the disk off their reactor.") {
+      $0.node.diskWaits.now
+    },
     Metric("needletail_scrub_pages_total", .counter, "Pages verified by the scrub.") { $0.node.scrub.pages.now },
     Metric("needletail_scrub_bytes_total", .counter, "Bytes read by the scrub.") { $0.node.scrub.bytes.now },
     Metric("needletail_scrub_passes_total", .counter, "Completed scrub passes.") {

@@ -13,7 +13,7 @@ extension HTTP2Session {
     state.pointee.firstSendWindow &+ stream.pointee.credit
   }
 
-  private func useWindows(_ stream: HTTP2StreamPointer, _ count: Int) {
+  func useWindows(_ stream: HTTP2StreamPointer, _ count: Int) {
     state.pointee.sendWindow &-= count
     stream.pointee.credit &-= count
   }
@@ -96,12 +96,12 @@ extension HTTP2Session {
 
   /// Bytes of the frame with the answer's head, if it has none yet.
   @inline(__always)
-  private func headRoom(_ stream: HTTP2StreamPointer) -> Int {
+  func headRoom(_ stream: HTTP2StreamPointer) -> Int {
     stream.pointee.flags.contains(.begun) ? 0 : frameHeadSize &+ state.pointee.answers.headBytes
   }
 
   @inline(__always)
-  private func storeHead(_ stream: HTTP2StreamPointer, to target: UnsafeMutableRawPointer) {
+  func storeHead(_ stream: HTTP2StreamPointer, to target: UnsafeMutableRawPointer) {
     let (kind, flags) = (HTTP2Kind.headers, HTTP2Flag.endHeaders)
     HTTP2FrameHead.store(state.pointee.answers.headBytes, kind, flags, stream.pointee.id, to: target)
     state.pointee.answers.storeHead(to: target + frameHeadSize)
@@ -158,9 +158,7 @@ extension HTTP2Session {
       reset(stream, .internalError)
       return true
     }
-    state.pointee.pool.pointee.sentBytes &+= size &- GRPCPrefix.byteCount
-    stream.pointee.active_ms = state.pointee.pool.pointee.now_ms
-    state.pointee.budget.hasSent = true
+    noteSent(size &- GRPCPrefix.byteCount, on: stream)
     if isLast { stream.pointee.flags.insert(.ending) }
     if _slowPath(stream.pointee.heldBytes > 0) {
       startSending(stream)
@@ -171,10 +169,17 @@ extension HTTP2Session {
     return true
   }
 
+  @inline(__always)
+  func noteSent(_ messageBytes: Int, on stream: HTTP2StreamPointer) {
+    state.pointee.pool.pointee.sentBytes &+= messageBytes
+    stream.pointee.active_ms = state.pointee.pool.pointee.now_ms
+    state.pointee.budget.hasSent = true
+  }
+
   /// Puts heads before the frames of a message that lies in the output, as many as the windows take, and returns how many of its
   /// bytes these are.
   @inline(__always)
-  private func place(_ stream: HTTP2StreamPointer, _ start: UnsafeMutableRawPointer, _ size: Int) -> Int {
+  func place(_ stream: HTTP2StreamPointer, _ start: UnsafeMutableRawPointer, _ size: Int) -> Int {
     // Behind what is held it must wait, too.
     guard _fastPath(stream.pointee.heldBytes == 0) else { return 0 }
     let room = min(state.pointee.sendWindow, sendWindow(stream))
@@ -199,7 +204,7 @@ extension HTTP2Session {
 
   /// Copies `size` bytes of a message, whose frames begin in the output at `at`, to where they can wait. False where memory was
   /// refused: then none are held.
-  private func hold(_ stream: HTTP2StreamPointer, _ at: Int, _ size: Int) -> Bool {
+  func hold(_ stream: HTTP2StreamPointer, _ at: Int, _ size: Int) -> Bool {
     let before = stream.pointee.held.count
     var (from, left) = (at, size)
     while left > 0, let start = state.pointee.connection.pointee.output.start {
@@ -247,7 +252,7 @@ extension HTTP2Session {
   }
 
   /// Sends the fields that end the answer. Nothing more comes or goes on the stream.
-  private func finish(_ stream: HTTP2StreamPointer) {
+  func finish(_ stream: HTTP2StreamPointer) {
     let isWhole = !stream.pointee.flags.contains(.begun)
     if _fastPath(stream.pointee.code == 0 && !isWhole) {
       appendEnd(stream) { $0.appendGoodEnd(to: &$1) }

@@ -8,8 +8,8 @@ package typealias HTTP2StreamPointer = UnsafeMutablePointer<HTTP2Stream>
 /// otherwise: an eighth of what a range costs over gRPC.
 @frozen @usableFromInline
 package struct HTTP2StreamFlags: OptionSet, Sendable {
-  @usableFromInline package let rawValue: UInt16
-  @inlinable package init(rawValue: UInt16) { self.rawValue = rawValue }
+  @usableFromInline package let rawValue: UInt32
+  @inlinable package init(rawValue: UInt32) { self.rawValue = rawValue }
 
   /// The request's head is whole.
   @inlinable package static var hasHead: Self { Self(rawValue: 1 << 0) }
@@ -39,6 +39,8 @@ package struct HTTP2StreamFlags: OptionSet, Sendable {
   @inlinable package static var served: Self { Self(rawValue: 1 << 14) }
   /// Its client wants to be told when nobody leads.
   @inlinable package static var wantsLeader: Self { Self(rawValue: 1 << 15) }
+  /// The call has waited for the leader or the disk, and does not wait again.
+  @inlinable package static var hasWaited: Self { Self(rawValue: 1 << 16) }
 }
 
 /// How a client's messages are packed.

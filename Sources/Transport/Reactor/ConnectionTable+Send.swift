@@ -5,7 +5,7 @@ import Glibc
 
 extension ConnectionTable {
   /// Below this size, a system call and a wake-up of the client cost more than the cache misses that they avoid.
-  private static var earlyBytes: Int { 48 << 10 }
+  static var earlyBytes: Int { 48 << 10 }
 
   /// Call before responses are appended.
   @inline(__always)
@@ -23,15 +23,15 @@ extension ConnectionTable {
   /// Call after whole responses were appended. The connection must be touched: the transport sends what the socket did not take.
   @inline(__always)
   package mutating func sendIfLarge(_ connection: ConnectionPointer) {
-    if _slowPath(connection.pointee.output.count >= Self.earlyBytes) { sendEarly(connection) }
+    if _slowPath(connection.pointee.output.count >= Self.earlyBytes || connection.pointee.referencedBytes != 0) {
+      sendEarly(connection)
+    }
   }
 
   @inline(never)
   private mutating func sendEarly(_ connection: ConnectionPointer) {
-    // A connection that ends may get one more error, which has to precede TLS's closing alert.
-    guard connection.pointee.flags.isDisjoint(with: [.dead, .broken, .sendInFlight, .peerFinished, .finishing]),
-      connection.pointee.sending.isEmpty, !connection.pointee.output.isRefused, !connection.pointee.input.isRefused
-    else { return }
+    if let references = connection.pointee.references { return send(references, connection) }
+    guard connection.pointee.maySendEarly else { return }
     if let secure = connection.pointee.secure?.takeUnretainedValue() {
       if secure.wire.isEmpty, secure.wire.capacity < BufferPool.bytesMin {
         secure.wire.free()
@@ -45,6 +45,29 @@ extension ConnectionTable {
     recycle(&connection.pointee.output)
     connection.pointee.flags.insert(.borrows)
     if push(connection) { recycle(&connection.pointee.sending) }
+  }
+
+  /// Sends the output with its references, and leaves in `sending` a copy of what the socket did not take.
+  private mutating func send(_ references: OutputReferences, _ connection: ConnectionPointer) {
+    assert(connection.pointee.sending.isEmpty)
+    let pieces = references.take(connection.pointee.output)
+    (connection.pointee.references, connection.pointee.referencedBytes) = (nil, 0)
+    guard let first = pieces.baseAddress, !pieces.isEmpty else { return kill(connection) }
+    var sent = connection.pointee.maySendEarly ? nt_send_pieces(connection.pointee.descriptor, first, pieces.count) : 0
+    if sent < 0, sent != -Int(EAGAIN) { return kill(connection) }
+    sent = max(0, sent)
+    counters.add(.sentBytes, sent)
+    if sent < pieces.reduce(0, { $0 + $1.iov_len }), connection.pointee.sending.capacity < BufferPool.bytesMin {
+      connection.pointee.sending.free()
+      buffers.lend(to: &connection.pointee.sending)
+    }
+    for piece in pieces {
+      if sent < piece.iov_len { connection.pointee.sending.append(piece.iov_base + sent, piece.iov_len - sent) }
+      sent = max(0, sent - piece.iov_len)
+    }
+    connection.pointee.sent = 0
+    clear(&connection.pointee.output)
+    if connection.pointee.sending.isRefused { kill(connection) }
   }
 
   /// Sends what is in `sending`. True if the socket took all of it.
@@ -82,5 +105,13 @@ extension ConnectionTable {
   @inline(never)
   private mutating func recycle(_ buffer: inout OutBuffer) {
     if isMemoryShort { buffer.free() } else { buffers.takeBack(&buffer) }
+  }
+}
+
+extension ReactorConnection {
+  /// Nothing is before the output. A connection that ends may get one more error, which has to precede TLS's closing alert.
+  var maySendEarly: Bool {
+    flags.isDisjoint(with: [.dead, .broken, .sendInFlight, .peerFinished, .finishing]) && sending.isEmpty
+      && !output.isRefused && !input.isRefused
   }
 }

@@ -85,6 +85,8 @@ package struct ReactorConnection {
   var sending = OutBuffer.refusable
   @usableFromInline
   var sent = 0
+  /// Values that belong in `output` and have not been copied. Only while the handler serves the connection.
+  @usableFromInline package internal(set) var referencedBytes = 0
 
   /// Requests handed to other threads whose answers have not come back.
   @usableFromInline package var deferredAnswers: Int32 = 0
@@ -109,6 +111,7 @@ package struct ReactorConnection {
   /// For balancing: its work since the last sweep, and until when it is not moved.
   var work = 0
   var staysUntil_ms: UInt64 = 0
+  var references: OutputReferences?
   /// epoll: the interest that the kernel has now.
   var interest: UInt32 = 0
   /// What it has for TLS, where it speaks that; its record holds it.
@@ -126,7 +129,7 @@ package struct ReactorConnection {
   }
 
   /// Answer bytes the peer has not taken.
-  @inlinable package var backlog: Int { output.count &+ sending.count &- sent }
+  @inlinable package var backlog: Int { output.count &+ referencedBytes &+ sending.count &- sent }
 
   /// True while another request may be decoded. A handler that finds it false returns what it consumed so far; the rest
   /// is kept and comes again when the backlog has drained.

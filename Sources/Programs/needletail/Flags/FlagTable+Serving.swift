@@ -216,7 +216,7 @@ extension FlagTable {
         "experimental-backend-slack-percent", .integer, "0",
         "Extra free space allowed in the database file, as a percentage of the data (0 to 100). "
           + "It makes heavy writes more sequential."),
-      Flag("reactors", .integer, "its processors, 4 at most", "Threads that serve connections."),
+      Flag("reactors", .integer, "one for each CPU, at most 32", "Threads that serve connections."),
       Flag("reactor", .text, "auto", "I/O method of these threads: auto, io_uring or epoll."),
       Flag(
         "busy-poll", .duration, "0",
@@ -261,6 +261,9 @@ extension FlagTable {
       Flag(
         "experimental-scrub-rate", .integer, "8",
         "MiB per second at which the database is verified on disk, at most once an hour. 0 disables the scrub."),
+      Flag(
+        "experimental-warm-cache", .boolean, "true",
+        "Read the database into the page cache in the background at startup, if it fits in half of the memory."),
       Flag("stop-timeout", .integer, "5000", "Milliseconds to wait for in-flight requests at shutdown."),
     ])
 }

@@ -1,0 +1,94 @@
+// Gets whose pages are not in memory. They wait as reads wait for the leader (`WaitingCalls`), while a thread fetches the pages.
+import NeedletailMVCC
+import NeedletailServices
+import NeedletailThreads
+import NeedletailTransport
+
+/// Those of one reactor.
+struct DiskWaits {
+  /// Beyond either limit a get is served at once, and blocks the reactor.
+  private static var keysMax: Int { 4_096 }
+  fileprivate static var keyBytesMax: Int { 1 << 10 }
+
+  private var policy = DiskPolicy()
+  /// Whether a get has to ask before it touches its pages.
+  var isOn = false
+  var waiting = WaitingCalls()
+  /// Started by the first get that waits.
+  private var fetcher: PageFetcher?
+  /// Of this batch.
+  fileprivate var ticket: UInt64 = 1
+  private var keys: [[UInt8]] = []
+  private var fetchedKeys: UInt64 = 0
+
+  var readsAhead: Bool { policy.mode != .cached }
+  var fetchedTicket: UInt64 { fetcher?.fetchedTicket ?? 0 }
+
+  func free() {
+    fetcher?.stop()
+    waiting.free()
+  }
+
+  @inline(__always)
+  mutating func turn(now_ns: UInt64, connections: Int) {
+    guard _slowPath(policy.isDue(now_ns)) else { return }
+    policy.update(now_ns: now_ns, pages: blocksReadByThread() / 8 + fetchedKeys, connections: connections)
+    isOn = policy.mode == .waits
+  }
+
+  @inline(__always)
+  mutating func endBatch() {
+    guard _slowPath(!keys.isEmpty) else { return }
+    fetcher?.fetch(keys, ticket: ticket)
+    fetchedKeys += UInt64(keys.count)
+    keys = []
+    ticket += 1
+  }
+
+  /// False if the key will not be fetched.
+  fileprivate mutating func fetch(_ key: UnsafeRawBufferPointer, _ context: FrontendContext, reactor: Int) -> Bool {
+    if fetcher == nil {
+      let mailbox = context.group.mailbox(reactor)
+      let made = PageFetcher(context.server) { mailbox.wake() }
+      if (try? made.start()) != nil { fetcher = made }
+    }
+    guard let fetcher, fetcher.pendingKeys + keys.count < Self.keysMax else { return false }
+    keys.append([UInt8](key))
+    return true
+  }
+}
+
+extension Calls {
+  /// True if the native frame `bytes`, a range with this body, now waits for the disk.
+  @inline(never)
+  mutating func waitsForDisk(
+    _ body: UnsafeRawBufferPointer, _ connection: ConnectionPointer, frame bytes: UnsafeRawBufferPointer
+  ) -> Bool {
+    guard fetchIfCold(body),
+      let isNew = try? disk.waiting.add(
+        connection, bytes, token: token(of: connection), until_ns: .max, ticket: disk.ticket)
+    else { return false }
+    if isNew { connection.pointee.deferAnswer() }
+    return true
+  }
+
+  /// The same for a call whose request the frontend keeps.
+  @inline(never)
+  mutating func waitsForDisk(_ body: UnsafeRawBufferPointer, _ connection: ConnectionPointer, stream: UInt32) -> Bool {
+    guard fetchIfCold(body) else { return false }
+    do {
+      try disk.waiting.add(
+        connection, stream: stream, wantsLeader: false, until_ns: .max, ticket: disk.ticket, CallMemory())
+    } catch { return false }
+    connection.pointee.deferAnswer()
+    return true
+  }
+
+  private mutating func fetchIfCold(_ body: UnsafeRawBufferPointer) -> Bool {
+    // A learner skips the leader because it rejects the get. After a wait it might have been promoted.
+    guard !isMemoryShort, !chain.limits.isLearner, let get = PlainGet(body), get.key.count <= DiskWaits.keyBytesMax
+    else { return false }
+    let view = view()
+    return !server.isInMemory(view, get.key) && disk.fetch(get.key, context, reactor: Int(reactor))
+  }
+}

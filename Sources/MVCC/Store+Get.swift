@@ -1,0 +1,79 @@
+// Gets of one key at the latest revision. They neither allocate nor lock, and copy the stored fields at most once.
+import CNeedletail
+import NeedletailBackend
+import NeedletailBytes
+
+extension Store {
+  @inline(__always)
+  func pointGet(_ view: SnapshotView, _ query: RangeQuery, into out: inout OutBuffer) throws(MVCCError) {
+    let record = query.key.count <= keyLimit ? try view.tree(current).find(query.key) : nil
+    try append(query.key, record, revision: view.word(StoreWord.revision), term: query.term, to: &out)
+  }
+
+  /// The record of one plain get, as `find` of several.
+  @inline(__always)
+  package func find(_ view: SnapshotView, _ key: UnsafeRawBufferPointer, into record: inout UnsafeRawBufferPointer?)
+    -> Bool
+  {
+    guard key.count <= keyLimit else { return false }
+    do { record = try view.tree(current).get(key) } catch { return false }
+    return true
+  }
+
+  /// Whether a plain get of `key` can be served without waiting for the disk.
+  package func isInMemory(_ view: SnapshotView, _ key: UnsafeRawBufferPointer) -> Bool {
+    view.tree(current).isInMemory(key)
+  }
+
+  /// Finds the records of several plain gets at once: their cache misses overlap. The keys are neither empty nor longer than
+  /// `keyLimit`. False where one of them needs an error of its own: then each takes the way of a single get.
+  package func find(
+    _ view: SnapshotView, _ keys: UnsafeBufferPointer<UnsafeRawBufferPointer>,
+    into records: UnsafeMutablePointer<UnsafeRawBufferPointer?>, readsAhead: Bool = true
+  ) -> Bool {
+    do { try view.tree(current).get(keys, into: records, readsAhead: readsAhead) } catch { return false }
+    // All of them are copied next; of the engine's callers most read less.
+    for i in 0..<keys.count {
+      guard let start = records[i]?.baseAddress else { continue }
+      for line in 1..<5 { nt_prefetch(start + 64 &* line) }
+    }
+    return true
+  }
+
+  /// Appends a plain get's answer, the RangeResponse body of `key` and its record, or of none.
+  @inline(__always)
+  package func append(
+    _ key: UnsafeRawBufferPointer, _ record: UnsafeRawBufferPointer?, revision: UInt64, term: UInt64,
+    to out: inout OutBuffer
+  ) throws(MVCCError) {
+    guard let record else {
+      let start = out.reserve(AnswerHeader.maxSize)
+      out.advance(header.write(start, revision: revision, term: term) - start)
+      return
+    }
+    let fields = UnsafeRawBufferPointer(rebasing: record[(try VersionHead.size(of: record))...])
+    let start = out.reserve(AnswerHeader.maxSize &+ keyValueOverhead &+ key.count &+ fields.count &+ 2)
+    var at = header.write(start, revision: revision, term: term)
+    at = writeKeyValue(at, tag: AnswerTag.rangeKVs, key: key, fields: fields)
+    at = writeByte(1, writeByte(AnswerTag.rangeCount, at))
+    out.advance(at - start)
+  }
+
+  /// Appends the beginning of what `append` would. The rest is the returned fields, which lie in the mapping, followed by `getEnd`.
+  package func appendStart(
+    _ key: UnsafeRawBufferPointer, _ record: UnsafeRawBufferPointer, revision: UInt64, term: UInt64,
+    to out: inout OutBuffer
+  ) throws(MVCCError) -> UnsafeRawBufferPointer {
+    let fields = UnsafeRawBufferPointer(rebasing: record[(try VersionHead.size(of: record))...])
+    let start = out.reserve(AnswerHeader.maxSize + keyValueOverhead + key.count)
+    let at = header.write(start, revision: revision, term: term)
+    out.advance(writeKey(at, tag: AnswerTag.rangeKVs, key: key, fieldsSize: fields.count) - start)
+    return fields
+  }
+
+  /// The field `count` of a RangeResponse, with the value 1.
+  package static var getEnd: UnsafeRawBufferPointer {
+    let bytes: StaticString = "\u{20}\u{01}"
+    return UnsafeRawBufferPointer(start: bytes.utf8Start, count: bytes.utf8CodeUnitCount)
+  }
+}

@@ -1,0 +1,61 @@
+"""What a get costs in the server and in the Swift client. Preloaded libraries count it, so that no test depends on time."""
+
+import json
+import os
+import subprocess
+from contextlib import ExitStack, closing
+from pathlib import Path
+
+import pytest
+from harness import PUT, put_request
+from harness.users import enable_users
+from launcher import Launcher
+from reading import Connection, each_protocol, get, start
+
+
+def build_library(name: str, directory: Path) -> Path:
+    library = directory / f"{name}.so"
+    subprocess.run(["cc", "-O2", "-shared", "-fPIC", "-o", library, Path(__file__).with_name(f"{name}.c")], check=True)
+    return library
+
+
+@each_protocol
+@pytest.mark.parametrize("authenticated", [False, True], ids=["anonymous", "user"])
+def test_reactors_retain_no_common_object(launcher: Launcher, tmp_path: Path, connect: type[Connection], authenticated: bool) -> None:
+    library, log, wrapper = build_library("count-retains", tmp_path), tmp_path / "retains", tmp_path / "counted"
+    wrapper.write_text(f"#!/bin/sh\nRETAINS='{log}' LD_PRELOAD='{library}' exec '{launcher.programs}/needletail' \"$@\"\n")
+    wrapper.chmod(0o755)
+    node = launcher.node().start("--reactors=2", "--experimental-balancing=never", "--bcrypt-cost=4", program=str(wrapper)).ready()
+    token = enable_users(node.port)[1].token if authenticated else ""
+    with ExitStack() as stack:
+        # Both reactors get connections, and all connections have the same token.
+        connections = [stack.enter_context(closing(connect(node, token))) for _ in range(6)]
+        connections[0].pipeline([(PUT, put_request(b"m/key", b"value"))])
+        log.write_text("")
+        for connection in connections:
+            for size in [1] * 600 + [20] * 50:
+                connection.pipeline([get(b"m/key")] * size)
+        retains = [line.split() for line in log.read_text().splitlines()]
+    threads = {address: {thread for thread, other, _ in retains if other == address} for _, address, _ in retains}
+    assert not {(address, caller) for _, address, caller in retains if len(threads[address]) > 1}
+    # Each reactor retains its own record of the user, which shows that the library counts.
+    assert not authenticated or len({thread for thread, _, _ in retains}) == 2
+
+
+def test_lone_get_in_the_swift_client(launcher: Launcher, tools: Path, tmp_path: Path) -> None:
+    node = start(launcher)
+    variables = os.environ | {"LD_PRELOAD": str(build_library("count-costs", tmp_path))}
+
+    def count(gets: int) -> dict[str, int]:
+        command = [tools / "swift-client-bench", f"127.0.0.1:{node.port}", "1", str(gets)]
+        done = subprocess.run(command, env=variables, capture_output=True, text=True, timeout=120)
+        assert done.returncode == 0, done.stderr
+        return json.loads(done.stderr.splitlines()[-1])
+
+    # The difference leaves out the cost of starting and connecting.
+    few, many = count(500), count(4_500)
+    costs = {name: (many[name] - few[name]) / 4_000 for name in many}
+    print(costs)
+    # The lower limits show that the library counts: a get returns a value, and needs a send and a receive.
+    assert 1 <= costs.pop("allocations") <= 6.2
+    assert 2 <= sum(costs.values()) <= 4.2
