@@ -1,4 +1,4 @@
-// What the plain loops have in common: workload W's keys and random choices, and a clock. See docs/measure/benchmarks.md.
+// What the plain loops have in common: workload W's keys and random choices, and a clock. See docs/reference/matrix.md.
 #pragma once
 #include <stdint.h>
 #include <stdio.h>

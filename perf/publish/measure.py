@@ -32,7 +32,7 @@ COMMANDS = {
     "peers": "{root}/perf/peers/run --bench {programs}/needletail-bench --rounds 5 --n 200000 --out peers.jsonl",
 }
 REPORTS = {"docs/read-path.html": "--out", "docs/read-path.svg": "--svg"}
-GENERATED = ["perf/results", "README.md", "docs/performance.md", *REPORTS]
+GENERATED = ["perf/results", "README.md", "docs/performance.md", "docs/measure/method.md", *REPORTS]
 
 
 def sources() -> list[str]:

@@ -4,7 +4,7 @@ enum BuiltIn {
   static let all: [(name: String, text: String)] = [
     ("read-path", readPath), ("reactors", reactors), ("write-path", writePath), ("engine", engine), ("smoke", smoke),
     ("tls-cost", tlsCost), ("grpc", grpc), ("larger-than-memory", largerThanMemory), ("failover", failover),
-    ("read-sweep", readSweep), ("busy-poll", busyPoll),
+    ("read-sweep", readSweep), ("range-sweep", rangeSweep), ("busy-poll", busyPoll),
   ]
 
   private static let readPath = """
@@ -143,7 +143,28 @@ enum BuiltIn {
       redis:           {server: redis}
     test: get
     loads:
-      - {loop: closed, connections: 8, depth: [1, 16]}
+      - {loop: closed, connections: 8, depth: [1, 8]}
+      - {loop: closed, connections: 64, depth: 16}
+    repetitions: 3
+    seconds: 0.5
+
+    """
+
+  private static let rangeSweep = """
+    name: range-sweep
+    question: What do gets and ranges cost with TLS, a user, a follower or a concurrent writer?
+    records: {n: 100k}
+    configurations:
+      native:   {server: needletail}
+      grpc:     {server: needletail-grpc}
+      tls:      {server: needletail-grpc, tls: yes}
+      user:     {server: needletail-grpc, auth: yes}
+      follower: {server: needletail-grpc, members: 3, endpoint: follower}
+    tests: [get, range]
+    limit: [1, 100, 10k]
+    loads:
+      - {loop: closed, connections: 8, depth: 4}
+      - {loop: closed, connections: 8, depth: 4, writer: yes}
     repetitions: 3
     seconds: 0.5
 
