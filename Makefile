@@ -63,7 +63,7 @@ SHELL := /usr/bin/env --default-signal=INT,QUIT /bin/sh
 endif
 
 .PHONY: help deps deps-python deps-test build build-tests build-released static install deb serve cluster quick test test-unit \
-        test-released test-end-to-end list-end-to-end test-speed bench figures check lint docs messages sanitize soak soak-crowd mutants fuzz \
+        test-released test-end-to-end list-end-to-end test-speed build-bench bench figures check lint docs messages sanitize soak soak-crowd mutants fuzz \
         server-flags
 
 help: ## Show this list
@@ -101,12 +101,10 @@ install: ## Install the binaries of `make static`, a systemd unit, man pages and
 deb: static ## Build a Debian package in .build-static
 	packaging/deb .build-static/release .build-static
 
-serve: deps ## Build and run the server on ./default.needletail (DATA=dir, SERVE="more flags")
-	$(SWIFT) build -c release --product needletail
+serve: build ## Build and run the server on ./default.needletail (DATA=dir, SERVE="more flags")
 	$(PRODUCTS)/needletail --data-dir $(DATA) $(SERVE)
 
-cluster: deps ## Build and run a three-member test cluster in this terminal (SERVE="--members 5")
-	$(SWIFT) build -c release --product needletail
+cluster: build ## Build and run a three-member test cluster in this terminal (SERVE="--members 5")
 	$(PRODUCTS)/needletail cluster $(SERVE)
 
 quick: ## Build in debug mode and run the fast unit tests; installs nothing (FILTER=regex: other suites and tests)
@@ -143,8 +141,10 @@ list-end-to-end: deps-python ## List the names that SCRIPTS accepts
 test-speed: deps-test build ## Check the instructions, allocations and locks per request against perf/thresholds.json
 	perf/count-calls --server $(PRODUCTS)/needletail
 
-bench: deps-test build ## Compare the servers' read performance, in up to 15 minutes; writes to .build-bench (MATRIX=name: another matrix)
+build-bench: build ## Build needletail-bench too
 	$(SWIFT) build -c release --product needletail-bench
+
+bench: deps-test build-bench ## Compare the servers' read performance, in up to 15 minutes; writes to .build-bench (MATRIX=name: another matrix)
 	perf/bench
 
 figures: ## Measure the published figures and rewrite them in README and docs (ONLY=name,name; PROGRAMS=dir skips the build)
