@@ -42,7 +42,7 @@ PLAIN = {
     "string": ("String", '""', "try reader.string(tag)"),
     "bytes": ("[UInt8]", "[]", "[UInt8](try reader.bytes(tag))"),
 }
-HEADER = "Who answered, and the store's revision then."
+HEADER = "The response header, which identifies the responding member and the store revision."
 BORROWED = ("UnsafeRawBufferPointer", "UnsafeRawBufferPointer(start: nil, count: 0)", "try reader.bytes(tag)")
 
 

@@ -1,15 +1,16 @@
 // Written by `make messages` from proto/: a change belongs there.
 
-/// What a role lets its users do with some keys.
+/// A permission that a role grants on a key or a range of keys.
 public struct Permission: Equatable, Sendable {
-  /// Whether the keys may be read, written or both.
+  /// The type of access granted: read, write, or both.
   public var kind: Kind
-  /// The one key, or the first of a range.
+  /// The key that the permission applies to, or the first key of the range.
   public var key: [UInt8]
-  /// First key after the range. Empty: only `key` is meant. One zero byte: every key from `key` on.
+  /// The exclusive end of the range. If it is empty, the permission applies only to `key`. If it is a single zero byte,
+  /// the permission applies to all keys greater than or equal to `key`.
   public var rangeEnd: [UInt8]
 
-  /// A permission; what is left out is empty, and the kind reading.
+  /// Creates a permission. By default, the kind is `read`, and the key and range end are empty.
   @inlinable
   public init(_ kind: Kind = Kind.read, key: [UInt8] = [], rangeEnd: [UInt8] = []) {
     self.kind = kind
@@ -47,7 +48,7 @@ extension Permission: ProtoEncodable {
 }
 
 extension Permission {
-  /// Reading, writing or both.
+  /// The type of access that a permission grants: read, write, or both.
   public enum Kind: Int32, Sendable {
     case read = 0
     case write = 1
@@ -123,7 +124,7 @@ extension AuthenticateRequest: ProtoEncodable {
 }
 
 package struct AuthenticateResponse: Equatable, Sendable {
-  /// Who answered, and the store's revision then.
+  /// The response header, which identifies the responding member and the store revision.
   package var header = ResponseHeader()
   /// What calls of the user carry from here on.
   package var token = ""
@@ -157,7 +158,7 @@ extension AuthenticateResponse: ProtoEncodable {
 
 /// Whether users are asked for.
 package struct AuthStatusResponse: Equatable, Sendable {
-  /// Who answered, and the store's revision then.
+  /// The response header, which identifies the responding member and the store revision.
   package var header = ResponseHeader()
   /// Whether calls need a user.
   package var enabled = false
@@ -412,7 +413,7 @@ extension RoleRevokePermissionRequest: ProtoEncodable {
 
 /// The answers that are a list of names: UserGet, UserList, RoleList.
 package struct AuthNamesResponse: Equatable, Sendable {
-  /// Who answered, and the store's revision then.
+  /// The response header, which identifies the responding member and the store revision.
   package var header = ResponseHeader()
   /// Roles of the user, all users, or all roles.
   package var names: [String] = []
@@ -445,7 +446,7 @@ extension AuthNamesResponse: ProtoEncodable {
 }
 
 package struct RoleGetResponse: Equatable, Sendable {
-  /// Who answered, and the store's revision then.
+  /// The response header, which identifies the responding member and the store revision.
   package var header = ResponseHeader()
   package var permissions: [Permission] = []
 

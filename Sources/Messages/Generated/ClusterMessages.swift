@@ -99,20 +99,20 @@ extension MemberUpdateRequest: ProtoEncodable {
   }
 }
 
-/// One member of a cluster.
+/// A member of a cluster.
 public struct Member: Equatable, Sendable {
-  /// The member's id, unique in its cluster.
+  /// The ID of the member, unique within its cluster.
   public var id: UInt64 = 0
-  /// Empty: it has not started yet.
+  /// The name of the member. It is empty if the member has not started yet.
   public var name = ""
-  /// Where other members reach it.
+  /// The URLs that other members use to connect to this member.
   public var peerURLs: [String] = []
-  /// Where clients reach it.
+  /// The URLs that clients use to connect to this member.
   public var clientURLs: [String] = []
-  /// Whether it only follows, without a vote.
+  /// Whether the member is a learner (a non-voting member).
   public var isLearner = false
 
-  /// A member without an id or addresses.
+  /// Creates a member with no ID, name or URLs.
   public init() {}
 
   package init(_ message: UnsafeRawBufferPointer) throws(ProtoError) {

@@ -1,17 +1,17 @@
 // Written by `make messages` from proto/: a change belongs there.
 
-/// Who answered, and the store's revision at that moment.
+/// The metadata of a response: the responding cluster and member, the store revision and the Raft term.
 public struct ResponseHeader: Equatable, Sendable {
-  /// The cluster that answered.
+  /// The ID of the cluster that sent the response.
   public var clusterID: UInt64
-  /// The member of it that answered.
+  /// The ID of the member that sent the response.
   public var memberID: UInt64
-  /// The store's current revision, whatever revision was asked for.
+  /// The revision of the store when the request was processed, even if the request read an earlier revision.
   public var revision: Int64
-  /// The term of the cluster's consensus; it grows with each change of leader.
+  /// The member's Raft term. The term increases with each leader election.
   public var raftTerm: UInt64
 
-  /// A header; all zero unless said otherwise.
+  /// Creates a response header. Omitted fields are 0.
   @inlinable
   public init(clusterID: UInt64 = 0, memberID: UInt64 = 0, revision: Int64 = 0, raftTerm: UInt64 = 0) {
     self.clusterID = clusterID
@@ -52,22 +52,22 @@ extension ResponseHeader: ProtoEncodable {
   }
 }
 
-/// A key, its value and where both stand in history.
+/// A key-value pair with its revisions, version and lease.
 public struct KeyValue: Equatable, Sendable {
   /// The key.
   public var key: [UInt8]
-  /// Revision at which the key came to be (since its last deletion).
+  /// The revision at which the key was most recently created.
   public var createRevision: Int64
-  /// Revision of its last change.
+  /// The revision at which the key was last modified.
   public var modRevision: Int64
-  /// Changes since its creation, which is 1.
+  /// The version of the key. It is 1 when the key is created and increases with each modification.
   public var version: Int64
-  /// Its value; empty where only keys were asked for.
+  /// The value of the key. It is empty if the request was for keys only.
   public var value: [UInt8]
-  /// The lease it is attached to; 0 = none.
+  /// The ID of the lease attached to the key, or 0 if the key has no lease.
   public var lease: Int64
 
-  /// A pair; what is left out is empty or 0.
+  /// Creates a key-value pair. Omitted fields are empty or 0.
   @inlinable
   public init(
     key: [UInt8] = [], value: [UInt8] = [], createRevision: Int64 = 0, modRevision: Int64 = 0, version: Int64 = 0,
@@ -119,18 +119,18 @@ extension KeyValue: ProtoEncodable {
   }
 }
 
-/// The answer to KV.Range.
+/// The response to a KV.Range request.
 public struct RangeResponse: Equatable, Sendable {
-  /// Who answered, and the store's revision then.
+  /// The response header, which identifies the responding member and the store revision.
   public var header = ResponseHeader()
-  /// The pairs that were asked for, in the order that was.
+  /// The key-value pairs that match the request, in the requested sort order.
   public var kvs: [KeyValue] = []
-  /// Whether the limit cut the answer.
+  /// Whether the request's limit excluded further matching keys from the response.
   public var more = false
-  /// Keys in the whole range at that revision, whatever limit and filters say.
+  /// The total number of keys in the range at the requested revision, regardless of the limit and filters.
   public var count: Int64 = 0
 
-  /// An empty answer.
+  /// Creates an empty response.
   public init() {}
 
   package init(_ message: UnsafeRawBufferPointer) throws(ProtoError) {
@@ -164,14 +164,14 @@ extension RangeResponse: ProtoEncodable {
   }
 }
 
-/// The answer to KV.Put.
+/// The response to a KV.Put request.
 public struct PutResponse: Equatable, Sendable {
-  /// Who answered; its revision is that of the put.
+  /// The response header. Its revision is the revision of the put.
   public var header = ResponseHeader()
-  /// What the key held before, if the request asked for it and there was one.
+  /// The key-value pair before the put. It is set only if it was requested and the key existed.
   public var prevKV: KeyValue?
 
-  /// An empty answer.
+  /// Creates an empty response.
   public init() {}
 
   package init(_ message: UnsafeRawBufferPointer) throws(ProtoError) {
@@ -199,16 +199,16 @@ extension PutResponse: ProtoEncodable {
   }
 }
 
-/// The answer to KV.DeleteRange.
+/// The response to a KV.DeleteRange request.
 public struct DeleteRangeResponse: Equatable, Sendable {
-  /// Who answered; its revision is that of the deletion, where there was anything to delete.
+  /// The response header. If any key was deleted, its revision is the revision of the deletion.
   public var header = ResponseHeader()
-  /// Keys deleted.
+  /// The number of keys deleted.
   public var deleted: Int64 = 0
-  /// What they held, if the request asked for it.
+  /// The deleted key-value pairs, if they were requested.
   public var prevKVs: [KeyValue] = []
 
-  /// An empty answer.
+  /// Creates an empty response.
   public init() {}
 
   package init(_ message: UnsafeRawBufferPointer) throws(ProtoError) {
@@ -278,9 +278,9 @@ extension CompactionRequest: ProtoEncodable {
   }
 }
 
-/// The answer to KV.Compact.
+/// The response to a KV.Compact request.
 public struct CompactionResponse: Equatable, Sendable {
-  /// Who answered, and the store's revision then.
+  /// The response header, which identifies the responding member and the store revision.
   public var header = ResponseHeader()
 
   package init(_ message: UnsafeRawBufferPointer) throws(ProtoError) {
@@ -304,7 +304,7 @@ extension CompactionResponse: ProtoEncodable {
   }
 }
 
-/// By what a range is ordered.
+/// The field by which the results of a range request are sorted.
 public enum SortTarget: Int32, Sendable {
   case key = 0
   case version = 1
@@ -313,7 +313,7 @@ public enum SortTarget: Int32, Sendable {
   case value = 4
 }
 
-/// Which way a range is ordered. `none`: by key, smallest first.
+/// The sort order of the results of a range request. By default, results are in ascending key order.
 public enum SortOrder: Int32, Sendable {
   case none = 0
   case ascend = 1

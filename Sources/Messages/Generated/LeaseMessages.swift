@@ -143,20 +143,21 @@ extension LeaseCheckpointRequest: ProtoEncodable {
   }
 }
 
-/// The answer to every call on one lease.
+/// The response to a lease grant, revoke, keep-alive or time-to-live request.
 public struct LeaseResponse: Equatable, Sendable {
-  /// Who answered, and the store's revision then.
+  /// The response header, which identifies the responding member and the store revision.
   public var header = ResponseHeader()
-  /// The lease.
+  /// The ID of the lease.
   public var id: Int64 = 0
-  /// Seconds: granted, after a grant or a keep-alive; left, from a time-to-live (-1: there is no such lease).
+  /// The TTL in seconds: the granted TTL for a grant or keep-alive request, or the remaining TTL for a time-to-live
+  /// request. If the lease does not exist, it is 0 for a keep-alive and -1 for a time-to-live request.
   public var ttl: Int64 = 0
-  /// Of a time-to-live: the seconds that were granted, and the keys if they were asked for.
+  /// The TTL that the lease was granted with, in seconds. It is set only for a time-to-live request.
   public var grantedTTL: Int64 = 0
-  /// Of a time-to-live that asked for them: the keys that go with the lease.
+  /// The keys attached to the lease, if a time-to-live request specified that they be returned.
   public var keys: [[UInt8]] = []
 
-  /// An empty answer.
+  /// Creates an empty response.
   public init() {}
 
   package init(_ message: UnsafeRawBufferPointer) throws(ProtoError) {

@@ -1,13 +1,13 @@
 // Written by `make messages` from proto/: a change belongs there.
 
-/// Whether a cluster is on its way to an older release.
+/// The status of a cluster's downgrade to an older version.
 public struct DowngradeInfo: Equatable, Sendable {
-  /// Whether it is under way.
+  /// Whether a downgrade is in progress.
   public var enabled = false
-  /// The release that it leads to.
+  /// The version that the cluster is being downgraded to.
   public var targetVersion = ""
 
-  /// No downgrade.
+  /// Creates a value that indicates that no downgrade is in progress.
   public init() {}
 
   package init(_ message: UnsafeRawBufferPointer) throws(ProtoError) {
@@ -35,36 +35,36 @@ extension DowngradeInfo: ProtoEncodable {
   }
 }
 
-/// The answer to Maintenance.Status.
+/// The response to a Maintenance.Status request.
 public struct StatusResponse: Equatable, Sendable {
-  /// Who answered, and the store's revision then.
+  /// The response header, which identifies the responding member and the store revision.
   public var header = ResponseHeader()
   /// The server's version.
   public var version = ""
-  /// Bytes the database takes in its file.
+  /// The size of the database file, in bytes.
   public var dbSize: Int64 = 0
-  /// Member id of the leader; 0 = none known.
+  /// The member ID of the current leader, or 0 if the member knows of no leader.
   public var leader: UInt64 = 0
-  /// The newest entry of the member's log.
+  /// The index of the last Raft log entry that the member knows to be committed.
   public var raftIndex: UInt64 = 0
-  /// The term of the cluster's consensus.
+  /// The member's current Raft term.
   public var raftTerm: UInt64 = 0
-  /// The newest entry of the log that is in the store.
+  /// The index of the last Raft log entry that the member has applied to its store.
   public var raftAppliedIndex: UInt64 = 0
-  /// Alarms and other ill health, as text.
+  /// Descriptions of the member's health problems, such as an active alarm or a missing leader.
   public var errors: [String] = []
-  /// Bytes of the database that hold live data.
+  /// The number of bytes of the database that are in use.
   public var dbSizeInUse: Int64 = 0
-  /// Whether the member only follows, without a vote.
+  /// Whether the member is a learner (a non-voting member).
   public var isLearner = false
-  /// The oldest release that can read the data, as etcd 3.6 tells it.
+  /// The storage version, a field introduced in etcd 3.6. Needletail reports its cluster version here.
   public var storageVersion = ""
-  /// The quota on the database's bytes; 0 = none.
+  /// The database size quota in bytes, or 0 if there is no quota.
   public var dbSizeQuota: Int64 = 0
-  /// Whether the cluster is on its way to an older release.
+  /// The downgrade status of the cluster.
   public var downgradeInfo = DowngradeInfo()
 
-  /// An empty answer.
+  /// Creates an empty response.
   public init() {}
 
   package init(_ message: UnsafeRawBufferPointer) throws(ProtoError) {
@@ -125,14 +125,14 @@ extension StatusResponse: ProtoEncodable {
   }
 }
 
-/// What is raised, and by which member.
+/// An alarm and the member that it was raised for.
 public struct AlarmMember: Equatable, Sendable {
-  /// The member that raised it; in requests 0 means any.
+  /// The ID of the member that the alarm was raised for.
   public var memberID: UInt64
-  /// etcd's number: 0 = none (in requests: any), 1 = NOSPACE, 2 = CORRUPT.
+  /// The alarm type, as numbered by etcd: 0 for none, 1 for NOSPACE, 2 for CORRUPT. Listing with 0 returns all types.
   public var alarm: Int32
 
-  /// An alarm of a member.
+  /// Creates an alarm of the given type for the given member.
   @inlinable
   public init(memberID: UInt64 = 0, alarm: Int32 = 0) {
     self.memberID = memberID
@@ -209,14 +209,14 @@ extension AlarmRequest {
   }
 }
 
-/// The answer to Maintenance.Alarm: the alarms that are raised, or the one that was raised or taken back.
+/// The response to a Maintenance.Alarm request.
 public struct AlarmResponse: Equatable, Sendable {
-  /// Who answered, and the store's revision then.
+  /// The response header, which identifies the responding member and the store revision.
   public var header = ResponseHeader()
-  /// Empty where no alarm is raised.
+  /// The active alarms for a list request; otherwise, the alarm that the request raised or disarmed.
   public var alarms: [AlarmMember] = []
 
-  /// An empty answer.
+  /// Creates an empty response.
   public init() {}
 
   package init(_ message: UnsafeRawBufferPointer) throws(ProtoError) {
@@ -275,18 +275,19 @@ extension HashKVRequest: ProtoEncodable {
   }
 }
 
-/// HashKVResponse, and HashResponse: its first two fields.
+/// The response to a Maintenance.HashKV or Maintenance.Hash request. Hash returns only `header` and `hash`.
 public struct HashResponse: Equatable, Sendable {
-  /// Who answered, and the store's revision then.
+  /// The response header, which identifies the responding member and the store revision.
   public var header = ResponseHeader()
-  /// A CRC-32C over keys, values and history.
+  /// The CRC-32C checksum of the keys, values and their history.
   public var hash: UInt32 = 0
-  /// Hashes of two members can be compared where both this and `hashRevision` are equal.
+  /// The store's compaction revision, or -1 if it was never compacted. Hashes of two members are comparable only if
+  /// both this revision and `hashRevision` are equal.
   public var compactRevision: Int64 = 0
-  /// The newest revision that is in the hash.
+  /// The latest revision included in the hash.
   public var hashRevision: Int64 = 0
 
-  /// An empty answer.
+  /// Creates an empty response.
   public init() {}
 
   package init(_ message: UnsafeRawBufferPointer) throws(ProtoError) {

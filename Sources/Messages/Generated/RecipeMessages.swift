@@ -38,7 +38,7 @@ extension LockRequest: ProtoEncodable {
 }
 
 package struct LockResponse: Equatable, Sendable {
-  /// Who answered, and the store's revision then.
+  /// The response header, which identifies the responding member and the store revision.
   package var header = ResponseHeader()
   /// It exists as long as the lock is held. Writes that must not happen without the lock compare its create revision.
   package var key: [UInt8] = []
@@ -145,7 +145,7 @@ extension CampaignRequest: ProtoEncodable {
 }
 
 package struct CampaignResponse: Equatable, Sendable {
-  /// Who answered, and the store's revision then.
+  /// The response header, which identifies the responding member and the store revision.
   package var header = ResponseHeader()
   /// What Proclaim and Resign ask for.
   package var leader = LeaderKey()
@@ -296,7 +296,7 @@ extension LeaderRequest: ProtoEncodable {
 }
 
 package struct LeaderResponse: Equatable, Sendable {
-  /// Who answered, and the store's revision then.
+  /// The response header, which identifies the responding member and the store revision.
   package var header = ResponseHeader()
   /// The leader's key and the value that it shows.
   package var kv = KeyValue()
@@ -331,7 +331,7 @@ extension LeaderResponse: ProtoEncodable {
 /// UnlockResponse, ProclaimResponse, ResignResponse. Without a header it is empty: what etcd answers to Defragment and
 /// MoveLeader.
 package struct HeaderResponse: Equatable, Sendable {
-  /// Who answered, and the store's revision then.
+  /// The response header, which identifies the responding member and the store revision.
   package var header: ResponseHeader?
 
   @inlinable

@@ -102,7 +102,7 @@ extension SnapshotResponseView: ProtoEncodable {
 
 /// etcd's SnapshotResponse: the next bytes of the file.
 package struct SealedSnapshotPart {
-  /// Who answered, and the store's revision then.
+  /// The response header, which identifies the responding member and the store revision.
   package var header = ResponseHeader()
   /// Bytes of the file that follow these, once that is known; 0 before.
   package var remainingBytes: UInt64 = 0

@@ -30,16 +30,17 @@ extension WatchCancelRequest: ProtoEncodable {
   }
 }
 
-/// A change of one key.
+/// A change to a single key.
 public struct WatchEvent: Equatable, Sendable {
   /// Whether the key was put or deleted.
   public var kind = Kind.put
-  /// The pair as it is now; of a deletion its key and revision.
+  /// The key-value pair after the change. For a deletion, it contains only the key and the revision of the deletion.
   public var kv = KeyValue()
-  /// The pair as it was, if the watcher asked for it, there was one, and it is not compacted.
+  /// The key-value pair before the change. It is set only if the watch requested it, the key existed, and the previous
+  /// revision has not been compacted.
   public var prevKV: KeyValue?
 
-  /// An empty event.
+  /// Creates an empty event.
   public init() {}
 
   package init(_ message: UnsafeRawBufferPointer) throws(ProtoError) {
@@ -71,33 +72,33 @@ extension WatchEvent: ProtoEncodable {
 }
 
 extension WatchEvent {
-  /// What happened to the key.
+  /// The type of a watch event: a put or a deletion.
   public enum Kind: Int32, Sendable {
     case put = 0
     case delete = 1
   }
 }
 
-/// What a watch is told: events, that it has begun or ended, or how far it is.
+/// A response on a watch stream. It delivers events, or reports the creation, cancellation or progress of a watch.
 public struct WatchResponse: Equatable, Sendable {
-  /// Its revision: every change up to it that the watcher asked for has been sent, this response included.
+  /// The response header. All matching events up to its revision have been sent, including those in this response.
   public var header = ResponseHeader()
-  /// The server's number of the watch, unique on its stream.
+  /// The ID of the watch that the response belongs to. The ID is unique within its stream.
   public var watchID: Int64 = 0
-  /// The watch has begun; such a response holds no events.
+  /// Whether this is the response to a request to create a watch. Such a response contains no events.
   public var created = false
-  /// The server has ended the watch; `cancelReason` says why.
+  /// Whether the server has canceled the watch. `cancelReason` contains the reason, if there is one.
   public var canceled = false
-  /// Not 0 where the watch can't go on because its revision is compacted: the oldest revision there is.
+  /// The oldest available revision if the watch cannot continue because its revision has been compacted; otherwise 0.
   public var compactRevision: Int64 = 0
-  /// Why the server ended the watch; empty where it did not.
+  /// The reason that the server canceled the watch. It is empty if the watch has not been canceled.
   public var cancelReason = ""
-  /// More events of the same response follow.
+  /// Whether this is a fragment of a larger response and more fragments follow.
   public var fragment = false
-  /// Changes, oldest first. Those of one revision are in one response, or in fragments of it.
+  /// The events, oldest first. All events of a revision are delivered in a single response or in its fragments.
   public var events: [WatchEvent] = []
 
-  /// An empty response.
+  /// Creates an empty response.
   public init() {}
 
   package init(_ message: UnsafeRawBufferPointer) throws(ProtoError) {
