@@ -107,6 +107,8 @@ import Testing
       try FileManager.default.copyItem(atPath: filled, toPath: copy)
       let server = try RunningServer(kind, directory: copy) { $0.inlineAnswerLimit = limit }
       defer { server.stop() }
+      // A single member serves reads before it has elected itself. Those responses carry the previous term.
+      try #require(eventually { server.node.status.leader.load(ordering: .acquiring) != 0 })
       let socket = try greeted(server)
       let revision = try body(socket, RangeRequest(.key([1]))).withUnsafeBytes { try RangeResponse($0) }.header.revision
       #expect(revision == Int64(LargeRangeTests.count / 100 + 3))
