@@ -129,7 +129,9 @@ package final class Node: @unchecked Sendable {
         metadata: ["copy": "\(torn.copy)", "bytes": "\(torn.length)", "why": "\(torn.reason)"])
     }
 
-    status = NodeStatus(term: max(1, opened.entries.hardState.term), applied: opened.handed)
+    status = NodeStatus(
+      term: max(1, opened.entries.hardState.term), applied: opened.handed,
+      requestTimeout_ms: options.consensus.requestTimeout_ms)
     if let first = recovered.rest.first {
       status.applied.store(first.pointee.index - 1, ordering: .relaxed)
       status.proposalsPending.wrappingAdd(recovered.rest.count, ordering: .relaxed)

@@ -155,7 +155,10 @@ package final class NodeStatus: Sendable {
   /// No further proposal is taken.
   package let isStopping = Atomic<Bool>(false)
 
-  package init(term: UInt64, applied index: UInt64) {
+  package let requestTimeout_ns: UInt64
+
+  package init(term: UInt64, applied index: UInt64, requestTimeout_ms: Int) {
+    requestTimeout_ns = UInt64(max(0, requestTimeout_ms)) * 1_000_000
     self.term = Atomic(term)
     committed = Atomic(index)
     applied = Atomic(index)

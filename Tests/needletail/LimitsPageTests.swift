@@ -123,6 +123,7 @@ private func constant(_ name: String, in file: String) throws -> UInt64 {
     let handshakes = HandshakePool.Limits(threads: 1)
     return [
       "Connections per reactor": count(reactor.connections),
+      "Gets waiting for the disk per reactor": count(try constant("keysMax", in: "Frontend/Shared/DiskWaits")),
       "Pooled output buffers per reactor": size(BufferPool.bytesMax),
       "Connections per address": "none",
       "Queued logins": count(try constant("waitingMax", in: "Services/Users/PasswordQueue")),
@@ -157,7 +158,7 @@ private func constant(_ name: String, in file: String) throws -> UInt64 {
     [
       "First bytes of a connection": time(reactor.greeting_ms),
       "Incomplete request or unread response without progress": "\(reactor.stall_ms / 1_000) s",
-      "Write, until `request timed out`": time(standard.requestTimeout_ms),
+      "Request, until `request timed out`": time(standard.requestTimeout_ms),
       "Minimum interval of gRPC client pings": time(standard.http2.pingInterval_ms),
       "Idle time before a gRPC client is pinged": time(standard.http2.keepAlive_ms),
       "Response to that ping": time(standard.http2.keepAliveAnswer_ms),

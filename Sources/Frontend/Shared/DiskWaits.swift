@@ -66,7 +66,7 @@ extension Calls {
   ) -> Bool {
     guard fetchIfCold(body),
       let isNew = try? disk.waiting.add(
-        connection, bytes, token: token(of: connection), until_ns: .max, ticket: disk.ticket)
+        connection, bytes, token: token(of: connection), until_ns: now_ns + patience_ns, ticket: disk.ticket)
     else { return false }
     if isNew { connection.pointee.deferAnswer() }
     return true
@@ -78,7 +78,8 @@ extension Calls {
     guard fetchIfCold(body) else { return false }
     do {
       try disk.waiting.add(
-        connection, stream: stream, wantsLeader: false, until_ns: .max, ticket: disk.ticket, CallMemory())
+        connection, stream: stream, wantsLeader: false, until_ns: now_ns + patience_ns, ticket: disk.ticket,
+        CallMemory())
     } catch { return false }
     connection.pointee.deferAnswer()
     return true

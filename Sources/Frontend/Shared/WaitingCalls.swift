@@ -257,8 +257,8 @@ extension WaitingCall {
 }
 
 extension Calls {
-  /// As long as a write waits for its outcome.
-  private static var patience_ns: UInt64 { 7_000_000_000 }
+  /// A read waits as long as a write does.
+  var patience_ns: UInt64 { server.status.requestTimeout_ns }
 
   /// Whether the call is to wait. Ask where `readsWait` says so.
   @inline(never)
@@ -278,7 +278,7 @@ extension Calls {
     _ connection: ConnectionPointer, stream: UInt32, wantsLeader: Bool = false, _ memory: CallMemory = CallMemory()
   ) throws(StatusError) {
     // So that nobody's client has to be asked all the time whether it still hears from a leader.
-    let until_ns = now_ns + Calls.patience_ns
+    let until_ns = now_ns + patience_ns
     try waiting.add(
       connection, stream: stream, wantsLeader: wantsLeader, until_ns: until_ns, ticket: joinedTicket(), memory)
     connection.pointee.deferAnswer()
@@ -289,7 +289,7 @@ extension Calls {
     _ connection: ConnectionPointer, _ frames: UnsafeRawBufferPointer, count: Int, wait_ms: UInt32
   ) throws(StatusError) {
     guard !isMemoryShort || frames.count < 1 << 10 else { throw .tooManyRequests }
-    let patience = wait_ms == 0 ? Calls.patience_ns : min(Calls.patience_ns, UInt64(wait_ms) * 1_000_000)
+    let patience = wait_ms == 0 ? patience_ns : min(patience_ns, UInt64(wait_ms) * 1_000_000)
     if try waiting.add(
       connection, frames, token: token(of: connection), until_ns: now_ns + patience, ticket: joinedTicket(reads: count))
     {
