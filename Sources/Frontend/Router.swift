@@ -60,7 +60,7 @@ package struct Router: Handler {
   package var wakeBy_ns: UInt64 {
     guard deliveries.isEmpty, calls.changed.isEmpty else { return 0 }
     return min(
-      calls.deadlines.lookBy_ns, http.queue.lookBy_ns,
+      calls.deadlines.lookBy_ns, http.queue.lookBy_ns, calls.disk.waiting.wakeBy_ns(calls.now_ns),
       min(calls.waiting.wakeBy_ns(calls.now_ns), calls.pacing.wakeBy_ns))
   }
 
@@ -95,8 +95,11 @@ package struct Router: Handler {
       calls.endAsked()
       batch.free()
     }
-    for (expired, failure) in calls.waiting.takeExpired(calls.now_ns, isLeaderless: calls.server.isLeaderless) {
-      var batch = expired
+    reject(calls.waiting.takeExpired(calls.now_ns, isLeaderless: calls.server.isLeaderless), &table)
+  }
+
+  private mutating func reject(_ expired: [(WaitingBatch, StatusError)], _ table: inout ConnectionTable) {
+    for (var batch, failure) in expired {
       resume(batch, failure, &table)
       batch.free()
     }
@@ -112,6 +115,7 @@ package struct Router: Handler {
       calls.disk.waiting.giveBack(batch)
     }
     (calls.disk.isOn, calls.readsWait) = (isOn, readsWait)
+    reject(calls.disk.waiting.takeExpired(calls.now_ns, isLeaderless: false), &table)
   }
 
   /// Serves calls that have waited, or tells them why nothing comes.
@@ -147,7 +151,10 @@ package struct Router: Handler {
 
   package static var expectedMax: Int { getGroupLimit }
 
-  package mutating func expect(_ arrivals: UnsafeBufferPointer<Arrival>) { native.expect(&calls, arrivals) }
+  package mutating func expect(_ arrivals: UnsafeBufferPointer<Arrival>) {
+    native.expect(&calls, arrivals)
+    grpc.previewed.find(&calls, arrivals)
+  }
 
   package mutating func receive(_ connection: ConnectionPointer, _ bytes: UnsafeRawBufferPointer) -> Int {
     // Asked alone, because a get has the shortest way.

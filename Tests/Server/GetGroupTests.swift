@@ -55,6 +55,31 @@ import Testing
     try compareStreams(server, seed: seed)
   }
 
+  /// A DeleteRange of one key has the bytes of a get, and is looked up like one.
+  @Test(arguments: NativeFrontendTests.kinds, seeds(1)) func singleGetsOfManyConnections(
+    _ kind: ReactorKind, seed: UInt64
+  ) throws {
+    var generator = SeededGenerator(seed)
+    let server = try RunningServer(kind, reactors: 1)
+    defer { server.stop() }
+    let single = try filled(server)
+    let clients = try (0..<40).map { _ in try GRPCSocket(server) }
+    for round in 0..<UInt32(30) {
+      let id = 2 * round + 1
+      let calls = clients.map { _ in
+        Int.random(in: 0..<8, using: &generator) == 0
+          ? ("/etcdserverpb.KV/DeleteRange", rangeBody("absent"))
+          : (GRPCPath.range, gets(&generator, odd: round % 2 == 0)[0])
+      }
+      let bytes = zip(clients, calls).map { $0.request(id, $1.0, $1.1) }
+      for (client, request) in zip(clients, bytes) { try client.socket.send(request) }
+      for (client, (path, body)) in zip(clients, calls) {
+        let (together, alone) = (try client.answer(id), try single.call(path, body + unknown))
+        #expect(together.status == 0 && together.messages == alone.messages)
+      }
+    }
+  }
+
   @Test(arguments: seeds(1)) func streamsThatWaitedTogether(seed: UInt64) throws {
     let cluster = try RunningCluster { $0.consensus.election_ms = 1_000 }
     try withExtendedLifetime(cluster) { try compareStreams(cluster.servers[cluster.followers()[0]], seed: seed) }

@@ -162,6 +162,30 @@ struct SecureReactorTests {
     #expect(server.refusals.isEmpty)
   }
 
+  @Test("Chunks that are decrypted before their turn keep their order", arguments: kinds, seeds(2))
+  func manyConnectionsInOneBatch(_ kind: ReactorKind, seed: UInt64) throws {
+    var generator = SeededGenerator(seed)
+    let server = try SecureServer(kind)
+    defer { server.stop() }
+    let sockets = try (0..<40).map { _ in try SecureSocket(server) }
+    for round in 0..<20 {
+      let requests = sockets.map { _ in
+        let count = Int.random(in: 0..<10, using: &generator) == 0 ? 5_000 : Int.random(in: 0..<900, using: &generator)
+        return request("E", (0..<count).map { _ in UInt8.random(in: 0...255, using: &generator) })
+      }
+      let records = zip(sockets, requests).map { $0.sealed($1) }
+      let cuts = records.map { Int.random(in: 1...$0.count, using: &generator) }
+      for i in sockets.indices { try sockets[i].socket.send(Array(records[i][..<cuts[i]])) }
+      for i in sockets.indices where cuts[i] < records[i].count {
+        try sockets[i].socket.send(Array(records[i][cuts[i]...]))
+      }
+      if round == 19 { for socket in sockets { try socket.finishSending() } }
+      for (socket, request) in zip(sockets, requests) { #expect(try socket.receive(exactly: request.count) == request) }
+    }
+    for socket in sockets { #expect(try socket.receiveToEnd().isEmpty) }
+    #expect(server.refusals.isEmpty)
+  }
+
   @Test("A megabyte each way, from many at once over two reactors", arguments: kinds)
   func large(_ kind: ReactorKind) throws {
     let server = try SecureServer(kind, reactors: 2)

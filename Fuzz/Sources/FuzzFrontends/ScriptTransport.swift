@@ -23,7 +23,7 @@ struct ScriptTransport: Transport {
     self.isPolite = isPolite
     self.table = table
     _ = group.assign(acceptor: 0, capacity: .max)
-    connection = self.table.open(open("/dev/null", O_RDWR | O_CLOEXEC))
+    connection = self.table.open(AcceptedSocket(descriptor: open("/dev/null", O_RDWR | O_CLOEXEC), security: 0))
   }
 
   static let limits: ReactorLimits = {
@@ -39,8 +39,7 @@ struct ScriptTransport: Transport {
       let isOver = hasSaidAll && (!isPolite || connection.pointee.isQuiet)
       if isOver || idleTurns > 20 { table.kill(connection) } else { waitForMail() }
     }
-    table.readClock()
-    table.beginSweep()
+    table.beginBatch()
     hasNews = table.wantsInput(connection)
     resumedLeft = table.resumedCount
     return true
@@ -71,7 +70,13 @@ struct ScriptTransport: Transport {
 
   mutating func finished(_ arrival: Arrival) { if arrival.buffer == 0 { arrival.chunk.deallocate() } }
 
-  mutating func adopt(_ descriptor: Int32) { close(descriptor) }
+  // There is one connection on one reactor: nothing to look ahead at, and nowhere to move.
+  var place: UInt32 { 0 }
+  func peek(_ place: inout UInt32) -> Arrival? { nil }
+  mutating func depart(_ connection: ConnectionPointer) { table.depart(connection) }
+  mutating func arrive(_ mail: UnsafeMutablePointer<Mail>) -> ConnectionPointer? { table.arrive(mail) }
+
+  mutating func adopt(_ accepted: AcceptedSocket) { close(accepted.descriptor) }
   mutating func closeListeners() {}
 
   /// The client takes every answer at once.

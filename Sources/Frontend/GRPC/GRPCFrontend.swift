@@ -11,6 +11,7 @@ struct GRPCFrontend: Frontend {
   /// What a packed request holds.
   private var unpackedMessage = OutBuffer.refusable
   var gets = ExpectedGets()
+  var previewed = PreviewedGets()
   /// When the clock is looked at next.
   var nextLook_ns: UInt64 = 0
 
@@ -23,6 +24,7 @@ struct GRPCFrontend: Frontend {
     HTTP2Pool.destroy(http2)
     unpackedMessage.free()
     gets.free()
+    previewed.free()
   }
 
   // MARK: - Batches
@@ -32,7 +34,8 @@ struct GRPCFrontend: Frontend {
     http2.pointee.keepsTokens = calls.keepsTokens
   }
 
-  func endBatch(_ calls: inout Calls) {
+  mutating func endBatch(_ calls: inout Calls) {
+    previewed.removeAll()
     guard http2.pointee.receivedBytes | http2.pointee.sentBytes != 0 else { return }
     calls.chain.metrics.countMessages(received: http2.pointee.receivedBytes, sent: http2.pointee.sentBytes)
     http2.pointee.receivedBytes = 0
@@ -247,7 +250,9 @@ struct GRPCFrontend: Frontend {
         return calls.chain.finished(call, Outcome(code: .ok, answerBytes: 2), connection)
       }
       var found = found
-      if found == nil, call.rpc == .range { found = calls.find(call.body) }
+      if found == nil, call.rpc == .range {
+        found = (previewed.isEmpty ? nil : previewed.take(connection, call.body)) ?? calls.find(call.body)
+      }
       if let found, _slowPath(found.largeRecord != nil) {
         return try answerLarge(&calls, session, stream, call, found, start)
       }

@@ -134,7 +134,7 @@ extension ConnectionTable {
     let connection = self[record.slot]
     connection.initialize(to: record)
     connection.pointee.limitBacklog(to: backlogLimit)
-    if record.secure != nil { allocatePlaintext() }
+    if record.secure != nil { plaintext.allocate() }
     touch(connection)
     return connection
   }

@@ -76,8 +76,7 @@ package struct EpollTransport: Transport {
     arrivalNext = 0
     arenaUsed = 0
     if eventNext == eventCount { try poll() }
-    table.readClock()
-    table.beginSweep()
+    table.beginBatch()
     while eventNext < eventCount {
       // Events that find the arena full are served by the next batch.
       if arenaUsed > EpollTransport.arenaSize - EpollTransport.receiveRoom { break }
@@ -142,10 +141,10 @@ package struct EpollTransport: Transport {
     while arrivalNext < arrivalCount {
       let (connection, offset, count) = arrivals[arrivalNext]
       arrivalNext &+= 1
-      var chunk = UnsafeRawBufferPointer(start: arena + offset, count: count)
+      let chunk = UnsafeRawBufferPointer(start: arena + offset, count: count)
       if _slowPath(connection.pointee.flags.contains(.secure)), count > 0 {
-        guard let plain = table.unseal(connection, chunk) else { continue }
-        chunk = plain
+        guard let arrival = table.decrypted(connection, chunk) else { continue }
+        return arrival
       }
       return Arrival(connection: connection, chunk: chunk, buffer: -1)
     }
@@ -159,12 +158,12 @@ package struct EpollTransport: Transport {
   package var place: UInt32 { UInt32(truncatingIfNeeded: arrivalNext) }
 
   @usableFromInline
-  package func peek(_ place: inout UInt32) -> Arrival? {
+  package mutating func peek(_ place: inout UInt32) -> Arrival? {
     while place < UInt32(truncatingIfNeeded: arrivalCount) {
       let (connection, offset, count) = arrivals[Int(place)]
       place &+= 1
-      guard count > 0, !connection.pointee.flags.contains(.secure) else { continue }
-      return Arrival(connection: connection, chunk: .init(start: arena + offset, count: count), buffer: -1)
+      guard count > 0 else { continue }
+      return table.preview(connection, UnsafeRawBufferPointer(start: arena + offset, count: count))
     }
     return nil
   }

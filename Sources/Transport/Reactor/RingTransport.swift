@@ -112,8 +112,7 @@ package struct RingTransport: Transport {
     }
     guard rc == 0 else { throw ReactorError(call: "io_uring_enter", code: -rc) }
     batchEnd = nt_ring_tail(ring)
-    table.readClock()
-    table.beginSweep()
+    table.beginBatch()
     for i in 0..<retryCount { table.touch(retries[i]) }
     retryCount = 0
     resumedLeft = table.resumedCount
@@ -139,16 +138,16 @@ package struct RingTransport: Transport {
   package var place: UInt32 { head }
 
   @usableFromInline
-  package func peek(_ place: inout UInt32) -> Arrival? {
+  package mutating func peek(_ place: inout UInt32) -> Arrival? {
     while place != batchEnd {
       let completion = nt_ring_completion(ring, place)
       place &+= 1
       guard completion.data & Tag.mask == Tag.receive, completion.result > 0,
         completion.flags & UInt32(IORING_CQE_F_BUFFER) != 0, let connection = connection(completion.data),
-        connection.pointee.flags.isDisjoint(with: [.dead, .secure])
+        !connection.pointee.flags.contains(.dead)
       else { continue }
       let start = nt_ring_buffer(ring, completion.flags >> UInt32(IORING_CQE_BUFFER_SHIFT))
-      return Arrival(connection: connection, chunk: .init(start: start, count: Int(completion.result)), buffer: -1)
+      return table.preview(connection, UnsafeRawBufferPointer(start: start, count: Int(completion.result)))
     }
     return nil
   }
@@ -220,10 +219,9 @@ package struct RingTransport: Transport {
   @inline(never)
   private mutating func receivedSealed(_ connection: ConnectionPointer, _ buffer: Int32, _ count: Int) -> Arrival? {
     table.counters.add(.receivedBytes, count)
-    let plain = table.unseal(
+    defer { giveBack(buffer) }
+    return table.decrypted(
       connection, UnsafeRawBufferPointer(start: nt_ring_buffer(ring, UInt32(buffer)), count: count))
-    giveBack(buffer)
-    return plain.map { Arrival(connection: connection, chunk: $0, buffer: -1) }
   }
 
   @usableFromInline

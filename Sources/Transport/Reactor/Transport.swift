@@ -10,10 +10,11 @@ package struct Arrival {
   package let chunk: UnsafeRawBufferPointer
   /// io_uring: the provided buffer to give back, -1 = none.
   let buffer: Int32
+  /// The next arrival may overwrite the chunk.
+  var isTransient = false
 
-  /// Whether the handler gets these very bytes: it does not where others came before them, and what came enciphered is read into the
-  /// same memory each time.
-  package var isReceivedAsIs: Bool { connection.pointee.input.isEmpty && connection.pointee.secure == nil }
+  /// Whether the handler will receive these bytes at this address, which no other arrival of the batch has.
+  package var isReceivedAsIs: Bool { connection.pointee.input.isEmpty && !isTransient }
 }
 
 @usableFromInline
@@ -27,8 +28,8 @@ package protocol Transport {
   mutating func next() -> Arrival?
   /// Where `next` goes on.
   var place: UInt32 { get }
-  /// Bytes that `next` will return for a plain connection, from `place` on, which moves behind them. They stay where they are.
-  func peek(_ place: inout UInt32) -> Arrival?
+  /// The bytes that `next` will return from `place` on, which moves past them. Nil ends the look ahead.
+  mutating func peek(_ place: inout UInt32) -> Arrival?
   /// Gives the arrival's memory back. The bytes are consumed or copied.
   mutating func finished(_ arrival: Arrival)
   /// Serves a socket accepted by another reactor.

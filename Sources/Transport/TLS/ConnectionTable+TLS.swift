@@ -6,15 +6,13 @@ import CNeedletail
 import NeedletailTLS
 
 extension ConnectionTable {
-  /// The largest chunk that a transport receives, and what a record may add to it.
-  private static var chunkBytes: Int { 64 << 10 }
   /// What may wait while the pool has the connection; then no more is read until it is back.
   private static var waitingBytes: Int { 32 << 10 }
 
   /// Makes a fresh connection one that speaks TLS, or may.
   mutating func secure(_ connection: ConnectionPointer, _ number: UInt32) {
     guard let listeners = group.secure else { return }
-    allocatePlaintext()
+    plaintext.allocate()
     let address = ReplyAddress(
       reactor: UInt16(index), method: 0, slot: connection.pointee.slot, generation: connection.pointee.generation,
       stream: 0, startedAt_ns: 0)
@@ -23,11 +21,6 @@ extension ConnectionTable {
       source: connection.pointee.source)
     connection.pointee.secure = Unmanaged.passRetained(secure)
     connection.pointee.flags.insert(.secure)
-  }
-
-  mutating func allocatePlaintext() {
-    guard plaintext.baseAddress == nil else { return }
-    plaintext = .allocate(byteCount: ConnectionTable.chunkBytes + TLSStream.recordBytes, alignment: 4_096)
   }
 
   func letGoOfSecurity(_ connection: ConnectionPointer) {
@@ -39,9 +32,23 @@ extension ConnectionTable {
 
   // MARK: - What comes
 
-  /// Deciphers what has come. Nil: there is nothing for the handler in it. Valid until the next call.
+  /// The arrival for a chunk of a TLS connection. Nil if it has nothing for the handler.
   @inline(never)
-  mutating func unseal(_ connection: ConnectionPointer, _ chunk: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
+  mutating func decrypted(_ connection: ConnectionPointer, _ chunk: UnsafeRawBufferPointer) -> Arrival? {
+    guard let plain = unseal(connection, chunk) else { return nil }
+    return Arrival(connection: connection, chunk: plain, buffer: -1, isTransient: plaintext.isShared(plain))
+  }
+
+  /// The arrival that a chunk will become in its turn: see `Transport.peek`.
+  @inline(__always)
+  mutating func preview(_ connection: ConnectionPointer, _ chunk: UnsafeRawBufferPointer) -> Arrival? {
+    let plain = _slowPath(connection.pointee.flags.contains(.secure)) ? unsealEarly(connection, chunk) : chunk
+    return plain.map { Arrival(connection: connection, chunk: $0, buffer: -1) }
+  }
+
+  private mutating func unseal(_ connection: ConnectionPointer, _ chunk: UnsafeRawBufferPointer)
+    -> UnsafeRawBufferPointer?
+  {
     guard let secure = connection.pointee.secure?.takeUnretainedValue(), !connection.pointee.isFinishing else {
       return nil
     }
@@ -49,30 +56,54 @@ extension ConnectionTable {
     case .greeting: return greet(connection, secure, chunk)
     case .handshaking: take(connection, secure, chunk)
     case .open:
-      let count = decipher(connection, secure, chunk)
-      if count > 0 || connection.pointee.flags.contains(.peerFinished) {
-        return UnsafeRawBufferPointer(rebasing: plaintext[..<count])
-      }
+      let plain = decipher(connection, secure, chunk)
+      if !plain.isEmpty || connection.pointee.flags.contains(.peerFinished) { return plain }
     case .over: break
     }
     return nil
   }
 
+  /// What `unseal` will return for a chunk that is not due yet. Nil if the chunk cannot be decrypted early; the caller must then
+  /// offer no later chunk, because it could be of the same connection.
+  @inline(never)
+  private mutating func unsealEarly(_ connection: ConnectionPointer, _ chunk: UnsafeRawBufferPointer)
+    -> UnsafeRawBufferPointer?
+  {
+    guard let secure = connection.pointee.secure?.takeUnretainedValue(), secure.stage == .open,
+      !connection.pointee.isFinishing
+    else { return nil }
+    if secure.early == nil, plaintext.room(forChunkOf: chunk.count) != nil { secure.early = decrypt(secure, chunk) }
+    guard let early = secure.early, early.source == chunk.baseAddress else { return nil }
+    return early.bytes
+  }
+
+  private mutating func decrypt(_ secure: SecureConnection, _ chunk: UnsafeRawBufferPointer) -> Decrypted {
+    let kept = plaintext.room(forChunkOf: chunk.count)
+    let room = kept ?? plaintext.shared
+    let reading = secure.stream?.read(chunk, into: room, answer: &secure.wire)
+    let count = reading?.count ?? 0
+    if kept != nil { plaintext.keep(count) }
+    return Decrypted(
+      source: chunk.baseAddress, bytes: .init(rebasing: room[..<count]), isEnd: reading?.isEnd ?? false,
+      failure: reading?.failure)
+  }
+
+  /// The end of the stream and a failure take effect here, in the chunk's turn, even if it was decrypted early.
   private mutating func decipher(
     _ connection: ConnectionPointer, _ secure: SecureConnection, _ chunk: UnsafeRawBufferPointer
-  ) -> Int {
-    guard let stream = secure.stream else { return 0 }
-    let reading = stream.read(chunk, into: plaintext, answer: &secure.wire)
+  ) -> UnsafeRawBufferPointer {
+    let reading = secure.early.take() ?? decrypt(secure, chunk)
+    precondition(reading.source == chunk.baseAddress, "TLS chunks were decrypted out of order")
     if reading.isEnd { connection.pointee.flags.insert(.peerFinished) }
     if reading.isEnd || !secure.wire.isEmpty { touch(connection) }
     if let failure = reading.failure {
       report(connection, secure, failure)
       kill(connection)
-      return 0
+      return UnsafeRawBufferPointer(start: nil, count: 0)
     }
     // Who has it answer and takes no answer.
     if secure.wire.count > ConnectionTable.waitingBytes { kill(connection) }
-    return reading.count
+    return reading.bytes
   }
 
   // MARK: - Handshakes
@@ -90,8 +121,8 @@ extension ConnectionTable {
     if secure.listener.isPlainToo {
       letGoOfSecurity(connection)
       connection.pointee.flags.remove(.secure)
-      plaintext.copyMemory(from: chunk)
-      return UnsafeRawBufferPointer(rebasing: plaintext[..<chunk.count])
+      plaintext.shared.copyMemory(from: chunk)
+      return UnsafeRawBufferPointer(rebasing: plaintext.shared[..<chunk.count])
     }
     let isHTTP = first >= UInt8(ascii: "A") && first <= UInt8(ascii: "Z")
     if isHTTP { secure.wire.append(ConnectionTable.wantsHTTPS) }
@@ -185,9 +216,9 @@ extension ConnectionTable {
   ) {
     var at = 0
     repeat {
-      let end = min(at + ConnectionTable.chunkBytes, bytes.count)
-      let count = decipher(connection, secure, UnsafeRawBufferPointer(rebasing: bytes[at..<end]))
-      connection.pointee.input.append(UnsafeRawBufferPointer(rebasing: plaintext[..<count]))
+      let end = min(at + PlaintextArena.chunkBytesMax, bytes.count)
+      let plain = decipher(connection, secure, UnsafeRawBufferPointer(rebasing: bytes[at..<end]))
+      connection.pointee.input.append(plain)
       at = end
     } while at < bytes.count && connection.pointee.flags.isDisjoint(with: [.dead, .peerFinished])
   }

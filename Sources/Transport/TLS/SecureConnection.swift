@@ -4,6 +4,15 @@
 // has come, and back with what is to be sent. What comes meanwhile waits at the reactor.
 import NeedletailTLS
 
+/// The result of decrypting one received chunk.
+struct Decrypted {
+  /// Identifies the chunk within its batch.
+  let source: UnsafeRawPointer?
+  let bytes: UnsafeRawBufferPointer
+  let isEnd: Bool
+  let failure: TLSFailure?
+}
+
 /// Sendable: what is the reactor's, only that touches; the rest belongs to who has the connection (`isAway`).
 final class SecureConnection: @unchecked Sendable {
   enum Stage {
@@ -32,6 +41,8 @@ final class SecureConnection: @unchecked Sendable {
   var wire = OutBuffer.refusable
   /// The endpoint's policy that its certificates were last held against.
   var judgedBy: Int?
+  /// The next chunk of this batch, if it was decrypted before its turn.
+  @exclusivity(unchecked) var early: Decrypted?
 
   // Of who has it.
   var stream: TLSStream?
