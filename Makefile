@@ -12,7 +12,7 @@ TESTFLAGS = -c release -Xswiftc -enable-testing -Xswiftc -assert-config -Xswiftc
 TESTBUILD = --scratch-path .build-test $(TESTFLAGS)
 # The suites of `make quick`, and two simulator seeds. Each must be fast in a debug build.
 QUICK_SERVER = AuthRecovery|Command|EtcdFault|ForcedCluster|Identity|LogCare|Member|NativeFrontend|Read[A-Za-z]+|Stop|User|V2
-QUICK     = ThreadsTests|ConformanceTests|needletailTests|ReplicaTests|membersFindTheirLogs|ServerTests\.($(QUICK_SERVER))Tests
+QUICK     = ThreadsTests|ConformanceTests|needletailTests|RaftNodeTests|membersFindTheirLogs|ServerTests\.($(QUICK_SERVER))Tests
 # Optimised, with assertions: unoptimised and sanitized the tests would take hours. Leaks are looked for in the engine's tests of
 # damage and errors alone: tests that crash logs and servers drop them without closing them.
 SANITIZED = $(TESTFLAGS)

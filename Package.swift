@@ -105,7 +105,7 @@ let package = Package(
       name: "NeedletailClusterSimulator",
       dependencies: [
         "NeedletailBackend", "NeedletailBytes", "NeedletailChecker", "NeedletailClient", "NeedletailMVCC",
-        "NeedletailMessages", "NeedletailRaft", "NeedletailReplica", "NeedletailSimulator", "NeedletailWAL",
+        "NeedletailMessages", "NeedletailRaft", "NeedletailMember", "NeedletailSimulator", "NeedletailWAL",
       ], path: "Sources/Proof/ClusterSimulator", swiftSettings: settings),
 
     .executableTarget(
@@ -134,24 +134,24 @@ let package = Package(
     // One member's state machine and its data directory: what its log says becomes its store, and answers. The server's threads
     // drive it, and the simulator.
     .target(
-      name: "NeedletailReplica",
+      name: "NeedletailMember",
       dependencies: [
         "CNeedletail", "COpenSSL", "NeedletailBackend", "NeedletailBolt", "NeedletailBytes", "NeedletailMVCC",
         "NeedletailMessages", "NeedletailRaft", "NeedletailSnapshot", "NeedletailWAL",
-      ], path: "Sources/Replica", swiftSettings: settings),
+      ], path: "Sources/Member", swiftSettings: settings),
     // What answers, whoever asks: no sockets, and no protocol.
     .target(
       name: "NeedletailServices",
       dependencies: [
         "CNeedletail", "COpenSSL", "CXCrypt", "NeedletailBackend", "NeedletailBytes", "NeedletailMVCC",
-        "NeedletailMessages", "NeedletailReplica", "NeedletailSnapshot", "NeedletailThreads",
+        "NeedletailMessages", "NeedletailMember", "NeedletailSnapshot", "NeedletailThreads",
         program("Logging", "swift-log"),
       ], path: "Sources/Services", swiftSettings: settings),
     // The protocols that clients speak.
     .target(
       name: "NeedletailFrontend",
       dependencies: [
-        "CNeedletail", "NeedletailBackend", "NeedletailMVCC", "NeedletailMessages", "NeedletailReplica",
+        "CNeedletail", "NeedletailBackend", "NeedletailMVCC", "NeedletailMessages", "NeedletailMember",
         "NeedletailServices", "NeedletailThreads", "NeedletailTransport", program("Logging", "swift-log"),
       ], path: "Sources/Frontend", swiftSettings: settings),
     // Puts a server together.
@@ -159,7 +159,7 @@ let package = Package(
       name: "NeedletailServer",
       dependencies: [
         "CNeedletail", "NeedletailBackend", "NeedletailFrontend", "NeedletailMVCC", "NeedletailMessages",
-        "NeedletailRaft", "NeedletailReplica", "NeedletailServices", "NeedletailSnapshot", "NeedletailTLS",
+        "NeedletailRaft", "NeedletailMember", "NeedletailServices", "NeedletailSnapshot", "NeedletailTLS",
         "NeedletailThreads", "NeedletailTransport", "NeedletailWAL", program("Logging", "swift-log"),
       ], path: "Sources/Server", swiftSettings: settings),
     .target(
@@ -177,13 +177,13 @@ let package = Package(
       dependencies: [
         "CArguments", "CNeedletail", "CProcessor", "NeedletailBackend", "NeedletailCommit", "NeedletailFrontend",
         "NeedletailNames",
-        "NeedletailReplica", "NeedletailServer", "NeedletailServices", "NeedletailSnapshot", "NeedletailTLS",
+        "NeedletailMember", "NeedletailServer", "NeedletailServices", "NeedletailSnapshot", "NeedletailTLS",
         "NeedletailThreads", "NeedletailTransport", "NeedletailWAL", "NeedletailYAML", program("Logging", "swift-log"),
       ], path: "Sources/Programs/needletail", swiftSettings: settings),
     .executableTarget(
       name: "needletailctl",
       dependencies: [
-        "CArguments", "NeedletailClient", "NeedletailMessages", "NeedletailNames", "NeedletailReplica",
+        "CArguments", "NeedletailClient", "NeedletailMessages", "NeedletailNames", "NeedletailMember",
         "NeedletailSnapshot",
         "NeedletailTLS", "NeedletailThreads",
       ],
@@ -260,7 +260,7 @@ let package = Package(
     .testTarget(
       name: "needletailTests",
       dependencies: [
-        "needletail", "NeedletailBackend", "NeedletailMVCC", "NeedletailReplica", "NeedletailServer",
+        "needletail", "NeedletailBackend", "NeedletailMVCC", "NeedletailMember", "NeedletailServer",
         "NeedletailTransport",
       ],
       path: "Tests/needletail",
@@ -271,7 +271,7 @@ let package = Package(
     .testTarget(
       name: "ClusterSimulatorTests",
       dependencies: [
-        "NeedletailClusterSimulator", "NeedletailMVCC", "NeedletailMessages", "NeedletailRaft", "NeedletailReplica",
+        "NeedletailClusterSimulator", "NeedletailMVCC", "NeedletailMessages", "NeedletailRaft", "NeedletailMember",
         "NeedletailSimulator", "NeedletailWAL", "TestSupport",
       ],
       path: "Tests/ClusterSimulator", swiftSettings: settings),
@@ -282,7 +282,7 @@ let package = Package(
       name: "ServerTests",
       dependencies: [
         "CNeedletail", "CNghttp2", "NeedletailBackend", "NeedletailBytes", "NeedletailClient", "NeedletailFrontend",
-        "NeedletailMVCC", "NeedletailMessages", "NeedletailRaft", "NeedletailReplica", "NeedletailServer",
+        "NeedletailMVCC", "NeedletailMessages", "NeedletailRaft", "NeedletailMember", "NeedletailServer",
         "NeedletailServices", "NeedletailSnapshot", "NeedletailTLS", "NeedletailThreads", "NeedletailTransport",
         "NeedletailWAL", "TestSupport", program("Logging", "swift-log"),
       ], path: "Tests/Server", swiftSettings: settings),

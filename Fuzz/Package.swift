@@ -69,29 +69,29 @@ let package = Package(
       dependencies: ["CNeedletail", "NeedletailBackend", "NeedletailBytes", "NeedletailMessages"],
       path: "Modules/MVCC", swiftSettings: settings),
     .target(
-      name: "NeedletailReplica",
+      name: "NeedletailMember",
       dependencies: [
         "CNeedletail", "COpenSSL", "NeedletailBackend", "NeedletailBolt", "NeedletailBytes", "NeedletailMVCC",
         "NeedletailMessages", "NeedletailRaft", "NeedletailSnapshot", "NeedletailWAL",
-      ], path: "Modules/Replica", swiftSettings: settings),
+      ], path: "Modules/RaftNode", swiftSettings: settings),
     .target(
       name: "NeedletailServices",
       dependencies: [
         "CNeedletail", "COpenSSL", "CXCrypt", "NeedletailBackend", "NeedletailBytes", "NeedletailMVCC",
-        "NeedletailMessages", "NeedletailReplica", "NeedletailSnapshot", "NeedletailThreads",
+        "NeedletailMessages", "NeedletailMember", "NeedletailSnapshot", "NeedletailThreads",
         .product(name: "Logging", package: "swift-log"),
       ], path: "Modules/Services", swiftSettings: settings),
     .target(
       name: "NeedletailFrontend",
       dependencies: [
-        "CNeedletail", "NeedletailBackend", "NeedletailMVCC", "NeedletailMessages", "NeedletailReplica",
+        "CNeedletail", "NeedletailBackend", "NeedletailMVCC", "NeedletailMessages", "NeedletailMember",
         "NeedletailServices", "NeedletailTransport", .product(name: "Logging", package: "swift-log"),
       ], path: "Modules/Frontend", swiftSettings: settings),
     .target(
       name: "NeedletailServer",
       dependencies: [
         "CNeedletail", "NeedletailBackend", "NeedletailFrontend", "NeedletailMVCC", "NeedletailMessages",
-        "NeedletailReplica", "NeedletailServices", "NeedletailTLS", "NeedletailThreads", "NeedletailTransport",
+        "NeedletailMember", "NeedletailServices", "NeedletailTLS", "NeedletailThreads", "NeedletailTransport",
         "NeedletailWAL", .product(name: "Logging", package: "swift-log"),
       ], path: "Modules/Server", swiftSettings: settings),
     .target(
@@ -102,14 +102,14 @@ let package = Package(
     .target(
       name: "needletail",
       dependencies: [
-        "CArguments", "CNeedletail", "CProcessor", "NeedletailBackend", "NeedletailFrontend", "NeedletailReplica",
+        "CArguments", "CNeedletail", "CProcessor", "NeedletailBackend", "NeedletailFrontend", "NeedletailMember",
         "NeedletailServer", "NeedletailServices", "NeedletailSnapshot", "NeedletailTLS", "NeedletailTransport",
         "NeedletailNames", "NeedletailWAL", "NeedletailYAML", .product(name: "Logging", package: "swift-log"),
       ], path: "Modules/needletail", exclude: ["main.swift"], swiftSettings: settings),
     .target(
       name: "needletailctl",
       dependencies: [
-        "CArguments", "NeedletailClient", "NeedletailMessages", "NeedletailNames", "NeedletailReplica",
+        "CArguments", "NeedletailClient", "NeedletailMessages", "NeedletailNames", "NeedletailMember",
         "NeedletailSnapshot", "NeedletailTLS", "NeedletailThreads",
       ],
       path: "Modules/needletailctl", exclude: ["main.swift"], swiftSettings: settings),

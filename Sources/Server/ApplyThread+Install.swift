@@ -2,8 +2,8 @@
 import Glibc
 import NeedletailBackend
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailRaft
-import NeedletailReplica
 import NeedletailServices
 import NeedletailSnapshot
 

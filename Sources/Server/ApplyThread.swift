@@ -3,7 +3,7 @@
 import Glibc
 import Logging
 import NeedletailMVCC
-import NeedletailReplica
+import NeedletailMember
 import NeedletailServices
 import NeedletailThreads
 import Synchronization

@@ -3,8 +3,8 @@ import Glibc
 import Logging
 import NeedletailBackend
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailRaft
-import NeedletailReplica
 import NeedletailWAL
 
 extension Node {
@@ -146,7 +146,7 @@ extension Node {
   static func replica(
     _ opened: LogOpener.Opened, _ members: MemberTable, _ identity: StoreIdentity, _ options: ConsensusOptions,
     _ logger: Logger
-  ) throws(RecoveryError) -> Replica {
+  ) throws(RecoveryError) -> RaftNode {
     opened.entries.members = members.config
     var raft = RaftOptions(id: identity.memberID, storage: opened.entries)
     raft.electionTicks = max(2, Int(clamping: options.election_ms / max(1, options.heartbeat_ms)))
@@ -164,7 +164,7 @@ extension Node {
     raft.listener = { level, text in
       if level == .info || level == .debug { logger.debug("\(text)") } else { logger.warning("\(text)") }
     }
-    do throws(RaftError) { return try Replica(raft, opened) } catch {
+    do throws(RaftError) { return try RaftNode(raft, opened) } catch {
       opened.log.close()
       throw .badEntry(index: opened.handed, why: "\(error)")
     }

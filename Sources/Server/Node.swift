@@ -3,9 +3,9 @@ import Glibc
 import Logging
 import NeedletailBackend
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailMessages
 import NeedletailRaft
-import NeedletailReplica
 import NeedletailServices
 import NeedletailThreads
 import NeedletailWAL

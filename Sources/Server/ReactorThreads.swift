@@ -3,7 +3,7 @@ import CNeedletail
 import Glibc
 import Logging
 import NeedletailFrontend
-import NeedletailReplica
+import NeedletailMember
 import NeedletailServices
 import NeedletailThreads
 import NeedletailTransport

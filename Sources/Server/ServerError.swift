@@ -1,6 +1,6 @@
 // Why a server does not start, or stops: one clear line for whoever runs it.
 import Glibc
-import NeedletailReplica
+import NeedletailMember
 import NeedletailTLS
 import NeedletailThreads
 import NeedletailTransport

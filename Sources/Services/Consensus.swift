@@ -1,8 +1,8 @@
 // The seam between requests and the log. Whoever implements it puts proposals into an order that all members agree on, makes
 // them durable, and hands them to the apply thread.
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailMessages
-import NeedletailReplica
 import Synchronization
 
 /// Where answers of writes go. Called from the apply and log threads; implemented by whoever owns the connections.

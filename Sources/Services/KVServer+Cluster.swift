@@ -1,7 +1,7 @@
 // Requests of the Cluster service, and of Maintenance what concerns members.
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailMessages
-import NeedletailReplica
 import NeedletailThreads
 
 /// What the member is told of itself.

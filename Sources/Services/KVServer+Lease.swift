@@ -1,7 +1,7 @@
 // Requests of the Lease service: grants and revocations are proposed, the rest is the lease thread's to answer.
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailMessages
-import NeedletailReplica
 import NeedletailThreads
 
 extension KVServer {

@@ -2,8 +2,8 @@
 // through.
 import NeedletailBackend
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailMessages
-import NeedletailReplica
 
 extension KVServer {
   /// A request for the list is answered from the view that `pin` gives: its AlarmResponse is appended and this is true.

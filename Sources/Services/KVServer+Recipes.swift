@@ -1,8 +1,8 @@
 // Requests of the Lock and Election services: the recipe thread's to carry out, but for a look at who leads.
 import NeedletailBackend
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailMessages
-import NeedletailReplica
 
 extension KVServer {
   /// Waits for a lock. The answer comes through the reply sink when the lock is the caller's: it is parked meanwhile,

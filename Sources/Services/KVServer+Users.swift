@@ -2,8 +2,8 @@
 // hashes before that.
 import NeedletailBackend
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailMessages
-import NeedletailReplica
 
 extension KVServer {
   /// Appends the answer to a call that changes nothing.

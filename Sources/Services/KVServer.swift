@@ -2,8 +2,8 @@
 // that the caller has pinned; writes are judged as far as that needs no store, then proposed.
 import NeedletailBackend
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailMessages
-import NeedletailReplica
 
 /// Immutable, shared by all reactors.
 package final class KVServer: Sendable {

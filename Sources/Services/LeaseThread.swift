@@ -3,8 +3,8 @@
 import Logging
 import NeedletailBackend
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailMessages
-import NeedletailReplica
 import NeedletailThreads
 
 package struct LeaseOptions: Sendable {

@@ -1,6 +1,6 @@
 // The members as all threads see them: what the last commit left.
+import NeedletailMember
 import NeedletailMessages
-import NeedletailReplica
 import NeedletailThreads
 
 /// The apply thread writes, after publication and before the answers: who has a change's answer sees its effect.

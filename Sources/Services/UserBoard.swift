@@ -1,6 +1,6 @@
 // Users and roles as all threads see them.
+import NeedletailMember
 import NeedletailMessages
-import NeedletailReplica
 import NeedletailThreads
 import Synchronization
 

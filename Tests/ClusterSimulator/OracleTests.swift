@@ -1,8 +1,8 @@
 // The simulator's own judges: what they let pass, and what they do not.
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailMessages
 import NeedletailRaft
-import NeedletailReplica
 import Testing
 
 @testable import NeedletailClusterSimulator

@@ -2,8 +2,8 @@
 import Foundation
 import NeedletailFrontend
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailMessages
-import NeedletailReplica
 import NeedletailServer
 import NeedletailServices
 import NeedletailTransport

@@ -3,7 +3,7 @@ import NeedletailMVCC
 import NeedletailMessages
 import Testing
 
-@testable import NeedletailReplica
+@testable import NeedletailMember
 
 @Suite struct AdvisoryTests {
   @Test("CVE-2020-15106, CVE-2020-15112: lengths in a command's caller and in rows of users are bounded")

@@ -3,8 +3,8 @@ import Foundation
 import NeedletailBackend
 import NeedletailClient
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailTransport
-import NeedletailReplica
 import TestSupport
 import Testing
 

@@ -6,7 +6,7 @@ import NeedletailMVCC
 import NeedletailTransport
 import Testing
 
-@testable import NeedletailReplica
+@testable import NeedletailMember
 
 extension RunningNode {
   func hashKV(_ revision: Int64 = 0) throws -> NodeAnswer {

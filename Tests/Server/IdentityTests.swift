@@ -7,7 +7,7 @@ import NeedletailSnapshot
 import NeedletailWAL
 import Testing
 
-@testable import NeedletailReplica
+@testable import NeedletailMember
 @testable import NeedletailServer
 
 @Suite struct IdentityTests {

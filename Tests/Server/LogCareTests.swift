@@ -2,7 +2,7 @@
 // starts again.
 import Foundation
 import NeedletailMVCC
-import NeedletailReplica
+import NeedletailMember
 import NeedletailServer
 import NeedletailWAL
 import Testing

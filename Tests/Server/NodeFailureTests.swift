@@ -2,9 +2,9 @@
 import Foundation
 import NeedletailBackend
 import NeedletailMVCC
-import NeedletailReplica
-import NeedletailTransport
+import NeedletailMember
 import NeedletailServer
+import NeedletailTransport
 import NeedletailWAL
 import Testing
 

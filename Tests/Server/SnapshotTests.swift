@@ -4,11 +4,11 @@ import Foundation
 import NeedletailBackend
 import NeedletailClient
 import NeedletailMVCC
-import NeedletailTransport
 import NeedletailSnapshot
+import NeedletailTransport
 import Testing
 
-@testable import NeedletailReplica
+@testable import NeedletailMember
 @testable import NeedletailServer
 @testable import NeedletailServices
 

@@ -2,11 +2,11 @@
 import Foundation
 import NeedletailBackend
 import NeedletailMVCC
-import NeedletailTransport
 import NeedletailSnapshot
+import NeedletailTransport
 import Testing
 
-@testable import NeedletailReplica
+@testable import NeedletailMember
 @testable import NeedletailServer
 
 @Suite struct StoreJudgeTests {

@@ -4,8 +4,8 @@ import NeedletailBackend
 import NeedletailBytes
 import NeedletailClient
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailTransport
-import NeedletailReplica
 import Testing
 
 extension RunningNode {

@@ -8,7 +8,7 @@ import NeedletailTransport
 import TestSupport
 import Testing
 
-@testable import NeedletailReplica
+@testable import NeedletailMember
 @testable import NeedletailServices
 
 /// With the user root, whose password is "root", and one who may read and write [m, n).

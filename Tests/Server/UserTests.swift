@@ -1,8 +1,8 @@
 // Users and roles over the native protocol: etcd's rules, what stays over a restart, and passwords.
 import NeedletailBackend
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailMessages
-import NeedletailReplica
 import NeedletailServer
 import NeedletailServices
 import NeedletailTransport

@@ -2,7 +2,7 @@
 import Foundation
 import NeedletailBackend
 import NeedletailMVCC
-import NeedletailReplica
+import NeedletailMember
 import NeedletailTransport
 import TestSupport
 import Testing

@@ -1,6 +1,6 @@
 // The server's command line, variables and configuration file, read as etcd reads them.
 import Foundation
-import NeedletailReplica
+import NeedletailMember
 import NeedletailServer
 import NeedletailTransport
 import Testing

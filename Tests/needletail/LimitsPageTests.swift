@@ -1,7 +1,7 @@
 // docs/reference/limits.md says what the code does.
 import Foundation
 import NeedletailMVCC
-import NeedletailReplica
+import NeedletailMember
 import NeedletailServer
 import Testing
 

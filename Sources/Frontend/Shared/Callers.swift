@@ -1,6 +1,6 @@
 // Who the reactor's clients are, as it has found out: most calls come with a token that the last ones had, too.
 import Glibc
-import NeedletailReplica
+import NeedletailMember
 import NeedletailServices
 import NeedletailTransport
 

@@ -2,7 +2,7 @@
 // something is judged once more when the log has it.
 import NeedletailBackend
 import NeedletailMVCC
-import NeedletailReplica
+import NeedletailMember
 import NeedletailServices
 import NeedletailTransport
 

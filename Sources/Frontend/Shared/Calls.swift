@@ -7,7 +7,7 @@ import CNeedletail
 import Glibc
 import NeedletailBackend
 import NeedletailMVCC
-import NeedletailReplica
+import NeedletailMember
 import NeedletailServices
 import NeedletailTransport
 

@@ -1,5 +1,5 @@
 // The flags that say which cluster this member founds or joins, checked in etcd's words.
-import NeedletailReplica
+import NeedletailMember
 import NeedletailServer
 import NeedletailTransport
 

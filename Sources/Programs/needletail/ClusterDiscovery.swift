@@ -1,8 +1,8 @@
 // The founders of a cluster from the domain name system, for --discovery-srv: by etcd's names for them. Which of them this member is, its
 // address tells.
 import Glibc
+import NeedletailMember
 import NeedletailNames
-import NeedletailReplica
 import NeedletailServer
 import NeedletailTransport
 

@@ -1,7 +1,7 @@
 // What a start has to settle with the rest of the cluster: who this member is, and where others reach it.
 import Glibc
 import Logging
-import NeedletailReplica
+import NeedletailMember
 import NeedletailServer
 import NeedletailTransport
 

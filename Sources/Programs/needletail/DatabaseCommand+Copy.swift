@@ -2,7 +2,7 @@
 
 import Glibc
 import NeedletailBackend
-import NeedletailReplica
+import NeedletailMember
 import NeedletailSnapshot
 
 extension DatabaseCommand {

@@ -2,7 +2,7 @@
 
 import Glibc
 import NeedletailBackend
-import NeedletailReplica
+import NeedletailMember
 
 extension DatabaseCommand {
   static let check = DatabaseCommand(

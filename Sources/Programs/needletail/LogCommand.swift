@@ -1,6 +1,6 @@
 // check, repair: what is in a write-ahead log, and cutting one that is corrupt.
 
-import NeedletailReplica
+import NeedletailMember
 import NeedletailWAL
 
 extension DatabaseCommand {

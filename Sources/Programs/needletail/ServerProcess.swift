@@ -5,11 +5,11 @@ import CNeedletail
 import CProcessor
 import Glibc
 import Logging
-import NeedletailTransport
-import NeedletailReplica
 import NeedletailFrontend
+import NeedletailMember
 import NeedletailServer
 import NeedletailServices
+import NeedletailTransport
 
 struct ServerProcess {
   let configuration: Configuration

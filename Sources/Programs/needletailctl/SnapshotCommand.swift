@@ -2,8 +2,8 @@
 
 import Glibc
 import NeedletailClient
+import NeedletailMember
 import NeedletailMessages
-import NeedletailReplica
 import NeedletailSnapshot
 
 extension Command {

@@ -1,7 +1,7 @@
 // snapshot restore: a server's data directory of a snapshot file.
 
 import Glibc
-import NeedletailReplica
+import NeedletailMember
 import NeedletailSnapshot
 
 extension Command {

@@ -3,8 +3,8 @@
 import Glibc
 import NeedletailClient
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailMessages
-import NeedletailReplica
 
 struct ClusterCommand: Equatable {
   enum Kind: Equatable {

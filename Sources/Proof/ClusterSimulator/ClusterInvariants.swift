@@ -1,7 +1,7 @@
 // What must hold in a cluster at all times, seen from above.
 
+import NeedletailMember
 import NeedletailRaft
-import NeedletailReplica
 import NeedletailSimulator
 
 package struct Violation: Error, CustomStringConvertible, Equatable {

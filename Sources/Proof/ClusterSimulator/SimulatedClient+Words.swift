@@ -1,8 +1,8 @@
 // What a client asked and was answered, in the words of a history (docs/internals/checker.md).
 
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailMessages
-import NeedletailReplica
 
 extension SimulatedClient {
   /// Nil for what histories have no word for: it changes no key.

@@ -1,9 +1,9 @@
 // What clients do.
 
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailMessages
 import NeedletailRaft
-import NeedletailReplica
 import NeedletailSimulator
 
 extension SimulatedCluster {
@@ -53,9 +53,9 @@ extension SimulatedCluster {
   /// As a server does: what has not come when an entry of a later term is committed never will, and is proposed again.
   func proposeAgain(_ process: SimulatedMember.Process) throws(RaftError) {
     let committed = process.tree.applied.term
-    let lost = process.proposed.filter { Replica.isLost(proposedIn: $0.term, committed: committed) }
+    let lost = process.proposed.filter { RaftNode.isLost(proposedIn: $0.term, committed: committed) }
     guard !lost.isEmpty else { return }
-    process.proposed.removeAll { Replica.isLost(proposedIn: $0.term, committed: committed) }
+    process.proposed.removeAll { RaftNode.isLost(proposedIn: $0.term, committed: committed) }
     for proposal in lost where process.waiting.contains(proposal.id) {
       do throws(RaftError) {
         try propose(proposal.bytes, proposal.id, process)

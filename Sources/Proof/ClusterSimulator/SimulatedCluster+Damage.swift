@@ -10,8 +10,8 @@
 
 import NeedletailBackend
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailRaft
-import NeedletailReplica
 import NeedletailSimulator
 import NeedletailWAL
 
@@ -34,7 +34,7 @@ extension SimulatedCluster {
 
   private func isOfLog(_ error: any Error) -> Bool {
     switch error {
-    case is WALError, RecoveryError.log, ReplicaError.log: true
+    case is WALError, RecoveryError.log, RaftNodeError.log: true
     default: false
     }
   }

@@ -1,7 +1,7 @@
 // Copies of trees, for members that are too far behind for the log.
 
+import NeedletailMember
 import NeedletailRaft
-import NeedletailReplica
 import NeedletailSimulator
 
 extension SimulatedCluster {

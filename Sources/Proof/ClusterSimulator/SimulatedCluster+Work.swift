@@ -1,9 +1,9 @@
 // What members do: messages, the log, the tree.
 
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailMessages
 import NeedletailRaft
-import NeedletailReplica
 import NeedletailSimulator
 import NeedletailWAL
 
@@ -53,7 +53,7 @@ extension SimulatedCluster {
     if process.replica.submittedGroup > group { try begun(after: before, proven, member, process) }
     guard member.process === process else { return }
     let output = process.replica.output
-    process.replica.output = ReplicaOutput()
+    process.replica.output = RaftNodeOutput()
     for message in output.messages { try send(message) }
     for entries in output.committed {
       if process.unapplied.isEmpty { applySoon(member) }

@@ -8,9 +8,9 @@
 
 import NeedletailBackend
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailMessages
 import NeedletailRaft
-import NeedletailReplica
 import NeedletailSimulator
 import NeedletailWAL
 
@@ -223,7 +223,7 @@ package final class SimulatedCluster {
 
   func isDeviceFault(_ error: any Error) -> Bool {
     switch error {
-    case ReplicaError.log(let inner): isDeviceFault(inner)
+    case RaftNodeError.log(let inner): isDeviceFault(inner)
     case RecoveryError.log(let inner): isDeviceFault(inner)
     case RecoveryError.database(let inner): isDeviceFault(inner)
     case RecoveryError.store(let inner): isDeviceFault(inner)

@@ -2,15 +2,15 @@
 
 import Glibc
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailRaft
-import NeedletailReplica
 import NeedletailSimulator
 import NeedletailWAL
 
 final class SimulatedMember {
   /// A process: the server's replica, and the tree.
   final class Process {
-    let replica: Replica
+    let replica: RaftNode
     var raft: Raft { _read { yield replica.raft } }
     var tree: TreeStack
     /// Groups of the log that were begun, and what is durable with each.
@@ -38,7 +38,7 @@ final class SimulatedMember {
     /// The last snapshot made for others, and when.
     var image: (snapshot: NeedletailRaft.Snapshot, at_ns: Int64)?
 
-    init(_ replica: Replica, _ tree: TreeStack) {
+    init(_ replica: RaftNode, _ tree: TreeStack) {
       self.replica = replica
       self.tree = tree
     }
@@ -176,7 +176,7 @@ final class SimulatedMember {
       if let trouble { throw trouble }
       opened.entries.members = tree.members
       try check(opened, tree)
-      process = Process(try Replica(options, opened), tree)
+      process = Process(try RaftNode(options, opened), tree)
       return replayed
     } catch {
       tree.close()

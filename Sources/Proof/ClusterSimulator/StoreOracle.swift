@@ -2,8 +2,8 @@
 // revision, the changes that watchers must see, and what each answer's header must say.
 
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailMessages
-import NeedletailReplica
 
 struct StoreOracle {
   private struct Lease: Equatable {

@@ -3,9 +3,9 @@
 import NeedletailBackend
 import NeedletailBytes
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailMessages
 import NeedletailRaft
-import NeedletailReplica
 import NeedletailSimulator
 import NeedletailWAL
 

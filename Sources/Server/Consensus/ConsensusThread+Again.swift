@@ -3,9 +3,9 @@
 // A proposal belongs to the term in which it was made: who leads another one does not take it. So when an entry of a later term is
 // committed and the proposal was not before, it never will be, and is made anew. What was lost on its way within one term stays
 // unknown, and its client is told so in time.
+import NeedletailMember
 import NeedletailMessages
 import NeedletailRaft
-import NeedletailReplica
 
 extension ConsensusThread {
   /// `term`: of an entry that was committed.

@@ -1,6 +1,6 @@
 // Feeds `AuthRecovery`, and lets the reactors serve clients once it is complete.
+import NeedletailMember
 import NeedletailRaft
-import NeedletailReplica
 import NeedletailServices
 
 extension ConsensusThread {

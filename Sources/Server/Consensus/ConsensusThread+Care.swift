@@ -1,6 +1,6 @@
 // What the log and its end in memory keep: what others may still ask for, within a bound.
+import NeedletailMember
 import NeedletailRaft
-import NeedletailReplica
 import NeedletailWAL
 
 extension ConsensusThread {
@@ -68,7 +68,7 @@ extension ConsensusThread {
     }
   }
 
-  func care() throws(ReplicaError) {
+  func care() throws(RaftNodeError) {
     replica.forget(through: dispensable(replica.standing.applied))
     do throws(WALError) {
       let checkpointed = status.checkpointed.load(ordering: .acquiring)

@@ -1,6 +1,6 @@
 // A snapshot that was fetched from another member: Raft rests while the apply thread installs it, and goes on behind it.
+import NeedletailMember
 import NeedletailRaft
-import NeedletailReplica
 import NeedletailServices
 
 struct FetchedSnapshot: Sendable {
@@ -22,7 +22,7 @@ extension ConsensusThread {
   }
 
   /// Between two pieces of Raft's work.
-  func endInstall() throws(ReplicaError) {
+  func endInstall() throws(RaftNodeError) {
     guard let applied = installed, try replica.endInstall(applied: applied, members: status.members.table.config) else {
       return
     }

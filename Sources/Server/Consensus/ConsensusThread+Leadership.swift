@@ -1,6 +1,6 @@
 // Who leads: the rest of the server is told, and a leader that stops or whose disk fails it has another one lead.
+import NeedletailMember
 import NeedletailRaft
-import NeedletailReplica
 import NeedletailServices
 
 extension ConsensusThread {

@@ -1,13 +1,13 @@
 // A full disk beneath the log: what it has taken stays there and is tried again, new proposals are refused, reads go on.
 import Glibc
-import NeedletailReplica
+import NeedletailMember
 import NeedletailServices
 import NeedletailWAL
 
 extension ConsensusThread {
   /// All that Raft wants, as far as the disk has room.
-  func work() throws(ReplicaError) {
-    do throws(ReplicaError) {
+  func work() throws(RaftNodeError) {
+    do throws(RaftNodeError) {
       // Writes that were begun and found no room are begun again.
       if isFull { do throws(WALError) { try replica.log.submit() } catch { throw .log(error) } }
       try replica.work()
@@ -32,7 +32,7 @@ extension ConsensusThread {
   }
 
   /// Who waits for what is not on its way is told that the outcome is unknown: it becomes durable once there is room.
-  private func becomeFull(_ what: String, _ code: Int32) throws(ReplicaError) {
+  private func becomeFull(_ what: String, _ code: Int32) throws(RaftNodeError) {
     do throws(WALError) { try replica.log.check() } catch { throw .log(error) }
     guard !isFull else { return }
     noteFull(what, code)

@@ -1,8 +1,8 @@
 // Changes of the membership, as clients ask for them: the leader judges them, one at a time, and the log makes them.
 import Glibc
+import NeedletailMember
 import NeedletailMessages
 import NeedletailRaft
-import NeedletailReplica
 import NeedletailServices
 
 struct MemberCall {

@@ -1,7 +1,7 @@
 // What other members send: Raft's messages, and calls that one member answers in another's place.
+import NeedletailMember
 import NeedletailMessages
 import NeedletailRaft
-import NeedletailReplica
 import NeedletailServices
 
 /// A call of this server's that another member answers.

@@ -1,9 +1,9 @@
 // What becomes of a proposal: Raft gets it, the apply thread gets what was agreed on, and who waits for too long is told.
 import Glibc
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailMessages
 import NeedletailRaft
-import NeedletailReplica
 import NeedletailServices
 
 extension ConsensusThread {
@@ -98,7 +98,7 @@ extension ConsensusThread {
   }
 
   /// Has the apply thread apply what was agreed on. Of this process's proposals it gets the very ones that were made.
-  func hand(_ entries: [Entry]) throws(ReplicaError) {
+  func hand(_ entries: [Entry]) throws(RaftNodeError) {
     var list = ProposalList()
     for entry in entries {
       var proposal: UnsafeMutablePointer<Proposal>?

@@ -1,6 +1,6 @@
 // Word for the reads that wait at the gate: when the leader is asked, and when they may be served.
+import NeedletailMember
 import NeedletailRaft
-import NeedletailReplica
 import NeedletailServices
 
 extension ConsensusThread {

@@ -10,9 +10,9 @@ import CNeedletail
 import Glibc
 import Logging
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailMessages
 import NeedletailRaft
-import NeedletailReplica
 import NeedletailServices
 import NeedletailThreads
 import NeedletailWAL
@@ -86,7 +86,7 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
   let sink: any ReplySink
   let latch: Latch
   let logger: Logger
-  let replica: Replica
+  let replica: RaftNode
   let identity: StoreIdentity
   /// This process's, among all that propose.
   let life = UInt64.random(in: 1...UInt64.max)
@@ -151,7 +151,7 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
   @exclusivity(unchecked) var installed: EntryID?
 
   package init(
-    _ replica: Replica, _ identity: StoreIdentity, options: ConsensusOptions, status: NodeStatus, quota: Quota,
+    _ replica: RaftNode, _ identity: StoreIdentity, options: ConsensusOptions, status: NodeStatus, quota: Quota,
     apply: ApplyThread, checkpoints: CheckpointTrigger, sink: any ReplySink, reactors: Int, latch: Latch, logger: Logger
   ) throws(RecoveryError) {
     self.replica = replica
@@ -309,7 +309,7 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
     while true {
       let ready = poller.wait(atMost_ms: sleep_ms)
       let isStopping = status.isStopping.load(ordering: .acquiring)
-      do throws(ReplicaError) { try turn(ready) } catch { return latch.fail("\(error)") }
+      do throws(RaftNodeError) { try turn(ready) } catch { return latch.fail("\(error)") }
       if isStopping, hasFinished() { break }
     }
     // Where the disk is full, what is pending may or may not be found in the log by the next start.
@@ -337,7 +337,7 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
     return most
   }
 
-  private func turn(_ ready: UnsafeBufferPointer<epoll_event>) throws(ReplicaError) {
+  private func turn(_ ready: UnsafeBufferPointer<epoll_event>) throws(RaftNodeError) {
     mustTurn = false
     let now = monotonicNanoseconds()
     let new = queue.takeAll()
@@ -392,7 +392,7 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
     if hasOthers || replica.standing.role != .leader { replica.tick() }
   }
 
-  private func takeReports() throws(ReplicaError) {
+  private func takeReports() throws(RaftNodeError) {
     let (applied, changes) = reports.take()
     do throws(RaftError) { try replica.applied(to: applied, changes: changes) } catch { throw .raft(error) }
     if !changes.isEmpty {
@@ -416,7 +416,7 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
 
   // MARK: Raft
 
-  private func drive(_ now: UInt64) throws(ReplicaError) {
+  private func drive(_ now: UInt64) throws(RaftNodeError) {
     do throws(WALError) { try replica.log.reap(wait: false) } catch { throw .log(error) }
     noteDurable(now)
     let before = replica.submittedGroup
@@ -425,7 +425,7 @@ package final class ConsensusThread: Consensus, @unchecked Sendable {
     status.term.store(replica.standing.term, ordering: .relaxed)
     if replica.submittedGroup > before { submissions.append((replica.submittedGroup, now)) }
     let output = replica.output
-    replica.output = ReplicaOutput()
+    replica.output = RaftNodeOutput()
     for entries in output.committed { try hand(entries) }
     for read in output.reads { questions.answered(read) }
     if !output.reads.isEmpty, status.reads.isWanted { mustTurn = true }

@@ -1,7 +1,7 @@
 // Which changes of the membership the leader takes: etcd's rules, and its words.
+import NeedletailMember
 import NeedletailMessages
 import NeedletailRaft
-import NeedletailReplica
 
 struct MemberRules {
   let table: MemberTable

@@ -1,7 +1,7 @@
 // The way of proposals from the reactors to the log thread, which waits for them and for the disk at once.
 import CNeedletail
 import Glibc
-import NeedletailReplica
+import NeedletailMember
 import NeedletailThreads
 
 /// An `MPSCQueue` with an eventfd, which is watched for edges and never read. Trivial handle; whoever made it frees it.

@@ -1,7 +1,7 @@
 // etcd's answer to a write whose outcome is not known in time: "request timed out". A write that has reached a log may
 // still be applied.
+import NeedletailMember
 import NeedletailMessages
-import NeedletailReplica
 import NeedletailServices
 import NeedletailThreads
 

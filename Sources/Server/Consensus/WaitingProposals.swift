@@ -1,5 +1,5 @@
 // Proposals of this process that Raft was given, until they come back to be applied: mostly in the order in which they were made.
-import NeedletailReplica
+import NeedletailMember
 
 struct WaitingProposals {
   /// By their numbers, from `first` on; nil for those that are gone. What lies before `start` is forgotten.
@@ -51,7 +51,7 @@ struct WaitingProposals {
     var list = ProposalList()
     var numbers: [UInt64] = []
     forEach { number, proposal in
-      let isLost = Replica.isLost(proposedIn: proposal.pointee.term, committed: term)
+      let isLost = RaftNode.isLost(proposedIn: proposal.pointee.term, committed: term)
       if isLost { numbers.append(number) }
       return isLost
     }

@@ -3,9 +3,9 @@ import CNeedletail
 import Glibc
 import Logging
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailMessages
 import NeedletailRaft
-import NeedletailReplica
 import NeedletailServices
 import NeedletailThreads
 import NeedletailTransport

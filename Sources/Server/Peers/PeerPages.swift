@@ -1,7 +1,7 @@
 // What people and probes are told on the port for members, in etcd's words.
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailMessages
-import NeedletailReplica
 
 struct PeerPages {
   private static let headMax = 16 << 10

@@ -1,7 +1,7 @@
 // Asking a running cluster who its members are, before a new one joins it: that tells it its own id.
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailMessages
-import NeedletailReplica
 
 package struct JoinError: Error, Equatable, CustomStringConvertible {
   package let description: String

@@ -1,7 +1,7 @@
 // What the consensus thread waits for: signals of other threads and of the log, and the sockets of other members.
 import CNeedletail
 import Glibc
-import NeedletailReplica
+import NeedletailMember
 
 final class Poller {
   /// The tag of all signals: whoever is woken looks at all that they may mean.

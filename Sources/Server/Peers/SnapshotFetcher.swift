@@ -3,8 +3,8 @@
 import Glibc
 import Logging
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailMessages
-import NeedletailReplica
 import NeedletailServices
 import NeedletailSnapshot
 import NeedletailThreads

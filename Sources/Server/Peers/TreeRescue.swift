@@ -2,8 +2,8 @@
 // log stays, and with it all that it has promised to others: entries behind the snapshot are applied to it, as to any tree.
 import Glibc
 import Logging
+import NeedletailMember
 import NeedletailMessages
-import NeedletailReplica
 
 package struct TreeRescue {
   private static let patience_ms: Int32 = 10_000

@@ -9,8 +9,8 @@
 // Reads and writes of the store never wait for this thread, which also runs at a lower priority than theirs.
 import Logging
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailMessages
-import NeedletailReplica
 import NeedletailSnapshot
 import NeedletailThreads
 

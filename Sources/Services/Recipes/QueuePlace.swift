@@ -1,8 +1,8 @@
 // A place in the queue for a lock or for leadership: a key under the name, which its lease keeps. The oldest owns what
 // the name stands for. etcd's recipe, so that clients who follow it by themselves queue up with those who ask the
 // server.
+import NeedletailMember
 import NeedletailMessages
-import NeedletailReplica
 
 struct QueuePlace: Equatable, Sendable {
   /// All keys under the name, and the first key behind them.

@@ -1,6 +1,6 @@
 // One call of the Lock or Election service on its way, as the recipe thread keeps it.
+import NeedletailMember
 import NeedletailMessages
-import NeedletailReplica
 
 /// The recipe thread alone touches it.
 final class RecipeCall {

@@ -1,6 +1,6 @@
 // A call from its beginning to its place: what it proposes, and what comes of that.
+import NeedletailMember
 import NeedletailMessages
-import NeedletailReplica
 
 extension RecipeThread {
   func begin(_ call: RecipeCall) {

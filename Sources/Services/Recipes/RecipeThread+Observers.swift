@@ -4,8 +4,8 @@
 // An observer knows the first revision that it has not seen. One whose client does not read stops watching there, and
 // goes on from there when the client has taken most of what it was sent; what is compacted meanwhile is passed over.
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailMessages
-import NeedletailReplica
 
 extension RecipeThread {
   func observe(_ name: [UInt8], _ stream: ResponseStream, _ caller: Caller?) {

@@ -1,6 +1,6 @@
 // Watches, and what goes out on streams.
+import NeedletailMember
 import NeedletailMessages
-import NeedletailReplica
 
 extension RecipeThread {
   func watch(

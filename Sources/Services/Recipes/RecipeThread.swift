@@ -15,8 +15,8 @@
 import Logging
 import NeedletailBackend
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailMessages
-import NeedletailReplica
 import NeedletailThreads
 import Synchronization
 

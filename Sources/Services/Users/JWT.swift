@@ -1,8 +1,8 @@
 // Tokens that say by themselves whose they are: JSON Web Tokens, signed by a key of the server's. Claims and texts are etcd's.
 import COpenSSL
 import Glibc
+import NeedletailMember
 import NeedletailMessages
-import NeedletailReplica
 import NeedletailThreads
 
 /// What signs and verifies. Sendable: OpenSSL's keys are, once they are made.

@@ -1,6 +1,6 @@
 // Tokens that are good now, by their digests: a member knows no more of them, and neither does the log.
+import NeedletailMember
 import NeedletailMessages
-import NeedletailReplica
 import NeedletailSnapshot
 import NeedletailThreads
 import Synchronization

@@ -1,8 +1,8 @@
 // Requests of the v2 API that read or change keys, judged and decoded.
 import NeedletailBackend
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailMessages
-import NeedletailReplica
 
 extension KVServer {
   /// Nodes of a directory that are listed where the request came in.

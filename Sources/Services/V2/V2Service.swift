@@ -6,8 +6,8 @@ import Logging
 import NeedletailBackend
 import NeedletailBytes
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailMessages
-import NeedletailReplica
 import NeedletailThreads
 import Synchronization
 

@@ -5,7 +5,7 @@
 // feed. Both orders are sequentially consistent, so a commit whose changes were not captured is either in what the hub
 // sees, or is told to the hub as a gap: it cannot fall between.
 import NeedletailMVCC
-import NeedletailReplica
+import NeedletailMember
 import Synchronization
 
 /// What the hub must know of a commit.

@@ -1,6 +1,6 @@
 // Who may watch what: asked when a watch begins, and of all again when users or roles have changed.
+import NeedletailMember
 import NeedletailMessages
-import NeedletailReplica
 
 extension WatchHub {
   /// Why one may not watch these keys; nil where he may. The words are those that etcd's clients compare.

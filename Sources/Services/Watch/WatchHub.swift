@@ -14,8 +14,8 @@
 import Logging
 import NeedletailBackend
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailMessages
-import NeedletailReplica
 import NeedletailThreads
 
 /// Sendable: the worker is made for it; the rest belongs to the thread.

@@ -1,7 +1,7 @@
 // A watcher and the stream that it is on, as the hub keeps them. The hub's thread alone touches them.
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailMessages
-import NeedletailReplica
 
 /// Sendable as a name: the catch-up thread carries it, and gives it back untouched.
 final class Watcher: WatchMember, @unchecked Sendable {

@@ -1,6 +1,6 @@
 // When a starting member may trust its authentication state.
+import NeedletailMember
 import NeedletailRaft
-import NeedletailReplica
 import Testing
 
 @Suite struct AuthRecoveryTests {

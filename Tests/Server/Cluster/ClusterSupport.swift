@@ -2,7 +2,7 @@
 import CNeedletail
 import Glibc
 import NeedletailClient
-import NeedletailReplica
+import NeedletailMember
 import NeedletailServer
 import NeedletailThreads
 import NeedletailTransport

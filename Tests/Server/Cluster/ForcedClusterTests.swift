@@ -1,8 +1,8 @@
 // --force-new-cluster: whoever is left goes on alone, whatever its log was about to do to the membership.
 import Glibc
+import NeedletailMember
 import NeedletailMessages
 import NeedletailRaft
-import NeedletailReplica
 import NeedletailTransport
 import NeedletailWAL
 import Testing

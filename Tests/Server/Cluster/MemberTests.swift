@@ -1,7 +1,7 @@
 // Who is a member: ids, what people write, and which changes are taken.
+import NeedletailMember
 import NeedletailMessages
 import NeedletailRaft
-import NeedletailReplica
 import Testing
 
 @testable import NeedletailServer

@@ -1,10 +1,10 @@
 import NeedletailRaft
 
 /// What is to be done outside.
-package struct ReplicaOutput {
+package struct RaftNodeOutput {
   /// For other members.
   package var messages: [Message] = []
-  /// To apply, in order. `Replica.applied` is told of each.
+  /// To apply, in order. `RaftNode.applied` is told of each.
   package var committed: [[Entry]] = []
   /// Reads that may be answered when their index is applied.
   package var reads: [ReadState] = []

@@ -6,7 +6,7 @@
 import NeedletailRaft
 import NeedletailWAL
 
-package final class Replica {
+package final class RaftNode {
   // One thread has it all, and no call comes back in before another has ended: nobody need look for that at each access, which was a
   // fifth of what a write cost here.
   @exclusivity(unchecked) package private(set) var raft: Raft
@@ -15,7 +15,7 @@ package final class Replica {
   package let entries: EntryLog
   package let log: WAL
   private let retained: RetainedLog
-  @exclusivity(unchecked) package var output = ReplicaOutput()
+  @exclusivity(unchecked) package var output = RaftNodeOutput()
 
   /// What Raft wants written, oldest first; of the first, entries before `taken` are in the log.
   @exclusivity(unchecked) private var unwritten: [Message] = []
@@ -162,7 +162,7 @@ package final class Replica {
   /// are under way, and it is to be called again.
   ///
   /// What was proposed before may be in the snapshot: nobody will know, and it must not be proposed again.
-  package func endInstall(applied: EntryID, members: ConfigState) throws(ReplicaError) -> Bool {
+  package func endInstall(applied: EntryID, members: ConfigState) throws(RaftNodeError) -> Bool {
     guard !isWriting, !raft.hasReady else { return false }
     if (try? entries.term(at: applied.index)) != applied.term {
       // Acknowledgements wait for it: a tree whose newest checkpoint rots goes back to the one before, and only the log can tell.
@@ -189,7 +189,7 @@ package final class Replica {
 
   /// All that follows from what happened, until something has to be waited for. Throws `noSpace` where the log has no room:
   /// then what it did not take is tried again by the next call.
-  package func work() throws(ReplicaError) {
+  package func work() throws(RaftNodeError) {
     defer { look() }
     retained.readsLeft = RetainedLog.readsMax
     while true {
@@ -220,7 +220,7 @@ package final class Replica {
   }
 
   /// Has the log take what waits, begins the write, and releases what is durable already.
-  private func write() throws(ReplicaError) {
+  private func write() throws(RaftNodeError) {
     do throws(WALError) {
       while let message = unwritten.first, log.canSubmit {
         // The term file is waited for: not on a disk that has yet to show that it answers.
@@ -290,7 +290,7 @@ package final class Replica {
   }
 
   /// The log's writes have come on. `log.reap` was called.
-  private func releaseDurable() throws(ReplicaError) {
+  private func releaseDurable() throws(RaftNodeError) {
     let durable = log.durable.group
     while let group = storing.first?.group, group <= durable {
       let responses = storing.removeFirst().responses
@@ -309,7 +309,7 @@ package final class Replica {
   package func forget(through index: UInt64) { entries.compact(to: min(index, standing.applied)) }
 }
 
-package enum ReplicaError: Error, CustomStringConvertible {
+package enum RaftNodeError: Error, CustomStringConvertible {
   case log(WALError)
   /// Raft's storage or this program are broken.
   case raft(RaftError)

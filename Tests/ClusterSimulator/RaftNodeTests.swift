@@ -1,13 +1,13 @@
 // The replica over a log on a simulated disk.
 import Glibc
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailRaft
-import NeedletailReplica
 import NeedletailSimulator
 import NeedletailWAL
 import Testing
 
-@Suite struct ReplicaTests {
+@Suite struct RaftNodeTests {
   private func opener(_ disk: SimulatedLogDevice) -> LogOpener {
     var options = WALOptions()
     options.segmentSize = 256 << 10
@@ -27,15 +27,15 @@ import Testing
     return opened
   }
 
-  private func start(_ disk: SimulatedLogDevice) throws -> Replica {
+  private func start(_ disk: SimulatedLogDevice) throws -> RaftNode {
     let opened = try open(disk)
-    return try Replica(RaftOptions(id: 1, storage: opened.entries), opened)
+    return try RaftNode(RaftOptions(id: 1, storage: opened.entries), opened)
   }
 
   /// What it sends when all that the message leads to is durable.
   @discardableResult
-  private func answers(_ replica: Replica, to message: Message) throws -> [Message] {
-    replica.output = ReplicaOutput()
+  private func answers(_ replica: RaftNode, to message: Message) throws -> [Message] {
+    replica.output = RaftNodeOutput()
     try replica.step(message)
     try replica.work()
     while replica.isWriting {
@@ -46,7 +46,7 @@ import Testing
   }
 
   /// The first entries, of term 5, one by one, from member 2.
-  private func follow(_ replica: Replica, term: UInt64, count: UInt64 = 10) throws {
+  private func follow(_ replica: RaftNode, term: UInt64, count: UInt64 = 10) throws {
     for index in 1...count {
       let entry = Entry(term: 5, index: index, data: [1])
       try answers(
@@ -56,7 +56,7 @@ import Testing
     }
   }
 
-  private func votes(_ replica: Replica, for other: NodeID, term: UInt64, last: EntryID) throws -> Bool {
+  private func votes(_ replica: RaftNode, for other: NodeID, term: UInt64, last: EntryID) throws -> Bool {
     try answers(replica, to: Message(.vote, to: 1, from: other, term: term, logTerm: last.term, index: last.index))
       .contains { $0.type == .voteResponse && !$0.reject }
   }
