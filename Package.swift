@@ -131,13 +131,12 @@ let package = Package(
         "NeedletailThreads",
       ],
       path: "Sources/Transport", swiftSettings: settings),
-    // One member's state machine and its data directory: what its log says becomes its store, and answers. The server's threads
-    // drive it, and the simulator.
+    // One member's policy, state machine and data directory. The server's threads drive it, and so does the simulator.
     .target(
       name: "NeedletailMember",
       dependencies: [
         "CNeedletail", "COpenSSL", "NeedletailBackend", "NeedletailBolt", "NeedletailBytes", "NeedletailMVCC",
-        "NeedletailMessages", "NeedletailRaft", "NeedletailSnapshot", "NeedletailWAL",
+        "NeedletailMessages", "NeedletailRaft", "NeedletailSnapshot", "NeedletailThreads", "NeedletailWAL",
       ], path: "Sources/Member", swiftSettings: settings),
     // What answers, whoever asks: no sockets, and no protocol.
     .target(

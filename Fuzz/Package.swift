@@ -72,8 +72,8 @@ let package = Package(
       name: "NeedletailMember",
       dependencies: [
         "CNeedletail", "COpenSSL", "NeedletailBackend", "NeedletailBolt", "NeedletailBytes", "NeedletailMVCC",
-        "NeedletailMessages", "NeedletailRaft", "NeedletailSnapshot", "NeedletailWAL",
-      ], path: "Modules/RaftNode", swiftSettings: settings),
+        "NeedletailMessages", "NeedletailRaft", "NeedletailSnapshot", "NeedletailThreads", "NeedletailWAL",
+      ], path: "Modules/Member", swiftSettings: settings),
     .target(
       name: "NeedletailServices",
       dependencies: [

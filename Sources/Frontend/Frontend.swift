@@ -1,5 +1,6 @@
 // The seam between the router and the protocols: a new protocol is one more type that conforms, one case of
 // `ConnectionPayload`, and the first bytes by which `Router` tells it.
+import NeedletailMember
 import NeedletailServices
 import NeedletailTransport
 

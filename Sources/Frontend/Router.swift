@@ -3,6 +3,7 @@
 import CNeedletail
 import Glibc
 import Logging
+import NeedletailMember
 import NeedletailServices
 import NeedletailTransport
 

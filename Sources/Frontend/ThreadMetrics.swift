@@ -1,5 +1,6 @@
 // One reactor's counters of requests: plain memory that its thread alone writes and that is summed when scraped.
 import CNeedletail
+import NeedletailMember
 import NeedletailMessages
 import NeedletailServices
 

@@ -1,2 +1,2 @@
-// One member's state machine and its data directory: commands of the log, applied in the server, in a replay and in
-// the simulator by the same code. No thread, no socket and no clock.
+// One member: its policy (`Core`), what its threads share (`Shared`), the peer protocol (`Wire`), its state machine and its data
+// directory. The server and the simulator run the same code. It starts no thread and opens no socket.

@@ -188,6 +188,24 @@ package final class Applier {
     try reading { EntryID(term: $0.word(StoreWord.appliedTerm), index: $0.word(StoreWord.appliedIndex)) }
   }
 
+  /// It reads every lease.
+  package func summary() throws(MVCCError) -> StoreSummary {
+    var leases = LeaseTable()
+    let revision = try reading { (view) throws(MVCCError) in
+      try store.forEachLease(view) { leases.grant($0, ttl: $1.ttl, remaining: $1.remaining, now_ns: 0) }
+      return view.word(StoreWord.revision)
+    }
+    return StoreSummary(
+      applied: try applied(), revision: revision, members: members, isAuthEnabled: try users().isEnabled, leases: leases
+    )
+  }
+
+  /// See `PeerHello.origin`. It reads the whole store. Every release must compute the same.
+  func originHash() throws(MVCCError) -> UInt64 {
+    guard let found = try reading({ (view) throws(MVCCError) in try store.hashAll(view) }) else { return 0 }
+    return UInt64(found.hash) << 32 | (found.revision &+ (try users().revision) &* 1_000_003) & 0x7fff_ffff | 1 << 31
+  }
+
   package func checkpoint() throws(DatabaseError) { try store.database.checkpoint() }
 
   private func reading<Found>(_ body: (SnapshotView) throws(MVCCError) -> Found) throws(MVCCError) -> Found {

@@ -136,6 +136,15 @@ package struct Command {
     return tag == CommandTag.put.rawValue ? request.takeShortField(1) : nil
   }
 
+  /// The lease that an entry grants or revokes.
+  static func lease(changedBy bytes: UnsafeRawBufferPointer) -> Int64? {
+    guard bytes.count > headSize, let tag = CommandTag(rawValue: bytes[1]),
+      tag == .leaseGrant || tag == .leaseRevoke || tag == .called, let command = try? Command(bytes),
+      command.tag != .leaseCheckpoint
+    else { return nil }
+    return try? command.leaseEvents().first?.id
+  }
+
   /// Applies it and appends the answer's body. The outcome is a function of the store and the bytes alone: every
   /// member, and every replay, comes to the same.
   package func apply(
@@ -232,7 +241,7 @@ extension Command {
     do { return try LeaseCheckpointRequest(request).checkpoints } catch { throw Command.brokenLease }
   }
 
-  /// What the lease thread must know of it once it is visible.
+  /// What `Leases` must know of it once it is visible.
   func leaseEvents() throws(MVCCError) -> [LeaseEvent] {
     switch tag {
     case .leaseGrant:

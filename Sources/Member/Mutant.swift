@@ -16,6 +16,18 @@ enum Mutant: String, CaseIterable, Sendable {
   case uncommittedTailApplied
   case termFileNotWritten
   case lostLogKeepsTerm
+  case readsOfFormerLife
+  case grantsLaterTickets
+  case joinNotDurable
+  case servesUnknownAuth
+  case forwardsWithoutCaller
+  case expiredWriteStaysHeld
+  case survivorWaitsForLeader
+  case retryForgetsRounds
+  case waitingBytesLeak
+  case revokesUnconfirmed
+  case envelopeForOldPeer
+  case joinerGetsFirstEntry
 }
 
 #if Mutants

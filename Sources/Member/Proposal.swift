@@ -15,7 +15,7 @@ package struct Proposal {
   package var byteCount: Int
   /// What it has claimed of the quota.
   package var claim = 0
-  /// When the log thread took it.
+  /// When it was admitted. Its deadline is the request timeout later.
   package var since_ns: UInt64 = 0
   /// Its client has stopped waiting, so it must not be proposed again after a leader change.
   package var isAbandoned = false
@@ -62,7 +62,16 @@ extension UnsafeMutablePointer where Pointee == Proposal {
 }
 
 /// A list with its end at hand. A plain value: one thread holds it at a time.
-package struct ProposalList {
+package struct ProposalList: Sequence {
+  package struct Iterator: IteratorProtocol {
+    fileprivate var following: UnsafeMutablePointer<Proposal>?
+
+    package mutating func next() -> UnsafeMutablePointer<Proposal>? {
+      defer { following = following?.pointee.next }
+      return following
+    }
+  }
+
   package private(set) var first: UnsafeMutablePointer<Proposal>?
   private var last: UnsafeMutablePointer<Proposal>?
   package private(set) var count = 0
@@ -71,6 +80,8 @@ package struct ProposalList {
   package private(set) var claims = 0
 
   package init() {}
+
+  package func makeIterator() -> Iterator { Iterator(following: first) }
 
   package var isEmpty: Bool { first == nil }
 
@@ -112,6 +123,16 @@ package struct ProposalList {
     while kept.count < count, let proposal = removeFirst() { kept.append(proposal) }
     defer { self = kept }
     return self
+  }
+
+  /// Removes and returns the matching proposals, in their order.
+  mutating func remove(where isRemoved: (UnsafeMutablePointer<Proposal>) -> Bool) -> ProposalList {
+    var (kept, removed) = (ProposalList(), ProposalList())
+    while let proposal = removeFirst() {
+      if isRemoved(proposal) { removed.append(proposal) } else { kept.append(proposal) }
+    }
+    self = kept
+    return removed
   }
 
   package mutating func freeAll() {

@@ -66,6 +66,9 @@ package final class Quota: Sendable {
     }
   }
 
+  /// What requests in flight have claimed. Exact only while no commit is being settled.
+  package var claimedBytes: Int { taken.load(ordering: .relaxed) - used.load(ordering: .relaxed) }
+
   /// Takes claims back that nothing will come of.
   package func release(_ claims: Int) {
     if bytes != nil, claims > 0 { taken.wrappingSubtract(claims, ordering: .relaxed) }

@@ -1,8 +1,6 @@
-// One member as its cluster sees it: Raft over the log. Told what happened, it says what to send and what to apply; writing
-// the log is its own matter.
+// Raft over the write-ahead log. It writes the log itself, and says what to send and what to apply.
 //
-// No thread, no socket and no clock: the server's consensus thread drives it, and so does the simulator. Each call may leave
-// something in `output`, which the caller takes; `work` is called behind all others.
+// Only `MemberCore` changes it. Any call may leave something in `output`, which the core takes after `work`.
 import NeedletailRaft
 import NeedletailWAL
 
@@ -15,7 +13,7 @@ package final class RaftNode {
   package let entries: EntryLog
   package let log: WAL
   private let retained: RetainedLog
-  @exclusivity(unchecked) package var output = RaftNodeOutput()
+  @exclusivity(unchecked) var output = RaftNodeOutput()
 
   /// What Raft wants written, oldest first; of the first, entries before `taken` are in the log.
   @exclusivity(unchecked) private var unwritten: [Message] = []
@@ -34,23 +32,30 @@ package final class RaftNode {
   @exclusivity(unchecked) private var proposedTerm: UInt64 = 0
   /// Handed out for applying, and not reported yet.
   @exclusivity(unchecked) private var applying: [Message] = []
+  /// The last entry that was reported as applied.
+  @exclusivity(unchecked) private var reported: UInt64
+  private let logs = RaftLogs()
   private var options: RaftOptions
   @exclusivity(unchecked) package private(set) var termFile: TermFile
   /// Or has had, in this life.
   @exclusivity(unchecked) private var hasOthers: Bool
   /// See `Raft.isUnfit`.
-  @exclusivity(unchecked) package var isUnfit = false { didSet { raft.isUnfit = isUnfit } }
+  @exclusivity(unchecked) var isUnfit = false { didSet { raft.isUnfit = isUnfit } }
   /// The tree is being replaced: the leader hears that this member lives, and nothing else happens.
   @exclusivity(unchecked) package private(set) var isInstalling = false
 
   /// `options`: storage and the way of writing are set here.
-  package init(_ options: RaftOptions, _ opened: LogOpener.Opened) throws(RaftError) {
+  init(_ options: RaftOptions, _ opened: LogOpener.Opened) throws(RaftError) {
     (log, entries, termFile) = (opened.log, opened.entries, opened.termFile)
     var options = options
     retained = RetainedLog(entries, log)
     options.storage = retained
     options.asyncStorageWrites = true
     options.applied = opened.handed
+    reported = opened.handed
+    options.listener = { [logs] level, text in
+      logs.records.append(LogRecord(level == .info || level == .debug ? .debug : .warning, text))
+    }
     hasOthers = entries.members.everybody != [options.id]
     // Who was told to go on alone has nobody to keep a promise to.
     options.promised = entries.members.isAlone(options.id) ? nil : termFile.promised.map(EntryID.init)
@@ -61,21 +66,31 @@ package final class RaftNode {
     standing = raft.standing()
     // The log was opened behind a snapshot: as in `endInstall`.
     if hasOthers, log.hasOpenGroup { (group, hasToSubmit) = (log.durable.group + 1, true) }
+    // An offer only names an entry: the follower fetches a snapshot that is at least as new.
+    entries.makeSnapshot = { [unowned self] () throws(StorageError) in
+      NeedletailRaft.Snapshot(index: reported, term: try entries.term(at: reported), members: entries.members)
+    }
+  }
+
+  func takeOutput() -> RaftNodeOutput {
+    if !logs.records.isEmpty { swap(&output.logs, &logs.records) }
+    defer { output = RaftNodeOutput() }
+    return output
   }
 
   private func look() { standing = raft.standing() }
 
   // MARK: What happened
 
-  package func tick() {
+  func tick() {
     guard !isInstalling else { return }
     raft.tick()
     look()
   }
 
-  package func tick(missed count: Int) { raft.tick(missed: count) }
+  func tick(missed count: Int) { raft.tick(missed: count) }
 
-  package func step(_ message: Message) throws(RaftError) {
+  func step(_ message: Message) throws(RaftError) {
     defer { look() }
     guard !isInstalling else { return try stepWhileInstalling(message) }
     guard message.type == .propose else { return try raft.step(message) }
@@ -86,44 +101,49 @@ package final class RaftNode {
     try raft.step(message)
   }
 
-  package func leads(_ term: UInt64) -> Bool { standing.role == .leader && standing.term == term }
+  func leads(_ term: UInt64) -> Bool { standing.role == .leader && standing.term == term }
 
   /// Whether a proposal that was made in one term, and is not among what was committed up to an entry of another, will never be: the
   /// logs of later terms begin with what was committed then.
-  package static func isLost(proposedIn term: UInt64, committed: UInt64) -> Bool { committed > term }
+  static func isLost(proposedIn term: UInt64, committed: UInt64) -> Bool { committed > term }
 
-  package func propose(_ entries: [Entry]) throws(RaftError) {
+  func propose(_ entries: [Entry]) throws(RaftError) {
     defer { look() }
     guard !isInstalling else { throw .proposalDropped }
     proposedTerm = standing.term
     try raft.propose(entries: entries)
   }
 
-  package func propose(_ change: ConfigChange) throws(RaftError) {
+  func propose(_ change: ConfigChange) throws(RaftError) {
     defer { look() }
     try raft.propose(change)
   }
 
-  package func campaign() throws(RaftError) {
+  func campaign() throws(RaftError) {
     defer { look() }
     try raft.campaign()
   }
 
-  package func readIndex(_ context: [UInt8]) throws(RaftError) { try raft.readIndex(context) }
+  func readIndex(_ context: [UInt8]) throws(RaftError) { try raft.readIndex(context) }
 
-  package func transferLeader(to other: NodeID) { raft.transferLeader(to: other) }
+  func transferLeader(to other: NodeID) { raft.transferLeader(to: other) }
 
-  package func reportUnreachable(_ other: NodeID) { raft.reportUnreachable(other) }
+  func reportUnreachable(_ other: NodeID) { raft.reportUnreachable(other) }
 
   /// A follower was given a snapshot, or may have one now: it is asked.
-  package func reportSnapshot(_ other: NodeID, isSent: Bool) { raft.reportSnapshot(other, isSent: isSent) }
+  func reportSnapshot(_ other: NodeID, isSent: Bool) { raft.reportSnapshot(other, isSent: isSent) }
 
-  /// Entries up to `index` are applied. `changes`: what became of those that change the membership; without a change where
-  /// none was made.
-  package func applied(to index: UInt64, changes: [(index: UInt64, change: ConfigChange?)]) throws(RaftError) {
+  func forgetLeader() {
+    raft.forgetLeader()
+    look()
+  }
+
+  /// Entries up to `index` are applied, and have made these changes to the membership.
+  func applied(to index: UInt64, changes: [ConfigChange]) throws(RaftError) {
+    reported = index
     guard !changes.isEmpty || !applying.isEmpty else { return }
     defer { look() }
-    for case (_, let change?) in changes {
+    for change in changes {
       _ = try raft.apply(change)
       hasOthers = true
     }
@@ -145,7 +165,7 @@ package final class RaftNode {
   // MARK: Another member's snapshot
 
   /// False where a snapshot of the entries up to `index` is of no use. Else nothing more is handed out for applying until `endInstall`.
-  package func beginInstall(of index: UInt64) -> Bool {
+  func beginInstall(of index: UInt64) -> Bool {
     guard !isInstalling, standing.role != .leader, index > standing.committed else { return false }
     isInstalling = true
     return true
@@ -162,7 +182,7 @@ package final class RaftNode {
   /// are under way, and it is to be called again.
   ///
   /// What was proposed before may be in the snapshot: nobody will know, and it must not be proposed again.
-  package func endInstall(applied: EntryID, members: ConfigState) throws(RaftNodeError) -> Bool {
+  func endInstall(applied: EntryID, members: ConfigState) throws(RaftNodeError) -> Bool {
     guard !isWriting, !raft.hasReady else { return false }
     if (try? entries.term(at: applied.index)) != applied.term {
       // Acknowledgements wait for it: a tree whose newest checkpoint rots goes back to the one before, and only the log can tell.
@@ -176,7 +196,7 @@ package final class RaftNode {
     }
     entries.hardState.commit = applied.index
     entries.members = members
-    options.applied = applied.index
+    (options.applied, reported) = (applied.index, applied.index)
     do { raft = try Raft(options) } catch { throw .raft(error) }
     raft.isUnfit = isUnfit
     applying = []
@@ -189,7 +209,7 @@ package final class RaftNode {
 
   /// All that follows from what happened, until something has to be waited for. Throws `noSpace` where the log has no room:
   /// then what it did not take is tried again by the next call.
-  package func work() throws(RaftNodeError) {
+  func work() throws(RaftNodeError) {
     defer { look() }
     retained.readsLeft = RetainedLog.readsMax
     while true {
@@ -306,7 +326,37 @@ package final class RaftNode {
   }
 
   /// Forgets entries that nobody will ask for: of a member that decides alone all that are applied, else the last few stay.
-  package func forget(through index: UInt64) { entries.compact(to: min(index, standing.applied)) }
+  func forget(through index: UInt64) { entries.compact(to: min(index, standing.applied)) }
+}
+
+extension RaftNode {
+  convenience init(_ recovered: Recovered, _ options: ConsensusOptions, seed: UInt64) throws(RecoveryError) {
+    let opened = recovered.opened
+    opened.entries.members = recovered.summary.members.config
+    var raft = RaftOptions(id: recovered.store.identity.memberID, storage: opened.entries)
+    raft.electionTicks = max(2, Int(clamping: options.election_ms / max(1, options.heartbeat_ms)))
+    raft.electionSeed = seed
+    raft.checkQuorum = true
+    raft.preVote = options.preVote
+    raft.stepDownOnRemoval = true
+    raft.sparesReadRounds = true
+    raft.readMode = options.readsByLease ? .leaseBased : .safe
+    // A tick that is due may be taken late, here and by followers; and clocks may differ by a tenth.
+    raft.leaseDriftTicks = 2 + (raft.electionTicks + 9) / 10
+    raft.applyingSizeMax = 64 << 20
+    raft.messageSizeMax = options.messageBytesMax
+    raft.inflightMessagesMax = options.messagesInFlightMax
+    raft.uncommittedSizeMax = options.uncommittedBytesMax
+    raft.inflightBytesMax = 16 << 20
+    do throws(RaftError) { try self.init(raft, opened) } catch {
+      throw .badEntry(index: opened.handed, why: "\(error)")
+    }
+  }
+}
+
+/// Raft logs through a callback, which cannot capture the node while it is being initialized.
+private final class RaftLogs {
+  @exclusivity(unchecked) var records: [LogRecord] = []
 }
 
 package enum RaftNodeError: Error, CustomStringConvertible {

@@ -1,15 +1,14 @@
 import NeedletailRaft
 
 /// What is to be done outside.
-package struct RaftNodeOutput {
+struct RaftNodeOutput {
   /// For other members.
-  package var messages: [Message] = []
+  var messages: [Message] = []
   /// To apply, in order. `RaftNode.applied` is told of each.
-  package var committed: [[Entry]] = []
+  var committed: [[Entry]] = []
   /// Reads that may be answered when their index is applied.
-  package var reads: [ReadState] = []
-
-  package init() {}
+  var reads: [ReadState] = []
+  var logs: [LogRecord] = []
 
   /// Takes the place of the last message to that member, where that says nothing else.
   mutating func send(_ message: Message) {

@@ -25,6 +25,8 @@ package enum RecoveryError: Error, Equatable, Sendable {
   case bootstrapInterrupted(path: String)
   /// --force-new-cluster on a joining member that has no data yet.
   case neverJoined(path: String)
+  /// --force-new-cluster on a member that was removed from its cluster.
+  case memberWasRemoved(path: String)
   /// The directory's store was complete, and its tree is gone.
   case treeLost(path: String)
   /// The directory's store was complete, and its log is gone.
@@ -77,6 +79,9 @@ extension RecoveryError: CustomStringConvertible {
     case .neverJoined(let path):
       "\(path) has not received the cluster's data yet, so --force-new-cluster would serve an empty store. Use the flag on "
         + "another member, or restore a snapshot"
+    case .memberWasRemoved(let path):
+      "\(path) belongs to a member that was removed from its cluster, and may lack later writes. Use --force-new-cluster on "
+        + "another member, or save its data with `needletail db backup` and restore that snapshot"
     case .treeLost(let path):
       "\(path) is missing or holds no database, but this directory held a store: starting would serve an empty store. "
         + "Restore the file if you can. \(RecoveryError.remedy)"
@@ -86,11 +91,11 @@ extension RecoveryError: CustomStringConvertible {
         + "file. \(RecoveryError.remedy)"
     case .logGap(let applied, let found):
       "the write-ahead log begins at entry \(found), but the database has applied only up to \(applied): entries "
-        + "between are missing; restore the data directory from a backup or a snapshot"
+        + "between are missing. \(RecoveryError.remedy)"
     case .logEndsEarly(let applied, let last):
       "the write-ahead log ends at entry \(last), but the database has applied entries up to \(applied): the log's "
-        + "end is missing, as in a copy of a running server's files; restore the log's files, or restore the data "
-        + "directory from a snapshot"
+        + "end is missing, as in a copy of a running server's files. Restore the log's files if you can. "
+        + RecoveryError.remedy
     case .membersUnknown:
       "this member has been in a cluster, but its database and log no longer name the other members. If they are "
         + "running, remove this member and add it again with an empty data directory; if it is the only member, start "
@@ -99,6 +104,9 @@ extension RecoveryError: CustomStringConvertible {
     }
   }
 
+  /// A restored member begins a new cluster, so a restore must never be advised for one member of several.
   package static let remedy =
-    "Keep a copy of the data directory, and restore a snapshot to a new one: needletailctl snapshot restore FILE --data-dir DIR"
+    "Keep a copy of the data directory. If the other members of its cluster are running, remove this member and add it "
+    + "again with an empty data directory. If it is the only member, restore a snapshot to a new directory: "
+    + "needletailctl snapshot restore FILE --data-dir DIR"
 }

@@ -21,7 +21,7 @@ package struct ApplyOptions: Sendable {
 }
 
 /// Sendable: the inbox is guarded by the monitor; the rest belongs to the thread.
-package final class ApplyThread: @unchecked Sendable {
+final class ApplyThread: Service, @unchecked Sendable {
   /// A commit takes at most so many bytes of commands, so that the first answer does not wait for the last command.
   private static let commitBytes = 4 << 20
   private static let commitEntries = 4096
@@ -33,18 +33,13 @@ package final class ApplyThread: @unchecked Sendable {
   private let options: ApplyOptions
   let applier: Applier
   let status: NodeStatus
-  private let sink: any ReplySink
-  /// Where `sink` brings what is for none of the server's own threads.
-  private let clients: any ReplySink
+  let publisher: CommitPublisher
+  private let sink: Replies
   @exclusivity(unchecked) private var answers: [Applier.Answer] = []
-  let quota: Quota
-  /// Set before `start`; the node cuts both when it stops, because they hold each other.
-  var leases: LeaseThread?
-  var feed: EventFeed?
-  /// Who hears how far this thread is.
-  var reports: ApplyReports?
-  /// Where the v2 API is served; set and cut like them.
-  var v2: V2Service?
+  private let quota: Quota
+  let feed: EventFeed
+  /// Nil where the v2 API is not served.
+  let v2: V2Service?
   let physicalCompactions = PhysicalCompactions()
   let latch: Latch
   let checkpoints: CheckpointTrigger
@@ -52,18 +47,16 @@ package final class ApplyThread: @unchecked Sendable {
   private let monitor = Monitor()
   private let consensusThread = ThreadOwner()
   private var inbox = ProposalList()
-  /// Comes behind all that is in the inbox.
-  private var install: Install?
+  /// A snapshot file to install after all that is in the inbox.
+  private var installPath: String?
   /// What it has taken out of the inbox and not begun.
   @exclusivity(unchecked) private var rest = ProposalList()
   private let timeout: RequestTimeout
   private var isStopping = false
   /// The thread touches nothing until it is handed something.
   private var isResting = false
-  /// Since when the consensus thread is in `applyHere`; 0: it is not.
-  private let borrowed_ns = Atomic<UInt64>(0)
   private var thread: Thread?
-  var isRemoving: Bool {
+  private var isRemoving: Bool {
     get { status.isRemoving.load(ordering: .relaxed) }
     set { status.isRemoving.store(newValue, ordering: .releasing) }
   }
@@ -76,30 +69,24 @@ package final class ApplyThread: @unchecked Sendable {
   /// Rows of the next part: as many as the last ones could remove in the time for one.
   private var removalRows = 64
 
-  package init(
-    _ applier: Applier, status: NodeStatus, sink: any ReplySink, clients: any ReplySink, latch: Latch,
-    checkpoints: CheckpointTrigger,
-    quota: Quota, options: ApplyOptions, requestTimeout_ms: Int, logger: Logger
+  /// It begins with the entries that the replay has left.
+  init(
+    _ recovered: Recovered, _ context: ServiceContext, checkpoints: CheckpointTrigger, feed: EventFeed, v2: V2Service?,
+    options: ApplyOptions
   ) {
-    timeout = RequestTimeout(limit_ms: requestTimeout_ms, status: status, sink: sink)
-    self.options = options
-    self.quota = quota
-    self.applier = applier
-    self.status = status
-    self.sink = sink
-    self.clients = clients
-    self.latch = latch
-    self.checkpoints = checkpoints
-    self.logger = logger
+    (applier, inbox) = (recovered.applier, recovered.rest)
+    (status, sink, quota, latch, logger) = (context.status, context.sink, context.quota, context.latch, context.logger)
+    (self.checkpoints, self.feed, self.v2, self.options) = (checkpoints, feed, v2, options)
+    timeout = RequestTimeout(status, sink: sink)
+    publisher = CommitPublisher(applier, context.inbox, quota) { context.logger.log($0) }
   }
 
-  package func start() throws(ThreadError) {
-    consensusThread.leave()
+  func start() throws(ThreadError) {
     thread = try Thread("apply") { self.run() }
   }
 
-  /// Takes over agreed entries, in order. The consensus thread only; before it starts, whoever has opened the log.
-  package func hand(_ list: ProposalList) {
+  /// Takes over agreed entries, in order. The consensus thread only.
+  func hand(_ list: ProposalList) {
     guard !list.isEmpty else { return }
     consensusThread.assertHere()
     monitor.locked {
@@ -110,11 +97,13 @@ package final class ApplyThread: @unchecked Sendable {
 
   /// As `hand`, but a few small puts are applied by the caller where this thread rests: waking it would cost more than they do.
   func applyHere(_ list: ProposalList) {
-    guard list.areFewPuts, monitor.locked({ isResting && inbox.isEmpty && install == nil }) else { return hand(list) }
+    guard list.areFewPuts, monitor.locked({ isResting && inbox.isEmpty && installPath == nil }) else {
+      return hand(list)
+    }
     var part = list
     let begun = monotonicNanoseconds()
-    borrowed_ns.store(begun, ordering: .relaxed)
-    defer { borrowed_ns.store(0, ordering: .relaxed) }
+    status.applyingInline_ns.store(begun, ordering: .relaxed)
+    defer { status.applyingInline_ns.store(0, ordering: .relaxed) }
     do {
       try commit(&part, answersMax: .max, begun: begun)
       finish(&part)
@@ -128,22 +117,16 @@ package final class ApplyThread: @unchecked Sendable {
     }
   }
 
-  /// Any thread: whether `applyHere` hangs, so that all proposals wait for the tree, agreed on or not.
-  var holdsConsensusUp: Bool {
-    let begun = borrowed_ns.load(ordering: .relaxed)
-    return begun != 0 && monotonicNanoseconds() > begun + 20_000_000
-  }
-
-  /// The consensus thread only; it hands nothing over until the job is done.
-  func hand(_ job: Install) {
+  /// The consensus thread only; it hands nothing over until the install has ended.
+  func install(_ path: String) {
     monitor.locked {
-      install = job
+      installPath = path
       monitor.signal()
     }
   }
 
   /// Applies what it was handed, then ends. The consensus thread has ended before.
-  package func stop() {
+  func stop() {
     monitor.locked {
       isStopping = true
       monitor.signal()
@@ -159,7 +142,9 @@ package final class ApplyThread: @unchecked Sendable {
         guard apply(&part) else { return abandon(part) }
         finish(&part)
       }
-      if list.isEmpty, let job = monitor.locked({ inbox.isEmpty ? install.take() : nil }), !run(job) { return }
+      if list.isEmpty, let path = monitor.locked({ inbox.isEmpty ? installPath.take() : nil }), !runInstall(path) {
+        return
+      }
       guard removeCompacted() else { return }
     }
   }
@@ -172,7 +157,7 @@ package final class ApplyThread: @unchecked Sendable {
     }
     for var list in [part, rest, late] {
       // After a failure nobody is told anything: the process ends.
-      if latch.failure == nil { timeout.answerAll(in: list) }
+      if latch.failure == nil { timeout.rejectAll(in: list) }
       list.freeAll()
     }
     rest = ProposalList()
@@ -194,7 +179,7 @@ package final class ApplyThread: @unchecked Sendable {
   private func next() -> ProposalList? {
     monitor.locked {
       while inbox.isEmpty, !isStopping {
-        guard install == nil else { return ProposalList() }
+        guard installPath == nil else { return ProposalList() }
         guard isRemoving else {
           isResting = true
           monitor.wait()
@@ -275,14 +260,13 @@ package final class ApplyThread: @unchecked Sendable {
   }
 
   private func commit(_ part: inout ProposalList, answersMax: Int, begun: UInt64) throws(MVCCError) {
-    feed?.prepare(applier)
+    feed.prepare(applier)
     let count = try applier.commit(part, answersMax: answersMax)
     if count < part.count {
       var late = part.removeAll(after: count)
       late.append(rest)
       rest = late
     }
-    if applier.hasCompacted { isRemoving = true }
     if status.isApplyStalled.exchange(false, ordering: .relaxed), hasToldOfStall {
       hasToldOfStall = false
       logger.notice("disk space is available again: applying resumed")
@@ -301,73 +285,40 @@ package final class ApplyThread: @unchecked Sendable {
   private func waitForRoom(_ part: ProposalList) -> Bool {
     let goesOn = monitor.locked {
       if !isStopping { monitor.wait(atMost_ms: ApplyThread.stall_ms) }
-      timeout.answerOverdue(in: inbox)
+      timeout.rejectExpired(in: inbox, now_ns: monotonicNanoseconds())
       return !isStopping
     }
-    timeout.answerOverdue(in: part)
-    timeout.answerOverdue(in: rest)
+    timeout.rejectExpired(in: part, now_ns: monotonicNanoseconds())
+    timeout.rejectExpired(in: rest, now_ns: monotonicNanoseconds())
     return goesOn
   }
 
-  /// What the commit changed of alarms, before anybody is answered.
-  func noteAlarms() throws(MVCCError) {
-    let before = status.alarms.list
-    let now = try applier.alarms()
-    status.alarms.show(now)
-    for alarm in now where !before.contains(alarm) { log(alarm, "alarm raised") }
-    for alarm in before where !now.contains(alarm) { log(alarm, "alarm disarmed") }
-  }
-
-  /// Who watches is asked again whether he may, before he hears of what came with the change.
-  private func noteUsers() {
-    feed?.rightsChanged()
-    let table = status.users.table
-    logger.info(
-      "users or roles have changed",
-      metadata: ["auth-enabled": "\(table.isEnabled)", "auth-revision": "\(table.revision)"])
-  }
-
-  private func log(_ alarm: Alarm, _ what: String) {
-    logger.warning(
-      "\(what)", metadata: ["alarm": "\(alarm.kind.name)", "member": "\(String(alarm.member, radix: 16))"])
-  }
-
   private func finish(_ part: inout ProposalList) {
-    // Published: from here on a read sees it, so its answer may go out.
-    // Tokens and members first: whoever waited for this entry may ask for them.
-    if !applier.logins.isEmpty { status.tokens.add(applier.logins) }
-    if applier.hasChangedMembers { status.members.show(applier.members) }
-    status.applied.store(part.lastIndex, ordering: .releasing)
-    status.proposalsPending.wrappingSubtract(part.count, ordering: .relaxed)
-    status.proposalBytesPending.wrappingSubtract(part.byteCount, ordering: .relaxed)
-    quota.settle(part.claims, used: applier.bytesInUse)
-    do { if applier.hasChangedAlarms { try noteAlarms() } } catch { latch.fail("reading alarms: \(error)") }
-    reports?.report(part.lastIndex, applier.memberChanges)
+    do { try publisher.publish(part) } catch { latch.fail("reading alarms: \(error)") }
     // Should the log be damaged, the tree has to know who else has its entries.
     if !applier.memberChanges.isEmpty { checkpoints.ask() }
-    if applier.hasChangedUsers { noteUsers() }
-    // Before the answers: who has one finds the change on its way.
-    feed?.published(applier)
+    // Watchers are checked again before they get the events that came with the change.
+    if applier.hasChangedUsers { feed.rightsChanged() }
+    // Before the responses: a client that has one finds its change on the way to watchers.
+    feed.published(applier)
     if let v2, !applier.v2Events.isEmpty { v2.applied(applier.v2Events) }
-    if let leases { answer(leases) }
+    respond()
     let count = part.count
     part.freeAll()
     checkpoints.applied(entries: count, bytes: applier.takeAppliedBytes())
   }
 
-  /// The lease thread is told first: who has an answer may ask it at once.
-  private func answer(_ leases: LeaseThread) {
-    for event in applier.leaseEvents { leases.applied(event) }
+  private func respond() {
     applier.forEachAnswer { answer in
       if let revision = answer.physicalRevision {
         physicalCompactions.add(revision, answer.address, answer.body)
-      } else if answer.address.reactor < InnerReactor.first {
+      } else if case .client = answer.address.origin {
         answers.append(answer)
       } else {
         sink.reply(to: answer.address, status: answer.status, body: answer.body)
       }
     }
-    clients.reply(answers)
+    sink.clients.reply(answers)
     answers.removeAll(keepingCapacity: true)
   }
 }

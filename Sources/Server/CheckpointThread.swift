@@ -3,6 +3,7 @@
 import Logging
 import NeedletailBackend
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailServices
 import NeedletailThreads
 
@@ -88,7 +89,7 @@ package final class CheckpointTrigger: @unchecked Sendable {
 }
 
 /// Sendable: the thread is started and joined by the node alone.
-package final class CheckpointThread: @unchecked Sendable {
+package final class CheckpointThread: Service, @unchecked Sendable {
   private let database: Database
   private let trigger: CheckpointTrigger
   private let status: NodeStatus

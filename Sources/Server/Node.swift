@@ -1,11 +1,8 @@
 // One member: its directory, tree, log and threads, put together, started and stopped in the right order.
-import Glibc
 import Logging
 import NeedletailBackend
 import NeedletailMVCC
 import NeedletailMember
-import NeedletailMessages
-import NeedletailRaft
 import NeedletailServices
 import NeedletailThreads
 import NeedletailWAL
@@ -24,7 +21,6 @@ package struct NodeOptions: Sendable {
   package var makePageStore: PageStoreMaker?
   package var checkpoint = CheckpointOptions()
   package var apply = ApplyOptions()
-  package var leases = LeaseOptions()
   package var autoCompaction = AutoCompactionOptions()
   package var comparison = ComparisonOptions()
   package var consensus = ConsensusOptions()
@@ -73,199 +69,85 @@ package struct NodeOptions: Sendable {
 /// Sendable: opened, started and stopped by one thread; what others use is `server` and `status`.
 package final class Node: @unchecked Sendable {
   package let directory: DataDirectory
-  package let database: Database
-  package let store: Store
-  package let status: NodeStatus
   package let server: KVServer
-  package let latch: Latch
-  package let replayedEntries: UInt64
-  private let consensus: ConsensusThread
-  private let peerReplies: PeerReplies
-  private let apply: ApplyThread
-  private let checkpoints: CheckpointTrigger
-  private let checkpointsAfterReplay: Bool
-  private let checkpointThread: CheckpointThread
-  private let shrink: ShrinkThread
-  private let autoCompaction: AutoCompactionThread
-  private let comparison: ComparisonThread
-  private let leases: LeaseThread
-  private let snapshots: SnapshotService
-  private let hashes: HashService
-  private let reads: LongReads
-  private let passwords: PasswordThreads
-  package let quota: Quota
   package let watch: WatchHub
-  private let recipes: RecipeThread
-  private let scrub: ScrubThread
-  private let warm: WarmThread?
-  private let v2: V2Service?
+  package let replayedEntries: UInt64
+  private let context: ServiceContext
+  private let consensus: ConsensusThread
+  private let comparison: ComparisonThread
+  private let checkpoints: CheckpointTrigger
+  private let checkpointThread: CheckpointThread
+  /// In the order in which they start. They stop in reverse, so each can rely on those before it.
+  private let threads: [any Service]
+
+  package var store: Store { context.store }
+  package var database: Database { store.database }
+  package var status: NodeStatus { context.status }
+  package var quota: Quota { context.quota }
+  package var latch: Latch { context.latch }
 
   /// Takes the directory's lock, opens the tree, and brings it up to the end of the log: when this returns, reads see
   /// every write that was ever acknowledged. `onFailure` is called once if the node can't go on; the process should
   /// then exit with a status other than 0.
   package init(
-    _ options: NodeOptions, sink: any ReplySink, logger: Logger, onFailure: @escaping @Sendable (String) -> Void
+    _ options: NodeOptions, sink clients: any ReplySink, logger: Logger, onFailure: @escaping @Sendable (String) -> Void
   ) throws(RecoveryError) {
-    directory = try DataDirectory(
-      options.dataDirectory, log: options.walDirectory, identity: options.cluster.identity)
-    let install = SnapshotInstall(directory)
-    try install.finish()
-    try directory.upgradeRestored()
-    database = try Node.openDatabase(directory, options)
-    let recovered: Recovered
-    do throws(RecoveryError) {
-      recovered = try Node.recover(directory, database, options, logger)
-    } catch {
-      // The file's lock must not outlive the failure.
-      database.close()
-      throw error
-    }
-    let (start, applier, opened) = (recovered.start, recovered.applier, recovered.opened)
-    store = recovered.store
-    replayedEntries = recovered.replayed
-    if let torn = opened.report.torn {
-      logger.warning(
-        "truncated a torn tail of the write-ahead log and saved a copy; it held no acknowledged write",
-        metadata: ["copy": "\(torn.copy)", "bytes": "\(torn.length)", "why": "\(torn.reason)"])
-    }
+    let signal = try Signal()
+    directory = try DataDirectory(options.dataDirectory, log: options.walDirectory, identity: options.cluster.identity)
+    let recovered = try Node.recover(directory, options, logger)
+    let (store, status) = (recovered.store, try NodeStatus(recovered, options.consensus))
+    let inbox = MemberInbox(recovered, status, options.consensus, clock: monotonicNanoseconds, wake: signal.send)
+    let quota = Quota(options.quota, used: recovered.applier.bytesInUse)
+    context = ServiceContext(store, inbox, quota, clients: clients, logger: logger, onFailure: onFailure)
+    let (sink, latch) = (context.sink, context.latch)
 
-    status = NodeStatus(
-      term: max(1, opened.entries.hardState.term), applied: opened.handed,
-      requestTimeout_ms: options.consensus.requestTimeout_ms)
-    if let first = recovered.rest.first {
-      status.applied.store(first.pointee.index - 1, ordering: .relaxed)
-      status.proposalsPending.wrappingAdd(recovered.rest.count, ordering: .relaxed)
-      status.proposalBytesPending.wrappingAdd(recovered.rest.byteCount, ordering: .relaxed)
-      status.isApplyStalled.store(true, ordering: .relaxed)
-      logger.error(
-        "no space left for the database: log replay is paused and writes are rejected until disk space is freed",
-        metadata: ["entries": "\(recovered.rest.count)"])
-    }
-    status.checkpointed.store(database.durableWords[StoreWord.appliedIndex], ordering: .relaxed)
-    status.members.show(applier.members)
-    do { status.users.show(try applier.users()) } catch { throw .store(error) }
-    status.reads.isOpen.store(applier.members.config.isAlone(directory.identity.memberID), ordering: .relaxed)
-    let status = status
-    applier.showUsers = { status.users.show($0) }
-    let clients = sink
-    peerReplies = PeerReplies(clients)
-    let logins = LoginSink(peerReplies)
-    let sink = RecipeSink(logins)
-    latch = Latch(logger) { reason in
-      // Nothing more is taken: it could not be answered.
-      status.isStopping.store(true, ordering: .releasing)
-      onFailure(reason)
-    }
     checkpoints = CheckpointTrigger(options.checkpoint)
-    checkpointsAfterReplay = options.checkpoint.afterReplay
-    quota = Quota(options.quota, used: applier.bytesInUse)
-    do { status.alarms.show(try applier.alarms()) } catch { throw .store(error) }
-    apply = ApplyThread(
-      applier, status: status, sink: sink, clients: clients, latch: latch, checkpoints: checkpoints, quota: quota,
-      options: options.apply, requestTimeout_ms: options.consensus.requestTimeout_ms, logger: logger)
-    apply.hand(recovered.rest)
-    consensus = try ConsensusThread(
-      try Node.replica(opened, applier.members, directory.identity, options.consensus, logger), directory.identity,
-      options: options.consensus, status: status, quota: quota, apply: apply, checkpoints: checkpoints, sink: sink,
-      reactors: options.reactors, latch: latch, logger: logger)
-    let consensus = consensus
-    consensus.meet(
-      options.peerListeners, options.peerSecurity, options.cluster, diskID: directory.identityFile.diskID)
-    if let recovery = recovered.authRecovery { consensus.awaitAuthState(recovery) }
-    apply.reports = consensus.reports
-    peerReplies.consensus = consensus
-    let physicalCompactions = apply.physicalCompactions
-    let checkpoints = checkpoints
-    shrink = ShrinkThread(
-      database, status: status, sink: sink, latch: latch, options: options.shrink, logger: logger
-    ) { checkpoints.ask() }
-    let shrink = shrink
+    replayedEntries = recovered.replayed
+    if replayedEntries > 0, options.checkpoint.afterReplay { checkpoints.ask() }
+    watch = WatchHub(store, status: status, sink: sink, latch: latch, options: options.watch, logger: logger)
+    let v2 =
+      options.servesV2
+      ? V2Service(store, consensus: inbox, status: status, sink: sink, latch: latch, logger: logger) : nil
+    let apply = ApplyThread(
+      recovered, context, checkpoints: checkpoints, feed: watch.feed, v2: v2, options: options.apply)
+    let shrink = ShrinkThread(
+      store.database, status: status, sink: sink, latch: latch, options: options.shrink, logger: logger
+    ) { apply.checkpoints.ask() }
     checkpointThread = CheckpointThread(
-      database, trigger: checkpoints, status: status, latch: latch, logger: logger,
-      released: { physicalCompactions.release(through: $0, sink) }
+      store.database, trigger: checkpoints, status: status, latch: latch, logger: logger,
+      released: { apply.physicalCompactions.release(through: $0, sink) }
     ) {
-      consensus.recycleSoon()
+      inbox.wake()
       shrink.look()
     }
-    autoCompaction = AutoCompactionThread(
-      store, consensus: consensus, status: status, options: options.autoCompaction, logger: logger)
-    comparison = ComparisonThread(
-      store, consensus, status: status, options: options.comparison, logger: logger)
-    peerReplies.comparison = comparison
-    reads = LongReads(store, sink: sink)
-    passwords = PasswordThreads(logins, sink: sink)
-    status.tokens.setIdleTime(seconds: options.users.tokenTTL)
-    do throws(MVCCError) {
-      leases = try LeaseThread(
-        store, status: status, consensus: consensus, sink: sink, reads: reads, latch: latch, options: options.leases,
-        logger: logger)
-    } catch {
-      opened.log.close()
-      database.close()
-      throw .store(error)
-    }
-    apply.leases = leases
-    // An entry must fit a segment.
-    let requestLimit = min(options.requestLimit, opened.log.maximumPayload)
-    scrub = ScrubThread(database, figures: status.scrub, options: options.scrub, logger: logger)
-    warm = options.warmsCache ? WarmThread(path: database.filePath, hugePages: options.database.hugePages) : nil
-    snapshots = SnapshotService(store, status: status, sink: sink, options: options.snapshots, logger: logger)
-    hashes = HashService(store, status: status, sink: sink)
-    watch = WatchHub(store, status: status, sink: sink, latch: latch, options: options.watch, logger: logger)
-    apply.feed = watch.feed
-    recipes = RecipeThread(store, status: status, sink: sink, latch: latch, logger: logger)
-    v2 =
-      options.servesV2
-      ? V2Service(store, consensus: consensus, status: status, sink: sink, latch: latch, logger: logger) : nil
-    apply.v2 = v2
-    server = KVServer(
-      store, status: status, consensus: consensus, leases: leases, snapshots: snapshots, watch: watch, hashes: hashes,
-      reads: reads, recipes: recipes, shrink: shrink, v2: v2, member: options.member, quota: quota,
-      passwords: passwords, users: options.users, requestLimit: requestLimit, txnOperationsMax: options.txnOperationsMax
-    )
-    recipes.server = server
-    consensus.server = server
-    let leases = leases
-    consensus.news.leads = { leases.lead($0) }
-    consensus.news.isExpelled = options.isExpelled
-    let fetcher = SnapshotFetcher(install.downloadPath, consensus, logger: logger)
-    consensus.news.isBehind = { fetcher.offered(by: $0) }
-    peerReplies.fetcher = fetcher
-    logger.info(
-      "recovered",
-      metadata: [
-        "applied": "\(start.index)", "replayed": "\(replayedEntries)", "last": "\(opened.entries.lastIndex)",
-        "log": "\(opened.log.summary)",
-      ])
+    server = KVServer(context, watch: watch, shrink: shrink, v2: v2, options.services(recovered.opened.log))
+    consensus = try ConsensusThread(
+      recovered, context, options, signal: signal, apply: apply, server: server,
+      downloadPath: SnapshotInstall(directory).downloadPath)
+    comparison = ComparisonThread(context, options.comparison)
+    let parts: [(any Service)?] = [checkpointThread, shrink, watch, apply, consensus, server, v2, comparison]
+    threads = parts.compactMap { $0 } + Node.maintenance(context, options)
+  }
+
+  private static func maintenance(_ context: ServiceContext, _ options: NodeOptions) -> [any Service] {
+    let (store, status, logger) = (context.store, context.status, context.logger)
+    let always: [any Service] = [
+      AutoCompactionThread(
+        store, consensus: context.inbox, status: status, options: options.autoCompaction, logger: logger),
+      ScrubThread(store.database, figures: status.scrub, options: options.scrub, logger: logger),
+    ]
+    guard options.warmsCache else { return always }
+    return always + [WarmThread(path: store.database.filePath, hugePages: options.database.hugePages)]
   }
 
   /// Starts the threads: from here on writes are answered.
-  package func start() throws(ThreadError) {
-    try checkpointThread.start()
-    try shrink.start()
-    try watch.start()
-    try apply.start()
-    try peerReplies.fetcher?.start()
-    try consensus.start()
-    try leases.start()
-    try recipes.start()
-    try v2?.start()
-    try autoCompaction.start()
-    try comparison.start()
-    try snapshots.start()
-    try hashes.start()
-    try reads.start()
-    try passwords.start()
-    try scrub.start()
-    try warm?.start()
-    if replayedEntries > 0, checkpointsAfterReplay { checkpoints.ask() }
-  }
+  package func start() throws(ThreadError) { for thread in threads { try thread.start() } }
 
   /// When it has started, and before it serves anybody: other members whose data differs from this one's, where the options ask for that.
   package func differentMembers() -> [UInt64] { comparison.differentAtStart() }
 
   /// The first step of a stop: calls that wait for others, perhaps for ever, are told, while reactors can still do so.
-  package func endWaitingCalls() { recipes.endWaiting() }
+  package func endWaitingCalls() { server.endWaitingCalls() }
 
   /// The step before: another member leads, so that clients who go elsewhere need not wait for an election.
   package func handOver() { consensus.handOver() }
@@ -273,33 +155,7 @@ package final class Node: @unchecked Sendable {
   /// Call when no reactor proposes or reads any more. What was proposed is made durable, applied and answered; then the
   /// tree is checkpointed, so that the next start replays nothing.
   package func stop() {
-    autoCompaction.stop()
-    comparison.stop()
-    recipes.stop()
-    v2?.stop()
-    leases.stop()
-    scrub.stop()
-    warm?.stop()
-    snapshots.stop()
-    hashes.stop()
-    reads.stop()
-    passwords.stop()
-    peerReplies.fetcher?.stop()
-    consensus.stop()
-    apply.stop()
-    watch.stop()
-    // They hold each other.
-    apply.leases = nil
-    apply.v2 = nil
-    apply.reports = nil
-    consensus.server = nil
-    consensus.news = ConsensusNews()
-    peerReplies.consensus = nil
-    peerReplies.fetcher = nil
-    peerReplies.comparison = nil
-    recipes.server = nil
-    shrink.stop()
-    checkpointThread.stop()
+    for thread in threads.reversed() { thread.stop() }
     if latch.failure == nil, !status.isApplyStalled.load(ordering: .relaxed) { _ = checkpointThread.checkpoint() }
     database.close()
     directory.close()
@@ -307,4 +163,14 @@ package final class Node: @unchecked Sendable {
 
   /// One checkpoint soon.
   package func askForCheckpoint() { checkpoints.ask() }
+}
+
+extension NodeOptions {
+  fileprivate func services(_ log: WAL) -> ServiceOptions {
+    var options = ServiceOptions()
+    (options.member, options.users, options.snapshots, options.leases) = (member, users, snapshots, consensus.leases)
+    // An entry must fit a segment.
+    (options.requestLimit, options.txnOperationsMax) = (min(requestLimit, log.maximumPayload), txnOperationsMax)
+    return options
+  }
 }

@@ -37,34 +37,33 @@ extension KVServer {
   }
 
   /// Changes the membership, or hands leadership over. The answer comes through the reply sink.
-  package func changeMembers(_ rpc: RPC, _ body: UnsafeRawBufferPointer, reply: ReplyAddress) throws(StatusError) {
-    try consensus.change(rpc, body, reply: reply)
-  }
+  package func changeMembers(
+    _ rpc: RPC, _ body: UnsafeRawBufferPointer, reply: ReplyAddress, by caller: Caller? = nil
+  ) throws(StatusError) { try consensus.submit(rpc, [UInt8](body), reply: reply, by: Proposer(caller)) }
 
   package func wasRemoved(_ id: UInt64) -> Bool { status.members.table.removed.contains(id) }
 
   func isMember(_ id: UInt64) -> Bool { status.members.table[id] != nil }
 
-  /// Whether this member keeps the time of leases: the leader's to do.
   package var leads: Bool { status.leads(store.identity) }
 
   /// 0 where no leader is known.
   package var leaderID: UInt64 { leads ? store.identity.memberID : status.leader.load(ordering: .relaxed) }
 
-  /// Answers a call that another member passes on.
-  package func answer(
-    _ rpc: RPC, _ body: UnsafeRawBufferPointer, forPeer reply: ReplyAddress
-  ) throws(StatusError) {
-    switch rpc {
-    case .leaseKeepAlive:
-      let id = try leaseRequest("LeaseKeepAliveRequest", body).id
-      try askLeases(.keepAlive(id, received_ns: monotonicNanoseconds(), reply), reply)
-    case .leaseTimeToLive:
-      let request = try leaseRequest("LeaseTimeToLiveRequest", body)
-      try askLeases(.timeToLive(request.id, withKeys: request.keys, reply), reply)
-    case .hashKV: try hashKV(body, reply: reply)
-    case .snapshot: try snapshot(body, reply: reply)
-    default: throw StatusError(.unimplemented, "needletail: \(rpc.name) cannot be forwarded between members")
+  /// Reads the store for the member's core. It never blocks: other threads read, and respond.
+  package func serve(_ work: ServiceWork) {
+    switch work {
+    case .leaseList(let replies, let expiries, let header): list(expiries, header, to: replies)
+    case .leaseKeys(let request, let response):
+      do { try listKeys(for: request, response) } catch { sink.refuse(request.reply, error) }
+    case .peerRequest(let request):
+      request.body.withUnsafeBytes { body in
+        do throws(StatusError) {
+          try request.rpc == .hashKV ? hashKV(body, reply: request.reply) : snapshot(body, reply: request.reply)
+        } catch {
+          sink.refuse(request.reply, error)
+        }
+      }
     }
   }
 
@@ -90,7 +89,9 @@ extension KVServer {
     return transaction.isReadOnly && !transaction.isSerializable
   }
 
-  package var holdsLease: Bool { status.reads.holdsLease(applied: status.applied.load(ordering: .acquiring)) }
+  package var holdsLease: Bool {
+    status.reads.holdsLease(applied: status.applied.load(ordering: .acquiring), boot_ns: bootNanoseconds())
+  }
 
   /// Whether nobody leads that is known of.
   package var isLeaderless: Bool {

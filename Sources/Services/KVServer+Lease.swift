@@ -1,8 +1,7 @@
-// Requests of the Lease service: grants and revocations are proposed, the rest is the lease thread's to answer.
+// Requests of the Lease service: grants and revocations are proposed, and the member's core serves the rest.
 import NeedletailMVCC
 import NeedletailMember
 import NeedletailMessages
-import NeedletailThreads
 
 extension KVServer {
   /// Chooses the id, where the client leaves it open, and raises the TTL to the least there is; then proposes.
@@ -18,7 +17,7 @@ extension KVServer {
       throw StatusError(MVCCError.leaseTTLTooLarge)
     }
     let id = request.id == 0 ? Int64.random(in: 1...Int64.max) : request.id
-    let chosen = LeaseGrantRequest(ttl: max(request.ttl, leases.options.ttlMin), id: id).encoded()
+    let chosen = LeaseGrantRequest(ttl: max(request.ttl, leases.ttlMin), id: id).encoded()
     let refusal: StatusError? = chosen.withUnsafeBytes { body in
       do throws(StatusError) {
         try propose(.leaseGrant, body, reply, claim: Quota.leaseCost, by: caller)
@@ -38,29 +37,53 @@ extension KVServer {
     try propose(.leaseRevoke, body, reply, by: caller)
   }
 
-  package func keepLeaseAlive(_ body: UnsafeRawBufferPointer, reply: ReplyAddress) throws(StatusError) {
-    let id = try leaseRequest("LeaseKeepAliveRequest", body).id
-    guard leads else { return try consensus.askLeader(.leaseKeepAlive, body, reply: reply) }
-    try askLeases(.keepAlive(id, received_ns: monotonicNanoseconds(), reply), reply)
+  /// LeaseKeepAlive, LeaseTimeToLive or LeaseLeases.
+  package func askAboutLeases(
+    _ rpc: RPC, _ body: UnsafeRawBufferPointer, reply: ReplyAddress, by caller: Caller? = nil
+  ) throws(StatusError) {
+    // Encoded again, so that a request that waits holds no padding of its client's.
+    try consensus.submit(rpc, try leaseRequest(rpc.row.request, body).encoded(), reply: reply, by: Proposer(caller))
   }
 
-  package func leaseTimeToLive(_ body: UnsafeRawBufferPointer, reply: ReplyAddress) throws(StatusError) {
-    let request = try leaseRequest("LeaseTimeToLiveRequest", body)
-    guard leads else { return try consensus.askLeader(.leaseTimeToLive, body, reply: reply) }
-    try askLeases(.timeToLive(request.id, withKeys: request.keys, reply), reply)
+  /// Adds the lease's keys to the core's response. There may be a million, so the core does not read them.
+  func listKeys(for request: MemberRequest, _ response: LeaseResponse) throws(StatusError) {
+    try reads.read(request.reply) { [store, status] (view, _, out) throws(StatusError) in
+      var authorizer = Authorizer(store, status.users)
+      try authorizer.check(request.rpc, request.body, by: request.caller, view)
+      var response = response
+      response.header.revision = Int64(clamping: view.word(StoreWord.revision))
+      do throws(MVCCError) {
+        if try store.lease(view, response.id) == nil {
+          (response.grantedTTL, response.ttl) = (0, -1)
+        } else {
+          response.keys = try store.keys(of: response.id, view)
+        }
+      } catch {
+        throw StatusError(error)
+      }
+      response.encode(to: &out)
+    }
   }
 
-  /// Has the leader's lease thread answer. First this member makes sure that it leads, and that it has what others were told: so no
-  /// successor gives a lease an earlier end than its client was promised, and a lease that another member has just granted is known.
-  func askLeases(_ request: LeaseThread.Message, _ reply: ReplyAddress) throws(StatusError) {
-    guard !status.reads.isOpen.load(ordering: .relaxed) else { return try leases.ask(request) }
-    let leases = leases
-    whenNewest { leases.ask(request, unless: $0, reply) }
-  }
-
-  package func listLeases(_ body: UnsafeRawBufferPointer, reply: ReplyAddress) throws(StatusError) {
-    _ = try leaseRequest("LeaseLeasesRequest", body)
-    try leases.ask(.list(reply))
+  /// A long list is sorted on the thread for long reads, so that keep-alives do not wait for it.
+  func list(_ expiries: LeaseTable.Expiries, _ header: ResponseHeader, to replies: [ReplyAddress]) {
+    let response: @Sendable () -> LeaseListResponse = {
+      var response = LeaseListResponse()
+      (response.header, response.ids) = (header, expiries.ids)
+      return response
+    }
+    guard expiries.count > leases.listedAtOnce else {
+      return response().encoded().withUnsafeBytes {
+        for reply in replies { sink.reply(to: reply, status: 0, body: $0) }
+      }
+    }
+    for reply in replies {
+      do throws(StatusError) {
+        try reads.read(reply) { (_, _, out) throws(StatusError) in response().encode(to: &out) }
+      } catch {
+        sink.refuse(reply, error)
+      }
+    }
   }
 
   func leaseRequest(_ name: String, _ body: UnsafeRawBufferPointer) throws(StatusError) -> LeaseRequest {

@@ -111,11 +111,11 @@ extension KVServer {
     let revokes = status.users.table.revokesNeeded(before: tag, body)
     guard !revokes.isEmpty else { return try propose(tag, body, reply, by: caller) }
     let commands = revokes.map { (CommandTag.roleRevokePermission, $0.encoded()) } + [(tag, [UInt8](body))]
-    let change = PermissionChange(entries: commands.count, client: reply, sink: passwords.sink)
+    let change = PermissionChange(entries: commands.count, client: reply, sink: sink)
     for (tag, body) in commands {
-      let address = passwords.logins.intercept(reply) { change.record(status: $0, body: [UInt8]($1)) }
+      let address = sink.logins.intercept(reply) { change.record(status: $0, body: [UInt8]($1)) }
       do throws(StatusError) { try propose(tag, body, address, caller) } catch {
-        passwords.logins.refuse(address, error)
+        sink.refuse(address, error)
       }
     }
   }
@@ -171,18 +171,18 @@ extension KVServer {
         clusterID: store.identity.clusterID, memberID: store.identity.memberID,
         raftTerm: status.term.load(ordering: .relaxed))
       answer.token = try keys.token(request.name, revision: table.revision)
-      passwords.sink.answer(reply, answer)
+      sink.answer(reply, answer)
     case .simple:
-      let token = try LoginSink.makeToken()
+      let token = try Logins.makeToken()
       var login = LoginRecord()
       (login.name, login.validFrom) = (name, user.validFrom)
       guard let digest = Array(token.utf8).withUnsafeBytes({ TokenBoard.digest($0) }) else {
         throw StatusError.outOfMemory
       }
       login.digest = digest
-      let address = passwords.logins.expect(token, for: reply)
+      let address = sink.logins.expect(token, for: reply)
       do throws(StatusError) { try propose(.authenticate, login.encoded(), address) } catch {
-        passwords.logins.forget(address)
+        sink.logins.forget(address)
         throw error
       }
     }

@@ -4,25 +4,39 @@ import NeedletailBackend
 import NeedletailMVCC
 import NeedletailMember
 import NeedletailMessages
+import NeedletailThreads
 
-/// Immutable, shared by all reactors.
-package final class KVServer: Sendable {
+package struct ServiceOptions: Sendable {
+  package var member = MemberOptions()
+  package var users = UserOptions()
+  package var snapshots = SnapshotOptions()
+  package var leases = LeaseOptions()
+  /// In bytes.
+  package var requestLimit = 0
+  package var txnOperationsMax = 0
+
+  package init() {}
+}
+
+/// Immutable, shared by all reactors. It owns the threads that only serve requests.
+package final class KVServer: Service {
   package let store: Store
   package let status: NodeStatus
-  let leases: LeaseThread
-  let consensus: any Consensus
+  package let quota: Quota
+  let consensus: MemberInbox
+  let sink: Replies
   private let snapshots: SnapshotService
   let hashes: HashService
   let reads: LongReads
-  package let quota: Quota
-  let watch: WatchHub
+  let passwords: PasswordThreads
   let recipes: RecipeThread
+  let watch: WatchHub
   /// Nil where the v2 API is not served.
   package let v2: V2Service?
   private let shrink: ShrinkThread
   let member: MemberOptions
-  let passwords: PasswordThreads
   let users: UserOptions
+  let leases: LeaseOptions
   private let requestLimit: Int
   private let txnOperationsMax: Int
   /// `txnOperationsMax` is of the longest lists on a way through nested transactions, as in etcd. All lists together, which branch by
@@ -31,29 +45,35 @@ package final class KVServer: Sendable {
   package var partsMax: Int { KVServer.partsPerOperation * txnOperationsMax }
 
   package init(
-    _ store: Store, status: NodeStatus, consensus: any Consensus, leases: LeaseThread, snapshots: SnapshotService,
-    watch: WatchHub, hashes: HashService, reads: LongReads, recipes: RecipeThread, shrink: ShrinkThread,
-    v2: V2Service?, member: MemberOptions, quota: Quota, passwords: PasswordThreads, users: UserOptions,
-    requestLimit: Int, txnOperationsMax: Int
+    _ context: ServiceContext, watch: WatchHub, shrink: ShrinkThread, v2: V2Service?, _ options: ServiceOptions
   ) {
-    self.passwords = passwords
-    self.users = users
-    self.reads = reads
-    self.recipes = recipes
-    self.shrink = shrink
-    self.v2 = v2
-    self.member = member
-    self.leases = leases
-    self.txnOperationsMax = txnOperationsMax
-    self.store = store
-    self.status = status
-    self.consensus = consensus
-    self.snapshots = snapshots
-    self.hashes = hashes
-    self.quota = quota
-    self.watch = watch
-    self.requestLimit = requestLimit
+    (store, status, quota) = (context.store, context.status, context.quota)
+    (consensus, sink) = (context.inbox, context.sink)
+    (self.watch, self.shrink, self.v2) = (watch, shrink, v2)
+    (member, users, leases) = (options.member, options.users, options.leases)
+    (requestLimit, txnOperationsMax) = (options.requestLimit, options.txnOperationsMax)
+    snapshots = SnapshotService(store, status: status, sink: sink, options: options.snapshots, logger: context.logger)
+    hashes = HashService(store, status: status, sink: sink)
+    reads = LongReads(store, sink: sink)
+    passwords = PasswordThreads(sink: sink)
+    recipes = RecipeThread(store, status: status, sink: sink, latch: context.latch, logger: context.logger)
+    status.tokens.setIdleTime(seconds: users.tokenTTL)
   }
+
+  private var threads: [any Service] { [snapshots, hashes, reads, passwords] }
+
+  package func start() throws(ThreadError) {
+    for thread in threads { try thread.start() }
+    try recipes.start(self)
+  }
+
+  package func stop() {
+    recipes.stop()
+    for thread in threads { thread.stop() }
+  }
+
+  /// The first step of a stop: calls that wait for others, perhaps for ever, are told while reactors still run.
+  package func endWaitingCalls() { recipes.endWaiting() }
 
   /// A reader slot for one thread; the caller frees it.
   package func makeReader() throws(DatabaseError) -> ReaderHandle { try store.database.makeReader() }
@@ -274,24 +294,11 @@ package final class KVServer: Sendable {
   ) throws(StatusError) {
     do throws(StatusError) {
       guard Command.headSize + body.count <= requestLimit else { throw StatusError.requestTooLarge }
-      if let caller { return try propose(signed: Proposer.user(caller).signed(tag, body), reply, claim, wakes: wakes) }
-      try consensus.propose(tag, body, reply: reply, claim: claim, wakes: wakes)
+      try consensus.propose(tag, body, by: Proposer(caller), reply: reply, claim: claim, wakes: wakes)
     } catch {
       quota.release(claim)
       throw error
     }
-  }
-
-  private func propose(signed bytes: [UInt8], _ reply: ReplyAddress?, _ claim: Int, wakes: Bool) throws(StatusError) {
-    let refusal: StatusError? = bytes.withUnsafeBytes { bytes in
-      do throws(StatusError) {
-        try consensus.propose(.called, bytes, reply: reply, claim: claim, wakes: wakes)
-        return nil
-      } catch {
-        return error
-      }
-    }
-    if let refusal { throw refusal }
   }
 
   @inline(never)

@@ -1,5 +1,6 @@
 // Calls that one thread serves, one after the other, and of which each may take long. Whoever gives one up, or goes, has it
 // end there, also while it is under way.
+import NeedletailMember
 import NeedletailMessages
 import NeedletailThreads
 import Synchronization

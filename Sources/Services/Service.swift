@@ -1,7 +1,35 @@
 // What all parts of the server have in common that work on a thread of their own and are told what to do.
+import Logging
+import NeedletailMVCC
+import NeedletailMember
 import NeedletailMessages
 import NeedletailThreads
 import Synchronization
+
+/// What the threads of one member share.
+package struct ServiceContext: Sendable {
+  package let store: Store
+  package let status: NodeStatus
+  package let inbox: MemberInbox
+  package let quota: Quota
+  package let sink: Replies
+  package let latch: Latch
+  package let logger: Logger
+
+  /// `onFailure`: see `Latch`.
+  package init(
+    _ store: Store, _ inbox: MemberInbox, _ quota: Quota, clients: any ReplySink, logger: Logger,
+    onFailure: @escaping @Sendable (String) -> Void
+  ) {
+    (self.store, status, self.inbox, self.quota, self.logger) = (store, inbox.status, inbox, quota, logger)
+    sink = Replies(clients: clients, inbox)
+    latch = Latch(logger) { [status] reason in
+      // No further request could be answered.
+      status.isStopping.store(true, ordering: .releasing)
+      onFailure(reason)
+    }
+  }
+}
 
 /// What the server starts and stops.
 package protocol Service: AnyObject, Sendable {

@@ -29,27 +29,27 @@ import Testing
   }
 
   @Test func networkFaults() {
-    var network = SimulatedNetwork(members: 4, random: SimulatedRandom(1))
-    func arrivals(_ from: Int, _ to: Int) -> Int {
-      (0..<1000).reduce(0) { sum, _ in sum + network.send(from: from, to: to, now_ns: 0, mayRepeat: true).count }
+    var network = SimulatedNetwork(random: SimulatedRandom(1))
+    let (out, back) = (SimulatedNetwork.Link(from: 1, to: 2), SimulatedNetwork.Link(from: 2, to: 1))
+    func state(at now_ns: Int64 = 0) -> [Bool] {
+      [out, back].flatMap { [network.carries($0, now_ns: now_ns), network.canDial($0, now_ns: now_ns)] }
     }
-    #expect(arrivals(1, 2) == 1000)
-    network.partition([1], isLopsided: true)
-    #expect(arrivals(1, 2) == 0 && arrivals(2, 1) == 1000 && arrivals(2, 3) == 1000)
+    network.partition([1], from: [2, 3], isOneWay: true)
+    #expect(state() == [false, false, true, false])
     network.heal()
-    network.partition([1], isLopsided: false)
-    #expect(arrivals(1, 2) == 0 && arrivals(2, 1) == 0 && arrivals(2, 3) == 1000)
+    network.partition([1], from: [2, 3], isOneWay: false)
+    #expect(state() == [false, false, false, false])
     network.heal()
-    network.lossPerMille = 500
-    #expect((400...600).contains(arrivals(1, 2)))
+    network.blockDialing(out)
+    #expect(state() == [true, false, true, true])
     network.heal()
-    network.repeatPerMille = 500
-    #expect((1400...1600).contains(arrivals(1, 2)))
-    #expect(network.send(from: 1, to: 2, now_ns: 0, mayRepeat: false).count == 1)
+    network.stall(out, until_ns: 10)
+    #expect(state(at: 9) == [false, false, true, false] && state(at: 10) == [true, true, true, true])
+    network.limit(out, bytesPerSecond: 5)
+    #expect(network.bytesPerSecond(out) == 5 && network.bytesPerSecond(back) == nil)
+    network.latency_ns = 1_000_000_000
     network.heal()
-    network.clog(from: 1, to: 2, until_ns: 1_000_000_000)
-    #expect(network.send(from: 1, to: 2, now_ns: 0, mayRepeat: false).allSatisfy { $0 > 1_000_000_000 })
-    #expect(network.send(from: 1, to: 2, now_ns: 2_000_000_000, mayRepeat: false).allSatisfy { $0 < 1_000_000_000 })
+    #expect(network.delay_ns() > 1_000_000_000 && network.bytesPerSecond(out) == nil)
   }
 
   @Test func hashesTellOrder() {

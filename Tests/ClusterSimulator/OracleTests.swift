@@ -48,6 +48,32 @@ import Testing
     #expect(invariants.membership.everybody == [1, 4, 5, 6] && joint.everybody == [1, 2, 3, 4, 5, 6])
   }
 
+  @Test func aConfigurationMustDeriveFromTheHistory() throws {
+    let (founders, later) = (ConfigState(voters: [1, 2, 3]), ConfigState(voters: [1, 2]))
+    var invariants = ClusterInvariants(founders)
+    _ = try invariants.check(membership: later, from: 10, at: 1)
+    for (config, index) in [(ConfigState(), 0), (founders, 1), (founders, 9), (later, 10)] as [(ConfigState, UInt64)] {
+      try invariants.check(config: config, at: index, of: "m")
+    }
+    for (config, index) in [(ConfigState(voters: [4]), 0), (ConfigState(), 5), (founders, 10)]
+      as [(ConfigState, UInt64)]
+    {
+      #expect(fails { try invariants.check(config: config, at: index, of: "m") })
+    }
+  }
+
+  @Test func aPermissionMustBeAsNewAsTheData() {
+    var auth = AuthOracle()
+    let user = Proposer.user(Caller(.certificate, Array("ann".utf8), revision: 0))
+    for (place, change) in [AuthChange.grantRoot("ann"), .enable, .revokeRoot("ann")].enumerated() {
+      auth.apply(change, at: 10 * UInt64(place + 1))
+    }
+    #expect(auth.mayHavePermitted(.nobody, since: 19) && !auth.mayHavePermitted(.nobody, since: 20))
+    #expect(auth.mayHavePermitted(user, since: 29) && !auth.mayHavePermitted(user, since: 30))
+    auth.apply(.disable, at: 40)
+    #expect(auth.mayHavePermitted(user, since: 30))
+  }
+
   @Test func membershipsKeepTheirBytes() {
     let states = [
       ConfigState(), ConfigState(voters: [1, .max]),

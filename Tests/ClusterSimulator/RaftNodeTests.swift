@@ -1,11 +1,12 @@
 // The replica over a log on a simulated disk.
 import Glibc
 import NeedletailMVCC
-import NeedletailMember
 import NeedletailRaft
 import NeedletailSimulator
 import NeedletailWAL
 import Testing
+
+@testable import NeedletailMember
 
 @Suite struct RaftNodeTests {
   private func opener(_ disk: SimulatedLogDevice) -> LogOpener {

@@ -65,9 +65,9 @@ extension RunningNode {
 
 @Suite struct LeaseTests {
   private static func quick(_ options: inout NodeOptions) {
-    options.leases.ttlMin = 1
-    options.leases.tick_ms = 10
-    options.leases.grace_ms = 0
+    options.consensus.leases.ttlMin = 1
+    options.consensus.leases.tick_ms = 10
+    options.consensus.leases.grace_ms = 0
   }
 
   @Test func grantsRenewalsAndRevocations() throws {
@@ -129,7 +129,7 @@ extension RunningNode {
     running.node.stop()
     // What expired stays expired; what did not has all its time again.
     // However many there are to list.
-    running = try RunningNode(directory.path) { $0.leases.listedAtOnce = 0 }
+    running = try RunningNode(directory.path) { $0.consensus.leases.listedAtOnce = 0 }
     #expect(try running.leaseIDs() == [6])
     #expect(try running.keepAlive(5).ttl == 0)
     running.node.stop()
@@ -138,7 +138,7 @@ extension RunningNode {
   /// A restart gives a lease all of its time again, unless a checkpoint has noted what was left; a renewal undoes that.
   @Test func restartsGoOnFromCheckpoints() throws {
     let directory = try TemporaryDirectory()
-    var running = try RunningNode(directory.path) { $0.leases.checkpoint_ms = 1_200 }
+    var running = try RunningNode(directory.path) { $0.consensus.leases.checkpoint_ms = 1_200 }
     _ = try running.grant(1_000, id: 5)
     _ = try running.grant(1, id: 6)
     usleep(1_500_000)

@@ -282,8 +282,8 @@ private func unknown(_ text: String) -> NodeAnswer {
   /// A session that ends while it waits is told so at once, and those behind it move up.
   @Test func aLeaseEndsWhileItsOwnerWaits() throws {
     let server = try RunningServer(.auto) {
-      $0.leases.ttlMin = 1
-      $0.leases.tick_ms = 50
+      $0.consensus.leases.ttlMin = 1
+      $0.consensus.leases.tick_ms = 50
     }
     let (owner, second, third) = (try Caller(server), try Caller(server), try Caller(server))
     let lease = try owner.grant()

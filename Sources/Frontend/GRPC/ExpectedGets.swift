@@ -1,6 +1,7 @@
 // Which streams make a group of gets: those that are ready behind each other on a connection, or have waited together for word
 // from the leader.
 import CNeedletail
+import NeedletailMember
 import NeedletailTransport
 
 /// Emptied by whoever filled it, before more is received or the snapshot goes.

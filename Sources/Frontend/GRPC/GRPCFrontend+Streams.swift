@@ -10,6 +10,7 @@ extension GRPCFrontend {
   mutating func serveStream(_ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ rpc: RPC) {
     let connection = session.connection
     do throws(StatusError) {
+      if stream.pointee.owner == nil, try waitsToOpen(&calls, session, stream) { return }
       let entry: GRPCStream
       if let open = GRPCStream.of(stream) { entry = open } else { entry = try openStream(&calls, session, stream, rpc) }
       while case .message(let packed, let isCompressed) = session.message(stream) {
@@ -31,6 +32,18 @@ extension GRPCFrontend {
       }
       endStream(&calls, session, stream, entry, error)
     }
+  }
+
+  /// Its messages stay in the stream's window meanwhile. `resume` clears `.served`.
+  private func waitsToOpen(
+    _ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer
+  ) throws(StatusError) -> Bool {
+    let (flags, id) = (stream.pointee.flags, stream.pointee.id)
+    if flags.contains(.served) { return true }
+    guard !flags.contains(.hasWaited), calls.hasUnknownToken(session.connection, stream: id) else { return false }
+    try calls.wait(session.connection, stream: id, wantsLeader: flags.contains(.wantsLeader))
+    stream.pointee.flags.insert(.served)
+    return true
   }
 
   private mutating func openStream(

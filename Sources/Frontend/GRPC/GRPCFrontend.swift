@@ -1,6 +1,7 @@
 // gRPC: HTTP/2 streams in, the RPC table, the handlers that all frontends share, messages and trailers out.
 import CNeedletail
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailTransport
 
 struct GRPCFrontend: Frontend {

@@ -53,6 +53,7 @@ extension HTTPFrontend {
   }
 
   mutating func turn(_ calls: inout Calls, _ table: inout ConnectionTable) {
+    if _slowPath(leaderStreams != nil) { endLeaderStreams(&calls, &table) }
     guard !queue.calls.isEmpty, let places = calls.context.http.places else { return }
     while let address = queue.calls.first {
       if let connection = table.find(slot: address.slot, generation: address.generation),

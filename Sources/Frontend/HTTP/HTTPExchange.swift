@@ -79,6 +79,7 @@ final class HTTPExchange {
   var hasBegun = false
   /// What the client proves by who it is, where that is asked for.
   var token: [UInt8] = []
+  var wantsLeader = false
   /// Where the gateway's calls are counted.
   var place: GatewayPlace?
 

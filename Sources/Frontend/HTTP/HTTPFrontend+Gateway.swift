@@ -1,5 +1,6 @@
 // The JSON gateway's calls of one message and one answer: JSON to a request's wire form, the same handlers as of every
 // other frontend, and the answer's wire form back to JSON.
+import NeedletailMember
 import NeedletailTransport
 
 extension HTTPFrontend {
@@ -38,6 +39,7 @@ extension HTTPFrontend {
     let exchange = HTTPExchange(state.lastNumber, route, manner, head.body, startedAt_ns: calls.now_ns)
     state.exchange = exchange
     exchange.isPacked = head.isPacked && !exchange.reader.isComplete
+    exchange.wantsLeader = head.wantsLeader
     if calls.keepsTokens { exchange.token = Array(head.authorization) }
     if head.expectsContinue, !exchange.reader.isComplete {
       connection.pointee.output.append("HTTP/1.1 100 Continue\r\n\r\n")
@@ -84,7 +86,13 @@ extension HTTPFrontend {
   // MARK: - Calls
 
   mutating func serve(_ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange) {
-    if exchange.route.style == .stream { return openStream(&calls, connection, exchange) }
+    if exchange.wantsLeader, calls.server.isLeaderless {
+      return fail(connection, exchange, .noLeader, closing: !exchange.reader.isComplete)
+    }
+    if exchange.route.style == .stream {
+      let isEarly = calls.hasUnknownToken(connection, stream: exchange.number)
+      return isEarly ? wait(&calls, connection, exchange) : openStream(&calls, connection, exchange)
+    }
     var message = OutBuffer.refusable
     var reply = OutBuffer.refusable
     defer {
@@ -93,11 +101,7 @@ extension HTTPFrontend {
     }
     do { try decode(exchange, into: &message) } catch { return fail(connection, exchange, error, closing: false) }
     if _slowPath(calls.readsWait), calls.mustWait(exchange.rpc, message.bytes, connection, stream: exchange.number) {
-      exchange.phase = .waiting
-      do throws(StatusError) { try calls.wait(connection, stream: exchange.number) } catch {
-        fail(connection, exchange, error, closing: false)
-      }
-      return
+      return wait(&calls, connection, exchange)
     }
     exchange.text.free()
     var call = Call(exchange.rpc, requestBytes: message.count, startedAt_ns: exchange.startedAt_ns)
@@ -122,6 +126,16 @@ extension HTTPFrontend {
       connection.pointee.output.truncate(to: mark)
       fail(connection, exchange, error, closing: false)
       calls.chain.finished(call, Outcome(code: error.code, answerBytes: error.message.utf8.count), connection)
+    }
+  }
+
+  /// Until a ReadIndex round has completed.
+  private mutating func wait(_ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange) {
+    exchange.phase = .waiting
+    do throws(StatusError) {
+      try calls.wait(connection, stream: exchange.number, wantsLeader: exchange.wantsLeader)
+    } catch {
+      fail(connection, exchange, error, closing: !exchange.reader.isComplete)
     }
   }
 
@@ -150,7 +164,9 @@ extension HTTPFrontend {
       return resume(&calls, connection, exchange, failure)
     }
     guard let exchange = HTTPConnection.of(connection)?.exchange, exchange.number == number else { return }
-    if let failure { return fail(connection, exchange, failure, closing: false) }
+    if let failure { return fail(connection, exchange, failure, closing: !exchange.reader.isComplete) }
+    // The rest of its body may have been held.
+    if exchange.route.style == .stream { connection.pointee.release() }
     serve(&calls, connection, exchange)
   }
 

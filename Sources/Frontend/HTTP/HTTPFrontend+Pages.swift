@@ -66,7 +66,7 @@ extension HTTPFrontend {
     if illness == nil, request.readsTheNewest, let failure {
       illness = failure == .noLeader ? "RAFT NO LEADER" : "RANGE ERROR:\(failure.message)"
     }
-    if illness == nil, calls.isAuthUntrusted { illness = StatusError.catchingUp.message }
+    if illness == nil, calls.state.isCatchingUp { illness = StatusError.catchingUp.message }
     let status = calls.server.status
     if illness == nil {
       status.healthSuccesses.wrappingAdd(1, ordering: .relaxed)
@@ -88,7 +88,7 @@ extension HTTPFrontend {
     var isWell = true
     for check in checks where !excluded.contains(check.rawValue) {
       // A member that is catching up is alive: a failing /livez would get it killed during its snapshot transfer.
-      let isUnready = check == .serializableRead && calls.isAuthUntrusted && request.path.hasPrefix("/readyz")
+      let isUnready = check == .serializableRead && calls.state.isCatchingUp && request.path.hasPrefix("/readyz")
       if let failure = isUnready ? StatusError.catchingUp.message : self.failure(&calls, of: check, failure) {
         isWell = false
         lines += "[-]\(check.rawValue) failed: \(failure)\n"
@@ -105,6 +105,7 @@ extension HTTPFrontend {
     case .dataCorruption:
       if let damage = calls.server.status.scrub.illness { return damage }
       return calls.server.status.alarms.list.contains { $0.kind == .corrupt } ? "alarm activated: CORRUPT" : nil
+    case .nonLearner: return calls.server.status.isLearner.load(ordering: .relaxed) ? "not supported for learner" : nil
     case .serializableRead, .linearizableRead:
       if let failure = calls.context.latch.failure { return failure }
       if calls.server.status.isStopping.load(ordering: .relaxed) { return "etcdserver: server stopped" }
@@ -145,6 +146,7 @@ enum HealthCheck: String, CaseIterable {
   case dataCorruption = "data_corruption"
   case serializableRead = "serializable_read"
   case linearizableRead = "linearizable_read"
+  case nonLearner = "non_learner"
 
   /// Nil where the path is none of those pages.
   static func checks(for path: String) -> [HealthCheck]? {

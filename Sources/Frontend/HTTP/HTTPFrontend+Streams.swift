@@ -23,10 +23,27 @@ extension HTTPFrontend {
       return calls.chain.finished(call, Outcome(code: error.code, answerBytes: 0), connection)
     }
     exchange.phase = .streaming
+    if exchange.wantsLeader {
+      if leaderStreams == nil { leaderStreams = [:] }
+      leaderStreams?[connection.pointee.slot] = connection.pointee.generation
+    }
     if exchange.rpc.hasSender {
       exchange.answers = ResponseStream(address(&calls, connection, exchange, requestBytes: 0))
     }
     takeMessages(&calls, connection, exchange)
+  }
+
+  /// Ends the streams whose clients require a leader.
+  @inline(never)
+  mutating func endLeaderStreams(_ calls: inout Calls, _ table: inout ConnectionTable) {
+    guard calls.server.status.isLeaderless.load(ordering: .relaxed) else { return }
+    for (slot, generation) in leaderStreams.take() ?? [:] {
+      guard let connection = table.find(slot: slot, generation: generation),
+        let exchange = HTTPConnection.of(connection)?.exchange, exchange.wantsLeader, case .streaming = exchange.phase
+      else { continue }
+      failStream(&calls, connection, exchange, .noLeader)
+      table.touch(connection)
+    }
   }
 
   /// What comes while the stream is open: more of its body; behind that nothing, because the answer has no end to wait

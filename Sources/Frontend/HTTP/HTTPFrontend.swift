@@ -7,6 +7,8 @@ struct HTTPFrontend: Frontend {
   /// Ranges that are being sent in chunks, by the slots of their connections.
   var openRanges: [UInt32: ChunkedRange] = [:]
   var queue = GatewayQueue()
+  /// The generations of connections that have opened a stream that requires a leader, by their slots.
+  var leaderStreams: [UInt32: UInt32]?
 
   private static var headLimit: Int { 16 << 10 }
   /// Of a request's JSON. Base64 makes a message a third longer; there is room for white space and names besides.

@@ -1,4 +1,5 @@
-// Refuses writes beyond what this reactor may have on their way, and of a member without a vote nearly everything, as etcd does.
+// Rejects writes beyond what this reactor may have in flight, and what the member's state does not serve.
+import NeedletailMember
 import NeedletailMessages
 import NeedletailServices
 import NeedletailTransport
@@ -7,10 +8,8 @@ package struct LimitsInterceptor: Interceptor {
   private let writesMax: Int
   /// Writes of this reactor whose answers have not come back.
   package private(set) var writesInFlight = 0
-  /// Set at each batch.
-  package var isLearner = false
-  /// Set at each batch: see `UserBoard.isUntrusted`. Every RPC of every frontend passes this check.
-  package var isAuthUntrusted = false
+  /// Set at each batch. Every RPC of every frontend is checked against it here.
+  package var state = MemberState.voter
 
   package init(writesMax: Int) { self.writesMax = writesMax }
 
@@ -19,21 +18,14 @@ package struct LimitsInterceptor: Interceptor {
     // Counted first: a refused write is finished, too.
     if call.rpc.isWrite { writesInFlight &+= 1 }
     if _slowPath(writesInFlight > writesMax) { throw StatusError.tooManyRequests }
-    if _slowPath(isLearner || isAuthUntrusted) { try admitRestricted(call) }
+    if _slowPath(state != .voter) { try admitRestricted(call) }
   }
 
   @inline(never)
   private func admitRestricted(_ call: Call) throws(StatusError) {
-    if isLearner, !LimitsInterceptor.servesLearner(call) { throw StatusError.notForLearners }
-    if isAuthUntrusted, call.rpc.access != .nobody { throw StatusError.catchingUp }
-  }
-
-  /// What a learner knows may be old, and nobody counts on it yet.
-  private static func servesLearner(_ call: Call) -> Bool {
-    switch call.rpc {
-    case .status, .snapshot: true
-    case .range, .rangeStream: (try? RangeRequestView(call.body))?.serializable ?? true
-    default: false
+    switch state.admission(of: RequestClass(call.rpc, call.body)) {
+    case .serve: break
+    case .wait(let error), .reject(let error): throw error
     }
   }
 

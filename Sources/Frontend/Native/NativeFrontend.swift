@@ -1,5 +1,6 @@
 // The native protocol: frames in, interceptors, handlers, frames out. docs/reference/protocol.md has every byte.
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailTransport
 
 struct NativeFrontend: Frontend {
@@ -181,7 +182,7 @@ struct NativeFrontend: Frontend {
 
   private func mustWait(_ calls: inout Calls, _ connection: ConnectionPointer, _ frame: Frame) -> Bool {
     if frame.header.rawMethod == Method.range.rawValue, let get = PlainGet(frame.body), !calls.keepsTokens {
-      return !get.isSerializable && !calls.chain.limits.isLearner
+      return !get.isSerializable && calls.state == .voter
     }
     guard let rpc = RPC(method: frame.header.rawMethod) else { return false }
     // The frames of a stream stay in their order.
@@ -230,6 +231,7 @@ struct NativeFrontend: Frontend {
     _ calls: inout Calls, _ connection: ConnectionPointer, _ call: WaitingCall, of batch: WaitingBatch,
     _ failure: StatusError?
   ) {
+    guard call.stream != Self.credentialWait else { return connection.pointee.release() }
     let frames = batch.frames(of: call)
     if let failure { return refuse(connection, frames, failure) }
     let streams = call.token == nil ? nil : NativeStreams.of(connection)
@@ -258,6 +260,9 @@ struct NativeFrontend: Frontend {
       message: "unknown method \(header.rawMethod)")
   }
 
+  /// Tells a held connection from frames among the waiting calls.
+  private static var credentialWait: UInt32 { 1 }
+
   /// From here on the connection's calls are made by the user whose token this is.
   private func present(_ calls: inout Calls, _ connection: ConnectionPointer, _ frame: Frame) {
     var refusal: StatusError?
@@ -265,6 +270,11 @@ struct NativeFrontend: Frontend {
       let token = Array(try CredentialRequest(frame.body).token.utf8)
       NativeStreams.made(for: connection).token = token
       if calls.asksForUsers, !calls.mayKnow(token, connection) { refusal = .invalidAuthToken }
+      // Frames of a stream cannot wait one by one, so the whole connection waits until this member may know the token.
+      if calls.hasUnknownToken(connection, stream: 0), (try? calls.wait(connection, stream: Self.credentialWait)) != nil
+      {
+        connection.pointee.hold()
+      }
     } catch {
       refusal = calls.server.malformed("CredentialRequest", error)
     }

@@ -36,7 +36,7 @@ extension Calls {
     if let damage = node.scrub.illness { return damage }
     // Without a leader nothing can be written, nor read as it is now.
     if !excludingLeader, asksFirst, node.leader.load(ordering: .relaxed) == 0 { return "RAFT NO LEADER" }
-    if !excludingLeader, isAuthUntrusted { return StatusError.catchingUp.message }
+    if !excludingLeader, state.isCatchingUp { return StatusError.catchingUp.message }
     let isFull = node.isLogFull.load(ordering: .relaxed) || node.isApplyStalled.load(ordering: .relaxed)
     return isFull && !excludingNoSpace ? "NOSPACE: no space left on the data directory's disk" : nil
   }

@@ -82,6 +82,15 @@ extension Calls {
     return (try? pass(token, connection)) != nil
   }
 
+  /// Whether a stream has to wait for a ReadIndex round before it opens: another member may have issued its token a moment ago.
+  mutating func hasUnknownToken(_ connection: ConnectionPointer, stream: UInt32) -> Bool {
+    guard readsWait, asksForUsers, state == .voter else { return false }
+    _ = view()
+    callers.refresh(server)
+    do { _ = try pass(connection, stream: stream) } catch { return true }
+    return false
+  }
+
   // MARK: - Messages of streams
 
   /// The hub tells who may not watch.
@@ -111,8 +120,8 @@ extension Calls {
   mutating func keepLeaseAlive(
     _ body: UnsafeRawBufferPointer, _ connection: ConnectionPointer, _ reply: ReplyAddress
   ) throws(StatusError) {
-    if asksForUsers { _ = try judge(.leaseKeepAlive, body, connection, stream: reply.stream) }
-    try server.keepLeaseAlive(body, reply: reply)
+    let caller = asksForUsers ? try judge(.leaseKeepAlive, body, connection, stream: reply.stream) : nil
+    try server.askAboutLeases(.leaseKeepAlive, body, reply: reply, by: caller)
   }
 
   /// Each part of a snapshot is asked for, and is judged.

@@ -85,21 +85,19 @@ struct Calls {
     asksFirst = !server.status.reads.isOpen.load(ordering: .acquiring)
     loadAuthState()
     readsWait = asksFirst && !server.holdsLease
-    chain.limits.isLearner = asksFirst && server.status.isLearner.load(ordering: .relaxed)
     chain.metrics.beginBatch(at: now_ns)
   }
 
   @inline(__always)
   mutating func loadAuthState() {
-    // The only voter has applied everything that was ever committed.
-    chain.limits.isAuthUntrusted = asksFirst && server.status.users.isUntrusted
+    chain.limits.state = server.status.state
     asksForUsers = server.status.users.isEnabled.load(ordering: .relaxed)
   }
 
-  var isAuthUntrusted: Bool { chain.limits.isAuthUntrusted }
+  var state: MemberState { chain.limits.state }
 
   /// A request that waits for the authentication state may need its token afterwards.
-  var keepsTokens: Bool { asksForUsers || isAuthUntrusted }
+  var keepsTokens: Bool { asksForUsers || state.isCatchingUp }
 
   mutating func endBatch() {
     unpin()
@@ -197,9 +195,7 @@ struct Calls {
     case .compact: try server.compact(body, reply: reply, by: caller)
     case .leaseGrant: try server.grantLease(body, reply: reply, by: caller)
     case .leaseRevoke: try server.revokeLease(body, reply: reply, by: caller)
-    case .leaseKeepAlive: try server.keepLeaseAlive(body, reply: reply)
-    case .leaseTimeToLive: try server.leaseTimeToLive(body, reply: reply)
-    case .leaseLeases: try server.listLeases(body, reply: reply)
+    case .leaseKeepAlive, .leaseTimeToLive, .leaseLeases: try server.askAboutLeases(rpc, body, reply: reply, by: caller)
     case .snapshot: try server.snapshot(body, reply: reply)
     case .hash: try server.hash(reply: reply)
     case .hashKV: try server.hashKV(body, reply: reply)
@@ -225,7 +221,7 @@ struct Calls {
       try server.listMembers(body, into: &connection.pointee.output)
       return .answered
     case .moveLeader, .memberAdd, .memberRemove, .memberUpdate, .memberPromote:
-      try server.changeMembers(rpc, body, reply: reply)
+      try server.changeMembers(rpc, body, reply: reply, by: caller)
     case .unlock: try server.unlock(body, reply: reply, by: caller)
     case .proclaim: try server.proclaim(body, reply: reply, by: caller)
     case .resign: try server.resign(body, reply: reply, by: caller)

@@ -1,5 +1,6 @@
 // Gets whose pages are not in memory. They wait as reads wait for the leader (`WaitingCalls`), while a thread fetches the pages.
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailServices
 import NeedletailThreads
 import NeedletailTransport
@@ -66,7 +67,7 @@ extension Calls {
   ) -> Bool {
     guard fetchIfCold(body),
       let isNew = try? disk.waiting.add(
-        connection, bytes, token: token(of: connection), until_ns: now_ns + patience_ns, ticket: disk.ticket)
+        connection.name, bytes, token: token(of: connection), until_ns: now_ns + patience_ns, ticket: disk.ticket)
     else { return false }
     if isNew { connection.pointee.deferAnswer() }
     return true
@@ -78,7 +79,7 @@ extension Calls {
     guard fetchIfCold(body) else { return false }
     do {
       try disk.waiting.add(
-        connection, stream: stream, wantsLeader: false, until_ns: now_ns + patience_ns, ticket: disk.ticket,
+        connection.name, stream: stream, wantsLeader: false, until_ns: now_ns + patience_ns, ticket: disk.ticket,
         CallMemory())
     } catch { return false }
     connection.pointee.deferAnswer()
@@ -87,7 +88,7 @@ extension Calls {
 
   private mutating func fetchIfCold(_ body: UnsafeRawBufferPointer) -> Bool {
     // A learner skips the leader because it rejects the get. After a wait it might have been promoted.
-    guard !isMemoryShort, !chain.limits.isLearner, let get = PlainGet(body), get.key.count <= DiskWaits.keyBytesMax
+    guard !isMemoryShort, state != .learner, let get = PlainGet(body), get.key.count <= DiskWaits.keyBytesMax
     else { return false }
     let view = view()
     return !server.isInMemory(view, get.key) && disk.fetch(get.key, context, reactor: Int(reactor))

@@ -2,6 +2,7 @@
 //
 //   D/member/lock       held with flock by the running server
 //   D/member/identity   whose it is and what is complete in it: IdentityFile.swift
+//   D/member/origin     of an initial member of a cluster, a hash of the data that it began with: OriginFile.swift
 //   D/member/db         the tree
 //   D/member/wal/       segments of the write-ahead log; held with flock, too, since a copy of D may link to the same one
 import Glibc
@@ -9,7 +10,7 @@ import NeedletailBackend
 import NeedletailMVCC
 
 /// Owned by the node; the lock is held until `close`.
-package final class DataDirectory {
+package final class DataDirectory: MemberDirectory {
   package let path: String
   package private(set) var identityFile: IdentityFile
   package var identity: StoreIdentity { identityFile.store }

@@ -17,7 +17,7 @@ package struct IdentityFile: Sendable {
 
     package init(rawValue: UInt32) { self.rawValue = rawValue }
 
-    static let all: Parts = [.tree, .log]
+    package static let all: Parts = [.tree, .log]
   }
 
   package let store: StoreIdentity
@@ -39,6 +39,11 @@ package struct IdentityFile: Sendable {
     diskID = UInt64.random(in: 1...UInt64.max)
     self.parts = parts
     version = IdentityFile.version
+  }
+
+  /// The same with IDs that the caller has drawn.
+  package init(_ store: StoreIdentity, logID: StoreID, diskID: UInt64) {
+    (self.store, self.logID, self.diskID, parts, version) = (store, logID, diskID, [], IdentityFile.version)
   }
 
   /// What release 0.1.0, whose stores all had ids of their own, had in the place of the others.

@@ -92,6 +92,14 @@ package struct LogOpener: Sendable {
     return Opened(log: log, entries: replay.entries, handed: replay.handed, report: log.recovery, termFile: termFile)
   }
 
+  /// The least applied index of a tree that this log can continue. 0 if the log cannot be read: it is then discarded.
+  package func firstContinuedIndex() -> UInt64 {
+    guard let device = makeDevice == nil ? ReadOnlyLogDevice(directory) : try? device(),
+      let report = try? WAL.inspect(device: device, options: options, visit: { _ in })
+    else { return 0 }
+    return max(report.floor.index, report.snapshot?.index ?? 0)
+  }
+
   /// The term file is written first. No vote has left in a term that the log does not have.
   private func raiseTerm(to term: UInt64, _ log: WAL, _ entries: EntryLog) throws(RecoveryError) {
     guard term > entries.hardState.term else { return }

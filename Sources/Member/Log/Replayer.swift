@@ -4,15 +4,19 @@ import NeedletailMVCC
 
 /// Applies replayed entries a list at a time, so that a long log needs little memory.
 package struct Replayer: ~Copyable {
+  package typealias Commit = (Applier, ProposalList) throws(MVCCError) -> Void
+
   private static let listBytes = 4 << 20
   private let applier: Applier
   private let database: Database
+  private let apply: Commit
   private var list = ProposalList()
   /// The disk is full: what is left of the log waits in `list`.
   package private(set) var isStuck = false
   package private(set) var count: UInt64 = 0
 
-  package init(_ applier: Applier, _ database: Database) {
+  package init(_ applier: Applier, _ database: Database, commit: @escaping Commit) {
+    apply = commit
     self.applier = applier
     self.database = database
   }
@@ -65,7 +69,7 @@ package struct Replayer: ~Copyable {
 
   /// False on a full disk.
   private func commit(_ list: ProposalList) throws(RecoveryError) -> Bool {
-    do { try applier.commit(list) } catch .storage(.noSpace(let bytes)) {
+    do { try apply(applier, list) } catch .storage(.noSpace(let bytes)) {
       // Where even an overwrite needs room, acknowledged entries may be among those that find none.
       guard !database.refusesOverwrites else { throw .store(.storage(.noSpace(bytes: bytes))) }
       return false

@@ -78,3 +78,7 @@ extension Proposer {
     return (.user(Caller(proof, Array(bytes[headSize..<end]), revision: revision)), tag, request)
   }
 }
+
+extension Proposer {
+  package init(_ caller: Caller?) { self = caller.map(Proposer.user) ?? .nobody }
+}

@@ -241,7 +241,7 @@ package struct RequestJudge {
 
 extension CommandTag {
   /// The call that a client has it put into the log by; nil where that is none of theirs.
-  var rpc: RPC? {
+  package var rpc: RPC? {
     switch self {
     case .put: .put
     case .deleteRange: .deleteRange

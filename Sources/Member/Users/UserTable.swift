@@ -86,7 +86,8 @@ extension UserTable {
   /// Has the tree hold some rows as they are here.
   func save(_ rows: Set<Row>, _ batch: WriteBatch) throws(DatabaseError) {
     let tree = try batch.openTree(UserTable.treeName)
-    for row in rows {
+    // In one order, so that a simulated run does not depend on hashing.
+    for row in rows.sorted(by: { $0.name.lexicographicallyPrecedes($1.name) }) {
       let value: [UInt8]?
       switch row {
       case .state:

@@ -32,11 +32,13 @@ struct RunCommand: ParsableCommand {
     commandName: "run",
     abstract: "Simulate one cluster with faults per seed, and report the seeds that fail.",
     discussion: """
-      The simulation runs the real Raft, WAL, engine and store code on simulated disks, network and time. It checks \
-      Raft's invariants at every step, progress after all faults are healed, and the linearizability of the clients' \
-      history. Progress goes to standard error. Each failed seed and a summary go to standard output.
+      The simulation runs the server's own recovery, member core, Raft, WAL, engine and store on simulated disks, \
+      network and time. It checks safety and authorization at every step, progress after all faults are healed, and \
+      the linearizability of the clients' history. Progress goes to standard error. Each failed seed and a summary go \
+      to standard output.
 
-      Exit status: 1 if a seed fails, or if a kind of fault never occurs in 300 or more seeds; otherwise 0. \
+      Exit status: 1 if a seed fails, if a kind of fault, event or effect never occurs in 300 or more seeds, or a \
+      lifecycle transition in 10000 or more; otherwise 0. \
       See docs/internals/simulator.md.
       """)
 
@@ -67,7 +69,7 @@ struct RunCommand: ParsableCommand {
     var failed = 0
     var steps = 0
     var answered = 0
-    var faults = FaultCounts()
+    var (faults, coverage) = (FaultCounts(), CoreCoverage())
     let settings = options.settings
     let clock = ContinuousClock()
     let start = clock.now
@@ -87,17 +89,21 @@ struct RunCommand: ParsableCommand {
       steps += report.steps
       answered += report.answered
       faults.add(report.faults)
+      coverage.add(report.coverage)
       let done = seed - from + 1
       if done % 50 == 0 { complain("\(done) of \(seeds) seeds, \(failed) failed, \(clock.now - start)") }
     }
     print("\(seeds) seeds, \(failed) failed, \(steps) steps, \(answered) responses, in \(clock.now - start)")
     print(faults.summary)
-    // Few seeds may not meet everything; many that meet too little prove nothing.
-    let isQuiet = seeds >= 300 && !faults.missing.isEmpty
-    if isQuiet {
-      print("never occurred: \(faults.missing.map(\.name).joined(separator: ", ")). Fault coverage is incomplete")
-    }
-    if failed > 0 || isQuiet { throw ExitCode(1) }
+    if !isCovered(faults, coverage) || failed > 0 { throw ExitCode(1) }
+  }
+
+  /// Few seeds may not meet everything; many that meet too little prove nothing.
+  private func isCovered(_ faults: FaultCounts, _ coverage: CoreCoverage) -> Bool {
+    var missing = seeds >= 300 ? faults.missing.map(\.name) + coverage.missingSteps : []
+    if seeds >= 10_000 { missing += coverage.missingTransitions }
+    if !missing.isEmpty { print("never occurred: \(missing.joined(separator: ", ")). Fault coverage is incomplete") }
+    return missing.isEmpty
   }
 }
 

@@ -210,7 +210,7 @@ struct ServerProcess {
     options.database.slack = configuration.slack
     options.apply.slow_ms = configuration.slowApply_ms
     options.apply.removalRows = configuration.compactionBatch
-    options.leases.ttlMin = configuration.leaseTTLMin
+    options.consensus.leases.ttlMin = configuration.leaseTTLMin
     options.consensus.requestTimeout_ms = configuration.requestTimeout_ms
     options.consensus.heartbeat_ms = configuration.cluster.heartbeat_ms
     options.consensus.election_ms = configuration.cluster.election_ms

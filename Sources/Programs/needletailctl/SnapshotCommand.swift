@@ -200,7 +200,7 @@ struct SnapshotStatus {
 struct SnapshotBar {
   private let verb: String
   private let startedAt = Instant.now
-  private var nextAt: Instant
+  private var nextAt: NeedletailClient.Instant
   private let isTerminal = StandardError.isTerminal
   private var hasShown = false
 

@@ -1,6 +1,5 @@
 // What clients of the simulated cluster ask for, and how a server writes that into its log.
 
-import Glibc
 import NeedletailClient
 import NeedletailMVCC
 import NeedletailMember
@@ -19,6 +18,7 @@ struct ClusterCommand: Equatable {
     /// In the place of a request that goes beyond a member's quota.
     case raiseNoSpace(member: UInt64)
     case disarm(member: UInt64)
+    case auth(AuthChange)
   }
 
   /// Whose answer it is.
@@ -26,7 +26,9 @@ struct ClusterCommand: Equatable {
   var key: [UInt8] = []
   var kind: Kind
 
-  private var request: (tag: CommandTag, body: [UInt8]) {
+  var rpc: RPC { request.tag.rpc ?? .alarm }
+
+  var request: (tag: CommandTag, body: [UInt8]) {
     switch kind {
     case .put(let value, let lease):
       var request = PutRequest(key: key, value: value)
@@ -49,18 +51,18 @@ struct ClusterCommand: Equatable {
     case .raiseNoSpace(let member): return (.noSpace, AlarmMember(Alarm(.noSpace, member: member)).encoded())
     case .disarm(let member):
       return (.alarm, AlarmRequest(.deactivate, AlarmMember(Alarm(.noSpace, member: member))).encoded())
+    case .auth(let change): return change.request
     }
   }
 
-  /// An entry's bytes, as a server makes them. `number`: among all commands.
-  func encoded(_ number: Int) -> [UInt8] {
-    let (tag, body) = request
-    return body.withUnsafeBytes { body in
-      guard let proposal = Proposal.make(tag, body, reply: nil) else { return [] }
-      defer { free(proposal) }
-      proposal.setName(ProposalName(origin: 1, sequence: UInt64(number)))
-      return [UInt8](proposal.bytes)
-    }
+  /// A protobuf field that no message has (15, fixed64), and the high half of its value.
+  private static let marker: [UInt8] = [0x79, 0xFF, 0xFE, 0xFD, 0xFC]
+
+  /// The request message. A field at its end names the request, so that an entry can be traced wherever it is applied.
+  func body(for number: Int) -> [UInt8] { request.body + Self.marker + [UInt8](number: UInt64(number)).suffix(4) }
+
+  static func requestNumber(in body: UnsafeRawBufferPointer) -> Int? {
+    body.suffix(9).starts(with: marker) ? Int(Array(body.suffix(4)).number) : nil
   }
 
   /// What a server estimates that it costs, which is what its quota must have room for.
@@ -75,19 +77,4 @@ struct ClusterCommand: Equatable {
       }
     }
   }
-}
-
-/// The fields in one piece of memory for as long as `body` runs.
-func withPointers(
-  _ fields: [[UInt8]], _ body: ([UnsafeRawBufferPointer]) throws(MVCCError) -> Void
-) throws(MVCCError) {
-  let result: Result<Void, MVCCError> = fields.flatMap { $0 }.withUnsafeBytes { all in
-    var at = 0
-    let views = fields.map { field -> UnsafeRawBufferPointer in
-      defer { at += field.count }
-      return UnsafeRawBufferPointer(rebasing: all[at..<(at + field.count)])
-    }
-    do throws(MVCCError) { return .success(try body(views)) } catch { return .failure(error) }
-  }
-  try result.get()
 }

@@ -61,6 +61,16 @@ struct ClusterInvariants {
     throw Violation("command \(number) was applied twice, by entries \(known) and \(index)")
   }
 
+  func index(ofCommand number: Int) -> UInt64? { places[number] }
+
+  /// S1: a store's configuration is the one that bootstrap and the committed changes up to its last entry lead to. Only a member
+  /// that has no entry may have none.
+  func check(config: ConfigState, at index: UInt64, of name: String) throws(Violation) {
+    let expected = memberships.last { $0.index <= max(index, 1) }?.state
+    guard config != expected, index > 0 || config != ConfigState() else { return }
+    throw Violation("\(name) has the configuration \(config) at entry \(index), which no bootstrap or change has made")
+  }
+
   /// Applying an entry comes to the same everywhere.
   mutating func check(outcome: UInt64, of index: UInt64, at node: NodeID) throws(Violation) {
     guard let known = outcomes.updateValue(outcome, forKey: index), known != outcome else { return }
@@ -85,11 +95,6 @@ struct ClusterInvariants {
 }
 
 extension ConfigState {
-  /// All that vote, in either half.
-  var allVoters: [NodeID] { MemberSet(voters + votersOutgoing).ids }
-
-  var isJoint: Bool { !votersOutgoing.isEmpty }
-
   func hasQuorum(_ isIn: (NodeID) -> Bool) -> Bool {
     JointQuorum(incoming: MemberSet(voters), outgoing: MemberSet(votersOutgoing)).voteResult { isIn($0) } == .won
   }

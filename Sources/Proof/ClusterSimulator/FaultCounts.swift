@@ -2,13 +2,14 @@
 
 package struct FaultCounts: Sendable, Equatable {
   package enum Kind: Int, CaseIterable, Sendable {
-    case powerCut, kill, restart, partition, lopsidedPartition, clog, loss, repetition, pause, skew, slowDisk, logError,
-      shortLogWrite, fullLogDisk, treeError, fullTreeDisk, tornTail, logDamage, misdirectedLogWrite, treeDamage,
-      misdirectedTreeWrite, damageNoticed, treeReplaced, memberReplaced, transfer, snapshotInstalled, voterAdded,
-      learnerAdded, promotion, demotion, removal, leaderRemoval, jointEntry, explicitExit, leasedRead, leaseExpiry,
-      watchBlock, watchCatchUp, watchCompacted, overlappingWrite, quotaReached, secondProposal, installCut, logGivenUp,
-      entryFromDisk,
-      heal
+    case powerCut, kill, crashBetweenEffects, gracefulStop, restart, interruptedBootstrap, oldVersion
+    case partition, lopsidedPartition, clog, loss, dialFailure, bandwidthLimit, latency, heal, pause, skew
+    case slowDisk, logError, shortLogWrite, fullLogDisk, treeError, fullTreeDisk, tornTail, overlappingWrite
+    case logDamage, misdirectedLogWrite, treeDamage, misdirectedTreeWrite, wipedDisk, damageNoticed, logGivenUp
+    case treeReplaced, memberReplaced, snapshotInstalled, installCut, entryFromDisk
+    case transfer, voterAdded, learnerAdded, promotion, removal, leaderRemoval, lastPeerRemoval, stranded
+    case leasedRead, expiredRead, leaseExpiry, lateRenewal, authChange, watchBlock, watchCatchUp, watchCompacted,
+      quotaReached
 
     package var name: String {
       switch self {
@@ -19,7 +20,6 @@ package struct FaultCounts: Sendable, Equatable {
       case .lopsidedPartition: "asymmetric partitions"
       case .clog: "clogged links"
       case .loss: "messages lost"
-      case .repetition: "messages duplicated"
       case .pause: "pauses"
       case .skew: "clocks skewed"
       case .slowDisk: "slow disks"
@@ -44,11 +44,8 @@ package struct FaultCounts: Sendable, Equatable {
       case .voterAdded: "voters added"
       case .learnerAdded: "learners added"
       case .promotion: "learners promoted"
-      case .demotion: "voters demoted"
       case .removal: "members removed"
       case .leaderRemoval: "leaders removed"
-      case .jointEntry: "joint configurations"
-      case .explicitExit: "joint configurations left on request"
       case .leasedRead: "reads under a lease"
       case .leaseExpiry: "leases expired"
       case .watchBlock: "commits watched"
@@ -56,8 +53,20 @@ package struct FaultCounts: Sendable, Equatable {
       case .watchCompacted: "watchers behind a compaction"
       case .overlappingWrite: "overlapping writes"
       case .quotaReached: "quotas reached"
-      case .secondProposal: "proposals retried"
       case .heal: "healings"
+      case .crashBetweenEffects: "crashes between effects"
+      case .gracefulStop: "graceful stops"
+      case .interruptedBootstrap: "interrupted bootstraps"
+      case .oldVersion: "starts with the first peer protocol"
+      case .dialFailure: "one-way dial failures"
+      case .bandwidthLimit: "bandwidth limits"
+      case .latency: "runs with lasting latency"
+      case .wipedDisk: "wiped disks"
+      case .lastPeerRemoval: "leaders of two removed"
+      case .stranded: "runs that need --force-new-cluster"
+      case .expiredRead: "waiting requests expired"
+      case .lateRenewal: "last-moment renewals"
+      case .authChange: "auth changes"
       }
     }
   }
@@ -75,8 +84,8 @@ package struct FaultCounts: Sendable, Equatable {
     for kind in Kind.allCases { self[kind] += other[kind] }
   }
 
-  /// Kinds that never came up.
-  package var missing: [Kind] { Kind.allCases.filter { self[$0] == 0 } }
+  /// Kinds that never came up. A stranded survivor is an outcome, and no goal.
+  package var missing: [Kind] { Kind.allCases.filter { self[$0] == 0 && $0 != .stranded } }
 
   package var summary: String {
     Kind.allCases.map { "\(self[$0]) \($0.name)" }.joined(separator: ", ")

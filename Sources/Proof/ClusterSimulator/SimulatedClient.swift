@@ -7,7 +7,7 @@ import NeedletailSimulator
 struct ClusterHistory {
   private var lines: [(client: Int, time_ns: Int64, words: String)] = []
   /// What came of commands when they were first applied, by their ids.
-  private var outcomes: [UInt64: Result<[UInt8], StatusError>] = [:]
+  private var outcomes: [UInt64: Response] = [:]
   /// Commands that were given up before that: their clients as they were, and the processes that the history has for them.
   private var open: [UInt64: (client: SimulatedClient, process: Int)] = [:]
 
@@ -22,10 +22,12 @@ struct ClusterHistory {
     if let outcome = outcomes[id] { try applied(id, outcome, time_ns) }
   }
 
-  mutating func applied(_ id: UInt64, _ outcome: Result<[UInt8], StatusError>, _ time_ns: Int64) throws {
+  func outcome(of id: UInt64) -> Response? { outcomes[id] }
+
+  mutating func applied(_ id: UInt64, _ outcome: Response, _ time_ns: Int64) throws {
     outcomes[id] = outcome
     if let (client, process) = open.removeValue(forKey: id) {
-      note(process, time_ns, try client.answerWords(outcome).0)
+      note(process, time_ns, try client.request.words(for: outcome).words)
     }
   }
 
@@ -57,6 +59,8 @@ struct SimulatedClient {
   private(set) var request = ClientRequest.range(key: [], end: [], revision: 0)
   private(set) var answered = 0
   private var asked: UInt64 = 0
+  /// The last request, and the process that has it.
+  var pending: (request: SimulatedRequest, member: SimulatedMember, life: Int)?
 
   init(_ number: Int) { self.number = number }
 
@@ -106,8 +110,8 @@ struct SimulatedClient {
     _ lease: Int64, _ id: UInt64, _ key: [UInt8], _ value: [UInt8], _ random: inout SimulatedRandom
   ) {
     switch random.below(10) {
-    case 0..<7: request = .command(ClusterCommand(id: id, key: key, kind: .put(value: value, lease: lease)))
-    case 7: request = .keepAlive(lease: lease)
+    case 0..<6: request = .command(ClusterCommand(id: id, key: key, kind: .put(value: value, lease: lease)))
+    case 6, 7: request = .keepAlive(lease: lease)
     case 8: request = .leaseKeys(lease: lease)
     default: request = .command(ClusterCommand(id: id, kind: .revoke(lease: lease)))
     }

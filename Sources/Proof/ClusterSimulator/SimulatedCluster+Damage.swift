@@ -22,7 +22,9 @@ extension SimulatedCluster {
     case RecoveryError.database(let inner): isDamage(inner)
     case RecoveryError.store(let inner): isDamage(inner)
     // The tree is older than what the log begins with: a checkpoint that was durable is gone.
-    case RecoveryError.logGap: true
+    case RecoveryError.logGap, RecoveryError.logLost, RecoveryError.logEndsEarly, RecoveryError.membersUnknown: true
+    // The checkpoint with the member table is gone.
+    case RecoveryError.bootstrapInterrupted: true
     case WALError.corrupt, WALError.missingSegment, WALError.foreignSegment, WALError.unsupportedVersion: true
     case DatabaseError.corrupt, DatabaseError.noValidMeta, DatabaseError.notADatabase: true
     case DatabaseError.unsupportedVersion, DatabaseError.pageSizeInvalid: true
@@ -32,50 +34,47 @@ extension SimulatedCluster {
     }
   }
 
-  private func isOfLog(_ error: any Error) -> Bool {
-    switch error {
-    case is WALError, RecoveryError.log, RaftNodeError.log: true
-    default: false
-    }
-  }
-
   /// Whether the error is damage that was done here; then the member stays down until it is replaced or mended.
   func notice(_ error: any Error, at member: SimulatedMember) -> Bool {
-    guard isDamage(error) else { return false }
-    let isLog = isOfLog(error)
-    guard isLog ? member.isLogDamaged : member.isTreeDamaged else { return false }
-    note("\(member.id) detected that its \(isLog ? "log" : "tree") is corrupt")
+    guard isDamage(error), member.isLogDamaged || member.isTreeDamaged else { return false }
+    note("\(member) detected that its \(member.isLogDamaged ? "log" : "tree") is corrupt")
     faults[.damageNoticed] += 1
-    if isLog, !member.seemsAlone, random.chance(perMille: 800), givesUpLog(error, member) {
-      stop(member, powerCut: random.chance(perMille: 500), restarts: true)
-      return true
-    }
-    member.condition = isLog ? .withoutLog : .withoutTree
-    stop(member, powerCut: false, restarts: !isLog)
+    member.condition = member.isLogDamaged ? .withoutLog : .withoutTree
+    stop(member, powerCut: false)
     return true
   }
 
   // MARK: Doing it
 
-  /// A member whose loss the cluster can bear: all other voters are up and sound, and the membership stays what it is.
-  private func victim(_ random: inout SimulatedRandom) -> SimulatedMember? {
+  /// Whether the cluster can bear the member's loss: all others are up and sound, and the membership stays what it is.
+  func canSpare(_ member: SimulatedMember) -> Bool {
     let state = invariants.membership
-    guard !state.isJoint, state.voters.count >= 3, let member = pickMember(&random) else { return nil }
-    let others = state.everybody.map { self.member($0) }
-    guard members.allSatisfy({ !$0.isLogDamaged && !$0.isTreeDamaged || $0.condition == .retired }),
-      others.allSatisfy({ $0.condition == .sound && $0.process != nil })
-    else { return nil }
-    let isChanging = members.contains { other in
-      guard let process = other.process else { return false }
-      return process.tree.members != state || process.raft.lastIndex > process.tree.applied.index + 200
-        || process.hasConfigChange(after: process.tree.applied.index) || process.raft.isChangingMembers
+    guard state.voters.count >= 3, openChanges == 0,
+      members.allSatisfy({ !$0.isLogDamaged && !$0.isTreeDamaged || $0.condition == .retired })
+    else { return false }
+    return state.everybody.map(self.member).allSatisfy { other in
+      guard other.condition == .sound, let process = other.process else { return false }
+      let (table, applied) = (process.status.members.table, process.tree.applied.index)
+      return table.config == state && !process.hasConfigChange(after: applied) && !process.node.raft.isChangingMembers
     }
-    return isChanging ? nil : member
   }
 
-  func damageLog(_ random: inout SimulatedRandom) {
-    guard let member = victim(&random) else { return }
-    stop(member, powerCut: random.chance(perMille: 500), restarts: true)
+  /// The member starts with an empty disk and its first flags. Every peer must reject it, for it has forgotten its votes.
+  func wipeDisk(_ member: SimulatedMember) throws {
+    // A peer knows the disk once the member has published it.
+    let others = invariants.membership.everybody.map(self.member)
+    guard others.allSatisfy({ $0.process?.status.members.table[member.id]?.diskID != 0 }) else { return }
+    for other in others { try guarded(other) { try checkpoint(other, $0) } }
+    guard others.allSatisfy({ $0.process?.tree.applied.index == $0.promise.applied }) else { return }
+    stop(member, powerCut: true)
+    (member.pages, member.log, member.directory) = (SimulatedPageStore(capacity: 4 << 20), SimulatedLogDevice(), nil)
+    (member.promise, member.isLogDamaged, member.condition) = (Promise(), true, .withoutLog)
+    faults[.wipedDisk] += 1
+    try start(member)
+  }
+
+  func damageLog(_ member: SimulatedMember, _ random: inout SimulatedRandom) {
+    stop(member, powerCut: random.chance(perMille: 500))
     guard let proven = member.proven else { return }
     let segments = member.log.fileNames.compactMap { name -> (name: String, end: Int)? in
       guard name.hasSuffix(".wal"), let generation = UInt64(name.dropLast(4), radix: 16) else { return nil }
@@ -95,19 +94,18 @@ extension SimulatedCluster {
       bytes.replaceSubrange(to..<to + 4096, with: bytes[from..<from + 4096])
       bytes.replaceSubrange(from..<from + 4096, with: repeatElement(0, count: 4096))
       faults[.misdirectedLogWrite] += 1
-      note("a block of \(segment.name) of \(member.id) went to \(to) instead of \(from)")
+      note("a block of \(segment.name) of \(member) went to \(to) instead of \(from)")
     } else {
       let at = random.below(segment.end / 512) * 512
       SimulatedCluster.spoil(&bytes, at, &random)
       faults[.logDamage] += 1
-      note("a sector at \(at) of \(segment.name) of \(member.id) is corrupted")
+      note("a sector at \(at) of \(segment.name) of \(member) is corrupted")
     }
     member.log.overwrite(segment.name, bytes)
   }
 
-  func damageTree(_ random: inout SimulatedRandom) {
-    guard let member = victim(&random) else { return }
-    stop(member, powerCut: random.chance(perMille: 500), restarts: true)
+  func damageTree(_ member: SimulatedMember, _ random: inout SimulatedRandom) {
+    stop(member, powerCut: random.chance(perMille: 500))
     // Only some of the file is in use: enough of it is hit to matter.
     let used = (0..<Int(member.pages.size) / 4096).filter { page in
       member.pages.bytes(at: page * 4096, count: 4096).contains { $0 != 0 }
@@ -128,7 +126,7 @@ extension SimulatedCluster {
       }
     }
     faults[isMisdirected ? .misdirectedTreeWrite : .treeDamage] += 1
-    note("\(count) pages of \(member.id)'s tree are \(isMisdirected ? "misdirected" : "corrupted")")
+    note("\(count) pages of \(member)'s tree are \(isMisdirected ? "misdirected" : "corrupted")")
   }
 
   /// A sector is zeros, noise, or has one wrong bit.
@@ -142,43 +140,36 @@ extension SimulatedCluster {
 
   // MARK: Living on
 
-  /// As a server does. Where the device fails meanwhile, the next start goes on with it.
-  private func givesUpLog(_ error: any Error, _ member: SimulatedMember) -> Bool {
-    guard let error = error as? RecoveryError, error.isOfLog, (try? member.opener.giveUp(for: error)) != false else {
-      return false
-    }
+  func noteDiscardedLog(_ member: SimulatedMember, _ recovered: Recovered) {
+    guard recovered.opened.termFile.promised != nil, !member.hasGivenUpLog else { return }
+    faults[.damageNoticed] += 1
     faults[.logGivenUp] += 1
-    member.proven = nil
-    member.hasGivenUpLog = true
-    return true
+    (member.proven, member.hasGivenUpLog) = (nil, true)
   }
 
   /// Once it has again all that it may have promised, the cluster can bear the next damage.
-  func noteRefetched(_ member: SimulatedMember, _ process: SimulatedMember.Process) {
-    guard member.hasGivenUpLog, process.replica.termFile.promised == nil else { return }
-    note("\(member.id) has recovered its entries")
+  func noteRefetched(_ member: SimulatedMember, _ process: SimulatedProcess) {
+    guard member.hasGivenUpLog, process.node.termFile.promised == nil else { return }
+    note("\(member) has recovered its entries")
     (member.hasGivenUpLog, member.isLogDamaged) = (false, false)
   }
 
   /// The member begins again with the tree of another that is far enough for its log.
-  func replaceTree(of member: SimulatedMember) {
-    let donor = members.first { other in
-      guard other.id != member.id, other.isAwake, !other.isTreeDamaged, let process = other.process else {
-        return false
-      }
-      return process.tree.applied.index >= member.promise.applied && process.tree.members.everybody.contains(member.id)
-    }
-    guard let donor, let snapshot = try? snapshot(of: donor), let image = images[snapshot.data.number] else {
-      queue.add(.restart(member.id, life: member.life), after: 50_000_000)
-      return
-    }
-    note("\(member.id) copies the tree of \(donor.id), as of \(snapshot.index)")
-    guard let pages = try? taken(image.pages) else { return }
-    member.pages = pages
-    member.isTreeDamaged = false
-    member.condition = .sound
-    member.promise.applied = snapshot.index
+  func replaceTree(of member: SimulatedMember) throws {
+    guard let file = member.directory?.identityFile else { return }
+    var logOptions = SimulatedMember.logOptions
+    logOptions.storeID = file.logID
+    member.log.faults = [:]
+    let needed = LogOpener(directory: "simulated", options: logOptions) { [log = member.log] in log }
+      .firstContinuedIndex()
+    let donors = members.filter { $0.isAwake && $0.process?.status.members.table[member.id] != nil }
+    guard let donor = donors.filter({ $0.process?.tree.applied.index ?? 0 >= needed }).randomElement(using: &random),
+      let (index, copy) = try donor.process?.tree.image().read()
+    else { return queue.add(.restart(member, life: member.life), after: 50_000_000) }
+    note("\(member) copies the tree of \(donor), as of \(index)")
+    member.pages = try TreeStack.pages(holding: copy, file)
+    (member.isTreeDamaged, member.condition, member.promise.applied) = (false, .sound, index)
     faults[.treeReplaced] += 1
-    start(member)
+    try start(member)
   }
 }

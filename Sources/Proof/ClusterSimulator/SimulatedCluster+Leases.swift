@@ -1,59 +1,67 @@
-// Leases: the leader keeps their deadlines, and proposes their ends.
-//
-// Who comes to lead gives each lease its whole time anew, once it has applied everything of earlier terms: what its
-// predecessors had proposed is applied by then, or never will be. It renews a lease only after it has made sure that it
-// leads, as for a read, so that no successor's deadline is before what was promised. An end is proposed to the own log only:
-// handed on to a successor, it could end what that one has renewed.
+// S3: no lease expires within its last acknowledged TTL, or while a timely renewal waits at the leader.
 
-import NeedletailMVCC
-import NeedletailRaft
+import NeedletailMember
+import NeedletailMessages
 import NeedletailSimulator
 
+struct LeaseOracle {
+  /// The last few that were granted; some of them live.
+  var recent: [Int64] = []
+  /// The virtual time before which each may not expire.
+  var promised_ns: [Int64: Int64] = [:]
+  var revokedByClients: Set<Int64> = []
+}
+
 extension SimulatedCluster {
-  /// Clocks of different members have nothing in common but their pace.
-  func clock_ns(_ member: SimulatedMember) -> UInt64 { UInt64(now_ns) + member.id * 1_000_000_000_000 }
-
-  /// Comes with every tick.
-  func keepLeases(_ member: SimulatedMember, _ process: SimulatedMember.Process) throws {
-    guard process.raft.role == .leader else {
-      process.leases = nil
-      return
-    }
-    if process.leases?.term != process.raft.term {
-      process.leases = nil
-      guard process.raft.hasAppliedOwnTerm, process.tree.applied.term == process.raft.term else { return }
-      var table = LeaseTable()
-      for (id, ttl) in try process.tree.allLeases() { table.grant(id, ttl: ttl, now_ns: clock_ns(member)) }
-      process.leases = (process.raft.term, table)
-    }
-    for lease in process.leases?.table.expired(now_ns: clock_ns(member), most: 10) ?? [] {
-      let isTaken = try offer(ClusterCommand(id: 0, kind: .revoke(lease: lease)), process)
-      if !isTaken { process.leases?.table.notRevoked(lease) }
-      faults[.leaseExpiry] += 1
-    }
-  }
-
-  private func offer(_ command: ClusterCommand, _ process: SimulatedMember.Process) throws -> Bool {
-    do throws(RaftError) { try process.replica.propose([Entry(data: entry(command))]) } catch {
-      if error == .proposalDropped { return false }
-      throw error
-    }
-    return true
-  }
-
-  /// The leader hears of leases as it applies them.
-  func note(_ command: ClusterCommand, _ isDone: Bool, _ member: SimulatedMember, _ process: SimulatedMember.Process) {
-    guard isDone, process.leases != nil else { return }
-    switch command.kind {
-    case .grant(let lease, let ttl): process.leases?.table.grant(lease, ttl: ttl, now_ns: clock_ns(member))
-    case .revoke(let lease): process.leases?.table.revoked(lease)
+  /// A TTL counts from when the request was sent.
+  func noteLease(_ request: ClientRequest, _ response: Response, sent_ns: Int64) throws {
+    guard case .success(let body) = response else { return }
+    switch request {
+    case .keepAlive(let lease): promise(lease, ttl: try body.withUnsafeBytes { try LeaseResponse($0).ttl }, sent_ns)
+    case .command(let command):
+      guard case .grant(let lease, let ttl) = command.kind else { return }
+      leases.recent = leases.recent.suffix(5) + [lease]
+      promise(lease, ttl: ttl, sent_ns)
     default: break
     }
   }
 
-  /// The TTL that a lease has again, 0 where there is none to renew; nil where somebody else must be asked.
-  func renew(_ lease: Int64, _ member: SimulatedMember, _ process: SimulatedMember.Process) -> Int64? {
-    guard process.raft.role == .leader, process.leases?.term == process.raft.term else { return nil }
-    return process.leases?.table.renew(lease, now_ns: clock_ns(member))?.ttl ?? 0
+  private func promise(_ lease: Int64, ttl: Int64, _ sent_ns: Int64) {
+    let end_ns = sent_ns + ttl * 1_000_000_000
+    guard ttl > 0, end_ns > leases.promised_ns[lease] ?? 0 else { return }
+    leases.promised_ns[lease] = end_ns
+    guard random.chance(perMille: 500) else { return }
+    queue.add(.renew(lease: lease), after: max(0, end_ns - now_ns - random.between(1...20_000_000)))
+  }
+
+  /// A leader's revocation is applied for the first time.
+  func expired(_ lease: Int64) throws {
+    faults[.leaseExpiry] += 1
+    note("lease \(lease) expires")
+    guard let end_ns = leases.promised_ns[lease], now_ns < end_ns else { return }
+    throw Violation("lease \(lease) expired \((end_ns - now_ns) / 1_000_000) ms before its acknowledged TTL")
+  }
+
+  /// The holder renews at the last moment, and the leader may be slow to hear from its followers just then.
+  func renewLate(_ lease: Int64) throws {
+    guard phase != .quiet, let leader = leader(), let process = leader.process else { return }
+    let (term, sent_ns) = (process.node.standing.term, now_ns)
+    let isTimely = now_ns < leases.promised_ns[lease] ?? 0
+    if isHostile, settings.faults == nil, random.chance(perMille: 500) {
+      let until_ns = now_ns + random.between(0...Int64(options.election_ns) * 3 / 4)
+      for member in members { network.stall(link(member, leader), until_ns: until_ns) }
+    }
+    let request = SimulatedRequest(.leaseKeepAlive, LeaseRequest(lease))
+    request.onResponse = { [unowned self, unowned process] response in
+      guard case .success(let body) = response else { return }
+      let ttl = try body.withUnsafeBytes { try LeaseResponse($0).ttl }
+      promise(lease, ttl: ttl, sent_ns)
+      guard ttl == 0, isTimely, process.node.standing.term == term, !leases.revokedByClients.contains(lease) else {
+        return
+      }
+      throw Violation("lease \(lease) expired while a timely renewal waited at the leader")
+    }
+    faults[.lateRenewal] += 1
+    try send(request, to: leader)
   }
 }

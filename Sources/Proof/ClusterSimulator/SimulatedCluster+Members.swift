@@ -1,15 +1,13 @@
-// What an operator does about the membership.
-//
-// Rules of a careful one: never fewer left of the old voters than a majority of them, since who was removed may hold the
-// newest log and can't be elected; a member that was removed goes only when most of those who stay know that it is; its name
-// is never given to another disk.
+// An operator who changes the membership through the API, starts the machines that were added, and replaces members that have
+// lost their log. A machine's name is never given to another disk.
 
+import NeedletailMember
+import NeedletailMessages
 import NeedletailRaft
 import NeedletailSimulator
 
 extension SimulatedCluster {
-  static let rounds_ns: Int64 = 100_000_000
-  private static let votersMax = 7
+  private static let membersMax = 7
 
   /// A member of the present membership.
   func pickMember(_ random: inout SimulatedRandom) -> SimulatedMember? {
@@ -17,143 +15,111 @@ extension SimulatedCluster {
     return ids.isEmpty ? nil : member(random.pick(ids))
   }
 
-  /// Somebody has applied a change of the membership.
-  func joined(_ state: ConfigState, from entry: Entry, at member: SimulatedMember) throws {
-    guard let before = try invariants.check(membership: state, from: entry.index, at: member.id) else { return }
-    note("the membership is \(state) as of \(entry.index)")
-    hash.add(state.bytes)
-    count(from: before, to: state)
-    for id in state.everybody { self.member(id).wasMember = true }
-    for id in before.everybody where !state.everybody.contains(id) {
-      faults[.removal] += 1
-      if self.member(id).process?.raft.role == .leader { faults[.leaderRemoval] += 1 }
-      if self.member(id).condition == .withoutLog { faults[.memberReplaced] += 1 }
-      queue.add(.retire(id), after: random.between(50_000_000...600_000_000))
-    }
-  }
-
-  private func count(from old: ConfigState, to new: ConfigState) {
-    let (voters, learners) = (old.allVoters, old.learners + old.learnersNext)
-    for id in new.voters where !voters.contains(id) { faults[learners.contains(id) ? .promotion : .voterAdded] += 1 }
-    for id in new.learners + new.learnersNext where !learners.contains(id) {
-      faults[voters.contains(id) ? .demotion : .learnerAdded] += 1
-    }
-    if new.isJoint, !old.isJoint { faults[.jointEntry] += 1 }
-    if old.isJoint, !new.isJoint, !old.autoLeave { faults[.explicitExit] += 1 }
-  }
-
-  /// A removed member goes for good once most of those who stay know of it.
-  func retire(_ member: SimulatedMember) {
-    let state = invariants.membership
-    guard !state.everybody.contains(member.id), member.condition != .retired else { return }
-    let knows: (NodeID) -> Bool = { [self] id in self.member(id).process?.tree.members == state }
-    guard state.hasQuorum(knows) else { return queue.add(.retire(member.id), after: 50_000_000) }
-    note("\(member.id) is shut down permanently")
-    member.condition = .retired
-    if member.process != nil { stop(member, powerCut: true, restarts: false) }
-  }
-
-  // MARK: Rounds
-
-  /// What can't wait for a whim: joint memberships are left, and members without a log are replaced.
-  func operate() throws {
-    queue.add(.operate, after: SimulatedCluster.rounds_ns)
-    guard let leader = leader(), let process = leader.process else { return }
-    // A follower may have missed what it was offered: it is asked now and then.
-    for id in process.raft.progress.ids
-    where process.raft.progress[id]?.state == .snapshot && random.chance(perMille: 300) {
-      process.replica.reportSnapshot(id, isSent: true)
-    }
-    let state = process.tree.members
-    if state.isJoint {
-      guard !state.autoLeave, !isHostile || random.chance(perMille: 300) else { return }
-      return try change(ConfigChange(), at: leader)
-    }
-    guard let lost = state.everybody.first(where: { member($0).condition == .withoutLog }) else { return }
-    var changes = [SingleChange(.remove, lost)]
-    if state.voters.contains(lost), mayShrink(state, by: 1), let new = freshMember() {
-      changes.append(SingleChange(.addVoter, new.id))
-    }
-    try change(ConfigChange(transition: changes.count > 1 ? .jointImplicit : .auto, changes: changes), at: leader)
-  }
-
   /// Who leads in the newest term, and can do something.
-  private func leader() -> SimulatedMember? {
-    members.filter { $0.isAwake && $0.process?.raft.role == .leader }
-      .max { ($0.process?.raft.term ?? 0) < ($1.process?.raft.term ?? 0) }
+  func leader() -> SimulatedMember? {
+    members.filter { $0.isAwake && $0.process?.node.standing.role == .leader }
+      .max { ($0.process?.node.standing.term ?? 0) < ($1.process?.node.standing.term ?? 0) }
   }
 
-  private func change(_ change: ConfigChange, at member: SimulatedMember) throws {
-    note("\(member.id) receives the change \(change.changes.isEmpty ? "leave joint consensus" : change.operations)")
-    try guarded(member) { process in
-      do { try process.replica.propose(change) } catch RaftError.proposalDropped {}
-      try work(member, process)
+  /// A member has applied a change of the membership.
+  func membersChanged(_ table: MemberTable, at index: UInt64, _ applier: SimulatedMember) throws {
+    guard let before = try invariants.check(membership: table.config, from: index, at: applier.id) else { return }
+    let state = table.config
+    hash.add(state.bytes)
+    let all = members.filter { machine in table.members.contains { $0.peerURLs == [machine.url] } }
+    for added in table.members where !before.everybody.contains(added.id) {
+      guard let machine = all.first(where: { added.peerURLs == [$0.url] }) else { continue }
+      faults[added.isLearner ? .learnerAdded : .voterAdded] += 1
+      machine.join(as: added.id, all)
+      machine.enforcedIndex = index
+      queue.add(.restart(machine, life: machine.life), after: random.between(1_000_000...300_000_000))
     }
+    faults[.promotion] += before.learners.count(where: state.voters.contains)
+    for gone in before.everybody.filter({ !state.everybody.contains($0) }).map(member) { removed(gone, state) }
+    note("as of \(index), the voters are \(state.voters.map(member)), and the learners \(state.learners.map(member))")
   }
 
-  private func mayShrink(_ state: ConfigState, by count: Int) -> Bool {
-    state.voters.count >= 3 && state.voters.count - count >= state.voters.count / 2 + 1
+  private func removed(_ member: SimulatedMember, _ state: ConfigState) {
+    faults[.removal] += 1
+    if member.process?.node.standing.role == .leader {
+      faults[state.voters.count == 1 ? .lastPeerRemoval : .leaderRemoval] += 1
+    }
+    if member.condition == .withoutLog { faults[.memberReplaced] += 1 }
+    // The others have to exit by themselves.
+    guard member.condition != .sound || member.directory == nil || random.chance(perMille: 300) else { return }
+    queue.add(.retire(member), after: random.between(50_000_000...600_000_000))
   }
 
-  /// A machine with an empty disk that was never a member. It runs, and waits to be spoken to.
-  private func freshMember() -> SimulatedMember? {
-    if let idle = members.first(where: { !$0.wasMember && $0.condition == .sound }) { return idle }
-    guard members.count < SimulatedCluster.membersMax else { return nil }
-    let member = SimulatedMember(NodeID(members.count + 1), founders: nil, quotaBytes: quotaBytes)
-    members.append(member)
-    start(member)
-    return member
+  /// A careful operator shuts a removed member down only when a quorum of the others knows that it is removed.
+  func retire(_ member: SimulatedMember) {
+    guard member.condition != .retired else { return }
+    let isKnown = invariants.membership.hasQuorum {
+      self.member($0).process?.status.members.table.removed.contains(member.id) == true
+    }
+    guard isKnown else { return queue.add(.retire(member), after: 50_000_000) }
+    member.condition = .retired
+    if member.process != nil { stop(member, powerCut: true) }
   }
 
-  // MARK: Whims
+  // MARK: Requests
 
-  /// A change of the membership of any kind.
+  private func change(_ rpc: RPC, _ body: some ProtoEncodable, _ random: inout SimulatedRandom) throws {
+    guard let endpoint = pickMember(&random), endpoint.isAwake else { return }
+    let request = SimulatedRequest(rpc, body)
+    openChanges += 1
+    request.onResponse = { [unowned self] response in
+      note("\(rpc.name) at \(endpoint): \(response.error?.message ?? "done")")
+      // After any other error it may still take effect.
+      let isSettled =
+        response.error.map {
+          $0.code != .unavailable && $0.code != .cancelled || $0.message.hasSuffix("unhealthy cluster")
+        } ?? true
+      if isSettled { openChanges -= 1 }
+    }
+    try send(request, to: endpoint)
+  }
+
+  /// Runs at intervals.
+  func operate() throws {
+    queue.add(.operate, after: 100_000_000)
+    for process in members.compactMap(\.process) { releaseIdleSnapshots(process) }
+    guard let lost = invariants.membership.everybody.first(where: { member($0).condition == .withoutLog }) else {
+      return
+    }
+    var random = random.fork()
+    try change(.memberRemove, MemberUpdateRequest(id: lost), &random)
+  }
+
+  /// A change of any kind.
   func reconfigure(_ random: inout SimulatedRandom) throws {
-    guard let leader = leader(), let process = leader.process else { return }
-    let state = process.tree.members
-    guard !state.isJoint, !members.contains(where: { $0.isLogDamaged && $0.condition != .retired }) else { return }
-    var changes: [SingleChange] = []
-    switch random.below(8) {
-    case 0: if let new = room(state) { changes = [SingleChange(.addVoter, new.id)] }
-    case 1: if let new = room(state) { changes = [SingleChange(.addLearner, new.id)] }
-    case 2, 3: if let id = caughtUpLearner(state, process) { changes = [SingleChange(.addVoter, id)] }
-    case 4: if let id = leaving(state, leader.id, &random) { changes = [SingleChange(.remove, id)] }
-    case 5: changes = shuffle(state, &random)
-    case 6:
-      if let id = leaving(state, leader.id, &random), let new = room(state) {
-        changes = [SingleChange(.remove, id), SingleChange(.addVoter, new.id)]
-      }
-    default:
-      if let id = state.learners.first, random.chance(perMille: 300) { changes = [SingleChange(.remove, id)] }
+    let state = invariants.membership
+    guard !members.contains(where: { ($0.isLogDamaged || $0.isTreeDamaged) && $0.condition != .retired }) else {
+      return
     }
-    guard !changes.isEmpty else { return }
-    let transition = random.pick([ConfigTransition.auto, .auto, .jointImplicit, .jointExplicit])
-    try change(ConfigChange(transition: transition, changes: changes), at: leader)
-  }
-
-  /// Several changes at once: one voter becomes a learner, a learner a voter, a new member comes.
-  private func shuffle(_ state: ConfigState, _ random: inout SimulatedRandom) -> [SingleChange] {
-    var changes: [SingleChange] = []
-    if mayShrink(state, by: 1) { changes.append(SingleChange(.addLearner, random.pick(state.voters))) }
-    if let learner = state.learners.first, state.voters.count < SimulatedCluster.votersMax {
-      changes.append(SingleChange(.addVoter, learner))
+    let kind = random.below(10)
+    if kind < 6, let learner = state.learners.first {
+      return try change(kind == 0 ? .memberRemove : .memberPromote, MemberUpdateRequest(id: learner), &random)
     }
-    if random.chance(perMille: 300), let new = room(state) { changes.append(SingleChange(.addLearner, new.id)) }
-    return changes
+    guard kind >= 5, state.voters.count > 1 else { return try add(isLearner: kind % 2 == 0, &random) }
+    // The leader more often than others.
+    let leaving = random.chance(perMille: 400) ? leader()?.id : nil
+    try change(.memberRemove, MemberUpdateRequest(id: leaving ?? random.pick(state.voters)), &random)
   }
 
-  private func room(_ state: ConfigState) -> SimulatedMember? {
-    state.everybody.count < SimulatedCluster.votersMax ? freshMember() : nil
+  private func add(isLearner: Bool, _ random: inout SimulatedRandom) throws {
+    guard invariants.membership.everybody.count < Self.membersMax else { return }
+    members.append(SimulatedMember(members.count + 1))
+    var request = MemberAddRequest()
+    (request.peerURLs, request.isLearner) = ([members[members.count - 1].url], isLearner)
+    try change(.memberAdd, request, &random)
   }
 
-  /// The leader more often than others.
-  private func leaving(_ state: ConfigState, _ leader: NodeID, _ random: inout SimulatedRandom) -> NodeID? {
-    guard mayShrink(state, by: 1) else { return nil }
-    return random.chance(perMille: 400) && state.voters.contains(leader) ? leader : random.pick(state.voters)
-  }
-
-  private func caughtUpLearner(_ state: ConfigState, _ process: SimulatedMember.Process) -> NodeID? {
-    guard state.voters.count < SimulatedCluster.votersMax else { return nil }
-    return state.learners.first { (process.raft.progress[$0]?.match ?? 0) + 10 > process.raft.lastIndex }
+  func moveLeader(_ random: inout SimulatedRandom) throws {
+    guard let endpoint = random.chance(perMille: 900) ? leader() : pickMember(&random), endpoint.isAwake,
+      let target = pickMember(&random)
+    else { return }
+    faults[.transfer] += 1
+    note("\(endpoint) is asked to transfer leadership to \(target)")
+    try send(SimulatedRequest(.moveLeader, MemberUpdateRequest(id: target.id)), to: endpoint)
   }
 }

@@ -1,93 +1,109 @@
-// Copies of trees, for members that are too far behind for the log.
+// The threads that serve, write and install snapshots. The core decides when each of them works.
 
+import NeedletailBackend
+import NeedletailMVCC
 import NeedletailMember
-import NeedletailRaft
+import NeedletailMessages
 import NeedletailSimulator
 
+struct SnapshotTransfers {
+  /// Snapshots that peers fetch from this process. One that nobody asks for is released after a while.
+  var served: [(id: UInt64, image: StoreImage, asked_ns: Int64)] = []
+  /// The download.
+  var file: [UInt8]?
+  /// Its thread completes jobs in their order.
+  var busyUntil_ns: Int64 = 0
+  var isInstalling = false
+  /// The store is replaced, and waits for its checkpoint.
+  var isReplaced = false
+}
+
 extension SimulatedCluster {
-  /// A copy of a member's tree for a follower, made when it is asked for. What can't be thrown from here ends the process
-  /// a little later.
-  func snapshot(of member: SimulatedMember) throws(StorageError) -> NeedletailRaft.Snapshot {
-    guard let process = member.process, process.trouble == nil else { throw .snapshotTemporarilyUnavailable }
-    let tree = process.tree
-    if let last = process.image, now_ns - last.at_ns < 50_000_000, last.snapshot.members == tree.members,
-      last.snapshot.index + 1 >= process.replica.entries.firstIndex
-    {
-      return last.snapshot
-    }
-    do {
-      // Whoever sends pages looks at them first.
-      try tree.verify()
-      try tree.checkpoint()
-    } catch {
-      process.trouble = error
-      throw .snapshotTemporarilyUnavailable
-    }
-    for (number, image) in images where now_ns - image.at_ns > 5_000_000_000 { images[number] = nil }
-    imagesMade += 1
-    images[imagesMade] = (member.pages.processCrash(), now_ns)
-    let snapshot = NeedletailRaft.Snapshot(
-      index: tree.applied.index, term: tree.applied.term, members: tree.members, data: [UInt8](number: imagesMade))
-    process.image = (snapshot, now_ns)
-    return snapshot
+  // MARK: The source
+
+  func releaseIdleSnapshots(_ process: SimulatedProcess) {
+    process.transfers.served.removeAll { now_ns > $0.asked_ns + 1_000_000_000 }
   }
 
-  /// As a server does, the member fetches what it is offered.
-  func offer(_ message: Message, to member: SimulatedMember) {
-    guard member.process != nil, let snapshot = message.snapshot else { return }
-    queue.add(.fetched(member.id, life: member.life, snapshot), after: random.between(1_000_000...50_000_000))
+  func snapshotChunk(_ request: SnapshotRequest, _ process: SimulatedProcess) throws -> Response {
+    guard !request.isFinished else {
+      process.transfers.served.removeAll { $0.id == request.snapshotID }
+      return .success([])
+    }
+    if isHostile, random.chance(perMille: 20) { return .failure(.tooManyRequests) }
+    if request.snapshotID == 0 {
+      process.transfers.served.append((random.next() | 1, try process.tree.image(), now_ns))
+    }
+    guard
+      let place = process.transfers.served.lastIndex(where: { request.snapshotID == 0 || $0.id == request.snapshotID })
+    else { return .failure(StatusError(.notFound, "the snapshot was released")) }
+    process.transfers.served[place].asked_ns = now_ns
+    let (id, image, _) = process.transfers.served[place]
+    let (offset, end) = (Int(request.offset), Int(request.offset) + Int(request.limit))
+    guard offset <= image.bytes.count else { return .failure(StatusError(.outOfRange, "the offset is beyond the end")) }
+    return image.bytes[offset..<min(end, image.bytes.count)].withUnsafeBytes { blob in
+      var response = SnapshotResponseView()
+      (response.snapshotID, response.offset, response.blob) = (id, request.offset, blob)
+      // As a server, it knows the size only when it has produced the end.
+      if end > image.bytes.count { response.fileBytes = UInt64(image.bytes.count) }
+      return .success(response.encoded())
+    }
   }
 
-  func fetched(_ snapshot: NeedletailRaft.Snapshot, _ member: SimulatedMember, _ life: Int) {
-    guard member.life == life, member.isAwake, member.process?.replica.beginInstall(of: snapshot.index) == true else {
-      return
-    }
-    queue.add(.install(member.id, life: life, snapshot), after: random.between(1_000_000...30_000_000))
+  // MARK: The download
+
+  private func complete(_ event: MemberEvent, _ member: SimulatedMember, _ process: SimulatedProcess) {
+    process.transfers.busyUntil_ns = max(process.transfers.busyUntil_ns, now_ns) + random.between(member.disk_ns) / 10
+    schedule(.deliver(event), member, after: process.transfers.busyUntil_ns - now_ns)
   }
 
-  /// When all that was handed out before is applied. Some snapshots turn out to be damaged, and the lights may go out at each step.
-  func install(_ snapshot: NeedletailRaft.Snapshot, _ member: SimulatedMember, _ life: Int) throws {
-    guard member.life == life else { return }
-    guard member.isAwake, member.process?.unapplied.isEmpty == true else {
-      return queue.add(.install(member.id, life: life, snapshot), after: 5_000_000)
+  func write(
+    _ chunk: SnapshotDownload.Chunk, of transfer: TransferID, _ member: SimulatedMember, _ process: SimulatedProcess
+  ) {
+    let isFull = member.pages.spaceLimit != .max
+    var file = process.transfers.file.take() ?? []
+    let range = Int(chunk.offset)..<Int(chunk.offset) + chunk.bytes.count
+    file += repeatElement(0, count: max(0, range.upperBound - file.count))
+    if !isFull { file.replaceSubrange(range, with: chunk.bytes) }
+    process.transfers.file = file
+    complete(.chunkWritten(transfer, failure: isFull ? "no space left" : nil), member, process)
+  }
+
+  func verify(_ transfer: TransferID, _ member: SimulatedMember, _ process: SimulatedProcess) {
+    let header = Array((process.transfers.file ?? []).dropFirst(10 * StoreWord.appliedIndex + 2).prefix(8))
+    let isUnreadable = isHostile && random.chance(perMille: 50)
+    complete(
+      .verified(transfer, isUnreadable ? .failure(PeerError("read error")) : .success(header.number)), member, process)
+  }
+
+  /// Some installs fail, and power can fail at each step.
+  func install(_ member: SimulatedMember, _ process: SimulatedProcess) throws {
+    if let file = process.transfers.file.take(), !isHostile || !random.chance(perMille: 100) {
+      try replaceStore(with: StoreImage(bytes: file), member, process)
     }
-    try guarded(member) { process in
-      if let image = images[snapshot.data.number], !isHostile || !random.chance(perMille: 100) {
-        note("\(member.id) installs a snapshot at \(snapshot.index)")
-        faults[.snapshotInstalled] += 1
-        try process.tree.install(image.pages)
-        try give(nil, of: member)
-        if cutsInstall(member) { return }
-        try process.tree.checkpoint()
-        if cutsInstall(member) { return }
-      }
-      process.hasInstalled = true
-      try work(member, process)
+    if process.transfers.isReplaced {
+      // Requests are served between the install and its checkpoint.
+      guard random.chance(perMille: 500), !cutsInstall(member), try checkpoint(member, process), !cutsInstall(member)
+      else { return }
     }
+    (process.transfers.isInstalling, process.transfers.isReplaced) = (false, false)
+    try process.publisher.finishInstall()
+  }
+
+  private func replaceStore(with image: StoreImage, _ member: SimulatedMember, _ process: SimulatedProcess) throws {
+    let (index, copy) = try image.read()
+    do { try process.publisher.install(copy) } catch DatabaseError.noSpace { return }
+    try invariants.check(config: process.publisher.applier.members.config, at: index, of: member.description)
+    try process.publisher.publishInstall()
+    process.transfers.isReplaced = true
+    faults[.snapshotInstalled] += 1
+    try give(nil, of: member)
   }
 
   private func cutsInstall(_ member: SimulatedMember) -> Bool {
     guard isHostile, random.chance(perMille: 100) else { return false }
     faults[.installCut] += 1
-    stop(member, powerCut: true, restarts: true)
+    stop(member, powerCut: true)
     return true
-  }
-
-  func endInstall(_ process: SimulatedMember.Process) throws {
-    let applied = EntryID(process.tree.applied)
-    guard process.hasInstalled, try process.replica.endInstall(applied: applied, members: process.tree.members) else {
-      return
-    }
-    process.hasInstalled = false
-    process.proposed = []
-  }
-
-  /// A copy of another member's tree, on disk, behind which a log of its own begins.
-  func taken(_ image: SimulatedPageStore) throws -> SimulatedPageStore {
-    let pages = image.processCrash()
-    let tree = try TreeStack(pages, founders: nil, quotaBytes: -1)
-    defer { tree.close() }
-    try MemberTable.rewrite(tree.database) { $0.logBegin = tree.applied.index }
-    return pages
   }
 }

@@ -26,6 +26,7 @@ extension SimulatedCluster {
 
   /// A watcher's turn: it looks for a member, reads what it has missed, or moves on to another.
   func watch(_ number: Int) throws {
+    guard phase != .quiet else { return }
     queue.add(.watch(number), after: random.between(5_000_000...40_000_000))
     if let id = watchers[number].member,
       !member(id).isAwake || member(id).life != watchers[number].life || random.chance(perMille: 20)

@@ -12,6 +12,7 @@ package struct SimulationReport: Sendable {
   package var steps: Int
   package var answered: Int
   package var faults: FaultCounts
+  package var coverage: CoreCoverage
   /// Faults there were, those that were left out included.
   package var faultsSeen: Int
   /// Clients that the seed has.
@@ -38,7 +39,7 @@ package struct SimulationReport: Sendable {
     }
     return SimulationReport(
       seed: seed, settings: settings, failure: failure, hash: cluster.hash.value, steps: cluster.steps,
-      answered: cluster.answered, faults: cluster.faults, faultsSeen: cluster.faultsSeen,
+      answered: cluster.answered, faults: cluster.faults, coverage: cluster.coverage, faultsSeen: cluster.faultsSeen,
       clients: cluster.clients.count, ended_ns: cluster.now_ns, history: cluster.history.text)
   }
 }

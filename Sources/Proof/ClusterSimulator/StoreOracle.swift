@@ -21,6 +21,8 @@ struct StoreOracle {
   /// The members that have raised NOSPACE, which nobody has taken back.
   private(set) var alarms: Set<UInt64> = []
 
+  var leaseCount: Int { leases.count }
+
   /// Takes in the entry at `index`, if it is the next, and compares the answer with what it must be.
   mutating func apply(
     _ command: ClusterCommand, at index: UInt64, answer: Result<[UInt8], StatusError>
@@ -83,6 +85,7 @@ struct StoreOracle {
       alarms.insert(member)
       return .noSpace
     case .disarm(let member): alarms.remove(member)
+    case .auth: break
     }
     return nil
   }

@@ -21,24 +21,17 @@ package struct ComparisonOptions: Sendable {
 }
 
 /// Sendable: the worker is made for it; the rest belongs to the thread.
-package final class ComparisonThread: @unchecked Sendable {
-  struct Answer: Sendable {
-    var number: UInt32
-    var status: UInt32
-    var body: [UInt8]
-  }
-
-  static let reactor = InnerReactor.comparison.rawValue
+package final class ComparisonThread: Service, @unchecked Sendable {
   private static let patience_ns: UInt64 = 8_000_000_000
   /// For a member that can't be reached.
   private static let connecting_ns: UInt64 = 2_000_000_000
 
   private let store: Store
   private let status: NodeStatus
-  private let consensus: ConsensusThread
+  private let consensus: MemberInbox
   private let options: ComparisonOptions
   private let logger: Logger
-  let worker = Worker<Answer>("compare", niceness: 10)
+  private let worker: Worker<Replies.Response>
   private var lastNumber: UInt32 = 0
   /// The last compaction at which all had the same.
   private var comparedCompaction: Int64 = -1
@@ -46,14 +39,9 @@ package final class ComparisonThread: @unchecked Sendable {
   /// Under the monitor's lock: whether the comparison at the start is over, and who had other data.
   private var firstFound: [UInt64]?
 
-  package init(
-    _ store: Store, _ consensus: ConsensusThread, status: NodeStatus, options: ComparisonOptions, logger: Logger
-  ) {
-    self.store = store
-    self.consensus = consensus
-    self.status = status
-    self.options = options
-    self.logger = logger
+  package init(_ context: ServiceContext, _ options: ComparisonOptions) {
+    (store, consensus, status, logger) = (context.store, context.inbox, context.status, context.logger)
+    (self.options, worker) = (options, context.sink.comparison)
   }
 
   private var id: UInt64 { store.identity.memberID }
@@ -172,7 +160,7 @@ package final class ComparisonThread: @unchecked Sendable {
       guard !status.alarms.list.contains(Alarm(.corrupt, member: member)) else { continue }
       let alarm = AlarmMember(memberID: member, alarm: Int32(bitPattern: Alarm.Kind.corrupt.rawValue))
       AlarmRequest(.activate, alarm).encoded().withUnsafeBytes { body in
-        do throws(StatusError) { try consensus.proposeOwn(.alarm, body, status) } catch {
+        do throws(StatusError) { try consensus.proposeOwn(.alarm, body) } catch {
           logger.warning("failed to raise the CORRUPT alarm", metadata: ["why": "\(error.message)"])
         }
       }
@@ -223,10 +211,9 @@ package final class ComparisonThread: @unchecked Sendable {
     let body = HashKVRequest(own.hashRevision).encoded()
     for member in others {
       lastNumber &+= 1
-      let reply = ReplyAddress(
-        reactor: Self.reactor, method: RPC.hashKV.methodNumber, slot: 0, generation: 0, stream: lastNumber,
-        startedAt_ns: 0)
-      if (try? consensus.ask(member, .hashKV, body, reply: reply)) != nil { waiting[lastNumber] = member }
+      let reply = ReplyAddress(.comparison, method: RPC.hashKV.methodNumber, number: lastNumber)
+      guard (try? consensus.submit(.hashKV, body, reply: reply, by: .server, target: member)) != nil else { continue }
+      waiting[lastNumber] = member
     }
     var comparison = HashComparison(own: (id, own), others: [], memberCount: others.count + 1)
     let begun_ns = monotonicNanoseconds()
@@ -247,7 +234,7 @@ package final class ComparisonThread: @unchecked Sendable {
   }
 
   /// A member that is behind, or has compacted more, can't say.
-  private func response(_ answer: Answer, _ member: UInt64) -> HashResponse? {
+  private func response(_ answer: Replies.Response, _ member: UInt64) -> HashResponse? {
     guard answer.status == 0 else {
       complain(member, String(decoding: answer.body, as: UTF8.self))
       return nil

@@ -1,4 +1,5 @@
 // One metric of the page: a row of `Metric.all` says all that there is to know of it.
+import NeedletailMember
 import NeedletailServices
 
 package struct Metric: Sendable {

@@ -2,6 +2,7 @@
 // docs/reference/metrics.md lists the same rows, and a test compares them.
 import NeedletailFrontend
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailServices
 import NeedletailTransport
 import Synchronization

@@ -1,6 +1,7 @@
 // What /metrics answers: etcd's names, where dashboards look for them, from counters that cost the hot path nothing.
 // The metrics themselves are the rows of `Metric.all`.
 import NeedletailFrontend
+import NeedletailMember
 import NeedletailServices
 import NeedletailTLS
 import NeedletailTransport

@@ -1,4 +1,5 @@
 // Prometheus' text format, version 0.0.4.
+import NeedletailMember
 import NeedletailServices
 
 struct MetricsText {

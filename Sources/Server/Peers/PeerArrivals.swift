@@ -1,11 +1,12 @@
 // Connections that other threads have made ready for the consensus thread. Those threads may outlive it: what comes too late is
 // closed, and wakes nobody.
+import NeedletailMember
 import NeedletailThreads
 import Synchronization
 
 final class PeerArrivals: Sendable {
   enum Arrival: Sendable {
-    case dialled(peer: UInt64, channel: Int, Result<PeerConnection, PeerFrameError>)
+    case dialed(PeerLine, Result<PeerConnection, PeerError>)
     case accepted(PeerConnection)
   }
 

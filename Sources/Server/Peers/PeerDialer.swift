@@ -2,6 +2,7 @@
 // since each may take seconds, and nobody else shall wait.
 import CNeedletail
 import Glibc
+import NeedletailMember
 import NeedletailTLS
 import NeedletailThreads
 import NeedletailTransport
@@ -12,46 +13,46 @@ enum PeerDialer {
   /// `done` gets a connection, or why there is none. Called on another thread.
   static func dial(
     _ url: String, _ security: PeerSecurity?,
-    _ done: @escaping @Sendable (Result<PeerConnection, PeerFrameError>) -> Void
+    _ done: @escaping @Sendable (Result<PeerConnection, PeerError>) -> Void
   ) {
     do {
       let thread = try Thread("peer-dial") {
-        do throws(PeerFrameError) { done(.success(try connect(url, security))) } catch { done(.failure(error)) }
+        do throws(PeerError) { done(.success(try connect(url, security))) } catch { done(.failure(error)) }
       }
       thread.detach()
     } catch {
-      done(.failure(PeerFrameError("\(error)")))
+      done(.failure(PeerError("\(error)")))
     }
   }
 
-  static func connect(_ url: String, _ security: PeerSecurity?) throws(PeerFrameError) -> PeerConnection {
+  static func connect(_ url: String, _ security: PeerSecurity?) throws(PeerError) -> PeerConnection {
     guard let place = ListenURL(url) else {
-      throw PeerFrameError("invalid peer URL \(url): expected http://host:port or https://host:port")
+      throw PeerError("invalid peer URL \(url): expected http://host:port or https://host:port")
     }
     guard case .tcp(let host, let port) = place.address else {
-      throw PeerFrameError("invalid peer URL \(url): peers require TCP")
+      throw PeerError("invalid peer URL \(url): peers require TCP")
     }
     guard place.mode == .tls else { return PeerConnection(try connect(to: host, port, url)) }
     guard let security else {
-      throw PeerFrameError(
+      throw PeerError(
         "\(url): peer TLS is not configured on this member: set --peer-cert-file, --peer-key-file and "
           + "--peer-trusted-ca-file")
     }
     let connection = PeerConnection(try connect(to: host, port, url))
     do { connection.cipher = try security.greet(connection.descriptor, host) } catch {
-      throw PeerFrameError("connect to \(url): \(error)")
+      throw PeerError("connect to \(url): \(error)")
     }
     return connection
   }
 
-  private static func connect(to host: String, _ port: UInt16, _ url: String) throws(PeerFrameError) -> Int32 {
+  private static func connect(to host: String, _ port: UInt16, _ url: String) throws(PeerError) -> Int32 {
     var hints = addrinfo()
     hints.ai_family = AF_UNSPEC
     hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
     hints.ai_flags = AI_NUMERICSERV
     var found: UnsafeMutablePointer<addrinfo>?
     let code = getaddrinfo(host, String(port), &hints, &found)
-    guard code == 0 else { throw PeerFrameError("look up \(host): \(String(cString: gai_strerror(code)))") }
+    guard code == 0 else { throw PeerError("look up \(host): \(String(cString: gai_strerror(code)))") }
     defer { freeaddrinfo(found) }
     var why = "no address"
     var next = found
@@ -60,13 +61,13 @@ enum PeerDialer {
       let descriptor = socket(
         entry.pointee.ai_family,
         Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue) | Int32(SOCK_NONBLOCK.rawValue), 0)
-      guard descriptor >= 0 else { throw PeerFrameError("socket: \(String(cString: strerror(errno)))") }
+      guard descriptor >= 0 else { throw PeerError("socket: \(String(cString: strerror(errno)))") }
       let failure = connect(descriptor, entry.pointee)
       if failure == 0 { return descriptor }
       close(descriptor)
       why = String(cString: strerror(failure))
     }
-    throw PeerFrameError("connect to \(url): \(why)")
+    throw PeerError("connect to \(url): \(why)")
   }
 
   /// 0, or errno.

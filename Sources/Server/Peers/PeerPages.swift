@@ -19,7 +19,7 @@ struct PeerPages {
     case "/members": return page(200, members(table), identity, isJSON: true)
     case "/version":
       return page(
-        200, "{\"etcdserver\":\"\(Version.compatible)\",\"etcdcluster\":\"\(Version.cluster).0\"}", identity,
+        200, "{\"etcdserver\":\"\(Version.compatible)\",\"etcdcluster\":\"\(Version.cluster)\"}", identity,
         isJSON: true)
     case "/raft/probing": return page(200, "{\"OK\":true}\n", identity, isJSON: true)
     case let path where path.hasPrefix("/raft"):

@@ -1,7 +1,6 @@
 // Asking a running cluster who its members are, before a new one joins it: that tells it its own id.
 import NeedletailMVCC
 import NeedletailMember
-import NeedletailMessages
 
 package struct JoinError: Error, Equatable, CustomStringConvertible {
   package let description: String
@@ -18,37 +17,17 @@ package enum PeerQuestion {
   ) throws(JoinError) -> StoreIdentity {
     var why = "--initial-cluster names no other member"
     for url in urls {
-      do throws(PeerFrameError) { return try identity(of: plan, try ask(url, security)) } catch {
+      do throws(PeerError) { return try Bootstrap.identity(of: plan, in: try ask(url, security)) } catch {
         why = "\(url): \(error)"
       }
     }
     throw JoinError("cannot join the cluster: \(why)")
   }
 
-  private static func identity(of plan: ClusterPlan, _ answer: PeerHello) throws(PeerFrameError) -> StoreIdentity {
-    let list = answer.members.withUnsafeBytes { try? MemberResponse($0) }
-    guard let members = list?.members else { throw PeerFrameError("the response has no member list") }
-    let mine = Set(plan.peerURLs)
-    guard let own = members.first(where: { Set($0.peerURLs) == mine }) else {
-      throw PeerFrameError(
-        "no member has the peer URLs \(plan.peerURLs.joined(separator: ",")): add the member with needletailctl "
-          + "member add, or correct --initial-advertise-peer-urls")
-    }
-    guard own.name.isEmpty else {
-      throw PeerFrameError(
-        "member \(String(own.id, radix: 16)) has started before, but its data directory is empty: remove the member, "
-          + "and add it again"
-      )
-    }
-    return StoreIdentity(clusterID: answer.clusterID, memberID: own.id)
-  }
-
   /// Who it is, and who the members are.
-  static func ask(_ url: String, _ security: PeerSecurity?) throws(PeerFrameError) -> PeerHello {
-    let talk = try PeerConversation(url, security, patience_ms: patience_ms)
+  static func ask(_ url: String, _ security: PeerSecurity?) throws(PeerError) -> PeerHello {
     var hello = PeerHello(clusterID: 0, from: 0, to: 0)
-    hello.channel = .question
-    talk.socket.send(.hello) { $0 += hello.bytes }
-    return try PeerHello(try talk.next().body)
+    hello.channel = .probe
+    return try PeerConversation(url, security, patience_ms: patience_ms).shakeHands(hello)
   }
 }

@@ -1,4 +1,5 @@
 // TLS between members: one set of rules, whoever of two has connected to the other.
+import NeedletailMember
 import NeedletailTLS
 
 /// A socket that other members connect to.
@@ -61,8 +62,8 @@ package struct PeerSecurity: Sendable {
     var why = "client sent an HTTP request to an HTTPS server"
     if first == PeerFrame.preface[0] {
       answer = []
-      PeerFrame.append(.refusal, 1, to: &answer) {
-        $0 += PeerRefusal(.other, "this member requires TLS: use an https:// peer URL").bytes
+      PeerFrame.append(.rejection, 1, to: &answer) {
+        PeerMessage.rejection(PeerRejection("this member requires TLS: use an https:// peer URL")).write(to: &$0)
       }
       why = "a peer connected without TLS"
     } else if first < UInt8(ascii: "A") || first > UInt8(ascii: "Z") {

@@ -1,38 +1,28 @@
 // One connection between members: bytes in, frames out, and the other way round. It never blocks.
 import CNeedletail
 import Glibc
+import NeedletailMember
 import NeedletailTLS
-import NeedletailThreads
 
 final class PeerSocket {
   enum Phase: Equatable {
     /// Accepted: nothing is known of the other side.
     case unknown
-    /// Dialled: we have introduced ourselves.
-    case introduced
+    /// It speaks the peer protocol, and may send small frames.
+    case handshake
     case open
     /// Ends when all is sent.
     case ending
   }
 
   /// Never given to another one, as descriptors are.
-  let id: UInt64
+  let id: UInt32
   private let connection: PeerConnection
   var descriptor: Int32 { connection.descriptor }
   let cipher: PeerCipher?
-  let isDialled: Bool
   @exclusivity(unchecked) var phase: Phase
-  /// The member on the other side, once it is known; for a dialled one that is who was dialled.
-  @exclusivity(unchecked) var peer: UInt64 = 0
-  /// Of its process, where it was dialled and has answered.
-  var life: UInt64 = 0
-  var channel = PeerHello.Channel.control
-  /// When anything last came.
-  @exclusivity(unchecked) private(set) var heard_ns: UInt64
-  /// When the last ping left that had no answer yet; 0: none is out.
-  var pinged_ns: UInt64 = 0
-  /// When the last one left that was answered.
-  var answeredPing_ns: UInt64 = 0
+  /// Of the member on the other side, after the handshake.
+  @exclusivity(unchecked) var figures: PeerFigures?
 
   @exclusivity(unchecked) private var input: [UInt8] = []
   @exclusivity(unchecked) private var inputStart = 0
@@ -41,20 +31,13 @@ final class PeerSocket {
   @exclusivity(unchecked) private var outputStart = 0
   @exclusivity(unchecked) private var framesOut: UInt32 = 0
   @exclusivity(unchecked) private(set) var hasFailed = false
-  /// Since they were last counted.
-  @exclusivity(unchecked) private var receivedBytes = 0
-  @exclusivity(unchecked) private var sentBytes = 0
 
-  init(id: UInt64, _ connection: PeerConnection, isDialled: Bool) {
-    self.id = id
-    self.connection = connection
-    cipher = connection.cipher
-    self.isDialled = isDialled
-    phase = isDialled ? .introduced : .unknown
-    heard_ns = monotonicNanoseconds()
+  init(id: UInt32, _ connection: PeerConnection, isDialed: Bool) {
+    (self.id, self.connection, cipher) = (id, connection, connection.cipher)
+    phase = isDialed ? .handshake : .unknown
     nt_tune_stream(descriptor)
     _ = nt_set_blocking(descriptor, 0)
-    if isDialled { output += PeerFrame.preface }
+    if isDialed { output += PeerFrame.preface }
   }
 
   /// Bytes that wait to be sent.
@@ -65,25 +48,15 @@ final class PeerSocket {
   /// Nothing is to be sent or ended.
   var isSettled: Bool { !wantsToSend && !awaitsRoom && !hasFailed && phase != .ending }
 
-  /// Unless one is out.
-  func ping(now_ns: UInt64) {
-    guard pinged_ns == 0 else { return }
-    pinged_ns = now_ns
-    send(.ping) { $0.appendNumber(now_ns) }
-  }
+  var hasFrames: Bool { !hasFailed && (phase == .handshake || phase == .open) }
 
   func fail() { hasFailed = true }
 
-  func takeCounts() -> (sent: Int, received: Int) {
-    defer { (sentBytes, receivedBytes) = (0, 0) }
-    return (sentBytes, receivedBytes)
-  }
-
   // MARK: Sending
 
-  func send(_ kind: PeerFrame.Kind, _ write: (inout [UInt8]) -> Void) {
+  func send(_ message: PeerMessage) {
     framesOut &+= 1
-    PeerFrame.append(kind, framesOut, to: &output, write)
+    PeerFrame.append(message.kind, framesOut, to: &output) { message.write(to: &$0) }
   }
 
   /// Bytes that are no frame.
@@ -117,7 +90,7 @@ final class PeerSocket {
       return false
     }
     if cipher == nil { outputStart += sent }
-    sentBytes += sent
+    figures?.sentBytes.wrappingAdd(UInt64(sent), ordering: .relaxed)
     return true
   }
 
@@ -133,23 +106,23 @@ final class PeerSocket {
 
   // MARK: Receiving
 
-  /// Takes in what has come, `room` at a time. False when the other side has ended.
-  func receive(_ room: UnsafeMutableRawBufferPointer, now_ns: UInt64) -> Bool {
-    guard let start = room.baseAddress else { return false }
-    if let early = cipher?.takeEarly(), !early.withUnsafeBytes({ take($0, room) }) { return false }
-    // Half of the room is for what enciphered bytes say.
+  /// Reads what has arrived, `room` at a time. `isOpen` is false when the other side has closed.
+  func receive(_ room: UnsafeMutableRawBufferPointer) -> (isOpen: Bool, hasRead: Bool) {
+    guard let start = room.baseAddress else { return (false, false) }
+    if let early = cipher?.takeEarly(), !early.withUnsafeBytes({ take($0, room) }) { return (false, false) }
+    // Half of the room is for the decrypted bytes.
     let most = cipher == nil ? room.count : room.count / 2 - TLSStream.recordBytes
     // As much as one turn may take of one connection.
-    for _ in 0..<16 {
+    for round in 0..<16 {
       let count = nt_receive(descriptor, start, most)
-      guard count != -Int(EAGAIN) else { return true }
-      guard count > 0 else { return false }
-      heard_ns = now_ns
-      receivedBytes += count
-      guard take(UnsafeRawBufferPointer(rebasing: room[..<count]), room) else { return false }
-      if count < most { return true }
+      guard count > 0 else { return (count == -Int(EAGAIN), round > 0) }
+      figures?.receivedBytes.wrappingAdd(UInt64(count), ordering: .relaxed)
+      guard take(UnsafeRawBufferPointer(rebasing: room[..<count]), room) else { return (false, true) }
+      if count < most { break }
     }
-    return true
+    // Nothing more is read from a connection that only waits to send its last bytes.
+    if phase == .ending { (input, inputStart) = ([], 0) }
+    return (true, true)
   }
 
   /// False where the other side has said its last, or can't be understood.
@@ -162,7 +135,7 @@ final class PeerSocket {
   }
 
   /// What an accepted connection begins with: true for a member, nil where that can't be told yet.
-  func takePreface() throws(PeerFrameError) -> Bool? {
+  func takePreface() -> Bool? {
     let isMember = input.starts(with: PeerFrame.preface.prefix(input.count))
     guard isMember else { return false }
     guard input.count >= PeerFrame.preface.count else { return nil }
@@ -173,7 +146,7 @@ final class PeerSocket {
   /// Everything that has come and is no frame.
   var text: ArraySlice<UInt8> { input[inputStart...] }
 
-  func nextFrame() throws(PeerFrameError) -> (kind: PeerFrame.Kind, body: ArraySlice<UInt8>)? {
+  func nextMessage() throws(PeerError) -> PeerMessage? {
     let bodyMax = phase == .open ? PeerFrame.bodyMax : PeerFrame.helloMax
     guard let frame = try PeerFrame.next(input, at: inputStart, number: framesIn &+ 1, bodyMax: bodyMax) else {
       if inputStart > 0 {
@@ -184,6 +157,6 @@ final class PeerSocket {
     }
     framesIn &+= 1
     inputStart = frame.body.upperBound
-    return (frame.kind, input[frame.body])
+    return try PeerMessage(frame.kind, input[frame.body])
   }
 }

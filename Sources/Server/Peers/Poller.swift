@@ -3,6 +3,20 @@ import CNeedletail
 import Glibc
 import NeedletailMember
 
+/// An eventfd that wakes the poller. It stays open for as long as any thread can send it.
+final class Signal: Sendable {
+  let descriptor: Int32
+
+  init() throws(RecoveryError) {
+    descriptor = nt_eventfd()
+    guard descriptor >= 0 else { throw .system(operation: "create", path: "eventfd", code: -descriptor) }
+  }
+
+  deinit { if descriptor >= 0 { close(descriptor) } }
+
+  func send() { nt_eventfd_signal(descriptor) }
+}
+
 final class Poller {
   /// The tag of all signals: whoever is woken looks at all that they may mean.
   static var signal: UInt64 { 0 }

@@ -3,11 +3,12 @@
 import Glibc
 import Logging
 import NeedletailMember
-import NeedletailMessages
+import NeedletailThreads
+import NeedletailWAL
 
 package struct TreeRescue {
   private static let patience_ms: Int32 = 10_000
-  private static let failuresMax = 10
+  private static let failuresMax = 50
 
   private let directory: DataDirectory
   private let security: PeerSecurity?
@@ -29,6 +30,7 @@ package struct TreeRescue {
     for url in urls {
       do {
         try fetch(url, to: install.downloadPath)
+        try checkAgainstLog(install.downloadPath)
         try install.prepare()
         try install.setTreeAside()
         logger.notice("fetched another member's data", metadata: ["remote-peer-url": "\(url)"])
@@ -41,52 +43,52 @@ package struct TreeRescue {
     return false
   }
 
-  private func fetch(_ url: String, to path: String) throws(PeerFrameError) {
+  private func fetch(_ url: String, to path: String) throws(PeerError) {
     let identity = directory.identity
     let peer = try PeerQuestion.ask(url, security)
-    guard peer.clusterID == identity.clusterID else { throw PeerFrameError("the peer belongs to another cluster") }
-    guard peer.from != identity.memberID else { throw PeerFrameError("the peer has this member's ID") }
+    guard peer.clusterID == identity.clusterID else { throw PeerError("the peer belongs to another cluster") }
+    guard peer.from != identity.memberID else { throw PeerError("the peer has this member's ID") }
     let talk = try PeerConversation(url, security, patience_ms: TreeRescue.patience_ms)
     var hello = PeerHello(clusterID: identity.clusterID, from: identity.memberID, to: peer.from)
     (hello.channel, hello.diskID) = (.data, directory.identityFile.diskID)
-    talk.socket.send(.hello) { $0 += hello.bytes }
-    guard try talk.next().kind == .hello else { throw PeerFrameError("the peer sent no handshake") }
-    talk.socket.phase = .open
-    let download = try SnapshotDownload(path)
-    var (number, failures) = (UInt64(0), 0)
-    func ask(_ request: SnapshotRequest) throws(PeerFrameError) -> (part: ArraySlice<UInt8>?, refusal: String) {
-      number += 1
-      talk.socket.send(.call) { out in
-        out.appendNumber(number)
-        out.appendNumber(UInt64(RPC.snapshot.methodNumber))
-        out += request.encoded()
-      }
-      return try answer(talk, number)
-    }
-    while let request = download.next {
-      let body = try ask(request)
-      if let part = body.part {
-        try download.take(part)
-        failures = 0
-        continue
-      }
-      failures += 1
-      guard failures < TreeRescue.failuresMax else { throw PeerFrameError(body.refusal) }
-      usleep(200_000)
-    }
-    if let last = download.last { _ = try? ask(last) }
+    _ = try talk.shakeHands(hello)
+    try download(talk, to: SnapshotFile(path))
   }
 
-  private func answer(
-    _ talk: PeerConversation, _ number: UInt64
-  ) throws(PeerFrameError) -> (part: ArraySlice<UInt8>?, refusal: String) {
-    while true {
-      let frame = try talk.next()
-      guard frame.kind == .answer else { continue }
-      var reader = PeerReader(frame.body)
-      guard try reader.number() == number else { continue }
-      let (status, rest) = (try reader.number(), frame.body.dropFirst(16))
-      return status == 0 ? (rest, "") : (nil, String(decoding: rest, as: UTF8.self))
+  private func download(_ talk: PeerConversation, to file: SnapshotFile) throws(PeerError) {
+    var download = SnapshotDownload(ConsensusOptions())
+    defer {
+      if let request = download.release() { talk.socket.send(.request(request)) }
+      talk.socket.flush()
+    }
+    var failures = 0
+    while !download.isComplete {
+      while let request = download.next(now_ns: monotonicNanoseconds()) { talk.socket.send(.request(request)) }
+      guard download.requestsInFlight > 0 else {
+        // The download pauses after a rejection.
+        usleep(50_000)
+        continue
+      }
+      guard case .response(let response) = try talk.next() else { continue }
+      switch download.receive(response, now_ns: monotonicNanoseconds()) {
+      case .chunk(let chunk):
+        try file.write(chunk)
+        failures = 0
+      case .rejected where failures < Self.failuresMax: failures += 1
+      case .rejected(let why), .failed(let why): throw PeerError(why)
+      case .ignored: break
+      }
+    }
+  }
+
+  /// A peer may lag so far that this member's log cannot continue its data.
+  private func checkAgainstLog(_ path: String) throws(PeerError) {
+    var options = WALOptions()
+    options.storeID = directory.identityFile.logID
+    let needed = LogOpener(directory: directory.logPath, options: options, makeDevice: nil).firstContinuedIndex()
+    let index = try SnapshotFile.appliedIndex(path)
+    guard index >= needed else {
+      throw PeerError("the peer's data ends at entry \(index), but this member's log begins after entry \(needed)")
     }
   }
 }

@@ -1,6 +1,7 @@
 // Compaction by itself, in etcd's two modes: keep the history of a period, or of a number of revisions.
 import Logging
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailMessages
 import NeedletailThreads
 
@@ -71,14 +72,14 @@ package struct CompactionSchedule {
 
 package final class AutoCompactionThread: WorkerService {
   private let store: Store
-  private let consensus: any Consensus
+  private let consensus: MemberInbox
   private let status: NodeStatus
   private let options: AutoCompactionOptions
   private let logger: Logger
   let worker = Worker<Never>("compaction")
 
   package init(
-    _ store: Store, consensus: any Consensus, status: NodeStatus, options: AutoCompactionOptions, logger: Logger
+    _ store: Store, consensus: MemberInbox, status: NodeStatus, options: AutoCompactionOptions, logger: Logger
   ) {
     self.status = status
     self.store = store
@@ -116,7 +117,7 @@ package final class AutoCompactionThread: WorkerService {
   private func propose(_ revision: Int64) -> StatusError? {
     CompactionRequest(revision).encoded().withUnsafeBytes { body in
       do throws(StatusError) {
-        try consensus.proposeOwn(.compact, body, status)
+        try consensus.proposeOwn(.compact, body)
         return nil
       } catch {
         return error

@@ -4,6 +4,7 @@
 import Logging
 import NeedletailBackend
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailMessages
 import NeedletailThreads
 

@@ -2,6 +2,7 @@
 // logged by page, counted, and makes the server call itself unhealthy until it is restored.
 import Logging
 import NeedletailBackend
+import NeedletailMember
 import NeedletailThreads
 import Synchronization
 
@@ -13,32 +14,6 @@ package struct ScrubOptions: Sendable {
   package var interval_ms = 3_600_000
 
   package init() {}
-}
-
-/// What the scrub has found; any thread reads it.
-package final class ScrubFigures: Sendable {
-  package let pages = Atomic<UInt64>(0)
-  package let bytes = Atomic<UInt64>(0)
-  package let passes = Atomic<UInt64>(0)
-  /// Pages found damaged since the start, each counted once.
-  package let damagedPages = Atomic<UInt64>(0)
-  /// How long the last whole pass took.
-  package let lastPass_ms = Atomic<UInt64>(0)
-  private let firstDamage = Guarded<String?>(nil)
-
-  package init() {}
-
-  func noteDamage(_ text: String) {
-    damagedPages.wrappingAdd(1, ordering: .relaxed)
-    firstDamage.withLock { $0 = $0 ?? text }
-  }
-
-  /// For health answers, in the words of etcd's alarm; nil while nothing is damaged.
-  package var illness: String? {
-    let count = damagedPages.load(ordering: .relaxed)
-    guard count > 0, let first = firstDamage.withLock({ $0 }) else { return nil }
-    return "CORRUPT: \(count) corrupt page(s) on disk: \(first)"
-  }
 }
 
 /// Sendable: all that changes belongs to the thread.

@@ -3,6 +3,7 @@
 // removing, and for readers that need pages at the end. Checkpoints, and with them the log, go on meanwhile.
 import Logging
 import NeedletailBackend
+import NeedletailMember
 import NeedletailMessages
 import NeedletailThreads
 

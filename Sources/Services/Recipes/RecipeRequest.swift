@@ -28,23 +28,6 @@ enum RecipeRequest: Sendable {
   }
 }
 
-/// Names a call from outside: an answer's address without what only answers need.
-struct CallName: Hashable, Sendable {
-  struct Connection: Hashable, Sendable {
-    let reactor: UInt16
-    let slot: UInt32
-    let generation: UInt32
-  }
-
-  let connection: Connection
-  let stream: UInt32
-
-  init(_ address: ReplyAddress) {
-    connection = Connection(reactor: address.reactor, slot: address.slot, generation: address.generation)
-    stream = address.stream
-  }
-}
-
 extension StatusError {
   /// etcd's server runs these recipes with a client of its own, whose errors reach the caller without their codes.
   var asRecipe: StatusError {

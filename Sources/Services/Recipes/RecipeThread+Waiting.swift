@@ -1,6 +1,7 @@
 // Where a call stands in its queue, and how it ends.
 import NeedletailBackend
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailMessages
 
 extension RecipeThread {

@@ -11,7 +11,7 @@
 //   - A place whose caller has gone is given up, unless another call of the same lease stands in it too.
 //
 // Everything comes through the inbox: requests from reactors, the answers to its own proposals, and the hub's events,
-// which `RecipeSink` tells by the reactor's number in the address.
+// which `Replies` routes here.
 import Logging
 import NeedletailBackend
 import NeedletailMVCC
@@ -21,8 +21,7 @@ import NeedletailThreads
 import Synchronization
 
 /// Sendable: the worker and the counters are made for it; the rest belongs to the thread.
-package final class RecipeThread: WorkerService, @unchecked Sendable {
-  static let reactor = InnerReactor.recipes.rawValue
+package final class RecipeThread: @unchecked Sendable {
   /// TTL in seconds of a lease that a caller left open.
   static let leaseTTL: Int64 = 60
   /// Calls that wait, and bytes of what they ask.
@@ -63,10 +62,10 @@ package final class RecipeThread: WorkerService, @unchecked Sendable {
   private var hasEndedWaiting = false
   let callCount = Atomic<Int>(0)
   let byteCount = Atomic<Int>(0)
-  /// Set before `start`; the node cuts it when it stops, because they hold each other.
-  package var server: KVServer?
 
   // The thread's own.
+  /// Only while the thread runs, because the server owns this object.
+  private(set) var server: KVServer?
   var reader: ReaderHandle?
   var calls: [UInt32: RecipeCall] = [:]
   private var lastNumber: UInt32 = 0
@@ -90,7 +89,7 @@ package final class RecipeThread: WorkerService, @unchecked Sendable {
   var lastCreated: Int64 = 0
   var outbox: [UInt16: StreamDelivery] = [:]
 
-  package init(_ store: Store, status: NodeStatus, sink: RecipeSink, latch: Latch, logger: Logger) {
+  init(_ store: Store, status: NodeStatus, sink: Replies, latch: Latch, logger: Logger) {
     self.store = store
     worker = sink.recipes
     self.status = status
@@ -99,6 +98,16 @@ package final class RecipeThread: WorkerService, @unchecked Sendable {
     self.logger = logger
     watchStream = ResponseStream(RecipeThread.address(0))
   }
+
+  func start(_ server: KVServer) throws(ThreadError) {
+    try worker.start {
+      self.server = server
+      defer { self.server = nil }
+      self.run()
+    }
+  }
+
+  func stop() { worker.stop() }
 
   // MARK: Any thread
 
@@ -182,8 +191,7 @@ package final class RecipeThread: WorkerService, @unchecked Sendable {
 
   /// Where its own proposals' answers come.
   static func address(_ number: UInt32) -> ReplyAddress {
-    ReplyAddress(
-      reactor: reactor, method: Method.txn.rawValue, slot: 0, generation: 0, stream: number, startedAt_ns: 0)
+    ReplyAddress(.recipes, method: Method.txn.rawValue, number: number)
   }
 
   func nextNumber() -> UInt32 {

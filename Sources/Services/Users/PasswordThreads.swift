@@ -13,18 +13,13 @@ package final class PasswordThreads: Service, @unchecked Sendable {
     let work: Work
   }
 
-  let sink: any ReplySink
-  /// Gives tokens to those who log in.
-  let logins: LoginSink
+  private let sink: any ReplySink
   private let monitor = Monitor()
   private var queue = PasswordQueue<Job>()
   private var isStopping = false
   private var threads: [Thread] = []
 
-  package init(_ logins: LoginSink, sink: any ReplySink) {
-    self.sink = sink
-    self.logins = logins
-  }
+  init(sink: any ReplySink) { self.sink = sink }
 
   package func start() throws(ThreadError) {
     for _ in 0..<max(1, Processors.count / 2) {

@@ -51,7 +51,7 @@ package final class V2Service: WorkerService, @unchecked Sendable {
   private static let untakenMax = 1 << 20
 
   private let store: Store
-  private let consensus: any Consensus
+  private let consensus: MemberInbox
   private let status: NodeStatus
   private let sink: any ReplySink
   private let latch: Latch
@@ -64,7 +64,7 @@ package final class V2Service: WorkerService, @unchecked Sendable {
   private var outbox: [UInt16: StreamDelivery] = [:]
 
   package init(
-    _ store: Store, consensus: any Consensus, status: NodeStatus, sink: any ReplySink, latch: Latch, logger: Logger
+    _ store: Store, consensus: MemberInbox, status: NodeStatus, sink: any ReplySink, latch: Latch, logger: Logger
   ) {
     self.status = status
     self.store = store
@@ -130,7 +130,7 @@ package final class V2Service: WorkerService, @unchecked Sendable {
     }
     let refusal: StatusError? = V2Command(.sync, now_ns: now).encoded().withUnsafeBytes { body in
       do throws(StatusError) {
-        try consensus.proposeOwn(.v2, body, status)
+        try consensus.proposeOwn(.v2, body)
         return nil
       } catch {
         return error

@@ -21,6 +21,8 @@ package struct HTTPRequestHead {
   package var contentType = UnsafeRawBufferPointer(start: nil, count: 0)
   /// What the client proves by who it is.
   package var authorization = UnsafeRawBufferPointer(start: nil, count: 0)
+  /// etcd's `hasleader` metadata: the request is to fail at once without a leader.
+  package var wantsLeader = false
   /// The body is packed by gzip.
   package var isPacked = false
   /// Bodies in a form that is not read here.
@@ -120,6 +122,8 @@ package struct HTTPRequestHead {
       origin = UnsafeRawBufferPointer(rebasing: value)
     } else if HTTPRequestHead.equal(name, "content-type") {
       contentType = UnsafeRawBufferPointer(rebasing: value)
+    } else if HTTPRequestHead.equal(name, "grpc-metadata-hasleader") {
+      wantsLeader = value.elementsEqual("true".utf8)
     } else if HTTPRequestHead.equal(name, "authorization") {
       authorization = UnsafeRawBufferPointer(rebasing: value)
     } else if HTTPRequestHead.equal(name, "grpc-metadata-token"), authorization.isEmpty {

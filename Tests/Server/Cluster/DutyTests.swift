@@ -12,9 +12,9 @@ import Testing
   /// The leader alone keeps the time: to all others a lease that is renewed there would seem to have run out.
   @Test func renewedLeasesLiveOn() throws {
     let cluster = try RunningCluster { options in
-      options.leases.ttlMin = 1
-      options.leases.grace_ms = 0
-      options.leases.tick_ms = 50
+      options.consensus.leases.ttlMin = 1
+      options.consensus.leases.grace_ms = 0
+      options.consensus.leases.tick_ms = 50
     }
     let clients = try cluster.servers.indices.map { try cluster.client($0) }
     let lease = try clients[cluster.followers()[0]].grantLease(ttl: 1)

@@ -1,10 +1,9 @@
 // Who is a member: ids, what people write, and which changes are taken.
-import NeedletailMember
 import NeedletailMessages
 import NeedletailRaft
 import Testing
 
-@testable import NeedletailServer
+@testable import NeedletailMember
 
 @Suite struct MemberTests {
   /// As etcd 3.4 and 3.5 name them.

@@ -1,8 +1,9 @@
 // What members say to each other: whole, and cut or changed at every byte.
+import NeedletailMessages
 import NeedletailRaft
 import Testing
 
-@testable import NeedletailServer
+@testable import NeedletailMember
 
 @Suite struct PeerFrameTests {
   private var message: Message {
@@ -27,15 +28,15 @@ import Testing
   @Test func noCutOrLongerMessageIsRead() {
     let whole = body(message)
     for count in 0..<whole.count {
-      #expect(throws: PeerFrameError.self) { try PeerFrame.readMessage(whole[..<count]) }
+      #expect(throws: PeerError.self) { try PeerFrame.readMessage(whole[..<count]) }
     }
-    #expect(throws: PeerFrameError.self) { try PeerFrame.readMessage((whole + [0])[...]) }
+    #expect(throws: PeerError.self) { try PeerFrame.readMessage((whole + [0])[...]) }
   }
 
   @Test func everyChangedByteIsNoticed() throws {
     var frame: [UInt8] = []
     PeerFrame.append(.message, 3, to: &frame) { PeerFrame.write(message, to: &$0) }
-    func next(_ bytes: [UInt8]) throws(PeerFrameError) -> (kind: PeerFrame.Kind, body: Range<Int>)? {
+    func next(_ bytes: [UInt8]) throws(PeerError) -> (kind: PeerFrame.Kind, body: Range<Int>)? {
       try PeerFrame.next(bytes, at: 0, number: 3, bodyMax: 1 << 16)
     }
     let found = try #require(try next(frame))
@@ -45,17 +46,45 @@ import Testing
     for place in frame.indices where !(5..<8).contains(place) {
       var bytes = frame
       bytes[place] ^= 1
-      let result = Result { () throws(PeerFrameError) in try next(bytes) }
+      let result = Result { () throws(PeerError) in try next(bytes) }
       if case .success(let found?) = result { #expect(found.kind != .message, "byte \(place)") }
     }
   }
 
-  @Test func helloIsReadWithWhatIsNew() throws {
-    var hello = PeerHello(clusterID: 1, from: 2, to: 3)
-    (hello.channel, hello.life, hello.diskID, hello.members) = (.data, 4, 5, [6, 7])
-    #expect(try PeerHello((hello.bytes + [1, 2, 3])[...]) == hello)
-    for count in 0..<hello.bytes.count { #expect(throws: PeerFrameError.self) { try PeerHello(hello.bytes[..<count]) } }
-    let refusal = PeerRefusal(.wiped, "gone")
-    #expect(try PeerRefusal(refusal.bytes[...]) == refusal)
+  private func bytes(_ message: PeerMessage) -> [UInt8] {
+    var out: [UInt8] = []
+    message.write(to: &out)
+    return out
+  }
+
+  /// Release 0.2.0 ignores what follows the members, and sends nothing there.
+  @Test func aHelloEndsWithItsVersions() throws {
+    var old = PeerHello(clusterID: 1, from: 2, to: 3)
+    (old.channel, old.incarnation, old.diskID, old.members) = (.data, 4, 5, [6, 7])
+    var new = old
+    (new.versions, new.origin) = (1...2, 9)
+    let (oldBytes, newBytes) = (bytes(.hello(old)), bytes(.hello(new)))
+    #expect(oldBytes.count == 47 && newBytes.starts(with: oldBytes))
+    #expect(try PeerMessage(.hello, oldBytes[...]) == .hello(old))
+    #expect(try PeerMessage(.hello, (newBytes + [1, 2, 3])[...]) == .hello(new))
+    for count in 0..<newBytes.count where count != oldBytes.count {
+      #expect(throws: PeerError.self) { try PeerMessage(.hello, newBytes[..<count]) }
+    }
+    #expect(throws: PeerError.self) { try PeerMessage(.hello, (oldBytes + [2, 1] + newBytes.suffix(8))[...]) }
+  }
+
+  @Test func aRequestCarriesItsCaller() throws {
+    var request = PeerRequest(number: 7, .memberRemove, [8, 1])
+    #expect(bytes(.request(request)).count == 18, "the form of release 0.2.0")
+    for caller in [Proposer.nobody, .server, .user(Caller(.jwt, Array("ann".utf8), revision: 12))] {
+      request.envelope = PeerRequest.Envelope(caller: caller, remaining_ns: 5)
+      let whole = bytes(.request(request))
+      #expect(try PeerMessage(.request, whole[...]) == .request(request))
+      for count in 0..<whole.count - 2 {
+        #expect(throws: PeerError.self) { try PeerMessage(.request, whole[..<count]) }
+      }
+    }
+    let rejection = PeerMessage.rejection(PeerRejection(.wiped, "gone"))
+    #expect(try PeerMessage(.rejection, bytes(rejection)[...]) == rejection)
   }
 }

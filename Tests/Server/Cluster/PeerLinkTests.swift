@@ -1,22 +1,41 @@
-// When a member that is gone is dialled again.
+// When a peer is dialed again, and when a connection counts as dead.
 import Testing
 
-@testable import NeedletailServer
+@testable import NeedletailMember
 
 struct PeerLinkTests {
-  /// It had reached us, so that it was dialled without a pause; then it went away.
-  @Test func whoIsGoneIsDialledLessAndLessOften() {
-    let link = PeerLink(1, ["http://127.0.0.1:1"])
+  private let second_ns: UInt64 = 1_000_000_000
+
+  /// It had reached this member, so it was dialed without a pause; then it went away.
+  @Test func aPeerThatIsGoneIsDialedLessAndLessOften() throws {
+    var link = PeerLink(1, ["http://127.0.0.1:1"], now_ns: 0)
     link.dialSoon()
-    var now: UInt64 = 1_000_000_000_000
-    var pauses: [UInt64] = []
-    for _ in 0..<12 {
-      let begun = now
-      while link.nextURL(0, now_ns: now) == nil { now += 1_000_000 }
-      pauses.append(now - begun)
-      link.lost(0)
+    var (now_ns, pauses) = (1_000 * second_ns, [UInt64]())
+    for attempt in 0..<12 as Range<UInt64> {
+      let due_ns = max(now_ns, try #require(link.dialDue_ns(.control)))
+      pauses.append(due_ns - now_ns)
+      now_ns = due_ns
+      _ = link.beginDial(.control, now_ns: now_ns)
+      _ = link.lost(.control, second_ns: second_ns, noise: 37 * attempt, now_ns: now_ns)
     }
     #expect(pauses[0] == 0 && pauses[1] >= 30_000_000)
-    #expect(pauses[1...] == pauses[1...].sorted()[...] && pauses.last == 1_000_000_000)
+    #expect(pauses[1...] == pauses[1...].sorted()[...] && pauses.last == second_ns)
+  }
+
+  /// The first second at which it is closed. Bytes arrive, but no pong, until `heardUntil`.
+  private func closingSecond(heardUntil: UInt64, from first: UInt64 = 1) -> UInt64? {
+    var session = PeerSession(ConnectionID(1), line: PeerLine(peer: 2, channel: .data), now_ns: 0)
+    session.phase = .open
+    return (first...100).first { second in
+      if second <= heardUntil { session.heard(now_ns: second * second_ns) }
+      if case .close = session.check(ConsensusOptions(), now_ns: second * second_ns) { return true }
+      return false
+    }
+  }
+
+  @Test func aConnectionIsJudgedByProgress() {
+    #expect(closingSecond(heardUntil: 0) == 6)
+    #expect(closingSecond(heardUntil: 60) == 65)
+    #expect(closingSecond(heardUntil: 0, from: 30) == 35, "a process that was paused blames no connection")
   }
 }

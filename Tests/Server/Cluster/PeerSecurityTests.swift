@@ -8,6 +8,7 @@ import Synchronization
 import TestSupport
 import Testing
 
+@testable import NeedletailMember
 @testable import NeedletailServer
 
 private func file(_ name: String) throws -> TLSFile { TLSFile(flag: "--\(name)", path: try Certificates.path(name)) }
@@ -62,10 +63,10 @@ private func meet(_ dialler: PeerSecurity, _ listener: PeerSecurity) throws -> (
   let theirs = refusal.withLock { $0 }
   // With TLS 1.3 the dialler learns behind its handshake what the other side thinks of it.
   if why == nil, theirs != nil {
-    let socket = PeerSocket(id: 1, dialled, isDialled: true)
+    let socket = PeerSocket(id: 1, dialled, isDialed: true)
     let room = UnsafeMutableRawBufferPointer.allocate(byteCount: 256 << 10, alignment: 16)
     defer { room.deallocate() }
-    while socket.receive(room, now_ns: 0) { usleep(1_000) }
+    while socket.receive(room).isOpen { usleep(1_000) }
     why = socket.cipher?.failure?.description
   }
   return (why, theirs)
@@ -150,21 +151,22 @@ private func meet(_ dialler: PeerSecurity, _ listener: PeerSecurity) throws -> (
     let thread = try Thread("listener") { accepted.cipher = try? listener.welcome(accepted.descriptor) }
     dialled.cipher = try security("revoked").greet(dialled.descriptor, "127.0.0.1")
     thread.join()
-    let (one, other) = (PeerSocket(id: 1, dialled, isDialled: true), PeerSocket(id: 2, accepted, isDialled: false))
+    let (one, other) = (PeerSocket(id: 1, dialled, isDialed: true), PeerSocket(id: 2, accepted, isDialed: false))
     let room = UnsafeMutableRawBufferPointer.allocate(byteCount: 256 << 10, alignment: 16)
     defer { room.deallocate() }
     let body = (0..<3_000_000).map { UInt8(truncatingIfNeeded: $0 &* 31 >> 3) }
     (one.phase, other.phase) = (.open, .open)
-    one.send(.message) { $0 += body }
-    var found: [UInt8] = []
+    let message = PeerMessage.response(PeerResponse(number: 1, status: 0, body: body))
+    one.send(message)
+    var found: PeerMessage?
     var isGreeted = false
-    while found.isEmpty, !one.hasFailed, !other.hasFailed {
+    while found == nil, !one.hasFailed, !other.hasFailed {
       one.flush()
-      #expect(other.receive(room, now_ns: 0))
-      if !isGreeted { isGreeted = try other.takePreface() == true }
-      if isGreeted, let frame = try other.nextFrame() { found = Array(frame.body) }
+      #expect(other.receive(room).isOpen)
+      if !isGreeted { isGreeted = other.takePreface() == true }
+      if isGreeted { found = try other.nextMessage() }
     }
-    #expect(found == body && one.backlog == 0)
+    #expect(found == message && one.backlog == 0)
     #expect(other.cipher?.revocation() == nil)
     try put("revoked.crl")
     try listener.accepting.load()
@@ -192,15 +194,15 @@ private func meet(_ dialler: PeerSecurity, _ listener: PeerSecurity) throws -> (
   @Test func whoSpeaksWithoutTLSIsToldSo() throws {
     let listener = try security("member")
     let (dialled, accepted) = try connect()
-    let socket = PeerSocket(id: 1, dialled, isDialled: true)
-    socket.send(.hello) { $0 += PeerHello(clusterID: 1, from: 2, to: 3).bytes }
+    let socket = PeerSocket(id: 1, dialled, isDialed: true)
+    socket.send(.hello(PeerHello(clusterID: 1, from: 2, to: 3)))
     socket.flush()
     #expect(throws: TLSFailure("a peer connected without TLS")) { try listener.welcome(accepted.descriptor) }
     let room = UnsafeMutableRawBufferPointer.allocate(byteCount: 64 << 10, alignment: 16)
     defer { room.deallocate() }
-    #expect(socket.receive(room, now_ns: 0))
-    let frame = try #require(try socket.nextFrame())
-    #expect(frame.kind == .refusal)
-    #expect(try PeerRefusal(frame.body).text.contains("https://"))
+    #expect(socket.receive(room).isOpen)
+    let response = try socket.nextMessage()
+    let rejection: PeerRejection? = if case .rejection(let rejection) = response { rejection } else { nil }
+    #expect(rejection?.text.contains("https://") == true)
   }
 }

@@ -35,7 +35,7 @@ extension HTTPFrontend {
 
   /// The v2 API has no users, so it is served only while authentication is known to be disabled.
   private func v2Rejection(_ calls: inout Calls) -> (code: Int, text: String)? {
-    if calls.isAuthUntrusted { return (503, "{\"message\":\(quoted([StatusError.catchingUp.message]))}") }
+    if calls.state.isCatchingUp { return (503, "{\"message\":\(quoted([StatusError.catchingUp.message]))}") }
     // Pinning reloads the setting: the request must not read data newer than it.
     _ = calls.view()
     return calls.asksForUsers ? (401, "{\"message\":\"Insufficient credentials\"}") : nil

@@ -1,5 +1,6 @@
 // The v2 API's pages beside its keys and members: machines and statistics.
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailMessages
 import NeedletailServices
 import NeedletailTransport

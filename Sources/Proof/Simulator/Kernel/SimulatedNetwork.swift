@@ -1,77 +1,58 @@
-// What becomes of messages: delayed, lost, repeated, overtaken, or held up on a link that carries nothing for a while.
-// Links have a direction, so that a partition may be lopsided.
+// The links between machines: their latency, and what a fault has done to them. Links have a direction, so a partition may be
+// one-way. Connections run over them, and keep their bytes in order.
 
 package struct SimulatedNetwork {
   package struct Link: Hashable {
-    package var from: Int
-    package var to: Int
+    let from: Int
+    let to: Int
+
+    package init(from: Int, to: Int) { (self.from, self.to) = (from, to) }
   }
 
-  package let members: Int
-  /// Of all messages, in thousandths.
-  package var lossPerMille = 0
-  package var repeatPerMille = 0
-  /// A delay is drawn from here; now and then one is ten times as long. Messages overtake each other by that alone.
-  package var delay_ns: ClosedRange<Int64> = 100_000...2_000_000
-  /// Links that carry nothing.
+  /// One way, on every link. It is a property of the deployment, so healing keeps it.
+  package var latency_ns: Int64 = 0
   private var cut: Set<Link> = []
-  /// Links on which everything waits until a time.
-  private var clogged: [Link: Int64] = [:]
+  /// Until when a link carries nothing.
+  private var stalled: [Link: Int64] = [:]
+  /// New connections fail, as behind a firewall; those of the other direction work.
+  private var undialable: Set<Link> = []
+  private var bandwidths: [Link: Int] = [:]
   private var random: SimulatedRandom
 
-  package private(set) var lost = 0
-  package private(set) var repeated = 0
-  package private(set) var held = 0
+  package init(random: SimulatedRandom) { self.random = random }
 
-  package init(members: Int, random: SimulatedRandom) {
-    self.members = members
-    self.random = random
+  /// How long a packet takes. Now and then it is ten times the usual jitter.
+  package mutating func delay_ns() -> Int64 {
+    latency_ns + random.between(100_000...2_000_000) * (random.chance(perMille: 20) ? 10 : 1)
   }
 
-  /// When copies of a message arrive, as delays; none where it is lost. `mayRepeat` is false for what travels in a stream
-  /// that its receiver takes once.
-  package mutating func send(from: Int, to: Int, now_ns: Int64, mayRepeat: Bool) -> [Int64] {
-    let link = Link(from: from, to: to)
-    if cut.contains(link) || random.chance(perMille: lossPerMille) {
-      lost += 1
-      return []
-    }
-    var delays = [delay()]
-    if mayRepeat, random.chance(perMille: repeatPerMille) {
-      repeated += 1
-      delays.append(delay())
-    }
-    guard let until = clogged[link], until > now_ns else { return delays }
-    held += 1
-    return delays.map { until - now_ns + $0 }
+  package func carries(_ link: Link, now_ns: Int64) -> Bool { !cut.contains(link) && stalled[link] ?? 0 <= now_ns }
+
+  package func canDial(_ link: Link, now_ns: Int64) -> Bool {
+    !undialable.contains(link) && carries(link, now_ns: now_ns)
+      && carries(Link(from: link.to, to: link.from), now_ns: now_ns)
   }
 
-  private mutating func delay() -> Int64 {
-    let delay = random.between(delay_ns)
-    return random.chance(perMille: 20) ? delay * 10 : delay
-  }
+  /// Of each connection; nil without a limit.
+  package func bytesPerSecond(_ link: Link) -> Int? { bandwidths[link] }
 
   // MARK: Faults
 
-  /// Nothing passes from one side to the other; with `isLopsided` the other way round it does.
-  package mutating func partition(_ side: Set<Int>, isLopsided: Bool) {
-    for from in 0..<members {
-      for to in 0..<members where side.contains(from) && !side.contains(to) {
+  /// Nothing passes from `side` to `others`. Unless `isOneWay`, nothing passes back either.
+  package mutating func partition(_ side: [Int], from others: [Int], isOneWay: Bool) {
+    for from in side {
+      for to in others {
         cut.insert(Link(from: from, to: to))
-        if !isLopsided { cut.insert(Link(from: to, to: from)) }
+        if !isOneWay { cut.insert(Link(from: to, to: from)) }
       }
     }
   }
 
-  package mutating func clog(from: Int, to: Int, until_ns: Int64) {
-    clogged[Link(from: from, to: to)] = until_ns
-  }
+  package mutating func stall(_ link: Link, until_ns: Int64) { stalled[link] = until_ns }
 
-  /// Every link carries everything again, once.
-  package mutating func heal() {
-    cut = []
-    clogged = [:]
-    lossPerMille = 0
-    repeatPerMille = 0
-  }
+  package mutating func blockDialing(_ link: Link) { undialable.insert(link) }
+
+  package mutating func limit(_ link: Link, bytesPerSecond: Int) { bandwidths[link] = bytesPerSecond }
+
+  package mutating func heal() { (cut, stalled, undialable, bandwidths) = ([], [:], [], [:]) }
 }

@@ -1,0 +1,54 @@
+package struct ConsensusOptions: Sendable {
+  /// Proposals are rejected while this many committed entries wait to be applied.
+  package var applyLagLimit: UInt64 = 5_000
+  /// Proposals are rejected while this many bytes of others wait for the log or to be applied.
+  package var pendingBytesLimit = 256 << 20
+  /// The pause before a full log is tried again.
+  package var fullRetry_ms = 1_000
+  /// etcd's 5 s plus two election timeouts.
+  package var requestTimeout_ms = 7_000
+  package var heartbeat_ms: UInt64 = 100
+  package var election_ms: UInt64 = 1_000
+  /// The unit of the timeouts that no flag sets, such as those of dialing and pings. The simulator shortens it.
+  package var second_ns: UInt64 = 1_000_000_000
+  package var preVote = true
+  /// A leader that has recently heard from a quorum serves reads without a ReadIndex round. It relies on the clocks.
+  package var readsByLease = false
+  /// Rejects membership changes that would lose the quorum.
+  package var checksReconfiguration = true
+  package var learnersMax = 1
+  /// Applied entries that stay in memory for lagging members: more than an outage of a second misses.
+  package var catchUpEntries: UInt64 = 100_000
+  package var catchUpBytes = 64 << 20
+  /// How large the log on disk may grow for members that are further behind.
+  package var retainedBytes = 1 << 30
+  /// See `RaftOptions`.
+  package var messageBytesMax: UInt64 = 1 << 20
+  package var messagesInFlightMax = 256
+  package var uncommittedBytesMax: UInt64 = 256 << 20
+  package var snapshotChunkBytes = 256 << 10
+  package var versions = PeerVersion.supported
+  package var leases = LeaseOptions()
+
+  package init() {}
+
+  package var heartbeat_ns: UInt64 { heartbeat_ms * 1_000_000 }
+  package var election_ns: UInt64 { election_ms * 1_000_000 }
+  package var requestTimeout_ns: UInt64 { UInt64(max(0, requestTimeout_ms)) * 1_000_000 }
+}
+
+package struct LeaseOptions: Sendable {
+  /// The shortest TTL in seconds. etcd's is one and a half election timeouts, rounded up.
+  package var ttlMin: Int64 = 2
+  /// Added to every lease after a start or an election, as in etcd.
+  package var grace_ms: UInt64 = 1_000
+  /// At most `revocationsPerTick` expired leases are revoked in each interval of this length.
+  package var tick_ms: UInt64 = 500
+  package var revocationsPerTick = 500
+  /// Longer lists are sorted on the thread for long reads.
+  package var listedAtOnce = 1 << 14
+  /// The remaining TTL of leases that are longer than this is logged at this interval.
+  package var checkpoint_ms: UInt64 = 300_000
+
+  package init() {}
+}

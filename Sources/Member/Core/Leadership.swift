@@ -1,0 +1,98 @@
+// Raft's ticks, who leads, and when a leader hands over.
+import NeedletailRaft
+
+struct Leadership {
+  private let options: ConsensusOptions
+  /// Boot time of the last tick.
+  private var tick_ns: UInt64
+  private(set) var leader = Node.none
+  /// The term that this member leads, once it has applied all entries of earlier terms.
+  private(set) var ledTerm: UInt64?
+  private var leaderlessSince_ns: UInt64?
+  /// The last election that this member has heard of.
+  private(set) var elected_ns: UInt64 = 0
+  private(set) var isResigning = false
+  private var nextTransfer_ns: UInt64 = 0
+
+  init(_ options: ConsensusOptions, now: Instant) {
+    self.options = options
+    tick_ns = now.boot_ns
+  }
+
+  // MARK: Ticks
+
+  /// Tells Raft of all ticks that are due but one. It must precede every read and message: no lease may outlive a pause.
+  mutating func skipPause(_ node: RaftNode, now: Instant) {
+    guard now.boot_ns >= tick_ns + 2 * options.heartbeat_ns else { return }
+    let missed = (now.boot_ns - tick_ns) / options.heartbeat_ns - 1
+    node.tick(missed: Int(missed))
+    tick_ns += missed * options.heartbeat_ns
+  }
+
+  mutating func tick(_ node: RaftNode, now: Instant) {
+    skipPause(node, now: now)
+    guard now.boot_ns >= tick_ns + options.heartbeat_ns else { return }
+    tick_ns += options.heartbeat_ns
+    node.tick()
+  }
+
+  /// In monotonic time.
+  func nextTick_ns(now: Instant) -> UInt64 {
+    let due_ns = tick_ns + options.heartbeat_ns
+    return now.monotonic_ns + (due_ns - min(due_ns, now.boot_ns))
+  }
+
+  /// In boot time; 0 without a lease.
+  func leaseEnd_ns(_ node: RaftNode) -> UInt64 {
+    let ticks = options.readsByLease ? node.raft.leaseTicks : 0
+    return ticks == 0 ? 0 : tick_ns + ticks * options.heartbeat_ns
+  }
+
+  // MARK: The leader
+
+  /// True if `ledTerm` has changed.
+  mutating func update(_ node: RaftNode, logs: Bool, now_ns: UInt64, _ effects: inout Effects) -> Bool {
+    let standing = node.standing
+    leaderlessSince_ns = standing.leader == Node.none ? leaderlessSince_ns ?? now_ns : nil
+    if standing.leader != leader {
+      leader = standing.leader
+      if leader != Node.none { elected_ns = now_ns }
+      let message = leader == Node.none ? "lost the leader" : "elected leader"
+      if logs { effects.log(.info, message, ["leader-id": hex(leader), "term": "\(standing.term)"]) }
+    }
+    var term: UInt64? = standing.role == .leader ? standing.term : nil
+    if term != nil, term != ledTerm, !node.raft.hasAppliedOwnTerm { term = nil }
+    defer { ledTerm = term }
+    return term != ledTerm
+  }
+
+  func isLeaderless(now_ns: UInt64) -> Bool {
+    leaderlessSince_ns.map { now_ns >= $0 + 3 * options.election_ns } ?? false
+  }
+
+  // MARK: Transfers
+
+  mutating func beginResigning() { isResigning = true }
+
+  /// Asks `successor` to lead, again after each heartbeat interval, until this member no longer does.
+  mutating func resign(_ node: RaftNode, to successor: NodeID?, now_ns: UInt64, _ effects: inout Effects) {
+    guard node.standing.role == .leader, let successor else {
+      isResigning = false
+      return effects.append(.resigned)
+    }
+    _ = transfer(node, to: successor, pause_ns: options.heartbeat_ns, now_ns: now_ns)
+  }
+
+  /// False if the last attempt is too recent.
+  mutating func transfer(_ node: RaftNode, to successor: NodeID, pause_ns: UInt64, now_ns: UInt64) -> Bool {
+    guard now_ns >= nextTransfer_ns else { return false }
+    nextTransfer_ns = now_ns + pause_ns
+    node.transferLeader(to: successor)
+    return true
+  }
+
+  func checkInvariants() {
+    precondition(ledTerm == nil || leader != Node.none)
+    precondition(leaderlessSince_ns == nil || leader == Node.none)
+  }
+}

@@ -1,0 +1,216 @@
+// Lease deadlines. Every member keeps the table; the leader renews leases and proposes their revocation.
+//
+// The leader confirms its leadership before it responds to a renewal, so that no successor gives the lease an earlier end than the
+// client was promised. It does the same before it revokes a lease, and serves the renewals that arrived in time first.
+import NeedletailMVCC
+import NeedletailMessages
+
+struct Leases {
+  private struct Waiter {
+    let request: MemberRequest
+    let lease: Int64
+    /// The ReadIndex round that it waits for.
+    let round: UInt64
+  }
+
+  private enum Expiry {
+    case idle(until_ns: UInt64)
+    /// Leases that had expired at `since_ns` are revoked when the round is granted.
+    case confirming(round: UInt64, since_ns: UInt64)
+  }
+
+  private static var waitingMax: Int { 1 << 18 }
+  /// Bounds of one turn, so that heartbeats are not delayed.
+  private static var heapStepsMax: Int { 4_096 }
+  private static var checkpointsMax: Int { 1_000 }
+
+  private let options: ConsensusOptions
+  private var table: LeaseTable
+  private var waiting: [Waiter] = []
+  private var scan = ExpiryScan()
+  /// Leases with a grant or revocation that is committed and not yet reported as applied, by its index. Clients may already
+  /// have seen its result.
+  private var unsettled: [Int64: UInt64] = [:]
+  /// When the requests were received whose callers are being checked.
+  private var authorizing: [UInt64] = []
+  private var listing: [ReplyAddress] = []
+  private var expiry = Expiry.idle(until_ns: 0)
+  private var checkpointDue_ns: UInt64
+  /// Leases that the checkpoint in progress has not reached.
+  private var uncheckpointed: [Int64] = []
+
+  init(_ table: LeaseTable, _ options: ConsensusOptions, now_ns: UInt64) {
+    (self.table, self.options) = (table, options)
+    checkpointDue_ns = now_ns + options.leases.checkpoint_ms * 1_000_000
+    restart(now_ns: now_ns)
+  }
+
+  var isIdle: Bool { waiting.isEmpty && authorizing.isEmpty && listing.isEmpty }
+  /// Without leases and requests, a turn has nothing to do here.
+  var isUnused: Bool { isIdle && table.count == 0 }
+  var hasWaiting: Bool { !waiting.isEmpty }
+
+  func nextDeadline_ns(isLeading: Bool) -> UInt64? {
+    let requests_ns = waiting.isEmpty ? nil : scan.due_ns
+    guard isLeading, let first_ns = table.firstDeadline_ns else { return requests_ns }
+    let expiry_ns =
+      switch expiry {
+      case .idle(let until_ns): max(until_ns, first_ns)
+      case .confirming(_, let since_ns): since_ns + options.requestTimeout_ns
+      }
+    return earlier(requests_ns, min(expiry_ns, uncheckpointed.isEmpty ? checkpointDue_ns : 0))
+  }
+
+  // MARK: The log
+
+  /// Every lease gets its time anew: what an earlier leader has renewed is not known here.
+  mutating func restart(with loaded: LeaseTable? = nil, now_ns: UInt64) {
+    if let loaded { (table, unsettled) = (loaded, [:]) }
+    table.restart(from_ns: now_ns + options.leases.grace_ms * 1_000_000)
+    (expiry, uncheckpointed) = (.idle(until_ns: 0), [])
+  }
+
+  mutating func willApply(_ list: ProposalList) {
+    for proposal in list {
+      if let lease = Command.lease(changedBy: proposal.bytes) { unsettled[lease] = proposal.pointee.index }
+    }
+  }
+
+  mutating func take(_ events: [LeaseEvent], now_ns: UInt64) {
+    for event in events {
+      switch event.kind {
+      case .granted: table.grant(event.id, ttl: event.number, now_ns: now_ns)
+      case .revoked: table.revoked(event.id)
+      case .checkpointed: table.checkpointed(event.id, remaining: event.number)
+      }
+    }
+  }
+
+  mutating func applied(through index: UInt64) {
+    if !unsettled.isEmpty { unsettled = unsettled.filter { $0.value > index } }
+  }
+
+  // MARK: Requests
+
+  mutating func add(_ request: MemberRequest, round: UInt64, _ effects: inout Effects) {
+    do throws(StatusError) {
+      guard waiting.count < Self.waitingMax else { throw .tooManyRequests }
+      waiting.append(Waiter(request: request, lease: try request.parsed { try LeaseRequest($0) }.id, round: round))
+      scan.include(request.deadline_ns)
+    } catch {
+      effects.reject(request.reply, error)
+    }
+  }
+
+  /// The requests whose round is granted.
+  mutating func takeConfirmed(round: UInt64) -> [MemberRequest] {
+    guard let first = waiting.first, first.round <= round else { return [] }
+    return waiting.remove { [unsettled] in $0.round <= round && unsettled[$0.lease] == nil }.map(\.request)
+  }
+
+  mutating func takeAll() -> [MemberRequest] { waiting.remove { _ in true }.map(\.request) }
+
+  mutating func beginAuthorizing(_ request: MemberRequest) { authorizing.append(request.received_ns) }
+
+  mutating func endAuthorizing() { authorizing.removeFirst() }
+
+  /// Responds to a keep-alive or time-to-live request. Returns a checkpoint to propose, if the renewal has to undo one.
+  mutating func serve(
+    _ request: MemberRequest, _ header: ResponseHeader, now_ns: UInt64, _ effects: inout Effects
+  ) -> LeaseCheckpointRequest? {
+    let asked = (try? request.parsed { try LeaseRequest($0) }) ?? LeaseRequest()
+    var response = LeaseResponse()
+    (response.header, response.id) = (header, asked.id)
+    guard request.rpc == .leaseKeepAlive else {
+      let left = table.timeToLive(asked.id, now_ns: now_ns)
+      (response.grantedTTL, response.ttl) = left ?? (0, -1)
+      if asked.keys, left != nil {
+        effects.append(.serve(.leaseKeys(request, response)))
+      } else {
+        effects.respond(to: request.reply, response.encoded())
+      }
+      return nil
+    }
+    // A lease that has expired, or is being revoked, gets a TTL of 0.
+    let renewal = table.renew(asked.id, received_ns: request.received_ns, now_ns: now_ns)
+    response.ttl = renewal?.ttl ?? 0
+    effects.respond(to: request.reply, response.encoded())
+    guard renewal?.hadCheckpoint == true else { return nil }
+    return LeaseCheckpointRequest([LeaseCheckpoint(id: asked.id, remainingTTL: 0)])
+  }
+
+  mutating func addListing(_ reply: ReplyAddress) { listing.append(reply) }
+
+  /// All requests of a turn share one copy of the table.
+  mutating func list(_ header: ResponseHeader, _ effects: inout Effects) {
+    guard !listing.isEmpty else { return }
+    effects.append(.serve(.leaseList(listing, table.expiries, header)))
+    listing = []
+  }
+
+  mutating func expireRequests(now_ns: UInt64, _ effects: inout Effects) {
+    if case .confirming(_, let since_ns) = expiry, now_ns >= since_ns + options.requestTimeout_ns {
+      expiry = .idle(until_ns: 0)
+    }
+    guard scan.begin(now_ns) else { return }
+    for waiter in waiting.remove(where: { $0.request.deadline_ns <= now_ns }) {
+      effects.reject(waiter.request.reply, .timedOut)
+    }
+    for waiter in waiting { scan.keep(waiter.request.deadline_ns, now_ns) }
+  }
+
+  // MARK: Expiry, on the leader
+
+  func needsConfirmation(now_ns: UInt64) -> Bool {
+    guard case .idle(let until_ns) = expiry, now_ns >= until_ns else { return false }
+    return table.mayHaveExpired(now_ns: now_ns)
+  }
+
+  /// `round` has not begun yet.
+  mutating func awaitConfirmation(round: UInt64, now_ns: UInt64) {
+    expiry = .confirming(round: mutant(.revokesUnconfirmed) ? 0 : round, since_ns: now_ns)
+  }
+
+  /// The leases to revoke. From here on they cannot be renewed.
+  mutating func takeExpired(round granted: UInt64, now_ns: UInt64) -> [Int64] {
+    guard case .confirming(let round, let since_ns) = expiry, round <= granted else { return [] }
+    // A request that waits for its own lease's entry does not hold up other leases.
+    let hasTimelyRequest =
+      authorizing.contains { $0 <= since_ns }
+      || waiting.contains { $0.request.received_ns <= since_ns && $0.round > granted }
+    guard !hasTimelyRequest || mutant(.revokesUnconfirmed) else { return [] }
+    let most = options.leases.revocationsPerTick
+    let expired = table.expired(now_ns: since_ns, most: most, stepsMax: Self.heapStepsMax)
+    // Renewed leases alone may have used up the steps.
+    let goesOn = expired.count < most && table.mayHaveExpired(now_ns: since_ns)
+    expiry = .idle(until_ns: goesOn ? now_ns : now_ns + options.leases.tick_ms * 1_000_000)
+    return expired
+  }
+
+  /// The revocation could not be proposed. It is tried again later.
+  mutating func keep(_ lease: Int64) { table.notRevoked(lease) }
+
+  /// The next part of the periodic checkpoint of remaining TTLs.
+  mutating func nextCheckpoint(now_ns: UInt64) -> LeaseCheckpointRequest? {
+    if uncheckpointed.isEmpty {
+      guard now_ns >= checkpointDue_ns else { return nil }
+      checkpointDue_ns = now_ns + options.leases.checkpoint_ms * 1_000_000
+      uncheckpointed = table.ids
+    }
+    let longerThan = Int64(clamping: options.leases.checkpoint_ms / 1_000)
+    var checkpoints: [LeaseCheckpoint] = []
+    for _ in 0..<Self.checkpointsMax {
+      guard let id = uncheckpointed.popLast() else { break }
+      guard let remaining = table.remaining(id, longerThan: longerThan, now_ns: now_ns) else { continue }
+      // Noted before it is applied, so that a renewal in between undoes it.
+      table.checkpointed(id, remaining: remaining)
+      checkpoints.append(LeaseCheckpoint(id: id, remainingTTL: remaining))
+    }
+    return checkpoints.isEmpty ? nil : LeaseCheckpointRequest(checkpoints)
+  }
+
+  func checkInvariants() {
+    precondition(table.count == table.heapCount)
+    precondition(waiting.isEmpty || scan.due_ns != nil, "a request has no deadline")
+  }
+}

@@ -1,0 +1,77 @@
+// A full or stalled disk beneath the log. What the log has taken stays there and is written again; reads continue.
+import Glibc
+import NeedletailWAL
+
+struct LogHealth {
+  private let options: ConsensusOptions
+  /// Groups that are not durable yet, and when each was submitted.
+  private var submissions: [(group: UInt64, at_ns: UInt64)] = []
+  private var lastSubmitted: UInt64 = 0
+  /// While the log is full: when to try again.
+  private(set) var retry_ns: UInt64?
+
+  init(_ options: ConsensusOptions, isFull: Bool) {
+    self.options = options
+    if isFull { retry_ns = 0 }
+  }
+
+  var isFull: Bool { retry_ns != nil }
+
+  /// How long the oldest write in flight has taken.
+  func stall_ns(now_ns: UInt64) -> UInt64 { submissions.first.map { now_ns - min(now_ns, $0.at_ns) } ?? 0 }
+
+  mutating func reap(_ node: RaftNode, now_ns: UInt64, _ effects: inout Effects) throws(RaftNodeError) {
+    let durable: UInt64
+    do { durable = try node.log.reap(wait: false).group } catch { throw .log(error) }
+    while let first = submissions.first, first.group <= durable {
+      effects.append(.record(.logWrite(ns: now_ns - min(now_ns, first.at_ns))))
+      submissions.removeFirst()
+    }
+  }
+
+  /// Runs `work`, which writes the log. True if the log has just become full.
+  mutating func write(
+    _ node: RaftNode, now_ns: UInt64, _ effects: inout Effects, _ work: () throws(RaftNodeError) -> Void
+  ) throws(RaftNodeError) -> Bool {
+    defer {
+      if node.submittedGroup > lastSubmitted { submissions.append((node.submittedGroup, now_ns)) }
+      lastSubmitted = node.submittedGroup
+    }
+    do throws(RaftNodeError) {
+      // Writes that found no space are begun again.
+      if isFull { do throws(WALError) { try node.log.submit() } catch { throw .log(error) } }
+      try work()
+    } catch {
+      guard case .log(.noSpace(let operation, let file, let code)) = error else { throw error }
+      return try becomeFull(node, "\(operation) of \(file)", code, now_ns, &effects)
+    }
+    // Nothing after a write that found no space counts until that is written again.
+    if node.log.isFull { return try becomeFull(node, "a write", ENOSPC, now_ns, &effects) }
+    if retry_ns.take() != nil { effects.log(.notice, "the write-ahead log is writable again: accepting writes") }
+    return false
+  }
+
+  private mutating func becomeFull(
+    _ node: RaftNode, _ what: String, _ code: Int32, _ now_ns: UInt64, _ effects: inout Effects
+  ) throws(RaftNodeError) -> Bool {
+    do throws(WALError) { try node.log.check() } catch { throw .log(error) }
+    let wasFull = isFull
+    retry_ns = now_ns + UInt64(options.fullRetry_ms) * 1_000_000
+    guard !wasFull else { return false }
+    LogHealth.logFull(at: what, code, &effects)
+    // A checkpoint frees segments.
+    effects.append(.storage(.checkpoint))
+    return true
+  }
+
+  static func logFull(at what: String, _ code: Int32, _ effects: inout Effects) {
+    let lacking = code == EMFILE || code == ENFILE ? "descriptor" : "space"
+    effects.log(
+      .error, "no \(lacking) left for the write-ahead log: rejecting writes",
+      ["at": what, "error": String(cString: strerror(code))])
+  }
+
+  func checkInvariants() {
+    precondition(zip(submissions, submissions.dropFirst()).allSatisfy { $0.group < $1.group })
+  }
+}

@@ -1,0 +1,150 @@
+// The end of a turn: what waits goes to Raft, Raft runs once, and its results become effects.
+import NeedletailRaft
+import NeedletailWAL
+
+extension MemberCore {
+  mutating func expire(_ effects: inout Effects) {
+    if needsTicks { leadership.tick(node, now: now) }
+    if proposals.isExpiryDue(now_ns: now_ns) {
+      let cause = TimeoutCause(
+        id: identity.memberID, leader: node.standing.leader, voters: membership.table.config.voters,
+        elected_ns: leadership.elected_ns, election_ns: options.election_ns, peers: peers.liveness)
+      proposals.expire(handed: node.lastHanded, cause, now_ns: now_ns, &effects)
+    }
+    forwarding.expire(now_ns: now_ns, &effects)
+    membership.expire(now_ns: now_ns, &effects)
+    leases.expireRequests(now_ns: now_ns, &effects)
+  }
+
+  mutating func flush(_ effects: inout Effects) throws(RaftNodeError) {
+    needsTurn = false
+    leadership.skipPause(node, now: now)
+    submit(&effects)
+    try runRaft(&effects)
+    let output = node.takeOutput()
+    for record in output.logs { effects.append(.log(record)) }
+    for read in output.reads { reads.confirm(read) }
+    let grantedTicket = updateState(&effects)
+    // Before anything leaves. A message can tell of a commit or start an election, and a response's header has the term.
+    publish(&effects)
+    for entries in output.committed { try apply(entries, &effects) }
+    if !output.messages.isEmpty { send(output.messages, &effects) }
+    if let grantedTicket { effects.append(.grantReads(ticket: grantedTicket)) }
+    maintainLeases(&effects)
+    try maintain(&effects)
+    if reads.canBegin { needsTurn = true }
+    finishStop(&effects)
+  }
+
+  /// Gives Raft what has arrived, and what has waited for it.
+  private mutating func submit(_ effects: inout Effects) {
+    dropAbandoned(&effects)
+    forward(&effects)
+    changeMembers(&effects)
+    let standing = node.standing
+    proposals.retryPostponed(node, now_ns: now_ns)
+    if log.isFull {
+      proposals.rejectHeld(.noSpace, &effects)
+    } else if proposals.isHolding, standing.role == .leader || peers.route(to: standing.leader) != nil {
+      proposals.submit(to: node, now_ns: now_ns, &effects)
+    }
+    if !lifecycle.isSoleVoter, let round = reads.begin(leader: standing.leader, term: standing.term, now_ns: now_ns) {
+      effects.append(.record(.readRound(isRetry: round.isRetry)))
+      // If Raft drops it, it is repeated as a lost one is.
+      try? node.readIndex(round.context)
+    }
+    if leadership.isResigning { leadership.resign(node, to: successor(), now_ns: now_ns, &effects) }
+  }
+
+  private mutating func runRaft(_ effects: inout Effects) throws(RaftNodeError) {
+    var hasRestarted = false
+    let hasBecomeFull = try log.write(node, now_ns: now_ns, &effects) { [node, installed] () throws(RaftNodeError) in
+      try node.work()
+      guard let installed else { return }
+      hasRestarted = try node.endInstall(applied: installed.applied, members: installed.members.config)
+    }
+    if hasBecomeFull {
+      proposals.timeOut(after: node.log.isFull ? node.log.durable.index : node.submittedIndex, &effects)
+    }
+    guard hasRestarted, let summary = installed.take() else { return }
+    adopt(summary, &effects)
+    needsTurn = true
+  }
+
+  /// Follows Raft's role and the applied index. Returns the ticket up to which reads may be served now, if that has advanced.
+  private mutating func updateState(_ effects: inout Effects) -> UInt64? {
+    let (leader, ticket) = (leadership.leader, reads.granted.ticket)
+    if leadership.update(node, logs: lifecycle.hasOthers, now_ns: now_ns, &effects) {
+      if leadership.ledTerm != nil { leases.restart(now_ns: now_ns) }
+      needsTurn = true
+    }
+    if leadership.leader != leader {
+      membership.follow(leader: leadership.leader, &effects)
+      needsTurn = true
+    }
+    // Until a new store is durable, reactors may have to reject the requests that a grant would release.
+    let hasConfirmedRead = !node.isInstalling && reads.grant(applied: store.applied)
+    lifecycle.update(node, isLeading: isLeading, hasConfirmedRead: hasConfirmedRead, &effects)
+    if lifecycle.isSoleVoter { reads.grantAll() }
+    return reads.granted.ticket > ticket ? reads.granted.ticket : nil
+  }
+
+  var view: MemberView {
+    let leaseEnd_ns = leadership.leaseEnd_ns(node)
+    return MemberView(
+      state: lifecycle.state, term: max(1, node.standing.term), leader: leadership.leader,
+      isLeaderless: leadership.isLeaderless(now_ns: now_ns), isLearner: lifecycle.isLearner,
+      isSoleVoter: lifecycle.isSoleVoter, isLogFull: log.isFull, logStall_ns: log.stall_ns(now_ns: now_ns),
+      leaseEnd_ns: leaseEnd_ns, leaseCommitted: leaseEnd_ns == 0 ? 0 : node.standing.committed)
+  }
+
+  mutating func publish(_ effects: inout Effects) {
+    let view = view
+    guard view != published else { return }
+    published = view
+    effects.append(.publish(view))
+  }
+
+  private mutating func apply(_ entries: [Entry], _ effects: inout Effects) throws(RaftNodeError) {
+    let list = try proposals.commit(entries, &effects)
+    // With other voters, a lease request's ReadIndex round covers these entries.
+    if lifecycle.isSoleVoter { leases.willApply(list) }
+    effects.append(.storage(.apply(list, mayBlock: !lifecycle.hasOthers)))
+    if proposals.retryLost(before: entries.last?.term ?? 0, &effects) { needsTurn = true }
+  }
+
+  private mutating func maintain(_ effects: inout Effects) throws(RaftNodeError) {
+    let isShortOfSpace = log.isFull || store.isStalled
+    if lifecycle.hasOthers { retention.repeatOffers(node, now_ns: now_ns, isConnected: peers.isActive) }
+    if lifecycle.hasOthers || node.isUnfit { checkDisk(isShortOfSpace: isShortOfSpace, &effects) }
+    try retention.trim(node, hasOthers: lifecycle.hasOthers, isShortOfSpace: isShortOfSpace, &effects)
+    do { if store.isStalled { try node.log.dropSpares() } } catch { throw .log(error) }
+    peers.maintain(now_ns: now_ns, &effects)
+    if snapshots.isFetching { snapshots.request(now_ns: now_ns, &effects, route: peers.route) }
+  }
+
+  /// A member whose disk is full or does not respond can apply nothing. It does not campaign, and as the leader it hands over to a
+  /// member that is better off.
+  private mutating func checkDisk(isShortOfSpace: Bool, _ effects: inout Effects) {
+    let stall_ns = log.stall_ns(now_ns: now_ns)
+    let isUnfit =
+      (isShortOfSpace || stall_ns > options.election_ns) && !membership.table.config.isAlone(identity.memberID)
+    if isUnfit, !node.isUnfit, !isShortOfSpace {
+      effects.log(
+        .warning, "disk stall: a write-ahead log write has not completed", ["took_ms": "\(stall_ns / 1_000_000)"])
+    }
+    if isUnfit != node.isUnfit { node.isUnfit = isUnfit }
+    guard isUnfit, node.standing.role == .leader, let successor = successor(),
+      isShortOfSpace || node.raft.progress[successor]?.match ?? 0 > node.log.durable.index
+    else { return }
+    // No write is accepted during an attempt, which lasts for an election timeout.
+    if leadership.transfer(node, to: successor, pause_ns: 3 * options.election_ns, now_ns: now_ns) { needsTurn = true }
+  }
+
+  /// The connected voter that has most of the log.
+  private func successor() -> NodeID? {
+    let progress = node.raft.progress
+    return node.raft.config.voters.incoming.ids.filter(peers.isActive)
+      .max { (progress[$0]?.match ?? 0) < (progress[$1]?.match ?? 0) }
+  }
+}

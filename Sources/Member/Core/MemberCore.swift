@@ -1,0 +1,241 @@
+// All of a member's policy, as a deterministic state machine: events in, effects out. The server's consensus thread and the
+// simulator are its two drivers. It has no thread, clock, socket, lock or logger; `.ci/core` checks that.
+//
+// Each part owns its state and knows no other part. The core routes between them: this file takes events, `+Requests` and
+// `+Peers` route what clients and peers send, and `+Turn` ends a turn.
+import Glibc
+import NeedletailMVCC
+import NeedletailMessages
+import NeedletailRaft
+
+package struct MemberCore {
+  let identity: StoreIdentity
+  let options: ConsensusOptions
+  /// Drivers only read it.
+  package let node: RaftNode
+  /// Of the current event.
+  private(set) var now: Instant
+
+  var lifecycle: Lifecycle
+  var leadership: Leadership
+  var log: LogHealth
+  var proposals: Proposals
+  var reads: ReadIndex
+  var forwarding: Forwarding
+  var membership: Membership
+  var leases: Leases
+  var snapshots: SnapshotTransfer
+  var retention: Retention
+  var peers: PeerTable
+
+  /// The store, as of the last report.
+  var store: (applied: UInt64, revision: UInt64, isAuthEnabled: Bool, isStalled: Bool)
+  /// A snapshot is installed, and Raft is to continue after it.
+  var installed: StoreSummary?
+  /// Collected, so that each queue is searched once for all notices.
+  var abandoned = AbandonedCalls()
+  /// Requests that are with the driver for `authorize`. None is added while the member stops.
+  var authorizations = 0
+  var published: MemberView?
+  /// The last turn has left work that Raft has not seen.
+  var needsTurn = true
+  package internal(set) var hasExited = false
+
+  /// `incarnation` tells this process from all others of the cluster, past and present. It is not 0.
+  init(
+    _ recovered: Recovered, _ options: ConsensusOptions, incarnation: UInt64, seed: UInt64, now: Instant
+  ) throws(RecoveryError) {
+    let summary = recovered.summary
+    (identity, self.options, self.now) = (recovered.store.identity, options, now)
+    lifecycle = Lifecycle(
+      identity.memberID, summary.members, authRecovery: recovered.authRecovery, hasState: recovered.hasState)
+    node = try RaftNode(recovered, options, seed: seed)
+    leadership = Leadership(options, now: now)
+    log = LogHealth(options, isFull: node.log.isFull)
+    proposals = Proposals(incarnation: incarnation, timeout_ns: options.requestTimeout_ns)
+    reads = ReadIndex(incarnation: incarnation, options)
+    forwarding = Forwarding(identity.memberID)
+    membership = Membership(summary.members, ownRecord: recovered.ownRecord, options)
+    leases = Leases(summary.leases, options, now_ns: now.monotonic_ns)
+    snapshots = SnapshotTransfer(options)
+    retention = Retention(options)
+    let handshake = Handshake(
+      identity: identity, incarnation: incarnation, diskID: recovered.ownRecord.diskID, origin: recovered.origin,
+      versions: options.versions)
+    peers = PeerTable(handshake, options, seed: seed)
+    store = (recovered.applied, summary.revision, summary.isAuthEnabled, !recovered.rest.isEmpty)
+  }
+
+  var now_ns: UInt64 { now.monotonic_ns }
+
+  package mutating func step(_ event: consuming MemberEvent, now: Instant, into effects: inout Effects) {
+    self.now = now
+    guard !hasExited else { return discard(event) }
+    do throws(RaftNodeError) { try handle(event, &effects) } catch { fail("\(error)", &effects) }
+  }
+
+  private mutating func handle(_ event: consuming MemberEvent, _ effects: inout Effects) throws(RaftNodeError) {
+    switch consume event {
+    case .start:
+      if log.isFull { LogHealth.logFull(at: "a new segment", ENOSPC, &effects) }
+      publish(&effects)
+      membersChanged(&effects)
+    case .resign: leadership.beginResigning()
+    case .stop: beginStop(&effects)
+    case .proposals(let list):
+      // First: a client may use a stream's number again.
+      dropAbandoned(&effects)
+      proposals.hold(list)
+    case .readsWanted(let ticket): reads.want(ticket: ticket, now_ns: now_ns)
+    case .request(let request): route(request, &effects)
+    case .abandoned(let notice): abandoned.add(notice)
+    case .authorized(let request, let error): authorized(request, error, &effects)
+    case .served(let address, let status, let body): effects.respond(to: address, status: status, body)
+    case .peer(let event): handle(event, &effects)
+    case .logReady: try log.reap(node, now_ns: now_ns, &effects)
+    case .applied(let report): try take(report, &effects)
+    case .applyStalled(let isStalled): store.isStalled = isStalled
+    case .checkpointed(let index): retention.checkpointed(through: index)
+    case .chunkWritten(let id, let failure): snapshots.chunkWritten(id, failure: failure, now_ns: now_ns, &effects)
+    case .verified(let id, let result): snapshots.verified(id, result, node, now_ns: now_ns, &effects)
+    case .installed(let summary):
+      installed = summary
+      snapshots.installed(applied: summary.applied.index, now_ns: now_ns, &effects)
+    case .timer: expire(&effects)
+    case .flush: try flush(&effects)
+    }
+  }
+
+  private func discard(_ event: MemberEvent) {
+    if case .proposals(var list) = event { list.freeAll() }
+  }
+
+  // MARK: What the driver waits for
+
+  /// When the next `timer` event is due, in monotonic time.
+  package var nextDeadline_ns: UInt64? {
+    guard !hasExited else { return nil }
+    guard !needsTurn else { return now_ns }
+    var due_ns = earlier(proposals.nextDeadline_ns, earlier(log.retry_ns, lifecycle.stopBy_ns))
+    if needsTicks { due_ns = earlier(due_ns, leadership.nextTick_ns(now: now)) }
+    due_ns = earlier(due_ns, earlier(reads.nextDeadline_ns, forwarding.nextDeadline_ns))
+    due_ns = earlier(due_ns, earlier(membership.nextDeadline_ns, leases.nextDeadline_ns(isLeading: isLeading)))
+    return earlier(due_ns, earlier(snapshots.nextDeadline_ns, peers.nextDeadline_ns))
+  }
+
+  /// The entry whose application something waits for. Other reports may come with the next turn, so a single member's
+  /// commits wake nobody.
+  package var awaitedIndex: UInt64? {
+    guard !node.isInstalling else { return nil }
+    let (standing, handed) = (node.standing, node.lastHanded)
+    let isWaiting =
+      proposals.isHolding || standing.committed > handed || (standing.role == .leader && !isLeading)
+      || lifecycle.awaitsApply || membership.hasRequests || leases.hasWaiting
+    return earlier(reads.awaitedIndex, isWaiting && handed > store.applied ? handed : nil)
+  }
+
+  /// A leader without other members has nothing to do on a tick.
+  var needsTicks: Bool {
+    lifecycle.hasOthers || (node.standing.role != .leader && !mutant(.survivorWaitsForLeader))
+  }
+
+  /// This member leads and has applied all entries of earlier terms.
+  var isLeading: Bool { leadership.ledTerm != nil && node.leads(leadership.ledTerm ?? 0) }
+
+  // MARK: The store
+
+  private mutating func take(_ report: ApplyReport, _ effects: inout Effects) throws(RaftNodeError) {
+    (store.applied, store.revision) = (report.index, report.revision)
+    var (hasNewMembers, configChanges) = (false, [ConfigChange]())
+    for change in report.changes {
+      switch change {
+      case .members(let table, let changes):
+        hasNewMembers = true
+        configChanges += changes
+        membership.take(table, changes: changes, &effects)
+      case .leases(let events): leases.take(events, now_ns: now_ns)
+      case .auth(let isEnabled): store.isAuthEnabled = isEnabled
+      }
+    }
+    leases.applied(through: report.index)
+    do { try node.applied(to: report.index, changes: configChanges) } catch { throw .raft(error) }
+    if hasNewMembers { membersChanged(&effects) }
+  }
+
+  mutating func membersChanged(_ effects: inout Effects) {
+    confirmRemovals(of: membership.table.removed, &effects)
+    peers.follow(membership.table, now_ns: now_ns, &effects)
+    lifecycle.membersChanged(membership.table, node, &effects)
+  }
+
+  /// Raft has restarted after the snapshot. What was proposed before may be in it, and must not be proposed again.
+  mutating func adopt(_ summary: StoreSummary, _ effects: inout Effects) {
+    (store.applied, store.revision, store.isAuthEnabled) = (
+      summary.applied.index, summary.revision, summary.isAuthEnabled
+    )
+    proposals.forgetWaiting(&effects)
+    leases.restart(with: summary.leases, now_ns: now_ns)
+    // A joining member whose install has failed knows the others only from their handshakes.
+    guard summary.applied.index > 0 else { return }
+    membership.take(summary.members, changes: [], &effects)
+    membersChanged(&effects)
+  }
+
+  // MARK: The end
+
+  private mutating func beginStop(_ effects: inout Effects) {
+    // A single member waits only for its disk, and for as long as its clients do.
+    lifecycle.beginStop(by_ns: now_ns + (lifecycle.hasOthers ? options.election_ns : options.requestTimeout_ns))
+    if lifecycle.hasOthers { leadership.beginResigning() }
+  }
+
+  /// Stops when nothing of this member's is in flight and another member leads, or at the deadline.
+  mutating func finishStop(_ effects: inout Effects) {
+    guard let stopBy_ns = lifecycle.stopBy_ns else { return }
+    let isDone = (log.isFull || proposals.isEmpty) && !leadership.isResigning
+    guard now_ns >= stopBy_ns || isDone, authorizations == 0 else { return }
+    proposals.forgetWaiting(&effects)
+    proposals.rejectHeld(.timedOut, &effects)
+    forwarding.rejectAll(.stopped, &effects)
+    membership.rejectAll(.stopped, &effects)
+    for request in leases.takeAll() { effects.reject(request.reply, .stopped) }
+    snapshots.stop(now_ns: now_ns, &effects)
+    node.log.close()
+    hasExited = true
+    effects.append(.exit(.stopped))
+  }
+
+  /// Nothing is acknowledged after a failure.
+  mutating func fail(_ why: String, _ effects: inout Effects) {
+    lifecycle.fail(why, &effects)
+    publish(&effects)
+    hasExited = true
+  }
+
+  /// Frees what a failure or a crash has left.
+  mutating func free() { proposals.freeAll() }
+
+  // MARK: Checks
+
+  package var isLogFull: Bool { log.isFull }
+
+  /// No request, round or transfer is pending.
+  package var isIdle: Bool {
+    proposals.isIdle && reads.isIdle && forwarding.isIdle && membership.isIdle && leases.isIdle && snapshots.isIdle
+  }
+
+  /// Recounts every queue. The simulator calls it after each turn.
+  package func checkInvariants() {
+    lifecycle.checkInvariants()
+    leadership.checkInvariants()
+    log.checkInvariants()
+    proposals.checkInvariants()
+    reads.checkInvariants()
+    forwarding.checkInvariants()
+    membership.checkInvariants()
+    leases.checkInvariants()
+    snapshots.checkInvariants()
+    retention.checkInvariants()
+    peers.checkInvariants()
+  }
+}

@@ -1,0 +1,129 @@
+// Everything that a member can ask of its driver. Effects start in their order, and none calls back into the core.
+import NeedletailMVCC
+import NeedletailMessages
+import NeedletailRaft
+
+package enum MemberEffect {
+  case publish(MemberView)
+  /// `status` 0: `body` is the response message; otherwise the error's text.
+  case respond(ReplyAddress, status: UInt32, body: [UInt8])
+  /// Proposals that the core has created count as pending, as those of clients do from their admission.
+  case charge(count: Int, bytes: Int)
+  case release(count: Int, bytes: Int, quota: Int)
+  case grantReads(ticket: UInt64)
+  case authorize(MemberRequest)
+  case serve(ServiceWork)
+  case peer(PeerEffect)
+  case storage(StorageEffect)
+  case record(Measurement)
+  case log(LogRecord)
+  /// This member does not lead, or no other can.
+  case resigned
+  case exit(MemberExit)
+}
+
+package enum PeerEffect {
+  case dial(PeerLine, url: String)
+  /// The handshake has succeeded, so large frames are allowed.
+  case accept(ConnectionID, peer: NodeID)
+  case send(ConnectionID, PeerMessage)
+  /// Closes the connection after what is queued has been sent, and reports that.
+  case finish(ConnectionID)
+  case close(ConnectionID)
+}
+
+package enum StorageEffect {
+  /// `mayBlock`: no peer waits for this member's heartbeats, so the driver may apply the entries itself.
+  case apply(ProposalList, mayBlock: Bool)
+  case checkpoint
+  /// The first chunk of a transfer creates the file.
+  case writeChunk(TransferID, SnapshotDownload.Chunk)
+  case verify(TransferID)
+  /// Installs the verified file after all entries of earlier effects, and deletes it.
+  case install
+  case discard
+}
+
+/// Reads of the store. The response goes directly to the request's origin.
+package enum ServiceWork {
+  /// A peer's request for a hash or a snapshot chunk.
+  case peerRequest(MemberRequest)
+  /// Adds the lease's keys to the response.
+  case leaseKeys(MemberRequest, LeaseResponse)
+  case leaseList([ReplyAddress], LeaseTable.Expiries, ResponseHeader)
+}
+
+package enum MemberExit {
+  /// The core takes no more events.
+  case stopped
+  case failed(String)
+  /// The process is to stop. The core runs until it is told to.
+  case removed(String)
+}
+
+package enum Measurement {
+  case proposalFailed
+  case readRound(isRetry: Bool)
+  case logWrite(ns: UInt64)
+  case peers([NodeID])
+  case peerActive(NodeID, Bool)
+  case sendFailed(NodeID)
+  case roundTrip(NodeID, ns: UInt64)
+}
+
+/// What other threads may know of the core.
+package struct MemberView: Equatable {
+  package internal(set) var state: MemberState
+  var term: UInt64
+  var leader: NodeID
+  var isLeaderless: Bool
+  var isLearner: Bool
+  /// Reads need no confirmation.
+  var isSoleVoter: Bool
+  var isLogFull: Bool
+  var logStall_ns: UInt64
+  /// See `ReadGate.holdsLease`. Both are 0 without a lease.
+  var leaseEnd_ns: UInt64
+  var leaseCommitted: UInt64
+}
+
+package struct LogRecord: Sendable {
+  package enum Level: Sendable { case debug, info, notice, warning, error }
+
+  package let level: Level
+  package let message: String
+  package let fields: KeyValuePairs<String, String>
+
+  init(_ level: Level, _ message: String, _ fields: KeyValuePairs<String, String> = [:]) {
+    (self.level, self.message, self.fields) = (level, message, fields)
+  }
+}
+
+/// The driver reuses the buffer.
+package struct Effects {
+  package var list: [MemberEffect] = []
+
+  package init() {}
+
+  mutating func append(_ effect: MemberEffect) { list.append(effect) }
+
+  mutating func send(_ message: PeerMessage, on connection: ConnectionID) { append(.peer(.send(connection, message))) }
+
+  mutating func respond(to address: ReplyAddress, status: UInt32 = 0, _ body: [UInt8]) {
+    guard let (connection, number) = address.peerRequest else {
+      return append(.respond(address, status: status, body: body))
+    }
+    send(.response(PeerResponse(number: number, status: status, body: body)), on: connection)
+  }
+
+  mutating func reject(_ address: ReplyAddress, _ error: StatusError) {
+    respond(to: address, status: error.code.rawValue, Array(error.message.utf8))
+  }
+
+  mutating func log(_ level: LogRecord.Level, _ message: String, _ fields: KeyValuePairs<String, String> = [:]) {
+    append(.log(LogRecord(level, message, fields)))
+  }
+}
+
+/// IDs are logged in hexadecimal, as etcd logs them.
+func hex(_ id: UInt64) -> String { String(id, radix: 16) }

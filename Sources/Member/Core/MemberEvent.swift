@@ -1,0 +1,95 @@
+// Everything that can happen to a member.
+import NeedletailMVCC
+import NeedletailMessages
+import NeedletailRaft
+
+/// Names a peer connection. The driver assigns it and does not reuse it.
+package struct ConnectionID: Hashable, Sendable {
+  package let rawValue: UInt32
+
+  package init(_ rawValue: UInt32) { self.rawValue = rawValue }
+}
+
+/// One of the two connections that a member dials to a peer.
+package struct PeerLine: Equatable, Sendable {
+  package let peer: NodeID
+  package let channel: PeerHello.Channel
+}
+
+/// Names one attempt to fetch and install a snapshot. Completions of an earlier attempt are ignored.
+package struct TransferID: Equatable, Sendable {
+  var rawValue: UInt64
+}
+
+/// Sendable: proposals belong to whoever holds the event.
+package enum MemberEvent: @unchecked Sendable {
+  case start
+  /// Transfer leadership before a stop. Requests are still served.
+  case resign
+  case stop
+
+  case proposals(ProposalList)
+  /// Reads have joined this ticket of the `ReadGate`, which is now closed.
+  case readsWanted(ticket: UInt64)
+  case request(MemberRequest)
+  case abandoned(AbandonedCalls.Notice)
+  /// The result of the effect `authorize`. Results come in the order of the effects.
+  case authorized(MemberRequest, StatusError?)
+  /// Another thread has the response to a peer's request.
+  case served(ReplyAddress, status: UInt32, [UInt8])
+
+  case peer(PeerEvent)
+
+  /// Writes of the log may have completed.
+  case logReady
+  case applied(ApplyReport)
+  /// The database cannot grow, or can again.
+  case applyStalled(Bool)
+  case checkpointed(index: UInt64)
+
+  case chunkWritten(TransferID, failure: String?)
+  /// The snapshot file is whole. The result is its last entry's index.
+  case verified(TransferID, Result<UInt64, PeerError>)
+  /// The store is durable and holds this, whether or not it was replaced.
+  case installed(StoreSummary)
+
+  /// `nextDeadline_ns` has come.
+  case timer
+  /// Ends a turn. Raft runs once for all events of a turn, so that their entries share a write.
+  case flush
+}
+
+package enum PeerEvent: Sendable {
+  /// `line` is nil for a connection that was accepted.
+  case connected(ConnectionID, PeerLine?)
+  case dialFailed(PeerLine, why: String)
+  case received(ConnectionID, PeerMessage)
+  /// Bytes have arrived, but no whole frame.
+  case heard(ConnectionID)
+  /// The driver has closed the connection. It does not report those that the core has closed.
+  case closed(ConnectionID, why: String?)
+  /// Too much is queued on the connection.
+  case sendFailed(Message)
+}
+
+/// What has been applied since the last report.
+package struct ApplyReport: Sendable {
+  package enum Change: Sendable {
+    case members(MemberTable, changes: [ConfigChange])
+    case leases([LeaseEvent])
+    case auth(isEnabled: Bool)
+  }
+
+  var index: UInt64
+  var revision: UInt64
+  var changes: [Change] = []
+}
+
+/// What the core keeps of a store. It is read at a start and after an install; reports keep it current.
+package struct StoreSummary: Sendable {
+  package let applied: EntryID
+  let revision: UInt64
+  let members: MemberTable
+  let isAuthEnabled: Bool
+  let leases: LeaseTable
+}

@@ -1,0 +1,54 @@
+// One peer connection, and whether it is still alive.
+//
+// Any byte that arrives counts, so a connection is not closed because its ping is queued behind entries on a slow link. The dialer
+// pings once a second. The other side then responds, or, if the pings have not reached it yet, shows that it receives by sending
+// pings of its own.
+import NeedletailRaft
+
+struct PeerSession {
+  enum Phase { case handshake, open, closing }
+
+  enum Action { case ping(UInt64), close }
+
+  let id: ConnectionID
+  /// Nil for a connection that was accepted.
+  let line: PeerLine?
+  var phase = Phase.handshake
+  var peer: NodeID
+  /// Of the peer's process, on a dialed connection.
+  var incarnation: UInt64 = 0
+  private(set) var heard_ns: UInt64
+  /// When this side last sent a ping or a pong.
+  private var signaled_ns: UInt64
+  /// The first ping since anything was heard. A paused process has sent none, and so blames no connection for its own pause.
+  private var unanswered_ns: UInt64?
+  /// When the last ping that got its pong was sent.
+  var answeredPing_ns: UInt64 = 0
+
+  init(_ id: ConnectionID, line: PeerLine?, now_ns: UInt64) {
+    (self.id, self.line, peer) = (id, line, line?.peer ?? Node.none)
+    (heard_ns, signaled_ns) = (now_ns, now_ns)
+  }
+
+  mutating func heard(now_ns: UInt64) { (heard_ns, unanswered_ns) = (now_ns, nil) }
+
+  mutating func signaled(now_ns: UInt64) { signaled_ns = now_ns }
+
+  /// Called at least once a second.
+  mutating func check(_ options: ConsensusOptions, now_ns: UInt64) -> Action? {
+    let limit_ns = max(5 * options.second_ns, options.election_ns)
+    // Measured from the start, so that a trickle of bytes cannot keep a stranger connected.
+    guard phase == .open else { return now_ns >= signaled_ns + limit_ns ? .close : nil }
+    guard line != nil else {
+      guard now_ns < heard_ns + 3 * limit_ns else { return .close }
+      guard heard_ns >= signaled_ns + 2 * options.second_ns else { return nil }
+      signaled_ns = now_ns
+      // No time: the pong would measure the queue.
+      return .ping(0)
+    }
+    if let unanswered_ns, now_ns >= unanswered_ns + limit_ns { return .close }
+    guard now_ns >= signaled_ns + options.second_ns else { return nil }
+    (signaled_ns, unanswered_ns) = (now_ns, unanswered_ns ?? now_ns)
+    return .ping(now_ns)
+  }
+}

@@ -1,0 +1,308 @@
+// What becomes of a proposal between its admission and its commit.
+//
+// A proposal belongs to the term in which it was given to Raft: the leader of another term does not accept it. So when an entry of
+// a later term is committed and the proposal was not, it never will be, and it is proposed again. The outcome of one that is lost
+// within a term stays unknown, and its client gets a timeout.
+import Glibc
+import NeedletailMessages
+import NeedletailRaft
+
+struct Proposals {
+  /// Bytes of entries that Raft is given at a time: one message to a follower.
+  private static var batchBytes: Int { 1 << 20 }
+
+  private let incarnation: UInt64
+  private let timeout_ns: UInt64
+  /// Not given to Raft yet, oldest first: there is no leader, or too much is in flight.
+  private var held = ProposalList()
+  private var waiting = WaitingProposals()
+  private var postponed = PostponedProposals()
+  /// Of the last committed entry.
+  private var committedTerm: UInt64 = 0
+  private var scan = ExpiryScan()
+
+  init(incarnation: UInt64, timeout_ns: UInt64) { (self.incarnation, self.timeout_ns) = (incarnation, timeout_ns) }
+
+  var isEmpty: Bool { held.isEmpty && waiting.isEmpty }
+  var isHolding: Bool { !held.isEmpty }
+  var isIdle: Bool { isEmpty && postponed.isEmpty }
+  var nextDeadline_ns: UInt64? { scan.due_ns }
+  /// The name of the next proposal that Raft is given.
+  var nextName: ProposalName { ProposalName(origin: incarnation, sequence: waiting.next) }
+
+  // MARK: Admission
+
+  mutating func hold(_ list: ProposalList) {
+    guard let first = list.first else { return }
+    scan.include(first.pointee.since_ns + timeout_ns)
+    held.append(list)
+  }
+
+  /// A command of the member's own. With a `term`, only this member proposes it, and only as the leader of that term.
+  mutating func hold(_ tag: CommandTag, _ body: [UInt8], term: UInt64 = 0, now_ns: UInt64, _ effects: inout Effects) {
+    guard let proposal = body.withUnsafeBytes({ Proposal.make(tag, $0, reply: nil) }) else { return }
+    (proposal.pointee.term, proposal.pointee.since_ns) = (term, now_ns)
+    effects.append(.charge(count: 1, bytes: proposal.pointee.byteCount))
+    var list = ProposalList()
+    list.append(proposal)
+    hold(list)
+  }
+
+  /// `change` carries `nextName`. Its response comes from applying it, as a put's does.
+  mutating func propose(
+    _ change: ConfigChange, for request: MemberRequest, _ node: RaftNode, _ effects: inout Effects
+  ) {
+    let (index, term) = (node.standing.lastIndex + 1, node.standing.term)
+    guard let proposal = change.entry.withBytes({ Proposal.make(index: index, term: term, $0) }) else {
+      return effects.reject(request.reply, .outOfMemory)
+    }
+    do { try node.propose(change) } catch {
+      free(proposal)
+      return effects.reject(request.reply, StatusError(.unavailable, "etcdserver: \(error)"))
+    }
+    proposal.pointee.reply = request.reply
+    proposal.pointee.since_ns = request.deadline_ns - min(request.deadline_ns, timeout_ns)
+    scan.include(proposal.pointee.since_ns + timeout_ns)
+    effects.append(.charge(count: 1, bytes: proposal.pointee.byteCount))
+    waiting.add(proposal)
+  }
+
+  // MARK: Raft
+
+  /// Gives Raft as many as it takes. The caller has checked that the leader can be reached.
+  mutating func submit(to node: RaftNode, now_ns: UInt64, _ effects: inout Effects) {
+    while !held.isEmpty {
+      var batch = nextBatch(leading: node.leads(node.standing.term) ? node.standing.term : nil, now_ns, &effects)
+      guard !batch.isEmpty else { return }
+      var entries: [Entry] = []
+      entries.reserveCapacity(batch.count)
+      for proposal in batch {
+        proposal.setName(ProposalName(origin: incarnation, sequence: waiting.next + UInt64(entries.count)))
+        entries.append(Entry(data: [UInt8](proposal.bytes)))
+      }
+      var index = node.standing.lastIndex
+      do { try node.propose(entries) } catch {
+        batch.append(held)
+        return held = batch
+      }
+      while let proposal = batch.removeFirst() {
+        index += 1
+        proposal.pointee.index = node.standing.role == .leader ? index : 0
+        proposal.pointee.term = node.standing.term
+        waiting.add(proposal)
+      }
+    }
+  }
+
+  /// An expired write is never proposed: it could overwrite its client's later writes.
+  private mutating func nextBatch(leading term: UInt64?, _ now_ns: UInt64, _ effects: inout Effects) -> ProposalList {
+    var (batch, dropped) = (ProposalList(), ProposalList())
+    while let next = held.first, batch.isEmpty || batch.byteCount + next.pointee.byteCount <= Self.batchBytes {
+      _ = held.removeFirst()
+      let isExpired = next.pointee.since_ns + timeout_ns <= now_ns && !mutant(.expiredWriteStaysHeld)
+      let isOfOtherTerm = next.pointee.term != 0 && next.pointee.term != term
+      if isExpired || isOfOtherTerm { dropped.append(next) } else { batch.append(next) }
+    }
+    Proposals.release(&dropped, .timedOut, &effects)
+    return batch
+  }
+
+  /// The entries as proposals to apply. This process's own are the very ones that were admitted.
+  mutating func commit(_ entries: [Entry], _ effects: inout Effects) throws(RaftNodeError) -> ProposalList {
+    var list = ProposalList()
+    var (count, bytes) = (0, 0)
+    for entry in entries {
+      var proposal: UnsafeMutablePointer<Proposal>?
+      if let name = entry.name, name.origin == incarnation { proposal = waiting.take(name.sequence) }
+      if proposal == nil {
+        proposal = entry.withBytes { Proposal.make(index: entry.index, term: entry.term, $0) }
+        (count, bytes) = (count + 1, bytes + (proposal?.pointee.byteCount ?? 0))
+      }
+      guard let proposal else { throw .raft(.storage(.failed("out of memory for an entry"))) }
+      (proposal.pointee.index, proposal.pointee.term) = (entry.index, entry.term)
+      list.append(proposal)
+    }
+    if count > 0 { effects.append(.charge(count: count, bytes: bytes)) }
+    if isEmpty { scan.cancel() }
+    return list
+  }
+
+  /// An entry of `term` has been committed. True if proposals are held again.
+  mutating func retryLost(before term: UInt64, _ effects: inout Effects) -> Bool {
+    guard term > committedTerm else { return false }
+    committedTerm = term
+    var lost = waiting.takeAll(before: term)
+    // A membership change was validated against the configuration of its time.
+    var over = lost.remove { $0.pointee.reply == nil || $0.pointee.isAbandoned || $0.isMemberChange }
+    Proposals.release(&over, .leaderFailed, &effects)
+    holdAgain(lost)
+    return !lost.isEmpty
+  }
+
+  /// The message with these entries was not sent.
+  mutating func takeBack(_ entries: [Entry], _ effects: inout Effects) {
+    var back = ProposalList()
+    for entry in entries {
+      if let name = entry.name, name.origin == incarnation, let proposal = waiting.take(name.sequence) {
+        back.append(proposal)
+      }
+    }
+    var abandoned = back.remove { $0.pointee.isAbandoned }
+    Proposals.release(&abandoned, .cancelled, &effects)
+    holdAgain(back)
+  }
+
+  /// Merges them by age, which keeps the order of a client's pipelined writes.
+  private mutating func holdAgain(_ list: ProposalList) {
+    var (again, merged) = (list, ProposalList())
+    while let proposal = again.removeFirst() {
+      (proposal.pointee.term, proposal.pointee.index) = (0, 0)
+      while let older = held.first, older.pointee.since_ns < proposal.pointee.since_ns {
+        _ = held.removeFirst()
+        merged.append(older)
+      }
+      merged.append(proposal)
+    }
+    merged.append(held)
+    held = merged
+  }
+
+  /// The earliest deadline among the proposals of these entries.
+  func deadline_ns(of entries: [Entry]) -> UInt64? {
+    entries.lazy.compactMap { $0.name.flatMap { waiting[$0.sequence] } }.map { $0.pointee.since_ns + timeout_ns }.min()
+  }
+
+  // MARK: Other members' proposals
+
+  /// A leader that is transferring leadership, or has too much in flight, takes no proposals. Those of others wait as its own do.
+  mutating func postpone(_ message: Message, until deadline_ns: UInt64, _ node: RaftNode) {
+    if node.leads(message.logTerm) { postponed.append(message, deadline_ns: deadline_ns) }
+  }
+
+  mutating func retryPostponed(_ node: RaftNode, now_ns: UInt64) {
+    guard !postponed.isEmpty else { return }
+    for (message, deadline_ns) in postponed.takeAll() where deadline_ns > now_ns {
+      do { try node.step(message) } catch { postpone(message, until: deadline_ns, node) }
+    }
+  }
+
+  // MARK: Ends
+
+  func isExpiryDue(now_ns: UInt64) -> Bool { scan.due_ns.map { $0 <= now_ns } ?? false }
+
+  /// One that is in this member's log after `handed` stays, without a client: it may still be committed.
+  mutating func expire(handed: UInt64, _ cause: TimeoutCause, now_ns: UInt64, _ effects: inout Effects) {
+    guard scan.begin(now_ns) else { return }
+    var lost: [UInt64] = []
+    var next = ExpiryScan()
+    func isExpired(_ proposal: UnsafeMutablePointer<Proposal>) -> Bool {
+      let deadline_ns = proposal.pointee.since_ns + timeout_ns
+      guard deadline_ns <= now_ns else {
+        next.keep(deadline_ns, now_ns)
+        return false
+      }
+      Proposals.reject(proposal, cause.error(since_ns: proposal.pointee.since_ns), &effects)
+      return true
+    }
+    var kept = held
+    var expired = kept.remove { isExpired($0) && !mutant(.expiredWriteStaysHeld) }
+    waiting.forEach { number, proposal in
+      if isExpired(proposal), proposal.pointee.index <= handed { lost.append(number) }
+      return true
+    }
+    (held, scan) = (kept, next)
+    for number in lost { if let proposal = waiting.take(number) { expired.append(proposal) } }
+    Proposals.release(&expired, .timedOut, &effects)
+  }
+
+  mutating func drop(_ abandoned: AbandonedCalls, _ effects: inout Effects) {
+    var dropped = held.remove { abandoned.contains($0.pointee.reply) }
+    Proposals.release(&dropped, .cancelled, &effects)
+    waiting.forEach { _, proposal in
+      if abandoned.contains(proposal.pointee.reply) { proposal.pointee.isAbandoned = true }
+      return true
+    }
+  }
+
+  mutating func rejectHeld(_ error: StatusError, _ effects: inout Effects) { Proposals.release(&held, error, &effects) }
+
+  /// The log is full. The entries after `index` will be written when there is space, so their outcome is unknown.
+  func timeOut(after index: UInt64, _ effects: inout Effects) {
+    waiting.forEach { _, proposal in
+      if proposal.pointee.index > index { Proposals.reject(proposal, .timedOut, &effects) }
+      return true
+    }
+  }
+
+  /// Their outcome will never be known here: the member stops, or a snapshot may contain them.
+  mutating func forgetWaiting(_ effects: inout Effects) {
+    var unknown = waiting.takeAll()
+    Proposals.release(&unknown, .timedOut, &effects)
+  }
+
+  /// Without responses, after a failure.
+  mutating func freeAll() {
+    held.append(waiting.takeAll())
+    held.freeAll()
+  }
+
+  /// A proposal gets one response: afterwards nobody waits for it.
+  private static func reject(_ proposal: UnsafeMutablePointer<Proposal>, _ error: StatusError, _ effects: inout Effects)
+  {
+    guard let address = proposal.pointee.reply.take() else { return }
+    effects.append(.record(.proposalFailed))
+    effects.reject(address, error)
+  }
+
+  /// The only way out besides `commit`: responds, and releases the bytes and the quota.
+  private static func release(_ list: inout ProposalList, _ error: StatusError, _ effects: inout Effects) {
+    guard !list.isEmpty else { return }
+    effects.append(.release(count: list.count, bytes: list.byteCount, quota: list.claims))
+    while let proposal = list.removeFirst() {
+      reject(proposal, error, &effects)
+      free(proposal)
+    }
+  }
+
+  func checkInvariants() {
+    precondition(held.count == held.reduce(0) { sum, _ in sum + 1 })
+    precondition(held.byteCount == held.reduce(0) { $0 + $1.pointee.byteCount })
+    precondition(held.claims == held.reduce(0) { $0 + $1.pointee.claim })
+    var (count, hasClient) = (0, held.contains { $0.pointee.reply != nil })
+    waiting.forEach { _, proposal in
+      (count, hasClient) = (count + 1, hasClient || proposal.pointee.reply != nil)
+      return true
+    }
+    precondition(count == waiting.count)
+    precondition(!hasClient || scan.due_ns != nil, "a proposal has no deadline")
+  }
+}
+
+/// Other members' proposals that the leader cannot take now. Beyond the limit they are dropped, and their clients time out.
+struct PostponedProposals {
+  private static let bytesMax = 64 << 20
+
+  private var messages: [(message: Message, deadline_ns: UInt64)] = []
+  private var byteCount = 0
+
+  var isEmpty: Bool { messages.isEmpty }
+
+  mutating func append(_ message: Message, deadline_ns: UInt64) {
+    let total = message.entries.reduce(byteCount) { $0 + $1.data.count }
+    guard total <= Self.bytesMax else { return }
+    messages.append((message, deadline_ns))
+    byteCount = total
+  }
+
+  mutating func takeAll() -> [(message: Message, deadline_ns: UInt64)] {
+    defer { self = PostponedProposals() }
+    return messages
+  }
+}
+
+extension UnsafeMutablePointer where Pointee == Proposal {
+  fileprivate var isMemberChange: Bool {
+    guard let command = try? Command(bytes) else { return true }
+    return command.tag == .configChange || command.tag == .configChangeV2
+  }
+}

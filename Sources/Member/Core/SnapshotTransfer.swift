@@ -1,0 +1,147 @@
+// Fetches and installs a peer's snapshot, for a member that is too far behind for the leader's log. The member keeps serving its
+// old store meanwhile. Raft pauses only for the install.
+import NeedletailRaft
+
+struct SnapshotTransfer {
+  private enum Phase: Equatable {
+    /// No offer is taken before that time.
+    case idle(until_ns: UInt64)
+    case fetching
+    case verifying
+    case installing(index: UInt64)
+  }
+
+  private let options: ConsensusOptions
+  private var phase = Phase.idle(until_ns: 0)
+  private var id = TransferID(rawValue: 0)
+  private var source = Node.none
+  /// Of the requests in flight.
+  private var connection: ConnectionID?
+  private var download: SnapshotDownload?
+  private var unwrittenChunks = 0
+  /// When the last chunk arrived.
+  private var progress_ns: UInt64 = 0
+  /// Local failures in a row.
+  private var failures = 0
+
+  init(_ options: ConsensusOptions) { self.options = options }
+
+  var isIdle: Bool { if case .idle = phase { true } else { false } }
+  var isFetching: Bool { phase == .fetching }
+  /// A pause after a rejection ends with one of Raft's ticks.
+  var nextDeadline_ns: UInt64? { isFetching ? stalled_ns : nil }
+
+  private var stalled_ns: UInt64 { progress_ns + 2 * options.requestTimeout_ns }
+
+  /// Their numbers differ from those of forwarded requests, and between attempts.
+  static func isOwn(_ response: PeerResponse) -> Bool { response.number >> 63 == 1 }
+
+  // MARK: Fetching
+
+  mutating func offered(by peer: NodeID, now_ns: UInt64, _ effects: inout Effects) {
+    switch phase {
+    case .idle(let until_ns): guard now_ns >= until_ns else { return }
+    case .fetching:
+      // The source has stopped responding, and another member leads.
+      guard peer != source, now_ns >= progress_ns + options.election_ns else { return }
+      end(now_ns: now_ns, &effects)
+    case .verifying, .installing: return
+    }
+    id.rawValue += 1
+    (phase, source, connection, unwrittenChunks, progress_ns) = (.fetching, peer, nil, 0, now_ns)
+    download = SnapshotDownload(options, lastNumber: 1 << 63 | id.rawValue << 32)
+    effects.log(.info, "fetching a snapshot from a peer", ["remote-peer-id": hex(peer)])
+  }
+
+  mutating func request(now_ns: UInt64, _ effects: inout Effects, route: (NodeID) -> PeerRoute?) {
+    guard now_ns < stalled_ns else { return abort("no progress", now_ns, &effects) }
+    let current = route(source)?.connection
+    if current != connection { download?.repeatInFlight() }
+    connection = current
+    guard let connection else { return }
+    // A slow disk holds back requests as a slow link does.
+    while let inFlight = download?.requestsInFlight, inFlight + unwrittenChunks < SnapshotDownload.windowMax,
+      let request = download?.next(now_ns: now_ns)
+    {
+      effects.send(.request(request), on: connection)
+    }
+  }
+
+  mutating func receive(_ response: PeerResponse, now_ns: UInt64, _ effects: inout Effects) {
+    switch download?.receive(response, now_ns: now_ns) {
+    case .chunk(let chunk):
+      (progress_ns, unwrittenChunks) = (now_ns, unwrittenChunks + 1)
+      effects.append(.storage(.writeChunk(id, chunk)))
+    case .failed(let why): return abort(why, now_ns, &effects)
+    case .rejected, .ignored, nil: return
+    }
+    guard download?.isComplete == true else { return }
+    releaseSource(&effects)
+    phase = .verifying
+    effects.append(.storage(.verify(id)))
+  }
+
+  mutating func chunkWritten(_ transfer: TransferID, failure: String?, now_ns: UInt64, _ effects: inout Effects) {
+    guard transfer == id, phase == .fetching || phase == .verifying else { return }
+    unwrittenChunks -= 1
+    guard let failure else { return }
+    effects.log(.error, "cannot save a peer's snapshot", ["why": failure])
+    end(hasFailed: true, now_ns: now_ns, &effects)
+  }
+
+  // MARK: Installing
+
+  mutating func verified(
+    _ transfer: TransferID, _ result: Result<UInt64, PeerError>, _ node: RaftNode, now_ns: UInt64,
+    _ effects: inout Effects
+  ) {
+    guard transfer == id, phase == .verifying else { return }
+    switch result {
+    case .failure(let error):
+      effects.log(.error, "cannot read a peer's snapshot", ["why": error.description])
+      end(now_ns: now_ns, &effects)
+    case .success(let index):
+      effects.log(.info, "fetched a snapshot", ["index": "\(index)"])
+      guard node.beginInstall(of: index) else { return end(now_ns: now_ns, &effects) }
+      phase = .installing(index: index)
+      effects.append(.storage(.install))
+    }
+  }
+
+  mutating func installed(applied: UInt64, now_ns: UInt64, _ effects: inout Effects) {
+    guard case .installing(let index) = phase else { return assertionFailure("no install was begun") }
+    end(hasFailed: applied < index, now_ns: now_ns, &effects)
+  }
+
+  // MARK: Ends
+
+  private mutating func abort(_ why: String, _ now_ns: UInt64, _ effects: inout Effects) {
+    effects.log(.warning, "failed to fetch a peer's snapshot", ["why": why])
+    end(now_ns: now_ns, &effects)
+  }
+
+  /// `hasFailed`: on this member, as for lack of space. The next attempt is likely to fail too, and each costs the source a read
+  /// of its whole store.
+  private mutating func end(hasFailed: Bool = false, now_ns: UInt64, _ effects: inout Effects) {
+    releaseSource(&effects)
+    effects.append(.storage(.discard))
+    failures = hasFailed ? min(failures + 1, 5) : 0
+    phase = .idle(until_ns: now_ns + min(2 << UInt64(failures), 60) * options.second_ns)
+  }
+
+  private mutating func releaseSource(_ effects: inout Effects) {
+    if let request = download?.release(), let connection { effects.send(.request(request), on: connection) }
+    download = nil
+  }
+
+  /// An install in progress deletes the file itself.
+  mutating func stop(now_ns: UInt64, _ effects: inout Effects) {
+    if phase == .fetching || phase == .verifying { end(now_ns: now_ns, &effects) }
+  }
+
+  func checkInvariants() {
+    precondition((download != nil) == isFetching)
+    precondition((0...SnapshotDownload.windowMax).contains(unwrittenChunks))
+    download?.checkInvariants()
+  }
+}

@@ -1,0 +1,188 @@
+// The framing of the peer protocol. A connection begins with eight bytes that name the protocol, then come frames:
+//
+//   offset  size
+//   0       4     length of the body
+//   4       1     kind: see PeerFrame.Kind
+//   5       3     zeros
+//   8       4     CRC-32C of the body, so that no bit that flips on the way becomes an entry
+//   12      4     the frame's number on its connection, from 1
+//   16      …     the body
+//
+// All numbers are little-endian. The input is untrusted: any violation closes the connection.
+import CNeedletail
+import NeedletailRaft
+
+package struct PeerError: Error, CustomStringConvertible {
+  package let description: String
+
+  package init(_ description: String) { self.description = description }
+}
+
+package enum PeerFrame {
+  package enum Kind: UInt8 {
+    case hello = 1
+    case rejection = 2
+    case message = 3
+    case ping = 4
+    case pong = 5
+    case request = 6
+    case response = 7
+  }
+
+  package static let preface: [UInt8] = Array("NEEDPR".utf8) + [0, 1]
+  static let headSize = 16
+  /// An entry of the log in a message, with some room.
+  package static let bodyMax = 80 << 20
+  /// Before the other side has said who it is.
+  package static let helloMax = 64 << 10
+
+  /// Appends a frame whose body `write` appends.
+  package static func append(_ kind: Kind, _ number: UInt32, to out: inout [UInt8], _ write: (inout [UInt8]) -> Void) {
+    let start = out.count
+    out += repeatElement(0, count: headSize)
+    write(&out)
+    let length = out.count - start - headSize
+    let sum = checksum(out, from: start + headSize)
+    out.withUnsafeMutableBytes { bytes in
+      bytes.storeBytes(of: UInt32(length).littleEndian, toByteOffset: start, as: UInt32.self)
+      bytes[start + 4] = kind.rawValue
+      bytes.storeBytes(of: sum.littleEndian, toByteOffset: start + 8, as: UInt32.self)
+      bytes.storeBytes(of: number.littleEndian, toByteOffset: start + 12, as: UInt32.self)
+    }
+  }
+
+  private static func checksum(_ bytes: [UInt8], from start: Int) -> UInt32 {
+    bytes.withUnsafeBytes { all in
+      guard let base = all.baseAddress, all.count > start else { return 0 }
+      return nt_crc32c(0, base + start, all.count - start)
+    }
+  }
+
+  /// The frame that begins at `start`; nil where it is not whole.
+  package static func next(
+    _ bytes: [UInt8], at start: Int, number: UInt32, bodyMax: Int
+  ) throws(PeerError) -> (kind: Kind, body: Range<Int>)? {
+    guard bytes.count - start >= headSize else { return nil }
+    func word(_ offset: Int) -> UInt32 {
+      bytes.withUnsafeBytes { UInt32(littleEndian: $0.loadUnaligned(fromByteOffset: start + offset, as: UInt32.self)) }
+    }
+    let length = Int(word(0))
+    guard length <= bodyMax else { throw PeerError("frame of \(length) bytes is too large") }
+    guard let kind = Kind(rawValue: bytes[start + 4]) else {
+      throw PeerError("unknown frame kind \(bytes[start + 4])")
+    }
+    guard word(12) == number else { throw PeerError("frame \(word(12)) is out of sequence after \(number - 1)") }
+    let body = start + headSize..<start + headSize + length
+    guard bytes.count >= body.upperBound else { return nil }
+    let sum = bytes.withUnsafeBytes { all in all.baseAddress.map { nt_crc32c(0, $0 + body.lowerBound, length) } ?? 0 }
+    guard length == 0 || sum == word(8) else { throw PeerError("frame checksum mismatch") }
+    return (kind, body)
+  }
+}
+
+/// Reads a body from its start.
+struct PeerReader {
+  private let bytes: ArraySlice<UInt8>
+  private var at: Int
+
+  init(_ bytes: ArraySlice<UInt8>) {
+    self.bytes = bytes
+    at = bytes.startIndex
+  }
+
+  var isAtEnd: Bool { at == bytes.endIndex }
+
+  mutating func take(_ count: Int) throws(PeerError) -> ArraySlice<UInt8> {
+    guard count >= 0, count <= bytes.endIndex - at else { throw PeerError("truncated frame body") }
+    defer { at += count }
+    return bytes[at..<at + count]
+  }
+
+  private mutating func integer<Number: FixedWidthInteger & BitwiseCopyable>() throws(PeerError) -> Number {
+    guard MemoryLayout<Number>.size <= bytes.endIndex - at else { throw PeerError("truncated frame body") }
+    let offset = at - bytes.startIndex
+    at += MemoryLayout<Number>.size
+    return bytes.withUnsafeBytes { Number(littleEndian: $0.loadUnaligned(fromByteOffset: offset, as: Number.self)) }
+  }
+
+  mutating func byte() throws(PeerError) -> UInt8 { try integer() }
+
+  mutating func number() throws(PeerError) -> UInt64 { try integer() }
+
+  /// A length, and so many bytes.
+  mutating func field() throws(PeerError) -> ArraySlice<UInt8> { try take(Int(try integer() as UInt32)) }
+
+  mutating func rest() -> [UInt8] {
+    defer { at = bytes.endIndex }
+    return Array(bytes[at...])
+  }
+
+  mutating func text() throws(PeerError) -> String { String(decoding: try field(), as: UTF8.self) }
+}
+
+extension [UInt8] {
+  mutating func appendNumber(_ number: UInt64) {
+    Swift.withUnsafeBytes(of: number.littleEndian) { append(contentsOf: $0) }
+  }
+
+  mutating func appendField(_ bytes: some Collection<UInt8>) {
+    Swift.withUnsafeBytes(of: UInt32(bytes.count).littleEndian) { append(contentsOf: $0) }
+    append(contentsOf: bytes)
+  }
+}
+
+// Raft's messages.
+extension PeerFrame {
+  static func write(_ message: Message, to out: inout [UInt8]) {
+    out.append(message.type.rawValue)
+    out.append(message.reject ? 1 : 0)
+    let numbers: InlineArray = [
+      message.from, message.to, message.term, message.logTerm, message.index, message.commit, message.rejectHint,
+    ]
+    for i in numbers.indices { out.appendNumber(numbers[i]) }
+    out.appendField(message.context)
+    out.appendNumber(UInt64(message.entries.count))
+    for entry in message.entries {
+      out.appendNumber(entry.term)
+      out.appendNumber(entry.index)
+      out.append(entry.kind.rawValue)
+      out.appendField(entry.data)
+    }
+    guard let snapshot = message.snapshot else { return }
+    out.appendNumber(snapshot.index)
+    out.appendNumber(snapshot.term)
+  }
+
+  /// What a message says of a snapshot is only that one is to be had: its members come with it.
+  static func readMessage(_ body: ArraySlice<UInt8>) throws(PeerError) -> Message {
+    var reader = PeerReader(body)
+    let rawType = try reader.byte()
+    guard let type = MessageType(rawValue: rawType) else { throw PeerError("unknown message type \(rawType)") }
+    var message = Message(type)
+    message.reject = try reader.byte() == 1
+    message.from = try reader.number()
+    message.to = try reader.number()
+    message.term = try reader.number()
+    message.logTerm = try reader.number()
+    message.index = try reader.number()
+    message.commit = try reader.number()
+    message.rejectHint = try reader.number()
+    message.context = Array(try reader.field())
+    let count = try reader.number()
+    // Each takes more than twenty bytes.
+    guard count <= UInt64(body.count / 20) else {
+      throw PeerError("\(count) entries do not fit in \(body.count) bytes")
+    }
+    message.entries.reserveCapacity(Int(count))
+    for _ in 0..<count {
+      let (term, index, rawKind) = (try reader.number(), try reader.number(), try reader.byte())
+      guard let kind = EntryKind(rawValue: rawKind) else { throw PeerError("unknown entry kind \(rawKind)") }
+      message.entries.append(Entry(term: term, index: index, kind: kind, data: Array(try reader.field())))
+    }
+    if type == .snapshot {
+      message.snapshot = NeedletailRaft.Snapshot(index: try reader.number(), term: try reader.number())
+    }
+    guard reader.isAtEnd else { throw PeerError("trailing bytes after the message") }
+    return message
+  }
+}

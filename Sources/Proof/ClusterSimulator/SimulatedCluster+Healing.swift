@@ -1,0 +1,122 @@
+// The end of a run. The faults end, and the cluster must serve again without help (L1). Then the clients stop, and nothing may be
+// left over (R1).
+
+import NeedletailMember
+import NeedletailRaft
+import NeedletailSimulator
+
+extension SimulatedCluster {
+  func heal() throws {
+    note("all faults end")
+    phase = .healing
+    network.heal()
+    for member in members { try repair(member) }
+    let goals = clients.map { $0.answered + 3 }
+    // Pauses, restarts and slow writes that have begun end within half a second.
+    let deadline_ns = now_ns + 500_000_000 + 20 * Int64(options.election_ns)
+    guard try run(until: deadline_ns, { unhealed(goals) }) else { return }
+    note("the clients stop")
+    phase = .quiet
+    // A lease has a TTL of up to 2 s, and a rejected revocation is repeated after 3 s.
+    _ = try run(until: now_ns + 6_000_000_000, leftover)
+  }
+
+  private func repair(_ member: SimulatedMember) throws {
+    setClock(of: member, perMille: 1000)
+    member.disk_ns = 100_000...1_000_000
+    if let process = member.process { (process.losesPowerInWrite, process.effectsLeft) = (false, .max) }
+    // A fault that has struck may not have ended its process yet.
+    member.log.faults = member.log.faults.filter { $0.key <= member.log.operations }
+    member.pages.faults = [:]
+    makeRoom(member)
+  }
+
+  /// Runs until `complaint` is nil. A snapshot transfer, with its backoff, extends the deadline once. False if the survivors are stranded.
+  private func run(until deadline_ns: Int64, _ complaint: () -> String?) throws -> Bool {
+    let installs = faults[.snapshotInstalled] + faults[.treeReplaced] + faults[.memberReplaced]
+    var (deadline_ns, isExtended) = (deadline_ns, false)
+    while let why = complaint() {
+      if now_ns >= deadline_ns {
+        guard !isStranded else {
+          faults[.stranded] += 1
+          return false
+        }
+        let hasMoved = installs < faults[.snapshotInstalled] + faults[.treeReplaced] + faults[.memberReplaced]
+        guard !isExtended, hasMoved || needsTransfer else { throw Violation("after the faults ended, \(why)") }
+        (deadline_ns, isExtended) = (now_ns + 10_000_000_000, true)
+      }
+      let next_ns = now_ns + 10_000_000
+      while now_ns < next_ns { try step() }
+    }
+    return true
+  }
+
+  private var present: [SimulatedMember] { invariants.membership.everybody.map(member) }
+
+  private var needsTransfer: Bool {
+    present.contains { member in
+      guard member.condition == .sound, let progress = member.process?.node.raft.progress else { return true }
+      return member.process?.status.state == .joining || progress.ids.contains { progress[$0]?.state == .snapshot }
+    }
+  }
+
+  /// A voter has not learned that a removal was committed, and the quorum that it still counts on has left. As in etcd, it needs
+  /// --force-new-cluster.
+  private var isStranded: Bool {
+    let state = invariants.membership
+    guard leader() == nil else { return false }
+    return present.compactMap(\.process).map(\.status.members.table.config).contains { known in
+      known != state && !known.voters.isEmpty && !known.hasQuorum(state.everybody.contains)
+    }
+  }
+
+  // MARK: Conditions
+
+  var unprovenVoters: [SimulatedMember] {
+    invariants.membership.voters.map(member).filter { $0.hasServed != (true, true) }
+  }
+
+  private func unhealed(_ goals: [Int]) -> String? {
+    guard let last = leader()?.process?.tree.applied.index else { return "no member leads" }
+    // Clients go on, so members are never all at one entry.
+    if let lagging = present.first(where: {
+      ($0.process.map { $0.tree.applied.index + 20 } ?? 0) <= last || $0.condition != .sound
+    }) {
+      return "\(lagging) has not caught up"
+    }
+    if let waiting = present.first(where: { $0.process?.status.state.isCatchingUp == true }) {
+      return "\(waiting) does not serve"
+    }
+    if let watcher = watchers.first(where: { $0.position + 20 <= oracle.revision }) {
+      return "watcher \(watcher.number) has not caught up"
+    }
+    guard !activeClients.isEmpty else { return nil }
+    if let voter = unprovenVoters.first {
+      return "\(voter) serves no \(voter.hasServed.write ? "linearizable reads" : "writes")"
+    }
+    return activeClients.first { clients[$0].answered < goals[$0] }.map { "client \($0) gets no responses" }
+  }
+
+  private func leftover() -> String? {
+    guard oracle.leaseCount == 0 else { return "abandoned leases do not expire" }
+    let everybody = invariants.membership.everybody
+    for member in members {
+      guard let process = member.process else { continue }
+      if everybody.contains(member.id) {
+        if let leftover = process.leftover { return "\(member) still has \(leftover)" }
+      } else if process.status.members.table.config.everybody.contains(where: everybody.contains) {
+        // One that knows none of the present members cannot be told.
+        return "the removed member \(member) keeps running"
+      }
+    }
+    return nil
+  }
+
+  /// What the devices saw that must never be.
+  func checkDisks() throws {
+    for member in members {
+      if member.log.sawChangedBuffer { throw Violation("\(member) changed a buffer while it was written") }
+      if let violation = member.pages.violations.first { throw Violation("\(member)'s tree: \(violation)") }
+    }
+  }
+}

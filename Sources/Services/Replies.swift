@@ -1,0 +1,57 @@
+// Where the responses and stream messages of other threads go.
+import NeedletailMember
+import NeedletailMessages
+import NeedletailThreads
+
+/// Implemented by whoever owns the clients' connections. Any thread may call it.
+package protocol ReplySink: ResponseSink {
+  /// The responses of one commit: each reactor is woken once, when it has all of its own.
+  func reply(_ answers: [Applier.Answer])
+
+  /// Messages on streams of one reactor.
+  func deliver(_ delivery: StreamDelivery, to reactor: UInt16)
+}
+
+extension ReplySink {
+  package func reply(_ answers: [Applier.Answer]) {
+    for answer in answers { reply(to: answer.address, status: answer.status, body: answer.body) }
+  }
+
+  /// Where nobody opens streams, there are no messages for them.
+  package func deliver(_ delivery: StreamDelivery, to reactor: UInt16) {}
+}
+
+/// Routes each response by its request's `Origin`. It holds the inboxes of the server's own threads, and not the threads, so nothing
+/// refers back to its users.
+package final class Replies: ReplySink {
+  package struct Response: Sendable {
+    package let number: UInt32
+    package let status: UInt32
+    package let body: [UInt8]
+  }
+
+  package let clients: any ReplySink
+  package let comparison = Worker<Response>("compare", niceness: 10)
+  let recipes = Worker<RecipeThread.Message>("recipes")
+  let logins: Logins
+  private let inbox: MemberInbox
+
+  package init(clients: any ReplySink, _ inbox: MemberInbox) {
+    (self.clients, self.inbox, logins) = (clients, inbox, Logins(clients))
+  }
+
+  package func reply(to address: ReplyAddress, status: UInt32, body: UnsafeRawBufferPointer) {
+    switch address.origin {
+    case .client: clients.reply(to: address, status: status, body: body)
+    case .peer: inbox.deliver(.served(address, status: status, [UInt8](body)))
+    case .service(.logins): logins.complete(address, status: status, body: body)
+    case .service(.comparison): comparison.post(Response(number: address.stream, status: status, body: [UInt8](body)))
+    case .service(.recipes): recipes.post(.answered(call: address.stream, status: status, body: [UInt8](body)))
+    }
+  }
+
+  package func deliver(_ delivery: StreamDelivery, to reactor: UInt16) {
+    guard Origin(reactor: reactor) == .service(.recipes) else { return clients.deliver(delivery, to: reactor) }
+    recipes.post(.delivered(delivery))
+  }
+}

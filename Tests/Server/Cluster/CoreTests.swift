@@ -1,0 +1,79 @@
+// Parts of the member core by themselves. The simulator tests them together.
+import NeedletailMVCC
+import NeedletailMessages
+import Testing
+
+@testable import NeedletailMember
+
+@Suite struct CoreTests {
+  @Test func onlyMembersWithAKnownAuthStateServeUsers() {
+    let served = MemberState.allCases.map { state in RequestClass.allCases.filter { state.admission(of: $0) == .serve }
+    }
+    let expected: [MemberState: [RequestClass]] = [
+      .joining: [.unauthenticated], .recovering: [.unauthenticated], .learner: [.local], .voter: RequestClass.allCases,
+    ]
+    #expect(served == MemberState.allCases.map { expected[$0] ?? [] })
+  }
+
+  @Test func peersAgreeOnTheirHighestCommonVersion() {
+    let handshake = Handshake(
+      identity: StoreIdentity(clusterID: 1, memberID: 2), incarnation: 1, diskID: 1, origin: 5,
+      versions: PeerVersion.supported)
+    var hello = PeerHello(clusterID: 1, from: 3, to: 2)
+    #expect(handshake.objection(to: hello, MemberTable()) == nil && handshake.version(with: hello) == .first)
+    hello.versions = 2...9
+    #expect(handshake.objection(to: hello, MemberTable()) == nil && handshake.version(with: hello) == .envelopes)
+    hello.origin = 6
+    #expect(handshake.objection(to: hello, MemberTable())?.code == .otherOrigin)
+    hello.versions = 3...9
+    #expect(handshake.objection(to: hello, MemberTable())?.text.contains("no common peer protocol version") == true)
+  }
+
+  // MARK: Snapshot downloads
+
+  private static let chunkBytes = 256 << 10
+
+  private func response(to request: PeerRequest, fileBytes: Int) throws -> PeerResponse {
+    let offset = try request.body.withUnsafeBytes { try SnapshotRequest($0).offset }
+    let count = min(Self.chunkBytes, fileBytes - Int(offset))
+    guard count >= 0 else {
+      return PeerResponse(number: request.number, status: StatusCode.outOfRange.rawValue, body: [])
+    }
+    return [UInt8](repeating: 1, count: count).withUnsafeBytes { blob in
+      var chunk = SnapshotResponseView()
+      (chunk.snapshotID, chunk.offset, chunk.blob) = (9, offset, blob)
+      if count < Self.chunkBytes { chunk.fileBytes = UInt64(fileBytes) }
+      return PeerResponse(number: request.number, status: 0, body: chunk.encoded())
+    }
+  }
+
+  /// `accepted`: the source rejects further requests of a round trip.
+  private func download(_ fileBytes: Int, accepted: Int = .max) throws -> (roundTrips: UInt64, bytes: Int, window: Int)
+  {
+    var (download, roundTrips, bytes, window) = (SnapshotDownload(ConsensusOptions()), UInt64(0), 0, 0)
+    while !download.isComplete, roundTrips < 1_000 {
+      var requests: [PeerRequest] = []
+      while let request = download.next(now_ns: roundTrips * 300_000_000) { requests.append(request) }
+      (roundTrips, window) = (roundTrips + 1, max(window, requests.count))
+      for (place, request) in requests.enumerated() {
+        let busy = PeerResponse(number: request.number, status: StatusCode.resourceExhausted.rawValue, body: [])
+        let response = place < accepted ? try response(to: request, fileBytes: fileBytes) : busy
+        if case .chunk(let chunk) = download.receive(response, now_ns: roundTrips * 300_000_000) {
+          bytes += chunk.bytes.count
+        }
+        download.checkInvariants()
+      }
+    }
+    return (roundTrips, bytes, window)
+  }
+
+  @Test func aDownloadIsPipelinedWithinItsWindow() throws {
+    let (roundTrips, bytes, window) = try download(32 << 20)
+    #expect(roundTrips <= 10 && bytes == 32 << 20 && window * Self.chunkBytes == 8 << 20)
+  }
+
+  @Test func aDownloadSlowsDownForABusySource() throws {
+    let (_, bytes, window) = try download(8 << 20 + 5, accepted: 3)
+    #expect(bytes == 8 << 20 + 5 && window <= 6)
+  }
+}

@@ -1,0 +1,80 @@
+// Reads wait for a ReadIndex round that began after they arrived, and for its entry.
+import NeedletailRaft
+import NeedletailThreads
+import Testing
+
+@testable import NeedletailMember
+
+@Suite struct ReadIndexTests {
+  private func begin(_ reads: inout ReadIndex, ticket: UInt64, now_ns: UInt64 = 0) throws -> [UInt8] {
+    reads.want(ticket: ticket, now_ns: now_ns)
+    let round = reads.begin(leader: 1, term: 1, now_ns: now_ns)
+    return try #require(round).context
+  }
+
+  private func granted(_ reads: inout ReadIndex, applied: UInt64) -> UInt64? {
+    reads.grant(applied: applied) ? reads.granted.ticket : nil
+  }
+
+  @Test func ticketsAreGrantedWhenTheirEntryIsApplied() throws {
+    var reads = ReadIndex(incarnation: 1, ConsensusOptions())
+    let (first, second) = (try begin(&reads, ticket: 1), try begin(&reads, ticket: 2))
+    reads.confirm(ReadState(index: 10, context: first))
+    #expect(reads.awaitedIndex == 10 && granted(&reads, applied: 9) == nil)
+    #expect(granted(&reads, applied: 10) == 1)
+    reads.confirm(ReadState(index: 12, context: second))
+    #expect(granted(&reads, applied: 20) == 2 && reads.isIdle)
+  }
+
+  @Test func aLateResponseConfirmsOnlyItsOwnTicket() throws {
+    var (reads, earlier) = (
+      ReadIndex(incarnation: 1, ConsensusOptions()), ReadIndex(incarnation: 2, ConsensusOptions())
+    )
+    let old = try begin(&reads, ticket: 1)
+    reads.confirm(ReadState(index: 5, context: try begin(&earlier, ticket: 1)))
+    #expect(granted(&reads, applied: 100) == nil && reads.nextDeadline_ns == 500_000_000)
+    let new = try begin(&reads, ticket: 3, now_ns: 500_000_000)
+    reads.confirm(ReadState(index: 5, context: old))
+    #expect(granted(&reads, applied: 100) == 1, "a retry does not invalidate the earlier attempt")
+    reads.confirm(ReadState(index: 6, context: new))
+    #expect(granted(&reads, applied: 100) == 3)
+  }
+
+  @Test func aClosedTicketIsForThoseBeforeTheQuestion() {
+    let gate = ReadGate()
+    let (first, same) = (gate.join(0), gate.join(3))
+    #expect(!gate.isWanted)
+    let (mustWake, wakesAgain) = (gate.want(first), gate.want(same))
+    #expect(first == same && mustWake && !wakesAgain && gate.isWanted)
+    let closed = gate.close()
+    #expect(closed == first && !gate.isWanted)
+    #expect(gate.join(1) == first + 1)
+    #expect(gate.grant(closed, reactors: 4) == [0, 1, 3] && gate.grantedTicket == first)
+  }
+
+  /// A reactor whose older calls were served hears of the later ones' ticket as well.
+  @Test func whoWaitsForTwoTicketsHearsOfBoth() {
+    let gate = ReadGate()
+    _ = gate.join(2)
+    let first = gate.close()
+    _ = gate.join(2)
+    let second = gate.close()
+    #expect(gate.grant(first, reactors: 4) == [2])
+    #expect(!gate.waitOn(2, seen: first))
+    #expect(gate.grant(second, reactors: 4) == [2])
+    #expect(gate.waitOn(2, seen: first), "what came between the look and the mark is told at once")
+  }
+
+  @Test func othersAreToldOnTheirTicket() {
+    let gate = ReadGate()
+    let told = Guarded<[Bool]>([])
+    #expect(gate.join(now_ns: 10) { isNewest in told.withLock { $0.append(isNewest) } })
+    let first = gate.close()
+    #expect(gate.join(now_ns: 20) { isNewest in told.withLock { $0.append(isNewest) } })
+    #expect(gate.grant(first, reactors: 1) == [] && told.withLock { $0 } == [true])
+    gate.expire(since_ns: 19)
+    #expect(told.withLock { $0 } == [true])
+    gate.expire(since_ns: 20)
+    #expect(told.withLock { $0 } == [true, false])
+  }
+}
