@@ -154,11 +154,12 @@ check: deps-test lint build ## Check style, generated files and published figure
 	python3 .ci/messages --check
 	perf/figures --check
 
-lint: deps-python ## Check Swift style, Python errors and types, and the layering of imports
+lint: deps-python ## Check Swift style, Python errors and types, the layering of imports, and the member core's rules
 	$(SWIFT) format lint -s -p -r $(SOURCES)
 	.ci/ruff check
 	.ci/mypy
 	.ci/imports
+	.ci/core
 
 docs: deps ## Generate the API reference of the three libraries as HTML in .build/docs
 	$(SWIFT) build --target NeedletailSnapshot
