@@ -5,6 +5,7 @@ import selectors
 import socket
 import threading
 import time
+from collections import deque
 from collections.abc import Callable, Sequence
 
 from .hosts import Host
@@ -16,7 +17,7 @@ from .waiting import eventually
 class Relay:
     """Stands before a member's port for others. Cut, it lets nothing through: the member hears nobody, and is heard. What members
     in `deaf_to` send vanishes, and their connections stay. Connections opened by members in `rejected` are closed. `rate` limits each
-    direction of each connection, in bytes per second; 0 is unlimited."""
+    direction of each connection, in bytes per second; 0 is unlimited. `delay` is added in each direction, in seconds."""
 
     # Where the first bytes of a connection name its member.
     SENDER = slice(33, 41)
@@ -26,6 +27,10 @@ class Relay:
         self.deaf_to: set[int] = set()
         self.rejected: frozenset[int] = frozenset()
         self.rate, self.bytes_carried, self.is_closed = 0, 0, False
+        self.delay = 0.0
+        # Data that waits for `delay` to pass, with its due time and the socket that it came from.
+        self.in_flight: deque[tuple[float, socket.socket, bytes]] = deque()
+        self.bytes_in_flight = self.bytes_in_flight_max = 0
         self.senders: dict[socket.socket, int] = {}
         self.accepted: set[socket.socket] = set()
         # Sockets that have used up their rate, with the time at which they are read again.
@@ -44,11 +49,12 @@ class Relay:
 
     def run(self) -> None:
         while not self.is_closed:
-            for key, _ in self.selector.select(0.05):
+            for key, _ in self.selector.select(0.005 if self.in_flight else 0.05):
                 if key.fileobj is self.listener:
                     self.accept()
                 elif key.fileobj in self.pairs:
                     self.forward(key.fileobj)
+            self.deliver_due()
             for end in list(self.pairs):
                 if self.is_cut or self.is_rejected(end):
                     self.end(end)
@@ -83,19 +89,46 @@ class Relay:
     def forward(self, one: socket.socket) -> None:
         try:
             data = one.recv(1 << 16)
+            if not data and self.in_flight:
+                # The end of a connection is delayed like its data. No more is read from it meanwhile.
+                self.send(one, data)
+                self.selector.unregister(one)
+                self.paused[one] = float("inf")
+                return
             if not data or self.is_cut:
                 raise OSError("ended")
             sender = self.senders.setdefault(one, int.from_bytes(data[self.SENDER], "little"))
             if self.is_rejected(one):
                 raise OSError("rejected")
             if sender not in self.deaf_to:
-                self.pairs[one].sendall(data)
-                self.bytes_carried += len(data)
+                self.send(one, data)
             if rate := self.rate:
                 self.selector.unregister(one)
                 self.paused[one] = time.monotonic() + len(data) / rate
         except OSError:
             self.end(one)
+
+    def send(self, one: socket.socket, data: bytes) -> None:
+        # After `delay` is reset, new data must not overtake what still waits.
+        if self.delay or self.in_flight:
+            self.in_flight.append((time.monotonic() + self.delay, one, data))
+            self.bytes_in_flight += len(data)
+            self.bytes_in_flight_max = max(self.bytes_in_flight_max, self.bytes_in_flight)
+        else:
+            self.pairs[one].sendall(data)
+        self.bytes_carried += len(data)
+
+    def deliver_due(self) -> None:
+        while self.in_flight and self.in_flight[0][0] <= time.monotonic():
+            _, one, data = self.in_flight.popleft()
+            self.bytes_in_flight -= len(data)
+            try:
+                if not data:
+                    raise OSError("ended")
+                if one in self.pairs:
+                    self.pairs[one].sendall(data)
+            except OSError:
+                self.end(one)
 
     def end(self, one: socket.socket) -> None:
         other = self.pairs.pop(one, None)

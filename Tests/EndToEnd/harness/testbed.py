@@ -113,9 +113,9 @@ class Node(Process):
     def send_signal(self, number: signal.Signals) -> None:
         self.process.send_signal(number)
 
-    def call(self, path: str, body: dict[str, Any] | None = None, token: str = "", timeout: float = 20) -> Response:
+    def call(self, path: str, body: dict[str, Any] | None = None, token: str = "", timeout: float = 20, **headers: str) -> Response:
         """POST /v3/PATH. Bytes in the body are sent as base64."""
-        headers = {"Authorization": token} if token else {}
+        headers |= {"Authorization": token} if token else {}
         try:
             with contextlib.closing(http.client.HTTPConnection(HOST, self.port, timeout=timeout)) as connection:
                 connection.request("POST", f"/v3/{path}", to_json(body or {}).encode(), headers)
@@ -164,6 +164,14 @@ class Node(Process):
     def members(self, token: str = "") -> list[dict[str, Any]]:
         return list(self.retry("cluster/member/list", {"linearizable": True}, token).body["members"])
 
+    def promote(self, learner: "Node", token: str = "") -> None:
+        def is_voter() -> bool:
+            # An error does not tell a learner that lags from one that an earlier attempt has promoted.
+            self.call("cluster/member/promote", {"ID": learner.id}, token)
+            return any(int(member["ID"]) == learner.id and not member.get("isLearner") for member in self.members(token))
+
+        wait_for(f"the promotion of {learner}", is_voter)
+
     def login(self, user: str) -> str:
         return str(self.retry("auth/authenticate", {"name": user, "password": PASSWORD}).body["token"])
 
@@ -177,14 +185,19 @@ class Node(Process):
         self.add_user("root")
         self.retry("auth/enable", done="user name is empty")
 
-    def page(self, path: str) -> str:
-        """The body of a GET; empty if there is no response."""
+    def get(self, path: str) -> tuple[int, str]:
+        """The status and body of a GET. Status 0 means no response."""
         try:
             with contextlib.closing(http.client.HTTPConnection(HOST, self.port, timeout=20)) as connection:
                 connection.request("GET", path)
-                return connection.getresponse().read().decode()
+                response = connection.getresponse()
+                return response.status, response.read().decode()
         except (OSError, http.client.HTTPException):
-            return ""
+            return 0, ""
+
+    def page(self, path: str) -> str:
+        """The body of a GET; empty if there is no response."""
+        return self.get(path)[1]
 
     def metric(self, pattern: str) -> float | None:
         """The value of the first series that matches. Metrics need neither credentials nor a quorum."""
@@ -281,17 +294,19 @@ class Testbed:
         for node in self.nodes:
             node.id = ids.get(node.peer_url, node.id)
 
+    def bytes_carried(self) -> int:
+        """All peer traffic so far."""
+        return sum(node.relay.bytes_carried for node in self.nodes)
+
     def start_slow_join(self, joiner: Node) -> None:
         """Starts a new member and returns during its snapshot transfer, which takes 4 s per MiB until `heal`."""
-
-        def carried() -> int:
-            return sum(node.relay.bytes_carried for node in self.nodes)
-
         for node in self.nodes:
             node.relay.rate = 256 << 10
-        before = carried()
+        before = self.bytes_carried()
         joiner.start()
-        wait_for("the snapshot transfer", lambda: "fetching a snapshot" in joiner.output() and carried() > before + 100_000)
+        wait_for(
+            "the snapshot transfer", lambda: "fetching a snapshot" in joiner.output() and self.bytes_carried() > before + 100_000
+        )
 
     def partition(self, node: Node) -> None:
         """Disconnects the member from all others in both directions. Its clients still reach it."""
@@ -308,7 +323,7 @@ class Testbed:
     def heal(self) -> None:
         for node in self.nodes:
             node.relay.cut(False)
-            node.relay.rejected, node.relay.rate = frozenset(), 0
+            node.relay.rejected, node.relay.rate, node.relay.delay = frozenset(), 0, 0
 
 
 def initial_cluster(nodes: Sequence[Node]) -> str:

@@ -1,4 +1,4 @@
-"""Membership changes keep a quorum, and a removed member stops."""
+"""Membership changes keep a quorum, a learner is not ready, and a removed member stops."""
 
 from harness.testbed import NO_RECONFIG_CHECK, TIMEOUT, Node, Testbed, wait_for
 
@@ -68,3 +68,23 @@ def test_removed_member_exits(testbed: Testbed) -> None:
 
     removed.start()
     assert removed.wait(TIMEOUT) == 0, "the removed member came back"
+
+
+def test_learner_is_live_but_not_ready(testbed: Testbed) -> None:
+    (leader,) = testbed.bootstrap(1)
+    learner = testbed.add(leader, learner=True)
+    learner.start()
+    wait_for("all other checks to pass", lambda: learner.get("/readyz?exclude=non_learner")[0] == 200)
+
+    def fails_only_non_learner() -> bool:
+        status, body = learner.get("/readyz")
+        assert status == 503, body
+        return [line.split()[0] for line in body.splitlines() if line.startswith("[-]")] == ["[-]non_learner"]
+
+    wait_for("non_learner to be the only failed check", fails_only_non_learner)
+    assert learner.get("/readyz/non_learner")[0] == 503
+    assert learner.get("/livez")[0] == 200
+    assert leader.get("/readyz/non_learner")[0] == 200
+
+    leader.promote(learner)
+    wait_for("the promoted member to be ready", lambda: learner.get("/readyz")[0] == 200)

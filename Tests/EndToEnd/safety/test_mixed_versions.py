@@ -1,4 +1,4 @@
-"""A rolling upgrade from release 0.2.0."""
+"""A rolling upgrade from release 0.2.0, the rollback to it, and clusters that run both releases."""
 
 import base64
 import contextlib
@@ -12,7 +12,7 @@ from harness.testbed import NO_RECONFIG_CHECK, Node, Testbed, leader_first, wait
 
 
 @contextlib.contextmanager
-def writing(testbed: Testbed) -> Iterator[list[bytes]]:
+def writing(testbed: Testbed, token: str = "") -> Iterator[list[bytes]]:
     """Writes new keys through all members in turn, and yields the growing list of acknowledged keys."""
     acknowledged: list[bytes] = []
     stop = threading.Event()
@@ -22,7 +22,8 @@ def writing(testbed: Testbed) -> Iterator[list[bytes]]:
             if stop.wait(0.01):
                 return
             key = b"load/%d/%d" % (writer, number)
-            if testbed.nodes[number % len(testbed.nodes)].put(key, key, timeout=5):
+            node = testbed.nodes[number % len(testbed.nodes)]
+            if node.call("kv/put", {"key": key, "value": key}, token, timeout=5):
                 acknowledged.append(key)
 
     with ThreadPoolExecutor() as pool:
@@ -35,42 +36,56 @@ def writing(testbed: Testbed) -> Iterator[list[bytes]]:
             writer.result()
 
 
-def serve_under(leader: Node, nodes: list[Node], acknowledged: list[bytes]) -> None:
+def serve_under(leader: Node, nodes: list[Node], acknowledged: list[bytes], token: str = "") -> None:
     """Transfers leadership, and checks that every member then serves writes, reads and forwarded lease requests."""
 
     def transfer() -> bool:
-        leader_first(nodes)[0].call("maintenance/transfer-leadership", {"targetID": leader.id})
+        leader_first(nodes)[0].call("maintenance/transfer-leadership", {"targetID": leader.id}, token)
         return leader.is_leader()
 
     wait_for(f"{leader} to lead", transfer)
     for node, reader in zip(nodes, nodes[1:] + nodes[:1], strict=True):
-        lease = int(node.retry("lease/grant", {"TTL": 600}).body["ID"])
+        lease = int(node.retry("lease/grant", {"TTL": 600}, token).body["ID"])
         key = b"leased/%d" % lease
-        node.write(key, key, lease)
+        node.write(key, key, lease, token)
         acknowledged.append(key)
-        assert reader.read(key) == key
-        assert reader.retry("lease/keepalive", {"ID": lease}).body["TTL"] == "600"
+        assert reader.read(key, token) == key
+        assert reader.retry("lease/keepalive", {"ID": lease}, token).body["TTL"] == "600"
+        attached = reader.retry("lease/timetolive", {"ID": lease, "keys": True}, token).body["keys"]
+        assert [base64.b64decode(name) for name in attached] == [key]
     count = len(acknowledged)
     wait_for("more acknowledged writes", lambda: len(acknowledged) >= count + 20)
 
 
-def test_rolling_upgrade(testbed: Testbed, previous_release: Path) -> None:
+def restart_as(program: Path, node: Node, is_killed: bool = False) -> None:
+    if is_killed:
+        node.kill()
+    else:
+        assert node.stop() == 0
+    node.program = program
+    node.start()
+    node.read(b"any")
+
+
+def assert_nothing_lost(nodes: list[Node], acknowledged: list[bytes], token: str = "") -> None:
+    revision = nodes[0].write(b"end", token=token).body["header"]["revision"]
+    hashes = set()
+    for node in nodes:
+        pairs = node.read_all(token).body["kvs"]
+        stored = {base64.b64decode(pair["key"]): base64.b64decode(pair["value"]) for pair in pairs}
+        assert not [key for key in acknowledged if stored.get(key) != key], f"{node} lost acknowledged writes"
+        hashes.add(node.retry("maintenance/hashkv", {"revision": revision}, token).body["hash"])
+    assert len(hashes) == 1
+
+
+def test_rolling_upgrade_and_rollback(testbed: Testbed, previous_release: Path) -> None:
     testbed.flags.append(NO_RECONFIG_CHECK)
     first, second, third = nodes = testbed.bootstrap(3, previous_release)
-
-    def upgrade(node: Node, is_killed: bool = False) -> None:
-        if is_killed:
-            node.kill()
-        else:
-            assert node.stop() == 0
-        node.program = testbed.program
-        node.start()
-        node.read(b"any")
 
     with writing(testbed) as acknowledged:
         serve_under(first, nodes, acknowledged)
         # A killed member leaves a directory without a checkpoint, and so without a member table.
-        upgrade(second, is_killed=True)
+        restart_as(testbed.program, second, is_killed=True)
         serve_under(second, nodes, acknowledged)
         serve_under(third, nodes, acknowledged)
 
@@ -83,14 +98,18 @@ def test_rolling_upgrade(testbed: Testbed, previous_release: Path) -> None:
 
         for node in (first, third):
             serve_under(node, nodes, acknowledged)
-            upgrade(node)
+            restart_as(testbed.program, node)
         serve_under(third, nodes, acknowledged)
 
-    revision = first.write(b"end").body["header"]["revision"]
-    hashes = set()
-    for node in nodes:
-        pairs = node.read_all().body["kvs"]
-        stored = {base64.b64decode(pair["key"]): base64.b64decode(pair["value"]) for pair in pairs}
-        assert not [key for key in acknowledged if stored.get(key) != key], f"{node} lost acknowledged writes"
-        hashes.add(node.retry("maintenance/hashkv", {"revision": revision}).body["hash"])
-    assert len(hashes) == 1
+        assert_nothing_lost(nodes, list(acknowledged))
+
+        # The old release has never seen the joiner's directory, and has to replay the log of the killed leader.
+        restart_as(previous_release, third, is_killed=True)
+        serve_under(third, nodes, acknowledged)
+        restart_as(previous_release, joiner)
+        serve_under(first, nodes, acknowledged)
+        for node in (first, second):
+            restart_as(previous_release, node)
+        serve_under(joiner, nodes, acknowledged)
+
+    assert_nothing_lost(nodes, acknowledged)

@@ -1,14 +1,22 @@
 """Requests and leases while a member has no quorum."""
 
+import contextlib
+import json
 import signal
 import time
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from http.client import HTTPResponse
 
 import pytest
 from harness.native import OK, Client, message
 from harness.testbed import TIMEOUT, Node, Testbed, during, leader_first, wait_for
+from harness.users import Caller
 
 TXN, END_OF_STREAM = 4, 2
+REQUIRE_LEADER = {"Grpc-Metadata-Hasleader": "true"}
+NO_LEADER = "etcdserver: no leader"
+WATCH = {"create_request": {"key": b"key"}}
 
 
 def test_expired_write_is_dropped(testbed: Testbed) -> None:
@@ -88,3 +96,47 @@ def test_renewed_lease_survives_quorum_loss(testbed: Testbed) -> None:
 def signal_all(nodes: list[Node], number: signal.Signals) -> None:
     for node in nodes:
         node.send_signal(number)
+
+
+def test_gateway_rejects_requests_that_require_a_leader(testbed: Testbed) -> None:
+    leader, follower, _ = testbed.bootstrap(3)
+    requests = {"kv/range": {"key": b"key"}, "kv/put": {"key": b"key"}, "watch": WATCH}
+
+    def error(path: str) -> str:
+        # The client gives up before the request timeout, so a request that waited for a leader has no response.
+        return follower.call(path, requests[path], timeout=4, **REQUIRE_LEADER).error
+
+    testbed.isolate(follower)
+    for path in requests:
+        wait_for(f"{path} to be rejected", lambda path=path: error(path) == NO_LEADER, 20)
+    assert follower.call("watch", WATCH), "a watch without the header needs no leader"
+
+    testbed.heal()
+    follower.write(b"barrier")
+    assert leader.read(b"key") is None, "a rejected write took effect"
+    for path in requests:
+        wait_for(f"{path} to be served", lambda path=path: not error(path))
+
+
+@contextlib.contextmanager
+def open_watch(node: Node, **headers: str) -> Iterator[HTTPResponse]:
+    with contextlib.closing(Caller(node.port).send("watch", WATCH, **headers)) as connection:
+        response = connection.getresponse()
+        assert json.loads(response.readline())["result"]["created"]
+        yield response
+
+
+def test_gateway_ends_watch_that_requires_a_leader(testbed: Testbed) -> None:
+    testbed.election_timeout = 1
+    leader, follower, _ = testbed.bootstrap(3)
+    with open_watch(follower, **REQUIRE_LEADER) as requiring, open_watch(follower) as plain:
+        partitioned = time.monotonic()
+        testbed.partition(follower)
+        assert json.loads(requiring.readline())["error"]["message"] == NO_LEADER
+        # A slow machine only makes this longer. Noticing the loss of the leader takes another election timeout.
+        assert time.monotonic() - partitioned >= 3 * testbed.election_timeout, "an ordinary election would end the watch"
+        assert not requiring.read().strip()
+
+        leader.write(b"key")
+        testbed.heal()
+        assert json.loads(plain.readline())["result"]["events"]

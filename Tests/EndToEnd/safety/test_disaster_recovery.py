@@ -1,0 +1,120 @@
+"""A member validates recovered state before it serves it: a peer's copy, a restored snapshot, or a forced new cluster."""
+
+import subprocess
+from pathlib import Path
+
+import pytest
+from harness.testbed import HOST, NO_RECONFIG_CHECK, TIMEOUT, Node, Testbed, during, initial_cluster, wait_for
+
+STALE_PEER = "but this member's log begins after entry"
+
+
+def assert_exits_with(node: Node, error: str) -> None:
+    status = node.wait(TIMEOUT)
+    assert status is not None and status > 0, f"{node} exited with status {status}"
+    assert error in node.output()
+
+
+def test_lost_database_is_not_replaced_by_stale_copy(testbed: Testbed) -> None:
+    testbed.flags.append(NO_RECONFIG_CHECK)
+    leader, stale, other = testbed.bootstrap(3)
+    damaged = testbed.add(leader, learner=True)
+    # Only the learner still reaches the stale member. Its log begins at its first snapshot, which is newer.
+    stale.relay.rejected = frozenset((leader.id, other.id))
+    for node in (leader, other):
+        node.relay.rejected = frozenset((stale.id,))
+    wait_for(f"{stale} to lose its leader", lambda: stale.metric("etcd_server_has_leader") == 0)
+    leader.fill(1)
+    damaged.start()
+    wait_for("the learner's snapshot", lambda: damaged.read_local(b"fill/1").value)
+    leader.write(b"last")
+    wait_for("the learner to catch up", lambda: damaged.read_local(b"last").value)
+    assert damaged.stop() == 0
+    Path(damaged.directory, "member", "db").unlink()
+
+    # Peers are tried in the order of this flag. A failed attempt must leave the directory fit for the next.
+    damaged.bootstrap_flags[0] = initial_cluster([stale, damaged])
+    damaged.start()
+    assert_exits_with(damaged, STALE_PEER)
+
+    damaged.bootstrap_flags[0] = initial_cluster([stale, leader, other, damaged])
+    damaged.start()
+    leader.write(b"after")
+    wait_for("the learner to recover or exit", lambda: not damaged.alive() or damaged.read_local(b"after").value)
+    assert damaged.read_local(b"last", timeout=20).value == b"1"
+    assert STALE_PEER in damaged.output()
+
+
+@pytest.mark.parametrize("odd_starts", ["first", "last"])
+def test_member_restored_from_other_snapshot_exits(testbed: Testbed, tools: Path, odd_starts: str) -> None:
+    """All restored logs begin at the same entry, so Raft alone cannot tell that the data differs."""
+
+    def snapshot(*arguments: str | Path) -> None:
+        subprocess.run([tools / "needletailctl", "snapshot", *arguments], check=True, timeout=TIMEOUT)
+
+    def assert_not_served(node: Node, value: bytes) -> None:
+        assert node.call("kv/range", {"key": b"key"}, timeout=0.5).value != value, f"{node} served {value!r}"
+
+    (source,) = testbed.bootstrap(1)
+    for value in ("old", "new"):
+        source.write(b"key", value.encode())
+        snapshot("save", testbed.folder / value, f"--endpoints=http://{HOST}:{source.port}")
+    source.kill()
+    first, second, odd = nodes = testbed.plan(3)
+    for node in nodes:
+        flags = [f"--name={node.name}", f"--data-dir={node.directory}", f"--initial-advertise-peer-urls={node.peer_url}"]
+        snapshot("restore", testbed.folder / ("old" if node is odd else "new"), *flags, *node.bootstrap_flags)
+
+    if odd_starts == "first":
+        # These two are a majority, but neither can know yet which of them is the odd one.
+        for node in (odd, first):
+            node.start()
+            assert node.wait_until_started()
+        for _ in during(4 * testbed.election_timeout):
+            assert_not_served(odd, b"old")
+            assert_not_served(first, b"new")
+        second.start()
+    else:
+        testbed.start([first, second])
+        odd.start()
+
+    def has_exited() -> bool:
+        assert_not_served(odd, b"old")
+        return not odd.alive()
+
+    wait_for(f"{odd} to exit", has_exited)
+    assert_exits_with(odd, "same snapshot")
+    first.write(b"after")
+    assert [node.read(b"key") for node in (first, second)] == [b"new", b"new"]
+
+
+@pytest.mark.parametrize("voters", [1, 2])
+def test_force_new_cluster_drops_learners(testbed: Testbed, voters: int) -> None:
+    testbed.flags.append(NO_RECONFIG_CHECK)
+    survivor, *others = testbed.bootstrap(voters)
+    survivor.write(b"before")
+    testbed.add(survivor, learner=True)
+    assert survivor.stop() == 0
+    for node in others:
+        node.kill()
+
+    # The second start shows that the new membership is durable.
+    for flags in (["--force-new-cluster"], []):
+        survivor.start(more=flags)
+        survivor.write(b"after")
+        assert [int(member["ID"]) for member in survivor.members()] == [survivor.id]
+        assert survivor.read(b"before") == b"1"
+        survivor.kill()
+
+
+def test_force_new_cluster_rejects_removed_member(testbed: Testbed) -> None:
+    # Only a leader is sure to apply its own removal, so it has to stay the leader.
+    testbed.election_timeout = 2
+    testbed.flags.append(NO_RECONFIG_CHECK)
+    removed, other = testbed.bootstrap(2)
+    wait_for("the removal", lambda: removed.call("cluster/member/remove", {"ID": removed.id}) or not removed.alive())
+    assert removed.wait(TIMEOUT) == 0
+    other.kill()
+
+    removed.start(more=["--force-new-cluster"])
+    assert_exits_with(removed, "removed from its cluster")

@@ -1,0 +1,40 @@
+"""Replication over links that are one-way, slow or long."""
+
+from harness.testbed import Testbed, wait_for
+
+SNAPSHOT_CHUNK = 256 << 10
+
+
+def test_follower_that_cannot_dial_is_not_silently_stale(testbed: Testbed) -> None:
+    """It still receives the leader's heartbeats, but the leader may never get its responses."""
+    leader, follower, other = testbed.bootstrap(3)
+    for peer in (leader, other):
+        peer.relay.rejected = frozenset((follower.id,))
+    # More than a leader sends without an acknowledgement, in messages and in bytes.
+    for number in range(300):
+        leader.write(b"small/%d" % number)
+    leader.fill(20)
+    leader.write(b"last")
+    wait_for(
+        "the follower to keep up or to report no leader",
+        lambda: follower.read_local(b"last").value or follower.metric("etcd_server_has_leader") == 0,
+        30,
+    )
+
+    testbed.heal()
+    assert follower.read(b"last") == b"1"
+
+
+def test_snapshot_over_long_link_is_pipelined(testbed: Testbed) -> None:
+    (leader,) = testbed.bootstrap(1)
+    leader.fill(12)
+    leader.write(b"last")
+    learner = testbed.add(leader, learner=True)
+    for node in testbed.nodes:
+        node.relay.delay = 0.15
+    learner.start()
+    wait_for("the learner to catch up", lambda: learner.read_local(b"last").value)
+
+    assert "fetching a snapshot" in learner.output()
+    # The learner dials for the snapshot, so only its chunks pass the leader's relay. Without pipelining there is one at a time.
+    assert leader.relay.bytes_in_flight_max > 2 * SNAPSHOT_CHUNK
