@@ -145,6 +145,8 @@ package struct Router: Handler {
 
   private mutating func settle(_ connection: ConnectionPointer, _ table: inout ConnectionTable) {
     if case .grpc(let session) = connection.pointee.payload { grpc.settle(&calls, session) }
+    // Outside `receive`, the reactor does not notice a response in chunks by itself.
+    if connection.pointee.isProducing { connection.pointee.pauseUntilDrained() }
     table.sendIfLarge(connection)
   }
 

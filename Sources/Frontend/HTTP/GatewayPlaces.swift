@@ -64,6 +64,7 @@ extension HTTPFrontend {
         exchange.place = place
         leaveQueue(connection, exchange)
         serve(&calls, connection, exchange)
+        if connection.pointee.isProducing { connection.pointee.pauseUntilDrained() }
         table.touch(connection)
       }
       queue.calls.removeFirst()

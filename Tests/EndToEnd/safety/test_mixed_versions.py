@@ -3,12 +3,15 @@
 import base64
 import contextlib
 import itertools
+import secrets
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from harness.testbed import NO_RECONFIG_CHECK, Node, Testbed, leader_first, wait_for
+import pytest
+from harness.testbed import HOST, NO_RECONFIG_CHECK, Node, Testbed, leader_first, wait_for
+from harness.users import DENIED, NOBODY
 
 
 @contextlib.contextmanager
@@ -113,3 +116,56 @@ def test_rolling_upgrade_and_rollback(testbed: Testbed, previous_release: Path) 
         serve_under(joiner, nodes, acknowledged)
 
     assert_nothing_lost(nodes, acknowledged)
+
+
+@pytest.mark.parametrize("leading", ["old", "new"])
+def test_leader_serves_other_release(testbed: Testbed, previous_release: Path, leading: str) -> None:
+    """Only the new release sends the caller with a forwarded request, and only it pipelines a snapshot."""
+    # A member that joins by snapshot does not know earlier simple tokens.
+    signing_key = testbed.folder / "jwt.key"
+    signing_key.write_text(secrets.token_hex(32))
+    testbed.flags += [NO_RECONFIG_CHECK, f"--auth-token=jwt,sign-method=HS256,priv-key={signing_key},ttl=1h"]
+    programs = (previous_release, testbed.program)
+    own, other = programs if leading == "old" else reversed(programs)
+    leader, _, follower = nodes = testbed.plan(3, own)
+    follower.program = other
+    testbed.start(nodes)
+    leader.fill(2)
+    leader.add_user("alice")
+    leader.enable_auth()
+    root, alice = leader.login("root"), leader.login("alice")
+
+    def assert_root_only(path: str, body: dict[str, object]) -> None:
+        def is_rejected(token: str, error: str) -> bool:
+            response = follower.call(path, body, token)
+            assert not response, f"{path} was served without permission"
+            return response.error == error
+
+        wait_for(f"{path} to be rejected", lambda: is_rejected("", NOBODY) and is_rejected(alice, DENIED))
+
+    with writing(testbed, root) as acknowledged:
+        serve_under(leader, nodes, acknowledged, root)
+        unused_url = f"http://{HOST}:{testbed.ports.reserve()}"
+        assert_root_only("cluster/member/add", {"peerURLs": [unused_url], "isLearner": True})
+        joiner = testbed.add(follower, learner=True, token=root)
+        joiner.program = other
+        joiner.start()
+        wait_for("the learner to catch up", lambda: joiner.read_local(b"fill/3", root).value)
+        assert "fetching a snapshot" in joiner.output()
+
+        assert_root_only("cluster/member/promote", {"ID": joiner.id})
+        follower.promote(joiner, root)
+        serve_under(leader, [*nodes, joiner], acknowledged, root)
+        assert_nothing_lost([*nodes, joiner], list(acknowledged), root)
+
+        update = {"ID": joiner.id, "peerURLs": [joiner.peer_url, unused_url]}
+        assert_root_only("cluster/member/update", update)
+        follower.retry("cluster/member/update", update, root)
+        (updated,) = (member for member in leader.members(root) if int(member["ID"]) == joiner.id)
+        assert not updated.get("isLearner") and unused_url in updated["peerURLs"]
+
+        assert_root_only("cluster/member/remove", {"ID": joiner.id})
+        follower.retry("cluster/member/remove", {"ID": joiner.id}, root, done="member not found")
+        assert {int(member["ID"]) for member in leader.members(root)} == {node.id for node in nodes}
+
+    assert_nothing_lost(nodes, acknowledged, root)

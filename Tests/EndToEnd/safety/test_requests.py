@@ -140,3 +140,13 @@ def test_gateway_ends_watch_that_requires_a_leader(testbed: Testbed) -> None:
         leader.write(b"key")
         testbed.heal()
         assert json.loads(plain.readline())["result"]["events"]
+
+
+def test_gateway_streams_large_range_after_read_index(testbed: Testbed) -> None:
+    """In a cluster the request first waits for a ReadIndex round, and its response then takes many chunks."""
+    nodes = testbed.bootstrap(3)
+    nodes[0].fill(2)
+    for number in range(10):
+        nodes[0].write(b"small/%d" % number)
+    for node in nodes:
+        assert len(node.read_all().body["kvs"]) == 14
