@@ -340,6 +340,7 @@ extension RaftNode {
     raft.preVote = options.preVote
     raft.stepDownOnRemoval = true
     raft.sparesReadRounds = true
+    raft.repeatsProbesEmpty = true
     raft.readMode = options.readsByLease ? .leaseBased : .safe
     // A tick that is due may be taken late, here and by followers; and clocks may differ by a tenth.
     raft.leaseDriftTicks = 2 + (raft.electionTicks + 9) / 10

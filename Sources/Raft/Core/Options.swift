@@ -40,6 +40,8 @@ package struct RaftOptions {
   /// Rounds for reads ask no more followers than a quorum needs. Should one of them be gone, the next heartbeat asks all.
   /// A follower that is a quorum with its leader gets its answer without one.
   package var sparesReadRounds = false
+  /// A probe that is repeated carries no entries. On a slow link, each heartbeat would queue another copy of them.
+  package var repeatsProbesEmpty = false
   /// Ticks that a lease ends early, for clocks that differ.
   package var leaseDriftTicks = 2
   /// Followers drop proposals instead of handing them to the leader.

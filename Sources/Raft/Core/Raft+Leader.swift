@@ -185,7 +185,12 @@ extension Raft {
       if !mutant(.pausedPeerNeverResumed) { $0.isFlowPaused = false }
     }
     // Whatever filled the window may have been lost: an append, perhaps empty, finds out.
-    if progress.match < log.lastIndex || progress.state == .probe { sendAppend(to: m.from) }
+    if options.repeatsProbesEmpty, progress.state == .probe, progress.isFlowPaused {
+      sendAppend(to: m.from, evenIfEmpty: true, withEntries: false)
+      tracker.progress.update(m.from) { if $0.state == .probe { $0.isFlowPaused = true } }
+    } else if progress.match < log.lastIndex || progress.state == .probe {
+      sendAppend(to: m.from)
+    }
     acknowledgeReads(m)
   }
 

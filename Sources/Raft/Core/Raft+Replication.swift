@@ -10,13 +10,13 @@ extension Raft {
   /// Sends what the follower needs next: entries, a snapshot where they are compacted away, or, if asked for, an append
   /// without entries that tells the commit index. False: nothing was sent.
   @discardableResult
-  mutating func sendAppend(to other: NodeID, evenIfEmpty: Bool) -> Bool {
+  mutating func sendAppend(to other: NodeID, evenIfEmpty: Bool, withEntries: Bool = true) -> Bool {
     guard let progress = tracker.progress[other], !progress.isPaused else { return false }
     let previous = progress.next - 1
     guard let previousTerm = try? log.term(at: previous) else { return sendSnapshot(to: other) }
     var entries: [Entry] = []
     // With the window full an empty append goes out: were all in the window lost, its answer is how to learn of it.
-    if progress.state != .replicate || !progress.inflights.isFull {
+    if withEntries, progress.state != .replicate || !progress.inflights.isFull {
       do {
         entries = try log.entries(from: progress.next, encodedSizeMax: options.messageSizeMax)
       } catch .temporarilyUnavailable {

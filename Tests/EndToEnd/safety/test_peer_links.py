@@ -2,6 +2,7 @@
 
 from harness.testbed import Testbed, wait_for
 
+MIB = 1 << 20
 SNAPSHOT_CHUNK = 256 << 10
 
 
@@ -23,6 +24,25 @@ def test_follower_that_cannot_dial_is_not_silently_stale(testbed: Testbed) -> No
 
     testbed.heal()
     assert follower.read(b"last") == b"1"
+
+
+def test_catch_up_over_slow_link_resends_little(testbed: Testbed) -> None:
+    """The entries take 10 s, twice as long as a ping may stay unanswered."""
+    # A new leader may rightly send entries again, so elections have to be unlikely.
+    testbed.election_timeout = 2
+    size = 4 * MIB
+    leader, follower, other = testbed.bootstrap(3)
+    follower.kill()
+    leader.fill(size // MIB)
+    leader.write(b"last")
+    other.read(b"last")
+
+    for node in testbed.nodes:
+        node.relay.rate = size // 10
+    before = testbed.bytes_carried()
+    follower.start()
+    wait_for("the follower to catch up", lambda: follower.read_local(b"last").value)
+    assert testbed.bytes_carried() - before < 1.5 * size
 
 
 def test_snapshot_over_long_link_is_pipelined(testbed: Testbed) -> None:
