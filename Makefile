@@ -11,7 +11,7 @@ STATIC    = --scratch-path .build-static -c release --static-swift-stdlib
 TESTFLAGS = -c release -Xswiftc -enable-testing -Xswiftc -assert-config -Xswiftc Debug
 TESTBUILD = --scratch-path .build-test $(TESTFLAGS)
 # The suites of `make quick`, and two simulator seeds. Each must be fast in a debug build.
-QUICK_SERVER = AuthRecovery|Command|EtcdFault|ForcedCluster|Identity|LogCare|Member|NativeFrontend|Read[A-Za-z]+|Stop|User|V2
+QUICK_SERVER = AuthRecovery|Command|Core|EtcdFault|ForcedCluster|Identity|LogCare|Member|NativeFrontend|Read[A-Za-z]+|Stop|User|V2
 QUICK     = ThreadsTests|ConformanceTests|needletailTests|RaftNodeTests|membersFindTheirLogs|ServerTests\.($(QUICK_SERVER))Tests
 # Optimised, with assertions: unoptimised and sanitized the tests would take hours. Leaks are looked for in the engine's tests of
 # damage and errors alone: tests that crash logs and servers drop them without closing them.

@@ -142,7 +142,7 @@ let package = Package(
     .target(
       name: "NeedletailServices",
       dependencies: [
-        "CNeedletail", "COpenSSL", "CXCrypt", "NeedletailBackend", "NeedletailBytes", "NeedletailMVCC",
+        "COpenSSL", "CXCrypt", "NeedletailBackend", "NeedletailBytes", "NeedletailMVCC",
         "NeedletailMessages", "NeedletailMember", "NeedletailSnapshot", "NeedletailThreads",
         program("Logging", "swift-log"),
       ], path: "Sources/Services", swiftSettings: settings),
@@ -158,7 +158,7 @@ let package = Package(
       name: "NeedletailServer",
       dependencies: [
         "CNeedletail", "NeedletailBackend", "NeedletailFrontend", "NeedletailMVCC", "NeedletailMessages",
-        "NeedletailRaft", "NeedletailMember", "NeedletailServices", "NeedletailSnapshot", "NeedletailTLS",
+        "NeedletailMember", "NeedletailServices", "NeedletailSnapshot", "NeedletailTLS",
         "NeedletailThreads", "NeedletailTransport", "NeedletailWAL", program("Logging", "swift-log"),
       ], path: "Sources/Server", swiftSettings: settings),
     .target(

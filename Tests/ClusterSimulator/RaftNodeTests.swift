@@ -167,4 +167,18 @@ import Testing
     #expect(again.entries.lastIndex == 1 && again.handed == 0)
     #expect(again.entries.hardState.term == 5 && again.entries.hardState.commit == 0)
   }
+
+  /// What was to happen in the name of a leader does not happen in the name of the next: a lease may have been renewed there.
+  @Test func formerLeadersEndNoLeases() throws {
+    let node = try start(SimulatedLogDevice())
+    try follow(node, term: 5)
+    var (proposals, effects) = (Proposals(incarnation: 1, timeout_ns: 1_000), Effects())
+    defer { proposals.freeAll() }
+    proposals.hold(.leaseRevoke, [8, 1], term: 4, now_ns: 0, &effects)
+    proposals.hold(.compact, [8, 1], now_ns: 0, &effects)
+    proposals.submit(to: node, now_ns: 1, &effects)
+    try node.work()
+    let forwarded = node.output.messages.filter { $0.type == .propose }.flatMap(\.entries)
+    #expect(forwarded.map { $0.data[1] } == [CommandTag.compact.rawValue])
+  }
 }

@@ -1,7 +1,8 @@
 // HTTP/1.1 over real sockets.
 import Foundation
-import NeedletailTransport
+import NeedletailMember
 import NeedletailServices
+import NeedletailTransport
 import Testing
 
 @Suite(.serialized) struct HTTPFrontendTests {

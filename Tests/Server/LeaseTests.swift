@@ -35,20 +35,20 @@ extension RunningNode {
   func keepAlive(_ id: Int64) throws -> LeaseResponse {
     try read(
       lease(LeaseRequest(id).encoded()) { (body, address) throws(StatusError) in
-        try node.server.keepLeaseAlive(body, reply: address)
+        try node.server.askAboutLeases(.leaseKeepAlive, body, reply: address)
       })
   }
 
   func timeToLive(_ id: Int64, keys: Bool = false) throws -> LeaseResponse {
     try read(
       lease(LeaseRequest(id, keys: keys).encoded()) { (body, address) throws(StatusError) in
-        try node.server.leaseTimeToLive(body, reply: address)
+        try node.server.askAboutLeases(.leaseTimeToLive, body, reply: address)
       })
   }
 
   func leaseIDs() throws -> [Int64] {
     let answer = try lease([]) { (body, address) throws(StatusError) in
-      try node.server.listLeases(body, reply: address)
+      try node.server.askAboutLeases(.leaseLeases, body, reply: address)
     }
     return try answer.body.withUnsafeBytes { try LeaseListResponse($0) }.ids
   }
@@ -216,10 +216,11 @@ extension RunningNode {
     #expect(table.timeToLive(49, now_ns: 51 * second)?.remaining == 0)
     // What a checkpoint left counts after a start, and a grace.
     table = LeaseTable()
-    table.grant(1, ttl: 100, remaining: 10, grace_ns: second, now_ns: 0)
+    table.grant(1, ttl: 100, remaining: 10, now_ns: 0)
+    table.restart(from_ns: second)
     #expect(table.timeToLive(1, now_ns: 0)?.remaining == 11)
-    #expect(table.remaining(longerThan: 50, now_ns: second / 2).map(\.remaining) == [11])
-    #expect(table.remaining(longerThan: 100, now_ns: 0).isEmpty)
+    #expect(table.remaining(1, longerThan: 50, now_ns: second / 2) == 11)
+    #expect(table.remaining(1, longerThan: 100, now_ns: 0) == nil)
     #expect(table.renew(1, now_ns: second)?.hadCheckpoint == true)
     #expect(table.renew(1, now_ns: second)?.hadCheckpoint == false)
     #expect(table.expired(now_ns: 100 * second, most: 1).isEmpty && table.expired(now_ns: 101 * second, most: 1) == [1])
@@ -231,11 +232,12 @@ extension RunningNode {
     for (id, ttl) in [
       (Int64.max, Int64.max), (Int64.min, 18_446_744_073), (-1, 9_000_000_000), (1, -5), (2, Int64.min),
     ] {
-      table.grant(id, ttl: ttl, grace_ns: 1_000_000_000, now_ns: 1 << 60)
+      table.grant(id, ttl: ttl, now_ns: 1 << 60)
     }
     #expect(table.renew(.max, now_ns: 1 << 61)?.ttl == .max)
     #expect(table.renew(.min, now_ns: 1 << 61)?.ttl == 18_446_744_073)
-    #expect(table.remaining(longerThan: 1, now_ns: 1 << 61).map(\.id) == [.min, -1, .max])
+    #expect(
+      table.ids.sorted().filter { table.remaining($0, longerThan: 1, now_ns: 1 << 61) != nil } == [.min, -1, .max])
     #expect(table.timeToLive(.max, now_ns: 1 << 61)?.remaining == Int64((UInt64.max - 1 << 61) / 1_000_000_000))
     #expect(Set(table.expired(now_ns: 1 << 61, most: 9)) == [1, 2])
   }

@@ -19,6 +19,7 @@ struct Leases {
     case confirming(round: UInt64, since_ns: UInt64)
   }
 
+  private static var undoing: UInt64 { .max }
   private static var waitingMax: Int { 1 << 18 }
   /// Bounds of one turn, so that heartbeats are not delayed.
   private static var heapStepsMax: Int { 4_096 }
@@ -29,7 +30,7 @@ struct Leases {
   private var waiting: [Waiter] = []
   private var scan = ExpiryScan()
   /// Leases with a grant or revocation that is committed and not yet reported as applied, by its index. Clients may already
-  /// have seen its result.
+  /// have seen its result. `undoing` stands for the entry that undoes a checkpoint, whose index is not known.
   private var unsettled: [Int64: UInt64] = [:]
   /// When the requests were received whose callers are being checked.
   private var authorizing: [UInt64] = []
@@ -83,8 +84,11 @@ struct Leases {
       case .revoked: table.revoked(event.id)
       case .checkpointed: table.checkpointed(event.id, remaining: event.number)
       }
+      if event.number == 0 { endUndoing(event.id) }
     }
   }
+
+  private mutating func endUndoing(_ lease: Int64) { if unsettled[lease] == Self.undoing { unsettled[lease] = nil } }
 
   mutating func applied(through index: UInt64) {
     if !unsettled.isEmpty { unsettled = unsettled.filter { $0.value > index } }
@@ -108,15 +112,18 @@ struct Leases {
     return waiting.remove { [unsettled] in $0.round <= round && unsettled[$0.lease] == nil }.map(\.request)
   }
 
-  mutating func takeAll() -> [MemberRequest] { waiting.remove { _ in true }.map(\.request) }
+  mutating func takeAll() -> [MemberRequest] {
+    for waiter in waiting { endUndoing(waiter.lease) }
+    return waiting.remove { _ in true }.map(\.request)
+  }
 
   mutating func beginAuthorizing(_ request: MemberRequest) { authorizing.append(request.received_ns) }
 
   mutating func endAuthorizing() { authorizing.removeFirst() }
 
-  /// Responds to a keep-alive or time-to-live request. Returns a checkpoint to propose, if the renewal has to undo one.
+  /// Responds to a keep-alive or time-to-live request, or returns a command to propose first. `canPropose`: the disk has space.
   mutating func serve(
-    _ request: MemberRequest, _ header: ResponseHeader, now_ns: UInt64, _ effects: inout Effects
+    _ request: MemberRequest, _ header: ResponseHeader, canPropose: Bool, now_ns: UInt64, _ effects: inout Effects
   ) -> LeaseCheckpointRequest? {
     let asked = (try? request.parsed { try LeaseRequest($0) }) ?? LeaseRequest()
     var response = LeaseResponse()
@@ -134,8 +141,15 @@ struct Leases {
     // A lease that has expired, or is being revoked, gets a TTL of 0.
     let renewal = table.renew(asked.id, received_ns: request.received_ns, now_ns: now_ns)
     response.ttl = renewal?.ttl ?? 0
-    effects.respond(to: request.reply, response.encoded())
-    guard renewal?.hadCheckpoint == true else { return nil }
+    // The store keeps the checkpoint until the entry that undoes it is applied.
+    if renewal?.hadCheckpoint == true { table.checkpointed(asked.id, remaining: response.ttl) }
+    guard renewal?.hadCheckpoint == true, canPropose else {
+      effects.respond(to: request.reply, response.encoded())
+      return nil
+    }
+    // The response waits for that entry: until then, a successor would give the lease only the checkpoint's remaining time.
+    unsettled[asked.id] = Self.undoing
+    add(request, round: 0, &effects)
     return LeaseCheckpointRequest([LeaseCheckpoint(id: asked.id, remainingTTL: 0)])
   }
 
@@ -154,6 +168,7 @@ struct Leases {
     }
     guard scan.begin(now_ns) else { return }
     for waiter in waiting.remove(where: { $0.request.deadline_ns <= now_ns }) {
+      endUndoing(waiter.lease)
       effects.reject(waiter.request.reply, .timedOut)
     }
     for waiter in waiting { scan.keep(waiter.request.deadline_ns, now_ns) }

@@ -122,7 +122,8 @@ extension MemberCore {
     guard !request.needsAuthorization(isAuthEnabled: store.isAuthEnabled) else {
       return authorize(request, &effects)
     }
-    guard let undo = leases.serve(request, header(revision: store.revision), now_ns: now_ns, &effects) else { return }
+    let header = header(revision: store.revision)
+    guard let undo = leases.serve(request, header, canPropose: hasSpace, now_ns: now_ns, &effects) else { return }
     _ = proposeAsLeader(.leaseCheckpoint, undo, &effects)
   }
 
@@ -130,7 +131,7 @@ extension MemberCore {
   private mutating func proposeAsLeader(
     _ tag: CommandTag, _ request: some ProtoEncodable, _ effects: inout Effects
   ) -> Bool {
-    guard !log.isFull, !store.isStalled else { return false }
+    guard hasSpace else { return false }
     var (tag, body) = (tag, request.encoded())
     if store.isAuthEnabled { (tag, body) = (.called, body.withUnsafeBytes { Proposer.server.signed(tag, $0) }) }
     proposals.hold(tag, body, term: leadership.ledTerm ?? 0, now_ns: now_ns, &effects)

@@ -114,7 +114,7 @@ extension MemberCore {
   }
 
   private mutating func maintain(_ effects: inout Effects) throws(RaftNodeError) {
-    let isShortOfSpace = log.isFull || store.isStalled
+    let isShortOfSpace = !hasSpace
     if lifecycle.hasOthers { retention.repeatOffers(node, now_ns: now_ns, isConnected: peers.isActive) }
     if lifecycle.hasOthers || node.isUnfit { checkDisk(isShortOfSpace: isShortOfSpace, &effects) }
     try retention.trim(node, hasOthers: lifecycle.hasOthers, isShortOfSpace: isShortOfSpace, &effects)

@@ -139,6 +139,8 @@ package struct MemberCore {
     lifecycle.hasOthers || (node.standing.role != .leader && !mutant(.survivorWaitsForLeader))
   }
 
+  var hasSpace: Bool { !log.isFull && !store.isStalled }
+
   /// This member leads and has applied all entries of earlier terms.
   var isLeading: Bool { leadership.ledTerm != nil && node.leads(leadership.ledTerm ?? 0) }
 

@@ -54,21 +54,4 @@ import Testing
       #expect(cluster.leader() != leader)
     }
   }
-
-  /// What was to happen in the name of a leader does not happen in the name of the next: a lease may have been renewed there.
-  @Test func formerLeadersEndNoLeases() throws {
-    let cluster = try RunningCluster()
-    let (client, former) = (try cluster.client(0), cluster.leader())
-    let node = cluster.servers[former].node
-    let lease = try client.grantLease(ttl: 100)
-    let term = node.status.term.load(ordering: .relaxed)
-    node.handOver()
-    _ = cluster.leader()
-    try LeaseRequest(lease.id).encoded().withUnsafeBytes {
-      try node.server.consensus.propose(.leaseRevoke, $0, leading: term)
-    }
-    _ = try client.put(PutRequest(key: [1], value: [1]))
-    usleep(200_000)
-    #expect(try client.leaseTimeToLive(lease.id).grantedTTL == 100)
-  }
 }
