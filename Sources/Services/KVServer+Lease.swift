@@ -65,14 +65,14 @@ extension KVServer {
     }
   }
 
-  /// A long list is sorted on the thread for long reads, so that keep-alives do not wait for it.
+  /// A long list, or one for many clients, is made on the thread for long reads, so that heartbeats do not wait for it.
   func list(_ expiries: LeaseTable.Expiries, _ header: ResponseHeader, to replies: [ReplyAddress]) {
     let response: @Sendable () -> LeaseListResponse = {
       var response = LeaseListResponse()
       (response.header, response.ids) = (header, expiries.ids)
       return response
     }
-    guard expiries.count > leases.listedAtOnce else {
+    guard expiries.count > leases.listedAtOnce || expiries.count * replies.count > 64 * leases.listedAtOnce else {
       return response().encoded().withUnsafeBytes {
         for reply in replies { sink.reply(to: reply, status: 0, body: $0) }
       }

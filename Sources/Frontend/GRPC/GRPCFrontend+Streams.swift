@@ -240,6 +240,12 @@ extension GRPCFrontend {
     var next = session.firstOpen
     while let stream = next {
       next = session.open(after: stream)
+      // One that waits for its token would open after the stop.
+      if stream.pointee.owner == nil, stream.pointee.isUnanswered,
+        GRPCRoutes.rpc(stream.pointee.route)?.isStream == true
+      {
+        session.end(stream, StatusError.stopped.code.rawValue, StatusError.stopped.message)
+      }
       guard let entry = GRPCStream.of(stream), entry.rpc.isStream, !entry.isFinished else { continue }
       show(&calls, .notServing, session, stream, entry)
       endStream(&calls, session, stream, entry, .stopped)

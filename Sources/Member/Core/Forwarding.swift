@@ -10,11 +10,15 @@ struct Forwarding {
   }
 
   private static var requestsMax: Int { 16_384 }
+  /// Membership changes may be as large as any request.
+  private static var changesMax: Int { 16 }
 
   private let id: NodeID
   /// There is no leader, or no connection to the member.
   private var unsent: [MemberRequest] = []
   private var sent: [UInt64: Sent] = [:]
+  /// Recounted in each turn; in between, it may be too high.
+  private var changeCount = 0
   private var lastNumber: UInt64 = 0
   private var leader = Node.none
   private var scan = ExpiryScan()
@@ -26,7 +30,10 @@ struct Forwarding {
   var nextDeadline_ns: UInt64? { isIdle ? nil : scan.due_ns }
 
   mutating func add(_ request: MemberRequest, _ effects: inout Effects) {
-    guard unsent.count + sent.count < Self.requestsMax else { return effects.reject(request.reply, .tooManyRequests) }
+    guard unsent.count + sent.count < Self.requestsMax, request.isIdempotent || changeCount < Self.changesMax else {
+      return effects.reject(request.reply, .tooManyRequests)
+    }
+    if !request.isIdempotent { changeCount += 1 }
     var request = request
     request.isAuthorized = false
     scan.include(request.deadline_ns)
@@ -86,6 +93,11 @@ struct Forwarding {
       // A header has fewer than 128 bytes.
       return [1 << 3 | 2, UInt8(new.count)] + new + bytes[(2 + field.count)...]
     }
+  }
+
+  mutating func recountChanges() {
+    guard changeCount > 0 else { return }
+    changeCount = unsent.count { !$0.isIdempotent } + sent.values.count { !$0.request.isIdempotent }
   }
 
   // MARK: Lost responses

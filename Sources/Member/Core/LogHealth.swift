@@ -8,7 +8,7 @@ struct LogHealth {
   private var submissions: [(group: UInt64, at_ns: UInt64)] = []
   private var lastSubmitted: UInt64 = 0
   /// While the log is full: when to try again.
-  private(set) var retry_ns: UInt64?
+  private var retry_ns: UInt64?
 
   init(_ options: ConsensusOptions, isFull: Bool) {
     self.options = options
@@ -19,6 +19,11 @@ struct LogHealth {
 
   /// How long the oldest write in flight has taken.
   func stall_ns(now_ns: UInt64) -> UInt64 { submissions.first.map { now_ns - min(now_ns, $0.at_ns) } ?? 0 }
+
+  /// While a write is in flight, its age is published twice a second.
+  func nextDeadline_ns(now_ns: UInt64) -> UInt64? {
+    earlier(retry_ns, submissions.isEmpty ? nil : now_ns + options.second_ns / 2)
+  }
 
   mutating func reap(_ node: RaftNode, now_ns: UInt64, _ effects: inout Effects) throws(RaftNodeError) {
     let durable: UInt64

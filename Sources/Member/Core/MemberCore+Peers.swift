@@ -104,6 +104,8 @@ extension MemberCore {
   private mutating func sendFailed(_ message: Message, _ effects: inout Effects) {
     effects.append(.record(.sendFailed(message.to)))
     node.reportUnreachable(message.to)
-    if message.type == .propose { proposals.takeBack(message.entries, &effects) }
+    if message.type == .propose {
+      proposals.takeBack(message.entries, until_ns: now_ns + options.heartbeat_ns / 2, &effects)
+    }
   }
 }

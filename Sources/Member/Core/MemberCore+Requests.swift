@@ -108,8 +108,9 @@ extension MemberCore {
       leases.keep(lease)
       effects.log(.warning, "failed to revoke lease", ["id": "\(lease)", "why": StatusError.noSpace.message])
     }
-    if let checkpoint = leases.nextCheckpoint(now_ns: now_ns) {
-      _ = proposeAsLeader(.leaseCheckpoint, checkpoint, &effects)
+    if let checkpoint = leases.nextCheckpoint(now_ns: now_ns), !proposeAsLeader(.leaseCheckpoint, checkpoint, &effects)
+    {
+      effects.log(.warning, "failed to checkpoint leases", ["why": StatusError.noSpace.message])
     }
   }
 

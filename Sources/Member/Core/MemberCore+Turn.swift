@@ -33,6 +33,7 @@ extension MemberCore {
     maintainLeases(&effects)
     try maintain(&effects)
     if reads.canBegin { needsTurn = true }
+    forwarding.recountChanges()
     finishStop(&effects)
   }
 
@@ -45,7 +46,7 @@ extension MemberCore {
     proposals.retryPostponed(node, now_ns: now_ns)
     if log.isFull {
       proposals.rejectHeld(.noSpace, &effects)
-    } else if proposals.isHolding, standing.role == .leader || peers.route(to: standing.leader) != nil {
+    } else if proposals.isHolding, standing.role == .leader || canForwardProposals {
       proposals.submit(to: node, now_ns: now_ns, &effects)
     }
     if !lifecycle.isSoleVoter, let round = reads.begin(leader: standing.leader, term: standing.term, now_ns: now_ns) {
@@ -54,6 +55,11 @@ extension MemberCore {
       try? node.readIndex(round.context)
     }
     if leadership.isResigning { leadership.resign(node, to: successor(), now_ns: now_ns, &effects) }
+  }
+
+  /// A pause ends with one of Raft's ticks.
+  private var canForwardProposals: Bool {
+    now_ns >= proposals.pausedUntil_ns && peers.route(to: node.standing.leader) != nil
   }
 
   private mutating func runRaft(_ effects: inout Effects) throws(RaftNodeError) {

@@ -78,6 +78,9 @@ package struct MemberCore {
     switch consume event {
     case .start:
       if log.isFull { LogHealth.logFull(at: "a new segment", ENOSPC, &effects) }
+      if lifecycle.state.isCatchingUp {
+        effects.log(.info, "client requests wait until this member has the cluster's authentication state")
+      }
       publish(&effects)
       membersChanged(&effects)
     case .resign: leadership.beginResigning()
@@ -116,7 +119,7 @@ package struct MemberCore {
   package var nextDeadline_ns: UInt64? {
     guard !hasExited else { return nil }
     guard !needsTurn else { return now_ns }
-    var due_ns = earlier(proposals.nextDeadline_ns, earlier(log.retry_ns, lifecycle.stopBy_ns))
+    var due_ns = earlier(proposals.nextDeadline_ns, earlier(log.nextDeadline_ns(now_ns: now_ns), lifecycle.stopBy_ns))
     if needsTicks { due_ns = earlier(due_ns, leadership.nextTick_ns(now: now)) }
     due_ns = earlier(due_ns, earlier(reads.nextDeadline_ns, forwarding.nextDeadline_ns))
     due_ns = earlier(due_ns, earlier(membership.nextDeadline_ns, leases.nextDeadline_ns(isLeading: isLeading)))

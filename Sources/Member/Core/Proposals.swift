@@ -20,6 +20,8 @@ struct Proposals {
   /// Of the last committed entry.
   private var committedTerm: UInt64 = 0
   private var scan = ExpiryScan()
+  /// A send to the leader has failed. Trying again at once would spin while its connection is backed up.
+  private(set) var pausedUntil_ns: UInt64 = 0
 
   init(incarnation: UInt64, timeout_ns: UInt64) { (self.incarnation, self.timeout_ns) = (incarnation, timeout_ns) }
 
@@ -140,7 +142,8 @@ struct Proposals {
   }
 
   /// The message with these entries was not sent.
-  mutating func takeBack(_ entries: [Entry], _ effects: inout Effects) {
+  mutating func takeBack(_ entries: [Entry], until_ns: UInt64, _ effects: inout Effects) {
+    pausedUntil_ns = until_ns
     var back = ProposalList()
     for entry in entries {
       if let name = entry.name, name.origin == incarnation, let proposal = waiting.take(name.sequence) {

@@ -45,6 +45,25 @@ import Testing
     #expect(second == nil && effects.list.count == 1 && leases.isIdle)
   }
 
+  @Test func fewMembershipChangesWaitForALeader() {
+    var (forwarding, effects) = (Forwarding(1), Effects())
+    func add(_ rpc: RPC, count: Int) {
+      let request = MemberRequest(
+        rpc: rpc, body: [], reply: ReplyAddress(.recipes, method: 0, number: 1), caller: .server, target: nil,
+        received_ns: 0, deadline_ns: 100)
+      effects = Effects()
+      for _ in 0..<count { forwarding.add(request, &effects) }
+    }
+    add(.memberAdd, count: 20)
+    #expect(effects.list.count == 4)
+    add(.leaseKeepAlive, count: 100)
+    #expect(effects.list.isEmpty)
+    forwarding.expire(now_ns: 100, &effects)
+    forwarding.recountChanges()
+    add(.memberAdd, count: 16)
+    #expect(effects.list.isEmpty)
+  }
+
   // MARK: Snapshot downloads
 
   private static let chunkBytes = 256 << 10
