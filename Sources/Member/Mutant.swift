@@ -28,6 +28,7 @@ enum Mutant: String, CaseIterable, Sendable {
   case revokesUnconfirmed
   case envelopeForOldPeer
   case joinerGetsFirstEntry
+  case soleVoterIgnoresPendingChange
 }
 
 #if Mutants

@@ -13,7 +13,7 @@ struct Lifecycle {
   private(set) var hasOthers = false
   /// Being the only voter is not enough: see `update`.
   private(set) var isSoleVoter: Bool
-  /// Of a member that has become the only voter: the last entry that the former voters may have committed.
+  /// Of the only voter: the entry that it must apply before its reads need no confirmation.
   private var soleVoterAfter: UInt64?
   private(set) var stopBy_ns: UInt64?
 
@@ -59,6 +59,12 @@ struct Lifecycle {
     }
     // No other member can win an election, so there is no reason to wait for the timeout.
     if node.standing.role != .leader, node.raft.isPromotable { try? node.campaign() }
+  }
+
+  /// The entry at `index` may add a voter, which may apply it first and acknowledge writes that this member has not applied yet.
+  mutating func proposedChange(at index: UInt64) {
+    guard isSoleVoter || soleVoterAfter != nil, !mutant(.soleVoterIgnoresPendingChange) else { return }
+    (isSoleVoter, soleVoterAfter) = (false, index)
   }
 
   /// A heartbeat does not count: its commit index stops at what this member has acknowledged.

@@ -74,7 +74,9 @@ extension MemberCore {
         forwarding.add(request, &effects)
         needsTurn = true
       case .authorize(let request): authorize(request, &effects)
-      case .propose(let change, let request): proposals.propose(change, for: request, node, &effects)
+      case .propose(let change, let request):
+        proposals.propose(change, for: request, node, &effects)
+        lifecycle.proposedChange(at: node.standing.lastIndex)
       case nil: return
       }
     }
