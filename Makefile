@@ -12,7 +12,7 @@ TESTFLAGS = -c release -Xswiftc -enable-testing -Xswiftc -assert-config -Xswiftc
 TESTBUILD = --scratch-path .build-test $(TESTFLAGS)
 # The suites of `make quick`, and two simulator seeds. Each must be fast in a debug build.
 QUICK_SERVER = AuthRecovery|Command|Core|EtcdFault|ForcedCluster|Identity|LogCare|Member|NativeFrontend|Read[A-Za-z]+|Stop|User|V2
-QUICK     = ThreadsTests|ConformanceTests|needletailTests|RaftNodeTests|membersFindTheirLogs|ServerTests\.($(QUICK_SERVER))Tests
+QUICK     = ThreadsTests|ConformanceTests|needletailTests|RaftNodeTests|twoSeedsHold|ServerTests\.($(QUICK_SERVER))Tests
 # Optimised, with assertions: unoptimised and sanitized the tests would take hours. Leaks are looked for in the engine's tests of
 # damage and errors alone: tests that crash logs and servers drop them without closing them.
 SANITIZED = $(TESTFLAGS)
@@ -209,6 +209,7 @@ soak: build build-tests ## Run the long randomized tests (NEEDLETAIL_SEED=n repe
 	.build-test/release/needletail-sim run --seeds 10000 --from $(FRESH)
 	.build-test/release/needletail-sim run --seeds 50000 --from $(FRESH) --seconds 1
 	.build-test/release/needletail-sim run --seeds 300 --from $(FRESH) --seconds 10
+	.build-test/release/needletail-sim run --seeds 10 --from $(FRESH) --seconds 180
 	$(MAKE) fuzz FUZZ_SECONDS=300
 	for clients in 4 8 16; do NEEDLETAIL_SEED=$$(($(FRESH) + clients)) python3 Tests/EndToEnd/linear.py --programs $(PRODUCTS) \
 	  --sim .build-test/release/needletail-sim --seconds 100 --life 12 --clients $$clients || exit 1; done

@@ -12,7 +12,7 @@ import Testing
   private static let all = seeds(320)
 
   @Test func seedsHold() {
-    var faults = FaultCounts()
+    var (faults, coverage) = (FaultCounts(), CoreCoverage())
     var steps = 0
     var answered = 0
     for seed in ClusterTests.all {
@@ -21,6 +21,7 @@ import Testing
         Issue.record("seed \(seed): \(failure); needletail-sim shrink \(seed)")
       }
       faults.add(report.faults)
+      coverage.add(report.coverage)
       steps += report.steps
       answered += report.answered
     }
@@ -29,19 +30,12 @@ import Testing
     #expect(steps >= 1_000_000)
     #expect(answered > 100 * ClusterTests.all.count)
     #expect(faults.missing.isEmpty, "never came up: \(faults.missing.map(\.name)): the run proves little")
+    #expect(coverage.missingSteps == [])
   }
 
-  /// In 5 founders' logs begin behind an entry that no log has, and their segments are recycled; in 1009 a member goes on with a
-  /// tree whose last entry took the place of one in its log.
-  @Test(arguments: [5, 1009] as [UInt64]) func membersFindTheirLogs(seed: UInt64) {
+  /// For `make quick`.
+  @Test(arguments: [1, 2] as [UInt64]) func twoSeedsHold(seed: UInt64) {
     #expect(SimulationReport.run(seed: seed).failure == nil)
-  }
-
-  /// One member keeps what was compacted for long, while another has room and takes writes.
-  @Test func whatIsCompactedDoesNotCountAgainstAMember() {
-    var settings = ClusterSettings()
-    settings.seconds = 0.5
-    #expect(SimulationReport.run(seed: 392_560, settings: settings).failure == nil)
   }
 
   @Test func aSeedDecidesEverything() {

@@ -168,6 +168,14 @@ import Testing
     #expect(again.entries.hardState.term == 5 && again.entries.hardState.commit == 0)
   }
 
+  /// Its sender proposes it again when it hears of a later term, so it must not reach that term's log by another way.
+  @Test func aProposalOfAnotherTermIsDropped() throws {
+    let node = try start(SimulatedLogDevice())
+    try follow(node, term: 5)
+    let proposal = Message(.propose, to: 1, from: 3, logTerm: 4, entries: [Entry(data: [1])])
+    #expect(throws: RaftError.proposalDropped) { try node.step(proposal) }
+  }
+
   /// What was to happen in the name of a leader does not happen in the name of the next: a lease may have been renewed there.
   @Test func formerLeadersEndNoLeases() throws {
     let node = try start(SimulatedLogDevice())

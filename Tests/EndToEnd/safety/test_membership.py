@@ -1,6 +1,6 @@
 """Membership changes keep a quorum, a learner is not ready, and a removed member stops."""
 
-from harness.testbed import NO_RECONFIG_CHECK, TIMEOUT, Node, Testbed, wait_for
+from harness.testbed import NO_RECONFIG_CHECK, TIMEOUT, Node, Testbed, initial_cluster, wait_for
 
 
 def wait_until_disconnected(node: Node, peer: Node) -> None:
@@ -53,6 +53,24 @@ def test_dead_learner_is_not_promoted(testbed: Testbed) -> None:
     assert not promotion, "a learner that is down became a voter"
     leader.write(b"key")
     assert [int(member["ID"]) for member in leader.members() if member.get("isLearner")] == [learner.id]
+
+
+def test_joiner_of_restarted_single_member_gets_snapshot(testbed: Testbed) -> None:
+    """After the restart the leader has its whole log in memory, and no entry of it names the initial member."""
+    (founder,) = testbed.bootstrap(1)
+    founder.write(b"before")
+    # Not `testbed.add`, which reads through the quorum that the second voter takes away.
+    joiner = testbed.node()
+    assert founder.call("cluster/member/add", {"peerURLs": [joiner.peer_url]})
+    joiner.bootstrap_flags = [initial_cluster([founder, joiner]), "--initial-cluster-state=existing"]
+    assert founder.stop() == 0
+    founder.start()
+    assert founder.wait_until_started()
+    joiner.start()
+
+    founder.write(b"after")
+    assert joiner.read(b"after") == b"1"
+    assert len(joiner.members()) == 2
 
 
 def test_removed_member_exits(testbed: Testbed) -> None:
