@@ -141,19 +141,18 @@ extension RunningNode {
     var running = try RunningNode(directory.path) { $0.consensus.leases.checkpoint_ms = 1_200 }
     _ = try running.grant(1_000, id: 5)
     _ = try running.grant(1, id: 6)
-    usleep(1_500_000)
     func record(_ id: Int64) throws -> LeaseRecord? { try running.word { try running.node.store.lease($0, id) } }
+    // The first checkpoint may come within a second of the grant.
+    let deadline = Date().addingTimeInterval(30)
+    while try !(1...999).contains(record(5)?.remaining ?? 0), Date() < deadline { usleep(5_000) }
     let noted = try #require(try record(5)).remaining
-    #expect(noted == 999)
+    #expect((970...999).contains(noted))
     running.node.stop()
     running = try RunningNode(directory.path)
     let left = try running.timeToLive(5)
-    #expect(left.grantedTTL == 1_000 && left.ttl <= 1_000 && left.ttl >= 997)
+    #expect(left.grantedTTL == 1_000 && left.ttl <= noted + 1 && left.ttl >= noted - 10)
     #expect(try running.keepAlive(5).ttl == 1_000)
-    // The checkpoint's removal comes through the log behind the answer.
-    _ = try running.put([1], [1])
-    let deadline = Date().addingTimeInterval(10)
-    while try record(5)?.remaining != 0, Date() < deadline { usleep(5_000) }
+    // The response has waited for the checkpoint's removal.
     #expect(try record(5)?.remaining == 0)
     running.node.stop()
   }

@@ -26,7 +26,8 @@ struct MoveTests {
       rests[i] = Array(next[cut...])
     }
     #expect(server.counter(.moved) > 10)
-    #expect(server.counter(.closed) == 0)
+    // An optimised build would close the sockets after their last use.
+    withExtendedLifetime(sockets) { #expect(server.counter(.closed) == 0) }
   }
 
   /// A fully busy reactor counts as four connections, so it still gets its part of a burst. The acceptor wins a tie.
