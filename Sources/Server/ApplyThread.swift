@@ -312,13 +312,11 @@ final class ApplyThread: Service, @unchecked Sendable {
     applier.forEachAnswer { answer in
       if let revision = answer.physicalRevision {
         physicalCompactions.add(revision, answer.address, answer.body)
-      } else if case .client = answer.address.origin {
-        answers.append(answer)
       } else {
-        sink.reply(to: answer.address, status: answer.status, body: answer.body)
+        answers.append(answer)
       }
     }
-    sink.clients.reply(answers)
+    sink.reply(answers)
     answers.removeAll(keepingCapacity: true)
   }
 }

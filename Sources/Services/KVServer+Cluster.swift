@@ -89,6 +89,9 @@ extension KVServer {
     return transaction.isReadOnly && !transaction.isSerializable
   }
 
+  /// Here, because whoever takes the status from another module retains it.
+  package var state: MemberState { status.state }
+
   package var holdsLease: Bool {
     status.reads.holdsLease(applied: status.applied.load(ordering: .acquiring), boot_ns: bootNanoseconds())
   }

@@ -37,12 +37,13 @@ extension KVServer {
     try propose(.leaseRevoke, body, reply, by: caller)
   }
 
-  /// LeaseKeepAlive, LeaseTimeToLive or LeaseLeases.
+  /// LeaseKeepAlive, LeaseTimeToLive or LeaseLeases. `wakes`: as for `put`.
   package func askAboutLeases(
-    _ rpc: RPC, _ body: UnsafeRawBufferPointer, reply: ReplyAddress, by caller: Caller? = nil
+    _ rpc: RPC, _ body: UnsafeRawBufferPointer, reply: ReplyAddress, by caller: Caller? = nil, wakes: Bool = true
   ) throws(StatusError) {
     // Encoded again, so that a request that waits holds no padding of its client's.
-    try consensus.submit(rpc, try leaseRequest(rpc.row.request, body).encoded(), reply: reply, by: Proposer(caller))
+    try consensus.submit(
+      rpc, try leaseRequest(rpc.row.request, body).encoded(), reply: reply, by: Proposer(caller), wakes: wakes)
   }
 
   /// Adds the lease's keys to the core's response. There may be a million, so the core does not read them.
@@ -86,7 +87,9 @@ extension KVServer {
     }
   }
 
-  func leaseRequest(_ name: String, _ body: UnsafeRawBufferPointer) throws(StatusError) -> LeaseRequest {
-    do { return try LeaseRequest(body) } catch { throw malformed(name, error) }
+  func leaseRequest(_ name: @autoclosure () -> String, _ body: UnsafeRawBufferPointer) throws(StatusError)
+    -> LeaseRequest
+  {
+    do { return try LeaseRequest(body) } catch { throw malformed(name(), error) }
   }
 }

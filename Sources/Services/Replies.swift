@@ -5,18 +5,11 @@ import NeedletailThreads
 
 /// Implemented by whoever owns the clients' connections. Any thread may call it.
 package protocol ReplySink: ResponseSink {
-  /// The responses of one commit: each reactor is woken once, when it has all of its own.
-  func reply(_ answers: [Applier.Answer])
-
   /// Messages on streams of one reactor.
   func deliver(_ delivery: StreamDelivery, to reactor: UInt16)
 }
 
 extension ReplySink {
-  package func reply(_ answers: [Applier.Answer]) {
-    for answer in answers { reply(to: answer.address, status: answer.status, body: answer.body) }
-  }
-
   /// Where nobody opens streams, there are no messages for them.
   package func deliver(_ delivery: StreamDelivery, to reactor: UInt16) {}
 }
@@ -30,7 +23,7 @@ package final class Replies: ReplySink {
     package let body: [UInt8]
   }
 
-  package let clients: any ReplySink
+  private let clients: any ReplySink
   package let comparison = Worker<Response>("compare", niceness: 10)
   let recipes = Worker<RecipeThread.Message>("recipes")
   let logins: Logins
@@ -48,6 +41,17 @@ package final class Replies: ReplySink {
     case .service(.comparison): comparison.post(Response(number: address.stream, status: status, body: [UInt8](body)))
     case .service(.recipes): recipes.post(.answered(call: address.stream, status: status, body: [UInt8](body)))
     }
+  }
+
+  package func reply(_ answers: [Applier.Answer]) {
+    func isForClient(_ answer: Applier.Answer) -> Bool {
+      if case .client = answer.address.origin { true } else { false }
+    }
+    guard !answers.allSatisfy(isForClient) else { return clients.reply(answers) }
+    for answer in answers where !isForClient(answer) {
+      reply(to: answer.address, status: answer.status, body: answer.body)
+    }
+    clients.reply(answers.filter(isForClient))
   }
 
   package func deliver(_ delivery: StreamDelivery, to reactor: UInt16) {

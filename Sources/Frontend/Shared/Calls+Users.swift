@@ -121,7 +121,8 @@ extension Calls {
     _ body: UnsafeRawBufferPointer, _ connection: ConnectionPointer, _ reply: ReplyAddress
   ) throws(StatusError) {
     let caller = asksForUsers ? try judge(.leaseKeepAlive, body, connection, stream: reply.stream) : nil
-    try server.askAboutLeases(.leaseKeepAlive, body, reply: reply, by: caller)
+    try server.askAboutLeases(.leaseKeepAlive, body, reply: reply, by: caller, wakes: false)
+    mustWake = true
   }
 
   /// Each part of a snapshot is asked for, and is judged.

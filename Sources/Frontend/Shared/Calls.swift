@@ -43,7 +43,7 @@ struct Calls {
   var disk = DiskWaits()
   let references = OutputReferences()
   /// The consensus thread is woken once, for all that the batch has for it.
-  private var mustWake = false
+  var mustWake = false
 
   /// Calls need a user who may make them: see Calls+Users.swift. As of the batch's snapshot, once that is pinned.
   private(set) var asksForUsers = false
@@ -90,7 +90,8 @@ struct Calls {
 
   @inline(__always)
   mutating func loadAuthState() {
-    chain.limits.state = server.status.state
+    // The only voter has applied everything that was ever committed.
+    chain.limits.state = asksFirst ? server.state : .voter
     asksForUsers = server.status.users.isEnabled.load(ordering: .relaxed)
   }
 
@@ -195,7 +196,9 @@ struct Calls {
     case .compact: try server.compact(body, reply: reply, by: caller)
     case .leaseGrant: try server.grantLease(body, reply: reply, by: caller)
     case .leaseRevoke: try server.revokeLease(body, reply: reply, by: caller)
-    case .leaseKeepAlive, .leaseTimeToLive, .leaseLeases: try server.askAboutLeases(rpc, body, reply: reply, by: caller)
+    case .leaseKeepAlive, .leaseTimeToLive, .leaseLeases:
+      try server.askAboutLeases(rpc, body, reply: reply, by: caller, wakes: false)
+      mustWake = true
     case .snapshot: try server.snapshot(body, reply: reply)
     case .hash: try server.hash(reply: reply)
     case .hashKV: try server.hashKV(body, reply: reply)

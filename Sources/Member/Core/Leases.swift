@@ -50,6 +50,8 @@ struct Leases {
   /// Without leases and requests, a turn has nothing to do here.
   var isUnused: Bool { isIdle && table.count == 0 }
   var hasWaiting: Bool { !waiting.isEmpty }
+  /// Neither an earlier request nor an entry stands before a new request.
+  var isSettled: Bool { waiting.isEmpty && unsettled.isEmpty }
 
   func nextDeadline_ns(isLeading: Bool) -> UInt64? {
     let requests_ns = waiting.isEmpty ? nil : scan.due_ns

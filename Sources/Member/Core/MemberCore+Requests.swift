@@ -10,6 +10,7 @@ extension MemberCore {
     case .hashKV, .snapshot: effects.append(.serve(.peerRequest(request)))
     case .leaseLeases: leases.addListing(request.reply)
     case .leaseKeepAlive, .leaseTimeToLive:
+      if lifecycle.isSoleVoter, leases.isSettled { return serveLease(request, &effects) }
       guard isLeader || lifecycle.isSoleVoter else { return forwarding.add(request, &effects) }
       leases.add(request, round: lifecycle.isSoleVoter ? 0 : reads.wantRound(now_ns: now_ns), &effects)
     case .moveLeader where !isLeader: effects.reject(request.reply, MemberRules.notLeader)

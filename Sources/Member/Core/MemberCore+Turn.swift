@@ -95,7 +95,7 @@ extension MemberCore {
     return reads.granted.ticket > ticket ? reads.granted.ticket : nil
   }
 
-  var view: MemberView {
+  mutating func view() -> MemberView {
     let leaseEnd_ns = leadership.leaseEnd_ns(node)
     return MemberView(
       state: lifecycle.state, term: max(1, node.standing.term), leader: leadership.leader,
@@ -105,7 +105,7 @@ extension MemberCore {
   }
 
   mutating func publish(_ effects: inout Effects) {
-    let view = view
+    let view = view()
     guard view != published else { return }
     published = view
     effects.append(.publish(view))

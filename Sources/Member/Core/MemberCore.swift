@@ -8,7 +8,8 @@ import NeedletailMVCC
 import NeedletailMessages
 import NeedletailRaft
 
-package struct MemberCore {
+/// The compiler would copy all of it for each question of a turn. So it is not copyable, and those questions are `mutating`.
+package struct MemberCore: ~Copyable {
   let identity: StoreIdentity
   let options: ConsensusOptions
   /// Drivers only read it.
@@ -116,7 +117,7 @@ package struct MemberCore {
   // MARK: What the driver waits for
 
   /// When the next `timer` event is due, in monotonic time.
-  package var nextDeadline_ns: UInt64? {
+  package mutating func nextDeadline_ns() -> UInt64? {
     guard !hasExited else { return nil }
     guard !needsTurn else { return now_ns }
     var due_ns = earlier(proposals.nextDeadline_ns, earlier(log.nextDeadline_ns(now_ns: now_ns), lifecycle.stopBy_ns))
@@ -128,7 +129,7 @@ package struct MemberCore {
 
   /// The entry whose application something waits for. Other reports may come with the next turn, so a single member's
   /// commits wake nobody.
-  package var awaitedIndex: UInt64? {
+  package mutating func awaitedIndex() -> UInt64? {
     guard !node.isInstalling else { return nil }
     let (standing, handed) = (node.standing, node.lastHanded)
     let isWaiting =

@@ -98,28 +98,28 @@ package final class MemberInbox: Sendable {
 
   /// A request about leases or members, or one for the member `target`. Its one response comes through the sink.
   package func submit(
-    _ rpc: RPC, _ body: [UInt8], reply: ReplyAddress, by caller: Proposer, target: NodeID? = nil
+    _ rpc: RPC, _ body: [UInt8], reply: ReplyAddress, by caller: Proposer, target: NodeID? = nil, wakes: Bool = true
   ) throws(StatusError) {
     guard !status.isStopping.load(ordering: .relaxed) else { throw .stopped }
     let now_ns = clock()
     let request = MemberRequest(
       rpc: rpc, body: body, reply: reply, caller: caller, target: target, received_ns: now_ns,
       deadline_ns: now_ns + options.requestTimeout_ns)
-    guard offer(.request(request), bytes: body.count) else { throw .tooManyRequests }
+    guard offer(.request(request), bytes: body.count, wakes: wakes) else { throw .tooManyRequests }
   }
 
   /// Drops the requests that have not reached a log or the leader yet. Their responses still come, once. Best effort: the request
   /// timeout drops them in any case.
   package func abandon(_ notice: AbandonedCalls.Notice) { _ = offer(.abandoned(notice), bytes: 0) }
 
-  private func offer(_ event: MemberEvent, bytes: Int) -> Bool {
+  private func offer(_ event: MemberEvent, bytes: Int, wakes: Bool = true) -> Bool {
     let isTaken = mail.withLock { mail in
       guard mail.events.count < Self.eventsMax, mail.requestBytes + bytes <= Self.requestBytesMax else { return false }
       mail.events.append(event)
       mail.requestBytes += bytes
       return true
     }
-    if isTaken { signal() }
+    if isTaken { signal(wakes: wakes) }
     return isTaken
   }
 
@@ -129,7 +129,10 @@ package final class MemberInbox: Sendable {
     signal()
   }
 
-  private func signal() { if !hasMail.exchange(true, ordering: .sequentiallyConsistent) { wake() } }
+  /// Whoever has left mail without a wake-up sends that soon, so later mail needs none.
+  private func signal(wakes: Bool = true) {
+    if !hasMail.exchange(true, ordering: .sequentiallyConsistent), wakes { wake() }
+  }
 
   // MARK: The driver
 

@@ -42,7 +42,7 @@ package final class MemberRunner {
     authorizer = Authorizer(recovered.store, inbox.status.users)
     core = try MemberCore(recovered, options, incarnation: incarnation, seed: seed, now: now)
     // Reactors may serve before the first turn.
-    status.publish(core.view)
+    status.publish(core.view())
   }
 
   deinit { core.free() }
@@ -66,7 +66,7 @@ package final class MemberRunner {
     if let ticket { step(.readsWanted(ticket: ticket), now) }
     if let deadline_ns, deadline_ns <= now.monotonic_ns { step(.timer, now) }
     step(.flush, now)
-    deadline_ns = core.nextDeadline_ns
+    deadline_ns = core.nextDeadline_ns()
     status.reads.expire(since_ns: now.monotonic_ns - min(now.monotonic_ns, status.requestTimeout_ns))
   }
 
@@ -87,11 +87,28 @@ package final class MemberRunner {
 
   /// Call after the effects. When the next turn is due without a wake-up, in monotonic time.
   package func finishTurn() -> UInt64? {
-    inbox.reports.await(core.awaitedIndex) || !completions.isEmpty ? 0 : deadline_ns
+    inbox.reports.await(core.awaitedIndex()) || !completions.isEmpty ? 0 : deadline_ns
   }
 
   package func performEffects(on host: some MemberHost) {
-    for i in effects.list.indices { perform(effects.list[i], on: host) }
+    var hasResponses = false
+    for i in effects.list.indices {
+      if case .respond = effects.list[i] { hasResponses = true } else { perform(effects.list[i], on: host) }
+    }
+    if hasResponses { respondTogether() }
+  }
+
+  /// One wake-up for each response would cost more than a keep-alive does.
+  private func respondTogether() {
+    var (bodies, heads) = ([UInt8](), [(address: ReplyAddress, status: UInt32, place: Range<Int>)]())
+    for case .respond(let address, let status, let body) in effects.list {
+      heads.append((address, status, bodies.count..<bodies.count + body.count))
+      bodies += body
+    }
+    bodies.withUnsafeBytes { bytes in
+      sink.reply(
+        heads.map { Applier.Answer(address: $0.address, status: $0.status, body: .init(rebasing: bytes[$0.place])) })
+    }
   }
 
   package func perform(_ effect: MemberEffect, on host: some MemberHost) {

@@ -11,10 +11,10 @@ extension SimulatedCluster {
     phase = .healing
     network.heal()
     for member in members { try repair(member) }
-    let goals = clients.map { $0.answered + 3 }
+    let (goals, committed) = (clients.map { $0.answered + 3 }, oracle.applied)
     // Pauses, restarts and slow writes that have begun end within half a second.
     let deadline_ns = now_ns + 500_000_000 + 20 * Int64(options.election_ns)
-    guard try run(until: deadline_ns, { unhealed(goals) }) else { return }
+    guard try run(until: deadline_ns, { unhealed(goals, committed) }) else { return }
     note("the clients stop")
     phase = .quiet
     // A lease has a TTL of up to 2 s, and a rejected revocation is repeated after 3 s.
@@ -76,12 +76,11 @@ extension SimulatedCluster {
     invariants.membership.voters.map(member).filter { $0.hasServed != (true, true) }
   }
 
-  private func unhealed(_ goals: [Int]) -> String? {
-    guard let last = leader()?.process?.tree.applied.index else { return "no member leads" }
-    // Clients go on, so members are never all at one entry.
-    if let lagging = present.first(where: {
-      ($0.process.map { $0.tree.applied.index + 20 } ?? 0) <= last || $0.condition != .sound
-    }) {
+  /// `committed` is an entry from before the faults ended. Clients go on, and a learner may be slower than they are.
+  private func unhealed(_ goals: [Int], _ committed: UInt64) -> String? {
+    guard leader() != nil else { return "no member leads" }
+    if let lagging = present.first(where: { $0.process?.tree.applied.index ?? 0 < committed || $0.condition != .sound })
+    {
       return "\(lagging) has not caught up"
     }
     if let waiting = present.first(where: { $0.process?.status.state.isCatchingUp == true }) {
@@ -103,6 +102,7 @@ extension SimulatedCluster {
     for member in members {
       guard let process = member.process else { continue }
       if everybody.contains(member.id) {
+        guard process.tree.applied.index >= oracle.applied else { return "\(member) has not caught up" }
         if let leftover = process.leftover { return "\(member) still has \(leftover)" }
       } else if process.status.members.table.config.everybody.contains(where: everybody.contains) {
         // One that knows none of the present members cannot be told.
