@@ -4,6 +4,7 @@ run, and mended by another member's data. Members that have the same are left al
 import argparse
 import os
 import random
+import shutil
 import subprocess
 
 from harness import COMPACT, Cluster, Failure, Member, Programs, Report, Server, StatusError, eventually, main, message
@@ -52,6 +53,8 @@ def different(report: Report, programs: Programs, folder: str) -> None:
     for member in members[:2]:
         member.start(founders, more=check)
     report.check(all(eventually(member.answers, 30) for member in members[:2]), "two of three serve")
+    # As if its data had diverged after the bootstrap. Otherwise the peer handshake would already reject it.
+    shutil.copy(f"{members[0].directory}/member/origin", f"{members[2].directory}/member/origin")
     members[2].start(founders, more=["--initial-corrupt-check"])
     code = members[2].wait(30)
     report.check(

@@ -298,7 +298,7 @@ def transport(report, port):
 def health(report, port):
     for path, wanted in [("/health", b'{"health":"true","reason":""}'), ("/health?serializable=true", b'{"health":"true","reason":""}'),
                          ("/livez", b"ok\n"), ("/livez?verbose", b"[+]serializable_read ok\nok\n"), ("/readyz", b"ok\n"),
-                         ("/readyz?verbose&exclude=data_corruption", b"[+]serializable_read ok\n[+]linearizable_read ok\nok\n"),
+                         ("/readyz?verbose&exclude=data_corruption", b"[+]serializable_read ok\n[+]linearizable_read ok\n[+]non_learner ok\nok\n"),
                          ("/readyz/data_corruption", b"ok\n")]:
         status, body, _ = ask(port, "GET", path)
         report.check((status, body) == (200, wanted), f"GET {path}", f"{status} {body}")

@@ -33,6 +33,8 @@ package struct TreeRescue {
         try checkAgainstLog(install.downloadPath)
         try install.prepare()
         try install.setTreeAside()
+        // The data that this member began with is gone.
+        directory.store(origin: 0)
         logger.notice("fetched another member's data", metadata: ["remote-peer-url": "\(url)"])
         return true
       } catch {

@@ -87,6 +87,10 @@ def test_member_restored_from_other_snapshot_exits(testbed: Testbed, tools: Path
     first.write(b"after")
     assert [node.read(b"key") for node in (first, second)] == [b"new", b"new"]
 
+    Path(odd.directory, "member", "db").unlink()
+    odd.start()
+    assert odd.read(b"key") == b"new"
+
 
 @pytest.mark.parametrize("voters", [1, 2])
 def test_force_new_cluster_drops_learners(testbed: Testbed, voters: int) -> None:
