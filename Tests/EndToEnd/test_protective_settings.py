@@ -1,6 +1,7 @@
 """Settings that protect data or restrict access take effect, or the server reports that they do not."""
 
 import ssl
+import struct
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -9,7 +10,7 @@ from typing import Any
 import pytest
 from harness import eventually
 from harness.servers import environment
-from launcher import Launcher, launching, make_certificates
+from launcher import Launcher, Node, launching, make_certificates
 
 FAST_ELECTIONS = ("--heartbeat-interval=50", "--election-timeout=500")
 
@@ -31,6 +32,13 @@ def snapshots(programs: Path, tmp_path_factory: pytest.TempPathFactory) -> list[
         return [launcher.directory / name for name in ("right", "right", "wrong")]
 
 
+def diverged_cluster(launcher: Launcher, snapshots: list[Path]) -> list[Node]:
+    """The last member's origin is unknown, as if its data had diverged later. Otherwise the peer handshake would reject it."""
+    nodes = [node.restore(file) for node, file in zip(launcher.cluster(), snapshots, strict=True)]
+    (nodes[-1].data / "member/origin").write_bytes(struct.pack("<8sqq", b"NTORIGN1", 0, ~0))
+    return nodes
+
+
 def setting(source: str, name: str, value: str) -> tuple[list[str], dict[str, Any]]:
     """The arguments of `Node.start` that pass a setting as a flag, as an environment variable or in a file."""
     if source == "flag":
@@ -44,7 +52,7 @@ def setting(source: str, name: str, value: str) -> tuple[list[str], dict[str, An
 
 
 def test_initial_corrupt_check_gate(launcher: Launcher, snapshots: list[Path]) -> None:
-    *intact, diverged = [node.restore(file) for node, file in zip(launcher.cluster(), snapshots, strict=True)]
+    *intact, diverged = diverged_cluster(launcher, snapshots)
     for node in [node.start(*FAST_ELECTIONS) for node in intact]:
         node.ready()
     starts = [setting(source, "feature-gates", "InitialCorruptCheck=true") for source in ("flag", "variable", "file")]
@@ -61,7 +69,7 @@ def test_initial_corrupt_check_gate(launcher: Launcher, snapshots: list[Path]) -
 
 
 def test_compact_hash_check_gate(launcher: Launcher, snapshots: list[Path]) -> None:
-    nodes = [node.restore(file) for node, file in zip(launcher.cluster(), snapshots, strict=True)]
+    nodes = diverged_cluster(launcher, snapshots)
     for node in nodes:
         node.start("--feature-gates=CompactHashCheck=true", "--compact-hash-check-time=100ms", *FAST_ELECTIONS)
     for node in nodes:
