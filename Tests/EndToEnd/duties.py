@@ -370,7 +370,9 @@ def upkeep(report: Report, programs: Programs, folder: str) -> None:
                 caller("KV.Put", key=b"large/%d" % turn, value=bytes(20_000))
             except StatusError as error:
                 refused = error
-                break
+                # While a compaction is still freeing space, a put is rejected without an alarm.
+                if ask(others[0], "Maintenance.Alarm").get("alarms"):
+                    break
     report.check(refused and refused.text == "etcdserver: mvcc: database space exceeded", "the quota ends a follower's puts", refused)
     told = [refusal(member, "KV.Put", key=b"a", value=b"b")[1] for member in cluster.members]
     report.check(set(told) == {"etcdserver: mvcc: database space exceeded"}, "then all members refuse them", told)
