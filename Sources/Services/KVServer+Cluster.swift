@@ -89,7 +89,7 @@ extension KVServer {
     return transaction.isReadOnly && !transaction.isSerializable
   }
 
-  /// Here, because whoever takes the status from another module retains it.
+  /// Defined here, because a caller in another module would retain the status.
   package var state: MemberState { status.state }
 
   package var holdsLease: Bool {

@@ -3,7 +3,7 @@ import NeedletailMember
 import NeedletailMessages
 import NeedletailThreads
 
-/// Implemented by whoever owns the clients' connections. Any thread may call it.
+/// Implemented by the owner of the clients' connections. Any thread may call it.
 package protocol ReplySink: ResponseSink {
   /// Messages on streams of one reactor.
   func deliver(_ delivery: StreamDelivery, to reactor: UInt16)

@@ -21,7 +21,7 @@ package struct TransferID: Equatable, Sendable {
   var rawValue: UInt64
 }
 
-/// Sendable: proposals belong to whoever holds the event.
+/// Sendable: the holder of an event owns its proposals.
 package enum MemberEvent: @unchecked Sendable {
   case start
   /// Transfer leadership before a stop. Requests are still served.

@@ -37,7 +37,7 @@ struct PeerSession {
   /// Called at least once a second.
   mutating func check(_ options: ConsensusOptions, now_ns: UInt64) -> Action? {
     let limit_ns = max(5 * options.second_ns, options.election_ns)
-    // Measured from the start, so that a trickle of bytes cannot keep a stranger connected.
+    // Measured from the start, so that a trickle of bytes cannot keep an unidentified client connected.
     guard phase == .open else { return now_ns >= signaled_ns + limit_ns ? .close : nil }
     guard line != nil else {
       guard now_ns < heard_ns + 3 * limit_ns else { return .close }

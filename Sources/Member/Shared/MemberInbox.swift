@@ -129,7 +129,7 @@ package final class MemberInbox: Sendable {
     signal()
   }
 
-  /// Whoever has left mail without a wake-up sends that soon, so later mail needs none.
+  /// A caller that queues an event without a wake-up sends one soon, so later events need none.
   private func signal(wakes: Bool = true) {
     if !hasMail.exchange(true, ordering: .sequentiallyConsistent), wakes { wake() }
   }

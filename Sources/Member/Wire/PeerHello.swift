@@ -22,7 +22,7 @@ package struct PeerHello: Equatable, Sendable {
 
   package var clusterID: UInt64
   package var from: UInt64
-  /// 0: whoever responds.
+  /// 0: any member.
   package var to: UInt64
   package var channel = Channel.control
   /// Of the sender's process, and of its data directory.
