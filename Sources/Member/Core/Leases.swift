@@ -53,7 +53,8 @@ struct Leases {
   /// Neither an earlier request nor an entry stands before a new request.
   var isSettled: Bool { waiting.isEmpty && unsettled.isEmpty }
 
-  func nextDeadline_ns(isLeading: Bool) -> UInt64? {
+  /// Mutating, because the compiler would copy the whole struct for the call.
+  mutating func nextDeadline_ns(isLeading: Bool) -> UInt64? {
     let requests_ns = waiting.isEmpty ? nil : scan.due_ns
     guard isLeading, let first_ns = table.firstDeadline_ns else { return requests_ns }
     let expiry_ns =

@@ -121,7 +121,11 @@ extension MemberCore {
 
   private mutating func maintain(_ effects: inout Effects) throws(RaftNodeError) {
     let isShortOfSpace = !hasSpace
-    if lifecycle.hasOthers { retention.repeatOffers(node, now_ns: now_ns, isConnected: peers.isActive) }
+    if lifecycle.hasOthers {
+      for peer in retention.offersToRepeat(node, now_ns: now_ns) where peers.isActive(peer) {
+        node.reportSnapshot(peer, isSent: true)
+      }
+    }
     if lifecycle.hasOthers || node.isUnfit { checkDisk(isShortOfSpace: isShortOfSpace, &effects) }
     try retention.trim(node, hasOthers: lifecycle.hasOthers, isShortOfSpace: isShortOfSpace, &effects)
     do { if store.isStalled { try node.log.dropSpares() } } catch { throw .log(error) }

@@ -235,7 +235,8 @@ struct PeerTable {
     effects.append(.peer(.accept(sessions[i].id, peer: line.peer)))
     guard links[link].opened(line.channel, now_ns: now_ns) else { return nil }
     effects.append(.record(.peerActive(line.peer, true)))
-    effects.log(.info, "established connection with peer", ["remote-peer-id": hex(line.peer)])
+    // etcd's text. Start scripts of container images wait for it.
+    effects.log(.info, "established TCP streaming connection with remote peer", ["remote-peer-id": hex(line.peer)])
     return nil
   }
 

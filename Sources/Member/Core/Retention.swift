@@ -27,18 +27,16 @@ struct Retention {
   }
 
   /// A member that is too far behind is offered a snapshot repeatedly: it may have installed the last one, or lost it.
-  mutating func repeatOffers(_ node: RaftNode, now_ns: UInt64, isConnected: (NodeID) -> Bool) {
+  mutating func offersToRepeat(_ node: RaftNode, now_ns: UInt64) -> [NodeID] {
     guard node.standing.role == .leader else {
       if !fetching.isEmpty { fetching = [:] }
-      return
+      return []
     }
-    guard now_ns >= offerDue_ns else { return }
+    guard now_ns >= offerDue_ns else { return [] }
     offerDue_ns = now_ns + options.second_ns / 5
     let progress = node.raft.progress
-    for peer in progress.ids where progress[peer]?.state == .snapshot && isConnected(peer) {
-      node.reportSnapshot(peer, isSent: true)
-    }
     fetching = fetching.filter { progress[$0.key].map { $0.state != .replicate } ?? false }
+    return progress.ids.filter { progress[$0]?.state == .snapshot }
   }
 
   // MARK: Trimming

@@ -137,9 +137,10 @@ extension PeerFrame {
     out.append(message.type.rawValue)
     out.append(message.reject ? 1 : 0)
     let numbers: InlineArray = [
-      message.from, message.to, message.term, message.logTerm, message.index, message.commit, message.rejectHint,
+      message.from.littleEndian, message.to.littleEndian, message.term.littleEndian, message.logTerm.littleEndian,
+      message.index.littleEndian, message.commit.littleEndian, message.rejectHint.littleEndian,
     ]
-    for i in numbers.indices { out.appendNumber(numbers[i]) }
+    withUnsafeBytes(of: numbers) { out.append(contentsOf: $0) }
     out.appendField(message.context)
     out.appendNumber(UInt64(message.entries.count))
     for entry in message.entries {

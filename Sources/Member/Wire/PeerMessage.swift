@@ -2,7 +2,8 @@
 import NeedletailMessages
 import NeedletailRaft
 
-package enum PeerMessage: Equatable, Sendable {
+/// Indirect: events and effects are copied several times in a turn, and a box costs one retain.
+package indirect enum PeerMessage: Equatable, Sendable {
   case hello(PeerHello)
   case rejection(PeerRejection)
   case raft(Message)

@@ -89,8 +89,15 @@ struct ReadRounds {
 
   /// Those who have confirmed the latest reads.
   func quickest(_ count: Int, of voters: MemberSet, leader: NodeID) -> [NodeID] {
-    let others = acks.filter { $0.id != leader && voters.contains($0.id) }
-    return others.sorted { ($0.read, $0.tickAfter, $0.id) > ($1.read, $1.tickAfter, $1.id) }.prefix(count).map(\.id)
+    var chosen: [NodeID] = []
+    for _ in 0..<count {
+      var best: Ack?
+      for ack in acks where ack.id != leader && voters.contains(ack.id) && !chosen.contains(ack.id) {
+        if best.map({ ($0.read, $0.tickAfter, $0.id) < (ack.read, ack.tickAfter, ack.id) }) ?? true { best = ack }
+      }
+      if let best { chosen.append(best.id) }
+    }
+    return chosen
   }
 
   /// Takes out what a quorum confirms. `leader` is this member, which confirms its own.

@@ -20,11 +20,11 @@ final class PeerNetwork {
   private let greeter: PeerGreeter?
   private let arrivals: PeerArrivals
   @exclusivity(unchecked) private var sockets: [UInt32: PeerSocket] = [:]
+  /// Sockets that may have something to send, or may have failed. A turn uses few of a member's sockets.
+  @exclusivity(unchecked) private var touched: [PeerSocket] = []
   private var lastSocket: UInt32 = 0
   private let room = UnsafeMutableRawBufferPointer.allocate(byteCount: 256 << 10, alignment: 4096)
   @exclusivity(unchecked) private var events: [PeerEvent] = []
-  /// The first events were given to the core in the last turn.
-  @exclusivity(unchecked) private var deliveredCount = 0
 
   init(_ listeners: [PeerListener], _ security: PeerSecurity?, _ poller: Poller, _ context: ServiceContext) {
     (self.listeners, self.security, self.poller, self.context) = (listeners, security, poller, context)
@@ -45,7 +45,7 @@ final class PeerNetwork {
   func close() {
     arrivals.end()
     for listener in listeners { Glibc.close(listener.descriptor) }
-    (listeners, sockets) = ([], [:])
+    (listeners, sockets, touched) = ([], [:], [])
   }
 
   // MARK: Effects
@@ -57,13 +57,18 @@ final class PeerNetwork {
       sockets[connection.rawValue]?.phase = .open
       sockets[connection.rawValue]?.figures = context.status.peers[peer]
     case .send(let connection, let message):
-      guard let socket = sockets[connection.rawValue], !socket.hasFailed, socket.backlog < message.backlogMax else {
+      let socket = sockets[connection.rawValue]
+      if let socket { touch(socket) }
+      guard let socket, !socket.hasFailed, socket.backlog < message.backlogMax else {
         if case .raft(let lost) = message { return events.append(.sendFailed(lost)) }
-        sockets[connection.rawValue]?.fail()
+        socket?.fail()
         return
       }
       socket.send(message)
-    case .finish(let connection): sockets[connection.rawValue]?.phase = .ending
+    case .finish(let connection):
+      guard let socket = sockets[connection.rawValue] else { return }
+      socket.phase = .ending
+      touch(socket)
     case .close(let connection):
       guard let socket = sockets[connection.rawValue] else { return }
       // A removed leader's last messages have the commit of its removal.
@@ -74,23 +79,30 @@ final class PeerNetwork {
 
   /// Sends what the effects have queued, and closes what has failed.
   func flush() {
-    if deliveredCount > 0 {
-      events.removeFirst(deliveredCount)
-      deliveredCount = 0
+    if security != nil {
+      for socket in sockets.values { if let why = socket.cipher?.revocation() { fail(socket, "\(why)") } }
     }
-    for socket in sockets.values {
-      if let why = socket.cipher?.revocation() { fail(socket, "\(why)") }
-      guard !socket.isSettled else { continue }
-      socket.flush()
-      if socket.awaitsRoom != socket.wantsToSend {
-        socket.awaitsRoom.toggle()
-        if !poller.set(socket.descriptor, tag: UInt64(socket.id), awaitsRoom: socket.awaitsRoom) { socket.fail() }
-      }
-      guard socket.hasFailed else { continue }
-      remove(socket)
-      // With TLS 1.3, the dialer has finished its handshake before the other side checks its certificate.
-      events.append(.closed(ConnectionID(socket.id), why: socket.cipher?.failure?.description))
+    while let socket = touched.popLast() {
+      socket.isTouched = false
+      if !socket.isSettled, sockets[socket.id] != nil { settle(socket) }
     }
+  }
+
+  private func touch(_ socket: PeerSocket) {
+    if !socket.isTouched { touched.append(socket) }
+    socket.isTouched = true
+  }
+
+  private func settle(_ socket: PeerSocket) {
+    socket.flush()
+    if socket.awaitsRoom != socket.wantsToSend {
+      socket.awaitsRoom.toggle()
+      if !poller.set(socket.descriptor, tag: UInt64(socket.id), awaitsRoom: socket.awaitsRoom) { socket.fail() }
+    }
+    guard socket.hasFailed else { return }
+    remove(socket)
+    // With TLS 1.3, the dialer has finished its handshake before the other side checks its certificate.
+    events.append(.closed(ConnectionID(socket.id), why: socket.cipher?.failure?.description))
   }
 
   private func remove(_ socket: PeerSocket) {
@@ -102,6 +114,7 @@ final class PeerNetwork {
     let peer = String(socket.figures?.id ?? 0, radix: 16)
     context.logger.warning("closed a peer connection", metadata: ["why": "\(why)", "peer": "\(peer)"])
     socket.fail()
+    touch(socket)
   }
 
   // MARK: Events
@@ -124,7 +137,7 @@ final class PeerNetwork {
         read(socket)
       }
     }
-    deliveredCount = events.count
+    defer { events = [] }
     return events
   }
 
@@ -146,6 +159,7 @@ final class PeerNetwork {
     repeat { lastSocket &+= 1 } while UInt64(lastSocket) == Poller.signal || sockets[lastSocket] != nil
     let socket = PeerSocket(id: lastSocket, connection, isDialed: line != nil)
     sockets[socket.id] = socket
+    touch(socket)
     if !poller.add(socket.descriptor, tag: UInt64(socket.id)) { socket.fail() }
     events.append(.connected(ConnectionID(socket.id), line))
     return socket
@@ -163,6 +177,7 @@ final class PeerNetwork {
     if hasRead, events.count == before { events.append(.heard(connection)) }
     // A page that was requested is still sent.
     if !isOpen, socket.phase != .ending { socket.fail() }
+    if !socket.isSettled { touch(socket) }
   }
 
   /// Tells members from HTTP clients.

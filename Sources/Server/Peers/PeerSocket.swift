@@ -45,6 +45,8 @@ final class PeerSocket {
   var wantsToSend: Bool { backlog > 0 }
   /// Whether the poller tells when it can.
   @exclusivity(unchecked) var awaitsRoom = false
+  /// It is in the network's list of sockets to flush.
+  @exclusivity(unchecked) var isTouched = false
   /// Nothing is to be sent or ended.
   var isSettled: Bool { !wantsToSend && !awaitsRoom && !hasFailed && phase != .ending }
 
