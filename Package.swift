@@ -222,6 +222,8 @@ let package = Package(
       name: "SnapshotTests", dependencies: ["NeedletailSnapshot", "NeedletailBackend", "TestSupport"],
       path: "Tests/Snapshot", swiftSettings: settings),
     .testTarget(
+      name: "BoltTests", dependencies: ["NeedletailBolt", "TestSupport"], path: "Tests/Bolt", swiftSettings: settings),
+    .testTarget(
       name: "RaftTests", dependencies: ["NeedletailRaft", "TestSupport"], path: "Tests/Raft", swiftSettings: settings),
     .testTarget(
       name: "ConformanceTests", dependencies: ["NeedletailRaftScript", "TestSupport"], path: "Tests/Conformance",

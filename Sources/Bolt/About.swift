@@ -1,2 +1,2 @@
-// Reads bbolt files, which etcd's database and snapshots are: their buckets, and each bucket's pairs in order. Writes
-// nothing, and knows nothing of what etcd keeps in them.
+// Reads and writes bbolt files, the format of etcd's database and snapshots. The module knows buckets and their sorted
+// pairs, but not what etcd stores in them.

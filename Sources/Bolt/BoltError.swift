@@ -1,4 +1,4 @@
-// Why a bbolt file can't be read. A bad file ends here, never in a trap.
+// Why a bbolt file can't be read or written. A bad file ends here, never in a trap.
 import Glibc
 
 package enum BoltError: Error, Equatable, Sendable {
@@ -6,6 +6,8 @@ package enum BoltError: Error, Equatable, Sendable {
   /// The file is something else.
   case notBolt
   case damaged(page: UInt64, why: String)
+  /// The writer cannot store a bucket or pair.
+  case rejected(String)
 }
 
 extension BoltError: CustomStringConvertible {
@@ -14,6 +16,7 @@ extension BoltError: CustomStringConvertible {
     case .io(let operation, let code): "\(operation): \(String(cString: strerror(code)))"
     case .notBolt: "not a bbolt file"
     case .damaged(let page, let why): "page \(page) is corrupt: \(why)"
+    case .rejected(let why): why
     }
   }
 }

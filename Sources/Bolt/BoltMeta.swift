@@ -5,6 +5,7 @@
 //   4       4     version, 2
 //   8       4     page size
 //   16      8     page of the root bucket
+//   32      8     page of the free list
 //   40      8     pages
 //   48      8     transaction
 //   56      8     FNV-1a of the 56 bytes before
@@ -34,7 +35,17 @@ struct BoltMeta {
     transaction = meta.number(48, UInt64.self)
   }
 
-  private static func sum(_ bytes: Slice<UnsafeRawBufferPointer>) -> UInt64 {
+  /// The bytes that follow the page header.
+  static func encode(root: UInt64, freeList: UInt64, pages: UInt64, transaction: UInt64) -> [UInt8] {
+    var bytes: [UInt8] = []
+    // The zeros are the flags and the root bucket's sequence number.
+    for field in [magic, 2, UInt32(BoltWriter.pageSize), 0] { bytes.appendNumber(field) }
+    for field in [root, 0, freeList, pages, transaction] { bytes.appendNumber(field) }
+    bytes.appendNumber(sum(bytes))
+    return bytes
+  }
+
+  private static func sum(_ bytes: some Sequence<UInt8>) -> UInt64 {
     bytes.reduce(0xcbf2_9ce4_8422_2325) { ($0 ^ UInt64($1)) &* 0x100_0000_01b3 }
   }
 }

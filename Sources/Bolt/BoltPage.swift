@@ -9,7 +9,7 @@
 
 final class BoltPage {
   static let headSize = 16
-  private static let elementSize = 16
+  static let elementSize = 16
 
   let id: UInt64
   let isLeaf: Bool

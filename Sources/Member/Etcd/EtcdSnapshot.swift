@@ -63,7 +63,7 @@ package struct EtcdSnapshot {
     switch error {
     case .io(let operation, let code): .io(operation: operation, path: path, errno: code)
     case .notBolt: .notASnapshot(path: path)
-    case .damaged: .library("the etcd snapshot is corrupt: \(error)")
+    case .damaged, .rejected: .library("the etcd snapshot is corrupt: \(error)")
     }
   }
 
@@ -129,5 +129,15 @@ struct EtcdRevision {
     main = UInt64(bigEndian: name.loadUnaligned(as: UInt64.self))
     sub = UInt64(bigEndian: name.loadUnaligned(fromByteOffset: 9, as: UInt64.self))
     isDeletion = name.count == 18
+  }
+
+  static func name(_ revision: Revision, isDeletion: Bool = false) -> [UInt8] {
+    var name: [UInt8] = []
+    name.reserveCapacity(18)
+    withUnsafeBytes(of: revision.main.bigEndian) { name.append(contentsOf: $0) }
+    name.append(UInt8(ascii: "_"))
+    withUnsafeBytes(of: UInt64(revision.sub).bigEndian) { name.append(contentsOf: $0) }
+    if isDeletion { name.append(UInt8(ascii: "t")) }
+    return name
   }
 }
