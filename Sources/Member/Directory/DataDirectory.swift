@@ -89,7 +89,7 @@ package final class DataDirectory: MemberDirectory {
     try syncDirectory(parent(of: link))
   }
 
-  private static func takeLock(
+  static func takeLock(
     _ file: String, _ flags: Int32, of directory: String
   ) throws(RecoveryError) -> Int32 {
     let descriptor = open(file, flags | O_CLOEXEC, 0o600)

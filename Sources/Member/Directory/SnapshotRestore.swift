@@ -27,36 +27,55 @@ package struct RestoreOptions: Sendable {
 }
 
 package enum SnapshotRestore {
+  /// Where a restore into an existing directory keeps its unfinished work.
+  private static let stagingName = "member.restoring"
+
   /// Makes the data directory `path`, which must not exist, or be empty. `progress` stops it by answering false.
   /// Returns the revision that the store is at.
   package static func run(
     _ snapshot: String, to path: String, _ options: RestoreOptions = RestoreOptions(),
     progress: ((SnapshotProgress) -> Bool)? = nil
   ) throws(RecoveryError) -> UInt64 {
-    for path in [path, options.log ?? ""] where !path.isEmpty {
-      guard try isFree(path) else { throw .directoryNotEmpty(path: path) }
+    let target = withoutTrailingSlashes(path)
+    var options = options
+    if let log = options.log, log.isEmpty || withoutTrailingSlashes(log) == target + "/member/wal" { options.log = nil }
+    try requireEmpty(path, log: options.log)
+    if let log = options.log {
+      try requireEmpty(log, log: nil)
+      // This also creates the data directory if the log is inside it.
+      try DataDirectory.makeDirectory(withoutTrailingSlashes(log))
     }
-    var target = path[...]
-    while target.count > 1, target.last == "/" { target = target.dropLast() }
-    let parent = DataDirectory.parent(of: String(target))
-    if parent != "." { try DataDirectory.makeDirectory(parent) }
-    let temporary = "\(target).restoring-\(getpid())"
-    guard mkdir(temporary, 0o700) == 0 else {
-      throw .system(operation: "create directory", path: temporary, code: errno)
+    func fill(_ directory: String) throws(RecoveryError) -> UInt64 {
+      try SnapshotRestore.fill(directory, snapshot, options, progress)
     }
-    do throws(RecoveryError) {
-      let revision = try fill(temporary, snapshot, options, progress)
-      // Over an empty directory a rename of a directory succeeds; over anything else it fails.
-      guard rename(temporary, String(target)) == 0 else {
-        throw errno == ENOTEMPTY || errno == EEXIST
-          ? .directoryNotEmpty(path: path) : .system(operation: "rename to", path: path, code: errno)
-      }
-      try DataDirectory.syncDirectory(parent)
-      return revision
-    } catch {
-      remove(temporary)
-      throw error
+    guard access(target, F_OK) == 0 else {
+      let parent = DataDirectory.parent(of: target)
+      if parent != "." { try DataDirectory.makeDirectory(parent) }
+      return try stage(in: "\(target).restoring-\(getpid())", moving: "", to: target, fill)
     }
+    // A mount point or a symbolic link cannot be replaced, and its parent may be read-only or on another file system.
+    let lock = try DataDirectory.takeLock(target, O_RDONLY | O_DIRECTORY, of: path)
+    defer { close(lock) }
+    let staging = target + "/" + stagingName
+    // The lock proves that this is left from a restore that was killed.
+    remove(staging)
+    return try stage(in: staging, moving: "/member", to: target, fill)
+  }
+
+  /// Fills the new directory `staging`, renames its `part` to the same part of `target`, and removes the rest.
+  private static func stage(
+    in staging: String, moving part: String, to target: String, _ fill: (String) throws(RecoveryError) -> UInt64
+  ) throws(RecoveryError) -> UInt64 {
+    guard mkdir(staging, 0o700) == 0 else { throw .system(operation: "create directory", path: staging, code: errno) }
+    defer { remove(staging) }
+    let revision = try fill(staging)
+    // A directory can replace only an empty directory.
+    guard rename(staging + part, target + part) == 0 else {
+      throw errno == ENOTEMPTY || errno == EEXIST
+        ? .directoryNotEmpty(path: target) : .system(operation: "rename to", path: target + part, code: errno)
+    }
+    try DataDirectory.syncDirectory(DataDirectory.parent(of: target + part))
+    return revision
   }
 
   private static func fill(
@@ -133,24 +152,56 @@ package enum SnapshotRestore {
     return words
   }
 
-  private static func isFree(_ path: String) throws(RecoveryError) -> Bool {
-    guard let directory = opendir(path) else {
-      if errno == ENOENT { return true }
-      if errno == ENOTDIR { return false }
-      throw .system(operation: "open", path: path, code: errno)
-    }
-    defer { closedir(directory) }
-    var names = 0
-    while readdir(directory) != nil { names += 1 }
-    // "." and "..".
-    return names <= 2
+  private static func withoutTrailingSlashes(_ path: String) -> String {
+    var path = path
+    while path.count > 1, path.last == "/" { path.removeLast() }
+    return path
   }
 
-  /// What `fill` may have made.
-  private static func remove(_ directory: String) {
-    let member = directory + "/member"
-    // The last is a link where the log lies elsewhere.
-    for file in ["identity", "identity.tmp", "db", "wal"] { unlink(member + "/" + file) }
-    for path in [member + "/wal", member, directory] { rmdir(path) }
+  /// Accepts a missing directory. A volume's lost+found, an unfinished restore and the directory `log` are not content.
+  private static func requireEmpty(_ path: String, log: String?) throws(RecoveryError) {
+    guard let directory = opendir(path) else {
+      let code = errno
+      if code == ENOTDIR { throw .directoryNotEmpty(path: path) }
+      guard code == ENOENT else { throw .system(operation: "open", path: path, code: code) }
+      var link = stat()
+      guard lstat(withoutTrailingSlashes(path), &link) == 0 else { return }
+      throw .system(operation: "follow the symbolic link", path: path, code: code)
+    }
+    defer { closedir(directory) }
+    while let name = nextName(in: directory) {
+      if name == "lost+found" || name == stagingName { continue }
+      guard let log, isSameFile(path + "/" + name, log) else { throw .directoryNotEmpty(path: path) }
+    }
+  }
+
+  private static func isSameFile(_ first: String, _ second: String) -> Bool {
+    var (a, b) = (stat(), stat())
+    return stat(first, &a) == 0 && stat(second, &b) == 0 && a.st_dev == b.st_dev && a.st_ino == b.st_ino
+  }
+
+  /// Skips "." and "..".
+  private static func nextName(in directory: OpaquePointer) -> String? {
+    while let entry = readdir(directory) {
+      let name = withUnsafeBytes(of: &entry.pointee.d_name) { String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self) }
+      if name != ".", name != ".." { return name }
+    }
+    return nil
+  }
+
+  /// Removes what `fill` may have made. Follows no symbolic link, because that could lead to a member's data.
+  private static func remove(_ staging: String) {
+    let member = staging + "/member"
+    func isDirectory(_ path: String) -> Bool {
+      var status = stat()
+      return lstat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFDIR
+    }
+    if isDirectory(staging), isDirectory(member), let directory = opendir(member) {
+      // `wal` is an empty directory, or a link if the log is elsewhere.
+      while let name = nextName(in: directory) { _ = Glibc.remove(member + "/" + name) }
+      closedir(directory)
+      rmdir(member)
+    }
+    rmdir(staging)
   }
 }

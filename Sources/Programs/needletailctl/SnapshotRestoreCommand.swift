@@ -8,11 +8,13 @@ extension Command {
   static let snapshotRestore = Command(
     words: ["snapshot", "restore"], usage: "FILE", summary: "Restores a snapshot to a server's data directory",
     details: """
-      The data directory must be empty or not exist. It is created only after the whole snapshot is verified and
-      durable. Keys, history and revisions are restored, but the membership is not: the restored server forms a new
-      cluster. Start it with needletail --data-dir DIR. For several members, restore the same file once per member,
-      with that member's --name and --initial-advertise-peer-urls and the same --initial-cluster, then start them all.
-      A restore that is killed leaves a directory DIR.restoring-…, which you can remove.
+      The data directory must be empty or not exist. It may be a mount point or a symbolic link, and may hold
+      lost+found. The data appears only after the whole snapshot is verified and durable.
+
+      Keys, history and revisions are restored, but the membership is not: the restored server forms a new cluster.
+      Start it with needletail --data-dir DIR. For several members, restore the same file once per member, with
+      that member's --name and --initial-advertise-peer-urls and the same --initial-cluster, then start them all.
+      A restore that is killed leaves a directory DIR.restoring-… or DIR/member.restoring, which you can remove.
 
       FILE may be a snapshot of etcd 3.4 to 3.6. Its keys, revisions, versions, leases, history, users and roles are
       preserved. Create it with `etcdctl snapshot save`. Do not restore etcd's
