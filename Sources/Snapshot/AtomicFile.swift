@@ -114,7 +114,7 @@ package final class AtomicFile {
     guard fsync(descriptor) == 0 else { throw error("sync", path, errno) }
   }
 
-  static func error(_ operation: String, _ path: String, _ code: Int32) -> SnapshotError {
+  package static func error(_ operation: String, _ path: String, _ code: Int32) -> SnapshotError {
     code == ENOSPC || code == EDQUOT ? .noSpace(path: path) : .io(operation: operation, path: path, errno: code)
   }
 }

@@ -68,7 +68,7 @@ extension UserTable {
     }
   }
 
-  private mutating func take(_ row: [UInt8], _ value: UnsafeRawBufferPointer) throws {
+  mutating func take(_ row: [UInt8], _ value: UnsafeRawBufferPointer) throws {
     let name = Name(row.dropFirst())
     switch row.first {
     case 0 where name.isEmpty:

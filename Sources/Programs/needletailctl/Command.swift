@@ -21,7 +21,7 @@ struct Command: Sendable {
     .endpointHealth, .endpointHashKV, .authEnable, .authDisable, .authStatus, .userAdd, .userDelete, .userGet,
     .userList,
     .userPasswd, .userGrantRole, .userRevokeRole, .roleAdd, .roleDelete, .roleGet, .roleList, .roleGrantPermission,
-    .roleRevokePermission, .snapshotSave, .snapshotStatus, .snapshotRestore, .load, .dump, .makeMirror,
+    .roleRevokePermission, .snapshotSave, .snapshotStatus, .snapshotRestore, .snapshotExport, .load, .dump, .makeMirror,
     .completion, .version,
   ]
 
