@@ -32,7 +32,7 @@ EXPECTED_OUTPUT = {
     "README.md": ("OK\ngreeting\nhello\n", 1),
     "docs/operate/backup.md": ("greeting\nhello\n", 1),
     "docs/operate/cluster.md": ("greeting\nhello\n", 2),
-    "docs/start/migrating-from-etcd.md": ("greeting\nhello\n", 1),
+    "docs/start/migrating-from-etcd.md": ("greeting\nhello\n", 2),
 }
 # Flags of other programs that the manual mentions.
 FOREIGN_FLAGS = {
