@@ -7,7 +7,7 @@ import NeedletailServices
 /// Sendable: every word has one writer, and all use relaxed atomics. Trivial handle.
 package struct ThreadMetrics: @unchecked Sendable {
   /// Laid out as started[rpc], handled[rpc][code], histogram[rpc], bytes of gRPC messages received and sent, messages of
-  /// gRPC's streams received[rpc] and sent[rpc].
+  /// gRPC's streams received[rpc] and sent[rpc], operations of read-only transactions.
   private let words: UnsafeMutablePointer<UInt64>
   /// gRPC's codes are 0…16.
   static var codeCount: Int { 17 }
@@ -15,11 +15,13 @@ package struct ThreadMetrics: @unchecked Sendable {
   private static var handlingAt: Int { handledAt + RPC.count * codeCount }
   private static var messagesAt: Int { handlingAt + RPC.count * LatencyHistogram.wordCount }
   private static var streamedAt: Int { messagesAt + 2 }
-  private static var wordCount: Int { streamedAt + 2 * RPC.count }
+  private static var operationsAt: Int { streamedAt + 2 * RPC.count }
+  private static var wordCount: Int { operationsAt + OperationTotals.wordCount }
 
   package init() {
     words = .allocate(capacity: ThreadMetrics.wordCount)
     words.initialize(repeating: 0, count: ThreadMetrics.wordCount)
+    for rpc in 0..<RPC.count { LatencyHistogram.initialize(handlingWords(rpc), .handling) }
   }
 
   @inline(__always)
@@ -35,9 +37,13 @@ package struct ThreadMetrics: @unchecked Sendable {
     RPC.count &+ Int(rpc.rawValue) &* ThreadMetrics.codeCount &+ Int(code.rawValue)
   }
 
-  package func handling(_ rpc: Int) -> LatencyHistogram {
-    LatencyHistogram(words + ThreadMetrics.handlingAt + rpc * LatencyHistogram.wordCount)
+  package func handling(_ rpc: Int) -> LatencyHistogram { LatencyHistogram(handlingWords(rpc)) }
+
+  private func handlingWords(_ rpc: Int) -> UnsafeMutablePointer<UInt64> {
+    words + ThreadMetrics.handlingAt + rpc * LatencyHistogram.wordCount
   }
+
+  package var operations: OperationTotals { OperationTotals(words + ThreadMetrics.operationsAt) }
 
   package func started(_ rpc: RPC) -> UInt64 { nt_counter_read(words + Int(rpc.rawValue)) }
   package func handled(_ rpc: RPC, _ code: StatusCode) -> UInt64 { nt_counter_read(words + handledIndex(rpc, code)) }

@@ -12,10 +12,11 @@ extension Store {
 
   /// Appends a TxnResponse body. For transactions that `isReadOnly`, and were found valid. On an error nothing is left
   /// behind in `out`.
+  @discardableResult
   package func readTransaction(
     _ view: SnapshotView, _ transaction: Transaction, term: UInt64, _ place: TransactionPlace = .apart({ true }),
     into out: inout OutBuffer
-  ) throws(MVCCError) {
+  ) throws(MVCCError) -> OperationCounts {
     let mark = out.count
     let (bound, recordsMax, goesOn): (Int, Int, GoesOn?) =
       switch place {
@@ -23,7 +24,7 @@ extension Store {
       case .apart(let goesOn): (wholeAnswerLimit, reads.transactionRecords, goesOn)
       }
     do throws(MVCCError) {
-      try ReadBudget.with(recordsMax, goesOn: goesOn) { (budget) throws(MVCCError) in
+      return try ReadBudget.with(recordsMax, goesOn: goesOn) { (budget) throws(MVCCError) in
         let state = state(view, budget)
         var path = try TransactionPath(transaction, in: state, self)
         try transaction.check(&path, in: state, self)
@@ -31,6 +32,7 @@ extension Store {
         out.advance(header.write(start, revision: state.revision, term: term) - start)
         var reading = TransactionReading(store: self, state: state, path: path, mark: mark, bound: bound)
         try reading.run(transaction, into: &out)
+        return OperationCounts(reads: path.lookups + reading.ranges)
       }
     } catch {
       out.truncate(to: mark)
@@ -49,6 +51,8 @@ struct TransactionReading {
   let bound: Int
   /// Changes are passed over.
   var isRehearsal = false
+  /// Ranges executed so far.
+  var ranges = 0
 
   mutating func run(_ transaction: Transaction, into out: inout OutBuffer) throws(MVCCError) {
     let holds = path.next()
@@ -58,6 +62,7 @@ struct TransactionReading {
       switch operation {
       case .range(let query):
         try store.rangePart(state, query, bound, into: &out)
+        ranges += 1
         TransactionAnswer.wrap(.range, from: start, in: &out)
       case .transaction(let nested):
         TransactionAnswer.appendEmptyHeader(to: &out)

@@ -25,6 +25,8 @@ extension StoreWriter {
     }
     guard wanted <= Int64(clamping: revision) else { throw .futureRevision }
     compacted = UInt64(wanted)
+    // etcd reads the response's revision with a range, and counts it.
+    counts.ranges &+= 1
     let start = out.reserve(AnswerHeader.maxSize)
     out.advance(store.header.write(start, revision: revision, term: term) - start)
   }
@@ -33,6 +35,7 @@ extension StoreWriter {
   /// the rows changed, or nil when nothing is left; a batch of its own, without `begin` and `finish`. Where that batch is
   /// not published, `restartRemoval` must follow.
   package func removeCompacted(_ batch: WriteBatch, rowsMax: Int) throws(MVCCError) -> Int? {
+    removedVersions = 0
     let target = batch.word(StoreWord.compactedRevision)
     if removal.target != target { removal = Removal(target: target) }
     guard !removal.isDone else { return nil }
@@ -108,6 +111,8 @@ extension StoreWriter {
   }
 
   private func note(_ name: UnsafeRawBufferPointer, _ row: LogRow, _ fate: Fate) {
+    if row.replaced == .record, !fate.isDisjoint(with: [.rowGoes, .replacedGoes]) { removedVersions += 1 }
+    if fate.isSuperset(of: [.rowGoes, .isDeletion]) { removedVersions += 1 }
     victims.append(byte: fate.rawValue)
     victims.append(name)
     victims.reserve(4).storeBytes(of: UInt32(row.key.count), as: UInt32.self)

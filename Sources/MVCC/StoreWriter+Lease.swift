@@ -45,6 +45,7 @@ extension StoreWriter {
       guard let record = try find(batch, store.current, key) else {
         throw .corrupt("a key attached to a lease does not exist")
       }
+      counts.deletes &+= 1
       try delete(batch, key, record, main: revision + 1, keepsPrevious: false)
       try relieve(batch)
     }

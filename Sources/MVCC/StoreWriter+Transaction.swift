@@ -12,6 +12,7 @@ extension StoreWriter {
   ) throws(MVCCError) {
     try alarms.check(needsSpace: transaction.putCost > 0)
     let path = try judge(batch, transaction)
+    counts.addPhase(reads: path.lookups)
     var run = TransactionRun(mark: out.count, path: path)
     try change { () throws(MVCCError) in try execute(batch, transaction, &run, into: &out) }
     if let refusal = run.refusal {
@@ -69,6 +70,7 @@ extension StoreWriter {
       switch operation {
       case .range(let query):
         part = .range
+        if isAnswered { counts.ranges &+= 1 }
         if isAnswered, run.refusal == nil { run.refusal = try read(batch, query, into: &out) }
       case .put(let command):
         part = .put

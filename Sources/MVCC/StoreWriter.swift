@@ -72,6 +72,10 @@ package final class StoreWriter {
   @exclusivity(unchecked) package var capture: EventCapture?
   /// What the batch did to the v2 API's keys.
   @exclusivity(unchecked) package internal(set) var v2Events: [V2Event] = []
+  /// The batch's operations.
+  @exclusivity(unchecked) package internal(set) var counts = OperationCounts()
+  /// Versions of keys that the last call of `removeCompacted` removed. A deletion is a version too.
+  @exclusivity(unchecked) package internal(set) var removedVersions: UInt64 = 0
 
   package init(_ store: Store) {
     self.store = store
@@ -96,6 +100,7 @@ package final class StoreWriter {
     compacted = batch.word(StoreWord.compactedRevision)
     sub = 0
     v2Events.removeAll(keepingCapacity: true)
+    counts = OperationCounts()
     // One deletion may have needed a thousand times of what all others need.
     if previous.capacity > StoreWriter.keptBytes { previous.free() }
     try loadAlarms(batch)
@@ -113,10 +118,12 @@ package final class StoreWriter {
   /// can be refused is to be refused before the first edit. An error behind that one is fatal, whatever it is, since the edits
   /// before it would otherwise stay without a revision, for the next change to overwrite.
   func change(_ body: () throws(MVCCError) -> Void) throws(MVCCError) {
+    let operationsBefore = counts.operations
     do { try body() } catch {
       guard sub > 0, !error.isFatal else { throw error }
       throw .corrupt("a write was only partly applied: \(error)")
     }
+    if counts.operations &- operationsBefore > 1 { counts.transactions &+= 1 }
     if sub > 0 { revision += 1 }
     sub = 0
   }
@@ -182,6 +189,9 @@ package final class StoreWriter {
       createRevision: old?.createRevision ?? main, modRevision: main, version: version + 1,
       value: command.ignoreValue ? old?.value ?? command.value : command.value,
       lease: command.ignoreLease ? old?.lease ?? 0 : UInt64(bitPattern: command.lease))
+    counts.puts &+= 1
+    counts.putBytes &+= UInt64(command.key.count + fields.value.count)
+    if command.prevKV || command.ignoreValue || command.ignoreLease { counts.ranges &+= 1 }
     let oldLease = Int64(bitPattern: old?.lease ?? 0)
     let newLease = Int64(bitPattern: fields.lease)
     try replace(batch, command.key, latest: latest, with: fields, main: main, at: place)
@@ -207,6 +217,8 @@ package final class StoreWriter {
   func deleteRange(
     _ batch: WriteBatch, _ command: DeleteRangeCommand, scope: AnswerHeader.Scope, into out: inout OutBuffer
   ) throws(MVCCError) {
+    counts.deletes &+= 1
+    if command.prevKV { counts.ranges &+= 1 }
     previous.removeAll()
     let range = KeyRange(key: command.key, rangeEnd: command.rangeEnd)
     let main = revision + 1

@@ -6,6 +6,8 @@ import NeedletailBackend
 struct TransactionPath {
   private var choices: [Bool] = []
   private var position = 0
+  /// Comparisons that were evaluated, and keys that `check` looked up.
+  fileprivate(set) var lookups = 0
 
   init(_ transaction: Transaction, in state: StoreState, _ store: Store) throws(MVCCError) {
     try choose(transaction, state, store)
@@ -15,7 +17,10 @@ struct TransactionPath {
     _ transaction: Transaction, _ state: StoreState, _ store: Store
   ) throws(MVCCError) {
     var holds = true
-    for comparison in transaction.comparisons where holds { holds = try comparison.holds(in: state, store) }
+    for comparison in transaction.comparisons where holds {
+      holds = try comparison.holds(in: state, store)
+      lookups += 1
+    }
     choices.append(holds)
     for case .transaction(let nested) in holds ? transaction.success : transaction.failure {
       try choose(nested, state, store)
@@ -35,11 +40,16 @@ extension Transaction {
   /// What only the store can tell, of the operations that will run: etcd looks at all puts first, then at all ranges.
   func check(_ path: inout TransactionPath, in state: StoreState, _ store: Store) throws(MVCCError) {
     path.rewind()
+    var lookups = 0
     try forEachChosen(&path) { (operation) throws(MVCCError) in
       guard case .put(let command) = operation else { return }
-      if command.ignoreValue || command.ignoreLease, try state.current.find(command.key) == nil { throw .keyNotFound }
+      if command.ignoreValue || command.ignoreLease {
+        guard try state.current.find(command.key) != nil else { throw .keyNotFound }
+        lookups += 1
+      }
       if command.lease != 0, try !state.hasLease(command.lease) { throw .leaseNotFound }
     }
+    path.lookups += lookups
     path.rewind()
     try forEachChosen(&path) { (operation) throws(MVCCError) in
       guard case .range(let query) = operation, query.revision != 0 else { return }

@@ -17,6 +17,8 @@ package final class Applier {
   /// Answers of the commit under way: bodies end to end, and whose they are.
   @exclusivity(unchecked) private var answers = OutBuffer()
   @exclusivity(unchecked) private var replies: [Reply] = []
+  /// One for each command of the commit, for the metrics.
+  @exclusivity(unchecked) private var outcomes: [(operation: AppliedOperation?, succeeded: Bool)] = []
   /// What the entries applied since the last call of `takeAppliedBytes` brought in.
   @exclusivity(unchecked) private var appliedBytes = 0
   /// The entry that made the last commit fail; 0 where none did.
@@ -94,6 +96,7 @@ package final class Applier {
   ) throws(MVCCError) -> Int {
     if answers.capacity > StoreWriter.keptBytes { answers.free() } else { answers.removeAll() }
     replies.removeAll(keepingCapacity: true)
+    outcomes.removeAll(keepingCapacity: true)
     hasCompacted = false
     hasChangedAlarms = false
     leaseEvents.removeAll(keepingCapacity: true)
@@ -139,6 +142,19 @@ package final class Applier {
     appliedBytes += byteCount
     return count
   }
+
+  /// Adds the last commit to the metrics. Its commands are not timed one by one: each gets an equal share of `took_ns`.
+  package func recordCommit(took_ns: UInt64, in status: NodeStatus) {
+    status.commits.record(took_ns, times: 1)
+    status.appliedOperations.add(writer.counts)
+    let share_ns = took_ns / UInt64(max(outcomes.count, 1))
+    for i in outcomes.indices {
+      guard let operation = outcomes[i].operation else { continue }
+      status.applies[operation, succeeded: outcomes[i].succeeded].record(share_ns, times: 1)
+    }
+  }
+
+  private func noteFailure() { if let last = outcomes.indices.last { outcomes[last].succeeded = false } }
 
   private static var expectedMax: Int { 16 }
 
@@ -254,6 +270,7 @@ package final class Applier {
     var physicalRevision: UInt64?
     do throws(MVCCError) {
       let command = try Command(entry.bytes)
+      outcomes.append((AppliedOperation(command), true))
       writer.isAnswered = entry.pointee.reply != nil
       if mutant(.quotaWhenApplied), command.tag == .put, bytesInUse > 20_000 { throw .noSpace }
       if rights != nil { try judge(command, batch) }
@@ -269,6 +286,8 @@ package final class Applier {
         failedIndex = entry.pointee.index
         throw error
       }
+      // etcd counts a request for a compacted revision as a success.
+      if error != .compacted { noteFailure() }
       answers.truncate(to: mark)
       answers.append(error.message)
       status = error.code
@@ -327,6 +346,7 @@ package final class Applier {
         rows = try changed.apply(command)
       }
     } catch {
+      noteFailure()
       answers.append(error.message)
       return reply(to: entry, error.code.rawValue, from: mark)
     }
@@ -389,6 +409,9 @@ package final class Applier {
       throw .corrupt("removing compacted revisions: \(error)")
     }
   }
+
+  /// Versions of keys that the last call of `removeCompacted` removed.
+  package var removedVersions: UInt64 { writer.removedVersions }
 
   /// Pages that hold live data, in bytes.
   package var bytesInUse: UInt64 { store.database.sizes.liveBytes }

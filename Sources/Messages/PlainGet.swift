@@ -22,10 +22,10 @@ package struct PlainGet {
 package struct MultiGet {
   private var rest: UnsafeRawBufferPointer
   package private(set) var isSerializable = true
+  package private(set) var count = 0
 
   package init?(_ body: UnsafeRawBufferPointer, countMax: Int) {
     rest = body
-    var count = 0
     repeat {
       count += 1
       guard count <= countMax, let get = next() else { return nil }

@@ -5,12 +5,15 @@ import NeedletailMVCC
 import NeedletailMember
 import NeedletailServices
 import NeedletailSnapshot
+import NeedletailThreads
 
 extension ApplyThread {
   private var goesOn: Bool { !status.isStopping.load(ordering: .relaxed) }
 
   /// False when the store failed for good, or the server stops before the new tree is durable.
   func runInstall(_ path: String) -> Bool {
+    status.storage.isInstalling.store(true, ordering: .relaxed)
+    defer { status.storage.isInstalling.store(false, ordering: .relaxed) }
     do {
       if try replaceStore(by: path) {
         try publisher.publishInstall()
@@ -49,11 +52,15 @@ extension ApplyThread {
   /// The log may go on behind the new tree only when that is on disk.
   private func makeDurable() throws(DatabaseError) -> Bool {
     while true {
+      let begun_ns = monotonicNanoseconds()
       do { try applier.checkpoint() } catch .noSpace {
         guard goesOn else { return false }
         usleep(UInt32(ApplyThread.stall_ms) * 1_000)
         continue
       }
+      let (figures, now_ns) = (status.storage, monotonicNanoseconds())
+      figures.installSyncs.record(now_ns - begun_ns, times: 1)
+      figures.installs.record(now_ns - min(now_ns, figures.downloadBegun_ns.load(ordering: .relaxed)), times: 1)
       return true
     }
   }

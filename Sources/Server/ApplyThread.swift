@@ -63,6 +63,8 @@ final class ApplyThread: Service, @unchecked Sendable {
   /// Whether anything was removed that no checkpoint was asked for yet.
   private var hasRemoved = false
   private var removalDue_ns: UInt64 = 0
+  /// When the compaction was applied whose removal is in progress.
+  private var compactionBegun_ns: UInt64?
   /// Earliest time to say again that the disk is full.
   private var stallNoticeDue_ns: UInt64 = 0
   private var hasToldOfStall = false
@@ -205,6 +207,7 @@ final class ApplyThread: Service, @unchecked Sendable {
       let rows = min(removalRows, options.removalRows)
       isRemoving = try applier.removeCompacted(rowsMax: rows)
       hasRemoved = hasRemoved || isRemoving
+      recordRemoval(begun_ns: begun)
       quota.settle(0, used: applier.bytesInUse)
       checkpoints.applied(entries: 0, bytes: applier.takeAppliedBytes())
       // Whoever waits for the space waits for a checkpoint.
@@ -225,6 +228,17 @@ final class ApplyThread: Service, @unchecked Sendable {
       latch.fail("removing compacted revisions: \(error)")
       return false
     }
+  }
+
+  /// Each start and each install looks for something to remove, so only a removal after a compaction is timed.
+  private func recordRemoval(begun_ns: UInt64) {
+    let (figures, now_ns) = (status.storage, monotonicNanoseconds())
+    figures.compactedVersions.wrappingAdd(applier.removedVersions, ordering: .relaxed)
+    guard let compactionBegun_ns else { return }
+    guard !isRemoving else { return figures.compactionPauses.record(now_ns - begun_ns, times: 1) }
+    figures.compactions.record(now_ns - compactionBegun_ns, times: 1)
+    figures.lastCompaction_s.store(UInt64(clamping: time(nil)), ordering: .relaxed)
+    self.compactionBegun_ns = nil
   }
 
   /// A committed entry can't be refused: on a full disk this waits and tries again, and never skips. False when the
@@ -272,7 +286,7 @@ final class ApplyThread: Service, @unchecked Sendable {
       logger.notice("disk space is available again: applying resumed")
     }
     let took_ns = monotonicNanoseconds() - begun
-    status.commits.record(took_ns, times: 1)
+    applier.recordCommit(took_ns: took_ns, in: status)
     let took_ms = took_ns / 1_000_000
     if took_ms > options.slow_ms {
       status.slowApplies.wrappingAdd(1, ordering: .relaxed)
@@ -295,6 +309,7 @@ final class ApplyThread: Service, @unchecked Sendable {
 
   private func finish(_ part: inout ProposalList) {
     do { try publisher.publish(part) } catch { latch.fail("reading alarms: \(error)") }
+    if applier.hasCompacted, compactionBegun_ns == nil { compactionBegun_ns = monotonicNanoseconds() }
     // Should the log be damaged, the tree has to know who else has its entries.
     if !applier.memberChanges.isEmpty { checkpoints.ask() }
     // Watchers are checked again before they get the events that came with the change.

@@ -112,6 +112,10 @@ package final class CheckpointThread: Service, @unchecked Sendable {
     self.latch = latch
     self.logger = logger
     self.recycle = recycle
+    database.observeSyncs { [storage = status.storage] pages_ns, final_ns in
+      storage.pageSyncs.record(pages_ns, times: 1)
+      storage.finalSyncs.record(final_ns, times: 1)
+    }
   }
 
   package func start() throws(ThreadError) {

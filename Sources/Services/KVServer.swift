@@ -199,12 +199,16 @@ package final class KVServer: Service {
 
   /// Judges a transaction. One that only reads is answered from the view that `pin` gives: its TxnResponse is appended
   /// and this is true. Any other is proposed, and one that reads much goes to a thread of its own: then this is false.
+  /// `count` receives the operations of a transaction that is answered here.
   package func txn(
     _ body: UnsafeRawBufferPointer, pin: () -> SnapshotView, reply: ReplyAddress, by caller: Caller? = nil,
-    atOnce: Int = .max, into out: inout OutBuffer
+    atOnce: Int = .max, count: (OperationCounts) -> Void = { _ in }, into out: inout OutBuffer
   ) throws(StatusError) -> Bool {
     let term = status.term.load(ordering: .relaxed)
-    if let gets = multiGet(body), store.read(pin(), gets, term: term, bytesMax: atOnce, into: &out) { return true }
+    if let gets = multiGet(body), store.read(pin(), gets, term: term, bytesMax: atOnce, into: &out) {
+      count(OperationCounts(reads: gets.count))
+      return true
+    }
     let transaction: Transaction
     do {
       transaction = try Transaction(parsing: body, partsMax: partsMax)
@@ -217,7 +221,7 @@ package final class KVServer: Service {
     do throws(MVCCError) {
       try transaction.validate(operationsMax: txnOperationsMax, keyLimit: store.keyLimit)
       if transaction.isReadOnly {
-        try store.readTransaction(pin(), transaction, term: term, .inline(bytesMax: atOnce), into: &out)
+        count(try store.readTransaction(pin(), transaction, term: term, .inline(bytesMax: atOnce), into: &out))
         return true
       }
     } catch {
@@ -246,7 +250,8 @@ package final class KVServer: Service {
       let failure: MVCCError? = body.withUnsafeBytes { body in
         do throws(MVCCError) {
           if let transaction = try? Transaction(parsing: body) {
-            try store.readTransaction(view, transaction, term: term, .apart(goesOn), into: &out)
+            let counts = try store.readTransaction(view, transaction, term: term, .apart(goesOn), into: &out)
+            self.status.longReadOperations.add(counts)
           }
           return nil
         } catch {

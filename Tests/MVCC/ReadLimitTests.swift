@@ -125,7 +125,7 @@ import Testing
       TxnSpec(success: [OperationSpec](repeating: .range(RangeSpec(key: [0], end: [0], minMod: 1_000)), count: 1)))
     out.removeAll()
     #expect(throws: MVCCError.tooMuchToRead(limit: 100)) {
-      try store.readTransaction(view, txn, term: 7, .inline(bytesMax: .max), into: &out)
+      _ = try store.readTransaction(view, txn, term: 7, .inline(bytesMax: .max), into: &out)
     }
     #expect(out.count == 0)
     withExtendedLifetime(transaction) {}

@@ -330,7 +330,7 @@ extension RunningNode {
     let metrics = try get("/metrics")
     #expect(
       metrics.contains(
-        "etcd_debugging_server_alarms{server_id=\"\(String(id, radix: 16))\",alarm_type=\"NOSPACE\"} 1\n"))
+        "etcd_debugging_server_alarms{alarm_type=\"NOSPACE\",server_id=\"\(String(id, radix: 16))\"} 1\n"))
     #expect(metrics.contains("etcd_server_quota_backend_bytes 0\n"))
     #expect(try client.disarm(AlarmMember(memberID: id, alarm: 1)).alarms.count == 1)
     #expect(try errors().isEmpty && get("/health").contains("200 OK"))

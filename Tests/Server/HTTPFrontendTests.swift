@@ -103,35 +103,38 @@ import Testing
       #expect(parts.count == 2, "\(line)")
       samples[String(parts[0])] = Double(parts[1])
     }
-    func of(_ name: String, _ method: String, _ more: String = "") -> Double? {
-      samples["\(name){grpc_type=\"unary\",grpc_service=\"etcdserverpb.KV\",grpc_method=\"\(method)\"\(more)}"]
+    func of(_ name: String, _ method: String, code: String? = nil, _ more: String = "") -> Double? {
+      let first = code.map { "grpc_code=\"\($0)\"," } ?? ""
+      return samples[
+        "\(name){\(first)grpc_method=\"\(method)\",grpc_service=\"etcdserverpb.KV\",grpc_type=\"unary\"\(more)}"]
     }
     #expect(of("grpc_server_started_total", "Put") == 3)
-    #expect(of("grpc_server_handled_total", "Put", ",grpc_code=\"OK\"") == 3)
+    #expect(of("grpc_server_handled_total", "Put", code: "OK") == 3)
     #expect(of("grpc_server_handling_seconds_count", "Put") == 3)
     #expect(of("grpc_server_handling_seconds_bucket", "Put", ",le=\"+Inf\"") == 3)
-    #expect(of("grpc_server_handled_total", "Range", ",grpc_code=\"OK\"") == 1)
-    #expect(of("grpc_server_handled_total", "Range", ",grpc_code=\"InvalidArgument\"") == 1)
+    #expect(of("grpc_server_handled_total", "Range", code: "OK") == 1)
+    #expect(of("grpc_server_handled_total", "Range", code: "InvalidArgument") == 1)
     #expect(samples["etcd_mvcc_put_total"] == 3 && samples["etcd_server_proposals_applied_total"] == 4)
     #expect(samples["etcd_server_has_leader"] == 1 && (samples["process_resident_memory_bytes"] ?? 0) > 1e6)
     let written = samples["etcd_disk_wal_fsync_duration_seconds_count"] ?? 0
     #expect(written >= 1 && written <= 5 && (samples["etcd_disk_wal_fsync_duration_seconds_sum"] ?? 0) > 0)
-    #expect((samples["etcd_disk_backend_commit_duration_seconds_count"] ?? 0) >= 1)
+    #expect((samples["needletail_backend_commit_duration_seconds_count"] ?? 0) >= 1)
     #expect((samples["etcd_mvcc_db_total_size_in_bytes"] ?? 0) > 0)
   }
 
-  @Test func latencyBucketsMeetPowersOfTwo() {
-    #expect(LatencyHistogram.bucket(0) == 0 && LatencyHistogram.bucket(3) == 3 && LatencyHistogram.bucket(4) == 4)
-    var last = -1
-    for exponent in 2..<64 {
-      for quarter in 0..<4 as Range<UInt64> {
-        let low = (UInt64(1) << UInt64(exponent)) + quarter << UInt64(exponent - 2)
-        let bucket = LatencyHistogram.bucket(low)
-        #expect(bucket > last && bucket < LatencyHistogram.bucketCount)
-        if low > 4 { #expect(LatencyHistogram.bucket(low - 1) == bucket - 1) }
-        last = bucket
-      }
+  @Test(arguments: [BucketBounds.none, .handling, .diskSync, .apply])
+  func latencyBucketsCountExactly(bounds: BucketBounds) {
+    let histogram = LatencyHistogram(bounds)
+    defer { histogram.free() }
+    let limits = LatencySum(histogram).buckets(exponents: 0..<64).map(\.bound_ns)
+    #expect(limits.count >= 64 && zip(limits, limits.dropFirst()).allSatisfy { $0 < $1 })
+    let values: [UInt64] = limits.flatMap { [$0 - 1, $0, $0 + 1] } + [.max]
+    for value in values { histogram.record(value, times: 2) }
+    let sum = LatencySum(histogram)
+    #expect(Int(sum.count) == 2 * values.count)
+    for bucket in sum.buckets(exponents: 0..<64) {
+      let expected = values.filter { $0 <= bucket.bound_ns }.count
+      #expect(Int(bucket.count) == 2 * expected)
     }
-    #expect(LatencyHistogram.bucket(.max) == last)
   }
 }

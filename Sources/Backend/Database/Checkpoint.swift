@@ -11,6 +11,7 @@
 
 import CNeedletail
 import Glibc
+import NeedletailThreads
 import Synchronization
 
 extension Database {
@@ -27,6 +28,16 @@ extension Database {
         if let cause = writer.latch { throw .latched(cause: cause) }
         return readers.current.pointee.transaction.load(ordering: .relaxed)
       })
+  }
+
+  /// Receives the durations of a checkpoint's two syncs: that of its pages, and the final one of its meta page.
+  package typealias SyncObserver = @Sendable (_ pages_ns: UInt64, _ final_ns: UInt64) -> Void
+
+  /// Every later checkpoint calls `observer`, one at a time.
+  package func observeSyncs(_ observer: @escaping SyncObserver) {
+    checkpointLock.lock()
+    defer { checkpointLock.unlock() }
+    syncObserver = observer
   }
 
   /// Returns when `transaction`, which has been published, is durable. Throws as `checkpoint`.
@@ -100,7 +111,9 @@ extension Database {
     do throws(DatabaseError) {
       var meta = work.meta
       meta.bitmap = try writeBitmap(work)
+      let begun_ns = monotonicNanoseconds()
       if !mutant(.metaBeforeData) { try store.sync() }
+      let pagesSynced_ns = monotonicNanoseconds()
       try Self.writeMeta(meta, slot: work.slot, store: store, pageSize: geometry.pageSize) {
         (page) throws(DatabaseError) in
         guard !mutant(.lastSyncMissing) else { return }
@@ -108,6 +121,7 @@ extension Database {
         let isOvertaken = readers.current.pointee.transaction.load(ordering: .relaxed) != work.meta.transaction
         if isOvertaken { try store.sync(page) } else { try store.sync() }
       }
+      syncObserver?(pagesSynced_ns - begun_ns, monotonicNanoseconds() - pagesSynced_ns)
     } catch {
       withWriter { writer in
         if case .noSpace = error { return giveUp(work, &writer) }

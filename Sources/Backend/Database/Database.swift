@@ -60,6 +60,8 @@ public final class Database: @unchecked Sendable {
   let queue = CheckpointQueue()
   /// Of the bitmap pages of each meta slot, by group. Under the checkpoint lock.
   var bitmapChecksums: [[UInt32]] = [[], []]
+  /// See `observeSyncs`. Under the checkpoint lock.
+  var syncObserver: SyncObserver?
   /// Taken before all others.
   let shrinkLock = Lock()
   /// What `statistics` tells, apart from the readers.

@@ -8,9 +8,9 @@ extension HTTPFrontend {
   ) {
     let path = String(decoding: head.path, as: UTF8.self)
     if path == "/metrics" {
-      let keys = calls.view().tree(calls.server.store.current).count
+      let gauges = calls.server.store.gauges(calls.view())
       let type = "text/plain; version=0.0.4; charset=utf-8"
-      return answer(connection, manner, 200, calls.context.metricsPage(keys), type: type)
+      return answer(connection, manner, 200, calls.context.metricsPage(gauges), type: type)
     }
     let parameters = PageParameters(head.query)
     let isKnown = path == "/health" || HealthCheck.checks(for: path) != nil || (path == "/version" && !isMetricsOnly)
@@ -86,10 +86,13 @@ extension HTTPFrontend {
     let excluded = parameters.values(of: "exclude")
     var lines = ""
     var isWell = true
+    let type = request.path.hasPrefix("/readyz") ? "readyz" : "livez"
     for check in checks where !excluded.contains(check.rawValue) {
       // A member that is catching up is alive: a failing /livez would get it killed during its snapshot transfer.
-      let isUnready = check == .serializableRead && calls.state.isCatchingUp && request.path.hasPrefix("/readyz")
-      if let failure = isUnready ? StatusError.catchingUp.message : self.failure(&calls, of: check, failure) {
+      let isUnready = check == .serializableRead && calls.state.isCatchingUp && type == "readyz"
+      let failure = isUnready ? StatusError.catchingUp.message : self.failure(&calls, of: check, failure)
+      calls.server.status.healthChecks.record(type: type, name: check.rawValue, isHealthy: failure == nil)
+      if let failure {
         isWell = false
         lines += "[-]\(check.rawValue) failed: \(failure)\n"
       } else {

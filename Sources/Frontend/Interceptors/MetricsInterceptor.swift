@@ -3,6 +3,7 @@
 // Reads are answered within the batch they came in, and all of a batch's answers leave together: its duration is the
 // handling time of each of them, and one pair of clock readings serves them all.
 import CNeedletail
+import NeedletailMember
 import NeedletailTransport
 
 package struct MetricsInterceptor: Interceptor {
@@ -48,6 +49,9 @@ package struct MetricsInterceptor: Interceptor {
       metrics.handling(Int(call.rpc.rawValue)).record(batchStart_ns &- call.startedAt_ns, times: 1)
     }
   }
+
+  /// Of the read-only transactions that this reactor answers.
+  var operations: OperationTotals { metrics.operations }
 
   /// Of gRPC.
   package func countMessages(received: Int, sent: Int) { metrics.countMessages(received: received, sent: sent) }

@@ -203,9 +203,10 @@ struct Calls {
     case .hash: try server.hash(reply: reply)
     case .hashKV: try server.hashKV(body, reply: reply)
     case .txn:
-      let limit = atOnce
+      let (limit, totals) = (atOnce, chain.metrics.operations)
       let isAnswered = try server.txn(
-        body, pin: { view() }, reply: reply, by: caller, atOnce: limit, into: &connection.pointee.output)
+        body, pin: { view() }, reply: reply, by: caller, atOnce: limit, count: { totals.add($0) },
+        into: &connection.pointee.output)
       if isAnswered { return .answered }
     case .alarm:
       let isAnswered = try server.alarm(

@@ -1,13 +1,14 @@
 // What the frontends of all reactors share.
 import Logging
+import NeedletailMVCC
 import NeedletailServices
 import NeedletailTransport
 
 /// Immutable.
 package final class FrontendContext: Sendable {
   package let server: KVServer
-  /// What /metrics answers, when there are so many keys.
-  package let metricsPage: @Sendable (_ keys: UInt64) -> String
+  /// What /metrics answers.
+  package let metricsPage: @Sendable (StoreGauges) -> String
   package let figures: ServerFigures
   package let latch: Latch
   package let logger: Logger
@@ -27,7 +28,7 @@ package final class FrontendContext: Sendable {
     server: KVServer, group: ReactorGroup, figures: ServerFigures, latch: Latch, logger: Logger, requestBytesMax: Int,
     slowRequest_ms: UInt64,
     http2: HTTP2Limits = HTTP2Limits(), http: HTTPOptions = HTTPOptions(), usesCertificates: Bool = false,
-    metricsPage: @escaping @Sendable (_ keys: UInt64) -> String
+    metricsPage: @escaping @Sendable (StoreGauges) -> String
   ) {
     self.usesCertificates = usesCertificates
     self.http2 = http2

@@ -13,6 +13,8 @@ struct Leadership {
   private(set) var elected_ns: UInt64 = 0
   private(set) var isResigning = false
   private var nextTransfer_ns: UInt64 = 0
+  /// This member has missed a tick as the leader, and has not recorded that yet.
+  private var isLate = false
 
   init(_ options: ConsensusOptions, now: Instant) {
     self.options = options
@@ -25,6 +27,7 @@ struct Leadership {
   mutating func skipPause(_ node: RaftNode, now: Instant) {
     guard now.boot_ns >= tick_ns + 2 * options.heartbeat_ns else { return }
     let missed = (now.boot_ns - tick_ns) / options.heartbeat_ns - 1
+    if node.standing.role == .leader { isLate = true }
     node.tick(missed: Int(missed))
     tick_ns += missed * options.heartbeat_ns
   }
@@ -53,6 +56,8 @@ struct Leadership {
   /// True if `ledTerm` has changed.
   mutating func update(_ node: RaftNode, logs: Bool, now_ns: UInt64, _ effects: inout Effects) -> Bool {
     let standing = node.standing
+    if isLate { effects.append(.record(.heartbeatsLate)) }
+    isLate = false
     leaderlessSince_ns = standing.leader == Node.none ? leaderlessSince_ns ?? now_ns : nil
     if standing.leader != leader {
       leader = standing.leader

@@ -147,6 +147,7 @@ struct Leases {
     // The store keeps the checkpoint until the entry that undoes it is applied.
     if renewal?.hadCheckpoint == true { table.checkpointed(asked.id, remaining: response.ttl) }
     guard renewal?.hadCheckpoint == true, canPropose else {
+      if renewal != nil { effects.append(.record(.leaseRenewed)) }
       effects.respond(to: request.reply, response.encoded())
       return nil
     }

@@ -136,6 +136,7 @@ extension MemberCore {
     _ tag: CommandTag, _ request: some ProtoEncodable, _ effects: inout Effects
   ) -> Bool {
     guard hasSpace else { return false }
+    if tag == .leaseRevoke { effects.append(.record(.leaseExpired)) }
     var (tag, body) = (tag, request.encoded())
     if store.isAuthEnabled { (tag, body) = (.called, body.withUnsafeBytes { Proposer.server.signed(tag, $0) }) }
     proposals.hold(tag, body, term: leadership.ledTerm ?? 0, now_ns: now_ns, &effects)

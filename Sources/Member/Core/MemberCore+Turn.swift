@@ -49,7 +49,9 @@ extension MemberCore {
     } else if proposals.isHolding, standing.role == .leader || canForwardProposals {
       proposals.submit(to: node, now_ns: now_ns, &effects)
     }
-    if !lifecycle.isSoleVoter, let round = reads.begin(leader: standing.leader, term: standing.term, now_ns: now_ns) {
+    if !lifecycle.isSoleVoter,
+      let round = reads.begin(leader: standing.leader, term: standing.term, now_ns: now_ns, &effects)
+    {
       effects.append(.record(.readRound(isRetry: round.isRetry)))
       // If Raft drops it, it is repeated as a lost one is.
       try? node.readIndex(round.context)

@@ -158,6 +158,8 @@ package struct MemberCore: ~Copyable {
       case .members(let table, let changes):
         hasNewMembers = true
         configChanges += changes
+        let hasPromotion = changes.contains { MemberChange($0)?.isPromotion == true }
+        if hasPromotion, node.standing.role == .leader { effects.append(.record(.learnerPromoted)) }
         membership.take(table, changes: changes, &effects)
       case .leases(let events): leases.take(events, now_ns: now_ns)
       case .auth(let isEnabled): store.isAuthEnabled = isEnabled

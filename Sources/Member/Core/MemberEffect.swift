@@ -64,6 +64,13 @@ package enum MemberExit {
 package enum Measurement {
   case proposalFailed
   case readRound(isRetry: Bool)
+  /// The leader changed during a round, or the round was given up.
+  case readRoundFailed
+  case leaseRenewed
+  case leaseExpired
+  /// The leader has sent its peers no heartbeat for two intervals.
+  case heartbeatsLate
+  case learnerPromoted
   case logWrite(ns: UInt64)
   case peers([NodeID])
   case peerActive(NodeID, Bool)

@@ -61,14 +61,18 @@ struct ReadIndex {
   }
 
   /// The context for Raft, if a round is to begin now.
-  mutating func begin(leader: NodeID, term: UInt64, now_ns: UInt64) -> (context: [UInt8], isRetry: Bool)? {
+  mutating func begin(
+    leader: NodeID, term: UInt64, now_ns: UInt64, _ effects: inout Effects
+  ) -> (context: [UInt8], isRetry: Bool)? {
     // A new leader knows nothing of what its predecessor was asked.
     let isNewLeader = leader != Node.none && (leader, term) != askedLeader
+    let hasLostLeader = isNewLeader && askedLeader.id != Node.none
     if isNewLeader { askedLeader = (leader, term) }
     let isRetry = nextDeadline_ns.map { isNewLeader || $0 <= now_ns } ?? false
     if isRetry {
       retried = mutant(.retryForgetsRounds) ? [] : (retried + inFlight).suffix(Self.retriedMax)
       inFlight = []
+      if hasLostLeader || now_ns >= wantedUntil_ns { effects.append(.record(.readRoundFailed)) }
       if now_ns >= wantedUntil_ns {
         (isWanted, retried) = (false, [])
         return nil

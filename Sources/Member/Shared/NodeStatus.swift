@@ -31,22 +31,35 @@ package final class NodeStatus: Sendable {
   package let checkpoints = Atomic<UInt64>(0)
   package let slowApplies = Atomic<UInt64>(0)
   /// From a group's submission to the log until it is durable; the log thread records.
-  package let logWrites = LatencyHistogram()
+  package let logWrites = LatencyHistogram(.diskSync)
   /// How long the oldest write of the log that is under way has taken.
   package let logStall_ns = Atomic<UInt64>(0)
   /// Commits of the tree, until readers see them; the apply thread records.
-  package let commits = LatencyHistogram()
+  package let commits = LatencyHistogram(.none)
+  /// The commands of those commits, and their operations.
+  package let applies = ApplyDurations()
+  package let appliedOperations = OperationTotals()
+  /// Operations of read-only transactions on the thread for long reads.
+  package let longReadOperations = OperationTotals()
+  package let storage = StorageFigures()
   /// Bytes of entries that have become durable.
   package let logBytes = Atomic<UInt64>(0)
   /// Times that space was given back because a client asked; the shrink thread records.
-  package let defragmentations = LatencyHistogram()
+  package let defragmentations = LatencyHistogram(.defragmentation)
   /// Snapshots that a client has taken to the end; the snapshot thread records.
-  package let snapshots = LatencyHistogram()
+  package let snapshots = LatencyHistogram(.snapshotDownload)
   /// Gets that waited off their reactor for the disk.
   package let diskWaits = Atomic<UInt64>(0)
   /// What /health has answered.
   package let healthSuccesses = Atomic<UInt64>(0)
   package let healthFailures = Atomic<UInt64>(0)
+  package let healthChecks = HealthBoard()
+  package let failedReadRounds = Atomic<UInt64>(0)
+  /// Only a leader counts these.
+  package let renewedLeases = Atomic<UInt64>(0)
+  package let expiredLeases = Atomic<UInt64>(0)
+  package let lateHeartbeats = Atomic<UInt64>(0)
+  package let promotions = Atomic<UInt64>(0)
   /// The log cannot grow: writes are refused, reads go on.
   package let isLogFull = Atomic<Bool>(false)
   /// The tree cannot grow: applying waits.
@@ -112,6 +125,11 @@ package final class NodeStatus: Sendable {
     case .readRound(let isRetry):
       reads.rounds.wrappingAdd(1, ordering: .relaxed)
       if isRetry { reads.repeatedRounds.wrappingAdd(1, ordering: .relaxed) }
+    case .readRoundFailed: failedReadRounds.wrappingAdd(1, ordering: .relaxed)
+    case .leaseRenewed: renewedLeases.wrappingAdd(1, ordering: .relaxed)
+    case .leaseExpired: expiredLeases.wrappingAdd(1, ordering: .relaxed)
+    case .heartbeatsLate: lateHeartbeats.wrappingAdd(UInt64(peers.all.count), ordering: .relaxed)
+    case .learnerPromoted: promotions.wrappingAdd(1, ordering: .relaxed)
     case .logWrite(let ns): logWrites.record(ns, times: 1)
     case .peers(let ids): peers.keep(ids)
     case .peerActive(let id, let isActive):
@@ -136,6 +154,9 @@ package final class NodeStatus: Sendable {
   deinit {
     logWrites.free()
     commits.free()
+    applies.free()
+    appliedOperations.free()
+    longReadOperations.free()
     defragmentations.free()
     snapshots.free()
   }

@@ -11,7 +11,7 @@ package final class PeerFigures: Sendable {
   package let failures = Atomic<UInt64>(0)
   package let disconnections = Atomic<UInt64>(0)
   /// The consensus thread records.
-  package let roundTrips = LatencyHistogram()
+  package let roundTrips = LatencyHistogram(.roundTrip)
 
   package init(_ id: UInt64) { self.id = id }
 

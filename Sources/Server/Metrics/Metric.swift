@@ -13,10 +13,13 @@ package struct Metric: Sendable {
     case count(UInt64)
     case signed(Int64)
     case seconds(Double)
+    /// In seconds, with bounds at powers of two of nanoseconds besides etcd's.
     case latencies(LatencySum)
+    /// With etcd's bounds only, in units of `unit_ns`.
+    case durations(LatencySum, unit_ns: Double)
   }
 
-  /// Labels as the page has them, and the value that belongs to them.
+  /// Labels as the page has them, in alphabetical order, and the value that belongs to them.
   package typealias Sample = (labels: String, value: Value)
 
   package let name: String

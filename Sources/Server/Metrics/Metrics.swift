@@ -8,7 +8,11 @@ import NeedletailTransport
 import Synchronization
 
 extension Metric {
-  package static let all = requests + member + store + watches + maintenance + network + peers + process
+  package static let all = Array(
+    [
+      requests, member, health, store, disk, operations, compaction, leases, watches, maintenance, network, peers,
+      process,
+    ].joined())
 
   private static let requests: [Metric] = [
     Metric("grpc_server_started_total", .counter, "Requests started, by method.") { page in
@@ -21,7 +25,7 @@ extension Metric {
         StatusCode.allCases.compactMap { code in
           let count = page.handled(rpc, code)
           guard count > 0 || code == .ok else { return nil }
-          return ("\(MetricsPage.labels(rpc)),grpc_code=\"\(code.name)\"", .count(count))
+          return ("grpc_code=\"\(code.name)\",\(MetricsPage.labels(rpc))", .count(count))
         }
       }
     },
@@ -55,11 +59,14 @@ extension Metric {
     Metric("etcd_server_id", .gauge, "This member's ID.") { page in
       [("server_id=\"\(String(page.memberID, radix: 16))\"", .count(1))]
     },
-    Metric("etcd_server_health_success", .counter, "Successful /health checks.") {
-      $0.node.healthSuccesses.now
-    },
-    Metric("etcd_server_health_failures", .counter, "Failed /health checks.") { $0.node.healthFailures.now },
     Metric("etcd_server_leader_changes_seen_total", .counter, "Leader changes seen.") { $0.node.leaderChanges.now },
+    Metric(
+      "etcd_server_heartbeat_send_failures_total", .counter,
+      "Heartbeats that this leader sent an interval or more late."
+    ) { $0.node.lateHeartbeats.now },
+    Metric("etcd_server_learner_promote_successes", .counter, "Learners promoted while this member was the leader.") {
+      $0.node.promotions.now
+    },
     Metric(
       "needletail_log_stall_seconds", .gauge, "Age of the oldest WAL write in flight.",
       value: { .seconds(Double($0.node.logStall_ns.now) / 1e9) }),
@@ -78,6 +85,9 @@ extension Metric {
       "etcd_server_slow_read_indexes_total", .counter,
       "ReadIndex requests retried for lack of a response."
     ) { $0.node.reads.repeatedRounds.now },
+    Metric(
+      "etcd_server_read_indexes_failed_total", .counter, "ReadIndex requests that timed out or met a leader change."
+    ) { $0.node.failedReadRounds.now },
     Metric("needletail_read_rounds_total", .counter, "ReadIndex requests, one per batch of reads.") {
       $0.node.reads.rounds.now
     },
@@ -87,7 +97,7 @@ extension Metric {
     // etcd's name and labels, which it calls debugging.
     Metric("etcd_debugging_server_alarms", .gauge, "Active alarms, by member and type.") { page in
       page.node.alarms.list.map { alarm in
-        ("server_id=\"\(String(alarm.member, radix: 16))\",alarm_type=\"\(alarm.kind.name)\"", .count(1))
+        ("alarm_type=\"\(alarm.kind.name)\",server_id=\"\(String(alarm.member, radix: 16))\"", .count(1))
       }
     },
   ]
@@ -96,47 +106,18 @@ extension Metric {
     Metric(name, .gauge, help, samples: { _ in [("\(label)=\"\(version)\"", .count(1))] })
   }
 
-  private static func noSnapshots(_ name: String) -> Metric {
-    Metric(name, .histogram, "Always empty; exists for etcd dashboards.") { _ in .latencies(LatencySum()) }
-  }
-
-  private static let store: [Metric] = [
-    Metric("etcd_debugging_auth_revision", .gauge, "Revision of users, roles and permissions.") {
-      $0.node.users.table.revision
+  private static let health: [Metric] = [
+    Metric("etcd_server_health_success", .counter, "Successful /health checks.") { $0.node.healthSuccesses.now },
+    Metric("etcd_server_health_failures", .counter, "Failed /health checks.") { $0.node.healthFailures.now },
+    Metric("etcd_server_healthcheck", .gauge, "Whether a check of /livez or /readyz last succeeded.") { page in
+      page.node.healthChecks.all.map { ("name=\"\($0.name)\",type=\"\($0.type)\"", .count($0.isHealthy ? 1 : 0)) }
     },
-    Metric("etcd_debugging_mvcc_keys_total", .gauge, "Number of keys.") { $0.keys },
-    Metric("etcd_server_quota_backend_bytes", .gauge, "Database quota; negative if disabled.") {
-      .signed($0.quotaBytes)
-    },
-    Metric("etcd_mvcc_db_total_size_in_bytes", .gauge, "Size of the database file.") { $0.figures.sizes.fileBytes },
-    Metric("etcd_mvcc_db_total_size_in_use_in_bytes", .gauge, "Size of the live data in the database.") {
-      $0.figures.sizes.liveBytes
-    },
-    Metric("etcd_disk_wal_fsync_duration_seconds", .histogram, "Latency of durable WAL writes.") {
-      .latencies(LatencySum($0.node.logWrites))
-    },
-    Metric("etcd_disk_wal_write_bytes_total", .gauge, "Bytes of entries written to the WAL.") { $0.node.logBytes.now },
-    Metric("etcd_disk_backend_commit_duration_seconds", .histogram, "Latency of backend commits.") {
-      .latencies(LatencySum($0.node.commits))
-    },
-    Metric("etcd_disk_backend_defrag_duration_seconds", .histogram, "Duration of requested defragmentations.") {
-      .latencies(LatencySum($0.node.defragmentations))
-    },
-    Metric("etcd_disk_backend_snapshot_duration_seconds", .histogram, "Duration of completed snapshot downloads.") {
-      .latencies(LatencySum($0.node.snapshots))
-    },
-    noSnapshots("etcd_snap_db_fsync_duration_seconds"),
-    noSnapshots("etcd_snap_db_save_total_duration_seconds"),
-    noSnapshots("etcd_snap_fsync_duration_seconds"),
-    Metric("etcd_mvcc_range_total", .counter, "Successful range requests.") { $0.handled(.range, .ok) },
-    Metric("etcd_mvcc_put_total", .counter, "Successful put requests.") { $0.handled(.put, .ok) },
-    Metric("etcd_mvcc_delete_total", .counter, "Successful delete requests.") { $0.handled(.deleteRange, .ok) },
-    Metric("etcd_mvcc_txn_total", .counter, "Successful transactions.") { $0.handled(.txn, .ok) },
-    Metric("needletail_backend_commits_total", .counter, "Commits published to readers.") {
-      $0.figures.databaseBatches.now
-    },
-    Metric("needletail_backend_checkpoints_total", .counter, "Checkpoints made durable.") {
-      $0.figures.databaseCheckpoints.now
+    Metric("etcd_server_healthchecks_total", .counter, "Checks of /livez and /readyz, by result.") { page in
+      page.node.healthChecks.all.flatMap { check in
+        [("error", check.failures), ("success", check.successes)].filter { $1 > 0 }.map { status, count in
+          ("name=\"\(check.name)\",status=\"\(status)\",type=\"\(check.type)\"", .count(count))
+        }
+      }
     },
   ]
 
@@ -295,11 +276,17 @@ extension Metric {
     Metric("process_virtual_memory_bytes", .gauge, "Address space in use.") { _ in ProcessFigures.virtualBytes },
     Metric("process_open_fds", .gauge, "Open file descriptors.") { _ in ProcessFigures.descriptors },
     Metric("process_max_fds", .gauge, "Limit of open file descriptors.") { _ in ProcessFigures.descriptorsMax },
+    Metric("os_fd_used", .gauge, "Open file descriptors.") { _ in ProcessFigures.descriptors },
+    Metric("os_fd_limit", .gauge, "Limit of open file descriptors.") { _ in ProcessFigures.descriptorsMax },
   ]
 }
 
 extension Atomic where Value == UInt64 {
-  fileprivate var now: UInt64 { load(ordering: .relaxed) }
+  var now: UInt64 { load(ordering: .relaxed) }
+}
+
+extension Atomic where Value == Bool {
+  var now: UInt64 { load(ordering: .relaxed) ? 1 : 0 }
 }
 
 extension Atomic where Value == Int {

@@ -1,6 +1,7 @@
 // What /metrics answers: etcd's names, where dashboards look for them, from counters that cost the hot path nothing.
 // The metrics themselves are the rows of `Metric.all`.
 import NeedletailFrontend
+import NeedletailMVCC
 import NeedletailMember
 import NeedletailServices
 import NeedletailTLS
@@ -18,7 +19,7 @@ package struct MetricsPage: Sendable {
   let memberID: UInt64
   /// For clients and for other members.
   let endpoints: [TLSEndpoint]
-  private(set) var keys: UInt64 = 0
+  private(set) var store = StoreGauges()
 
   package init(
     _ node: NodeStatus, figures: ServerFigures, group: ReactorGroup, threads: [ThreadMetrics], quotaBytes: Int64,
@@ -35,10 +36,9 @@ package struct MetricsPage: Sendable {
     self.quotaBytes = quotaBytes
   }
 
-  /// `keys` is how many there are now.
-  package func render(keys: UInt64) -> String {
+  package func render(_ store: StoreGauges) -> String {
     var page = self
-    page.keys = keys
+    page.store = store
     var text = MetricsText()
     for metric in Metric.all { text.append(metric, metric.read(page)) }
     return text.text
@@ -47,7 +47,7 @@ package struct MetricsPage: Sendable {
   // MARK: - What several metrics are made of
 
   static func labels(_ rpc: RPC) -> String {
-    "grpc_type=\"\(rpc.grpcType)\",grpc_service=\"\(rpc.service)\",grpc_method=\"\(rpc.name)\""
+    "grpc_method=\"\(rpc.name)\",grpc_service=\"\(rpc.service)\",grpc_type=\"\(rpc.grpcType)\""
   }
 
   func handled(_ rpc: RPC, _ code: StatusCode) -> UInt64 { threads.reduce(0) { $0 + $1.handled(rpc, code) } }
@@ -69,6 +69,15 @@ package struct MetricsPage: Sendable {
       return (MetricsPage.labels(rpc), .count(count))
     }
   }
+
+  /// Of applied commands and read-only transactions. Range requests are not included.
+  func operations(_ field: KeyPath<OperationCounts, UInt64>) -> UInt64 {
+    let totals = [node.appliedOperations, node.longReadOperations] + threads.map(\.operations)
+    return totals.reduce(0) { $0 + $1.counts[keyPath: field] }
+  }
+
+  /// Commands that were applied successfully.
+  func applied(_ operation: AppliedOperation) -> UInt64 { LatencySum(node.applies[operation, succeeded: true]).count }
 
   /// Of all reactors.
   func sum(_ field: ReactorCounters.Field) -> UInt64 {

@@ -13,7 +13,9 @@ struct MetricsText {
       case .count(let value): line(metric.name, labels, value)
       case .signed(let value): line(metric.name, labels, value)
       case .seconds(let value): line(metric.name, labels, value)
-      case .latencies(let sum): histogram(metric.name, labels, sum)
+      // 2 µs to 17 s.
+      case .latencies(let sum): histogram(metric.name, labels, sum, exponents: 11..<35, unit_ns: 1e9)
+      case .durations(let sum, let unit_ns): histogram(metric.name, labels, sum, exponents: 0..<0, unit_ns: unit_ns)
       }
     }
   }
@@ -22,15 +24,18 @@ struct MetricsText {
     text += labels.isEmpty ? "\(name) \(value)\n" : "\(name){\(labels)} \(value)\n"
   }
 
-  /// Bounds at powers of two of nanoseconds, which the buckets meet exactly: 2 µs to 17 s.
-  private mutating func histogram(_ name: String, _ labels: String, _ sum: LatencySum) {
+  private mutating func histogram(
+    _ name: String, _ labels: String, _ sum: LatencySum, exponents: Range<Int>, unit_ns: Double
+  ) {
     let prefix = labels.isEmpty ? "" : labels + ","
-    for exponent in 11...34 {
-      let bound = Double(UInt64(1) << UInt64(exponent)) / 1e9
-      line("\(name)_bucket", "\(prefix)le=\"\(bound)\"", sum.count(belowPowerOfTwo: exponent))
+    for bucket in sum.buckets(exponents: exponents) {
+      line("\(name)_bucket", "\(prefix)le=\"\(Self.bound(Double(bucket.bound_ns) / unit_ns))\"", bucket.count)
     }
     line("\(name)_bucket", "\(prefix)le=\"+Inf\"", sum.count)
-    line("\(name)_sum", labels, Double(sum.sum_ns) / 1e9)
+    line("\(name)_sum", labels, Double(sum.sum_ns) / unit_ns)
     line("\(name)_count", labels, sum.count)
   }
+
+  /// Rules compare `le` as text. Below a million, Prometheus' Go client differs from Swift only in whole numbers.
+  private static func bound(_ value: Double) -> String { Int(exactly: value).map { "\($0)" } ?? "\(value)" }
 }

@@ -62,7 +62,10 @@ final class SnapshotWriterThread: Sendable {
     case .write(let transfer, let chunk):
       var failure: String?
       do throws(PeerError) {
-        if file == nil { file = try SnapshotFile(path) }
+        if file == nil {
+          inbox.status.storage.downloadBegun_ns.store(monotonicNanoseconds(), ordering: .relaxed)
+          file = try SnapshotFile(path)
+        }
         try file?.write(chunk)
       } catch {
         failure = error.description

@@ -80,8 +80,10 @@ package final class ShrinkThread: WorkerService, @unchecked Sendable {
         for client in clients { answer(client, .stopped) }
       } else if !clients.isEmpty {
         let begun_ns = monotonicNanoseconds()
+        status.storage.isDefragmenting.store(true, ordering: .relaxed)
         let isRemoved = waitForRemoval()
         let refusal = shrink(readers_ms: options.readers_ms, tries: 3) ?? (isRemoved ? nil : Self.removalGoesOn)
+        status.storage.isDefragmenting.store(false, ordering: .relaxed)
         status.defragmentations.record(monotonicNanoseconds() - begun_ns, times: 1)
         for client in clients { answer(client, refusal) }
       } else if !messages.isEmpty, isWorthIt {

@@ -8,7 +8,8 @@ import Testing
 @Suite struct ReadIndexTests {
   private func begin(_ reads: inout ReadIndex, ticket: UInt64, now_ns: UInt64 = 0) throws -> [UInt8] {
     reads.want(ticket: ticket, now_ns: now_ns)
-    let round = reads.begin(leader: 1, term: 1, now_ns: now_ns)
+    var effects = Effects()
+    let round = reads.begin(leader: 1, term: 1, now_ns: now_ns, &effects)
     return try #require(round).context
   }
 

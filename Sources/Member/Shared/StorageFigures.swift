@@ -1,0 +1,29 @@
+// Metrics of checkpoints, compactions, defragmentation and snapshots from peers.
+import Synchronization
+
+package final class StorageFigures: Sendable {
+  /// The two syncs of each checkpoint.
+  package let pageSyncs = LatencyHistogram(.diskSync)
+  package let finalSyncs = LatencyHistogram(.diskSync)
+
+  /// Versions of keys that compactions have removed.
+  package let compactedVersions = Atomic<UInt64>(0)
+  /// Each part of a removal, and each whole removal; the apply thread records.
+  package let compactionPauses = LatencyHistogram(.compactionPause)
+  package let compactions = LatencyHistogram(.compaction)
+  /// When the last removal ended, in Unix time; 0 if none has since the start.
+  package let lastCompaction_s = Atomic<UInt64>(0)
+
+  package let isDefragmenting = Atomic<Bool>(false)
+
+  /// When the first chunk of the latest snapshot from a peer arrived, in monotonic time.
+  package let downloadBegun_ns = Atomic<UInt64>(0)
+  package let isInstalling = Atomic<Bool>(false)
+  /// The checkpoint that makes such a snapshot durable, and the time from its first chunk until then; the apply thread records.
+  package let installSyncs = LatencyHistogram(.diskSync)
+  package let installs = LatencyHistogram(.snapshotSave)
+
+  deinit {
+    for histogram in [pageSyncs, finalSyncs, compactionPauses, compactions, installSyncs, installs] { histogram.free() }
+  }
+}
