@@ -3,6 +3,9 @@
 // The low-level surface, for those who batch: `submit` only writes into a buffer, `flush` sends all of it at once,
 // `receive` hands out one answer after the other, in place. Not thread-safe: one thread owns a connection. All sockets
 // are non-blocking; only `flush`, `receive` and `connect` wait, each until a deadline.
+//
+// An endpoint with a fallback may lead to etcd. With TLS, ALPN selects the protocol. Without, the connection waits for the
+// Hello, and connects again for gRPC if anything else happens. No request is sent before the protocol is known.
 
 import Glibc
 import NeedletailMessages
@@ -23,7 +26,8 @@ package struct Answer {
 }
 
 /// Invariants: `sentBytes` ≤ `submittedBytes`; out[outSent…] are the bytes between both. The received bytes that are not
-/// handed out yet are in[inStart…].
+/// handed out yet are in[inStart…]. With a translator, the bytes between both counts are the end of `out`, and what precedes
+/// them is translated.
 package final class ClientConnection {
   package enum State: Equatable {
     case connecting
@@ -36,7 +40,9 @@ package final class ClientConnection {
   /// What the server said of itself; nil until it came.
   package private(set) var hello: Hello?
   /// Whether requests can be made: it is open, and the server knows who calls.
-  package var isReady: Bool { if case .open = state { !login.isUnderWay } else { false } }
+  package var isReady: Bool { if case .open = state { !login.isUnderWay && !isDetecting } else { false } }
+  /// Whether the server speaks gRPC. It then executes concurrent requests in any order.
+  package var isTranslated: Bool { translator != nil }
   var isConnecting: Bool { if case .connecting = state { true } else { false } }
   /// The largest request that the server takes: what it says, or as long as it has not, what all do.
   var requestBytesMax: Int {
@@ -56,12 +62,16 @@ package final class ClientConnection {
     if hello == nil, case .closed(.protocolViolation) = state { true } else { false }
   }
 
+  /// The socket's address, followed by those not tried yet.
   private var addresses: [SocketAddress]
   private var socket: Socket
   /// Where the endpoint has TLS.
   private var secure: SecureSocket?
   /// The socket is connected, and hands are shaken.
   private var isShakingHands = false
+  /// The server has yet to show that it speaks the protocol in use.
+  @exclusivity(unchecked) private var isDetecting = false
+  @exclusivity(unchecked) private var translator: (any FrameTranslator)?
   @exclusivity(unchecked) private var out = OutBuffer()
   @exclusivity(unchecked) private var outSent = 0
   @exclusivity(unchecked) private var inBytes = OutBuffer()
@@ -79,6 +89,8 @@ package final class ClientConnection {
     }
     socket = try ClientConnection.openFirst(&addresses, endpoint)
     Preface.append(to: &out)
+    isDetecting = endpoint.fallback != nil && secure == nil
+    if isDetecting { Fallback.appendProbe(to: &out) }
     submittedBytes = UInt64(out.count)
   }
 
@@ -213,7 +225,12 @@ package final class ClientConnection {
         let remedy = hello == nil && secure == nil ? "; if the server requires TLS, connect with TLS and its CA" : ""
         throw fail(.protocolViolation("\(endpoint) does not speak Needletail's protocol: \(error)\(remedy)"))
       }
-      guard let frame else { return nil }
+      guard let frame else {
+        guard let translator, translator.hasResponses else { return nil }
+        translator.takeResponses(into: &inBytes)
+        inStart = 0
+        continue
+      }
       inStart += parser.consumed
       let answer = Answer(
         stream: frame.header.stream, rawMethod: frame.header.rawMethod,
@@ -246,12 +263,13 @@ package final class ClientConnection {
     switch state {
     case .connecting where isShakingHands: secure?.isSent == false ? Int16(POLLIN) | Int16(POLLOUT) : Int16(POLLIN)
     case .connecting: Int16(POLLOUT)
-    case .open: isSent ? Int16(POLLIN) : Int16(POLLIN) | Int16(POLLOUT)
+    // A translator can respond without input from the server. POLLOUT then ends the wait.
+    case .open: isSent && translator?.hasResponses != true ? Int16(POLLIN) : Int16(POLLIN) | Int16(POLLOUT)
     case .closed: 0
     }
   }
 
-  private var isSent: Bool { outSent == out.count && secure?.isSent ?? true }
+  private var isSent: Bool { outSent == out.count && secure?.isSent ?? true && translator?.hasOutput != true }
 
   /// Does what the socket is ready for.
   package func advance(_ events: Int16) throws(ClientError) {
@@ -264,6 +282,10 @@ package final class ClientConnection {
       if isShakingHands { try shakeHands() }
       if state != .open { return }
     }
+    if isDetecting { try detect(events) } else { try transfer(events) }
+  }
+
+  private func transfer(_ events: Int16) throws(ClientError) {
     // Answers first: even where sending fails, those that came before the end still count.
     if events & (Int16(POLLIN) | Int16(POLLERR) | Int16(POLLHUP)) != 0 { _ = try receiveSome() }
     if !isSent { try sendSome() }
@@ -291,38 +313,47 @@ package final class ClientConnection {
       if secure == nil { open() } else { isShakingHands = true }
       return
     }
+    addresses.removeFirst()
     guard !addresses.isEmpty else { throw fail(.unreachable("\(endpoint): \(ClientError.systemText(code))")) }
+    try reconnect()
+  }
+
+  private func reconnect() throws(ClientError) {
     let next: Socket
     do { next = try ClientConnection.openFirst(&addresses, endpoint) } catch { throw fail(error) }
     socket.close()
     socket = next
   }
 
-  /// Starts to connect to the first address that does not refuse at once, and drops those tried.
+  /// Starts to connect to the first address that does not refuse at once, and drops those before it.
   private static func openFirst(
     _ addresses: inout [SocketAddress], _ endpoint: Endpoint
   ) throws(ClientError) -> Socket {
     var code = EADDRNOTAVAIL
-    while !addresses.isEmpty {
-      let address = addresses.removeFirst()
+    while let address = addresses.first {
       do { return try Socket.connect(to: address) } catch { code = error.code }
+      addresses.removeFirst()
     }
     throw .unreachable("\(endpoint): \(ClientError.systemText(code))")
   }
 
   private func open() {
     state = .open
-    tellWhoCalls()
+    if !isDetecting { tellWhoCalls() }
   }
 
   private func shakeHands() throws(ClientError) {
     do throws(SecureSocketError) {
       guard try secure?.shakeHands(socket, &inBytes) == .open else { return }
-      isShakingHands = false
-      open()
     } catch {
       throw fail(.unreachable("\(endpoint): \(text(error))"))
     }
+    isShakingHands = false
+    if secure?.choseHTTP2 == true {
+      try startTranslating()
+      try translateInput(from: 0)
+    }
+    open()
   }
 
   private func text(_ error: SecureSocketError) -> String {
@@ -340,7 +371,7 @@ package final class ClientConnection {
         guard secure?.write(UnsafeRawBufferPointer(rebasing: out.bytes[outSent..<end])) == true else {
           throw SystemError(code: EPIPE)
         }
-        sentBytes += UInt64(end - outSent)
+        if translator == nil { sentBytes += UInt64(end - outSent) }
         outSent = end
       }
     } catch {
@@ -365,6 +396,7 @@ package final class ClientConnection {
   }
 
   private func sendSome() throws(ClientError) {
+    if let translator { try translateOutput(translator) }
     if secure != nil { return try sendSecured() }
     while outSent < out.count {
       let rest = UnsafeRawBufferPointer(rebasing: out.bytes.dropFirst(outSent))
@@ -376,7 +408,7 @@ package final class ClientConnection {
       }
       if sent == 0 { return }
       outSent += sent
-      sentBytes += UInt64(sent)
+      if translator == nil { sentBytes += UInt64(sent) }
     }
   }
 
@@ -386,7 +418,13 @@ package final class ClientConnection {
       inBytes.removeFirst(inStart)
       inStart = 0
     }
-    if secure != nil { return try receiveSecured() }
+    let start = inBytes.count
+    guard try secure == nil ? receivePlain() : receiveSecured() else { return false }
+    try translateInput(from: start)
+    return true
+  }
+
+  private func receivePlain() throws(ClientError) -> Bool {
     // Room grows with what really came, never with what a header promises.
     let room = max(1 << 16, inBytes.count)
     let start = inBytes.reserve(room)
@@ -401,6 +439,64 @@ package final class ClientConnection {
     }
     inBytes.advance(size)
     return true
+  }
+
+  // MARK: Falling back to gRPC
+
+  /// Transfers bytes until the server's first frame shows its protocol.
+  private func detect(_ events: Int16) throws(ClientError) {
+    var failure: ClientError?
+    do { try transfer(events) } catch { failure = error }
+    var isConfirmed = translator?.hasResponses ?? false
+    var isRejected = failure != nil
+    var parser = FrameParser(inBytes.bytes, side: .client, bodyLimit: 1 << 16)
+    do { if try parser.next() != nil { isConfirmed = true } } catch { isRejected = true }
+    if isConfirmed {
+      isDetecting = false
+      if let failure { throw failure }
+      return tellWhoCalls()
+    }
+    guard isRejected else { return }
+    if let failure, secure != nil { throw failure }
+    state = .connecting
+    guard translator == nil else {
+      let remedy = "if the server requires TLS, connect with TLS and its CA"
+      throw fail(.unreachable("\(endpoint) does not speak Needletail's protocol or gRPC; \(remedy)"))
+    }
+    inBytes.removeAll()
+    try startTranslating()
+    try reconnect()
+  }
+
+  /// Discards the native preface, which is all that has been submitted.
+  private func startTranslating() throws(ClientError) {
+    do { translator = try endpoint.fallback?.translator.init(for: endpoint) } catch { throw fail(error) }
+    isDetecting = true
+    out.removeAll()
+    outSent = 0
+    sentBytes = submittedBytes
+  }
+
+  /// A request counts as sent once the translator has it.
+  private func translateOutput(_ translator: any FrameTranslator) throws(ClientError) {
+    let start = out.count - Int(submittedBytes - sentBytes)
+    do throws(ClientError) {
+      try translator.submit(UnsafeRawBufferPointer(rebasing: out.bytes[start...]))
+      out.truncate(to: start)
+      sentBytes = submittedBytes
+      // Otherwise a server that sends pings and reads nothing could make `out` grow without bound.
+      guard outSent == out.count else { return }
+      out.removeAll()
+      outSent = 0
+      try translator.writeOutput(to: &out)
+    } catch { throw fail(error) }
+  }
+
+  /// Moves the bytes that were just received to the translator, if there is one.
+  private func translateInput(from start: Int) throws(ClientError) {
+    guard let translator else { return }
+    defer { inBytes.truncate(to: start) }
+    do { try translator.receive(UnsafeRawBufferPointer(rebasing: inBytes.bytes[start...])) } catch { throw fail(error) }
   }
 
   /// What the server sent makes no sense.

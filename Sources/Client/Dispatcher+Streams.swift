@@ -80,6 +80,7 @@ extension Dispatcher {
         end(call, .server(error), now)
       }
     } else {
+      call.isComplete = true
       if answer.body.count > 0 { call.received(answer.body) }
       end(call, .disconnected("\(slots[at].endpoint) ended the stream"), now)
     }

@@ -23,6 +23,8 @@ public struct Endpoint: Sendable, Equatable, CustomStringConvertible {
   package var security: ClientSecurity?
   /// Nil: nobody in particular calls.
   package internal(set) var identity: ClientIdentity?
+  /// Nil: only the native protocol is spoken.
+  var fallback: Fallback?
 
   /// The endpoint as it was given.
   public var description: String { text }

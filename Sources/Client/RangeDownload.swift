@@ -70,6 +70,19 @@ struct RangeDownload {
     if request.revision <= 0 { request.revision = whole.header.revision }
     // All that was wanted had come when the connection was lost.
     if request.limit < 0 { return .over(summary(whole, more: whole.count > given)) }
+    do {
+      return try stream(connection, whole, take)
+    } catch {
+      guard connection.isTranslated, case .server(let status) = error, status.code == .unimplemented else {
+        throw error
+      }
+      return try readPages(connection, whole, take)
+    }
+  }
+
+  private mutating func stream(
+    _ connection: ClientConnection, _ whole: RangeResponse, _ take: ([KeyValue]) -> Bool
+  ) throws(ClientError) -> Step {
     _ = request.encoded().withUnsafeBytes { connection.submit(.rangeStream, encoded: $0) }
     while true {
       let answer = try receive(connection)
@@ -86,13 +99,39 @@ struct RangeDownload {
     }
   }
 
+  /// For etcd, which has no RangeStream. etcd counts the rest of the range for each page, so pages grow to about 16 MiB.
+  private mutating func readPages(
+    _ connection: ClientConnection, _ whole: RangeResponse, _ take: ([KeyValue]) -> Bool
+  ) throws(ClientError) -> Step {
+    var pairsMax: Int64 = 128
+    while true {
+      var page = request
+      // With any explicit order, etcd loads the whole range for each page. Ascending is its default.
+      if page.sortOrder != .descend {
+        page.sortOrder = .none
+        page.limit = request.limit > 0 ? min(request.limit, pairsMax) : pairsMax
+      }
+      let piece = try range(page, connection)
+      failuresInRow = 0
+      guard piece.kvs.isEmpty || take(piece.kvs) else { return .stopped }
+      advance(behind: piece.kvs)
+      if !piece.more || piece.kvs.isEmpty || request.limit < 0 { return .over(summary(whole, more: piece.more)) }
+      let bytes = piece.kvs.reduce(0) { $0 + $1.key.count + $1.value.count + 64 }
+      pairsMax = max(1, min(4 * pairsMax, Int64(piece.kvs.count * (16 << 20) / bytes)))
+    }
+  }
+
   /// The revision to read at, and how many keys the whole range has: no walk for the server.
   private func ask(_ connection: ClientConnection) throws(ClientError) -> RangeResponse {
     var counting = RangeRequest(request.keys)
     counting.revision = request.revision
     counting.serializable = request.serializable
     counting.countOnly = true
-    _ = counting.encoded().withUnsafeBytes { connection.submit(.range, encoded: $0) }
+    return try range(counting, connection)
+  }
+
+  private func range(_ request: RangeRequest, _ connection: ClientConnection) throws(ClientError) -> RangeResponse {
+    _ = request.encoded().withUnsafeBytes { connection.submit(.range, encoded: $0) }
     let answer = try receive(connection)
     do {
       return try RangeResponse(answer.body)

@@ -18,9 +18,9 @@ struct SecureSocket {
 
   /// Nil where memory is refused.
   init?(_ security: ClientSecurity, _ endpoint: Endpoint) {
-    guard
-      let stream = TLSStream(
-        security.policy, protocols: ["needletail/1"], serverName: endpoint.serverName(security))
+    // Needletail prefers its own protocol to HTTP/2.
+    let protocols = endpoint.fallback == nil ? ["needletail/1"] : ["needletail/1", "h2"]
+    guard let stream = TLSStream(security.policy, protocols: protocols, serverName: endpoint.serverName(security))
     else { return nil }
     self.stream = stream
   }
@@ -29,6 +29,8 @@ struct SecureSocket {
     wire.free()
     room.free()
   }
+
+  var choseHTTP2: Bool { stream.chosenProtocol == "h2" }
 
   /// Everything that was given has left.
   var isSent: Bool { wireSent == wire.count }

@@ -18,6 +18,8 @@ package final class StreamCall {
   /// Where it is open: the slot of the dispatcher, and its number on that connection.
   var place: (slot: Int, stream: UInt32)?
   var isClosed = false
+  /// The server has ended the stream without an error.
+  var isComplete = false
   var waitingSince = Instant.now
   var notBefore = Instant(nanoseconds: 0)
   /// The connection's `submittedBytes` at the end of its last message.

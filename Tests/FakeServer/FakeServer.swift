@@ -207,6 +207,8 @@ package final class FakeServer: @unchecked Sendable {
       var parser = FrameParser(bytes, side: .server, bodyLimit: FrameLimits.requestBodyBytes)
       do throws(FrameError) {
         while goesOn, let request = try parser.next() {
+          // A Cancel has no response. needletailctl sends one after the preface.
+          if request.header.method == .cancel { continue }
           if request.header.method == .credential { token = (try? CredentialRequest(request.body).token) ?? "" }
           let reaction = note(request)
           if let refusal = refusal(request, token) {
