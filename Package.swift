@@ -165,6 +165,10 @@ let package = Package(
       name: "NeedletailClient",
       dependencies: ["CNeedletail", "NeedletailMessages", "NeedletailTLS", "NeedletailThreads"], path: "Sources/Client",
       swiftSettings: settings),
+    // gRPC for needletailctl. It is separate so that the client library does not need nghttp2.
+    .target(
+      name: "NeedletailGRPCClient", dependencies: ["CNghttp2", "NeedletailClient", "NeedletailMessages"],
+      path: "Sources/GRPCClient", swiftSettings: settings),
 
     // The commit of the build. A module of its own, so that a new commit recompiles nothing else.
     .plugin(name: "EmbedCommit", capability: .buildTool(), path: "Plugins/EmbedCommit", exclude: ["generate"]),
@@ -182,9 +186,8 @@ let package = Package(
     .executableTarget(
       name: "needletailctl",
       dependencies: [
-        "CArguments", "NeedletailClient", "NeedletailMessages", "NeedletailNames", "NeedletailMember",
-        "NeedletailSnapshot",
-        "NeedletailTLS", "NeedletailThreads",
+        "CArguments", "NeedletailClient", "NeedletailGRPCClient", "NeedletailMessages", "NeedletailNames",
+        "NeedletailMember", "NeedletailSnapshot", "NeedletailTLS", "NeedletailThreads",
       ],
       path: "Sources/Programs/needletailctl", swiftSettings: settings),
 

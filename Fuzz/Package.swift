@@ -98,6 +98,9 @@ let package = Package(
       name: "NeedletailClient",
       dependencies: ["CNeedletail", "NeedletailMessages", "NeedletailTLS", "NeedletailThreads"],
       path: "Modules/Client", swiftSettings: settings),
+    .target(
+      name: "NeedletailGRPCClient", dependencies: ["CNghttp2", "NeedletailClient", "NeedletailMessages"],
+      path: "Modules/GRPCClient", swiftSettings: settings),
     // The programs, without their beginnings.
     .target(
       name: "needletail",
@@ -109,8 +112,8 @@ let package = Package(
     .target(
       name: "needletailctl",
       dependencies: [
-        "CArguments", "NeedletailClient", "NeedletailMessages", "NeedletailNames", "NeedletailMember",
-        "NeedletailSnapshot", "NeedletailTLS", "NeedletailThreads",
+        "CArguments", "NeedletailClient", "NeedletailGRPCClient", "NeedletailMessages", "NeedletailNames",
+        "NeedletailMember", "NeedletailSnapshot", "NeedletailTLS", "NeedletailThreads",
       ],
       path: "Modules/needletailctl", exclude: ["main.swift"], swiftSettings: settings),
     .target(

@@ -2,6 +2,7 @@
 
 import Glibc
 import NeedletailClient
+import NeedletailGRPCClient
 
 /// How answers are shown.
 enum OutputFormat: String {
@@ -72,7 +73,7 @@ struct GlobalOptions {
     // Last: it may ask for a password.
     let identity = connects ? try Caller.identity(line) : nil
     self.identity = identity
-    endpoints = security.secure(plain).map { $0.called(by: identity) }
+    endpoints = security.secure(plain).map { $0.called(by: identity).fallingBack(to: GRPCTranslator.self) }
   }
 
   /// What the domain's records name; nil where none is given.
@@ -91,7 +92,7 @@ struct GlobalOptions {
 
   /// Of other endpoints than those given. `identity`: who calls there, which may be another cluster.
   func makeClient(of others: [Endpoint], as identity: ClientIdentity?) -> BlockingClient {
-    makeClient(ready: security.secure(others).map { $0.called(by: identity) })
+    makeClient(ready: security.secure(others).map { $0.called(by: identity).fallingBack(to: GRPCTranslator.self) })
   }
 
   /// Of such as another client has.

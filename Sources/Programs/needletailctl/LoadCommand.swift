@@ -92,6 +92,8 @@ final class Loader {
   /// `place`: which line of the file it is, blank ones counted too.
   private var linesInFlight: [UInt32: (line: UInt64, place: Int, bytes: Int)] = [:]
   private var bytesInFlight = 0
+  /// Over gRPC: the hashes of the keys that may be in flight.
+  private var recentKeys: Set<Int> = []
 
   init(_ file: InputFile, _ connection: ClientConnection, window: Int, timeout: Duration) {
     self.file = file
@@ -132,6 +134,7 @@ final class Loader {
 
   private func submit(_ line: UnsafeRawBufferPointer, _ reader: inout PairLineReader) throws(Failure) {
     do { try reader.read(line) } catch { throw .message("\(file.name), line \(file.lineCount): \(error)") }
+    if connection.isTranslated { try waitForEarlierPut(of: reader.key) }
     var request = PutRequestView()
     request.key = reader.key
     request.value = reader.value
@@ -139,6 +142,18 @@ final class Loader {
     linesInFlight[stream] = (lineNumber, file.lineCount, line.count)
     bytesInFlight += line.count
     lineNumber += 1
+  }
+
+  /// etcd applies concurrent requests in any order, but the last line with a key must win.
+  private func waitForEarlierPut(of key: UnsafeRawBufferPointer) throws(Failure) {
+    var hasher = Hasher()
+    hasher.combine(bytes: key)
+    let hash = hasher.finalize()
+    if recentKeys.contains(hash) || recentKeys.count >= 1 << 16 {
+      try takeAnswers(downTo: 0)
+      recentKeys = []
+    }
+    recentKeys.insert(hash)
   }
 
   /// Takes answers until at most `limit` requests and the window of bytes are on their way. Between two answers at most

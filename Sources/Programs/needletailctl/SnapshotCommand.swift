@@ -45,6 +45,7 @@ enum SnapshotCommand {
     }
     try refuseSpecial(path)
     let client = options.makeClient()
+    if try StreamedSnapshot(path).save(from: client) { return }
     if let part = SnapshotPart.sound(path + ".part") {
       do throws(Failure) {
         try receive(client, path, resuming: (part.header.snapshotID, part.bytes))
