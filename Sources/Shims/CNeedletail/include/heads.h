@@ -1,6 +1,6 @@
 // Search among heads: the 64-bit keys of a page, ascending, eight bytes of each entry (layouts: Sources/Backend/Pages).
 // Counting how many are smaller than a target takes a comparison for each and no branch that could be predicted wrong;
-// AVX2 makes that four a comparison.
+// AVX2 makes that four a comparison, and NEON two.
 //
 // With the tree in cache a get over 1M records takes 90 ns with these and 110 without (the rest of the quick path included);
 // out of cache it waits for memory, and the gain is lost in the noise but for batched lookups, whose misses overlap.
@@ -38,6 +38,22 @@ NT_AVX2 static inline __attribute__((always_inline)) size_t nt_count_below_avx2(
                          nt_below_4(heads + 8, wanted, top) << 8 | nt_below_4(heads + 12, wanted, top) << 12;
   return (size_t)_mm_popcnt_u32(_bzhi_u32(below, (unsigned)count));
 }
+#elif defined(__aarch64__)
+/// Like the AVX2 version, this always reads 16 heads. NEON is part of every arm64 processor, so it needs no run-time check.
+static inline __attribute__((always_inline)) size_t nt_count_below_neon(
+    const uint64_t *_Nonnull heads, size_t count, uint64_t target) {
+  typedef uint64_t pair __attribute__((vector_size(16)));
+  const pair wanted = {target, target}, end = {count, count};
+  pair below = {0, 0};
+#pragma GCC unroll 8
+  for (uint64_t i = 0; i < 16; i += 2) {
+    pair some, index = {i, i + 1};
+    __builtin_memcpy(&some, heads + i, sizeof some);
+    // A true comparison is -1 in its lane.
+    below -= (pair)((some < wanted) & (index < end));
+  }
+  return (size_t)(below[0] + below[1]);
+}
 #endif
 
 /// Which block of 16 heads of a branch of n separators holds the first head not smaller than `target`.
@@ -59,30 +75,36 @@ static inline size_t nt_leaf_search_scalar(const uint64_t *_Nonnull heads, size_
   return (size_t)(from - heads) + nt_count_below_scalar(from, n, target);
 }
 
+/// The searches, for each kind of vector instructions.
+#define NT_SEARCHES(way, attributes)                                                                                      \
+  attributes static inline size_t nt_find_block_##way(const char *_Nonnull page, size_t n, uint64_t target) {             \
+    const uint64_t *samples = (const uint64_t *)(page + 32);                                                              \
+    size_t left = n >> 4, block = 0;                                                                                      \
+    while (left > 16) {                                                                                                   \
+      size_t below = nt_count_below_##way(samples + block, 16, target);                                                   \
+      block += below;                                                                                                     \
+      if (below < 16) return block;                                                                                       \
+      left -= 16;                                                                                                         \
+    }                                                                                                                     \
+    return left ? block + nt_count_below_##way(samples + block, left, target) : block;                                    \
+  }                                                                                                                       \
+  attributes static inline size_t nt_find_in_block_##way(const uint64_t *_Nonnull heads, size_t count, uint64_t target) { \
+    return nt_count_below_##way(heads, count, target);                                                                    \
+  }                                                                                                                       \
+  attributes static inline size_t nt_leaf_search_##way(const uint64_t *_Nonnull heads, size_t n, uint64_t target) {       \
+    const uint64_t *from = heads;                                                                                         \
+    while (n > 16) {                                                                                                      \
+      size_t half = n >> 1;                                                                                               \
+      if (from[half - 1] < target) from += half, n -= half;                                                               \
+      else n = half;                                                                                                      \
+    }                                                                                                                     \
+    return (size_t)(from - heads) + nt_count_below_##way(from, n, target);                                                \
+  }
+
 #if defined(__x86_64__)
-NT_AVX2 static inline size_t nt_find_block_avx2(const char *_Nonnull page, size_t n, uint64_t target) {
-  const uint64_t *samples = (const uint64_t *)(page + 32);
-  size_t left = n >> 4, block = 0;
-  while (left > 16) {
-    size_t below = nt_count_below_avx2(samples + block, 16, target);
-    block += below;
-    if (below < 16) return block;
-    left -= 16;
-  }
-  return left ? block + nt_count_below_avx2(samples + block, left, target) : block;
-}
-NT_AVX2 static inline size_t nt_find_in_block_avx2(const uint64_t *_Nonnull heads, size_t count, uint64_t target) {
-  return nt_count_below_avx2(heads, count, target);
-}
-NT_AVX2 static inline size_t nt_leaf_search_avx2(const uint64_t *_Nonnull heads, size_t n, uint64_t target) {
-  const uint64_t *from = heads;
-  while (n > 16) {
-    size_t half = n >> 1;
-    if (from[half - 1] < target) from += half, n -= half;
-    else n = half;
-  }
-  return (size_t)(from - heads) + nt_count_below_avx2(from, n, target);
-}
+NT_SEARCHES(avx2, NT_AVX2)
+#elif defined(__aarch64__)
+NT_SEARCHES(neon, )
 #endif
 
 static inline int nt_has_avx2(void) {
@@ -100,6 +122,8 @@ static inline int nt_has_avx2(void) {
 static inline size_t nt_find_block(const void *_Nonnull page, size_t n, uint64_t target) {
 #if defined(__x86_64__)
   if (__builtin_expect(nt_has_avx2(), 1)) return nt_find_block_avx2((const char *)page, n, target);
+#elif defined(__aarch64__)
+  return nt_find_block_neon((const char *)page, n, target);
 #endif
   return nt_find_block_scalar((const char *)page, n, target);
 }
@@ -108,6 +132,8 @@ static inline size_t nt_find_block(const void *_Nonnull page, size_t n, uint64_t
 static inline size_t nt_find_in_block(const void *_Nonnull heads, size_t count, uint64_t target) {
 #if defined(__x86_64__)
   if (__builtin_expect(nt_has_avx2(), 1)) return nt_find_in_block_avx2((const uint64_t *)heads, count, target);
+#elif defined(__aarch64__)
+  return nt_find_in_block_neon((const uint64_t *)heads, count, target);
 #endif
   return nt_count_below_scalar((const uint64_t *)heads, count, target);
 }
@@ -116,6 +142,8 @@ static inline size_t nt_find_in_block(const void *_Nonnull heads, size_t count, 
 static inline size_t nt_leaf_search(const void *_Nonnull heads, size_t n, uint64_t target) {
 #if defined(__x86_64__)
   if (__builtin_expect(nt_has_avx2(), 1)) return nt_leaf_search_avx2((const uint64_t *)heads, n, target);
+#elif defined(__aarch64__)
+  return nt_leaf_search_neon((const uint64_t *)heads, n, target);
 #endif
   return nt_leaf_search_scalar((const uint64_t *)heads, n, target);
 }

@@ -194,6 +194,9 @@ NT_LOOKUPS(avx2, NT_AVX2)
 #define NT_CALL(function, ...)                                              \
   if (__builtin_expect(nt_has_avx2(), 1)) return function##_avx2(__VA_ARGS__); \
   return function##_scalar(__VA_ARGS__)
+#elif defined(__aarch64__)
+NT_LOOKUPS(neon, )
+#define NT_CALL(function, ...) return function##_neon(__VA_ARGS__)
 #else
 #define NT_CALL(function, ...) return function##_scalar(__VA_ARGS__)
 #endif

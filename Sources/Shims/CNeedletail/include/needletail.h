@@ -2,6 +2,7 @@
 // One umbrella, because SwiftPM's incremental builds notice a change of this file only.
 #pragma once
 #include "memory.h"
+#include "crc32c.h"
 #include "heads.h"
 #include "lookups.h"
 #include "files.h"
