@@ -45,14 +45,18 @@ static inline ssize_t nt_pwrite(int fd, const void *_Nonnull bytes, size_t count
   }
 }
 
-/// One write that is durable when it returns (RWF_DSYNC); bytes written or -errno.
+/// One write that is durable when it returns; bytes written or -errno. Where a file system or sandbox lacks RWF_DSYNC or
+/// pwritev2, the call has written nothing, and pwrite and fdatasync replace it.
 static inline ssize_t nt_pwrite_dsync(int fd, const void *_Nonnull bytes, size_t count, int64_t offset) {
   struct iovec vector = {.iov_base = (void *)bytes, .iov_len = count};
   for (;;) {
     ssize_t n = syscall(SYS_pwritev2, fd, &vector, 1, (long)offset, (long)((uint64_t)offset >> 32), NT_RWF_DSYNC);
     if (n >= 0) return n;
+    if (errno == EOPNOTSUPP || errno == ENOSYS) break;
     if (errno != EINTR) return -errno;
   }
+  ssize_t written = nt_pwrite(fd, bytes, count, offset);
+  return written < 0 || fdatasync(fd) == 0 ? written : -errno;
 }
 
 /// pread; bytes read (0 at the end of the file) or -errno.
