@@ -149,6 +149,9 @@ struct FolioTests {
     #expect(smallest("0::/a/b\n", ["/sys/fs/cgroup/a/memory.max": 500, "/sys/fs/cgroup/a/b/memory.max": 700]) == 500)
     #expect(smallest("0::/\n", ["/sys/fs/cgroup/memory.max": 300]) == 300)
     #expect(smallest("0::/a\n", [:]) == nil)
+    #expect(smallest("0::/a\n", ["/sys/fs/cgroup/a/memory.max": 700, "/sys/fs/cgroup/a/memory.high": 400]) == 400)
+    #expect(smallest("0::/a\n", ["/sys/fs/cgroup/a/memory.max": 700, "/sys/fs/cgroup/a/memory.high": 900]) == 700)
+    #expect(smallest("0::/a/b\n", ["/sys/fs/cgroup/a/memory.high": 200]) == 200)
     let old = "12:cpu,cpuacct:/x\n4:memory:/c\n1:name=systemd:/y\n0::/z\n"
     #expect(smallest(old, ["/sys/fs/cgroup/memory/c/memory.limit_in_bytes": 900]) == 900)
     #expect(smallest(old, ["/sys/fs/cgroup/memory/x/memory.limit_in_bytes": 1]) == nil)

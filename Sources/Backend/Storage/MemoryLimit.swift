@@ -37,8 +37,12 @@ package enum MemoryLimit {
     smallest(of: ControlGroup.all(of: "memory")) { ControlGroup.text($0).flatMap { UInt64($0) } }
   }
 
-  /// `limit`: the number in a file; nil where there is no such file, or it says "max".
+  /// `limit`: the number in a file; nil where there is no such file, or it says "max". Above `memory.high`, cgroup v2
+  /// throttles the process and reclaims its page cache, so that counts as a limit too.
   static func smallest(of groups: [ControlGroup], _ limit: (String) -> UInt64?) -> UInt64? {
-    groups.compactMap { limit($0.folder + ($0.isUnified ? "/memory.max" : "/memory.limit_in_bytes")) }.min()
+    groups.flatMap { group in
+      let files = group.isUnified ? ["/memory.max", "/memory.high"] : ["/memory.limit_in_bytes"]
+      return files.compactMap { limit(group.folder + $0) }
+    }.min()
   }
 }
