@@ -36,8 +36,7 @@ enum PeerCertificate {
   /// Whether it is for the host, a name or an address. The common name does not count.
   static func isFor(_ host: String, _ certificate: OpaquePointer) -> Bool {
     defer { ERR_clear_error() }
-    if X509_check_ip_asc(certificate, host, 0) == 1 { return true }
-    return X509_check_host(certificate, host, 0, UInt32(X509_CHECK_FLAG_NEVER_CHECK_SUBJECT), nil) == 1
+    return HostName.matches(host, anyOf: hosts(certificate))
   }
 
   static func serial(_ number: UnsafePointer<ASN1_INTEGER>?) -> [UInt8] {

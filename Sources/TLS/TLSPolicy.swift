@@ -136,13 +136,11 @@ package final class TLSPolicy: @unchecked Sendable {
   private func judge(_ chain: OpaquePointer) -> Bool {
     let stream = nt_tls_judged(chain).flatMap(TLSStream.of)
     guard let certificate = X509_STORE_CTX_get0_cert(chain) else { return false }
-    guard X509_verify_cert(chain) == 1 else {
-      let isOtherHost = [X509_V_ERR_HOSTNAME_MISMATCH, X509_V_ERR_IP_ADDRESS_MISMATCH].contains(
-        X509_STORE_CTX_get_error(chain))
-      if isOtherHost, let name = stream?.serverName {
-        stream?.refusal =
-          "tls: failed to verify certificate: x509: certificate is valid for \(PeerCertificate.names(certificate)), not \(name)"
-      }
+    guard nt_tls_verify_chain(chain, options.side == .server ? 1 : 0) == 1 else { return false }
+    if let name = stream?.serverName, !PeerCertificate.isFor(name, certificate) {
+      stream?.refusal =
+        "tls: failed to verify certificate: x509: certificate is valid for \(PeerCertificate.names(certificate)), not \(name)"
+      X509_STORE_CTX_set_error(chain, X509_V_ERR_HOSTNAME_MISMATCH)
       return false
     }
     guard isAllowed(certificate) else {

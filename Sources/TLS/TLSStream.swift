@@ -51,13 +51,9 @@ package final class TLSStream: @unchecked Sendable {
     SSL_set_connect_state(ssl)
     let names = protocols.flatMap { [UInt8($0.utf8.count)] + Array($0.utf8) }
     if !names.isEmpty { SSL_set_alpn_protos(ssl, names, UInt32(names.count)) }
-    guard let serverName else { return }
-    let rules = SSL_get0_param(ssl)
-    if X509_VERIFY_PARAM_set1_ip_asc(rules, serverName) != 1 {
-      _ = nt_tls_set_server_name(ssl, serverName)
-      SSL_set_hostflags(ssl, UInt32(X509_CHECK_FLAG_NEVER_CHECK_SUBJECT))
-      SSL_set1_host(ssl, serverName)
-    }
+    // The policy checks the name. This flag keeps name constraints from treating the common name as a host.
+    SSL_set_hostflags(ssl, UInt32(X509_CHECK_FLAG_NEVER_CHECK_SUBJECT))
+    if let name = serverName.flatMap(HostName.indication) { _ = nt_tls_set_server_name(ssl, name) }
     ERR_clear_error()
   }
 
@@ -187,6 +183,8 @@ package final class TLSStream: @unchecked Sendable {
       let result = SSL_write_ex(ssl, part.baseAddress, part.count, &count)
       wire.advance(io.pointee.lent_count)
       io.pointee.lent = nil
+      // `most` assumes full-size records. A peer that negotiated shorter ones causes more overhead.
+      takeBack(&wire)
       guard result == 1, count == part.count else {
         ERR_clear_error()
         return false

@@ -173,7 +173,7 @@ private func isStill(_ endpoint: TLSEndpoint) -> Bool { if case nil = endpoint.l
       pair.run()
       return pair.client.failure?.description
     }
-    for name in ["localhost", "127.0.0.1", "::1"] { #expect(try refusal("server", name) == nil) }
+    for name in ["localhost", "localhost.", "127.0.0.1", "::1"] { #expect(try refusal("server", name) == nil) }
     #expect(try refusal("server-chain") == nil)
     #expect(
       try refusal("strange-server")

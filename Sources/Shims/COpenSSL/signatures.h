@@ -10,47 +10,44 @@
 #include <openssl/x509.h>
 #include <string.h>
 
-/// Nobody is there to type one.
-static inline int nt_no_password(char *to, int size, int writes, void *user) {
-  (void)to, (void)size, (void)writes, (void)user;
-  return -1;
+/// PKCS #8, PKCS #1 or SEC 1.
+static inline EVP_PKEY *nt_decode_private_key(const unsigned char *bytes, long count) {
+  return d2i_AutoPrivateKey(NULL, &bytes, count);
 }
 
-/// The first private key of a PEM text; NULL where there is none.
-static inline EVP_PKEY *nt_private_key(const void *text, int count) {
-  BIO *bio = BIO_new_mem_buf(text, count);
-  EVP_PKEY *key = bio ? PEM_read_bio_PrivateKey(bio, NULL, nt_no_password, NULL) : NULL;
-  BIO_free(bio);
-  ERR_clear_error();
+/// PKIX, PKCS #1 or a certificate.
+static inline EVP_PKEY *nt_decode_public_key(const unsigned char *bytes, long count) {
+  const unsigned char *pkix = bytes, *rsa = bytes;
+  EVP_PKEY *key = d2i_PUBKEY(NULL, &pkix, count);
+  if (!key) key = d2i_PublicKey(EVP_PKEY_RSA, NULL, &rsa, count);
+  if (key) return key;
+  X509 *certificate = d2i_X509(NULL, &bytes, count);
+  if (certificate) key = X509_get_pubkey(certificate);
+  X509_free(certificate);
   return key;
 }
 
-/// The first public key of a PEM text, by itself, as RSA alone or in a certificate; NULL where there is none.
-static inline EVP_PKEY *nt_public_key(const void *text, int count) {
+/// The first key that `decode` finds in a PEM text, or NULL. As in etcd, the content determines the format, not the label.
+static inline EVP_PKEY *nt_first_key(const void *text, int count, EVP_PKEY *(*decode)(const unsigned char *, long)) {
   BIO *bio = BIO_new_mem_buf(text, count);
   EVP_PKEY *key = NULL;
-  char *name = NULL, *head = NULL;
+  char *label = NULL, *headers = NULL;
   unsigned char *bytes = NULL;
   long length = 0;
-  while (bio && !key && PEM_read_bio(bio, &name, &head, &bytes, &length)) {
-    const unsigned char *at = bytes;
-    if (!strcmp(name, "PUBLIC KEY")) {
-      key = d2i_PUBKEY(NULL, &at, length);
-    } else if (!strcmp(name, "RSA PUBLIC KEY")) {
-      key = d2i_PublicKey(EVP_PKEY_RSA, NULL, &at, length);
-    } else if (!strcmp(name, "CERTIFICATE")) {
-      X509 *certificate = d2i_X509(NULL, &at, length);
-      if (certificate) key = X509_get_pubkey(certificate);
-      X509_free(certificate);
-    }
-    OPENSSL_free(name);
-    OPENSSL_free(head);
-    OPENSSL_free(bytes);
+  while (bio && !key && PEM_read_bio(bio, &label, &headers, &bytes, &length)) {
+    // Parameters can precede a key, and some decode as one.
+    if (!strstr(label, "PARAMETERS")) key = decode(bytes, length);
+    OPENSSL_free(label);
+    OPENSSL_free(headers);
+    OPENSSL_clear_free(bytes, (size_t)length);
   }
   BIO_free(bio);
   ERR_clear_error();
   return key;
 }
+
+static inline EVP_PKEY *nt_private_key(const void *text, int count) { return nt_first_key(text, count, nt_decode_private_key); }
+static inline EVP_PKEY *nt_public_key(const void *text, int count) { return nt_first_key(text, count, nt_decode_public_key); }
 
 static inline int nt_prepare(EVP_PKEY_CTX *context, int is_pss, int signs) {
   if (!is_pss) return 1;

@@ -12,6 +12,7 @@
 #include <openssl/x509v3.h>
 #include <stdlib.h>
 #include <string.h>
+#include "chains.h"
 
 /// Enciphered bytes: those that have come and are not read yet, and those that are to be sent.
 typedef struct nt_tls_io {
@@ -47,8 +48,8 @@ static inline int nt_tls_write(BIO *bio, const char *from, int count) {
   nt_tls_io *io = (nt_tls_io *)BIO_get_data(bio);
   BIO_clear_retry_flags(bio);
   if (count <= 0) return 0;
-  if (io->lent) {
-    if (io->lent_capacity - io->lent_count < (size_t)count) return -1;
+  // Short records (RFC 6066) can overflow the lent buffer. The rest then goes to `own`, in order.
+  if (io->lent && io->own_count == 0 && io->lent_capacity - io->lent_count >= (size_t)count) {
     memcpy(io->lent + io->lent_count, from, (size_t)count);
     io->lent_count += (size_t)count;
     return count;
@@ -115,8 +116,9 @@ static inline SSL_CTX *nt_tls_context(int is_server) {
   // Tickets alone: what a session was is kept by the client.
   SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
   SSL_CTX_set_num_tickets(context, 1);
+  X509_STORE_set_check_issued(SSL_CTX_get_cert_store(context), nt_tls_is_issuer);
   SSL_CTX_set_default_passwd_cb(context, nt_tls_no_password);
-  if (SSL_CTX_set1_groups_list(context, "X25519:P-256:P-384") != 1) {
+  if (SSL_CTX_set1_groups_list(context, "X25519:P-256:P-384:P-521") != 1) {
     SSL_CTX_free(context);
     return NULL;
   }
@@ -135,7 +137,24 @@ static inline int nt_tls_add_issuer(SSL_CTX *context, X509 *certificate) {
 
 static inline BIO *nt_tls_memory(const void *bytes, int count) { return BIO_new_mem_buf(bytes, count); }
 
-static inline EVP_PKEY *nt_tls_read_key(BIO *bio) { return PEM_read_bio_PrivateKey(bio, NULL, nt_tls_no_password, NULL); }
+/// The next private key. As in Go, any label that ends in PRIVATE KEY is accepted, and the content determines the format.
+static inline EVP_PKEY *nt_tls_read_key(BIO *bio) {
+  static const char suffix[] = "PRIVATE KEY";
+  EVP_PKEY *key = NULL;
+  char *label = NULL, *headers = NULL;
+  unsigned char *bytes = NULL;
+  long count = 0;
+  while (!key && PEM_read_bio(bio, &label, &headers, &bytes, &count)) {
+    const unsigned char *at = bytes;
+    const char *found = strstr(label, suffix);
+    if (found && !strcmp(found, suffix)) key = d2i_AutoPrivateKey(NULL, &at, count);
+    OPENSSL_free(label);
+    OPENSSL_free(headers);
+    OPENSSL_clear_free(bytes, (size_t)count);
+  }
+  return key;
+}
+
 static inline X509 *nt_tls_read_certificate(BIO *bio) { return PEM_read_bio_X509(bio, NULL, nt_tls_no_password, NULL); }
 static inline X509_CRL *nt_tls_read_list(BIO *bio) { return PEM_read_bio_X509_CRL(bio, NULL, nt_tls_no_password, NULL); }
 static inline X509_CRL *nt_tls_read_plain_list(BIO *bio) { return d2i_X509_CRL_bio(bio, NULL); }
