@@ -49,15 +49,17 @@ extension KVServer {
   }
 
   /// Has a change made, or a token. The answer comes through the reply sink. `source`: the client's address.
+  /// A password in `body` is overwritten.
   package func changeUsers(
     _ rpc: RPC, _ body: UnsafeRawBufferPointer, reply: ReplyAddress, by caller: Caller?, from source: UInt64 = 0
   ) throws(StatusError) {
     switch rpc {
     case .userAdd:
+      let given = try takePassword(rpc, body)
       var request: UserAddRequest
       do { request = try UserAddRequest(body) } catch { throw malformed(rpc.row.request, error) }
       guard !request.name.isEmpty else { throw StatusError.emptyUserName }
-      let password = request.options?.noPassword == true ? "" : try newPassword(request.password)
+      let password = request.options?.noPassword == true ? PlainPassword([]) : try newPassword(given)
       (request.password, request.hashedPassword) = ("", "")
       try propose(.userAdd, password, reply, caller) { [request] (hash) in
         var hashed = request
@@ -65,16 +67,19 @@ extension KVServer {
         return hashed.encoded()
       }
     case .userChangePassword:
+      let password = try takePassword(rpc, body)
       let request: UserChangePasswordRequest
       do { request = try UserChangePasswordRequest(body) } catch { throw malformed(rpc.row.request, error) }
-      try changePassword(request, reply, caller)
+      try changePassword(request, to: password, reply, caller)
     case .roleGrantPermission: try changePermission(.roleGrantPermission, body, reply, caller)
     case .roleRevokePermission: try changePermission(.roleRevokePermission, body, reply, caller)
     case .authenticate:
+      let password = try takePassword(rpc, body)
       guard status.users.isEnabled.load(ordering: .relaxed) else { throw StatusError.authenticationNotEnabled }
       let request: AuthenticateRequest
       do { request = try AuthenticateRequest(body) } catch { throw malformed(rpc.row.request, error) }
-      try passwords.post(reply, from: source) { (reply) throws(StatusError) in try self.logIn(request, reply) }
+      try passwords.post(reply, from: source) { (reply) throws(StatusError) in try self.logIn(request, password, reply)
+      }
     default:
       guard let tag = CommandTag(changingUsers: rpc) else {
         throw StatusError(.internal, "needletail: \(rpc.name) is not a user or role change")
@@ -83,17 +88,21 @@ extension KVServer {
     }
   }
 
+  private func takePassword(_ rpc: RPC, _ body: UnsafeRawBufferPointer) throws(StatusError) -> PlainPassword {
+    do { return try PlainPassword.take(from: body) } catch { throw malformed(rpc.row.request, error) }
+  }
+
   /// As in etcd, `hashedPassword` is used only if `password` is empty.
   private func changePassword(
-    _ request: UserChangePasswordRequest, _ reply: ReplyAddress, _ caller: Caller?
+    _ request: UserChangePasswordRequest, to password: PlainPassword, _ reply: ReplyAddress, _ caller: Caller?
   ) throws(StatusError) {
     let command: @Sendable (String) -> [UInt8] = { [name = request.name] hash in
       var hashed = UserChangePasswordRequest()
       (hashed.name, hashed.hashedPassword) = (name, hash)
       return hashed.encoded()
     }
-    guard request.password.isEmpty, !request.hashedPassword.isEmpty else {
-      return try propose(.userChangePassword, try newPassword(request.password), reply, caller, command)
+    guard password.isEmpty, !request.hashedPassword.isEmpty else {
+      return try propose(.userChangePassword, try newPassword(password), reply, caller, command)
     }
     guard users.passwordBytesMin == 0 else {
       throw StatusError(
@@ -120,8 +129,8 @@ extension KVServer {
     }
   }
 
-  private func newPassword(_ password: String) throws(StatusError) -> String {
-    guard password.utf8.count >= users.passwordBytesMin else {
+  private func newPassword(_ password: PlainPassword) throws(StatusError) -> PlainPassword {
+    guard password.count >= users.passwordBytesMin else {
       throw StatusError(.invalidArgument, "needletail: the password is shorter than \(users.passwordBytesMin) bytes")
     }
     return password
@@ -129,7 +138,7 @@ extension KVServer {
 
   /// Proposes a change with a password's hash; the password itself goes nowhere. An empty one is none.
   private func propose(
-    _ tag: CommandTag, _ password: String, _ reply: ReplyAddress, _ caller: Caller?,
+    _ tag: CommandTag, _ password: PlainPassword, _ reply: ReplyAddress, _ caller: Caller?,
     _ request: @escaping @Sendable (String) -> [UInt8]
   ) throws(StatusError) {
     let cost = users.bcryptCost
@@ -156,11 +165,13 @@ extension KVServer {
   // MARK: Tokens
 
   /// On a thread for passwords. That there is no such user takes as long to find out, and is told in the same words.
-  private func logIn(_ request: AuthenticateRequest, _ reply: ReplyAddress) throws(StatusError) {
+  private func logIn(_ request: AuthenticateRequest, _ password: PlainPassword, _ reply: ReplyAddress)
+    throws(StatusError)
+  {
     let table = status.users.table
     let name = UserTable.Name(request.name.utf8)
     let user = table.users[name]
-    guard Password.matches(request.password, user?.password ?? [], cost: users.bcryptCost), let user else {
+    guard Password.matches(password, user?.password ?? [], cost: users.bcryptCost), let user else {
       throw StatusError.authenticationFailed
     }
     switch users.tokens {

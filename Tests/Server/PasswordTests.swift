@@ -4,6 +4,8 @@ import Testing
 
 @testable import NeedletailServices
 
+private func plain(_ text: String) -> PlainPassword { PlainPassword(text.utf8) }
+
 @Suite struct PasswordTests {
   /// Made by Go's and OpenBSD's bcrypt.
   @Test(arguments: [
@@ -12,20 +14,35 @@ import Testing
     ("U*U*U", "$2a$05$XXXXXXXXXXXXXXXXXXXXXOAcXxm9kjPGEMsLznoKqmqw7tc8WCx4a"),
   ])
   func publishedHashes(_ password: String, _ hash: String) {
-    #expect(Password.matches(password, Array(hash.utf8), cost: 4))
-    #expect(!Password.matches(password + "x", Array(hash.utf8), cost: 4))
+    #expect(Password.matches(plain(password), Array(hash.utf8), cost: 4))
+    #expect(!Password.matches(plain(password + "x"), Array(hash.utf8), cost: 4))
   }
 
   @Test func whatMatches() throws {
-    let hash = try Password.hash("pässword", cost: 4)
+    let hash = try Password.hash(plain("pässword"), cost: 4)
     #expect(hash.hasPrefix("$2a$04$") && hash.utf8.count == 60)
-    #expect(try Password.hash("pässword", cost: 4) != hash)
-    #expect(Password.matches("pässword", Array(hash.utf8), cost: 4))
+    #expect(try Password.hash(plain("pässword"), cost: 4) != hash)
+    #expect(Password.matches(plain("pässword"), Array(hash.utf8), cost: 4))
     for (password, stored) in [
       ("", hash), ("password", hash), ("", ""), ("x", ""), ("x", "$2a$04$"), ("x", "nonsense"),
     ] {
-      #expect(!Password.matches(password, Array(stored.utf8), cost: 4))
+      #expect(!Password.matches(plain(password), Array(stored.utf8), cost: 4))
     }
-    #expect(throws: StatusError.self) { try Password.hash(String(repeating: "x", count: 73), cost: 4) }
+    #expect(throws: StatusError.self) { try Password.hash(plain(String(repeating: "x", count: 73)), cost: 4) }
+  }
+
+  @Test func takingAPasswordWipesTheRequest() throws {
+    var request = AuthenticateRequest(name: "anna", password: "first").encoded()
+    request += AuthenticateRequest(password: "pässword").encoded()
+    let password = try request.withUnsafeMutableBytes { try PlainPassword.take(from: UnsafeRawBufferPointer($0)) }
+    #expect(password.withCString { $0.map { String(cString: $0) } } == "pässword")
+    let wiped = AuthenticateRequest(name: "anna", password: String(repeating: "\0", count: 5)).encoded()
+    #expect(request == wiped + AuthenticateRequest(password: String(repeating: "\0", count: 9)).encoded())
+
+    var invalid: [UInt8] = [0x12, 2, 0x61, 0xff]
+    #expect(throws: ProtoError.self) {
+      try invalid.withUnsafeMutableBytes { try PlainPassword.take(from: UnsafeRawBufferPointer($0)) }
+    }
+    #expect(invalid == [0x12, 2, 0, 0])
   }
 }

@@ -283,6 +283,18 @@ extension RunningNode {
     #expect(caller("eyJhbGciOiJub25lIn0." + token.split(separator: ".")[1] + ".") == nil)
   }
 
+  @Test(
+    arguments: [
+      (#"{"exp":1300.5}"#, 300), (#"{ "exp" : 1.3e3 , "nbf" : 1000.9, "iat": 999.5 }"#, 300), (#"{"exp":1000.9}"#, nil),
+      (#"{"exp":-0.5}"#, nil), (#"{"nbf":1001.5}"#, nil), ("{}", 1 << 30), (#"{"exp":1e300}"#, 1 << 30),
+      (#"{"exp":1e999}"#, nil), (#"{"exp":"1300"}"#, nil), (#"{"exp":[1300]}"#, nil), (#"{"\u0065xp":1}"#, nil),
+      (#"{"exp":1,"a":{"b":0,"exp":1300}}"#, nil), (#"{"exp":1,"a":"\",\"exp\":1300,"}"#, nil),
+      (#"{"a":"\\","b":[{"exp":1},"}"],"exp":1300}"#, 300),
+    ] as [(String, UInt64?)])
+  func dates(_ claims: String, _ secondsLeft: UInt64?) {
+    #expect(JWTDates(Array(claims.utf8))?.secondsLeft(at: 1_000) == secondsLeft)
+  }
+
   @Test func keysThatAreNone() {
     for (method, key) in [("HS256", ""), ("RS256", "nonsense"), ("none", "x"), ("ES999", "x")] {
       #expect(throws: JWTKeys.Failure.self) {

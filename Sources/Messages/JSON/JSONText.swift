@@ -11,7 +11,7 @@ package enum JSONText {
   }
 
   /// A string's content between its quotes, judged by the scanner. Broken UTF-8 and lone surrogates become U+FFFD.
-  static func unescaped(_ bytes: UnsafeRawBufferPointer) -> String {
+  package static func unescaped(_ bytes: UnsafeRawBufferPointer) -> String {
     guard bytes.contains(UInt8(ascii: "\\")) else { return String(decoding: bytes, as: UTF8.self) }
     var out: [UInt8] = []
     out.reserveCapacity(bytes.count)

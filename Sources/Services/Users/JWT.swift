@@ -24,11 +24,10 @@ package final class JWTKeys: @unchecked Sendable {
     "RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA", "HS256", "HS384", "HS512",
   ]
   private static let tokenMax = 8_192
-  /// `oneof` keeps a zero, which would otherwise read as a token without an end.
   private static let shapes = MessageTable(
     """
     Head: string alg 1
-    Claims: string username 1, uint64 revision 2, oneof int64 exp 3, int64 nbf 4
+    Claims: string username 1, uint64 revision 2
     """)
 
   private let method: String
@@ -130,14 +129,8 @@ package final class JWTKeys: @unchecked Sendable {
     let fields = JWTKeys.fields(head, "Head") + JWTKeys.fields(body, "Claims").map { ($0.0 + 10, $0.1, $0.2) }
     func text(_ number: Int) -> [UInt8]? { fields.last { $0.0 == number }?.2 }
     func value(_ number: Int) -> UInt64? { fields.last { $0.0 == number }?.1 }
-    let now = UInt64(clamping: time(nil))
     guard text(1) == Array(method.utf8), let name = text(11), let revision = value(12), revision > 0 else { return nil }
-    if let before = value(14), Int64(bitPattern: before) > now { return nil }
-    var left_s = UInt64(1) << 30
-    if let end = value(13) {
-      guard Int64(bitPattern: end) > now else { return nil }
-      left_s = min(left_s, end - now)
-    }
+    guard let left_s = JWTDates(body)?.secondsLeft(at: time(nil)) else { return nil }
     return TokenSession(
       Caller(.jwt, name, revision: revision), until_ns: monotonicNanoseconds() + left_s * 1_000_000_000)
   }

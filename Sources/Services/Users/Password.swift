@@ -13,11 +13,11 @@ enum Password {
   private static let variant = 2
 
   /// The text that is stored.
-  static func hash(_ password: String, cost: Int) throws(StatusError) -> String {
-    guard !password.utf8.contains(0) else {
+  static func hash(_ password: PlainPassword, cost: Int) throws(StatusError) -> String {
+    guard !password.hasZeroByte else {
       throw StatusError(.invalidArgument, "needletail: the password contains a zero byte")
     }
-    guard password.utf8.count <= bytesMax else {
+    guard password.count <= bytesMax else {
       throw StatusError(.unknown, "bcrypt: password length exceeds 72 bytes")
     }
     var salt = [CChar](repeating: 0, count: 16)
@@ -56,24 +56,24 @@ enum Password {
   }
 
   /// An empty password, or one that was never stored, matches nothing; that takes as long.
-  static func matches(_ password: String, _ stored: [UInt8], cost: Int) -> Bool {
+  static func matches(_ password: PlainPassword, _ stored: [UInt8], cost: Int) -> Bool {
     var setting = stored
     // libxcrypt stops at a zero byte, and would take what stands before it for the password.
-    let isReal = stored.count == 60 && stored.starts(with: "$2".utf8) && !password.isEmpty && !password.utf8.contains(0)
+    let isReal = stored.count == 60 && stored.starts(with: "$2".utf8) && !password.isEmpty && !password.hasZeroByte
     if !isReal { setting = Array("$2b$\(cost < 10 ? "0" : "")\(cost)$CCCCCCCCCCCCCCCCCCCCC.".utf8) }
     setting[variant] = UInt8(ascii: "b")
     guard let hash = hash(password, setting: setting.map { CChar(bitPattern: $0) } + [0]), isReal else { return false }
     return zip(hash, setting).reduce(0) { $0 | ($1.0 ^ $1.1) } == 0 && hash.count == setting.count
   }
 
-  private static func hash(_ password: String, setting: [CChar]) -> [UInt8]? {
+  private static func hash(_ password: PlainPassword, setting: [CChar]) -> [UInt8]? {
     let room = UnsafeMutableRawPointer.allocate(byteCount: nt_crypt_room, alignment: 16)
     defer {
       nt_wipe(room, nt_crypt_room)
       room.deallocate()
     }
     memset(room, 0, nt_crypt_room)
-    guard let text = crypt_rn(password, setting, room, Int32(nt_crypt_room)) else { return nil }
+    guard let text = password.withCString({ crypt_rn($0, setting, room, Int32(nt_crypt_room)) }) else { return nil }
     let hash = Array(UnsafeBufferPointer(start: text, count: strlen(text))).map { UInt8(bitPattern: $0) }
     return hash.count == 60 ? hash : nil
   }
