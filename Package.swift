@@ -80,7 +80,7 @@ let package = Package(
       name: "NeedletailSnapshot", dependencies: ["CNeedletail", "COpenSSL", "CZstd", "NeedletailBackend"],
       path: "Sources/Snapshot", swiftSettings: settings),
 
-    // Servers that a domain names.
+    // Name resolution: SRV records, addresses and reverse names.
     .target(name: "NeedletailNames", dependencies: ["CNames"], path: "Sources/Names", swiftSettings: settings),
 
     // Files of bbolt, which etcd keeps its data in.
@@ -158,7 +158,7 @@ let package = Package(
       name: "NeedletailServer",
       dependencies: [
         "CNeedletail", "NeedletailBackend", "NeedletailFrontend", "NeedletailMVCC", "NeedletailMessages",
-        "NeedletailMember", "NeedletailServices", "NeedletailSnapshot", "NeedletailTLS",
+        "NeedletailMember", "NeedletailNames", "NeedletailServices", "NeedletailSnapshot", "NeedletailTLS",
         "NeedletailThreads", "NeedletailTransport", "NeedletailWAL", program("Logging", "swift-log"),
       ], path: "Sources/Server", swiftSettings: settings),
     .target(

@@ -1,2 +1,1 @@
-// What the domain name system says of services: asked by etcd's names for them, to find servers and founders of a cluster. Who they are
-// is the programs' matter.
+// Name resolution: SRV records for discovery, and the addresses and names of hosts.

@@ -91,7 +91,7 @@ private func answer(to question: [UInt8], _ servers: [(priority: Int, port: Int,
         _ = sendto(server, reply, reply.count, 0, peer, size)
       }
     }
-    let reply = ServiceRecords.ask("_etcd-client._tcp.example.test", port: UInt16(bigEndian: address.sin_port))
+    let reply = ServiceRecords.ask("_etcd-client._tcp.example.test.", port: UInt16(bigEndian: address.sin_port))
     thread.join()
     #expect(reply.flatMap(ServiceRecords.servers)?.map(\.host) == ["h.example.test"])
   }

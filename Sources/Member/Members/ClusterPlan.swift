@@ -1,5 +1,6 @@
 // Who founds a cluster, or joins one, as whoever starts a member says it.
 import NeedletailMVCC
+import NeedletailMessages
 
 /// What a start is told of the cluster.
 package struct ClusterPlan: Sendable, Equatable {
@@ -60,6 +61,24 @@ package struct ClusterPlan: Sendable, Equatable {
       }
     }
     return founders
+  }
+
+  /// Takes the spelling of this member's URLs from `founders`, if both name the same endpoints. IDs derive from that spelling.
+  package mutating func adoptFounderURLs(_ resolve: PeerURL.Resolver) {
+    adoptURLs(from: founders.filter { $0.name == name }.map(\.peerURLs), resolve)
+  }
+
+  /// Takes the spelling of this member's URLs from the member list in a running cluster's response to a probe.
+  package mutating func adoptMemberURLs(in hello: PeerHello, _ resolve: PeerURL.Resolver) {
+    let members = hello.members.withUnsafeBytes { try? MemberResponse($0) }?.members ?? []
+    adoptURLs(from: members.map(\.peerURLs), resolve)
+  }
+
+  /// A name with several addresses may match several members. Then none is chosen.
+  private mutating func adoptURLs(from candidates: [[String]], _ resolve: PeerURL.Resolver) {
+    guard !candidates.contains(where: { Set($0) == Set(peerURLs) }) else { return }
+    let matches = candidates.filter { PeerURL.areEquivalent($0, peerURLs, resolve) }
+    if matches.count == 1 { peerURLs = matches[0] }
   }
 
   /// Why nobody could found a cluster or join one with this.

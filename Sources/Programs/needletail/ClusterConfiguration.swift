@@ -52,7 +52,7 @@ struct ClusterConfiguration {
     forcesNewCluster = flags.isOn("force-new-cluster")
     comparison = try ClusterConfiguration.comparison(flags)
     catchUpEntries = UInt64(try flags.integer("snapshot-catchup-entries", in: 1...1 << 30) ?? 100_000)
-    objections = ClusterConfiguration.objections(flags, listenAddresses ?? []) + [plan.objection].compactMap { $0 }
+    objections = ClusterConfiguration.objections(flags, listenAddresses ?? [])
   }
 
   private static func objections(_ flags: FlagValues, _ listeners: [ListenURL]) -> [String] {
@@ -81,8 +81,9 @@ struct ClusterConfiguration {
     guard let urls else { return nil }
     var addresses: [ListenURL] = []
     for url in urls {
-      guard let address = ListenURL(url), case .tcp = address.address else {
-        throw FlagError(description: "--listen-peer-urls: '\(url)' is neither http://host:port nor https://host:port")
+      guard let address = ListenURL(url) else {
+        throw FlagError(
+          description: "--listen-peer-urls: '\(url)' is neither http://host:port, https://host:port nor unix://path")
       }
       guard !addresses.contains(where: { $0.address == address.address && $0.mode != address.mode }) else {
         throw FlagError(

@@ -1,6 +1,5 @@
 // The founders of a cluster from the domain name system, for --discovery-srv: by etcd's names for them. Which of them this member is, its
 // address tells.
-import Glibc
 import NeedletailMember
 import NeedletailNames
 import NeedletailServer
@@ -53,24 +52,6 @@ struct ClusterDiscovery: Sendable {
   /// What a URL's host stands for, each with the port.
   private static func addresses(of url: String) -> [String] {
     guard case .tcp(let host, let port)? = ListenURL(url)?.address else { return [] }
-    var hints = addrinfo()
-    hints.ai_family = AF_UNSPEC
-    hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
-    var found: UnsafeMutablePointer<addrinfo>?
-    guard getaddrinfo(host, nil, &hints, &found) == 0 else { return [] }
-    defer { freeaddrinfo(found) }
-    var texts: [String] = []
-    var next = found
-    while let entry = next {
-      next = entry.pointee.ai_next
-      var text = [CChar](repeating: 0, count: 128)
-      let code = getnameinfo(
-        entry.pointee.ai_addr, entry.pointee.ai_addrlen, &text, socklen_t(text.count), nil, 0, NI_NUMERICHOST)
-      if code == 0 {
-        texts.append(
-          String(decoding: text.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self) + " \(port)")
-      }
-    }
-    return texts
+    return HostLookup.addresses(of: host).map { "\($0) \(port)" }
   }
 }

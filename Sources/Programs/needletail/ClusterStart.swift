@@ -2,7 +2,9 @@
 import Glibc
 import Logging
 import NeedletailMember
+import NeedletailNames
 import NeedletailServer
+import NeedletailThreads
 import NeedletailTransport
 
 struct ClusterStart {
@@ -23,11 +25,15 @@ struct ClusterStart {
     plan.clientURLs = clientURLs
     plan.joins = cluster.joins
     guard !DataDirectory.isMade(configuration.dataDirectory) else {
-      for objection in configuration.objections { logger.warning("\(objection)") }
+      plan.adoptFounderURLs(HostLookup.addresses)
+      for objection in configuration.objections + [plan.objection].compactMap({ $0 }) { logger.warning("\(objection)") }
       return plan
     }
     try discover(&plan)
-    if let objection = configuration.objections.first ?? plan.objection { throw .cluster(JoinError(objection)) }
+    if let objection = configuration.objections.first { throw .cluster(JoinError(objection)) }
+    let deadline_ns = monotonicNanoseconds() + ClusterStart.resolution_ns
+    plan.adoptFounderURLs { addresses(of: $0, retryingUntil: deadline_ns) }
+    if let objection = plan.objection { throw .cluster(JoinError(objection)) }
     guard cluster.joins else { return plan }
     let others = ClusterStart.otherURLs(plan)
     guard !others.isEmpty else { throw .recovery(.nothingToJoin(path: configuration.dataDirectory)) }
@@ -35,6 +41,24 @@ struct ClusterStart {
       plan.joined = try PeerQuestion.identity(of: plan, asking: others, security)
     } catch { throw .cluster(error) }
     return plan
+  }
+
+  /// How long a first start waits for DNS records, as in etcd. An orchestrator may publish them after it starts the member.
+  private static let resolution_ns: UInt64 = 30_000_000_000
+
+  private func addresses(of host: String, retryingUntil deadline_ns: UInt64) -> [String] {
+    while true {
+      let found = HostLookup.addresses(of: host)
+      guard found.isEmpty, monotonicNanoseconds() < deadline_ns, !ClusterStart.isStopPending else { return found }
+      logger.warning("failed to resolve the host of a peer URL; retrying", metadata: ["host": "\(host)"])
+      sleep(1)
+    }
+  }
+
+  /// Signals stay blocked until the server runs.
+  private static var isStopPending: Bool {
+    var pending = sigset_t()
+    return sigpending(&pending) == 0 && [SIGTERM, SIGINT].contains { sigismember(&pending, $0) == 1 }
   }
 
   /// Where the others are.
@@ -52,6 +76,7 @@ struct ClusterStart {
   /// Repeats DNS discovery for an interrupted first start. False if discovery is not configured.
   func rediscover(_ plan: inout ClusterPlan) throws(ServerError) -> Bool {
     try discover(&plan)
+    plan.adoptFounderURLs(HostLookup.addresses)
     return configuration.cluster.discovery != nil
   }
 

@@ -16,9 +16,8 @@ struct PeerSecurityConfiguration: Sendable {
     checksOrigins = !flags.isOn("peer-skip-client-san-verification")
     let isDefault = flags["listen-peer-urls"] == nil
     warnAboutPlain(flags, isDefault ? [ListenURL(ClusterConfiguration.standardListener)] : listeners)
-    guard listeners.contains(where: { $0.mode != .plain }) || others.contains(where: { $0.hasPrefix("https:") }) else {
-      return
-    }
+    let dialsTLS = others.contains { $0.hasPrefix("https:") || $0.hasPrefix("unixs:") }
+    guard listeners.contains(where: { $0.mode != .plain }) || dialsTLS else { return }
     let certificate = flags["peer-cert-file"] ?? ""
     let key = flags["peer-key-file"] ?? ""
     let hasFiles = !certificate.isEmpty || !key.isEmpty

@@ -2,6 +2,7 @@
 
 import Glibc
 import NeedletailMember
+import NeedletailNames
 import NeedletailSnapshot
 
 extension Command {
@@ -111,6 +112,7 @@ extension Command {
     do throws(ClusterPlanError) { plan.founders = try ClusterPlan.founders(list("initial-cluster") ?? []) } catch {
       throw Failure.message("--initial-cluster: \(error)")
     }
+    plan.adoptFounderURLs(HostLookup.addresses)
     if let objection = plan.objection { throw Failure.message(objection) }
     return plan
   }

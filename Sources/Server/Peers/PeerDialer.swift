@@ -27,22 +27,39 @@ enum PeerDialer {
 
   static func connect(_ url: String, _ security: PeerSecurity?) throws(PeerError) -> PeerConnection {
     guard let place = ListenURL(url) else {
-      throw PeerError("invalid peer URL \(url): expected http://host:port or https://host:port")
+      throw PeerError("invalid peer URL \(url): expected http://host:port, https://host:port or unix://path")
     }
-    guard case .tcp(let host, let port) = place.address else {
-      throw PeerError("invalid peer URL \(url): peers require TCP")
-    }
-    guard place.mode == .tls else { return PeerConnection(try connect(to: host, port, url)) }
+    guard place.mode == .tls else { return PeerConnection(try connect(to: place.address, url)) }
     guard let security else {
       throw PeerError(
         "\(url): peer TLS is not configured on this member: set --peer-cert-file, --peer-key-file and "
           + "--peer-trusted-ca-file")
     }
-    let connection = PeerConnection(try connect(to: host, port, url))
-    do { connection.cipher = try security.greet(connection.descriptor, host) } catch {
+    let connection = PeerConnection(try connect(to: place.address, url))
+    do { connection.cipher = try security.greet(connection.descriptor, serverName(place.address)) } catch {
       throw PeerError("connect to \(url): \(error)")
     }
     return connection
+  }
+
+  /// The host that the peer's certificate must be for. etcd names socket files host:port; other paths stand for localhost.
+  static func serverName(_ address: ListenAddress) -> String {
+    switch address {
+    case .tcp(let host, _): return host
+    case .unix(let path):
+      guard case .tcp(let host, _)? = ListenAddress("http://" + path), !host.isEmpty else { return "localhost" }
+      return host
+    }
+  }
+
+  private static func connect(to address: ListenAddress, _ url: String) throws(PeerError) -> Int32 {
+    switch address {
+    case .tcp(let host, let port): return try connect(to: host, port, url)
+    case .unix(let path):
+      let descriptor = nt_connect_unix(path)
+      guard descriptor >= 0 else { throw PeerError("connect to \(url): \(String(cString: strerror(-descriptor)))") }
+      return descriptor
+    }
   }
 
   private static func connect(to host: String, _ port: UInt16, _ url: String) throws(PeerError) -> Int32 {

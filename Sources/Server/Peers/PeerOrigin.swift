@@ -1,11 +1,11 @@
-// Where a member connects from, held against its certificate as etcd does it: an address that the certificate has, or one that the
-// domain name system connects with a name that it has.
-import CNeedletail
-import Glibc
+// Checks a connecting member's source address against its certificate, as etcd does. The certificate must have the address, or a
+// name that DNS connects with the address.
+import NeedletailNames
 import NeedletailTLS
 import NeedletailThreads
 
-/// Answers are kept for a while: where names take longer to look up than who connects has patience, the next try finds them.
+/// Remembers accepted origins: if a lookup outlasts the peer's handshake timeout, the peer's next attempt succeeds. Rejections
+/// are not remembered, because DNS records often appear after a member has started.
 final class PeerOrigins: Sendable {
   private struct Question: Hashable {
     let address: String
@@ -14,40 +14,28 @@ final class PeerOrigins: Sendable {
 
   private static let lifetime_ns: UInt64 = 60_000_000_000
   private static let countMax = 1_024
-  private let known = Guarded<[Question: (objection: String?, until_ns: UInt64)]>([:])
+  private let acceptedUntil_ns = Guarded<[Question: UInt64]>([:])
 
-  /// `judge` is asked where nothing is known.
+  /// Calls `judge` unless the origin was accepted recently.
   func objection(
     to hosts: [CertificateHost], of origin: PeerOrigin, judge: (PeerOrigin) -> String?
   ) -> String? {
     let question = Question(address: origin.address, hosts: hosts.map(\.text))
-    let now = monotonicNanoseconds()
-    if let answer = known.withLock({ $0[question] }), now < answer.until_ns { return answer.objection }
-    let objection = judge(origin)
-    known.withLock { known in
-      if known.count >= PeerOrigins.countMax { known = [:] }
-      known[question] = (objection, monotonicNanoseconds() + PeerOrigins.lifetime_ns)
+    if let until_ns = acceptedUntil_ns.withLock({ $0[question] }), monotonicNanoseconds() < until_ns { return nil }
+    if let objection = judge(origin) { return objection }
+    acceptedUntil_ns.withLock { accepted in
+      if accepted.count >= PeerOrigins.countMax { accepted = [:] }
+      accepted[question] = monotonicNanoseconds() + PeerOrigins.lifetime_ns
     }
-    return objection
+    return nil
   }
 }
 
 struct PeerOrigin {
   /// The other end's address as text.
   let address: String
-
-  init(address: String) { self.address = address }
-
-  init(_ descriptor: Int32) {
-    var found = sockaddr_storage()
-    var size = socklen_t(MemoryLayout<sockaddr_storage>.size)
-    address = withUnsafeMutableBytes(of: &found) { bytes in
-      guard let start = bytes.baseAddress?.assumingMemoryBound(to: sockaddr.self),
-        getpeername(descriptor, start, &size) == 0
-      else { return "" }
-      return PeerOrigin.name(start, size, NI_NUMERICHOST) ?? ""
-    }
-  }
+  var namesOfAddress: (String) -> [String] = HostLookup.names(of:)
+  var addressesOfName: (String) -> [String] = HostLookup.addresses(of:)
 
   /// Nil where the certificate is for nobody in particular, or for this address. Names may take seconds to look up.
   func objection(to hosts: [CertificateHost]) -> String? {
@@ -61,51 +49,11 @@ struct PeerOrigin {
     return "tls: \"\(address)\" does not match any of DNSNames [\(names.map { "\"\($0)\"" }.joined(separator: " "))]"
   }
 
+  /// As in etcd, a wildcard matches any number of labels here.
   private func isAddress(of names: [String]) -> Bool {
-    if let own = ownName {
-      let isOwn = names.contains { name in
-        name.hasPrefix("*.") ? own.hasSuffix(name.dropFirst()) : own == name
-      }
-      if isOwn { return true }
+    for own in namesOfAddress(address) {
+      if names.contains(where: { $0.hasPrefix("*.") ? own.hasSuffix($0.dropFirst()) : own == $0 }) { return true }
     }
-    return names.contains { !$0.hasPrefix("*.") && PeerOrigin.addresses(of: $0).contains(address) }
-  }
-
-  /// What the address is called.
-  private var ownName: String? {
-    var found: String?
-    PeerOrigin.forEach(address, AI_NUMERICHOST) { address, size in
-      found = PeerOrigin.name(address, size, NI_NAMEREQD)
-    }
-    return found.map { $0.hasSuffix(".") ? String($0.dropLast()) : $0 }
-  }
-
-  private static func addresses(of name: String) -> [String] {
-    var found: [String] = []
-    forEach(name, 0) { address, size in
-      if let text = PeerOrigin.name(address, size, NI_NUMERICHOST) { found.append(text) }
-    }
-    return found
-  }
-
-  private static func forEach(_ host: String, _ flags: Int32, _ body: (UnsafePointer<sockaddr>, socklen_t) -> Void) {
-    var hints = addrinfo()
-    hints.ai_family = AF_UNSPEC
-    hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
-    hints.ai_flags = flags
-    var found: UnsafeMutablePointer<addrinfo>?
-    guard !host.isEmpty, getaddrinfo(host, nil, &hints, &found) == 0 else { return }
-    defer { freeaddrinfo(found) }
-    var next = found
-    while let entry = next {
-      next = entry.pointee.ai_next
-      if let address = entry.pointee.ai_addr { body(address, entry.pointee.ai_addrlen) }
-    }
-  }
-
-  private static func name(_ address: UnsafePointer<sockaddr>, _ size: socklen_t, _ flags: Int32) -> String? {
-    var text = [CChar](repeating: 0, count: 1_025)
-    guard getnameinfo(address, size, &text, socklen_t(text.count), nil, 0, flags) == 0 else { return nil }
-    return String(decoding: text.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
+    return names.contains { !$0.hasPrefix("*.") && addressesOfName($0).contains(address) }
   }
 }

@@ -1,6 +1,7 @@
 // Asking a running cluster who its members are, before a new one joins it: that tells it its own id.
 import NeedletailMVCC
 import NeedletailMember
+import NeedletailNames
 
 package struct JoinError: Error, Equatable, CustomStringConvertible {
   package let description: String
@@ -17,7 +18,12 @@ package enum PeerQuestion {
   ) throws(JoinError) -> StoreIdentity {
     var why = "--initial-cluster names no other member"
     for url in urls {
-      do throws(PeerError) { return try Bootstrap.identity(of: plan, in: try ask(url, security)) } catch {
+      do throws(PeerError) {
+        let hello = try ask(url, security)
+        var plan = plan
+        plan.adoptMemberURLs(in: hello, HostLookup.addresses)
+        return try Bootstrap.identity(of: plan, in: hello)
+      } catch {
         why = "\(url): \(error)"
       }
     }

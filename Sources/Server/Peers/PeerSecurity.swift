@@ -1,5 +1,7 @@
 // TLS between members: one set of rules, whoever of two has connected to the other.
+import CNeedletail
 import NeedletailMember
+import NeedletailNames
 import NeedletailTLS
 
 /// A socket that other members connect to.
@@ -49,8 +51,10 @@ package struct PeerSecurity: Sendable {
       throw TLSFailure("tls: no certificates are loaded yet")
     }
     let cipher = try handshake(stream, accepting)
-    guard checksOrigins, let hosts = stream.peerHosts else { return cipher }
-    let why = origins.objection(to: hosts, of: PeerOrigin(descriptor)) { $0.objection(to: hosts) }
+    // A connection over a Unix socket has no source address to check.
+    guard checksOrigins, nt_is_unix_socket(descriptor) == 0, let hosts = stream.peerHosts else { return cipher }
+    let origin = PeerOrigin(address: HostLookup.peerAddress(descriptor))
+    let why = origins.objection(to: hosts, of: origin) { $0.objection(to: hosts) }
     if let why { throw TLSFailure(why) }
     return cipher
   }

@@ -38,6 +38,41 @@ import Testing
     #expect(plan.objection == nil)
   }
 
+  @Test func peerURLsMayNameUnixSockets() {
+    #expect(["unix://127.0.0.1:1", "unix:///run/a.sock", "unixs://a"].allSatisfy(PeerURL.isOne))
+    #expect(!["unix://", "unix://a\0b", "unix://" + String(repeating: "a", count: 108)].contains(where: PeerURL.isOne))
+  }
+
+  @Test func ownURLsAreComparedByAddress() throws {
+    let hosts = ["a": ["10.0.0.1", "::1"], "b": ["10.0.0.2"], "both": ["10.0.0.1", "10.0.0.2"], "unknown": []]
+    func resolve(_ host: String) -> [String] { hosts[host] ?? [host] }
+    var plan = ClusterPlan()
+    plan.founders = try ClusterPlan.founders(["default=http://a:1", "other=http://b:1"])
+    for (urls, isOwn) in [
+      (["http://10.0.0.1:1"], true), (["http://[::1]:1"], true), (["http://10.0.0.1:2"], false),
+      (["https://10.0.0.1:1"], false), (["http://10.0.0.2:1"], false), (["http://unknown:1"], false),
+      (["http://a:1", "http://b:1"], false),
+    ] {
+      plan.peerURLs = urls
+      plan.adoptFounderURLs(resolve)
+      #expect((plan.objection == nil) == isOwn, "\(urls)")
+    }
+
+    var list = MemberResponse()
+    list.members = ["http://a:1", "http://b:1"].map { url in
+      var member = Member()
+      member.peerURLs = [url]
+      return member
+    }
+    var hello = PeerHello(clusterID: 1, from: 1, to: 0)
+    hello.members = list.encoded()
+    for (url, adopted) in [("http://10.0.0.2:1", "http://b:1"), ("http://both:1", "http://both:1")] {
+      plan.peerURLs = [url]
+      plan.adoptMemberURLs(in: hello, resolve)
+      #expect(plan.peerURLs == [adopted])
+    }
+  }
+
   private func member(_ id: UInt64, started: Bool = true, learner: Bool = false) -> MemberRecord {
     var member = Member()
     member.id = id

@@ -127,14 +127,43 @@ private func meet(_ dialler: PeerSecurity, _ listener: PeerSecurity) throws -> (
     #expect(try meet(try security("elsewhere"), try security("member", checksOrigins: false)) == (nil, nil))
     let origins = PeerOrigins()
     var asked = 0
-    for host in [other, other, address] {
+    for host in [other, other, address, address] {
       let found = origins.objection(to: [host], of: here) {
         asked += 1
         return $0.objection(to: [host])
       }
       #expect((found == nil) == (host == address))
     }
-    #expect(asked == 2, "an answer is kept")
+    #expect(asked == 3, "only an acceptance is remembered")
+  }
+
+  @Test func everyReverseNameIsChecked() {
+    func objection(_ names: [String]) -> String? {
+      PeerOrigin(address: "192.0.2.1", namesOfAddress: { _ in names }, addressesOfName: { _ in [] })
+        .objection(to: [CertificateHost("*.svc.test")])
+    }
+    #expect(objection(["m.other.test", "m.svc.test"]) == nil)
+    #expect(objection(["m.other.test", "m.notsvc.test"]) != nil)
+  }
+
+  @Test func unixSocketsHaveNoOriginToCheck() throws {
+    let folder = try TemporaryDirectory()
+    let path = folder.file("peer")
+    let listener = try #require(try ListenAddress.unix(path: path).listen().first)
+    defer { close(listener) }
+    // The dialer's certificate is for 192.0.2.1, and the listener's for localhost.
+    let (dialer, member) = (try security("elsewhere"), try security("member"))
+    let isWelcome = Guarded(false)
+    let thread = try Thread("listener") {
+      let accepted = PeerConnection(nt_accept(listener))
+      _ = nt_set_blocking(accepted.descriptor, 0)
+      let cipher = try? member.welcome(accepted.descriptor)
+      isWelcome.withLock { $0 = cipher != nil }
+    }
+    let dialled = try PeerDialer.connect("unixs://\(path)", dialer)
+    thread.join()
+    #expect(dialled.cipher != nil && isWelcome.withLock { $0 })
+    #expect(PeerDialer.serverName(.unix(path: "m.test:2380")) == "m.test")
   }
 
   /// What goes in comes out, more than fits the kernel's buffers; a list of revoked certificates ends what it concerns.

@@ -9,9 +9,10 @@
 #include <stdint.h>
 #include <string.h>
 
-/// Asks for the servers of a service (SRV). The answer's message and its length; 0 where there is no such name, below 0 where
-/// nobody answered. `port`: of a name server on this machine, in tests; 0 = the system's.
-static inline int nt_ask_for_servers(const char *_Nonnull name, uint16_t port, unsigned char *_Nonnull answer, int size) {
+/// Queries the records of one type, applying the search list to a relative name. Returns the response's length: 0 if there are no
+/// such records, below 0 if no server responded. `port`: of a name server on this machine, in tests; 0 = the system's.
+static inline int nt_ask_for_records(
+    const char *_Nonnull name, uint16_t type, uint16_t port, unsigned char *_Nonnull answer, int size) {
   struct __res_state state;
   memset(&state, 0, sizeof state);
   if (res_ninit(&state) != 0) return -1;
@@ -24,7 +25,7 @@ static inline int nt_ask_for_servers(const char *_Nonnull name, uint16_t port, u
   }
   state.retrans = 2;
   state.retry = 2;
-  int count = res_nquery(&state, name, ns_c_in, ns_t_srv, answer, size);
+  int count = res_nsearch(&state, name, ns_c_in, type, answer, size);
   int why = state.res_h_errno;
   res_nclose(&state);
   if (count > size) return size;
