@@ -105,7 +105,8 @@ let package = Package(
       name: "NeedletailClusterSimulator",
       dependencies: [
         "NeedletailBackend", "NeedletailBytes", "NeedletailChecker", "NeedletailClient", "NeedletailMVCC",
-        "NeedletailMessages", "NeedletailRaft", "NeedletailMember", "NeedletailSimulator", "NeedletailWAL",
+        "NeedletailMessages", "NeedletailRaft", "NeedletailMember", "NeedletailServices", "NeedletailSimulator",
+        "NeedletailWAL", program("Logging", "swift-log"),
       ], path: "Sources/Proof/ClusterSimulator", swiftSettings: settings),
 
     .executableTarget(

@@ -9,19 +9,14 @@ extension KVServer {
   ) throws(StatusError) {
     let request: WatchRequestView
     do { request = try WatchRequestView(body) } catch { throw malformed("WatchRequest", error) }
-    switch request {
-    case .create(let view): watch.post(.create(stream, WatchCreate(view, asker), revision: revision))
-    case .cancel(let watchID): watch.post(.cancel(stream, watchID: watchID))
-    case .progress: watch.post(.progress(stream, revision: revision))
-    case .none: watch.post(.nothing(stream))
-    }
+    watch.take(request, on: stream, revision: revision, by: asker)
   }
 
   /// The stream is over: nothing more is wanted.
-  package func endWatch(_ stream: ResponseStream) { watch.post(.closed(stream)) }
+  package func endWatch(_ stream: ResponseStream) { watch.streamEnded(stream) }
 
   /// The stream's client has taken what the server waited for.
-  package func watchDrained(_ stream: ResponseStream) { watch.post(.drained(stream)) }
+  package func watchDrained(_ stream: ResponseStream) { watch.streamDrained(stream) }
 
   /// A delivery's item is in its connection's buffer, or will never be.
   package func delivered(_ item: StreamDelivery.Item) { delivered(eventCount: item.eventCount) }

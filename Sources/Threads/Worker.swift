@@ -53,6 +53,9 @@ package final class Worker<Message: Sendable>: @unchecked Sendable {
   @inlinable
   package func next(until_ns: UInt64 = .max) -> [Message]? { wait(until_ns: until_ns) ? inbox.takeAll() : nil }
 
+  /// What was posted, without waiting. For an owner that has not started the thread.
+  package func takeWaiting() -> [Message] { inbox.takeAll() }
+
   @usableFromInline
   func wait(until_ns: UInt64) -> Bool {
     assertOnThread()

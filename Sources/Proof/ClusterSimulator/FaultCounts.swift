@@ -8,7 +8,8 @@ package struct FaultCounts: Sendable, Equatable {
     case logDamage, misdirectedLogWrite, treeDamage, misdirectedTreeWrite, wipedDisk, damageNoticed, logGivenUp
     case treeReplaced, memberReplaced, snapshotInstalled, installCut, entryFromDisk
     case transfer, voterAdded, learnerAdded, promotion, removal, leaderRemoval, lastPeerRemoval, stranded
-    case leasedRead, expiredRead, leaseExpiry, lateRenewal, authChange, watchBlock, watchCatchUp, watchCompacted,
+    case leasedRead, expiredRead, leaseExpiry, lateRenewal, authChange, watchEvents, watchProgress, watchNotification,
+      watchCompacted,
       quotaReached
 
     package var name: String {
@@ -48,8 +49,9 @@ package struct FaultCounts: Sendable, Equatable {
       case .leaderRemoval: "leaders removed"
       case .leasedRead: "reads under a lease"
       case .leaseExpiry: "leases expired"
-      case .watchBlock: "commits watched"
-      case .watchCatchUp: "changes read for watchers"
+      case .watchEvents: "watch responses with events"
+      case .watchProgress: "watch progress responses"
+      case .watchNotification: "periodic watch progress notifications"
       case .watchCompacted: "watchers behind a compaction"
       case .overlappingWrite: "overlapping writes"
       case .quotaReached: "quotas reached"

@@ -5,6 +5,7 @@ import NeedletailMVCC
 import NeedletailMember
 import NeedletailMessages
 import NeedletailRaft
+import NeedletailServices
 import NeedletailSimulator
 
 extension SimulatedCluster {
@@ -36,6 +37,7 @@ extension SimulatedCluster {
       process.unapplied[0].append(process.unapplied.remove(at: 1))
     }
     let (applier, before) = (process.publisher.applier, process.tree.applied.index)
+    process.hub.feed.prepare(applier)
     let run: AppliedRun
     do { run = try AppliedRun(process.unapplied[0], applier) } catch {
       guard case .storage(.noSpace) = error else { throw error }
@@ -52,8 +54,7 @@ extension SimulatedCluster {
     }
     try judge(run, member)
     try process.publisher.publish(list)
-    let (after, through) = applier.revisions
-    if through > after { try give(applier.capture?.take(after: after, through: through), of: member) }
+    publishToWatchers(member, process)
     for outcome in run.outcomes {
       if let reply = outcome.reply { process.signals.responses.append((reply, outcome.status, outcome.body)) }
     }

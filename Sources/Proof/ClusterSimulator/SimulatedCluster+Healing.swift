@@ -86,8 +86,8 @@ extension SimulatedCluster {
     if let waiting = present.first(where: { $0.process?.status.state.isCatchingUp == true }) {
       return "\(waiting) does not serve"
     }
-    if let watcher = watchers.first(where: { $0.position + 20 <= oracle.revision }) {
-      return "watcher \(watcher.number) has not caught up"
+    if let watcher = watchers.firstIndex(where: { $0.position + 20 <= oracle.revision }) {
+      return "watcher \(watcher) has not caught up"
     }
     guard !activeClients.isEmpty else { return nil }
     if let voter = unprovenVoters.first {

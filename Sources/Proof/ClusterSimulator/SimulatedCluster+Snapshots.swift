@@ -4,6 +4,7 @@ import NeedletailBackend
 import NeedletailMVCC
 import NeedletailMember
 import NeedletailMessages
+import NeedletailServices
 import NeedletailSimulator
 
 struct SnapshotTransfers {
@@ -97,7 +98,8 @@ extension SimulatedCluster {
     try process.publisher.publishInstall()
     process.transfers.isReplaced = true
     faults[.snapshotInstalled] += 1
-    try give(nil, of: member)
+    process.hub.feed.rightsChanged()
+    process.hub.feed.skipped(through: process.publisher.applier.revisions.through)
   }
 
   private func cutsInstall(_ member: SimulatedMember) -> Bool {

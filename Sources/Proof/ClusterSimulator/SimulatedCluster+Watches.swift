@@ -1,90 +1,135 @@
-// Watchers: each change once, in order, without gaps, whatever happens to the members that they are attached to.
+// Watchers of the server's own `WatchHub`, which the simulator steps in place of its two threads.
+//
+// W1: a watch gets each change once, in order and without gaps, whichever members it moves between.
+// W2: a progress response never overtakes an event, and never names a revision before the one that the watch has reached.
 
-import NeedletailMVCC
+import NeedletailBytes
+import NeedletailMember
 import NeedletailMessages
-import NeedletailRaft
+import NeedletailServices
 import NeedletailSimulator
 
 extension SimulatedCluster {
-  /// What a commit has changed goes to those who are attached and have everything before it.
-  func give(_ block: EventBlock?, of member: SimulatedMember) throws {
-    for i in watchers.indices where watchers[i].member == member.id && watchers[i].isSynced {
-      guard let block, watchers[i].life == member.life, Int64(block.after) <= watchers[i].position else {
-        // There was too much of it, or the tree was replaced and it does not join on: read from the log, later.
-        watchers[i].isSynced = false
-        continue
-      }
-      var wire = EventWire()
-      let watcher = watchers[i]
-      block.forEach(after: UInt64(watcher.position)) { event in
-        if watcher.wants(event.key) { wire.add(event) }
-      }
-      try take(try wire.take(), Int64(block.through), i, compacted: 0)
-      faults[.watchBlock] += 1
-    }
-  }
-
-  /// A watcher's turn: it looks for a member, reads what it has missed, or moves on to another.
+  /// A watcher's turn: it attaches to a member, reads, requests progress, or moves on.
   func watch(_ number: Int) throws {
     guard phase != .quiet else { return }
     queue.add(.watch(number), after: random.between(5_000_000...40_000_000))
-    if let id = watchers[number].member,
-      !member(id).isAwake || member(id).life != watchers[number].life || random.chance(perMille: 20)
-    {
-      watchers[number].member = nil
-      watchers[number].isSynced = false
+    if attachedMember(number) == nil || random.chance(perMille: 20) { detach(number) }
+    guard let member = attachedMember(number) ?? pickMember(&random), member.isAwake else { return }
+    try guarded(member) { process in
+      if watchers[number].attachment == nil { attach(number, to: member, process) }
+      for _ in 0..<(isHostile ? 1 + random.below(4) : 20) {
+        if random.chance(perMille: 300) { send(.progress, number, process) }
+        process.hub.takeTurn()
+        if random.chance(perMille: 700) { process.hub.readPast() }
+        if random.chance(perMille: 700) { try read(number, process) }
+      }
     }
-    guard let id = watchers[number].member else {
-      guard let member = pickMember(&random), member.isAwake else { return }
-      watchers[number].member = member.id
-      watchers[number].life = member.life
-      return
-    }
-    guard !watchers[number].isSynced else { return }
-    try guarded(member(id)) { process in try catchUp(number, process.tree) }
   }
 
-  private func catchUp(_ number: Int, _ tree: TreeStack) throws {
-    let watcher = watchers[number]
-    let (has, compacted) = tree.revisions
-    // A member that is behind has nothing for who has seen more.
-    guard has >= watcher.position else { return }
-    var window = EventWindow()
-    window.rowsMax = 1 + random.below(30)
-    window.changesMax = 1 + random.below(10)
-    do {
-      let (events, reached) = try tree.changes(after: watcher.position, window, wants: watcher.wants)
-      try take(events, reached, number, compacted: compacted)
-      faults[.watchCatchUp] += 1
-      watchers[number].isSynced = reached == has
-    } catch MVCCError.compacted {
-      guard watcher.position + 1 < compacted else {
-        throw Violation("watcher \(number) at \(watcher.position) was notified of a compaction at \(compacted)")
+  /// Readers see a commit before the hub is told of it. Requests can arrive in between.
+  func publishToWatchers(_ member: SimulatedMember, _ process: SimulatedProcess) {
+    for number in watchers.indices where attachedMember(number) === member && random.chance(perMille: 100) {
+      send(.progress, number, process)
+    }
+    if process.publisher.applier.hasChangedUsers { process.hub.feed.rightsChanged() }
+    process.hub.feed.published(process.publisher.applier)
+    if random.chance(perMille: 700) { process.hub.takeTurn() }
+  }
+
+  // MARK: Streams
+
+  private func attachedMember(_ number: Int) -> SimulatedMember? {
+    guard let (id, life, _) = watchers[number].attachment, member(id).life == life, member(id).isAwake else {
+      return nil
+    }
+    return member(id)
+  }
+
+  private func attach(_ number: Int, to member: SimulatedMember, _ process: SimulatedProcess) {
+    watchers[number].streamCount += 1
+    let address = ReplyAddress(
+      reactor: 0, method: 0, slot: UInt32(number), generation: 0, stream: watchers[number].streamCount, startedAt_ns: 0)
+    watchers[number].attachment = (member.id, member.life, ResponseStream(address))
+    for (i, watch) in watchers[number].watches.enumerated() {
+      watchers[number].watches[i].isCreated = false
+      (watch.key ?? [0]).withUnsafeBytes { key in
+        var request = WatchCreateView()
+        (request.key, request.watchID, request.startRevision) = (key, Int64(i + 1), watch.position + 1)
+        (request.prevKV, request.progressNotify) = (true, true)
+        if watch.key == nil { request.rangeEnd = key }
+        send(.create(request), number, process)
+      }
+    }
+  }
+
+  private func detach(_ number: Int) {
+    guard let (id, life, stream) = watchers[number].attachment.take(), member(id).life == life else { return }
+    member(id).process?.hub.streamEnded(stream)
+  }
+
+  private func send(_ request: WatchRequestView, _ number: Int, _ process: SimulatedProcess) {
+    guard let stream = watchers[number].attachment?.stream else { return }
+    let root = WatchAsker(Caller(.certificate, Array("root".utf8), revision: .max))
+    process.hub.take(request, on: stream, revision: UInt64(process.tree.revisions.revision), by: root)
+  }
+
+  private func read(_ number: Int, _ process: SimulatedProcess) throws {
+    for (item, delivery) in process.signals.watchItems.removeValue(forKey: UInt32(number)) ?? [] {
+      guard item.stream === watchers[number].attachment?.stream else { continue }
+      var wire = OutBuffer()
+      defer { wire.free() }
+      delivery.append(item, to: &wire)
+      if item.stream.take(item.byteCount) { process.hub.streamDrained(item.stream) }
+      try check(try WatchResponse(wire.bytes), number, compacted: process.tree.revisions.compacted)
+    }
+  }
+
+  // MARK: Checks
+
+  private func check(_ response: WatchResponse, _ number: Int, compacted: Int64) throws {
+    let (i, revision) = (Int(response.watchID) - 1, response.header.revision)
+    if response.compactRevision != 0 {
+      guard watchers[number].watches[i].position + 1 < response.compactRevision else {
+        throw Violation(
+          "watcher \(number) was canceled by a compaction at \(response.compactRevision) that it had passed")
       }
       faults[.watchCompacted] += 1
-      note("watcher \(number) restarts after \(has): revision \(compacted) is compacted")
-      watchers[number].position = has
+      watchers[number].watches[i].position = response.compactRevision
+    }
+    if response.canceled {
+      note("watcher \(number) is canceled: \(response.cancelReason)")
+      detach(number)
+    } else if response.created {
+      watchers[number].watches[i].isCreated = true
+    } else if let last = response.events.last {
+      faults[.watchEvents] += 1
+      try advance(number, i, to: last.kv.modRevision, with: response.events, compacted: compacted)
+    } else {
+      faults[response.watchID == -1 ? .watchProgress : .watchNotification] += 1
+      for j in watchers[number].watches.indices where watchers[number].watches[j].isCreated && (i < 0 || i == j) {
+        try advance(number, j, to: revision, with: [], compacted: compacted)
+      }
     }
   }
 
-  /// Compares what a watcher was given with what there was.
-  private func take(_ events: [WatchEvent], _ reached: Int64, _ number: Int, compacted: Int64) throws {
-    let watcher = watchers[number]
-    guard reached >= watcher.position else { throw Violation("watcher \(number) went back to \(reached)") }
+  /// `events` must be all that the watch wants up to `revision`.
+  private func advance(_ number: Int, _ i: Int, to revision: Int64, with events: [WatchEvent], compacted: Int64) throws
+  {
+    let (watch, name) = (watchers[number].watches[i], "watch \(i + 1) of watcher \(number)")
+    guard revision >= watch.position else { throw Violation("\(name) went back from \(watch.position) to \(revision)") }
+    guard revision <= oracle.revision else { throw Violation("\(name) is at the future revision \(revision)") }
     var given = events[...]
-    for expected in oracle.events(after: watcher.position, through: reached) where watcher.wants(expected) {
-      var expected = expected
-      // What a compacted revision replaced can't be told any more.
-      if expected.kv.modRevision <= compacted { expected.prevKV = nil }
-      guard let event = given.popFirst(), event == expected else {
-        throw Violation("watcher \(number) missed the event of revision \(expected.kv.modRevision)")
-      }
+    for var expected in oracle.events(after: watch.position, through: revision) where watch.wants(expected) {
+      let event = given.popFirst()
+      // A compaction removes the pair that its revision replaced.
+      if expected.kv.modRevision <= compacted, event?.prevKV == nil { expected.prevKV = nil }
+      guard event != expected else { continue }
+      let what = events.isEmpty ? "got progress to \(revision) before" : "missed"
+      throw Violation("\(name) \(what) the event of revision \(expected.kv.modRevision)")
     }
-    if let extra = given.first {
-      throw Violation("watcher \(number) received an extra event of revision \(extra.kv.modRevision)")
-    }
-    guard reached <= oracle.revision else { throw Violation("watcher \(number) is at the future revision \(reached)") }
-    watchers[number].position = reached
-    hash.add(UInt64(reached))
+    if let extra = given.first { throw Violation("\(name) got an extra event of revision \(extra.kv.modRevision)") }
+    watchers[number].watches[i].position = revision
+    hash.add(UInt64(revision))
   }
 }

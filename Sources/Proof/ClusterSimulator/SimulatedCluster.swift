@@ -80,8 +80,9 @@ package final class SimulatedCluster {
     network.latency_ns = profile.latency_ns
     clients = (0..<(3 + random.below(4))).map { SimulatedClient($0) }
     watchers = [
-      SimulatedWatcher(number: 0, key: nil, position: 1),
-      SimulatedWatcher(number: 1, key: random.chance(perMille: 500) ? Array("k1".utf8) : nil, position: 1),
+      SimulatedWatcher(keys: [nil]),
+      // The second key is never written.
+      SimulatedWatcher(keys: [random.chance(perMille: 500) ? Array("k1".utf8) : nil, Array("idle".utf8)]),
     ]
   }
 

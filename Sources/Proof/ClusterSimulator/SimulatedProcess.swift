@@ -1,9 +1,11 @@
 // A running member: the server's own parts, and what its threads would hold between them.
 
+import Logging
 import NeedletailMVCC
 import NeedletailMember
 import NeedletailMessages
 import NeedletailRaft
+import NeedletailServices
 
 final class SimulatedProcess {
   enum Event {
@@ -24,11 +26,19 @@ final class SimulatedProcess {
   }
 
   /// What the server's parts call from any thread. Unchecked Sendable: the simulator has only one.
-  final class Signals: ResponseSink, @unchecked Sendable {
+  final class Signals: ReplySink, @unchecked Sendable {
     /// The machine's clock.
     var now_ns: UInt64 = 0
     var isWoken = true
     var responses: [(address: ReplyAddress, status: UInt32, body: [UInt8])] = []
+    /// Unread watch responses, by the watcher's number.
+    var watchItems: [UInt32: [(StreamDelivery.Item, StreamDelivery)]] = [:]
+
+    func deliver(_ delivery: StreamDelivery, to reactor: UInt16) {
+      for item in delivery.items where item.hasMessage {
+        watchItems[item.stream.address.slot, default: []].append((item, delivery))
+      }
+    }
 
     func reply(to address: ReplyAddress, status: UInt32, body: UnsafeRawBufferPointer) {
       responses.append((address, status, [UInt8](body)))
@@ -41,6 +51,7 @@ final class SimulatedProcess {
   let quota: Quota
   let runner: MemberRunner
   let publisher: CommitPublisher
+  let hub: WatchHub
   let versions: ClosedRange<UInt8>
   var authorizer: Authorizer
   var status: NodeStatus { inbox.status }
@@ -94,13 +105,25 @@ final class SimulatedProcess {
     publisher = CommitPublisher(recovered.applier, inbox, quota, log: log)
     authorizer = Authorizer(recovered.store, status.users)
     unapplied = recovered.rest.isEmpty ? [] : [recovered.rest]
-    // Small, so that it overflows now and then.
-    recovered.applier.capture = EventCapture(bytesMax: 6000)
+    hub = Self.makeHub(recovered.store, status, signals)
     runner = try MemberRunner(
       recovered, options, inbox, quota, sink: signals, incarnation: seeds.0 | 1, seed: seeds.1, now: now)
   }
 
+  private static func makeHub(_ store: Store, _ status: NodeStatus, _ signals: Signals) -> WatchHub {
+    // Small limits, so that watchers lag and streams pause.
+    var options = WatchOptions()
+    (options.ringBytes, options.streamBytes, options.responseBytes, options.joinBytes) = (6_000, 8_000, 3_000, 1_500)
+    options.progress_ms = 50
+    let logger = Logger(label: "simulated") { _ in SwiftLogNoOpLogHandler() }
+    let latch = Latch(logger) { preconditionFailure($0) }
+    return WatchHub(store, status: status, sink: signals, latch: latch, options: options, logger: logger) {
+      signals.now_ns
+    }
+  }
+
   func close() {
+    hub.stop()
     for var list in unapplied { list.freeAll() }
     waiting.free()
     tree.close()

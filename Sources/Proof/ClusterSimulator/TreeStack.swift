@@ -15,7 +15,7 @@ final class TreeStack {
 
   init(_ pages: SimulatedPageStore, _ file: IdentityFile) throws {
     var options = DatabaseOptions()
-    (options.membarrier, options.readersMax, options.savesAtClose) = (false, 4, false)
+    (options.membarrier, options.readersMax, options.savesAtClose) = (false, 8, false)
     options.mustExist = file.parts.contains(.tree)
     let database = try Database(store: pages, path: "simulated", options: options)
     do { (store, reader) = (try Store.open(database, identity: file.store), try database.makeReader()) } catch {
@@ -72,17 +72,6 @@ final class TreeStack {
     let view = reader.pin()
     defer { reader.unpin() }
     return (Int64(view.word(StoreWord.revision)), Int64(view.word(StoreWord.compactedRevision)))
-  }
-
-  /// Changes behind `after` to keys that are wanted, as a client reads them, and the revision up to which that is all.
-  func changes(
-    after: Int64, _ window: EventWindow, wants: (UnsafeRawBufferPointer) -> Bool
-  ) throws -> (events: [WatchEvent], reached: Int64) {
-    let view = reader.pin()
-    defer { reader.unpin() }
-    var wire = EventWire()
-    let reached = try store.changes(view, after: UInt64(after), window, wants: wants) { wire.add($0) }
-    return (try wire.take(), Int64(reached))
   }
 
   func addingKeys(to response: LeaseResponse) throws -> LeaseResponse {

@@ -74,9 +74,11 @@ final class CatchUpThread: WorkerService {
   func letGo(_ stream: WatchStream) { worker.post(.letGo(stream)) }
 
   func run() {
-    while let messages = worker.next() {
-      for case .read(let job) in messages { done(CatchUpResult(members: job.members, outcome: read(job))) }
-    }
+    while let messages = worker.next() { turn(messages) }
+  }
+
+  func turn(_ messages: [Message]) {
+    for case .read(let job) in messages { done(CatchUpResult(members: job.members, outcome: read(job))) }
   }
 
   private func read(_ job: CatchUpJob) -> CatchUpResult.Outcome {

@@ -39,16 +39,16 @@ extension WatchHub {
   func skip(to revision: UInt64) {
     guard revision > through else { return }
     figures.gaps.wrappingAdd(1, ordering: .relaxed)
-    var behind: [(Watcher, UInt64)] = []
+    var behind: [Watcher] = []
     index.forEachMember { member in
       let watcher = unsafeDowncast(member, to: Watcher.self)
       guard watcher.state == .synced else { return }
-      let position = max(through, watcher.position)
-      if position < revision { behind.append((watcher, position)) }
+      if watcher.position < revision { behind.append(watcher) }
     }
+    let before = through
     through = revision
     ring.removeAll(floor: revision)
-    for (watcher, position) in behind { fallBehind(watcher, at: position) }
+    for watcher in behind.inStableOrder() { fallBehind(watcher, at: max(before, watcher.position)) }
   }
 
   /// Sends the run's events above `after`; everything wanted up to `through` is among them. Where the stream's budget
@@ -168,7 +168,7 @@ extension WatchHub {
   }
 
   func unpark(_ stream: WatchStream) {
-    let parked = stream.parked.values
+    let parked = stream.parked.values.inStableOrder()
     stream.parked = [:]
     for watcher in parked {
       watcher.state = .queued

@@ -1,6 +1,5 @@
 // What clients ask of the hub: watchers come and go, and want to know how far they are.
 import NeedletailMessages
-import NeedletailThreads
 
 /// etcd's words.
 private enum Refusal {
@@ -11,6 +10,22 @@ private enum Refusal {
 }
 
 extension WatchHub {
+  /// Any thread. `revision` is the store's as the caller sees it. `asker` may be nobody: then what needs a user is rejected.
+  package func take(_ request: WatchRequestView, on stream: ResponseStream, revision: UInt64, by asker: WatchAsker) {
+    switch request {
+    case .create(let view): post(.create(stream, WatchCreate(view, asker), revision: revision))
+    case .cancel(let watchID): post(.cancel(stream, watchID: watchID))
+    case .progress: post(.progress(stream, revision: revision))
+    case .none: post(.nothing(stream))
+    }
+  }
+
+  /// Any thread. The client wants nothing more.
+  package func streamEnded(_ stream: ResponseStream) { post(.closed(stream)) }
+
+  /// Any thread. The client has read what the hub waited for.
+  package func streamDrained(_ stream: ResponseStream) { post(.drained(stream)) }
+
   /// `revision`: what the client's reactor saw when the request came.
   func create(_ request: WatchCreate, on stream: WatchStream, seen revision: UInt64) {
     var answer = WatchResponse()
@@ -168,10 +183,12 @@ extension WatchHub {
       let hasWatchers = !stream.watchers.isEmpty
       if hasWatchers {
         // A watcher that starts ahead of here must not be told to be here.
-        guard stream.laggingCount == 0, stream.aheadCount == 0, through >= wanted else { continue }
+        guard stream.laggingCount == 0 || mutant(.progressWhileLagging),
+          stream.aheadCount == 0 || mutant(.progressBeforeStart), through >= wanted || mutant(.progressOfUnseenCommit)
+        else { continue }
       }
       var answer = WatchResponse()
-      answer.header = header(hasWatchers ? through : wanted)
+      answer.header = header(hasWatchers && !mutant(.progressOfUnseenCommit) ? through : wanted)
       answer.watchID = -1
       send(answer, on: stream)
       stream.progressWanted = nil
@@ -180,15 +197,18 @@ extension WatchHub {
   }
 
   func setNotifyTime(_ stream: WatchStream) {
-    let jitter = UInt64.random(in: 0...options.progress_ms / 10)
-    stream.notify_ns = monotonicNanoseconds() + (options.progress_ms + jitter) * 1_000_000
+    // Spreads the streams over time, without a random source that a simulation could not repeat.
+    let (address, now_ns) = (stream.answers.address, clock())
+    let noise = (now_ns &+ (UInt64(address.slot) << 32 | UInt64(address.stream))) &* 0x9e37_79b9_7f4a_7c15
+    let jitter = (noise >> 32) % (options.progress_ms / 10 + 1)
+    stream.notify_ns = now_ns + (options.progress_ms + jitter) * 1_000_000
     notifyBy_ns = min(notifyBy_ns, stream.notify_ns)
   }
 
   /// Tells watchers that asked for it, and were sent nothing since the last time, how far they are.
   func notifyProgress() {
     guard notifyBy_ns != .max else { return }
-    let now = monotonicNanoseconds()
+    let now = clock()
     guard notifyBy_ns <= now else { return }
     defer {
       // With very many streams it is not looked for the next one all the time.
@@ -197,10 +217,12 @@ extension WatchHub {
     }
     for stream in notifiedStreams.values where stream.notify_ns <= now {
       setNotifyTime(stream)
-      for watcher in stream.watchers.values where watcher.wantsProgress && !isOverBudget(stream) {
+      for watcher in stream.watchers.values.filter(\.wantsProgress).inStableOrder() where !isOverBudget(stream) {
         let isQuiet = !watcher.wasSentEvents
         watcher.wasSentEvents = false
-        guard isQuiet, watcher.state == .synced, watcher.position <= through else { continue }
+        guard isQuiet, watcher.state == .synced || mutant(.notifiesLaggingWatcher), watcher.position <= through else {
+          continue
+        }
         var answer = WatchResponse()
         answer.header = header(through)
         answer.watchID = watcher.id

@@ -39,6 +39,8 @@ package final class WatchHub: WorkerService, @unchecked Sendable {
   let store: Store
   let status: NodeStatus
   let logger: Logger
+  /// Monotonic nanoseconds.
+  let clock: @Sendable () -> UInt64
   private let sink: any ReplySink
   private let latch: Latch
   let worker = Worker<Message>("watch")
@@ -86,8 +88,10 @@ package final class WatchHub: WorkerService, @unchecked Sendable {
   var rightsVersion: UInt64 = 0
 
   package init(
-    _ store: Store, status: NodeStatus, sink: any ReplySink, latch: Latch, options: WatchOptions, logger: Logger
+    _ store: Store, status: NodeStatus, sink: any ReplySink, latch: Latch, options: WatchOptions, logger: Logger,
+    clock: @escaping @Sendable () -> UInt64 = monotonicNanoseconds
   ) {
+    self.clock = clock
     self.store = store
     self.status = status
     self.sink = sink
@@ -107,7 +111,12 @@ package final class WatchHub: WorkerService, @unchecked Sendable {
   package func stop() {
     worker.stop()
     catchUp.stop()
-    // The database's file is closed when nobody holds a snapshot.
+    closeReaders()
+  }
+
+  /// The database's file is closed when nobody holds a snapshot.
+  private func closeReaders() {
+    reader.take()?.free()
     for stream in Array(streams.values) + closing {
       for watcher in stream.watchers.values { watcher.place = nil }
     }
@@ -117,28 +126,42 @@ package final class WatchHub: WorkerService, @unchecked Sendable {
   func post(_ message: Message) { worker.post(message) }
 
   func run() {
-    do { reader = try store.database.makeReader() } catch { return latch.fail("watch: \(error)") }
-    defer { reader?.free() }
-    while let messages = worker.next(until_ns: waitsUntil_ns) {
-      for message in messages { handle(message) }
-      // More than can have come meanwhile.
-      clearAway(most: max(options.removalsPerTurn, 4 * messages.count))
-      if isCrowded { countOutstanding() }
-      if !crowdedOut.isEmpty { letIn() }
-      figures.outstandingBytes.store(outstandingBytes, ordering: .relaxed)
-      goOnBehindFragments()
-      answerProgress()
-      notifyProgress()
-      startReading()
-      tellRequestsTaken()
-      flush()
-    }
+    openReader()
+    while let messages = worker.next(until_ns: waitsUntil_ns) { turn(messages) }
   }
+
+  private func openReader() {
+    do { reader = try reader ?? store.database.makeReader() } catch { latch.fail("watch: \(error)") }
+  }
+
+  private func turn(_ messages: [Message]) {
+    for message in messages { handle(message) }
+    // More than can have come meanwhile.
+    clearAway(most: max(options.removalsPerTurn, 4 * messages.count))
+    if isCrowded { countOutstanding() }
+    if !crowdedOut.isEmpty { letIn() }
+    figures.outstandingBytes.store(outstandingBytes, ordering: .relaxed)
+    goOnBehindFragments()
+    answerProgress()
+    notifyProgress()
+    startReading()
+    tellRequestsTaken()
+    flush()
+  }
+
+  // MARK: For the simulator, which does not start the threads
+
+  package func takeTurn() {
+    openReader()
+    turn(worker.takeWaiting())
+  }
+
+  package func readPast() { catchUp.turn(catchUp.worker.takeWaiting()) }
 
   /// No longer than until some stream is to hear of progress, and not at all while there is something to clear away.
   private var waitsUntil_ns: UInt64 {
     guard stale.isEmpty, closing.isEmpty else { return 0 }
-    return crowdedOut.isEmpty ? notifyBy_ns : min(notifyBy_ns, monotonicNanoseconds() + 50_000_000)
+    return crowdedOut.isEmpty ? notifyBy_ns : min(notifyBy_ns, clock() + 50_000_000)
   }
 
   private func handle(_ message: Message) {
@@ -294,7 +317,7 @@ package final class WatchHub: WorkerService, @unchecked Sendable {
 
   /// Postings are added as they are made; what clients have taken is looked up when it seems too much.
   private func countOutstanding() {
-    let now = monotonicNanoseconds()
+    let now = clock()
     guard now - counted_ns > max(10_000_000, UInt64(streams.count) * 100) else { return }
     counted_ns = now
     outstandingBytes = streams.values.reduce(0) { $0 + $1.outstandingBytes }

@@ -40,6 +40,8 @@ final class Watcher: WatchMember, @unchecked Sendable {
     super.init(request.interest)
   }
 
+  fileprivate var order: (UInt32, UInt32, Int64) { (stream.answers.address.slot, stream.answers.address.stream, id) }
+
   /// Its stream may be sent nothing now, or nothing of this watcher.
   var mustWait: Bool { stream.isPaused || stream.fragmented.map { $0 != id } ?? false }
 
@@ -55,6 +57,11 @@ final class Watcher: WatchMember, @unchecked Sendable {
     state = .parked
     stream.parked[id] = self
   }
+}
+
+extension Sequence<Watcher> {
+  /// Dictionaries are ordered differently in each process, and a simulation has to repeat from its seed.
+  func inStableOrder() -> [Watcher] { map { ($0.order, $0) }.sorted { $0.0 < $1.0 }.map(\.1) }
 }
 
 /// How far a revision has been sent that is too large to be read at once.
