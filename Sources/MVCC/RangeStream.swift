@@ -39,7 +39,7 @@ package final class RangeStream {
   /// Bytes of the whole answer, when it has been measured.
   package private(set) var size = 0
 
-  /// Takes `reader` over. In pieces only queries in the order of keys.
+  /// Takes `reader` over.
   package init(_ store: Store, _ reader: ReaderHandle, _ asked: RangeQuery, _ form: Form) throws(MVCCError) {
     // The request's bytes go away long before the answer is written.
     let room = UnsafeMutableRawBufferPointer.allocate(
@@ -63,7 +63,7 @@ package final class RangeStream {
     self.form = form
     page = PageCount(range, query)
     keys = room.baseAddress.unsafelyUnwrapped
-    let isSorted = query.target != .key && !query.countOnly && form == .measured
+    let isSorted = query.target != .key && !query.countOnly
     sorted = isSorted && !range.range.isEmpty ? SortedRun(range, query) : nil
     scan = isSorted || query.countOnly ? AnyScan() : AnyScan(range, descends: query.order == .descend)
     store.openStreams.add(1, ordering: .relaxed)
@@ -177,6 +177,7 @@ package final class RangeStream {
     // A filter may pass over any number of entries: looking ends somewhere too.
     return try step(recordsMax: max(1, bytesMax / 8)) { () throws(MVCCError) in
       if let sorted {
+        if ended == nil, form == .pieces { try measure(sorted) }
         while out.count - mark < bytesMax, let entry = sorted.next() {
           try range.appendEntry(entry.key, entry.fields, keysOnly: query.keysOnly, to: &out)
           cuts?.pointee.cut(&out)

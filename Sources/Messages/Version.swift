@@ -2,8 +2,9 @@
 package enum Version {
   /// This package's: the server's and its tools'.
   package static let program = "0.3.0"
-  /// The etcd release whose client-visible behaviour the server follows.
-  package static let compatible = "3.5.0"
+  /// The etcd release whose client-visible behaviour the server follows. kubeadm requires 3.5.24. From 3.5.13 on,
+  /// kube-apiserver trusts that watch progress never overtakes an event, which the simulator checks.
+  package static let compatible = "3.5.30"
   /// The same, as a cluster version.
   package static let cluster = "3.5.0"
   /// As metrics show it.

@@ -44,6 +44,17 @@ extension KVServer {
   /// The hash of everything.
   package func hash(reply: ReplyAddress) throws(StatusError) { try hashes.hash(nil, reply: reply) }
 
+  /// There is no version to downgrade to, so the result is always one of etcd's errors.
+  package func downgrade(_ body: UnsafeRawBufferPointer) -> StatusError {
+    let request: DowngradeRequest
+    do { request = try DowngradeRequest(body) } catch { return malformed("DowngradeRequest", error) }
+    return switch request.action {
+    case 0, 1: StatusError(.invalidArgument, "etcdserver: invalid downgrade target version")
+    case 2: StatusError(.failedPrecondition, "etcdserver: no inflight downgrade job")
+    default: StatusError(.unknown, "etcdserver: unknown method")
+    }
+  }
+
   /// Whether a request that may cost so many bytes goes ahead; then it has claimed them, and `propose` must be given
   /// the claim, or `quota` have it back. False: the alarm was proposed in its place; its answer, the refusal, comes
   /// when the alarm is raised.

@@ -148,13 +148,13 @@ package final class KVServer: Service {
     }
   }
 
-  /// A range in chunks, on a snapshot of its own. As messages of their own only in the order of keys.
+  /// A range in chunks, on a snapshot of its own. Without `maySort`, only key order is accepted, as in etcd's RangeStream.
   package func rangeStream(
-    _ body: UnsafeRawBufferPointer, _ form: RangeStream.Form
+    _ body: UnsafeRawBufferPointer, _ form: RangeStream.Form, maySort: Bool
   ) throws(StatusError) -> RangeStream {
     let request = try rangeRequest(body)
     guard var query = RangeQuery(request) else { throw invalid(request) }
-    guard query.target == .key || form == .measured else { throw StatusError.invalidSortOption }
+    guard query.target == .key || maySort else { throw StatusError.invalidSortOption }
     query.term = status.term.load(ordering: .relaxed)
     let reader: ReaderHandle
     do { reader = try store.database.makeReader() } catch { throw StatusError.tooManyLargeRanges }

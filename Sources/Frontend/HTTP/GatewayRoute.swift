@@ -30,12 +30,8 @@ struct GatewayRoute: Sendable {
     return table
   }()
 
-  /// What etcd has and this server does not serve yet.
-  private static let missing: Set<String> = ["maintenance/downgrade"]
-
   enum Found {
     case route(GatewayRoute)
-    case unimplemented
     case nothing
   }
 
@@ -43,8 +39,7 @@ struct GatewayRoute: Sendable {
   static func find(_ path: UnsafeRawBufferPointer) -> Found? {
     for prefix in ["/v3/", "/v3beta/", "/v3alpha/"] where path.starts(with: prefix.utf8) {
       let name = String(decoding: path.dropFirst(prefix.utf8.count), as: UTF8.self)
-      if let route = table[name] { return .route(route) }
-      return missing.contains(name) ? .unimplemented : .nothing
+      return table[name].map(Found.route) ?? .nothing
     }
     return nil
   }

@@ -15,21 +15,14 @@ extension HTTPFrontend {
       if head.hasBody { manner.keepsAlive = false }
       answer(connection, manner, code, text)
     }
-    switch found {
-    case .nothing: return refuse(404, "Not Found\n")
-    case .unimplemented, .route:
-      guard isPost else { return refuse(405, "Method Not Allowed\n") }
-    }
+    guard case .route(let route) = found else { return refuse(404, "Not Found\n") }
+    guard isPost else { return refuse(405, "Method Not Allowed\n") }
     // etcd's words: whoever sends both means the certificate, which does not count here.
     if calls.asksForUsers, calls.context.usesCertificates, connection.pointee.certificateName != nil {
       return refuse(
         400, "CommonName of client sending a request against gateway will be ignored and not used as expected\n")
     }
     if head.hasUnknownCoding { return refuse(501, "unsupported transfer or content encoding\n") }
-    guard case .route(let route) = found else {
-      if head.hasBody { manner.keepsAlive = false }
-      return answer(connection, manner, StatusError(.unimplemented, "this method is not implemented"))
-    }
     if case .bytes(let count) = head.body, count > textMax {
       manner.keepsAlive = false
       return answer(connection, manner, StatusError.requestTooLarge)

@@ -229,6 +229,7 @@ struct Calls {
     case .unlock: try server.unlock(body, reply: reply, by: caller)
     case .proclaim: try server.proclaim(body, reply: reply, by: caller)
     case .resign: try server.resign(body, reply: reply, by: caller)
+    case .downgrade: throw server.downgrade(body)
     case .defragment: try server.defragment(reply: reply)
     case .lock, .campaign:
       try park(rpc, body, connection, reply, caller)
@@ -284,7 +285,9 @@ struct Calls {
     openMax: Int
   ) throws(StatusError) -> RangeStream {
     if asksForUsers { _ = try judge(.rangeStream, body, connection, stream: id) }
-    let stream = try server.rangeStream(body, form)
+    // The gateway has no method RangeStream. It uses pieces for Range.
+    let isGateway = if case .http = connection.pointee.payload { true } else { false }
+    let stream = try server.rangeStream(body, form, maySort: form == .measured || isGateway)
     // It reads a snapshot of its own, which may be newer than what others of the batch read.
     if server.status.users.isEnabled.load(ordering: .acquiring) {
       _ = try judge(.rangeStream, body, connection, stream: id)

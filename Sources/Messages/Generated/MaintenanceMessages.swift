@@ -244,6 +244,38 @@ extension AlarmResponse: ProtoEncodable {
   }
 }
 
+package struct DowngradeRequest: Equatable, Sendable {
+  package var action: Int32 = 0
+  /// The target version.
+  package var version = ""
+
+  package init() {}
+
+  package init(_ message: UnsafeRawBufferPointer) throws(ProtoError) {
+    var reader = ProtoReader(message)
+    while let tag = try reader.nextTag() {
+      switch tag.field {
+      case 1: action = try reader.enumeration(tag)
+      case 2: version = try reader.string(tag)
+      default: try reader.skip(tag)
+      }
+    }
+  }
+}
+
+extension DowngradeRequest: ProtoEncodable {
+  package var encodedSize: Int {
+    var size = ProtoWriter.size(field: action)
+    size += ProtoWriter.size(field: version)
+    return size
+  }
+
+  package func encode(to writer: inout ProtoWriter) {
+    writer.field(1, action)
+    writer.field(2, version)
+  }
+}
+
 package struct HashKVRequest: Equatable, Sendable {
   /// The revision to hash at; 0 = the newest.
   package var revision: Int64

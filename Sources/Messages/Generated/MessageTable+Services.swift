@@ -10,6 +10,7 @@ extension MessageTable {
     enum mvccpb.Event_EventType: PUT DELETE
     enum etcdserverpb.AlarmRequest_AlarmAction: GET ACTIVATE DEACTIVATE
     enum etcdserverpb.AlarmType: NONE NOSPACE CORRUPT
+    enum etcdserverpb.DowngradeRequest_DowngradeAction: VALIDATE ENABLE CANCEL
     enum authpb.Permission_Type: READ WRITE READWRITE
     RangeRequest: bytes key 1, bytes range_end 2, int64 limit 3, int64 revision 4, \
     RangeRequest_SortOrder sort_order 5, RangeRequest_SortTarget sort_target 6, bool serializable 7, bool keys_only 8, \
@@ -73,6 +74,8 @@ extension MessageTable {
     DefragmentResponse: ResponseHeader header 1
     MoveLeaderRequest: uint64 targetID 1
     MoveLeaderResponse: ResponseHeader header 1
+    DowngradeRequest: DowngradeRequest_DowngradeAction action 1, string version 2
+    DowngradeResponse: ResponseHeader header 1, string version 2
     MemberListRequest: bool linearizable 1
     MemberListResponse: ResponseHeader header 1, repeated Member members 2
     Member: uint64 ID 1, string name 2, repeated string peerURLs 3, repeated string clientURLs 4, bool isLearner 5

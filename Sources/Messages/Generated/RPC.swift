@@ -25,6 +25,7 @@ package enum Method: UInt16, CaseIterable, Sendable {
   case hashKV = 21
   case defragment = 22
   case moveLeader = 23
+  case downgrade = 24
   case memberList = 32
   case memberAdd = 33
   case memberRemove = 34
@@ -78,6 +79,7 @@ package enum RPC: UInt8, CaseIterable, Sendable {
   case hashKV
   case defragment
   case moveLeader
+  case downgrade
   case memberList
   case memberAdd
   case memberRemove
@@ -112,7 +114,7 @@ package enum RPC: UInt8, CaseIterable, Sendable {
   case reflect
   case reflectAlpha
 
-  @inlinable package static var count: Int { 52 }
+  @inlinable package static var count: Int { 53 }
 
   /// Nil for a method that is no call.
   @inlinable @inline(__always)
@@ -137,6 +139,7 @@ package enum RPC: UInt8, CaseIterable, Sendable {
     case 21: self = .hashKV
     case 22: self = .defragment
     case 23: self = .moveLeader
+    case 24: self = .downgrade
     case 32: self = .memberList
     case 33: self = .memberAdd
     case 34: self = .memberRemove
@@ -193,6 +196,7 @@ package enum RPC: UInt8, CaseIterable, Sendable {
     case .hashKV: 21
     case .defragment: 22
     case .moveLeader: 23
+    case .downgrade: 24
     case .memberList: 32
     case .memberAdd: 33
     case .memberRemove: 34
@@ -280,9 +284,10 @@ package enum RPC: UInt8, CaseIterable, Sendable {
     switch self {
     case .authStatus, .authenticate, .health, .healthWatch, .reflect, .reflectAlpha: .nobody
     case .leaseGrant, .status, .memberList: .user
-    case .compact, .snapshot, .hash, .hashKV, .defragment, .moveLeader, .memberAdd, .memberRemove, .memberUpdate,
-      .memberPromote, .authEnable, .authDisable, .userAdd, .userList, .userDelete, .userChangePassword,
-      .userGrantRole, .userRevokeRole, .roleAdd, .roleList, .roleDelete, .roleGrantPermission, .roleRevokePermission:
+    case .compact, .snapshot, .hash, .hashKV, .defragment, .moveLeader, .downgrade, .memberAdd, .memberRemove,
+      .memberUpdate, .memberPromote, .authEnable, .authDisable, .userAdd, .userList, .userDelete,
+      .userChangePassword, .userGrantRole, .userRevokeRole, .roleAdd, .roleList, .roleDelete, .roleGrantPermission,
+      .roleRevokePermission:
       .root
     case .range, .put, .deleteRange, .txn, .rangeStream, .watch, .leaseRevoke, .leaseKeepAlive, .leaseTimeToLive,
       .leaseLeases, .alarm, .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign, .userGet, .roleGet:
@@ -324,6 +329,9 @@ package enum RPC: UInt8, CaseIterable, Sendable {
     RPCRow(
       "etcdserverpb.Maintenance", "MoveLeader", "MoveLeaderRequest", "MoveLeaderResponse", .unary,
       ["maintenance/transfer-leadership"]),
+    RPCRow(
+      "etcdserverpb.Maintenance", "Downgrade", "DowngradeRequest", "DowngradeResponse", .unary,
+      ["maintenance/downgrade"]),
     RPCRow(
       "etcdserverpb.Cluster", "MemberList", "MemberListRequest", "MemberListResponse", .unary, ["cluster/member/list"]),
     RPCRow(
