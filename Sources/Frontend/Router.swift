@@ -12,6 +12,7 @@ package struct Router: Handler {
   private var native: NativeFrontend
   private var http: HTTPFrontend
   private var grpc: GRPCFrontend
+  private var tunnels = HTTPTunnels()
   private var deliveries = DeliveryQueue()
 
   /// On the reactor's thread, where `close` must be called, too.
@@ -59,7 +60,7 @@ package struct Router: Handler {
   }
 
   package var wakeBy_ns: UInt64 {
-    guard deliveries.isEmpty, calls.changed.isEmpty else { return 0 }
+    guard deliveries.isEmpty, calls.changed.isEmpty, grpc.dueForHTTP.isEmpty else { return 0 }
     return min(
       calls.deadlines.lookBy_ns, http.queue.lookBy_ns, calls.disk.waiting.wakeBy_ns(calls.now_ns),
       min(calls.waiting.wakeBy_ns(calls.now_ns), calls.pacing.wakeBy_ns))
@@ -74,6 +75,7 @@ package struct Router: Handler {
     native.turn(&calls, &table)
     http.turn(&calls, &table)
     grpc.turn(&calls, &table)
+    if _slowPath(!grpc.dueForHTTP.isEmpty) { tunnels.turn(&calls, &http, &grpc, &table) }
   }
 
   @inline(never)
@@ -347,7 +349,9 @@ package struct Router: Handler {
     switch connection.pointee.payload {
     case .native: native.closed(&calls, connection)
     case .http: http.closed(&calls, connection)
-    case .grpc: grpc.closed(&calls, connection)
+    case .grpc:
+      grpc.closed(&calls, connection)
+      tunnels.closed(connection)
     case .undecided: break
     }
   }

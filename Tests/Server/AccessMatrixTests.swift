@@ -124,7 +124,8 @@ private func samples(_ rpc: RPC) -> [Sample] {
   case .leaseLeases: return [Sample([], roots)]
   case .status, .memberList: return [Sample([], users)]
   case .alarm: return [Sample([], users), Sample([8, 2, 24, 2], roots)]
-  case .snapshot, .hash, .hashKV, .defragment, .moveLeader, .memberAdd, .memberRemove, .memberUpdate, .memberPromote:
+  case .snapshot, .hash, .hashKV, .defragment, .moveLeader, .downgrade, .memberAdd, .memberRemove, .memberUpdate,
+    .memberPromote:
     return [Sample([], roots)]
   case .lock:
     return queue(

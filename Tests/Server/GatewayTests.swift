@@ -132,7 +132,7 @@ extension PlainSocket {
       (post("kv/range", "{"), "400"), (post("kv/range", String(repeating: "[", count: 100_000)), "400"),
       (post("kv/range", #"{"key":"YQ==","limit":"# + String(repeating: "9", count: 50_000) + "}"), "400"),
       (post("kv/range", #"{"key":"!"}"#), "400"), (post("kv/nope", "{}"), "404"),
-      (post("maintenance/downgrade", "{}"), "501"), (post("auth/enable", "{}"), "412"), (head + "\r\n", "400"),
+      (post("maintenance/downgrade", "{}"), "400"), (post("auth/enable", "{}"), "412"), (head + "\r\n", "400"),
       (head + "Content-Length: 10\r\n\r\n{", "400"), (head + "Transfer-Encoding: chunked\r\n\r\nxyz\r\n", "400"),
       (head + "Transfer-Encoding: chunked\r\n\r\n5\r\nab", "400"), (head + "Transfer-Encoding: gzip\r\n\r\n", "501"),
       (head + "Content-Length: 1\r\nTransfer-Encoding: chunked\r\n\r\n", "400"),

@@ -51,7 +51,7 @@ final class Server {
         node.status, figures: figures, group: group, threads: [metrics], quotaBytes: 0,
         watch: node.watch.figures)
       let context = FrontendContext(
-        server: node.server, memory: group.memory, figures: figures, latch: node.latch, logger: logger,
+        server: node.server, group: group, figures: figures, latch: node.latch, logger: logger,
         requestBytesMax: 1_572_864, slowRequest_ms: 300, metricsPage: page.render)
       try node.start()
       router = try Router(context, reactor: 0, metrics: metrics)

@@ -164,21 +164,21 @@ extension GRPCFrontend {
       return endStream(&calls, session, stream, entry, .outOfMemory)
     }
     calls.chain.metrics.countStreamed(entry.rpc, isSent: true)
+    if entry.unsentBytes == 0 { session.awaitDrain(stream) }
     entry.unsentBytes += item.byteCount
-    session.tellsDrained = true
   }
 
   /// What streams have sent has left, but for what waits for their windows.
   mutating func drained(_ calls: inout Calls, _ connection: ConnectionPointer) {
-    guard let session = session(connection), session.tellsDrained else { return }
-    session.tellsDrained = false
-    var next = session.firstOpen
-    while let stream = next {
-      next = session.open(after: stream)
-      guard let entry = GRPCStream.of(stream), let answers = entry.answers, entry.unsentBytes > 0 else { continue }
+    guard let session = session(connection) else { return }
+    session.takeDrainWaiters(into: &drainWaiters)
+    for id in drainWaiters {
+      guard let stream = session.stream(id), let entry = GRPCStream.of(stream), let answers = entry.answers else {
+        continue
+      }
       let left = max(0, entry.unsentBytes - stream.pointee.heldBytes)
       entry.unsentBytes -= left
-      if entry.unsentBytes > 0 { session.tellsDrained = true }
+      if entry.unsentBytes > 0 { session.awaitDrain(stream) }
       if left > 0 { calls.drained(answers, left, of: entry.rpc) }
     }
   }

@@ -15,6 +15,10 @@ struct GRPCFrontend: Frontend {
   var previewed = PreviewedGets()
   /// When the clock is looked at next.
   var nextLook_ns: UInt64 = 0
+  /// The slots and generations of connections whose HTTP requests may be able to advance. See `HTTPTunnels`.
+  var dueForHTTP: [UInt32: UInt32] = [:]
+  /// Keeps its capacity between calls of `drained`.
+  var drainWaiters: [UInt32] = []
 
   /// Bytes decoded at a time: what they ask for is served before more are.
   private static var feedBytes: Int { 16 << 10 }
@@ -102,7 +106,9 @@ struct GRPCFrontend: Frontend {
       advanceAll(&calls, session)
       while let stream = session.nextClosed() { forget(&calls, session, stream) }
     }
-    if _slowPath(session.tellsDrained) { session.connection.pointee.tellDrained() }
+    if _slowPath(session.hasLargeMessagesWaiting) { session.admitLargeMessages() }
+    if _slowPath(session.hasHTTPStreams) { markDueForHTTP(session) }
+    if _slowPath(session.hasDrainWaiters) { session.connection.pointee.tellDrained() }
     if _slowPath(session.hasSpentBudget) {
       session.goAway(.enhanceYourCalm, session.whatWasSpent)
       session.pump()
@@ -115,7 +121,12 @@ struct GRPCFrontend: Frontend {
   private mutating func forget(_ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer) {
     if _slowPath(stream.pointee.owner != nil) { disown(&calls, session, stream) }
     if _slowPath(stream.pointee.isUnanswered) { stopReading(&calls, session, stream) }
+    if _slowPath(stream.pointee.flags.contains(.isHTTP)) { markDueForHTTP(session) }
     session.release(stream)
+  }
+
+  private mutating func markDueForHTTP(_ session: HTTP2Session) {
+    dueForHTTP[session.connection.pointee.slot] = session.connection.pointee.generation
   }
 
   /// Nobody waits for the call's answer any more.
@@ -129,7 +140,7 @@ struct GRPCFrontend: Frontend {
   private mutating func serve(_ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer) {
     let found = gets.take(stream)
     let flags = stream.pointee.flags
-    if _slowPath(!flags.isDisjoint(with: [.answered, .ending])) { return }
+    if _slowPath(!flags.isDisjoint(with: [.answered, .ending, .isHTTP])) { return }
     guard let rpc = GRPCRoutes.rpc(stream.pointee.route), session.isServable(stream) else {
       return refuse(session, stream)
     }
@@ -355,6 +366,7 @@ struct GRPCFrontend: Frontend {
 
   /// False while the session has a stream that this reactor serves beyond one request and one response.
   mutating func detach(_ calls: inout Calls, _ session: HTTP2Session) -> Bool {
+    guard !session.hasHTTPStreams else { return false }
     var next = session.firstOpen
     while let stream = next {
       guard stream.pointee.owner == nil, GRPCRoutes.rpc(stream.pointee.route)?.isStream != true else { return false }

@@ -130,6 +130,18 @@ struct HTTP2AnswerHeads {
     HTTP2AnswerHeads.append(status, to: &out)
   }
 
+  /// Appends literal fields that the client does not index.
+  mutating func appendFields(_ fields: [(name: String, value: String)], to out: inout OutBuffer) {
+    appendSize(to: &out)
+    for (name, value) in fields {
+      out.append(byte: 0)
+      for text in [name, value] {
+        HTTP2AnswerHeads.append(length: text.utf8.count, to: &out)
+        out.append(text)
+      }
+    }
+  }
+
   private mutating func appendSize(to out: inout OutBuffer) {
     if tellsSize { out.append(byte: 0x20) }
     tellsSize = false

@@ -1,17 +1,19 @@
 // What one HTTP/2 connection may cost. Beyond a limit there is an error for who asked, never memory.
 package struct HTTP2Limits: Sendable {
-  /// Streams open at a time on a connection.
-  package var streams: UInt32 = 256
+  /// Open streams of a connection. By default only the memory budget limits them, as `HTTP2Session+Admission` describes.
+  package var streams = UInt32.max
+  /// Concurrent requests of a connection that are not gRPC. The number is that of Go's HTTP server.
+  package var httpStreams = 250
   /// Bytes of a request's header fields, each with 32 for itself, as HTTP/2 counts.
   package var headerListBytes = 64 << 10
   /// Bytes of a request message.
   package var messageBytes = FrameLimits.requestBodyBytes
-  /// Bytes of unfinished and unserved requests of a connection. Of all together: see `MemoryBudget`.
-  package var waitingBytes = 16 << 20
+  /// Bytes of large messages that a connection may send at a time. Further ones wait for their window.
+  package var largeMessageBytes = 16 << 20
   /// Answer bytes that wait for the client's windows before its next requests wait, too.
   package var heldBytes = 1 << 20
   /// Bytes that a client may send ahead, on a stream and in all.
-  package var streamWindow: Int32 = 256 << 10
+  package var streamWindow: Int32 = 64 << 10
   package var connectionWindow: Int32 = 1 << 20
   /// A client that pings more often than this, with nothing sent to it in between, is told so (`pingStrikes` times) and
   /// then gone; without open streams it has no reason to ping at all. grpc-go's rules and etcd's figures.
@@ -32,10 +34,6 @@ package struct HTTP2Limits: Sendable {
   /// When a quiet connection is asked whether it is still there, and how long it may take to say so.
   package var keepAlive_ms: UInt64 = 2 * 3_600_000
   package var keepAliveAnswer_ms: UInt64 = 20_000
-
-  /// The largest write request that a server can be told to take: etcd suggests no more, and it fits into
-  /// `waitingBytes`.
-  package static var requestBytesMax: Int { 10 << 20 }
 
   package init() {}
 }

@@ -50,6 +50,7 @@ package struct HTTP2Pool {
     var fresh = HTTP2Stream(id: id)
     fresh.input = stream.pointee.input
     fresh.held = stream.pointee.held
+    fresh.fields = stream.pointee.fields
     fresh.path = stream.pointee.path
     fresh.text = stream.pointee.text
     fresh.token = stream.pointee.token
@@ -60,6 +61,7 @@ package struct HTTP2Pool {
   mutating func giveBack(_ stream: HTTP2StreamPointer) {
     HTTP2Pool.empty(&stream.pointee.input)
     HTTP2Pool.empty(&stream.pointee.held)
+    HTTP2Pool.empty(&stream.pointee.fields)
     HTTP2Pool.empty(&stream.pointee.path)
     HTTP2Pool.empty(&stream.pointee.text)
     HTTP2Pool.empty(&stream.pointee.token)
@@ -78,6 +80,7 @@ package struct HTTP2Pool {
   private static func destroy(_ stream: HTTP2StreamPointer) {
     stream.pointee.input.free()
     stream.pointee.held.free()
+    stream.pointee.fields.free()
     stream.pointee.path.free()
     stream.pointee.text.free()
     stream.pointee.token.free()

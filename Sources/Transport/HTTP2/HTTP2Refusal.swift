@@ -22,7 +22,7 @@ extension HTTP2Session {
     if !flags.contains(.isGRPC) { return .http("415") }
     if flags.contains(.badTimeout) { return .error(StatusError(.internal, "malformed grpc-timeout")) }
     if flags.contains(.tooMuchWaiting) {
-      return .error(StatusError(.resourceExhausted, "needletail: too many unfinished requests"))
+      return .error(HTTP2Admission.tooManyUnfinished)
     }
     let limit = state.pointee.pool.pointee.limits.messageBytes
     return .error(

@@ -23,6 +23,9 @@ extension HTTP2Session {
       isFine = takeOther(name, value, stream)
     }
     if !isFine || !HTTP2FieldText.isValue(value) { state.pointee.block.isMalformed = true }
+    if state.pointee.servesHTTP, state.pointee.block.head.route.number == 0, let stream {
+      keepField(name, value, stream)
+    }
   }
 
   /// False where it must not be there, or is there twice.

@@ -159,6 +159,11 @@ extension HTTP2Session {
     if head.timeout_ns > 0 {
       stream.pointee.deadline_ns = state.pointee.pool.pointee.now_ns.addingClamped(head.timeout_ns)
     }
+    if _slowPath(head.route.number == 0 || state.pointee.openCount > HTTP2Admission.exemptStreams),
+      !admit(stream, isEnd: isEnd)
+    {
+      return
+    }
     if isEnd { ended(stream) } else if head.flags.contains(.headTooLarge) { enqueue(stream) }
   }
 }

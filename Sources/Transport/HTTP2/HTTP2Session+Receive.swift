@@ -196,7 +196,7 @@ extension HTTP2Session {
     let done: HTTP2StreamFlags = [.answered, .ending, .messageTooLarge, .tooMuchWaiting]
     guard stream.pointee.flags.isDisjoint(with: done) else { return consume(stream) }
     let before = stream.pointee.input.count
-    let hasRoom = state.pointee.waitingBytes + bytes.count <= waitingMax
+    let hasRoom = mayBuffer(bytes.count)
     if hasRoom { stream.pointee.input.append(bytes) }
     guard hasRoom, !stream.pointee.input.isRefused else {
       stream.pointee.input.truncate(to: before)
@@ -205,20 +205,16 @@ extension HTTP2Session {
       return enqueue(stream)
     }
     state.pointee.waitingBytes += bytes.count
+    if _slowPath(stream.pointee.flags.contains(.isHTTP)) { return }
     if stream.pointee.nextLength > state.pointee.pool.pointee.limits.messageBytes {
       stream.pointee.flags.insert(.messageTooLarge)
       return enqueue(stream)
     }
     if stream.pointee.needsMore {
-      consume(stream)
+      openWindow(stream)
     } else if stream.pointee.route.isStream {
       enqueue(stream)
     }
-  }
-
-  private var waitingMax: Int {
-    let (pool, limit) = (state.pointee.pool, state.pointee.pool.pointee.limits.waitingBytes)
-    return pool.pointee.budget.isSpent ? min(limit, MemoryBudget.allowance) : limit
   }
 
   /// Lets the client of a stream that goes on send more, once it has used up half of what it may.

@@ -253,6 +253,7 @@ extension HTTP2Session {
 
   /// Sends the fields that end the answer. Nothing more comes or goes on the stream.
   func finish(_ stream: HTTP2StreamPointer) {
+    if _slowPath(stream.pointee.flags.contains(.isHTTP)) { return finishHTTP(stream) }
     let isWhole = !stream.pointee.flags.contains(.begun)
     if _fastPath(stream.pointee.code == 0 && !isWhole) {
       appendEnd(stream) { $0.appendGoodEnd(to: &$1) }
@@ -279,7 +280,7 @@ extension HTTP2Session {
 
   /// Our last is sent. A client that has not sent its own is told that nobody listens.
   @inline(__always)
-  private func over(_ stream: HTTP2StreamPointer) {
+  func over(_ stream: HTTP2StreamPointer) {
     if _slowPath(!stream.pointee.flags.contains(.clientEnded)) { return reset(stream, .none) }
     closed(stream)
   }

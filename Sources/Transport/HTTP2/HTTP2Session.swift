@@ -56,10 +56,14 @@ package struct HTTP2SessionState {
   var heldBytes = 0
   /// The same without streams whose senders have budgets of their own.
   var heldCallBytes = 0
-  /// The frontend's: streams whose answers are streamed in chunks, and whether any waits to hear that its answers have
-  /// left.
+  /// The frontend's: how many responses are streamed in chunks, and the streams that wait for the output to drain.
   var producing = 0
-  var tellsDrained = false
+  var drainWaiters: [UInt32] = []
+  var admission = HTTP2Admission()
+  /// As in etcd, only with TLS.
+  let servesHTTP: Bool
+  /// The streams with the flag `isHTTP`, until they are released.
+  var httpStreams: [UInt32] = []
   /// Of the message at the end of the output: where its frames are cut.
   var cuts = FrameCuts(start: 0)
   /// No request is taken any more; the client opens no more streams; nothing more is read.
@@ -79,6 +83,7 @@ package struct HTTP2SessionState {
     self.connection = connection
     self.pool = pool
     self.inflater = inflater
+    servesHTTP = connection.pointee.secure != nil
     streams = HTTP2StreamTable(secret: pool.pointee.secret)
     // Until a client has heard otherwise, it takes windows to be of HTTP/2's first size.
     connectionWindow = max(65_535, Int(pool.pointee.limits.connectionWindow))
@@ -104,10 +109,14 @@ package struct HTTP2Session {
     get { state.pointee.producing }
     nonmutating set { state.pointee.producing = newValue }
   }
-  package var tellsDrained: Bool {
-    get { state.pointee.tellsDrained }
-    nonmutating set { state.pointee.tellsDrained = newValue }
+  package var hasDrainWaiters: Bool { !state.pointee.drainWaiters.isEmpty }
+  package func awaitDrain(_ stream: HTTP2StreamPointer) { state.pointee.drainWaiters.append(stream.pointee.id) }
+
+  package func takeDrainWaiters(into ids: inout [UInt32]) {
+    ids.removeAll(keepingCapacity: true)
+    swap(&ids, &state.pointee.drainWaiters)
   }
+
   /// For who writes a message: where its frames are cut.
   @inline(__always)
   package var cuts: UnsafeMutablePointer<FrameCuts>? { withUnsafeMutablePointer(to: &state.pointee.cuts) { $0 } }
@@ -181,7 +190,9 @@ package struct HTTP2Session {
   }
 
   /// What the budget of all connections is to know.
-  package var bytesInMemory: Int { state.pointee.waitingBytes &+ state.pointee.heldBytes }
+  package var bytesInMemory: Int {
+    state.pointee.waitingBytes &+ state.pointee.heldBytes &+ state.pointee.admission.overheadBytes
+  }
 
   /// Streams with something to serve, one by one; they stay in the queue.
   @inline(__always)
@@ -233,6 +244,10 @@ package struct HTTP2Session {
   package func release(_ stream: HTTP2StreamPointer) {
     forgetInput(stream)
     count(held: -stream.pointee.heldBytes, stream)
+    state.pointee.admission.overheadBytes &-= stream.pointee.overheadBytes
+    if _slowPath(stream.pointee.flags.contains(.isHTTP)) {
+      state.pointee.httpStreams.removeAll { $0 == stream.pointee.id }
+    }
     state.pointee.pool.pointee.giveBack(stream)
   }
 
@@ -310,8 +325,13 @@ package struct HTTP2Session {
   /// twice.
   package func took(_ stream: HTTP2StreamPointer, _ count: Int) {
     guard stream.pointee.waitingBytes > 0 else { return }
-    stream.pointee.inputStart += count + GRPCPrefix.byteCount
-    state.pointee.waitingBytes -= count + GRPCPrefix.byteCount
+    took(bytes: count + GRPCPrefix.byteCount, of: stream)
+  }
+
+  package func took(bytes count: Int, of stream: HTTP2StreamPointer) {
+    stream.pointee.inputStart += count
+    state.pointee.waitingBytes -= count
+    if _slowPath(stream.pointee.reservedBytes != 0) { endReservation(stream) }
     if stream.pointee.waitingBytes == 0 {
       stream.pointee.inputStart = 0
       stream.pointee.input.removeAll()
@@ -322,6 +342,7 @@ package struct HTTP2Session {
   /// What has come of a request is not wanted, or served: its memory is let go.
   package func forgetInput(_ stream: HTTP2StreamPointer) {
     state.pointee.waitingBytes -= stream.pointee.waitingBytes
+    if _slowPath(stream.pointee.reservedBytes != 0) { endReservation(stream) }
     stream.pointee.inputStart = 0
     stream.pointee.input.removeAll()
     if _slowPath(stream.pointee.input.capacity > 4 << 10) { stream.pointee.input.free() }
@@ -350,7 +371,9 @@ package struct HTTP2Session {
     var next = firstOpen
     while let stream = next {
       next = open(after: stream)
-      let isUnfinished = !stream.pointee.flags.contains(.clientEnded) && !stream.pointee.route.isStream
+      let isUnfinished =
+        stream.pointee.flags.isDisjoint(with: [.clientEnded, .awaitsWindow])
+        && (!stream.pointee.route.isStream || stream.pointee.reservedBytes != 0)
       guard isUnfinished || stream.pointee.heldBytes > 0 || stream.pointee.flags.contains(.ending) else { continue }
       if now > stream.pointee.active_ms + limits.stall_ms { reset(stream, .cancel) }
     }

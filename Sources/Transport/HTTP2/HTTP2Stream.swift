@@ -41,6 +41,10 @@ package struct HTTP2StreamFlags: OptionSet, Sendable {
   @inlinable package static var wantsLeader: Self { Self(rawValue: 1 << 15) }
   /// The call has waited for the leader or the disk, and does not wait again.
   @inlinable package static var hasWaited: Self { Self(rawValue: 1 << 16) }
+  /// A request for a page or the JSON gateway. Its DATA frames hold a body, not gRPC messages.
+  @inlinable package static var isHTTP: Self { Self(rawValue: 1 << 17) }
+  /// Its large message waits for a window.
+  static var awaitsWindow: Self { Self(rawValue: 1 << 18) }
 }
 
 /// How a client's messages are packed.
@@ -71,6 +75,12 @@ package struct HTTP2Stream {
   /// How many bytes its head announced, -1 = it did not say, and how many have come.
   var announcedBytes = -1
   var receivedBytes = 0
+  /// The size of the large message that it has been given a window for.
+  var reservedBytes = 0
+  /// What the stream itself counts against the memory budget.
+  var overheadBytes = 0
+  /// The header fields of a request that may be HTTP, as lines.
+  var fields = OutBuffer()
   /// The path of a request that leads nowhere.
   var path = OutBuffer()
   /// What the client proves by who it is, where that is wanted.

@@ -52,7 +52,7 @@ extension ConnectionTable {
   /// connection and to close it look the same. gRPC's clients do only the latter.
   private mutating func hasLeft(_ connection: ConnectionPointer) -> Bool {
     let isWaiting = connection.pointee.deferredAnswers > 0 || connection.pointee.flags.contains(.resumed)
-    let state = isWaiting && connection.pointee.backlog == 0 ? nt_peer_state(connection.pointee.descriptor) : 0
+    let state = isWaiting && connection.pointee.backlog == 0 ? nt_peer_state(connection.pointee.socket) : 0
     if state == 2 { kill(connection) }
     guard state == 1 else {
       connection.pointee.left_ms = 0

@@ -37,7 +37,7 @@ extension ConnectionTable {
   /// Where all wait for room with requests that are half there, a few at a time get it: each look some more. Whose peer sends no
   /// more ends, or is served, with what has come.
   mutating func excuse(_ connection: ConnectionPointer) {
-    if nt_peer_state(connection.pointee.descriptor) == 0 {
+    if nt_peer_state(connection.pointee.socket) == 0 {
       guard excusedCount < ConnectionTable.excusedPerSweep,
         group.memory.held < group.memory.bytesMax + MemoryBudget.reserve
       else { return }

@@ -72,7 +72,8 @@ extension ConnectionTable {
     ]
     let isStill =
       connection.pointee.flags.isDisjoint(with: busy) && connection.pointee.flags.contains(.greeted)
-      && connection.pointee.deferredAnswers == 0 && connection.pointee.parkedCalls == 0 && stopDeadline_ms == nil
+      && connection.pointee.deferredAnswers == 0 && connection.pointee.parkedCalls == 0
+      && connection.pointee.innerCount == 0 && stopDeadline_ms == nil
     if isStill { connection.pointee.flags.insert(.moving) } else { connection.pointee.flags.remove(.moving) }
   }
 

@@ -111,7 +111,7 @@ extension ConnectionTable {
 extension ReactorConnection {
   /// Nothing is before the output. A connection that ends may get one more error, which has to precede TLS's closing alert.
   var maySendEarly: Bool {
-    flags.isDisjoint(with: [.dead, .broken, .sendInFlight, .peerFinished, .finishing]) && sending.isEmpty
+    flags.isDisjoint(with: [.dead, .broken, .sendInFlight, .peerFinished, .finishing, .inner]) && sending.isEmpty
       && !output.isRefused && !input.isRefused
   }
 }

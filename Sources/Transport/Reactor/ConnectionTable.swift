@@ -167,7 +167,7 @@ package struct ConnectionTable {
   func isLimited(_ source: UInt64) -> Bool { limits.connectionsOfAddress > 0 && source != 0 }
 
   /// An address beyond its limit is not told so: that would let it take the room for refusals as well.
-  private mutating func admit(_ source: UInt64) -> Bool {
+  mutating func admit(_ source: UInt64) -> Bool {
     guard isLimited(source), !group.addresses.admit(source, limit: limits.connectionsOfAddress) else { return true }
     post(.connectionLimit(limits.connectionsOfAddress))
     return false
@@ -204,12 +204,16 @@ package struct ConnectionTable {
   package mutating func release(_ connection: ConnectionPointer) {
     assert(live[Int(connection.pointee.slot)] && connection.pointee.flags.contains(.dead))
     if isLimited(connection.pointee.source) { group.addresses.release(connection.pointee.source) }
-    close(connection.pointee.descriptor)
+    if connection.pointee.innerCount > 0 { killInnerConnections(of: connection) }
+    connection.pointee.outer?.pointee.innerCount -= 1
+    if !connection.pointee.flags.contains(.inner) {
+      close(connection.pointee.descriptor)
+      counters.add(.closed)
+    }
     if connection.pointee.countedBytes > 0 { group.memory.add(-connection.pointee.countedBytes) }
     connection.pointee.freeBuffers()
     if connection.pointee.secure != nil { letGoOfSecurity(connection) }
     vacate(connection)
-    counters.add(.closed)
   }
 
   // MARK: - Lists
@@ -233,11 +237,14 @@ package struct ConnectionTable {
   }
 
   mutating func takeTouched() -> ConnectionPointer? {
-    guard touchedCount > 0 else { return nil }
-    touchedCount &-= 1
-    let connection = records + Int(touchedSlots[touchedCount])
-    connection.pointee.flags.remove([.touched, .idle])
-    return connection
+    while touchedCount > 0 {
+      touchedCount &-= 1
+      let connection = records + Int(touchedSlots[touchedCount])
+      connection.pointee.flags.remove([.touched, .idle])
+      guard _slowPath(connection.pointee.flags.contains(.inner)) else { return connection }
+      passToOuter(connection)
+    }
+    return nil
   }
 
   mutating func takeResumed() -> ConnectionPointer? {

@@ -58,6 +58,8 @@ package struct ConnectionFlags: OptionSet, Sendable {
   /// It is to move to another reactor; and nothing but the kernel keeps it from doing so.
   static var wantsMove: Self { Self(rawValue: 1 << 24) }
   static var moving: Self { Self(rawValue: 1 << 25) }
+  /// It has no socket: see `ConnectionTable+Inner`.
+  static var inner: Self { Self(rawValue: 1 << 26) }
 }
 
 @usableFromInline
@@ -118,6 +120,12 @@ package struct ReactorConnection {
   var secure: Unmanaged<SecureConnection>?
   /// What limits by address count it under: the peer's IPv4 address or IPv6 network; 0 for unix sockets and ::1.
   package internal(set) var source: UInt64 = 0
+  /// Of an inner connection: the one that carries it, until that has closed.
+  var outer: ConnectionPointer?
+  var innerCount: Int32 = 0
+
+  /// For questions about the client. Nothing is sent on it.
+  var socket: Int32 { outer?.pointee.descriptor ?? descriptor }
 
   init(descriptor: Int32, slot: UInt32, generation: UInt32, limits: ReactorLimits) {
     self.descriptor = descriptor
@@ -162,7 +170,8 @@ package struct ReactorConnection {
 
   /// Counts a parked call, one whose answer's address `isPatient`; false where the connection has as many as it may.
   package mutating func parkCall() -> Bool {
-    guard parkedCalls < deferredLimit else { return false }
+    // Each gRPC call has a stream, which the memory budget has admitted.
+    if case .grpc = payload {} else if parkedCalls >= deferredLimit { return false }
     parkedCalls += 1
     return true
   }
@@ -237,12 +246,12 @@ package struct ReactorConnection {
   @inlinable package mutating func tellDrained() { flags.insert(.drainWanted) }
 
   /// The listener's port; 0 of a unix socket. Makes a system call.
-  package var localPort: Int32 { nt_local_port(descriptor) }
+  package var localPort: Int32 { nt_local_port(socket) }
 
   /// The listener's path; empty of TCP. Makes a system call.
   package var localPath: String {
     withUnsafeTemporaryAllocation(of: CChar.self, capacity: 128) { text in
-      guard let start = text.baseAddress, nt_local_path(descriptor, start, 128) > 0 else { return "" }
+      guard let start = text.baseAddress, nt_local_path(socket, start, 128) > 0 else { return "" }
       return String(cString: start)
     }
   }
@@ -250,16 +259,20 @@ package struct ReactorConnection {
   /// The other end as text, for logs. Makes a system call.
   package var peerName: String {
     withUnsafeTemporaryAllocation(of: CChar.self, capacity: 96) { text in
-      guard let start = text.baseAddress, nt_peer_name(descriptor, start, 96) >= 0 else { return "?" }
+      guard let start = text.baseAddress, nt_peer_name(socket, start, 96) >= 0 else { return "?" }
       return String(cString: start)
     }
   }
 
   /// The common name of the client's certificate; nil where it has none.
-  package var certificateName: [UInt8]? { secure?.takeUnretainedValue().stream?.peerName }
+  package var certificateName: [UInt8]? { (outer?.pointee.secure ?? secure)?.takeUnretainedValue().stream?.peerName }
 
   /// Nothing left to send and nothing to wait for.
   var isQuiet: Bool { backlog == 0 && deferredAnswers == 0 }
+
+  /// Its output cannot be trusted, or will never be sent.
+  package var isBroken: Bool { !flags.isDisjoint(with: [.broken, .dead]) || output.isRefused }
+  package var isOver: Bool { isFinishing && isQuiet }
 
   mutating func freeBuffers() {
     input.free()

@@ -1,0 +1,100 @@
+// Bounds the memory of a connection's streams and incomplete requests.
+//
+// A stream can send one window of bytes unasked. A larger message gets the window for all of its remainder at once, or waits in a
+// queue. Every admitted message can therefore complete. Withholding the connection's window could deadlock instead, because a
+// client may spread that window over many messages.
+
+struct HTTP2Admission {
+  /// So many streams of a connection do not count against the memory budget.
+  static var exemptStreams: Int { 256 }
+  /// An estimate of a stream's record, with what the frontend and the watch hub keep for it.
+  static var streamBytes: Int { 1 << 10 }
+
+  static let tooManyStreams = StatusError(
+    .resourceExhausted, "needletail: too many streams: close some, or raise --max-client-buffer-bytes")
+  static let tooManyUnfinished = StatusError(.resourceExhausted, "needletail: too many unfinished requests")
+
+  var overheadBytes = 0
+  var reservedBytes = 0
+  /// Streams that wait for a window, oldest first. Some may have closed.
+  var queue: ArraySlice<UInt32> = []
+}
+
+extension HTTP2Session {
+  private var budget: MemoryBudget { state.pointee.pool.pointee.budget }
+
+  // MARK: Streams
+
+  /// For a stream whose headers are complete. False if it has been rejected.
+  @inline(never)
+  func admit(_ stream: HTTP2StreamPointer, isEnd: Bool) -> Bool {
+    if isEnd { stream.pointee.flags.insert(.clientEnded) }
+    if isHTTP(stream) { return admitHTTP(stream) }
+    guard state.pointee.openCount > HTTP2Admission.exemptStreams else { return true }
+    let bytes =
+      HTTP2Admission.streamBytes + stream.pointee.token.count + stream.pointee.path.count + stream.pointee.fields.count
+    // Streams last, so they must not take the part of the budget without which other clients' requests would be throttled.
+    guard budget.held - connection.pointee.countedBytes + bytesInMemory + bytes <= budget.bytesMax / 4 * 3 else {
+      end(stream, HTTP2Admission.tooManyStreams.code.rawValue, HTTP2Admission.tooManyStreams.message)
+      return false
+    }
+    stream.pointee.overheadBytes = bytes
+    state.pointee.admission.overheadBytes += bytes
+    return true
+  }
+
+  // MARK: Requests
+
+  @inline(__always)
+  func mayBuffer(_ count: Int) -> Bool {
+    let total = state.pointee.waitingBytes &+ count
+    guard _slowPath(total > MemoryBudget.allowance) else { return true }
+    let reserved = state.pointee.admission.reservedBytes
+    return !budget.isSpent && total <= reserved + budget.bytesMax / 2 + state.pointee.pool.pointee.limits.messageBytes
+  }
+
+  /// The stream's next message is incomplete.
+  func openWindow(_ stream: HTTP2StreamPointer) {
+    let isSmall = stream.pointee.nextLength + GRPCPrefix.byteCount <= state.pointee.streamWindow
+    guard !isSmall, stream.pointee.reservedBytes == 0 else { return consume(stream) }
+    guard !stream.pointee.flags.contains(.awaitsWindow) else { return }
+    stream.pointee.flags.insert(.awaitsWindow)
+    state.pointee.admission.queue.append(stream.pointee.id)
+    admitLargeMessages()
+  }
+
+  package var hasLargeMessagesWaiting: Bool { !state.pointee.admission.queue.isEmpty }
+
+  /// Appends frames, so no response may be under construction.
+  package func admitLargeMessages() {
+    let limit = min(state.pointee.pool.pointee.limits.largeMessageBytes, budget.bytesMax / 4)
+    while let id = state.pointee.admission.queue.first {
+      if let stream = stream(id) {
+        let (size, reserved) = (stream.pointee.nextLength + GRPCPrefix.byteCount, state.pointee.admission.reservedBytes)
+        if stream.pointee.needsMore, stream.pointee.flags.isDisjoint(with: [.clientEnded, .answered, .tooMuchWaiting]) {
+          guard reserved == 0 || reserved + size <= limit else { return }
+          reserve(size, for: stream)
+        }
+        stream.pointee.flags.remove(.awaitsWindow)
+      }
+      state.pointee.admission.queue.removeFirst()
+    }
+    state.pointee.admission.queue = []
+  }
+
+  private func reserve(_ size: Int, for stream: HTTP2StreamPointer) {
+    stream.pointee.reservedBytes = size
+    state.pointee.admission.reservedBytes += size
+    stream.pointee.active_ms = state.pointee.pool.pointee.now_ms
+    let window = state.pointee.streamWindow - stream.pointee.unconsumed
+    let increment = size - stream.pointee.waitingBytes - window
+    guard increment > 0 else { return }
+    stream.pointee.unconsumed -= increment
+    sendWindowUpdate(stream.pointee.id, increment)
+  }
+
+  func endReservation(_ stream: HTTP2StreamPointer) {
+    state.pointee.admission.reservedBytes -= stream.pointee.reservedBytes
+    stream.pointee.reservedBytes = 0
+  }
+}

@@ -1,0 +1,91 @@
+// Requests that are not gRPC. The session keeps their header fields, and passes their bodies on as bytes in both directions.
+import NeedletailBytes
+
+extension HTTP2Session {
+  /// More than the HTTP/1.1 parser accepts, which therefore rejects a request whose fields were cut off.
+  private static var fieldBytesMax: Int { 20 << 10 }
+
+  package var httpStreams: [UInt32] { state.pointee.httpStreams }
+  package var hasHTTPStreams: Bool { !state.pointee.httpStreams.isEmpty }
+
+  // MARK: Requests
+
+  func keepField(_ name: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, _ stream: HTTP2StreamPointer) {
+    let room = Self.fieldBytesMax - stream.pointee.fields.count
+    guard room > 0 else { return }
+    stream.pointee.fields.append(UnsafeRawBufferPointer(rebasing: name.prefix(room)))
+    stream.pointee.fields.append(byte: UInt8(ascii: " "))
+    stream.pointee.fields.append(UnsafeRawBufferPointer(rebasing: value.prefix(room)))
+    stream.pointee.fields.append(byte: UInt8(ascii: "\n"))
+  }
+
+  func isHTTP(_ stream: HTTP2StreamPointer) -> Bool {
+    state.pointee.servesHTTP && stream.pointee.route.number == 0
+      && stream.pointee.flags.isDisjoint(with: [.isGRPC, .headTooLarge])
+  }
+
+  func admitHTTP(_ stream: HTTP2StreamPointer) -> Bool {
+    guard state.pointee.httpStreams.count < state.pointee.pool.pointee.limits.httpStreams else {
+      refuse(stream, status: "429")
+      return false
+    }
+    stream.pointee.flags.insert(.isHTTP)
+    // Its own limit keeps a response that is not read from blocking the other streams.
+    stream.pointee.route.hasBudget = true
+    state.pointee.httpStreams.append(stream.pointee.id)
+    return true
+  }
+
+  /// Names have no spaces, and neither names nor values have line breaks.
+  package func requestFields(_ stream: HTTP2StreamPointer) -> [(name: String, value: [UInt8])] {
+    stream.pointee.fields.bytes.split(separator: UInt8(ascii: "\n")).map { line in
+      let name = line.prefix { $0 != UInt8(ascii: " ") }
+      return (String(decoding: name, as: UTF8.self), Array(line.dropFirst(name.count + 1)))
+    }
+  }
+
+  /// The bytes that have arrived since `took(bytes:of:)`. Nil if some were dropped for lack of memory.
+  package func requestBody(_ stream: HTTP2StreamPointer) -> UnsafeRawBufferPointer? {
+    guard !stream.pointee.flags.contains(.tooMuchWaiting) else { return nil }
+    return UnsafeRawBufferPointer(rebasing: stream.pointee.input.bytes[stream.pointee.inputStart...])
+  }
+
+  // MARK: Responses
+
+  /// `fields` begin with `:status`.
+  package func sendHeaders(_ fields: [(name: String, value: String)], on stream: HTTP2StreamPointer) {
+    var block = OutBuffer()
+    defer { block.free() }
+    var answers = state.pointee.answers
+    answers.appendFields(fields, to: &block)
+    guard block.count <= FrameCuts.frameSize, let start = block.start else { return reset(stream, .internalError) }
+    state.pointee.answers = answers
+    appendFrame(HTTP2Kind.headers, HTTP2Flag.endHeaders, stream.pointee.id, block.count)
+      .copyMemory(from: start, byteCount: block.count)
+    stream.pointee.flags.insert(.begun)
+    // The request of a watch may stay open for as long as its response does.
+    stream.pointee.route.isStream = true
+    state.pointee.budget.hasSent = true
+  }
+
+  /// `write` appends to the body. The bytes leave with the next `pump`, as far as the windows allow.
+  package func sendBody(on stream: HTTP2StreamPointer, _ write: (inout OutBuffer) -> Void) {
+    let before = stream.pointee.held.count
+    write(&stream.pointee.held)
+    guard !stream.pointee.held.isRefused else {
+      stream.pointee.held.truncate(to: before)
+      return reset(stream, .internalError)
+    }
+    guard stream.pointee.held.count > before else { return }
+    if before == 0 { stream.pointee.active_ms = state.pointee.pool.pointee.now_ms }
+    count(held: stream.pointee.held.count - before, stream)
+    startSending(stream)
+  }
+
+  /// HTTP has no trailers for an error, so a response that fails is reset.
+  func finishHTTP(_ stream: HTTP2StreamPointer) {
+    guard stream.pointee.code == 0 else { return reset(stream, .cancel) }
+    _ = appendFrame(HTTP2Kind.data, HTTP2Flag.endStream, stream.pointee.id, 0)
+    over(stream)
+  }
+}
