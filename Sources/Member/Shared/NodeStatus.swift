@@ -101,6 +101,9 @@ package final class NodeStatus: Sendable {
     return isServing && users.isProvisional.load(ordering: .acquiring) ? .recovering : state
   }
 
+  /// A quorum has elected a leader, and this member follows it and serves requests.
+  package var hasJoinedQuorum: Bool { leader.load(ordering: .acquiring) != 0 && (state == .voter || state == .learner) }
+
   /// Words that every reactor reads are written only when they change.
   func publish(_ view: MemberView) {
     if term.load(ordering: .relaxed) != view.term { term.store(view.term, ordering: .relaxed) }

@@ -28,6 +28,7 @@ struct Configuration {
   let http: HTTPOptions
   let http2: HTTP2Limits
   let autoCompaction: AutoCompactionOptions.Mode
+  let askedRequestBytes: Int
   let requestBytesMax: Int
   let txnOperationsMax: Int
   let servesV2: Bool
@@ -64,12 +65,8 @@ struct Configuration {
 
   init(_ flags: FlagValues) throws(FlagError) {
     name = flags["name"] ?? "default"
-    guard !name.isEmpty, !name.contains("/") else {
-      throw FlagError(description: "--name must not be empty or contain '/'")
-    }
     dataDirectory = flags["data-dir"] ?? "./\(name).needletail"
     usesDefaultDataDirectory = flags["data-dir"] == nil
-    guard !dataDirectory.isEmpty else { throw FlagError(description: "--data-dir must not be empty") }
     walDirectory = flags["wal-dir"].flatMap { $0.isEmpty ? nil : $0 }
     clientAddresses =
       try Configuration.addresses("listen-client-urls", flags["listen-client-urls"]) ?? [ListenURL(.standard)]
@@ -87,7 +84,8 @@ struct Configuration {
     txnOperationsMax = try flags.integer("max-txn-ops", in: 1...1 << 20) ?? 128
     servesV2 = flags.isOn("enable-v2")
     autoCompaction = try flags.autoCompaction()
-    requestBytesMax = try flags.integer("max-request-bytes", in: 1...HTTP2Limits.requestBytesMax) ?? 1_572_864
+    askedRequestBytes = try flags.integer("max-request-bytes", in: 1...Int.max) ?? 1_572_864
+    requestBytesMax = min(askedRequestBytes, Configuration.requestBytesCeiling)
     http2 = try Configuration.http2(flags, requestBytes: requestBytesMax)
     checkpointBytes = (try flags.integer("checkpoint-mib", in: 1...1 << 20) ?? 64) << 20
     // More would be taken for worth shrinking.
@@ -129,15 +127,20 @@ struct Configuration {
     quotaBytes = Int64(try flags.integer("quota-backend-bytes", in: Int.min...Int.max) ?? 0)
     watchProgress_ms = try flags.milliseconds("watch-progress-notify-interval") ?? 600_000
     let memory = Int(clamping: MemoryLimit.forAllocation)
+    // The largest request must fit as JSON, in a buffer that grows by doubling.
     clientBufferBytes =
       try flags.integer("max-client-buffer-bytes", in: 1 << 20...1 << 40)
-      ?? min(max(memory / 16, Configuration.bufferBytesMin), Configuration.clientBufferBytesMax)
+      ?? min(max(memory / 16, Configuration.bufferBytesMin, 6 * requestBytesMax), Configuration.clientBufferBytesMax)
     watchBufferBytes =
       try flags.integer("max-watch-buffer-bytes", in: 1 << 20...1 << 40)
       ?? min(max(memory / 16, Configuration.bufferBytesMin), Configuration.watchBufferBytesMax)
     stop_ms = Int32(try flags.integer("stop-timeout", in: 0...3_600_000) ?? 5_000)
     try checkAddresses()
   }
+
+  /// A log entry must fit into a WAL segment of 64 MiB.
+  static let requestBytesCeiling = 60 << 20
+  static let requestBytesRecommended = 10 << 20
 
   /// Bounds of what is a sixteenth of the memory that this process may use.
   static let bufferBytesMin = 16 << 20

@@ -23,7 +23,7 @@ struct LogConfiguration: Equatable {
   }
 
   private static func level(_ text: String) throws(FlagError) -> Logger.Level {
-    switch text {
+    switch text.lowercased() {
     case "debug": return .debug
     case "info": return .info
     case "warn", "warning": return .warning

@@ -15,7 +15,8 @@ struct SecurityConfiguration: Sendable {
     var options = TLSOptions(.server)
     (options.minVersion, options.maxVersion) = try SecurityConfiguration.versions(flags)
     options.cipherSuites = try SecurityConfiguration.cipherSuites(flags, min: options.minVersion)
-    guard let years = Flag.integer(flags["self-signed-cert-validity"] ?? "1"), years > 0, years <= 1_000 else {
+    let years = Flag.integer(flags["self-signed-cert-validity"] ?? "1") ?? 0
+    guard (1...1_000).contains(years) || !(flags.isOn("auto-tls") || flags.isOn("peer-auto-tls")) else {
       throw FlagError(description: "selfSignedCertValidity is invalid,it should be greater than 0")
     }
     self.years = years

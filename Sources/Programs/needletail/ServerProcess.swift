@@ -71,18 +71,21 @@ struct ServerProcess {
     guard others.isEmpty else { throw .inconsistent(members: others) }
     try security?.start()
     announceQuota()
+    announceRequestLimit()
     let latch = node.latch
     let transports = try reactors.start(context, metrics: metrics) { latch.fail($0) }
     announce(node, transports, reactors)
 
     var trim = MemoryTrim()
-    let signal = wait(&signals, ending) {
+    let manager = ServiceManager(logger)
+    let signal = wait(&signals, ending, manager, node.status) {
       figures.sample(node.database)
       trim.look()
       security?.look()
       memberSecurity?.look()
     }
     logger.info("stopping", metadata: ["signal": "\(ServerProcess.name(signal))"])
+    manager?.notify("STOPPING=1")
     node.handOver()
     node.endWaitingCalls()
     // Reactors first: answers of their writes still come, because the node runs on.
@@ -143,6 +146,17 @@ struct ServerProcess {
         metadata: size.merging(["quota-maximum-size-bytes": "\(QuotaOptions.suggestedBytesMax)"]) { $1 })
     }
     logger.info("enabled backend quota", metadata: size)
+  }
+
+  private func announceRequestLimit() {
+    let (asked, limit) = (configuration.askedRequestBytes, configuration.requestBytesMax)
+    guard asked > Configuration.requestBytesRecommended else { return }
+    let size: Logger.Metadata = [
+      "max-request-bytes": "\(asked)", "recommended-request-bytes": "\(Configuration.requestBytesRecommended)",
+    ]
+    logger.warning("exceeded recommended request limit", metadata: size)
+    guard asked > limit else { return }
+    logger.warning("--max-request-bytes is above the supported maximum", metadata: ["effective-bytes": "\(limit)"])
   }
 
   private func announce(_ node: Node, _ transports: [String], _ reactors: ReactorThreads) {
@@ -244,8 +258,8 @@ struct ServerProcess {
     let pages = configuration.httpAddresses + configuration.metricsAddresses
     options.addresses = (configuration.clientAddresses + pages).map(\.address)
     if let security {
-      // Who offers both versions of HTTP is curl or a browser, and wants JSON or pages, which 1.1 serves; gRPC offers 2 alone.
-      let calls: [ApplicationProtocol] = [.native] + (configuration.httpAddresses.isEmpty ? [.http1] : []) + [.http2]
+      // In the order of preference. A gRPC client may offer both versions of HTTP.
+      let calls: [ApplicationProtocol] = [.native, .http2] + (configuration.httpAddresses.isEmpty ? [.http1] : [])
       options.security =
         security.security(of: configuration.clientAddresses, protocols: calls)
         + security.security(of: pages, protocols: [.http1])
@@ -273,15 +287,20 @@ struct ServerProcess {
     signal(SIGXFSZ, SIG_IGN)
   }
 
-  /// The first signal that is to end it; `eachSecond` runs meanwhile.
-  private func wait(_ signals: inout sigset_t, _ ending: ProcessEnding, eachSecond: () -> Void) -> Int32 {
+  /// Returns the first signal that ends the server. `sample` runs at least once a second meanwhile.
+  private func wait(
+    _ signals: inout sigset_t, _ ending: ProcessEnding, _ manager: ServiceManager?, _ status: NodeStatus,
+    sample: () -> Void
+  ) -> Int32 {
+    var unnotified = manager
     while true {
-      var second = timespec(tv_sec: 1, tv_nsec: 0)
-      let signal = sigtimedwait(&signals, nil, &second)
+      if status.hasJoinedQuorum { unnotified.take()?.notify("READY=1") }
+      var pause = unnotified == nil ? timespec(tv_sec: 1, tv_nsec: 0) : timespec(tv_sec: 0, tv_nsec: 100_000_000)
+      let signal = sigtimedwait(&signals, nil, &pause)
       if signal == SIGTERM || signal == SIGINT || (signal == ProcessEnding.signal && ending.hasBegun(logger)) {
         return signal
       }
-      eachSecond()
+      sample()
     }
   }
 

@@ -15,7 +15,10 @@ extension FlagValues {
         return period == 0 ? .off : .periodic(UInt64(period))
       }
     case "revision":
-      if let revisions = Int64(text), revisions >= 0 { return revisions == 0 ? .off : .revision(revisions) }
+      // etcd takes a duration's nanoseconds for the number.
+      if let revisions = Int64(text) ?? GoDuration(text)?.nanoseconds, revisions >= 0 {
+        return revisions == 0 ? .off : .revision(revisions)
+      }
     default: throw FlagError(description: "--auto-compaction-mode is one of periodic, revision, not '\(mode)'")
     }
     throw FlagError(

@@ -6,8 +6,17 @@ struct CommandLineFlags {
   var values: [String: String] = [:]
   /// What is left behind the flags.
   private(set) var arguments: [String] = []
+  /// The obsolete flags that were given.
+  private(set) var ignored: [String] = []
   private(set) var wantsHelp = false
   private(set) var wantsVersion = false
+
+  /// Flags of etcd 0.4, which etcd still accepts and ignores. A value can only follow `=`.
+  private static let obsolete: Set = [
+    "cluster-active-size", "cluster-remove-delay", "cluster-sync-interval", "config", "force", "max-result-buffer",
+    "max-retry-attempts", "peer-election-timeout", "peer-heartbeat-interval", "retry-interval", "snapshot", "v", "vv",
+    "test.coverprofile", "test.outputdir",
+  ]
 
   init(_ words: [String], _ table: FlagTable) throws(FlagError) {
     var rest = words[...]
@@ -25,6 +34,7 @@ struct CommandLineFlags {
       switch name {
       case "help", "h": wantsHelp = true
       case "version": wantsVersion = try CommandLineFlags.isOn(name, value)
+      case _ where CommandLineFlags.obsolete.contains(name): ignored.append(name)
       default: try take(name, value, &rest, table)
       }
     }

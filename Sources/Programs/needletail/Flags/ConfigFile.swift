@@ -9,6 +9,8 @@ import NeedletailYAML
 struct ConfigFile: Equatable {
   /// Flag names and values, in the file's order.
   private(set) var settings: [Setting] = []
+  /// Keys whose values no flag can take, such as mappings.
+  private(set) var structuredKeys: [String] = []
   /// Where a second YAML document starts. It has no effect.
   private(set) var secondDocumentLine: Int?
 
@@ -53,10 +55,17 @@ struct ConfigFile: Equatable {
       // etcd matches keys without regard to case.
       switch (pair.name.lowercased(), pair.node) {
       case ("client-transport-security", .mapping(let security)):
-        for pair in security { try add(ConfigFile.flag(pair.name.lowercased(), of: "client"), pair.node) }
+        for pair in security { add(ConfigFile.flag(pair.name.lowercased(), of: "client"), pair.node) }
       case ("peer-transport-security", .mapping(let security)):
-        for pair in security { try add(ConfigFile.flag(pair.name.lowercased(), of: "peer"), pair.node) }
-      default: try add(pair.name.lowercased(), pair.node)
+        for pair in security { add(ConfigFile.flag(pair.name.lowercased(), of: "peer"), pair.node) }
+      case ("socket-options", .mapping(let options)):
+        for pair in options { add("socket-" + pair.name.lowercased(), pair.node) }
+      case ("discovery-config", .mapping(let options)):
+        for pair in options {
+          let name = pair.name.lowercased()
+          add(name.hasPrefix("discovery-") ? name : "discovery-" + name, pair.node)
+        }
+      default: add(pair.name.lowercased(), pair.node)
       }
     }
   }
@@ -71,20 +80,18 @@ struct ConfigFile: Equatable {
   }
 
   /// A list stands for its parts with commas between.
-  private mutating func add(_ name: String, _ node: YAMLNode) throws(FlagError) {
+  private mutating func add(_ name: String, _ node: YAMLNode) {
     switch node {
     case .scalar(nil): break
     case .scalar(let text?): settings.append(Setting(name: name, value: text))
     case .sequence(let parts):
       var texts: [String] = []
       for part in parts {
-        guard case .scalar(let text) = part else {
-          throw FlagError(description: "\(name) must be a list of plain values")
-        }
+        guard case .scalar(let text) = part else { return structuredKeys.append(name) }
         texts.append(text ?? "")
       }
       settings.append(Setting(name: name, value: texts.joined(separator: ",")))
-    case .mapping: throw FlagError(description: "\(name) is a mapping, not a value")
+    case .mapping: structuredKeys.append(name)
     }
   }
 

@@ -56,9 +56,9 @@ extension FlagTable {
       Flag("max-txn-ops", .integer, "128", "Maximum number of operations in a transaction."),
       Flag(
         "max-request-bytes", .integer, "1572864",
-        "Maximum size of a write request in bytes. A gRPC message may be 512 KiB larger."),
+        "Maximum size of a write request in bytes, up to 60 MiB. A gRPC message may be 512 KiB larger."),
       Flag(
-        "max-concurrent-streams", .integer, "256",
+        "max-concurrent-streams", .integer, "4294967295",
         "Maximum number of concurrent gRPC streams per connection. "
           + "If set, it also limits concurrent JSON gateway calls."),
       Flag(
@@ -76,7 +76,11 @@ extension FlagTable {
       Flag(
         "socket-reuse-address", .boolean, "false", .idle("SO_REUSEADDR is always set"),
         "Set SO_REUSEADDR on listeners."),
+      Flag("raft-read-timeout", .duration, "5s", .idle(peersArePinged), "Read timeout of peer connections."),
+      Flag("raft-write-timeout", .duration, "5s", .idle(peersArePinged), "Write timeout of peer connections."),
     ])
+
+  private static let peersArePinged = "pings detect dead peer connections"
 
   static let clustering = Group(
     title: "Clustering",
@@ -102,12 +106,6 @@ extension FlagTable {
       Flag("discovery-srv", .text, "", "Domain whose DNS SRV records list the members that bootstrap the cluster."),
       Flag("discovery-srv-name", .text, "", "Suffix of the DNS SRV service name used by --discovery-srv."),
       Flag(
-        "discovery-fallback", .text, "proxy", .idle("the discovery service is not supported"),
-        "Behaviour when the discovery service fails."),
-      Flag(
-        "discovery-proxy", .text, "", .idle("the discovery service is not supported"),
-        "HTTP proxy for the discovery service."),
-      Flag(
         "strict-reconfig-check", .boolean, "true", "Reject membership changes that would cause a loss of quorum."),
       Flag(
         "pre-vote", .boolean, "true",
@@ -126,7 +124,23 @@ extension FlagTable {
       Flag(
         "max-learners", .integer, "1", aliases: ["experimental-max-learners"],
         "Maximum number of learners in the cluster."),
-    ])
+    ] + discoveryOptions)
+
+  private static let discoveryOptions: [Flag] = [
+    ("fallback", Flag.Kind.text, "proxy", "Behaviour when the discovery service fails."),
+    ("proxy", .text, "", "HTTP proxy for the discovery service."),
+    ("dial-timeout", .duration, "2s", "Dial timeout for the discovery service."),
+    ("request-timeout", .duration, "5s", "Request timeout for the discovery service."),
+    ("keepalive-time", .duration, "2s", "Keepalive interval for the discovery service."),
+    ("keepalive-timeout", .duration, "6s", "Keepalive timeout for the discovery service."),
+    ("insecure-transport", .boolean, "true", "Connect to the discovery service without TLS."),
+    ("insecure-skip-tls-verify", .boolean, "false", "Do not verify the discovery service's certificate."),
+    ("cert", .text, "", "Client certificate for the discovery service."),
+    ("key", .text, "", "Client key for the discovery service."),
+    ("cacert", .text, "", "CA bundle for the discovery service."),
+    ("user", .text, "", "User name for the discovery service."),
+    ("password", .text, "", "Password for the discovery service."),
+  ].map { Flag("discovery-" + $0, $1, $2, .idle("the discovery service is not supported"), $3) }
 
   private static let noDiscovery = "the discovery service is not supported; use --initial-cluster or --discovery-srv"
 
@@ -170,10 +184,11 @@ extension FlagTable {
         "Interval at which the leader checks for new compactions to compare."),
       Flag(
         "downgrade-check-time", .duration, "5s", aliases: ["experimental-downgrade-check-time"],
-        .idle("the downgrade API is not supported"),
+        .idle("there is no version to downgrade to"),
         "Interval between checks of the downgrade status."),
       Flag(
-        "snapshot-catchup-entries", .integer, "100000", aliases: ["experimental-snapshot-catchup-entries"],
+        "snapshot-catchup-entries", .integer, "100000",
+        aliases: ["experimental-snapshot-catchup-entries", "experimental-snapshot-catch-up-entries"],
         "Number of log entries kept in memory for lagging followers. Older entries are read from the WAL."),
       Flag(
         "bootstrap-defrag-threshold-megabytes", .integer, "0",
@@ -231,8 +246,9 @@ extension FlagTable {
         "max-connections-per-address", .integer, "0",
         "Maximum number of client connections from one IPv4 address or IPv6 /64 network. 0 means no limit."),
       Flag(
-        "max-client-buffer-bytes", .integer, "a sixteenth of the memory, 16 MiB to 512 MiB",
-        "Maximum bytes of incomplete requests and unread responses of all clients. "
+        "max-client-buffer-bytes", .integer,
+        "a sixteenth of the memory, 16 MiB to 512 MiB, and at least 6 times --max-request-bytes",
+        "Maximum bytes of gRPC streams, incomplete requests and unread responses of all clients. "
           + "The first 64 KiB of each client are exempt."),
       Flag(
         "max-watch-buffer-bytes", .integer, "a sixteenth of the memory, 16 MiB to 256 MiB",

@@ -32,6 +32,16 @@ struct FlagTable: Sendable {
     file, member, clustering, security, auth, monitoring, logging, tuning, unsafe, own, past,
   ])
 
+  static let defaultWhenEmpty = [
+    "name", "data-dir", "log-level", "log-format", "logger", "metrics", "auto-compaction-mode",
+    "auto-compaction-retention",
+  ]
+  static let defaultWhenZero = [
+    "compaction-batch-limit", "watch-progress-notify-interval", "warning-apply-duration",
+    "warning-unary-request-duration", "snapshot-catchup-entries", "max-concurrent-streams", "compact-hash-check-time",
+    "max-request-bytes", "max-txn-ops",
+  ]
+
   /// By its name or one of its names in another release.
   func flag(_ name: String) -> Flag? { byName[name].map { flags[$0] } }
 

@@ -53,10 +53,21 @@ struct FlagValues {
       values = line.values
       try take(environment, shadowedBy: line.values)
     }
+    for name in line.ignored { warn("flag has no effect", "--\(name)", "it is obsolete in etcd, too") }
+    dropRequestsForDefaults()
     try judge()
     let gates = try FeatureGates(values["feature-gates"] ?? "")
     try gates.apply(to: &values)
     warnings += gates.warnings
+  }
+
+  /// Tools that generate etcd's configuration write these for "not set".
+  private mutating func dropRequestsForDefaults() {
+    for name in FlagTable.defaultWhenEmpty where values[name] == "" { values[name] = nil }
+    for name in FlagTable.defaultWhenZero {
+      guard let text = values[name], Flag.integer(text) == 0 || GoDuration(text)?.nanoseconds == 0 else { continue }
+      values[name] = nil
+    }
   }
 
   /// A configuration file replaces all environment variables, as in etcd.
@@ -102,6 +113,12 @@ struct FlagValues {
   private mutating func take(_ file: ConfigFile, _ path: String) throws(FlagError) {
     configFile = path
     if let line = file.secondDocumentLine { warn("ignored a second YAML document", path, "it starts in line \(line)") }
+    for name in file.structuredKeys {
+      guard table.flag(name) == nil else {
+        throw FlagError(description: "error verifying flags, \(path): \(name) must be a value or a list of values")
+      }
+      warn("unknown key in the configuration file", name, "no flag has this name")
+    }
     for setting in file.settings {
       let (name, value) = (setting.name, setting.value)
       guard let flag = table.flag(name) else {
