@@ -5,13 +5,16 @@ import http.client
 import json
 import ssl
 import subprocess
-from collections.abc import Iterator, Mapping
-from contextlib import ExitStack, contextmanager
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import Any
 
-from harness import Process, eventually, free_port
+from harness import Process, eventually
+from harness.ports import Ports
 from harness.servers import ROOT, debian_etcd, environment
+
+FAST_ELECTIONS = ("--heartbeat-interval=50", "--election-timeout=500")
 
 
 def etcd() -> str:
@@ -25,17 +28,37 @@ def make_certificates(directory: Path) -> Path:
     return directory
 
 
+def page(port: int, path: str) -> str:
+    """The body of a successful GET without TLS."""
+    with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=60)) as connection:
+        connection.request("GET", path)
+        response = connection.getresponse()
+        assert response.status == 200, path
+        return response.read().decode()
+
+
+def setting(source: str, name: str, value: str) -> tuple[list[str], dict[str, Any]]:
+    """The arguments of `Node.start` that pass a setting as a flag, as an environment variable or in a file."""
+    if source == "flag":
+        return [f"--{name}={value}"], {}
+    if source == "variable":
+        return [], {"variables": {"ETCD_" + name.upper().replace("-", "_"): value}}
+    return [], {"yaml": f"{name}: {value}\n"}
+
+
 class Node:
     """One member's settings, and its process once it is started. The output is stored outside `directory`."""
 
     def __init__(self, launcher: "Launcher", name: str, scheme: str, peer_scheme: str) -> None:
         self.launcher = launcher
-        self.port, self.peer_port = free_port(), free_port()
+        self.port, self.peer_port = launcher.ports.reserve(), launcher.ports.reserve()
         self.url = f"{scheme}://127.0.0.1:{self.port}"
         self.peer_url = f"{peer_scheme}://127.0.0.1:{self.peer_port}"
         self.data = launcher.directory / f"{name}.data"
         self.process = Process(str(launcher.root / f"{name}.log"))
         self.tls: ssl.SSLContext | None = None
+        # A command that runs the server, such as `nsenter`.
+        self.wrapper: Sequence[str] = ()
         self.settings = {
             "name": name, "data-dir": str(self.data), "listen-client-urls": self.url, "advertise-client-urls": self.url,
             "listen-peer-urls": self.peer_url, "initial-advertise-peer-urls": self.peer_url,
@@ -48,7 +71,7 @@ class Node:
             file = self.launcher.root / f"{self.settings['name']}.yaml"
             file.write_text("".join(f"{name}: {json.dumps(value)}\n" for name, value in self.settings.items()) + yaml)
             arguments = [f"--config-file={file}"]
-        self.process.launch([program or str(self.launcher.programs / "needletail"), *arguments, *flags],
+        self.process.launch([*self.wrapper, program or str(self.launcher.programs / "needletail"), *arguments, *flags],
                             cwd=self.launcher.directory, env=environment() | dict(variables or {}))
         self.launcher.cleanup.callback(self.process.kill)
         return self
@@ -93,6 +116,7 @@ class Node:
 class Launcher:
     def __init__(self, programs: Path, root: Path, cleanup: ExitStack) -> None:
         self.programs, self.root, self.cleanup = programs, root, cleanup
+        self.ports = cleanup.enter_context(closing(Ports()))
         # The working directory of every process.
         self.directory = root / "work"
         self.directory.mkdir()
@@ -100,9 +124,12 @@ class Launcher:
     def node(self, name: str = "a", scheme: str = "http", peer_scheme: str = "http") -> Node:
         return Node(self, name, scheme, peer_scheme)
 
-    def cluster(self) -> list[Node]:
-        nodes = [self.node(name) for name in "abc"]
-        members = ",".join(node.settings["initial-cluster"] for node in nodes)
+    def cluster(self, names: str = "abc", peer_url: str = "http://127.0.0.1:{port}") -> list[Node]:
+        """One member for each letter. It advertises `peer_url` and listens with the scheme of that URL."""
+        nodes = [self.node(name, peer_scheme=peer_url.partition(":")[0]) for name in names]
+        for node in nodes:
+            node.settings["initial-advertise-peer-urls"] = node.peer_url = peer_url.format(port=node.peer_port)
+        members = ",".join(f"{node.settings['name']}={node.peer_url}" for node in nodes)
         for node in nodes:
             node.settings["initial-cluster"] = members
         return nodes

@@ -5,14 +5,11 @@ import struct
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
 from harness import eventually
 from harness.servers import environment
-from launcher import Launcher, Node, launching, make_certificates
-
-FAST_ELECTIONS = ("--heartbeat-interval=50", "--election-timeout=500")
+from launcher import FAST_ELECTIONS, Launcher, Node, launching, make_certificates, setting
 
 
 @pytest.fixture
@@ -37,15 +34,6 @@ def diverged_cluster(launcher: Launcher, snapshots: list[Path]) -> list[Node]:
     nodes = [node.restore(file) for node, file in zip(launcher.cluster(), snapshots, strict=True)]
     (nodes[-1].data / "member/origin").write_bytes(struct.pack("<8sqq", b"NTORIGN1", 0, ~0))
     return nodes
-
-
-def setting(source: str, name: str, value: str) -> tuple[list[str], dict[str, Any]]:
-    """The arguments of `Node.start` that pass a setting as a flag, as an environment variable or in a file."""
-    if source == "flag":
-        return [f"--{name}={value}"], {}
-    if source == "variable":
-        return [], {"variables": {"ETCD_" + name.upper().replace("-", "_"): value}}
-    return [], {"yaml": f"{name}: {value}\n"}
 
 
 # Feature gates

@@ -78,17 +78,19 @@ class Connection:
     blocks = {}  # header block → fields
     paths = {}
 
-    def __init__(self, port, timeout=60, host="127.0.0.1", context=None):
+    def __init__(self, port, timeout=60, host="127.0.0.1", context=None, protocols=("h2",)):
         self.socket = socket.create_connection((host, port), timeout=timeout)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if context:
-            context.set_alpn_protocols(["h2"])
+            context.set_alpn_protocols(protocols)
             self.socket = context.wrap_socket(self.socket, server_hostname=host)
         self.input, self.output = bytearray(), bytearray()
         self.streams, self.next = {}, 1
         self.window, self.stream_window, self.max_frame, self.taken = 65535, 65535, 16384, 0
         self.header_block = None
         self.gone = None
+        # The server's SETTINGS_MAX_CONCURRENT_STREAMS. `start` does not enforce it.
+        self.max_streams = (1 << 32) - 1
         settings = struct.pack(">HIHIHI", 1, 0, 2, 0, 4, WINDOW)
         self.output += PREFACE + frame(SETTINGS, 0, 0, settings)
         self.output += frame(WINDOW_UPDATE, 0, 0, struct.pack(">I", WINDOW - 65535))
@@ -135,6 +137,20 @@ class Connection:
             stream.window -= len(piece)
             last = end and at == len(data)
             self.output += frame(DATA, END_STREAM if last else 0, stream.number, piece)
+
+    def start_interleaved(self, path, bodies):
+        """Unary calls that take turns to send one frame each, as the calls of Go's client do."""
+        streams = [self.start(path, end=False) for _ in bodies]
+        unsent = {stream: memoryview(b"\0" + len(body).to_bytes(4, "big") + body) for stream, body in zip(streams, bodies)}
+        while unsent := {stream: rest for stream, rest in unsent.items() if rest and not stream.done}:
+            if self.window <= 0 or all(stream.window <= 0 for stream in unsent):
+                self.receive()
+            for stream in list(unsent):
+                if (room := min(self.window, stream.window, self.max_frame)) > 0:
+                    rest = unsent.pop(stream)
+                    self.send_data(stream, bytes(rest[:room]), len(rest) <= room)
+                    unsent[stream] = rest[room:]
+        return streams
 
     def half_close(self, stream):
         self.output += frame(DATA, END_STREAM, stream.number)
@@ -249,6 +265,8 @@ class Connection:
                 for stream in self.streams.values():
                     stream.window += value - self.stream_window
                 self.stream_window = value
+            elif setting == 3:
+                self.max_streams = value
             elif setting == 5:
                 self.max_frame = value
 

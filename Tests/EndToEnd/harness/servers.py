@@ -86,8 +86,8 @@ def etcd_version(program: str) -> tuple[int, ...]:
 
 
 def environment() -> dict[str, str]:
-    """This process's, without variables that a server would take for its flags."""
-    return {name: value for name, value in os.environ.items() if not name.startswith("ETCD_")}
+    """This process's, without variables that a server would take for its flags or for its supervisor's socket."""
+    return {name: value for name, value in os.environ.items() if not name.startswith(("ETCD_", "NOTIFY_SOCKET"))}
 
 
 class Process:
