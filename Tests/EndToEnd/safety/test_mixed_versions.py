@@ -2,7 +2,9 @@
 
 import base64
 import contextlib
+import hashlib
 import itertools
+import random
 import secrets
 import threading
 from collections.abc import Iterator
@@ -10,8 +12,11 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from harness.testbed import HOST, NO_RECONFIG_CHECK, Node, Testbed, leader_first, wait_for
+from harness.testbed import HOST, NO_RECONFIG_CHECK, TIMEOUT, Node, Testbed, leader_first, wait_for
 from harness.users import DENIED, NOBODY
+
+# Release 0.2.0 rejects a limit above 10 MiB.
+LARGE_REQUESTS = "--max-request-bytes=33554432"
 
 
 @contextlib.contextmanager
@@ -39,14 +44,17 @@ def writing(testbed: Testbed, token: str = "") -> Iterator[list[bytes]]:
             writer.result()
 
 
-def serve_under(leader: Node, nodes: list[Node], acknowledged: list[bytes], token: str = "") -> None:
-    """Transfers leadership, and checks that every member then serves writes, reads and forwarded lease requests."""
-
+def transfer_leadership(leader: Node, nodes: list[Node], token: str = "") -> None:
     def transfer() -> bool:
         leader_first(nodes)[0].call("maintenance/transfer-leadership", {"targetID": leader.id}, token)
         return leader.is_leader()
 
     wait_for(f"{leader} to lead", transfer)
+
+
+def serve_under(leader: Node, nodes: list[Node], acknowledged: list[bytes], token: str = "") -> None:
+    """Transfers leadership, and checks that every member then serves writes, reads and forwarded lease requests."""
+    transfer_leadership(leader, nodes, token)
     for node, reader in zip(nodes, nodes[1:] + nodes[:1], strict=True):
         lease = int(node.retry("lease/grant", {"TTL": 600}, token).body["ID"])
         key = b"leased/%d" % lease
@@ -169,3 +177,60 @@ def test_leader_serves_other_release(testbed: Testbed, previous_release: Path, l
         assert {int(member["ID"]) for member in leader.members(root)} == {node.id for node in nodes}
 
     assert_nothing_lost(nodes, acknowledged, root)
+
+
+def write_30_mib(node: Node) -> dict[bytes, bytes]:
+    """Writes a large value between two small ones, and returns the acknowledged pairs. Only a clear rejection may fail it."""
+    node.write(b"before", b"1")
+    acknowledged, value = {b"before": b"1"}, random.Random(1).randbytes(30 << 20)
+
+    def has_outcome() -> bool:
+        response = node.put(b"large", value, TIMEOUT)
+        if response:
+            acknowledged[b"large"] = value
+        # A timeout or an election says nothing about the size, so the put is repeated.
+        return bool(response) or response.status in (400, 413, 429) and "large" in response.error
+
+    wait_for("the large write to be acknowledged or rejected as too large", has_outcome)
+    node.write(b"after", b"2")
+    return acknowledged | {b"after": b"2"}
+
+
+def assert_stores(node: Node, pairs: dict[bytes, bytes]) -> None:
+    # pytest would print the values.
+    stored = {key: hashlib.sha256(node.read(key) or b"").hexdigest() for key in pairs}
+    assert stored == {key: hashlib.sha256(value).hexdigest() for key, value in pairs.items()}, f"{node} lost acknowledged writes"
+
+
+@pytest.mark.parametrize("leading", ["old", "new"])
+def test_30_mib_write_with_an_old_member(testbed: Testbed, previous_release: Path, leading: str) -> None:
+    testbed.election_timeout = 2
+    old, *new = nodes = testbed.plan(3)
+    old.program = previous_release
+    for node in new:
+        node.flags.append(LARGE_REQUESTS)
+    testbed.start(nodes)
+    transfer_leadership(old if leading == "old" else new[0], nodes)
+    acknowledged = write_30_mib(new[0])
+    old.write(b"through-old", b"3")
+    acknowledged[b"through-old"] = b"3"
+    restart_as(previous_release, old, is_killed=True)
+    for node in nodes:
+        assert_stores(node, acknowledged)
+
+
+@pytest.mark.parametrize("is_killed", [False, True], ids=["stopped", "killed"])
+def test_rollback_after_a_30_mib_write(testbed: Testbed, previous_release: Path, is_killed: bool) -> None:
+    """A killed member leaves the write in its WAL for the old release to replay."""
+    testbed.election_timeout = 2
+    nodes = testbed.plan(3)
+    for node in nodes:
+        node.flags.append(LARGE_REQUESTS)
+    testbed.start(nodes)
+    acknowledged = write_30_mib(leader_first(nodes)[0])
+    for node in nodes:
+        node.flags.remove(LARGE_REQUESTS)
+        restart_as(previous_release, node, is_killed)
+    for node in nodes:
+        node.write(b"after", b"2")
+        assert_stores(node, acknowledged)
