@@ -1,0 +1,54 @@
+"""The server reports one etcd version that Kubernetes accepts, and implements the Downgrade call of that version."""
+
+import json
+import re
+import subprocess
+
+import pytest
+from harness import INVALID_ARGUMENT, message
+from harness.grpc import Connection
+from harness.users import Caller
+from launcher import Launcher, Node, page
+
+from .calls import call
+
+# kubeadm 1.34 requires 3.5.24. kube-apiserver requires 3.5.13 for watch-list.
+VERSION, CLUSTER_VERSION = "3.5.30", "3.5.0"
+FAILED_PRECONDITION = 9
+INVALID_TARGET = (INVALID_ARGUMENT, "etcdserver: invalid downgrade target version")
+NO_JOB = (FAILED_PRECONDITION, "etcdserver: no inflight downgrade job")
+ACTIONS = {"VALIDATE": 0, "ENABLE": 1, "CANCEL": 2}
+
+
+@pytest.fixture(scope="module")
+def node(module_launcher: Launcher) -> Node:
+    return module_launcher.node().start().ready()
+
+
+def test_same_version_everywhere(node: Node) -> None:
+    printed = subprocess.check_output([node.launcher.programs / "needletail", "--version"], text=True, timeout=60)
+    with Connection(node.port) as connection:
+        assert call(connection, "Maintenance.Status")["version"] == VERSION
+    assert Caller(node.port).do("maintenance/status")["version"] == VERSION
+    assert json.loads(page(node.port, "/version")) == {"etcdserver": VERSION, "etcdcluster": CLUSTER_VERSION}
+    assert re.findall(r'^etcd_server_version\{server_version="(.*?)"', page(node.port, "/metrics"), re.M) == [VERSION]
+    assert re.findall(r"etcd Version: (\S+)", printed) == [VERSION]
+
+
+def test_peer_port_has_the_same_version_page(node: Node) -> None:
+    assert page(node.peer_port, "/version") == page(node.port, "/version")
+
+
+@pytest.mark.parametrize(("action", "target", "error"), [
+    *((action, target, INVALID_TARGET) for action in ("VALIDATE", "ENABLE") for target in ("2.0.0", "3.4", "3.5.0", "3.6.0")),
+    ("CANCEL", "", NO_JOB),
+])
+def test_downgrade_is_rejected(node: Node, action: str, target: str, error: tuple[int, str]) -> None:
+    with Connection(node.port) as connection:
+        request = message(f1=ACTIONS[action], f2=target.encode())
+        assert connection.call("/etcdserverpb.Maintenance/Downgrade", request)[:2] == error
+    body = {"action": action, "version": target}
+    response = Caller(node.port).ask("maintenance/downgrade", **body)
+    assert (response["code"], response["message"]) == error
+    assert node.request("/v3/maintenance/downgrade", body) == 400
+    assert json.loads(page(node.port, "/version"))["etcdcluster"] == CLUSTER_VERSION

@@ -1,0 +1,107 @@
+"""With TLS, the server prefers HTTP/2 and serves both gRPC and the HTTP endpoints over it."""
+
+import base64
+import json
+import random
+import socket
+import subprocess
+from typing import Any
+
+import pytest
+from harness.certificates import CA, LOOPBACK
+from harness.grpc import Connection
+from harness.testbed import to_json
+from launcher import Launcher, Node
+
+from .calls import call
+
+HTTP_VERSIONS = {"2": "--http2", "1.1": "--http1.1"}
+
+
+@pytest.fixture(scope="module")
+def node(module_launcher: Launcher, module_ca: CA) -> Node:
+    started = module_launcher.node(scheme="https").start(*module_ca.issue("server", LOOPBACK).flags())
+    started.tls = module_ca.client()
+    return started.ready()
+
+
+class Curl:
+    def __init__(self, node: Node, ca: CA, version: str) -> None:
+        self.url, self.version = node.url, version
+        self.command = ["curl", "-sS", "--noproxy", "*", "--max-time", "60", "--cacert", str(ca.certificate), HTTP_VERSIONS[version]]
+
+    def fetch(self, path: str, body: dict[str, Any] | None = None) -> tuple[int, str]:
+        options = ["--write-out", "\n%{http_version} %{http_code}", *([] if body is None else ["--data-binary", "@-"])]
+        done = subprocess.run([*self.command, *options, self.url + path], input=to_json(body or {}), capture_output=True, text=True)
+        assert done.returncode == 0, done.stderr
+        text, _, summary = done.stdout.rpartition("\n")
+        version, status = summary.split()
+        assert version == self.version
+        return int(status), text
+
+    def call(self, path: str, **body: Any) -> dict[str, Any]:
+        status, text = self.fetch(f"/v3/{path}", body)
+        assert status == 200, text
+        return json.loads(text)
+
+
+@pytest.fixture(params=HTTP_VERSIONS)
+def curl(request: pytest.FixtureRequest, node: Node, module_ca: CA) -> Curl:
+    return Curl(node, module_ca, request.param)
+
+
+@pytest.mark.parametrize(("offered", "selected"), [
+    (["h2", "http/1.1"], "h2"), (["http/1.1", "h2"], "h2"), (["grpc-exp", "h2"], "h2"), (["http/1.1"], "http/1.1")], ids=str)
+def test_alpn(node: Node, module_ca: CA, offered: list[str], selected: str) -> None:
+    context = module_ca.client()
+    context.set_alpn_protocols(offered)
+    with context.wrap_socket(socket.create_connection(("127.0.0.1", node.port), 60), server_hostname="127.0.0.1") as secure:
+        assert secure.selected_alpn_protocol() == selected
+
+
+def test_grpc_client_that_offers_both_protocols(node: Node, module_ca: CA) -> None:
+    with Connection(node.port, context=module_ca.client(), protocols=["h2", "http/1.1"]) as connection:
+        assert call(connection, "KV.Put", key=b"grpc")["header"]["revision"] > 1
+
+
+@pytest.mark.parametrize(("path", "text"), [
+    ("/health", '"health":"true"'), ("/version", '"etcdserver":'), ("/metrics", "\netcd_server_has_leader 1\n"),
+    ("/readyz", "ok"), ("/readyz?verbose", "[+]linearizable_read ok")], ids=lambda value: value if value[0] == "/" else "")
+def test_page(curl: Curl, path: str, text: str) -> None:
+    status, body = curl.fetch(path)
+    assert status == 200 and text in body
+
+
+def test_errors(curl: Curl) -> None:
+    assert curl.fetch("/no-such-page")[0] == 404
+    assert curl.fetch("/v3/kv/no-such-call", {})[0] == 404
+    status, body = curl.fetch("/v3/kv/put", {})
+    assert (status, json.loads(body)["message"]) == (400, "etcdserver: key is not provided")
+
+
+@pytest.mark.parametrize(("count", "size"), [(1, 5), (5, 1 << 20)], ids=["small", "large"])
+def test_gateway_put_and_range(curl: Curl, count: int, size: int) -> None:
+    """A large put exceeds the initial flow control window. A large range is sent in chunks."""
+    prefix = f"{curl.version}/{size}/".encode()
+    values = [random.Random(number).randbytes(size) for number in range(count)]
+    for number, value in enumerate(values):
+        curl.call("kv/put", key=prefix + b"%d" % number, value=value)
+    pairs = curl.call("kv/range", key=prefix, range_end=prefix + b"\xff")["kvs"]
+    assert [base64.b64decode(pair["value"]) == value for pair, value in zip(pairs, values, strict=True)] == [True] * count
+
+
+def test_gateway_watch(curl: Curl) -> None:
+    key = f"watched/{curl.version}".encode()
+    options = ["--no-buffer", "--include", "--data", to_json({"create_request": {"key": key}}), curl.url + "/v3/watch"]
+    with subprocess.Popen([*curl.command, *options], stdout=subprocess.PIPE, text=True) as watch:
+        try:
+            assert watch.stdout.readline().split()[:2] == [f"HTTP/{curl.version}", "200"]
+            results = (json.loads(line)["result"] for line in watch.stdout if line.startswith("{"))
+            assert next(results)["created"]
+            # Each event must arrive while the response is still open.
+            for value in (b"first", b"second"):
+                curl.call("kv/put", key=key, value=value)
+                assert [base64.b64decode(event["kv"]["value"]) for event in next(results)["events"]] == [value]
+        finally:
+            watch.kill()
+    assert curl.fetch("/health")[0] == 200
