@@ -202,16 +202,20 @@ def assert_stores(node: Node, pairs: dict[bytes, bytes]) -> None:
     assert stored == {key: hashlib.sha256(value).hexdigest() for key, value in pairs.items()}, f"{node} lost acknowledged writes"
 
 
-@pytest.mark.parametrize("leading", ["old", "new"])
-def test_30_mib_write_with_an_old_member(testbed: Testbed, previous_release: Path, leading: str) -> None:
+@pytest.mark.parametrize("role", ["leader", "follower", "down"])
+def test_30_mib_write_with_an_old_member(testbed: Testbed, previous_release: Path, role: str) -> None:
     testbed.election_timeout = 2
     old, *new = nodes = testbed.plan(3)
     old.program = previous_release
     for node in new:
         node.flags.append(LARGE_REQUESTS)
     testbed.start(nodes)
-    transfer_leadership(old if leading == "old" else new[0], nodes)
+    transfer_leadership(old if role == "leader" else new[0], nodes)
+    if role == "down":
+        old.kill()
     acknowledged = write_30_mib(new[0])
+    if role == "down":
+        old.start()
     old.write(b"through-old", b"3")
     acknowledged[b"through-old"] = b"3"
     restart_as(previous_release, old, is_killed=True)
