@@ -49,6 +49,9 @@ DATA     ?= ./default.needletail
 SERVE    ?=
 PREFIX   ?= /usr/local
 DESTDIR  ?=
+IMAGE    ?= .build-image/needletail.tar
+# Where `make deps-kubernetes` installs kube-apiserver and kubeadm.
+KUBERNETES = $(CURDIR)/.build-kubernetes
 
 # Without a seed that it is given, `make soak` takes a fresh one; all others take the same ones each time.
 FRESH    := $(or $(NEEDLETAIL_SEED),$(shell od -An -N4 -tu4 /dev/urandom | tr -d ' '))
@@ -64,7 +67,7 @@ endif
 
 .PHONY: help deps deps-python deps-test build build-tests build-released static install deb serve cluster quick test test-unit \
         test-released test-end-to-end list-end-to-end test-speed build-bench bench figures check lint docs messages sanitize soak soak-crowd mutants fuzz \
-        server-flags
+        server-flags deps-kubernetes image
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -78,6 +81,9 @@ deps-python:
 
 deps-test: deps deps-python ## Install the test and benchmark tools; starts no service (OFFLINE=1: install nothing)
 	@bash .ci/dependencies test
+
+deps-kubernetes: ## Install kube-apiserver and kubeadm with micromamba, unless KUBE_BIN or PATH has them
+	@.ci/kubernetes $(KUBERNETES)
 
 build: deps ## Build needletail and needletailctl in release mode, into .build/release
 	$(SWIFT) build -c release --product needletail
@@ -100,6 +106,11 @@ install: ## Install the binaries of `make static`, a systemd unit, man pages and
 
 deb: static ## Build a Debian package in .build-static
 	packaging/deb .build-static/release .build-static
+
+image: $(if $(PROGRAMS),,static) ## Build a container image as .build-image/needletail.tar, and test it under runc (PROGRAMS=dir skips the build)
+	@bash .ci/dependencies image
+	packaging/image $(or $(PROGRAMS),.build-static/release) $(IMAGE)
+	packaging/check-image $(IMAGE)
 
 serve: build ## Build and run the server on ./default.needletail (DATA=dir, SERVE="more flags")
 	$(PRODUCTS)/needletail --data-dir $(DATA) $(SERVE)
@@ -147,6 +158,7 @@ build-bench: build ## Build needletail-bench too
 bench: deps-test build-bench ## Compare the servers' read performance, in up to 15 minutes; writes to .build-bench (MATRIX=name: another matrix)
 	perf/bench
 
+figures soak: export PATH := $(PATH):$(KUBERNETES)/bin
 figures: ## Measure the published figures and rewrite them in README and docs (ONLY=name,name; PROGRAMS=dir skips the build)
 	SWIFT='$(SWIFT)' perf/figures $(if $(ONLY),--only '$(ONLY)') $(if $(PROGRAMS),--programs '$(PROGRAMS)')
 
@@ -186,13 +198,14 @@ sanitize: deps-test ## Run the Swift tests under the address sanitizer, and the 
 # More seeds and operations for the tests that take them, then the real programs. A failing line names its own seed, which repeats
 # that one test.
 soak: export NEEDLETAIL_SEED = $(FRESH)
-soak: build build-tests ## Run the long randomized tests (NEEDLETAIL_SEED=n repeats a run; sizes: SOAK_IMAGES, SOAK_CYCLES, SOAK_CLUSTER_CYCLES; SOAK_TALLY=file counts kills)
+soak: deps-kubernetes build build-tests ## Run the long randomized tests (NEEDLETAIL_SEED=n repeats a run; sizes: SOAK_IMAGES, SOAK_CYCLES, SOAK_CLUSTER_CYCLES; SOAK_TALLY=file counts kills)
 	@echo "soak: NEEDLETAIL_SEED=$(FRESH) make soak repeats this"
 	NEEDLETAIL_SEEDS=10 NEEDLETAIL_OPS=100000 NEEDLETAIL_SECONDS=60 \
 	  bash .ci/unit-tests $(SWIFT) test $(TESTBUILD) --skip-build --no-parallel
 	Tests/Embedding/package.sh $(PRODUCTS)
 	$(MAKE) static
 	packaging/check .build-static/release
+	$(MAKE) image PROGRAMS=.build-static/release
 	NEEDLETAIL_SEEDS=50 bash .ci/unit-tests $(SWIFT) test $(TESTBUILD) --skip-build --no-parallel --filter randomClusters
 	NEEDLETAIL_OPS=2000000 bash .ci/unit-tests $(SWIFT) test $(TESTBUILD) --skip-build --no-parallel --filter MVCCTests.ModelTests
 	NEEDLETAIL_IMAGES=$(SOAK_IMAGES) bash .ci/unit-tests $(SWIFT) test $(TESTBUILD) --skip-build --no-parallel --filter CrashTests/soak
