@@ -88,7 +88,8 @@ private func constant(_ name: String, in file: String) throws -> UInt64 {
   private func data() throws -> [String: String] {
     #expect(
       try text("docs/reference/limits.md").contains(
-        "`--max-request-bytes`, up to \(size(HTTP2Limits.requestBytesMax)) |"))
+        "`--max-request-bytes`, up to \(size(Configuration.requestBytesCeiling)). "
+          + "A value above \(size(Configuration.requestBytesRecommended)) logs a warning."))
     return [
       "Write request size": size(standard.requestBytesMax),
       "Operations per transaction": count(standard.txnOperationsMax),
@@ -130,13 +131,15 @@ private func constant(_ name: String, in file: String) throws -> UInt64 {
       "TLS handshake": time(reactor.greeting_ms),
       "TLS handshakes in flight per address": count(handshakes.pendingOfSource),
       "TLS handshakes in flight": count(handshakes.pending),
-      "gRPC streams per connection": count(http2.streams),
+      "gRPC streams per connection": http2.streams == UInt32.max ? "none" : count(http2.streams),
+      "Streams per connection outside `--max-client-buffer-bytes`": count(HTTP2Admission.exemptStreams),
+      "HTTP requests per HTTP/2 connection": count(http2.httpStreams),
       "Concurrent JSON gateway requests, including watches": standard.http.places == nil ? "none" : "some",
       "gRPC message size above the write request limit": size(http2.messageBytes - standard.requestBytesMax),
       "gRPC request headers": size(http2.headerListBytes),
       "Resets of pending gRPC requests per connection":
         "\(count(http2.resetBurst)) at once, \(count(http2.resetsPerSecond)) a second",
-      "Incomplete or queued gRPC requests per connection": size(http2.waitingBytes),
+      "Incomplete gRPC messages over \(size(http2.streamWindow)) per connection": size(http2.largeMessageBytes),
       "HTTP request headers": size(try constant("headLimit", in: http)),
       "HTTP request body": "\(count((standard.requestBytesMax * 2 + 64 << 10) >> 10)) KiB",
       "Message in an HTTP stream": size(try constant("messageTextMax", in: http + "+Streams")),
