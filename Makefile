@@ -200,6 +200,8 @@ sanitize: deps-test ## Run the Swift tests under the address sanitizer, and the 
 soak: export NEEDLETAIL_SEED = $(FRESH)
 soak: deps-kubernetes build build-tests ## Run the long randomized tests (NEEDLETAIL_SEED=n repeats a run; sizes: SOAK_IMAGES, SOAK_CYCLES, SOAK_CLUSTER_CYCLES; SOAK_TALLY=file counts kills)
 	@echo "soak: NEEDLETAIL_SEED=$(FRESH) make soak repeats this"
+	@bash .ci/dependencies cross
+	Tests/Shims/run.sh
 	NEEDLETAIL_SEEDS=10 NEEDLETAIL_OPS=100000 NEEDLETAIL_SECONDS=60 \
 	  bash .ci/unit-tests $(SWIFT) test $(TESTBUILD) --skip-build --no-parallel
 	Tests/Embedding/package.sh $(PRODUCTS)
