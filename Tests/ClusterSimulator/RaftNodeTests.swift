@@ -158,6 +158,16 @@ import Testing
   }
 
   /// Its leader may lose it again: a new member's first entries are no exception, though it never had to store a vote.
+  @Test func theOnlyVoterConfirmsReadsOnceItProposesAMembershipChange() throws {
+    var table = MemberTable()
+    table.config = ConfigState(voters: [1])
+    var (lifecycle, effects) = (Lifecycle(1, table, authRecovery: nil, hasState: true), Effects())
+    #expect(lifecycle.isSoleVoter)
+    lifecycle.proposedChange(at: 1)
+    lifecycle.update(try start(SimulatedLogDevice()), isLeading: true, hasConfirmedRead: false, &effects)
+    #expect(!lifecycle.isSoleVoter && lifecycle.awaitsApply)
+  }
+
   @Test func whatAFollowerHasIsNotCommitted() throws {
     let disk = SimulatedLogDevice()
     let append = Message(.append, to: 1, from: 2, term: 5, entries: [Entry(term: 5, index: 1, data: [1])])
