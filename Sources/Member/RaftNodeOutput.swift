@@ -11,8 +11,9 @@ struct RaftNodeOutput {
   var logs: [LogRecord] = []
 
   /// Takes the place of the last message to that member, where that says nothing else.
-  mutating func send(_ message: Message) {
-    guard let last = messages.lastIndex(where: { $0.to == message.to }), message.contains(messages[last]) else {
+  mutating func send(_ message: consuming Message) {
+    let to = message.to
+    guard let last = messages.lastIndex(where: { $0.to == to }), message.contains(messages[last]) else {
       return messages.append(message)
     }
     messages[last] = message

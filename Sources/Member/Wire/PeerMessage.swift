@@ -25,10 +25,11 @@ package indirect enum PeerMessage: Equatable, Sendable {
     }
   }
 
-  /// A driver does not queue it behind so many bytes. Raft bounds the entries in flight itself.
-  package var backlogMax: Int {
-    guard case .raft(let message) = self, PeerLink.channel(of: message) == .control else { return 96 << 20 }
-    return 4 << 20
+  /// Whether a driver may queue it behind so many bytes. Raft bounds the entries in flight itself.
+  package func fits(behind backlog: Int) -> Bool {
+    if backlog < 4 << 20 { return true }
+    if case .raft(let message) = self, PeerLink.channel(of: message) == .control { return false }
+    return backlog < 96 << 20
   }
 
   package func write(to out: inout [UInt8]) {

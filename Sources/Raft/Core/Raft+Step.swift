@@ -79,8 +79,7 @@ extension Raft {
   }
 
   /// Queues a message. Votes and acknowledgements wait until all that is unstable now is durable.
-  mutating func send(_ message: Message) {
-    var m = message
+  mutating func send(_ m: consuming Message) {
     if m.from == Node.none { m.from = id }
     switch m.type {
     case .vote, .voteResponse, .preVote, .preVoteResponse:

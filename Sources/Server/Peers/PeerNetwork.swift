@@ -59,7 +59,7 @@ final class PeerNetwork {
     case .send(let connection, let message):
       let socket = sockets[connection.rawValue]
       if let socket { touch(socket) }
-      guard let socket, !socket.hasFailed, socket.backlog < message.backlogMax else {
+      guard let socket, !socket.hasFailed, message.fits(behind: socket.backlog) else {
         if case .raft(let lost) = message { return events.append(.sendFailed(lost)) }
         socket?.fail()
         return
