@@ -93,6 +93,9 @@ struct Bitmap {
 
   var members: Int { levels[0].reduce(0) { $0 + $1.nonzeroBitCount } }
 
+  /// Bits [64·index, 64·index + 64), which are clear beyond `count`.
+  func word(_ index: Int) -> UInt64 { index < levels[0].count ? levels[0][index] : 0 }
+
   /// The words of bits [64·from, 64·to).
   func words(_ range: Range<Int>) -> ArraySlice<UInt64> { levels[0][range] }
 }

@@ -15,6 +15,7 @@ struct FreeSpace {
   private(set) var live = Bitmap()
   private var reusable = Bitmap()
   private var regions: Regions
+  private(set) var runs = FreeRuns()
   private var held = Bitmap()
   /// Groups whose `live` bits changed since each area was last written.
   private(set) var changedGroups: [[Bool]] = [[], []]
@@ -64,9 +65,10 @@ struct FreeSpace {
     forbiddenPages = 0
     for page in first..<newPages where !layout.isReserved(page) {
       reusable.insert(page)
-      regions.add(page, 1)
+      regions.extend(with: page)
       reusablePages += 1
     }
+    runs.noteGrowth(first..<newPages)
     // A group a bitmap page has never been written for must be written, also when nothing in it lives.
     for area in 0...1 {
       let begun = groups - changedGroups[area].count
@@ -123,20 +125,14 @@ struct FreeSpace {
     regions.add(page, -1)
   }
 
-  /// Takes `count` contiguous pages, or returns nil.
+  /// Takes the lowest `count` contiguous pages, or returns nil.
   mutating func allocateRun(_ count: Int) -> PageID? {
-    guard count <= available else { return nil }
-    var position = 0
-    while let page = reusable.first(from: position), page + count <= allowed {
-      let run = reusable.runLength(from: page, limit: count)
-      if run == count {
-        for offset in 0..<count { take(page + offset) }
-        reusablePages -= count
-        return PageID(page)
-      }
-      position = page + run
-    }
-    return nil
+    guard count <= available, let page = count == 1 ? reusable.first(from: 0) : runs.first(count, in: reusable),
+      page + count <= allowed
+    else { return nil }
+    for offset in 0..<count { take(page + offset) }
+    reusablePages -= count
+    return PageID(page)
   }
 
   /// Gives back pages that no snapshot has ever shown, or none shows any more.
@@ -147,6 +143,7 @@ struct FreeSpace {
       regions.add(page, 1)
       if page >= allowed { forbiddenPages += 1 }
     }
+    runs.noteFreed(Int(first), count: count)
     reusablePages += count
   }
 

@@ -20,14 +20,16 @@ struct Regions {
 
   init(pageSize: Int) { length = max(1, Self.bytes / pageSize) }
 
-  mutating func add(_ page: Int, _ count: Int32) {
-    let region = page &>> length.trailingZeroBitCount
-    while region >= free.count {
+  /// A free page that the file has grown by.
+  mutating func extend(with page: Int) {
+    while page &>> length.trailingZeroBitCount >= free.count {
       free.append(0)
       isTouched.append(false)
     }
-    free[region] += count
+    add(page, 1)
   }
+
+  mutating func add(_ page: Int, _ count: Int32) { free[page &>> length.trailingZeroBitCount] += count }
 
   /// A checkpoint has begun.
   mutating func forgetTouched() {
