@@ -91,6 +91,42 @@ struct EmbeddingTests {
     #expect(throws: DatabaseError.closed) { try length("one") }
   }
 
+  /// Strings of up to 15 bytes are stored inline, longer ones on the heap.
+  @Test(arguments: ["é", "a key that is longer than fifteen bytes"]) func stringsAndArrays(_ key: String) throws {
+    let directory = try TemporaryDirectory()
+    let database = try Database.open(directory.file("db"))
+    try database.update { update in
+      let tree = try update.tree("t")
+      try update.append("0", "", in: tree)
+      try update.append([0x31], [1], in: tree)
+      try update.put("2", [2], in: tree)
+      try update.put(bytes(key), key, in: tree)
+      let values = [
+        try update.get([0x30], in: tree), try update.get("1", in: tree),
+        try update.get(bytes("2").span.bytes, in: tree),
+        try update.get(key, in: tree),
+      ]
+      #expect(values == [[], [1], [2], bytes(key)])
+      let counts = [try update.rank(of: key, in: tree), try update.delete(from: "0", to: "2", in: tree)]
+      #expect(counts == [3, 2])
+      var cursor = try update.cursor(in: tree)
+      _ = try cursor.seek("1")
+      try cursor.put("two")
+    }
+    var reader = try database.reader()
+    let snapshot = reader.begin()
+    let tree = try snapshot.tree("t")
+    var lengths = [try tree.get(key)?.byteCount, try tree.get([0x32])?.byteCount]
+    var keys = KeyList()
+    keys.append("1")
+    keys.append(bytes(key))
+    try tree.get(keys) { _, value in lengths.append(value?.byteCount) }
+    #expect(lengths == [key.utf8.count, 3, nil, key.utf8.count])
+    var cursor = tree.cursor()
+    let found = [try cursor.seek(key), try cursor.seek(key + "z")]
+    #expect(found == [true, false])
+  }
+
   @Test func errorsAreTyped() throws {
     let directory = try TemporaryDirectory()
     let database = try Database.open(directory.file("db"))

@@ -139,6 +139,8 @@ public struct ReadTransaction: ~Copyable, ~Escapable {
 }
 
 /// A tree in a snapshot.
+///
+/// Keys and values have no alignment. Read numbers from them with `unsafeLoadUnaligned(fromByteOffset:as:)`.
 public struct Tree: ~Escapable {
   private let view: TreeView
   /// The tree's number where it shares `view` with others, and the entries before it; else 0.
@@ -167,7 +169,7 @@ public struct Tree: ~Escapable {
   private var place: TreePlace { TreePlace(id: sharedTree, share: share) }
 
   /// Returns the value of `key` as a view into the mapped file, or nil if the key is absent. O(log n), without locking
-  /// or allocating. Throws `corrupt`.
+  /// or allocating. The bytes may be unaligned. Throws `corrupt`.
   @_lifetime(copy self)
   public func get(_ key: RawSpan) throws(DatabaseError) -> RawSpan? {
     let found = try place.withKey(key) { (key) throws(DatabaseError) in try view.get(key) }

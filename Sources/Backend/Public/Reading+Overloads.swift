@@ -1,0 +1,58 @@
+// `String` and `[UInt8]` forms of the read calls. A string stands for its UTF-8 bytes, which are borrowed, not copied.
+//
+// The overloads are disfavoured so that a call that compiled without them, such as one to a program's own extension,
+// keeps its meaning.
+
+extension Tree {
+  /// Returns the value for the UTF-8 bytes of `key` as a view into the mapped file, or nil if the key is absent.
+  @_disfavoredOverload @_lifetime(copy self)
+  public func get(_ key: String) throws(DatabaseError) -> RawSpan? {
+    try get(key.utf8.span.bytes)
+  }
+
+  /// Returns the value for `key` as a view into the mapped file, or nil if the key is absent.
+  @_disfavoredOverload @_lifetime(copy self)
+  public func get(_ key: [UInt8]) throws(DatabaseError) -> RawSpan? {
+    try get(key.span.bytes)
+  }
+
+  /// Returns the number of entries whose key is less than the UTF-8 bytes of `key`.
+  @_disfavoredOverload
+  public func rank(of key: String) throws(DatabaseError) -> UInt64 {
+    try rank(of: key.utf8.span.bytes)
+  }
+
+  /// Returns the number of entries whose key is less than `key`.
+  @_disfavoredOverload
+  public func rank(of key: [UInt8]) throws(DatabaseError) -> UInt64 {
+    try rank(of: key.span.bytes)
+  }
+}
+
+extension TreeCursor {
+  /// Moves to the first entry whose key is not less than the UTF-8 bytes of `key`. Returns false if there is none.
+  @_disfavoredOverload @_lifetime(self: copy self)
+  public mutating func seek(_ key: String) throws(DatabaseError) -> Bool {
+    try seek(key.utf8.span.bytes)
+  }
+
+  /// Moves to the first entry whose key is not less than `key`. Returns false if there is none.
+  @_disfavoredOverload @_lifetime(self: copy self)
+  public mutating func seek(_ key: [UInt8]) throws(DatabaseError) -> Bool {
+    try seek(key.span.bytes)
+  }
+}
+
+extension KeyList {
+  /// Appends a copy of the UTF-8 bytes of `key`.
+  @_disfavoredOverload
+  public mutating func append(_ key: String) {
+    append(key.utf8.span.bytes)
+  }
+
+  /// Appends a copy of `key`.
+  @_disfavoredOverload
+  public mutating func append(_ key: [UInt8]) {
+    append(key.span.bytes)
+  }
+}
