@@ -15,7 +15,7 @@ let package = Package(
   name: "embedding",
   dependencies: [
     needletail.contains("://")
-      ? .package(url: needletail, from: "1.0.0", traits: []) : .package(name: "needletail", path: needletail)
+      ? .package(url: needletail, branch: "main", traits: []) : .package(name: "needletail", path: needletail)
   ],
   targets: [
     program("embedding", "NeedletailBackend", "NeedletailSnapshot"),

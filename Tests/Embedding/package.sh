@@ -1,5 +1,5 @@
 #!/bin/bash
-# Needletail as a package that is had by its address and version: what is committed here, cloned, tagged, and built optimised.
+# Needletail as a package that is fetched by URL and branch, as the manual says: what is committed here, cloned and built optimised.
 #     package.sh BIN_DIR
 # Each program must build without a warning, fetch no other package, and need only the system libraries of the products that it uses.
 # BIN_DIR has the server that they run beside.
@@ -9,7 +9,7 @@ server_program=$(cd "$1" && pwd)/needletail
 . "$(dirname "$0")/common.sh"
 lay_out
 git init -q --bare "$work/needletail.git"
-git -C "$checkout" push -q --no-verify "$work/needletail.git" HEAD:refs/heads/main HEAD:refs/tags/1.0.0
+git -C "$checkout" push -q --no-verify "$work/needletail.git" HEAD:refs/heads/main
 export NEEDLETAIL=file://$work/needletail.git
 
 # A machine without the system libraries' development files: whoever asks for one gets a warning.
