@@ -22,12 +22,16 @@ extension Database {
   /// unknown), `latched`, `closed`.
   package func checkpoint() throws(DatabaseError) {
     try checkOutside()
-    try makeDurable(
-      withWriter { (writer) throws(DatabaseError) in
-        if writer.isClosed { throw .closed }
-        if let cause = writer.latch { throw .latched(cause: cause) }
-        return readers.current.pointee.transaction.load(ordering: .relaxed)
-      })
+    try makeDurable(transactionToSync())
+  }
+
+  /// The newest published transaction. Throws `closed` or `latched` if no checkpoint can follow.
+  func transactionToSync() throws(DatabaseError) -> UInt64 {
+    try withWriter { (writer) throws(DatabaseError) in
+      if writer.isClosed { throw .closed }
+      if let cause = writer.latch { throw .latched(cause: cause) }
+      return readers.current.pointee.transaction.load(ordering: .relaxed)
+    }
   }
 
   /// Receives the durations of a checkpoint's two syncs: that of its pages, and the final one of its meta page.

@@ -58,6 +58,7 @@ public final class Database: @unchecked Sendable {
   let writerLock = Lock()
   let checkpointLock = Lock()
   let queue = CheckpointQueue()
+  let asyncQueue = AsyncQueue()
   /// Of the bitmap pages of each meta slot, by group. Under the checkpoint lock.
   var bitmapChecksums: [[UInt32]] = [[], []]
   /// See `observeSyncs`. Under the checkpoint lock.
@@ -259,6 +260,7 @@ public final class Database: @unchecked Sendable {
   /// Writes the batch's pages, and makes the new snapshot the published one.
   private func publish() throws(DatabaseError) {
     try land()
+    if batch.hasSpilled { release(batch.takeFreedOwn(), &writer) }
     let (numbers, runs) = try sealPages()
     do throws(DatabaseError) { try store.publish(runs) } catch {
       // No snapshot names these pages: where the disk had no room for them, nothing happened.

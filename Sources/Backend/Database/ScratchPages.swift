@@ -155,17 +155,25 @@ final class ScratchPages {
     forgetPages()
   }
 
+  /// Waits until the departed pages are in the file, and frees their memory.
+  func awaitFlight() throws(DatabaseError) {
+    try flight?.land()
+    forgetFlight()
+  }
+
+  private func forgetFlight() {
+    for run in overflowsAway.values { run.memory.deallocate() }
+    overflowsAway = [:]
+    for slab in away { slab.deallocate() }
+    away = []
+    flight = nil
+  }
+
   /// Forgets all pages; keeps some of the memory for the next batch.
   func reset() {
     for run in overflows.values { run.memory.deallocate() }
-    for run in overflowsAway.values { run.memory.deallocate() }
     overflows.removeAll(keepingCapacity: true)
-    if flight != nil {
-      overflowsAway = [:]
-      for slab in away { slab.deallocate() }
-      away = []
-      flight = nil
-    }
+    if flight != nil { forgetFlight() }
     forgetPages()
     let kept = max(1, Self.keptBytes / (pageSize * Self.slabPages))
     while slabs.count > kept {

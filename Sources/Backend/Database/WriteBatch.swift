@@ -35,9 +35,11 @@ package final class WriteBatch {
   @exclusivity(unchecked) private(set) var freedPages = 0
   /// Places of `freed` before this one have been looked at by `takeFreedOwn`.
   @exclusivity(unchecked) private var foreignFreed = 0
-  @exclusivity(unchecked) private var hasSpilled = false
+  @exclusivity(unchecked) private(set) var hasSpilled = false
   /// Pages in memory beyond which `relieve` spills.
   private let pagesMax: Int
+  /// Pages that `edit` keeps in memory beyond `pagesMax`, because the file had no room for them.
+  @exclusivity(unchecked) private var unplacedPages = 0
   /// Format that the edits need.
   @exclusivity(unchecked) private(set) var version = FormatVersion.first
   /// What left an edit half done: nothing of the batch may be published.
@@ -146,6 +148,7 @@ package final class WriteBatch {
     freedPages = 0
     foreignFreed = 0
     hasSpilled = false
+    unplacedPages = 0
     scratch.reset()
   }
 
@@ -173,6 +176,44 @@ package final class WriteBatch {
       throw error
     }
     return true
+  }
+
+  /// Runs one edit for an embedding program, and then spills if the batch has outgrown its memory.
+  ///
+  /// The spill comes last, so the edit's arguments may point into the batch's own pages. The result must not. If the
+  /// spill fails, so does the batch.
+  @inline(__always) package func edit<R>(
+    isDeletion: Bool = false, _ body: () throws(DatabaseError) -> R
+  ) throws(DatabaseError) -> R {
+    if let failure { throw failure }
+    edits &+= 1
+    let result = try body()
+    try spillIfLarge(isDeletion: isDeletion)
+    return result
+  }
+
+  /// The second half of `edit`, for a call that only sometimes edits.
+  @inline(__always) func spillIfLarge(isDeletion: Bool = false) throws(DatabaseError) {
+    if _slowPath(scratch.pages > pagesMax + unplacedPages) { try spillAfterEdit(isDeletion: isDeletion) }
+  }
+
+  @inline(never) private func spillAfterEdit(isDeletion: Bool) throws(DatabaseError) {
+    if let failure { throw failure }
+    edits &+= 1
+    let pages = scratch.pages
+    do throws(DatabaseError) {
+      try allocator.spill()
+      unplacedPages = 0
+      // A very large value must leave memory before the next one is copied in.
+      if pages > pagesMax + pagesMax / 2 { try scratch.awaitFlight() }
+    } catch {
+      // Deletions must work on a full disk, and later ones may free the pages that found no room.
+      guard isDeletion, case .noSpace = error else {
+        fail(error)
+        throw error
+      }
+      unplacedPages = pages
+    }
   }
 
   /// Replaced pages that the batch itself had spilled: nobody else has ever seen them.

@@ -126,7 +126,8 @@ extension WriteBatch {
     guard isTreeName(name) else { throw .treeName(name) }
     givesPlaces = true
     if hasRoom(for: name) { return TreePlace(id: try openTree(name), share: 0) }
-    let tree = openSharedTree()
+    // The new entries move those of the other shared trees, which may have open cursors.
+    let tree = edited.openSharedTree()
     let share = try view(tree).lastShare() + 1
     guard share < .max - 1 else { throw .treesFull(maximum: Int(share)) }
     try withUnsafeTemporaryAllocation(byteCount: 4, alignment: 4) { (number) throws(DatabaseError) in

@@ -50,7 +50,9 @@ public struct UpdateCursor: ~Copyable, ~Escapable {
   @discardableResult
   public func delete() throws(DatabaseError) -> Bool {
     let home = try batch.place(of: tree)
-    return try home.withKey(place.span.bytes) { (key) throws(DatabaseError) in try batch.edited.delete(home.id, key) }
+    return try home.withKey(place.span.bytes) { (key) throws(DatabaseError) in
+      try batch.edit(isDeletion: true) { () throws(DatabaseError) in try batch.delete(home.id, key) }
+    }
   }
 
   /// Replaces the current value. Returns false, and changes nothing, if the cursor is not on an entry. Throws
@@ -60,7 +62,9 @@ public struct UpdateCursor: ~Copyable, ~Escapable {
     guard try isAtEntry() else { return false }
     let home = try batch.place(of: tree)
     try home.withKey(place.span.bytes) { (key) throws(DatabaseError) in
-      try value.withUnsafeBytes { (value) throws(DatabaseError) in try batch.edited.put(home.id, key, value) }
+      try value.withUnsafeBytes { (value) throws(DatabaseError) in
+        try batch.edit { () throws(DatabaseError) in try batch.put(home.id, key, value) }
+      }
     }
     return true
   }

@@ -10,6 +10,9 @@ public enum Durability: Sendable {
 }
 
 /// A write transaction. It is valid only inside the closure passed to `Database.update(_:_:)`.
+///
+/// A large update writes its changes to free pages of the file between edits, which bounds its memory. If that write
+/// fails, the edit throws `noSpace` or `io`, and the update is rolled back even if the closure catches the error.
 public struct Update: ~Copyable, ~Escapable {
   let batch: WriteBatch
 
@@ -21,7 +24,9 @@ public struct Update: ~Copyable, ~Escapable {
   /// The first 48 trees with names of up to 31 bytes are the fastest. Throws `treeName` unless the name has 1 to 32,768
   /// bytes.
   public func tree(_ name: String) throws(DatabaseError) -> TreeName {
-    TreeName(name: name, place: try batch.openPlace(name), placesGiven: batch.placesGiven)
+    let place = try batch.openPlace(name)
+    try batch.spillIfLarge()
+    return TreeName(name: name, place: place, placesGiven: batch.placesGiven)
   }
 
   /// Removes the named tree and all its entries. Returns false if it does not exist. O(pages), like `deleteAll`.
@@ -29,7 +34,9 @@ public struct Update: ~Copyable, ~Escapable {
   /// Snapshots that began earlier still see the tree. Calls with its `TreeName` throw `noSuchTree` until a tree of that
   /// name is created again.
   @discardableResult
-  public func dropTree(_ name: String) throws(DatabaseError) -> Bool { try batch.edited.dropPlace(name) }
+  public func dropTree(_ name: String) throws(DatabaseError) -> Bool {
+    try batch.edit(isDeletion: true) { () throws(DatabaseError) in try batch.dropPlace(name) }
+  }
 
   /// Sets `key` to `value`, copying both. O(log n).
   ///
@@ -38,14 +45,18 @@ public struct Update: ~Copyable, ~Escapable {
     guard 1...longKeyMax ~= key.byteCount else { throw .keyLength(key.byteCount, maximum: longKeyMax) }
     let place = try batch.place(of: tree)
     try place.withKey(key) { (key) throws(DatabaseError) in
-      try value.withUnsafeBytes { (value) throws(DatabaseError) in try batch.edited.put(place.id, key, value) }
+      try value.withUnsafeBytes { (value) throws(DatabaseError) in
+        try batch.edit { () throws(DatabaseError) in try batch.put(place.id, key, value) }
+      }
     }
   }
 
   /// Deletes `key`. Returns false if it was absent. O(log n). Throws `corrupt`.
   public func delete(_ key: RawSpan, in tree: TreeName) throws(DatabaseError) -> Bool {
     let place = try batch.place(of: tree)
-    return try place.withKey(key) { (key) throws(DatabaseError) in try batch.edited.delete(place.id, key) }
+    return try place.withKey(key) { (key) throws(DatabaseError) in
+      try batch.edit(isDeletion: true) { () throws(DatabaseError) in try batch.delete(place.id, key) }
+    }
   }
 
   /// Deletes the keys from `from` (inclusive) to `to` (exclusive) and returns their number.
@@ -55,13 +66,16 @@ public struct Update: ~Copyable, ~Escapable {
   public func delete(from: RawSpan, to: RawSpan, in tree: TreeName) throws(DatabaseError) -> UInt64 {
     let place = try batch.place(of: tree)
     return try place.withKey(from) { (from) throws(DatabaseError) in
-      try place.withKey(to) { (to) throws(DatabaseError) in try batch.edited.delete(place.id, from: from, to: to) }
+      try place.withKey(to) { (to) throws(DatabaseError) in
+        try batch.edit(isDeletion: true) { () throws(DatabaseError) in try batch.delete(place.id, from: from, to: to) }
+      }
     }
   }
 
   /// Deletes every key of `tree` and returns their number. O(pages). Throws `corrupt`, and then deletes nothing.
   public func deleteAll(in tree: TreeName) throws(DatabaseError) -> UInt64 {
-    try batch.edited.deleteAll(try batch.place(of: tree))
+    let place = try batch.place(of: tree)
+    return try batch.edit(isDeletion: true) { () throws(DatabaseError) in try batch.deleteAll(place) }
   }
 
   /// Appends an entry after the last key of `tree`. Amortised O(1).
@@ -72,7 +86,9 @@ public struct Update: ~Copyable, ~Escapable {
     let place = try batch.place(of: tree)
     guard _fastPath(place.share == 0) else { return try appendShared(key, value, in: tree) }
     try key.withUnsafeBytes { (key) throws(DatabaseError) in
-      try value.withUnsafeBytes { (value) throws(DatabaseError) in try batch.edited.append(place.id, key, value) }
+      try value.withUnsafeBytes { (value) throws(DatabaseError) in
+        try batch.edit { () throws(DatabaseError) in try batch.append(place.id, key, value) }
+      }
     }
   }
 
@@ -179,6 +195,13 @@ extension Database {
   /// Rethrows errors from `body`. Also throws `noSpace` (the update is rolled back), `io` (later writes then throw
   /// `latched`), `closed`, and `inUse` inside another update on the same thread or in a forked child.
   public func update<R>(_ durability: Durability = .published, _ body: (borrowing Update) throws -> R) throws -> R {
+    let (result, newest) = try publishUpdate(body)
+    if durability == .durable { try makeDurable(newest) }
+    return result
+  }
+
+  /// Also returns the transaction that must reach the disk for the update to be durable.
+  func publishUpdate<R>(_ body: (borrowing Update) throws -> R) throws -> (result: R, transaction: UInt64) {
     makeRoom()
     var newest: UInt64 = 0
     let result = try write { batch in
@@ -187,8 +210,7 @@ extension Database {
       newest = batch.isChanged ? batch.transaction : batch.transaction - 1
       return result
     }
-    if durability == .durable { try makeDurable(newest) }
-    return result
+    return (result, newest)
   }
 
   /// Makes all published updates durable. This takes two disk syncs, or none if nothing has changed.
