@@ -11,9 +11,41 @@ public struct Lock: Sendable {
   /// The create revision of `key`. It increases with each holder, so it can serve as a fencing token.
   public var revision: Int64 { candidacy.revision }
 
-  /// Waits until the session holds the lock named `name`. Cancelling the task removes the session from the queue.
+  /// Waits until the session holds the lock named `name`.
+  ///
+  /// As in etcd, the holder is the session, not the task. Tasks that share a session all acquire the lock at once, and
+  /// the first `release()` releases it for all of them. Use `withLock` to exclude those tasks too.
+  ///
+  /// Cancelling the task removes the session from the queue, unless another of its tasks holds or awaits the lock.
   public static func acquire(_ name: String, _ session: Session) async throws(ClientError) -> Lock {
     Lock(candidacy: try await Candidacy.win(session, name: Array(name.utf8), value: []))
+  }
+
+  /// Runs `body` while the calling task alone holds the lock named `name`, and returns its result.
+  ///
+  /// This excludes other sessions and the other tasks of `session`, including those that use `acquire`. A session's
+  /// calls run in the order in which they were made. The lock is not reentrant: `body` must not wait for it again.
+  /// The lock is released when `body` returns or throws, even if the task is cancelled.
+  ///
+  /// Rethrows errors from `body`. Throws `ClientError.cancelled` if the task is cancelled while it waits. Throws
+  /// another `ClientError` if the lock cannot be acquired, or if it cannot be released after `body` has returned. The
+  /// session's next `withLock`, or its end, then releases the lock.
+  nonisolated(nonsending) public static func withLock<Value>(
+    _ name: String, _ session: Session, _ body: nonisolated(nonsending) (Lock) async throws -> Value
+  ) async throws -> Value {
+    let name = Array(name.utf8)
+    try await session.claims.turns.lock(name)
+    defer { session.claims.turns.unlock(name) }
+    let candidacy = try await Candidacy.win(session, name: name, value: [], mode: .exclusive)
+    let value: Value
+    do {
+      value = try await body(Lock(candidacy: candidacy))
+    } catch {
+      try? await candidacy.withdraw()
+      throw error
+    }
+    try await candidacy.withdraw()
+    return value
   }
 
   /// Releases the lock. Throws if no server can be reached; the lock is then released when its session ends.
@@ -30,7 +62,7 @@ public struct Election: Sendable {
   public var revision: Int64 { candidacy.revision }
 
   /// Waits until the session leads the election named `name`, and proclaims `value`. Cancelling the task withdraws the
-  /// candidacy.
+  /// candidacy, unless another task of the session leads or campaigns: a session's tasks share one candidacy.
   public static func campaign(_ name: String, value: [UInt8], _ session: Session) async throws(ClientError) -> Election
   {
     Election(candidacy: try await Candidacy.win(session, name: Array(name.utf8), value: value))

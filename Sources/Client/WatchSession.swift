@@ -13,6 +13,8 @@ package final class WatchSession {
     package let request: WatchRequest
     /// The first revision not seen; 0 = what comes after the watch is created.
     package fileprivate(set) var nextRevision: Int64
+    /// The key in `watches`. It increases with each watch.
+    fileprivate var number: UInt64 = 0
     fileprivate var id: Int64?
     fileprivate var isOver = false
     /// Its reader has enough for now: the server has no such watch until it is resumed.
@@ -37,11 +39,12 @@ package final class WatchSession {
 
   private let dispatcher: Dispatcher
   private var call: StreamCall?
-  /// All that are not over, in the order they were begun.
-  private var watches: [Watch] = []
+  /// The watches that have not ended, by number.
+  private var watches: [UInt64: Watch] = [:]
+  private var lastNumber: UInt64 = 0
   private var byID: [Int64: Watch] = [:]
   /// Created on the present stream, not answered yet: answers come in this order.
-  private var creating: [Watch] = []
+  private var creating: ArraySlice<Watch> = []
   private var hasBeenOpen = false
 
   package init(_ dispatcher: Dispatcher) { self.dispatcher = dispatcher }
@@ -60,7 +63,9 @@ package final class WatchSession {
       ended(.server(.requestTooLarge))
       return watch
     }
-    watches.append(watch)
+    lastNumber += 1
+    watch.number = lastNumber
+    watches[lastNumber] = watch
     if let call {
       if dispatcher.send(message, on: call) { creating.append(watch) }
     } else {
@@ -106,8 +111,10 @@ package final class WatchSession {
 
   private func forget(_ watch: Watch) {
     watch.isOver = true
-    watches.removeAll { $0 === watch }
+    watches[watch.number] = nil
   }
+
+  private var oldestFirst: [Watch] { watches.values.sorted { $0.number < $1.number } }
 
   private func closeIfIdle() {
     guard watches.isEmpty, let call else { return }
@@ -128,8 +135,8 @@ package final class WatchSession {
   /// A new stream: all watches go on where they are.
   private func begin() -> [[UInt8]] {
     byID = [:]
-    creating = watches.filter { !$0.isPaused }
-    for watch in watches {
+    creating = oldestFirst.filter { !$0.isPaused }[...]
+    for watch in watches.values {
       watch.id = nil
       watch.pieces = []
     }
@@ -145,8 +152,8 @@ package final class WatchSession {
     case .server(let status) where status.code == .unavailable: return reopens
     default: break
     }
-    let all = watches
-    watches = []
+    let all = oldestFirst
+    watches = [:]
     call = nil
     for watch in all {
       watch.isOver = true
@@ -157,7 +164,7 @@ package final class WatchSession {
 
   /// Whether a lost stream is wanted again now: a paused watch opens one when it goes on.
   private var reopens: Bool {
-    if watches.contains(where: { !$0.isPaused }) { return true }
+    if watches.values.contains(where: { !$0.isPaused }) { return true }
     call = nil
     return false
   }
@@ -172,7 +179,7 @@ package final class WatchSession {
     hasBeenOpen = true
     if response.created { return takeCreated(response) }
     if response.watchID == -1 {
-      for watch in watches where watch.id != nil { takeProgress(response, watch) }
+      for watch in oldestFirst where watch.id != nil { takeProgress(response, watch) }
       return
     }
     // A watch that was cancelled here may still be spoken of.
@@ -190,8 +197,9 @@ package final class WatchSession {
   }
 
   private func takeCreated(_ response: WatchResponse) {
-    guard !creating.isEmpty else { return }
-    let watch = creating.removeFirst()
+    guard let watch = creating.popFirst() else { return }
+    // A slice retains the elements that it has dropped.
+    if creating.isEmpty { creating = [] }
     if watch.isOver || watch.isPaused {
       // Cancelled, or paused, before its id was known.
       guard !response.canceled, let call else { return }
@@ -243,6 +251,6 @@ package final class WatchSession {
   }
 
   private func endAll(_ error: ClientError) {
-    for watch in watches { end(watch, error) }
+    for watch in oldestFirst { end(watch, error) }
   }
 }

@@ -1,0 +1,138 @@
+// Tasks that share a session, and its locks and elections, against a server of this process.
+import NeedletailClient
+import NeedletailTransport
+import Testing
+
+@Suite(.timeLimit(.minutes(1))) struct ClientLockTests {
+  private struct Failed: Error {}
+
+  private func withSessions(_ body: (Client, Session, Session) async throws -> Void) async throws {
+    let server = try RunningServer(.auto)
+    defer { server.stop() }
+    let client = try Client(endpoints: [try Endpoint("127.0.0.1:\(server.port)")])
+    defer { client.close() }
+    try await body(client, try await Session(client), try await Session(client))
+  }
+
+  private func keys(_ client: Client) async throws -> [KeyValue] {
+    try await client.range(RangeRequest(.prefix(Array("n/".utf8)))).kvs
+  }
+
+  /// Runs on the main actor until its first suspension, so `withLock` has queued the task when this returns.
+  @MainActor private func start(_ body: @escaping @MainActor () async throws -> Void) async -> Task<Void, any Error> {
+    var task: Task<Void, any Error>?
+    await withCheckedContinuation { started in
+      task = Task {
+        started.resume()
+        try await body()
+      }
+    }
+    return task!
+  }
+
+  @Test func withLockExcludesTasksAndSessions() async throws {
+    try await withSessions { client, first, second in
+      try await withThrowingTaskGroup(of: Void.self) { group in
+        for i in 0..<24 {
+          group.addTask {
+            try await Lock.withLock("n", i % 3 == 0 ? second : first) { _ in
+              let before = try await client.get("count")?.value.count ?? 0
+              try await client.put("count", String(repeating: "x", count: before + 1))
+            }
+          }
+        }
+        try await group.waitForAll()
+      }
+      #expect(try await client.get("count")?.value.count == 24)
+      #expect(try await keys(client).isEmpty)
+    }
+  }
+
+  @Test func waitersRunInOrderAndCancelledOnesDoNot() async throws {
+    try await withSessions { client, session, _ in
+      var tasks: [Task<Void, any Error>] = []
+      try await Lock.withLock("n", session) { lock in
+        for i in 0..<6 {
+          tasks.append(
+            await start { try await Lock.withLock("n", session) { _ in _ = try await client.put("ran/\(i)", "") } })
+        }
+        let cancelled = tasks.remove(at: 2)
+        cancelled.cancel()
+        await #expect(throws: ClientError.cancelled) { try await cancelled.value }
+        let held = try await keys(client)
+        #expect(held.map(\.createRevision) == [lock.revision])
+      }
+      for task in tasks { try await task.value }
+      let ran = try await client.range(RangeRequest(.prefix(Array("ran/".utf8)))).kvs
+      #expect(ran.sorted { $0.modRevision < $1.modRevision }.map(\.key.last) == Array("01345".utf8))
+    }
+  }
+
+  @Test func withLockReleasesAfterAnErrorAndAfterCancellation() async throws {
+    try await withSessions { client, session, _ in
+      await #expect(throws: Failed.self) { try await Lock.withLock("n", session) { _ in throw Failed() } }
+      #expect(try await keys(client).isEmpty)
+      try await Task {
+        try await Lock.withLock("n", session) { _ in withUnsafeCurrentTask { $0!.cancel() } }
+      }.value
+      #expect(try await keys(client).isEmpty)
+    }
+  }
+
+  @Test func withLockAndAcquireExcludeEachOther() async throws {
+    try await withSessions { client, session, _ in
+      let first = try await Lock.acquire("n", session)
+      #expect(try await Lock.acquire("n", session).revision == first.revision)
+      let exclusive = Task {
+        try await Lock.withLock("n", session) { lock in
+          let later = Task { try await Lock.acquire("n", session) }
+          for _ in 0..<20 { _ = try await client.get("n") }
+          return (lock.revision, later)
+        }
+      }
+      for _ in 0..<20 { #expect(try await keys(client).map(\.createRevision) == [first.revision]) }
+      try await first.release()
+      let (revision, later) = try await exclusive.value
+      #expect(revision > first.revision)
+      #expect(try await later.value.revision > revision)
+    }
+  }
+
+  @Test func withLockReplacesAnOrphanedKey() async throws {
+    try await withSessions { client, session, _ in
+      let orphaned = try await client.put("n/" + String(session.lease, radix: 16), "")
+      let revision = try await Lock.withLock("n", session) { $0.revision }
+      #expect(revision > orphaned)
+    }
+  }
+
+  @Test func aCancelledTaskLeavesTheLeaderAlone() async throws {
+    try await withSessions { client, session, _ in
+      _ = try await Election.campaign("n", value: [1], session)
+      let before = try await keys(client)
+      let cancelled = Task {
+        withUnsafeCurrentTask { $0!.cancel() }
+        _ = try await Election.campaign("n", value: [2], session)
+      }
+      await #expect(throws: ClientError.cancelled) { try await cancelled.value }
+      #expect(try await keys(client) == before)
+    }
+  }
+
+  @Test func onlyTheLastCancelledWaiterDeletesTheKey() async throws {
+    try await withSessions { client, session, other in
+      let holder = try await Lock.acquire("n", other)
+      var waiters: [Task<Election, any Error>] = []
+      for value: UInt8 in [1, 2] {
+        waiters.append(Task { try await Election.campaign("n", value: [value], session) })
+        while try await !keys(client).contains(where: { $0.value == [value] }) {}
+      }
+      for (waiter, remaining) in zip(waiters, [2, 1]) {
+        waiter.cancel()
+        await #expect(throws: ClientError.cancelled) { _ = try await waiter.value }
+        #expect(try await keys(client).count == remaining)
+      }
+      #expect(try await keys(client).first?.key == holder.key)
+    }
+  }
+}
