@@ -107,26 +107,3 @@ extension DatabaseCommand {
         + "start and stop the server first")
   }
 }
-
-/// How far a copy is: a line that is rewritten on a terminal, nothing elsewhere.
-private final class ProgressLine {
-  private let verb: String
-  private let isTerminal = isatty(STDERR_FILENO) == 1
-  private var next_s = 0
-
-  init(_ verb: String) { self.verb = verb }
-
-  func show(_ progress: SnapshotProgress) -> Bool {
-    guard isTerminal else { return true }
-    let now = time(nil)
-    guard now >= next_s else { return true }
-    next_s = now + 1
-    var text = "\r\(progress.percent) % \(verb), \(progress.entries) of \(progress.entriesInAll) entries\u{1B}[K"
-    text.withUTF8 { _ = write(STDERR_FILENO, $0.baseAddress, $0.count) }
-    return true
-  }
-
-  func end() {
-    if isTerminal, next_s > 0 { printError("") }
-  }
-}

@@ -29,13 +29,13 @@ struct DatabaseCommand: Sendable {
     static let all = [database, log]
 
     static let database = Group(
-      word: "db", title: "Inspect, copy and restore database files.",
+      word: "db", title: "Inspect, copy, restore, import and export database files.",
       notes: """
             PATH is a database file, or a data directory, in which case member/db is used. PATH is never modified.
             A running server locks its database, and only dump-page can read a locked file. For a running server, use
             needletailctl snapshot save for a copy and /metrics for statistics. Its background scrub verifies the file.
         """,
-      commands: [check, stats, dumpPage, backup, compact, restore])
+      commands: [check, stats, dumpPage, backup, compact, restore, importDump, exportDump])
 
     static let log = Group(
       word: "wal", title: "Check a write-ahead log, or truncate a corrupt one.",

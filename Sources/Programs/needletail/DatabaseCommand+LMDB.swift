@@ -1,0 +1,104 @@
+// import, export: data from and to LMDB, in mdb_dump's text format.
+
+import Glibc
+import NeedletailBackend
+
+extension DatabaseCommand {
+  static let importDump = DatabaseCommand(
+    name: "import", usage: "FILE < DUMP", summary: "Loads the output of LMDB's mdb_dump into a database file",
+    details: """
+      Reads standard input. Each named database becomes a tree, and the unnamed database becomes the tree "default".
+
+        mdb_dump DIR | needletail db import FILE                       the unnamed database
+        mdb_dump -a DIR | needletail db import FILE                    all named databases
+        (mdb_dump DIR; mdb_dump -a DIR) | needletail db import FILE    both
+
+      FILE is created if it does not exist. Otherwise the entries are added, and replace those with the same key.
+      The import is atomic: if it fails, nothing changes. FILE must not be a server's database.
+      Databases with dupsort, integerkey or reversekey are rejected. Avoid mdb_dump -p: some versions do not escape
+      backslashes, which makes the dump ambiguous.
+      """
+  ) { line throws(Failure) in
+    try line.expect(1)
+    guard isatty(STDIN_FILENO) == 0 else { throw .usage("standard input is a terminal: pipe mdb_dump's output to it") }
+    let path = line.arguments[0]
+    let bar = ProgressLine("imported")
+    var job = DumpImport(DumpReader(read: readInput)) { bar.show(entries: $0) }
+    try reportingErrors(bar) { try ImportTarget.with(path) { try job.run(into: $0) } }
+    if job.unmatchedRecords > 0 {
+      printError(
+        "warning: the dump seems to list named databases (\(job.unmatchedRecords)) without their contents. Their "
+          + "names are now keys of the tree default. To import their contents, use mdb_dump -a")
+    }
+    if let number = job.reader.ambiguousLine {
+      printError(
+        "warning: line \(number): a backslash was read as an escape, but some versions of mdb_dump -p do not escape "
+          + "backslashes. To be sure of the data, dump without -p")
+    }
+    print("\(path): \(job.entries) entries imported")
+  }
+
+  static let exportDump = DatabaseCommand(
+    name: "export", usage: "PATH [--tree NAME] [--print]", summary: "Prints a database as input for LMDB's mdb_load",
+    details: """
+      Each tree becomes a named database, and the tree "default" becomes the unnamed database.
+
+        mkdir DIR && needletail db export FILE | mdb_load DIR
+
+      The dump sets a map size that is large enough for its data. Nothing is printed if LMDB cannot store the data:
+      its keys and names have at most 511 bytes. To move a server's data to etcd, use needletailctl snapshot export.
+      """,
+    flags: [
+      Flag("tree", "export only this tree"),
+      Flag("print", isSwitch: true, "write printable characters as text instead of hexadecimal, like mdb_dump -p"),
+    ]
+  ) { line throws(Failure) in
+    try line.expect(1)
+    let database = try open(line.arguments[0])
+    defer { database.close() }
+    let checking = ProgressLine("checked")
+    let bar = ProgressLine("exported")
+    try reportingErrors(checking, bar) {
+      var reader = try database.reader()
+      let snapshot = reader.begin()
+      let job = try DumpExport(snapshot, only: line["tree"]) { checking.show(entries: $0) }
+      checking.end()
+      var writer = DumpWriter(
+        encoding: line.isOn("print") ? .print : .bytevalue, mapSize: job.mapSize, write: writeOutput)
+      try job.write(snapshot, to: &writer) { bar.show(entries: $0, of: job.entries) }
+    }
+  }
+
+  /// Ends the progress lines first, so that an error starts on a line of its own.
+  private static func reportingErrors(_ bars: ProgressLine..., body: () throws -> Void) throws(Failure) {
+    defer { for bar in bars { bar.end() } }
+    do { try body() } catch { throw error as? Failure ?? .failed("\(error)") }
+  }
+
+  private static func readInput() throws(DumpError) -> [UInt8] {
+    var chunk = [UInt8](repeating: 0, count: 1 << 16)
+    while true {
+      let count = read(STDIN_FILENO, &chunk, chunk.count)
+      if count >= 0 {
+        chunk.removeLast(chunk.count - count)
+        return chunk
+      }
+      guard errno == EINTR else { throw DumpError("read standard input: \(String(cString: strerror(errno)))") }
+    }
+  }
+
+  private static func writeOutput(_ bytes: [UInt8]) throws(DumpError) {
+    var rest = bytes[...]
+    while !rest.isEmpty {
+      let count = rest.withUnsafeBytes { write(STDOUT_FILENO, $0.baseAddress, $0.count) }
+      if count >= 0 {
+        rest = rest.dropFirst(count)
+      } else if errno == EPIPE {
+        // SIGPIPE is ignored. Exit as quietly as the signal would.
+        exit(128 + SIGPIPE)
+      } else if errno != EINTR {
+        throw DumpError("write standard output: \(String(cString: strerror(errno)))")
+      }
+    }
+  }
+}

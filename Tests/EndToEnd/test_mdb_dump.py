@@ -1,0 +1,195 @@
+"""`needletail db import` and `db export` exchange data with LMDB's mdb_dump and mdb_load."""
+
+import random
+import signal
+import subprocess
+from pathlib import Path
+
+import pytest
+from launcher import Launcher
+
+Entries = dict[bytes, bytes]
+Result = subprocess.CompletedProcess[bytes]
+BINARY = {bytes([byte]) * 2: bytes(range(byte)) for byte in range(256)} | {b"k" * 511: b"v" * 100_000}
+
+
+def run(*command: str | Path, stdin: bytes = b"") -> Result:
+    return subprocess.run(command, input=stdin, capture_output=True, timeout=120, check=False)
+
+
+def output(result: Result) -> bytes:
+    assert (result.returncode, result.stderr) == (0, b"")
+    return result.stdout
+
+
+def error(result: Result) -> str:
+    assert (result.returncode, result.stdout) == (1, b"")
+    return result.stderr.decode()
+
+
+def section(entries: Entries, name: str = "", flag: str = "") -> bytes:
+    header = ["VERSION=3", "format=bytevalue", name and f"database={name}", "type=btree", "mapsize=268435456", flag]
+    data = [f" {item.hex()}" for entry in entries.items() for item in entry]
+    return "\n".join([*filter(None, header), "HEADER=END", *data, "DATA=END", ""]).encode()
+
+
+def parse(dump: bytes) -> dict[str, Entries]:
+    """The databases of a dump in bytevalue form, by name."""
+    databases = {}
+    for text in dump.decode().split("DATA=END\n")[:-1]:
+        header, data = text.split("HEADER=END\n")
+        items = [bytes.fromhex(line) for line in data.splitlines()]
+        name = dict(line.split("=", 1) for line in header.splitlines()).get("database", "")
+        databases[name] = dict(zip(items[::2], items[1::2], strict=True))
+    return databases
+
+
+def lmdb(directory: Path, dump: bytes) -> Path:
+    directory.mkdir()
+    output(run("mdb_load", directory, stdin=dump))
+    return directory
+
+
+class Store:
+    def __init__(self, programs: Path, path: Path) -> None:
+        self.path = path
+        self.db = (programs / "needletail", "db")
+
+    def load(self, dump: bytes) -> Result:
+        return run(*self.db, "import", self.path, stdin=dump)
+
+    def export(self, *flags: str) -> Result:
+        return run(*self.db, "export", self.path, *flags)
+
+    def contents(self) -> dict[str, Entries]:
+        output(run(*self.db, "check", self.path))
+        return parse(output(self.export()))
+
+    def files(self) -> list[Path]:
+        return list(self.path.parent.iterdir())
+
+
+@pytest.fixture
+def store(programs: Path, tmp_path: Path) -> Store:
+    (tmp_path / "store").mkdir()
+    return Store(programs, tmp_path / "store/data.ntdb")
+
+
+@pytest.mark.parametrize("flags", [[], ["--print"]])
+def test_named_databases_round_trip(store: Store, tmp_path: Path, flags: list[str]) -> None:
+    databases = {"binary": BINARY, "empty": {}, "é \\=": {b"\n\\": b"\0\\\\41"}} | {f"t{i}": {b"k": b"%d" % i} for i in range(60)}
+    source = lmdb(tmp_path / "source", b"".join(section(entries, name) for name, entries in databases.items()))
+    output(store.load(output(run("mdb_dump", "-a", source))))
+    copy = lmdb(tmp_path / "copy", output(store.export(*flags)))
+    assert parse(output(run("mdb_dump", "-a", copy))) == databases
+
+
+@pytest.mark.parametrize("newline", [b"\n", b"\r\n"])
+@pytest.mark.parametrize("flags", [[], ["-p"]])
+def test_unnamed_database_is_the_default_tree(store: Store, tmp_path: Path, flags: list[str], newline: bytes) -> None:
+    entries = {key: value.replace(b"\\", b"") for key, value in BINARY.items() if b"\\" not in key}
+    dump = output(run("mdb_dump", *flags, lmdb(tmp_path / "source", section(entries))))
+    output(store.load(dump.replace(b"\n", newline)))
+    assert parse(output(store.export("--tree", "default"))) == {"": entries}
+
+
+def test_records_of_named_databases(store: Store, tmp_path: Path) -> None:
+    source = lmdb(tmp_path / "source", section({b"own": b"1"}) + section({b"k": b"v"}, "users") + section({}, "empty"))
+    unnamed, named = output(run("mdb_dump", source)), output(run("mdb_dump", "-a", source))
+    assert b"mdb_dump -a" in store.load(unnamed).stderr
+    output(store.load(named))
+    assert store.contents()[""] == {b"own": b"1"}
+    store.path.unlink()
+    output(store.load(named + unnamed))
+    assert store.contents() == {"": {b"own": b"1"}, "users": {b"k": b"v"}, "empty": {}}
+    copy = lmdb(tmp_path / "copy", output(store.export()))
+    assert output(run("mdb_dump", "-l", copy)).split() == [b"empty", b"users"]
+    assert parse(output(run("mdb_dump", copy)))[""][b"own"] == b"1"
+
+
+def test_import_adds_to_an_existing_file(store: Store, tmp_path: Path) -> None:
+    output(store.load(section({b"z": b"old", b"b": b"old"}, "a") + section({b"k": b"v"}, "b")))
+    source = lmdb(tmp_path / "source", section({b"b": b"new", b"c": b"new"}, "a") + section({}, "other"))
+    output(store.load(output(run("mdb_dump", "-s", "a", source))))
+    assert store.contents() == {"a": {b"b": b"new", b"c": b"new", b"z": b"old"}, "b": {b"k": b"v"}}
+
+
+def test_map_size_covers_all_trees(store: Store, tmp_path: Path) -> None:
+    # Each of these values takes two LMDB pages, and the first tree alone would need almost none.
+    entries = {b"%06d" % i: random.Random(i).randbytes(4090) for i in range(10_000)}
+    output(store.load(section({b"k": b"v"}, "a") + section(entries, "b")))
+    copy = lmdb(tmp_path / "copy", output(store.export()))
+    assert b"Entries: 10000\n" in output(run("mdb_stat", "-s", "b", copy))
+
+
+@pytest.mark.parametrize("flag", ["dupsort", "integerkey", "reversekey"])
+def test_other_key_orders_are_rejected(store: Store, tmp_path: Path, flag: str) -> None:
+    source = lmdb(tmp_path / "source", section({b"1234": b"v"}, "odd", f"{flag}=1"))
+    assert f"database 'odd' uses {flag}" in error(store.load(output(run("mdb_dump", "-a", source))))
+    assert store.files() == []
+
+
+@pytest.mark.parametrize(("dump", "message"), [
+    (b"", "the input is empty"),
+    (b"x" * 100_000, "line 1: the line is longer"),
+    (section({b"k": b"new"}).removesuffix(b"DATA=END\n"), "line 7: the input ends"),
+    (section({b"k": b"new", b"": b"v"}), "line 8: the key is empty"),
+    (section({b"k": b"new"}) + b"garbage\n", "line 9: expected VERSION=3"),
+    (section({b"k": b"new"}) + section({}, "default"), "would share one tree"),
+    (b"VERSION=3\nformat=print\nHEADER=END\n k\n C:\\Users\nDATA=END\n", "line 5: invalid escape"),
+], ids=["empty", "long", "truncated", "key", "garbage", "default", "backslash"])
+def test_failed_import_changes_nothing(store: Store, dump: bytes, message: str) -> None:
+    assert message in error(store.load(dump))
+    assert store.files() == []
+    output(store.load(section({b"k": b"old"})))
+    assert message in error(store.load(dump))
+    assert store.contents() == {"": {b"k": b"old"}}
+
+
+def test_ambiguous_backslash_gets_a_warning(store: Store) -> None:
+    assert b"warning: line 5" in store.load(b"VERSION=3\nformat=print\nHEADER=END\n k\n a\\\\b\nDATA=END\n").stderr
+    assert store.contents() == {"": {b"k": b"a\\b"}}
+
+
+def test_interrupted_import_leaves_no_file(store: Store) -> None:
+    with subprocess.Popen([*store.db, "import", store.path], stdin=subprocess.PIPE) as process:
+        assert process.stdin
+        # This exceeds the pipe's capacity, so the import has started when the write returns.
+        process.stdin.write(section({b"k": bytes(1 << 20)}))
+        process.stdin.flush()
+        assert store.files()
+        process.terminate()
+        assert process.wait(60) == -signal.SIGTERM
+    assert store.files() == []
+
+
+@pytest.mark.parametrize(("dump", "message"), [
+    (section({b"a": b"v", b"k" * 512: b"v"}), "a key of 512 bytes"),
+    (section({}, "n" * 512), "at most 511 bytes"),
+    (section({b"users": b"v"}) + section({}, "users"), "both a tree and a key"),
+], ids=["key", "name", "collision"])
+def test_export_rejects_what_lmdb_cannot_store(store: Store, dump: bytes, message: str) -> None:
+    output(store.load(dump))
+    assert message in error(store.export())
+
+
+@pytest.mark.parametrize("default_sigpipe", [True, False])
+def test_closed_pipe_is_quiet(store: Store, default_sigpipe: bool) -> None:
+    output(store.load(section({b"k": bytes(1 << 20)})))
+    with subprocess.Popen([*store.db, "export", store.path], stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+                          restore_signals=default_sigpipe) as process:
+        assert process.stdout
+        assert process.stderr
+        process.stdout.close()
+        assert process.stderr.read() == b""
+    assert process.returncode in (-signal.SIGPIPE, 128 + signal.SIGPIPE)
+
+
+def test_server_database_is_rejected(programs: Path, launcher: Launcher, tmp_path: Path) -> None:
+    snapshot, directory = tmp_path / "snapshot", tmp_path / "restored"
+    launcher.node().start().ready().ctl("snapshot", "save", str(snapshot))
+    assert launcher.ctl("snapshot", "restore", str(snapshot), "--data-dir", str(directory)).returncode == 0
+    before = (directory / "member/db").read_bytes()
+    for path in (directory, directory / "member/db"):
+        assert "server's" in error(Store(programs, path).load(section({b"k": b"v"})))
+    assert (directory / "member/db").read_bytes() == before
