@@ -158,11 +158,12 @@ import Testing
 
   /// More unfinished requests than a connection may hold: those beyond are refused.
   @Test func unfinishedRequestsAreBounded() throws {
-    let server = try RunningServer(.auto)
+    let server = try RunningServer(.auto, heldBytesMax: 16 << 20)
     defer { server.stop() }
     let client = try GRPCSocket(server)
-    let part = grpcMessage([UInt8](repeating: 1, count: 2 << 20)).dropLast(1_000)
-    let ids = try (0..<20).map { _ in try client.open(GRPCPath.put, nil, isEnd: false) }
+    // Each fits its stream's first window.
+    let part = grpcMessage([UInt8](repeating: 1, count: 60_000)).dropLast(1_000)
+    let ids = try (0..<120).map { _ in try client.open(GRPCPath.put, nil, isEnd: false) }
     for id in ids { try client.socket.send(client.data(id, Array(part), isEnd: false)) }
     let answer = try client.answer(try #require(ids.last))
     #expect(answer.status == 8 && answer.text == "needletail: too many unfinished requests")
@@ -170,7 +171,9 @@ import Testing
   }
 
   @Test func moreStreamsThanThereMayBeAreRefused() throws {
-    let server = try RunningServer(.auto)
+    var limits = HTTP2Limits()
+    limits.streams = 256
+    let server = try RunningServer(.auto, http2: limits)
     defer { server.stop() }
     let client = try GRPCSocket(server)
     // Our acknowledgement of the limit must be there first.

@@ -59,7 +59,7 @@ private func fault(_ bytes: [UInt8], limit: Int = 1 << 20) -> FrameError? {
   @Test func methodNumbers() {
     let numbers = Method.allCases.map(\.rawValue)
     #expect(
-      numbers == [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23] + Array(32...36)
+      numbers == [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24] + Array(32...36)
         + Array(48...54) + Array(64...80))
   }
 

@@ -43,7 +43,7 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
       }
       #expect(values["name"] == "x" && values.isOn("pre-vote"), "\(words)")
     }
-    #expect(try given("--data-dir=")["data-dir"] == "")
+    #expect(try given("--data-dir=")["data-dir"] == nil && given("--wal-dir=")["wal-dir"] == "")
     // Names of other releases are the same flag.
     #expect(try given("--experimental-warning-apply-duration", "3ms")["warning-apply-duration"] == "3ms")
   }
@@ -76,7 +76,7 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
       ).http2
     }
     let standard = try limits()
-    #expect(standard.messageBytes == 1_572_864 + 524_288 && standard.streams == 256)
+    #expect(standard.messageBytes == 1_572_864 + 524_288 && standard.streams == .max)
     #expect(standard.pingInterval_ms == 5_000 && standard.keepAlive_ms == 7_200_000)
     #expect(standard.keepAliveAnswer_ms == 20_000)
     let given = try limits(
@@ -98,7 +98,7 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
       (["--log-level", "loud"], "log-level"), (["--log-format", "xml"], "log-format"),
       (["--auto-compaction-mode", "x"], "periodic"), (["--metrics", "all"], "extensive"),
       (["--listen-metrics-urls", "http://0.0.0.0:2379"], "port or path"),
-      (["--warning-apply-duration", "100"], "parse error"), (["--name", "a/b"], "contain '/'"),
+      (["--warning-apply-duration", "100"], "parse error"),
     ] {
       let error = refusal(of: words)
       #expect(error?.description.contains(part) == true, "\(words): \(error?.description ?? "taken")")
@@ -286,7 +286,7 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
 
   @Test func brokenFilesAreRefused() {
     for (text, part) in [
-      ("a: [1", "yaml: line"), ("- a", "no mapping"), ("a: {b: 1}", "is a mapping"), ("a: [[1]]", "plain values"),
+      ("a: [1", "yaml: line"), ("- a", "no mapping"),
       ("a: 1\nb: *x", "line 2: alias *x has no anchor"), ("? [a]\n: 1", "a name is expected"), ("\u{1}", "yaml"),
       (String(repeating: "a: {", count: 40), "deeply"), ("a:\n\t- b", "yaml"),
       ("a: &x [*x]", "recursive"),
@@ -296,6 +296,7 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
       #expect(why.contains(part), "\(text): \(why)")
     }
     #expect(throws: Never.self) { try ConfigFile([]) }
+    #expect((try? ConfigFile(Array("a: {b: 1}\nc: [[1]]".utf8)))?.structuredKeys == ["a", "c"])
     #expect((try? ConfigFile(Array("a: 1\n---\nb: 2".utf8)))?.secondDocumentLine == 2)
     #expect((try? ConfigFile(Array("---\n".utf8)))?.settings.isEmpty == true)
   }

@@ -50,7 +50,7 @@ extension HTTP2Session {
     let total = state.pointee.waitingBytes &+ count
     guard _slowPath(total > MemoryBudget.allowance) else { return true }
     let reserved = state.pointee.admission.reservedBytes
-    return !budget.isSpent && total <= reserved + budget.bytesMax / 2 + state.pointee.pool.pointee.limits.messageBytes
+    return !budget.isSpent && total <= reserved + budget.bytesMax / 4 + state.pointee.pool.pointee.limits.messageBytes
   }
 
   /// The stream's next message is incomplete.

@@ -42,7 +42,8 @@ import Testing
     leases.take([LeaseEvent(kind: .checkpointed, id: 7, number: 0)], now_ns: 3)
     let again = leases.takeConfirmed(round: .max).first
     let second = leases.serve(try #require(again), ResponseHeader(), canPropose: true, now_ns: 4, &effects)
-    #expect(second == nil && effects.list.count == 1 && leases.isIdle)
+    let responses = effects.list.count { if case .respond = $0 { true } else { false } }
+    #expect(second == nil && responses == 1 && leases.isIdle)
   }
 
   @Test func fewMembershipChangesWaitForALeader() {
