@@ -16,6 +16,7 @@ let package = Package(
     .library(name: "NeedletailBackend", targets: ["NeedletailBackend"]),
     .library(name: "NeedletailSnapshot", targets: ["NeedletailSnapshot"]),
     .library(name: "NeedletailClient", targets: ["NeedletailClient"]),
+    .library(name: "NeedletailC", type: .static, targets: ["NeedletailC"]),
     .executable(name: "needletail", targets: ["needletail"]),
     .executable(name: "needletailctl", targets: ["needletailctl"]),
     .executable(name: "needletail-bench", targets: ["needletail-bench"]),
@@ -74,6 +75,12 @@ let package = Package(
     .target(
       name: "NeedletailWAL", dependencies: ["CNeedletail", "CUring", "NeedletailThreads"], path: "Sources/WAL",
       swiftSettings: settings),
+
+    // The C API: include/needletail.h as a module, and its implementation. packaging/lib links the shared library.
+    .systemLibrary(name: "CNeedletailAPI", path: "Sources/Shims/CNeedletailAPI"),
+    .target(
+      name: "NeedletailC", dependencies: ["CNeedletailAPI", "NeedletailBackend", "NeedletailThreads"],
+      path: "Sources/C", swiftSettings: settings),
 
     // Copies of whole databases. Apart, so that embedding the engine needs neither zstd nor OpenSSL.
     .target(

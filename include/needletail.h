@@ -55,7 +55,7 @@ typedef struct {
 typedef struct {
   uint32_t size;      /* sizeof(nt_options) */
   uint32_t flags;     /* NT_CREATE, NT_READ_ONLY, NT_IMMUTABLE */
-  uint64_t max_bytes; /* the maximum file size; 0 means 1 TiB */
+  uint64_t max_bytes; /* the maximum file size; 0 means 1 TiB; at least 2 MiB, and twice the size at nt_open */
 } nt_options;
 
 typedef struct {
@@ -127,10 +127,10 @@ uint32_t nt_abi_version(void);
 const char *nt_strerror(int code);
 
 /* The message of this thread's last error, valid until its next error. Never NULL. A missing or existing key is a
- * normal result and sets no message. */
+ * normal result, which may leave the message unchanged. */
 const char *nt_last_error(void);
 
-/* Opens a database file. NULL options mean NT_CREATE. A read-only open never creates a file. */
+/* Opens a database file, whose path must be UTF-8. NULL options mean NT_CREATE. A read-only open never creates a file. */
 int nt_open(const char *path, const nt_options *options, nt_db **db);
 
 /* Makes all commits durable. Waits for an open write transaction of another thread. */

@@ -15,6 +15,11 @@ package final class Guarded<Value>: @unchecked Sendable {
     value.deallocate()
   }
 
+  /// For fork handlers, which lock before the fork and unlock in both processes.
+  package func lockForFork() { mutex.lock() }
+
+  package func unlockAfterFork() { mutex.unlock() }
+
   /// Not nested: the mutex is not recursive.
   @inlinable
   package func withLock<R>(_ body: (inout Value) throws -> R) rethrows -> R {

@@ -20,7 +20,16 @@ extension Database {
   ///
   /// Open snapshots stay valid and keep the file locked until they end. All other calls throw `closed` afterwards. If
   /// the final sync fails, the error goes to `DatabaseOptions.closeFailed`. Call `sync` first to have it thrown.
-  public func close() {
+  public func close() { close(reporting: closeFailed) }
+
+  /// As `close`, but returns the error instead of passing it to `DatabaseOptions.closeFailed`.
+  package func closeReturningError() -> DatabaseError? {
+    var failure: DatabaseError?
+    close { failure = $0 }
+    return failure
+  }
+
+  private func close(reporting closeFailed: (DatabaseError) -> Void) {
     // A child that goes must leave its parent's file alone.
     guard home.isHere else { return store.close() }
     guard !writerLock.isMine else { return closeFailed(.inUse(path: path)) }
@@ -52,7 +61,7 @@ extension Database {
   }
 
   /// A snapshot of a closed database has ended.
-  func letGo() {
+  package func letGo() {
     withWriter { _ in closeFile() }
   }
 

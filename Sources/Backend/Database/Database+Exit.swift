@@ -7,7 +7,7 @@ import NeedletailThreads
 /// The databases that are to be saved when the process exits.
 enum OpenDatabases {
   /// Each until its end, which waits while it is being saved.
-  private static let all = Guarded<[ObjectIdentifier: Unmanaged<Database>]>([:])
+  static let all = Guarded<[ObjectIdentifier: Unmanaged<Database>]>([:])
   /// Of the newest. A forked child that exits has none of its own, and another thread of the parent may have had the
   /// lock.
   nonisolated(unsafe) private static var home = HomeProcess.mark()

@@ -48,7 +48,7 @@ public final class Database: @unchecked Sendable {
   /// Nil where the options say not to verify reads.
   let verified: VerifiedPages?
   let hints: RecordHints?
-  let home = HomeProcess.mark()
+  package let home = HomeProcess.mark()
   /// Set when opening is done.
   private(set) var savesAtClose = false
   let slack: Double
@@ -69,7 +69,7 @@ public final class Database: @unchecked Sendable {
   let noted = Guarded(DatabaseStatistics())
   /// Whether the file could not grow when it last had to.
   let isFull = Atomic(false)
-  @exclusivity(unchecked) private var batch: WriteBatch!
+  @exclusivity(unchecked) private(set) var batch: WriteBatch!
 
   // MARK: Opening
 
@@ -133,6 +133,7 @@ public final class Database: @unchecked Sendable {
     }
     noteStatistics(&writer)
     self.savesAtClose = savesAtClose && !options.readOnly
+    _ = OpenDatabases.forkHandlers
     if self.savesAtClose { OpenDatabases.add(self) }
   }
 
@@ -173,6 +174,22 @@ public final class Database: @unchecked Sendable {
   /// time: others wait. Throws what `body` throws, `noSpace` (the disk is full; nothing happened), `latched`, `io`, `inUse`
   /// inside another update of the thread and in a forked child.
   package func write<R>(_ body: (WriteBatch) throws -> R) throws -> R {
+    try beginBatch()
+    defer { endBatch() }
+    do {
+      let result = try body(batch)
+      try commitBatch()
+      return result
+    } catch {
+      abortBatch()
+      throw error
+    }
+  }
+
+  // The steps of `write` and `OpenWrite`. They are inlined because every put of the server runs them.
+
+  /// Takes the writer lock and opens the batch. Unless it throws, `endBatch` must follow.
+  @inline(__always) func beginBatch() throws(DatabaseError) {
     try checkOutside()
     writerLock.lock()
     while writer.unsettled != nil {
@@ -180,36 +197,41 @@ public final class Database: @unchecked Sendable {
       try settle()
       writerLock.lock()
     }
-    defer {
+    do throws(DatabaseError) { try checkWritable() } catch {
       noteStatistics(&writer)
       writerLock.unlock()
+      throw error
     }
-    try checkWritable()
     reclaim(&writer)
     let current = readers.current
     let transaction = current.pointee.transaction.load(ordering: .relaxed) + 1
     batch.open(
       transaction: transaction, limit: current.pointee.limit, base: store.base, roots: current.pointee.rootList,
       names: writer.names.list, words: current.pointee.wordList)
-    defer { batch.close() }
-    let result: R
-    do {
-      result = try body(batch)
-      if let failure = batch.failure { throw failure }
-      // `body` may have forked: then it returns twice.
-      try checkHome()
-      if batch.isChanged { try publish() }
-    } catch {
-      // What is still being written must not be given to others. A forked child has no thread that writes.
-      if home.isHere { try? land() }
-      for (first, run) in batch.scratch.overflows where !mutant(.abandonedValuesKept) {
-        releaseRun(first, count: run.pages)
-      }
-      batch.abandon()
-      for id in writer.free.letGoOfAll() where !mutant(.abandonedSpillsKept) { release(id, count: 1, &writer) }
-      throw error
+  }
+
+  /// Publishes the batch. If it throws, `abortBatch` must follow.
+  @inline(__always) func commitBatch() throws(DatabaseError) {
+    if let failure = batch.failure { throw failure }
+    // The process may have forked since `beginBatch`.
+    try checkHome()
+    if batch.isChanged { try publish() }
+  }
+
+  func abortBatch() {
+    // What is still being written must not be given to others. A forked child has no thread that writes.
+    if home.isHere { try? land() }
+    for (first, run) in batch.scratch.overflows where !mutant(.abandonedValuesKept) {
+      releaseRun(first, count: run.pages)
     }
-    return result
+    batch.abandon()
+    for id in writer.free.letGoOfAll() where !mutant(.abandonedSpillsKept) { release(id, count: 1, &writer) }
+  }
+
+  @inline(__always) func endBatch() {
+    batch.close()
+    noteStatistics(&writer)
+    writerLock.unlock()
   }
 
   /// An update cannot wait for itself, nor a child for its parent.

@@ -4,7 +4,7 @@
 import Glibc
 
 /// One word that the kernel zeroes in every forked child: asking costs one load, no system call.
-enum HomeProcess {
+package enum HomeProcess {
   private static let wipeOnFork: Int32 = 18  // MADV_WIPEONFORK
   /// Nil where the kernel refuses; then nobody is taken for a child.
   nonisolated(unsafe) private static let word: UnsafeMutablePointer<UInt64>? = {
@@ -21,9 +21,9 @@ enum HomeProcess {
     return Mark(word: word, life: life)
   }
 
-  struct Mark {
+  package struct Mark {
     fileprivate let word: UnsafeMutablePointer<UInt64>?
     fileprivate let life: UInt64
-    var isHere: Bool { word.map { $0.pointee == life } ?? true }
+    package var isHere: Bool { word.map { $0.pointee == life } ?? true }
   }
 }

@@ -193,7 +193,7 @@ package struct ReaderHandle {
   package func unpin() { slot.pointee.store(ReaderTable.idle, ordering: .releasing) }
 
   /// `unpin`, and whether the database is closing: then its file may have waited for this (`Database.letGo`).
-  func unpinAsksClosing() -> Bool {
+  package func unpinAsksClosing() -> Bool {
     unpin()
     orderAfterSlot()
     return (published + 1).pointee.load(ordering: .relaxed) != 0

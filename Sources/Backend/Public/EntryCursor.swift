@@ -1,7 +1,7 @@
 // One cursor for all trees: those with a root of their own, and those that share one.
 
 /// A cursor over the entries of one tree, wherever they are.
-struct EntryCursor: ~Copyable {
+package struct EntryCursor: ~Copyable {
   private var cursor: Cursor
   private let share: UInt32
   private let isShared: Bool
@@ -18,7 +18,7 @@ struct EntryCursor: ~Copyable {
 
   @inline(__always) var isValid: Bool { cursor.isValid && !isOutside }
 
-  var key: UnsafeRawBufferPointer {
+  package var key: UnsafeRawBufferPointer {
     @inline(__always) mutating get throws(DatabaseError) {
       let key = try cursor.key
       return _fastPath(!isShared) ? key : UnsafeRawBufferPointer(rebasing: key[4...])
@@ -26,36 +26,36 @@ struct EntryCursor: ~Copyable {
   }
 
   /// Both at once.
-  var entry: (key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer) {
+  package var entry: (key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer) {
     @inline(__always) mutating get throws(DatabaseError) {
       let entry = try cursor.entry
       return _fastPath(!isShared) ? entry : (UnsafeRawBufferPointer(rebasing: entry.key[4...]), entry.value)
     }
   }
 
-  @inline(__always) var value: UnsafeRawBufferPointer { get throws(DatabaseError) { try cursor.value } }
+  @inline(__always) package var value: UnsafeRawBufferPointer { get throws(DatabaseError) { try cursor.value } }
 
-  mutating func seek(_ key: UnsafeRawBufferPointer) throws(DatabaseError) -> Bool {
+  package mutating func seek(_ key: UnsafeRawBufferPointer) throws(DatabaseError) -> Bool {
     guard isShared else { return try cursor.seek(key) }
     let found = try withSharedKey(share, key) { (key) throws(DatabaseError) in try cursor.seek(key) }
     return try arrive(found)
   }
 
-  mutating func first() throws(DatabaseError) -> Bool { isShared ? try seek(noKey) : try cursor.first() }
+  package mutating func first() throws(DatabaseError) -> Bool { isShared ? try seek(noKey) : try cursor.first() }
 
-  mutating func last() throws(DatabaseError) -> Bool {
+  package mutating func last() throws(DatabaseError) -> Bool {
     guard isShared else { return try cursor.last() }
     let isBehind = try withSharedKey(share + 1, noKey) { (key) throws(DatabaseError) in try cursor.seek(key) }
     return try arrive(isBehind ? try cursor.previous() : try cursor.last())
   }
 
-  @inline(__always) mutating func next() throws(DatabaseError) -> Bool {
+  @inline(__always) package mutating func next() throws(DatabaseError) -> Bool {
     guard isShared else { return try cursor.next() }
     guard isValid else { return false }
     return try arrive(cursor.next())
   }
 
-  @inline(__always) mutating func previous() throws(DatabaseError) -> Bool {
+  @inline(__always) package mutating func previous() throws(DatabaseError) -> Bool {
     guard isShared else { return try cursor.previous() }
     guard isValid else { return false }
     return try arrive(cursor.previous())

@@ -10,7 +10,7 @@
 // Numbers in keys are u32 big-endian.
 
 /// Where a tree's entries are.
-struct TreePlace: Sendable, Equatable {
+package struct TreePlace: Sendable, Equatable {
   let id: TreeID
   /// The number that its keys begin with; 0: it shares nothing.
   let share: UInt32

@@ -140,7 +140,7 @@ extension PageSource {
 
 extension TreeStatistics {
   /// A subtree. Levels strictly fall, so this ends on any file.
-  fileprivate mutating func add(
+  mutating func add(
     _ source: PageSource, _ page: UnsafeRawPointer, level: Int
   ) throws(DatabaseError) {
     guard level > 0 else {

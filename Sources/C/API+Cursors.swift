@@ -1,0 +1,54 @@
+// Cursors.
+
+import CNeedletailAPI
+import NeedletailBackend
+
+@c @implementation public func nt_cursor_open(
+  _ txn: OpaquePointer?, _ tree: OpaquePointer?, _ cursor: UnsafeMutablePointer<OpaquePointer?>?
+) -> Int32 {
+  status { () throws(Failure) in
+    guard let cursor else { throw .null }
+    cursor.pointee = nil
+    let transaction = try TransactionPointer(checking: txn)
+    cursor.pointee = OpaquePointer(try CursorPointer.make(transaction, transaction.tree(tree)))
+    return NT_OK
+  }
+}
+
+@c @implementation public func nt_cursor_get(
+  _ cursor: OpaquePointer?, _ op: Int32, _ key: UnsafeMutablePointer<nt_bytes>?,
+  _ value: UnsafeMutablePointer<nt_bytes>?
+) -> Int32 {
+  status { () throws(Failure) in
+    guard let cursor = CursorPointer(cursor) else { throw .null }
+    let transaction = try cursor.checkedTransaction()
+    let operation = Int(op)
+    guard operation >= NT_FIRST, operation <= NT_CURRENT else { throw .invalid("invalid cursor operation \(op)") }
+    var target = UnsafeRawBufferPointer(start: nil, count: 0)
+    if operation == NT_SEEK {
+      guard let key else { throw .null }
+      target = try key.pointee.asSeekKey()
+    }
+    guard try cursor.perform(operation, target: target, in: transaction, value: value) else { return NT_NOT_FOUND }
+    key?.pointee = nt_bytes(cursor.pointee.key)
+    return NT_OK
+  }
+}
+
+@c @implementation public func nt_cursor_delete(_ cursor: OpaquePointer?) -> Int32 {
+  status { () throws(Failure) in
+    guard let cursor = CursorPointer(cursor) else { throw .null }
+    let transaction = try cursor.checkedTransaction()
+    guard cursor.pointee.position == .atKey else {
+      _ = try transaction.beginEdit()
+      return NT_NOT_FOUND
+    }
+    return try transaction.delete(cursor.pointee.key, in: cursor.pointee.tree)
+  }
+}
+
+@c @implementation public func nt_cursor_close(_ cursor: OpaquePointer?) {
+  // In a forked child, the transaction's list of cursors may be in the middle of a change.
+  guard let cursor = CursorPointer(cursor), cursor.pointee.home.isHere else { return }
+  cursor.destroy()
+}

@@ -1,0 +1,89 @@
+// Opening, describing and closing a database. include/needletail.h documents all functions of this module.
+
+import CNeedletailAPI
+import NeedletailBackend
+import Synchronization
+
+@c @implementation public func nt_abi_version() -> UInt32 { UInt32(NT_ABI_VERSION) }
+
+@c @implementation public func nt_open(
+  _ path: UnsafePointer<CChar>?, _ options: UnsafePointer<nt_options>?, _ db: UnsafeMutablePointer<OpaquePointer?>?
+) -> Int32 {
+  status { () throws(Failure) in
+    db?.pointee = nil
+    guard let path, let db else { throw .null }
+    let name = try utf8String(path, "path")
+    let options = try DatabaseOptions(options)
+    do throws(DatabaseError) {
+      db.pointee = OpaquePointer(DatabasePointer.make(try Database.open(name, options), isReadOnly: options.readOnly))
+      return NT_OK
+    } catch {
+      guard case .inUse = error else { throw Failure(error) }
+      let cause = options.readOnly ? "open for writing, which excludes read-only opens" : "already open"
+      throw Failure(NT_BUSY, "\(name) is \(cause): close it in this or the other process first")
+    }
+  }
+}
+
+extension DatabaseOptions {
+  fileprivate init(_ options: UnsafePointer<nt_options>?) throws(Failure) {
+    self.init()
+    guard let options else { return }
+    let bytes = UnsafeRawBufferPointer(start: options, count: try checkSize(of: options))
+    guard bytes[MemoryLayout<nt_options>.size...].allSatisfy({ $0 == 0 }) else {
+      throw .invalid("nt_options sets a field that this release does not have")
+    }
+    let flags = try Flags(options.pointee.flags, allowed: NT_CREATE | NT_READ_ONLY | NT_SHARED | NT_IMMUTABLE)
+    guard !flags.hasAny(NT_SHARED) else {
+      throw Failure(NT_VERSION, "this release does not support NT_SHARED: no process can read beside a writer")
+    }
+    readOnly = flags.hasAny(NT_READ_ONLY | NT_IMMUTABLE)
+    create = flags.hasAny(NT_CREATE)
+    // No file has more than 2³¹ pages of 64 KiB.
+    if options.pointee.max_bytes != 0 { reservation = min(options.pointee.max_bytes, 1 << 47) }
+  }
+}
+
+@c @implementation public func nt_sync(_ db: OpaquePointer?) -> Int32 {
+  status { () throws(Failure) in
+    let handle = try DatabasePointer(checking: db)
+    try handle.checkWritable()
+    try engine { () throws(DatabaseError) in try handle.pointee.database.sync() }
+    return NT_OK
+  }
+}
+
+@c @implementation public func nt_close(_ db: OpaquePointer?) -> Int32 {
+  status { () throws(Failure) in
+    guard let handle = DatabasePointer(db) else { return NT_OK }
+    guard handle.pointee.home.isHere else {
+      // This only unmaps and closes the file. The memory stays, because a thread of the parent may have held its locks.
+      handle.pointee.database.close()
+      throw .forked
+    }
+    guard handle.pointee.writes.load(ordering: .acquiring) == 0 else {
+      throw Failure(NT_BUSY, "a write transaction is open: commit or abort it first")
+    }
+    if handle.pointee.isClosed.exchange(true, ordering: .relaxed) { throw Failure(.closed) }
+    let error = handle.pointee.database.closeReturningError()
+    ReaderPool.close(handle)
+    if let error { throw Failure(error) }
+    return NT_OK
+  }
+}
+
+@c @implementation public func nt_info(_ db: OpaquePointer?, _ info: UnsafeMutablePointer<nt_db_info>?) -> Int32 {
+  status { () throws(Failure) in
+    let database = try DatabasePointer(checking: db).pointee.database
+    guard let info else { throw .null }
+    try checkSize(of: info)
+    let statistics = database.statistics
+    info.pointee = nt_db_info(
+      size: UInt32(MemoryLayout<nt_db_info>.size), page_size: UInt32(database.pageSize),
+      max_key_size: UInt32(Database.keyLengthMax), exceeds_memory: database.isLargerThanMemory ? 1 : 0,
+      file_bytes: statistics.fileBytes, live_bytes: statistics.liveBytes, max_bytes: database.fileBytesMax,
+      last_txn_id: statistics.transaction, readers: UInt64(statistics.readers), max_readers: UInt64(database.readersMax)
+    )
+    return NT_OK
+  }
+}

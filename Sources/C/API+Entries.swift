@@ -1,0 +1,89 @@
+// Gets, puts and deletes.
+
+import CNeedletailAPI
+import NeedletailBackend
+
+@c @implementation public func nt_get(
+  _ txn: OpaquePointer?, _ tree: OpaquePointer?, _ key: nt_bytes, _ value: UnsafeMutablePointer<nt_bytes>?
+) -> Int32 {
+  status { () throws(Failure) in
+    let transaction = try TransactionPointer(checking: txn)
+    guard let value else { throw .null }
+    let key = try key.asKey()
+    let slice = try transaction.slice(of: transaction.tree(tree))
+    let found = try engine { () throws(DatabaseError) in try slice.get(key) }
+    value.pointee = found.map { nt_bytes($0) } ?? nt_bytes()
+    return found == nil ? NT_NOT_FOUND : NT_OK
+  }
+}
+
+@c @implementation public func nt_get_many(
+  _ txn: OpaquePointer?, _ tree: OpaquePointer?, _ count: Int, _ keys: UnsafePointer<nt_bytes>?,
+  _ values: UnsafeMutablePointer<nt_bytes>?
+) -> Int32 {
+  status { () throws(Failure) in
+    let transaction = try TransactionPointer(checking: txn)
+    // No process has room for larger arrays.
+    guard 0..<(1 << 43) ~= count else { throw .invalid("invalid number of keys \(UInt(bitPattern: count))") }
+    let slice = try transaction.slice(of: transaction.tree(tree))
+    guard count > 0 else { return NT_OK }
+    guard let keys, let values else { throw .null }
+    for first in stride(from: 0, to: count, by: groupMax) {
+      try getGroup(UnsafeBufferPointer(start: keys + first, count: min(groupMax, count - first)), slice, values + first)
+    }
+    return NT_OK
+  }
+}
+
+/// A multiple of the 16 lookups that the engine overlaps, and small enough for the stack.
+private var groupMax: Int { 32 }
+
+private func getGroup(
+  _ keys: UnsafeBufferPointer<nt_bytes>, _ slice: TreeSlice, _ values: UnsafeMutablePointer<nt_bytes>
+) throws(Failure) {
+  try withUnsafeTemporaryAllocation(of: UnsafeRawBufferPointer.self, capacity: groupMax) { (checked) throws(Failure) in
+    for i in keys.indices { checked[i] = try keys[i].asKey() }
+    try withUnsafeTemporaryAllocation(of: UnsafeRawBufferPointer?.self, capacity: groupMax) { (found) throws(Failure) in
+      guard let found = found.baseAddress else { return }
+      try engine { () throws(DatabaseError) in
+        try slice.get(UnsafeBufferPointer(rebasing: checked[..<keys.count]), into: found)
+      }
+      for i in keys.indices { values[i] = found[i].map { nt_bytes($0) } ?? nt_bytes() }
+    }
+  }
+}
+
+@c @implementation public func nt_put(
+  _ txn: OpaquePointer?, _ tree: OpaquePointer?, _ key: nt_bytes, _ value: nt_bytes, _ flags: UInt32
+) -> Int32 {
+  status { () throws(Failure) in
+    let transaction = try TransactionPointer(checking: txn)
+    let flags = try Flags(flags, allowed: NT_NO_OVERWRITE | NT_APPEND)
+    let (key, value) = (try key.asKey(), try value.asValue())
+    let write = try transaction.beginEdit()
+    let known = try transaction.place(of: transaction.tree(tree), write)
+    return try engine { () throws(DatabaseError) in
+      if flags.hasAny(NT_NO_OVERWRITE), !flags.hasAny(NT_APPEND), try write.slice(known).get(key) != nil {
+        return NT_EXISTS
+      }
+      try transaction.withStable(key) { (key) throws(DatabaseError) in
+        try transaction.withStable(value) { (value) throws(DatabaseError) in
+          let place = if let known { known } else { try write.createTree(TreeRegistry.defaultName) }
+          if flags.hasAny(NT_APPEND) {
+            try write.append(key, value, in: place)
+          } else {
+            try write.put(key, value, in: place)
+          }
+        }
+      }
+      return NT_OK
+    }
+  }
+}
+
+@c @implementation public func nt_delete(_ txn: OpaquePointer?, _ tree: OpaquePointer?, _ key: nt_bytes) -> Int32 {
+  status { () throws(Failure) in
+    let transaction = try TransactionPointer(checking: txn)
+    return try transaction.delete(try key.asKey(), in: transaction.tree(tree))
+  }
+}

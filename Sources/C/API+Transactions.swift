@@ -1,0 +1,80 @@
+// Beginning and ending transactions.
+
+import CNeedletailAPI
+import NeedletailBackend
+import Synchronization
+
+@c @implementation public func nt_begin(
+  _ db: OpaquePointer?, _ flags: UInt32, _ txn: UnsafeMutablePointer<OpaquePointer?>?
+) -> Int32 {
+  status { () throws(Failure) in
+    guard let txn else { throw .null }
+    txn.pointee = nil
+    let handle = try DatabasePointer(checking: db)
+    let flags = try Flags(flags, allowed: NT_WRITE | NT_NO_SYNC)
+    let durability: Durability = flags.hasAny(NT_NO_SYNC) ? .published : .durable
+    txn.pointee = OpaquePointer(flags.hasAny(NT_WRITE) ? try beginWrite(handle, durability) : try beginRead(handle))
+    return NT_OK
+  }
+}
+
+@inline(__always) private func beginRead(_ handle: DatabasePointer) throws(Failure) -> TransactionPointer {
+  let transaction = try handle.pointee.readers.take(for: handle)
+  // Every transaction of the pool has a reader.
+  let snapshot = transaction.pointee.reader.unsafelyUnwrapped.pin()
+  transaction.pointee.snapshot = snapshot
+  transaction.pointee.id = snapshot.transaction
+  transaction.pointee.phase.store(.reading, ordering: .relaxed)
+  return transaction
+}
+
+@inline(never)
+private func beginWrite(_ handle: DatabasePointer, _ durability: Durability) throws(Failure) -> TransactionPointer {
+  try handle.checkWritable()
+  handle.pointee.writes.add(1, ordering: .relaxed)
+  let write: OpenWrite
+  do { write = try handle.pointee.database.beginWrite() } catch {
+    handle.pointee.writes.subtract(1, ordering: .releasing)
+    throw Failure(error)
+  }
+  let transaction = handle.pointee.writer
+  transaction.pointee.write = write
+  transaction.pointee.id = write.transaction
+  transaction.pointee.durability = durability
+  transaction.pointee.hasLent = false
+  return transaction
+}
+
+@c @implementation public func nt_commit(_ txn: OpaquePointer?) -> Int32 {
+  status { () throws(Failure) in
+    guard let transaction = TransactionPointer(txn) else { throw .null }
+    guard transaction.pointee.home.isHere else { throw .forked }
+    if transaction.isReading { endRead(transaction) } else { try endWrite(transaction, commits: true) }
+    return NT_OK
+  }
+}
+
+@c @implementation public func nt_abort(_ txn: OpaquePointer?) {
+  guard let transaction = TransactionPointer(txn), transaction.pointee.home.isHere else { return }
+  if transaction.isReading { endRead(transaction) } else { try? endWrite(transaction, commits: false) }
+}
+
+@inline(__always) private func endRead(_ transaction: TransactionPointer) {
+  transaction.releaseResults()
+  ReaderPool.end(transaction, transaction.pointee.reader.unsafelyUnwrapped)
+}
+
+@inline(never) private func endWrite(_ transaction: TransactionPointer, commits: Bool) throws(Failure) {
+  guard let write = transaction.pointee.write.take() else { throw .ended }
+  transaction.releaseResults()
+  // The next writer reuses `transaction` as soon as the engine releases its lock.
+  let (owner, durability) = (transaction.pointee.owner, transaction.pointee.durability)
+  defer { owner.pointee.writes.subtract(1, ordering: .releasing) }
+  guard commits else { return write.abort() }
+  try engine { () throws(DatabaseError) in try write.commit(durability) }
+}
+
+@c @implementation public func nt_txn_id(_ txn: OpaquePointer?) -> UInt64 {
+  guard let transaction = TransactionPointer(txn), transaction.pointee.home.isHere else { return 0 }
+  return transaction.pointee.id
+}

@@ -1,0 +1,119 @@
+// Opening, listing, measuring and removing trees.
+
+import CNeedletailAPI
+import NeedletailBackend
+
+@c @implementation public func nt_tree_open(
+  _ txn: OpaquePointer?, _ name: UnsafePointer<CChar>?, _ flags: UInt32, _ tree: UnsafeMutablePointer<OpaquePointer?>?
+) -> Int32 {
+  status { () throws(Failure) in
+    guard let tree else { throw .null }
+    tree.pointee = nil
+    let transaction = try TransactionPointer(checking: txn)
+    let creates = try Flags(flags, allowed: NT_CREATE).hasAny(NT_CREATE)
+    let name = if let name { try utf8String(name, "tree name") } else { TreeRegistry.defaultName }
+    guard Database.isValidTreeName(name) else { throw Failure(.treeName(name)) }
+    if try !exists(name, in: transaction) {
+      let isDefault = name == TreeRegistry.defaultName
+      if creates, !(isDefault && transaction.isReading) {
+        let write = try transaction.beginEdit()
+        _ = try engine { () throws(DatabaseError) in try write.createTree(name) }
+      } else if !isDefault {
+        throw Failure(.noSuchTree(name))
+      }
+    }
+    tree.pointee = transaction.pointee.owner.pointee.trees.handle(named: name)
+    return NT_OK
+  }
+}
+
+private func exists(_ name: String, in transaction: TransactionPointer) throws(Failure) -> Bool {
+  try engine { () throws(DatabaseError) in
+    if let write = transaction.pointee.write { return try write.place(named: name) != nil }
+    return try transaction.pointee.snapshot?.slice(named: name) != nil
+  }
+}
+
+@c @implementation public func nt_tree_clear(_ txn: OpaquePointer?, _ tree: OpaquePointer?) -> Int32 {
+  status { () throws(Failure) in
+    let transaction = try TransactionPointer(checking: txn)
+    let write = try transaction.beginEdit()
+    guard let place = try transaction.place(of: transaction.tree(tree), write) else { return NT_OK }
+    try engine { () throws(DatabaseError) in try write.deleteAll(in: place) }
+    return NT_OK
+  }
+}
+
+@c @implementation public func nt_tree_drop(_ txn: OpaquePointer?, _ tree: OpaquePointer?) -> Int32 {
+  status { () throws(Failure) in
+    let transaction = try TransactionPointer(checking: txn)
+    let write = try transaction.beginEdit()
+    let tree = transaction.tree(tree)
+    guard try transaction.place(of: tree, write) != nil else { return NT_OK }
+    try engine { () throws(DatabaseError) in try write.dropTree(tree.pointee.name) }
+    return NT_OK
+  }
+}
+
+@c @implementation public func nt_tree_names(
+  _ txn: OpaquePointer?, _ names: UnsafeMutablePointer<UnsafePointer<UnsafePointer<CChar>?>?>?,
+  _ count: UnsafeMutablePointer<Int>?
+) -> Int32 {
+  status { () throws(Failure) in
+    guard let names, let count else { throw .null }
+    (names.pointee, count.pointee) = (nil, 0)
+    let transaction = try TransactionPointer(checking: txn)
+    let all = try engine { () throws(DatabaseError) in
+      if let write = transaction.pointee.write { return try write.treeNames() }
+      return try transaction.pointee.snapshot?.allTreeNames() ?? []
+    }
+    let array = cStrings(all.sorted { $0.utf8.lexicographicallyPrecedes($1.utf8) })
+    transaction.pointee.names?.deallocate()
+    transaction.pointee.names = UnsafeMutableRawPointer(array)
+    (names.pointee, count.pointee) = (UnsafePointer(array), all.count)
+    return NT_OK
+  }
+}
+
+/// One allocation: the pointers, then the strings.
+private func cStrings(_ strings: [String]) -> UnsafeMutablePointer<UnsafePointer<CChar>?> {
+  let arrayBytes = strings.count * MemoryLayout<UnsafePointer<CChar>?>.stride
+  let memory = UnsafeMutableRawPointer.allocate(
+    byteCount: strings.reduce(arrayBytes) { $0 + $1.utf8.count + 1 }, alignment: 8)
+  let array = memory.bindMemory(to: UnsafePointer<CChar>?.self, capacity: strings.count)
+  var next = memory + arrayBytes
+  for (i, string) in strings.enumerated() {
+    let bytes = string.utf8.count + 1
+    array[i] = string.withCString { UnsafePointer(next.initializeMemory(as: CChar.self, from: $0, count: bytes)) }
+    next += bytes
+  }
+  return array
+}
+
+@c @implementation public func nt_tree_stat(
+  _ txn: OpaquePointer?, _ tree: OpaquePointer?, _ stats: UnsafeMutablePointer<nt_tree_stats>?
+) -> Int32 {
+  status { () throws(Failure) in
+    let transaction = try TransactionPointer(checking: txn)
+    guard let stats else { throw .null }
+    try checkSize(of: stats)
+    let slice = try transaction.slice(of: transaction.tree(tree))
+    let found = try engine { () throws(DatabaseError) in try slice.statistics() }
+    stats.pointee = nt_tree_stats(
+      size: UInt32(MemoryLayout<nt_tree_stats>.size), depth: UInt32(clamping: found.levels), entries: found.entries,
+      branch_pages: found.branchPages, leaf_pages: found.leafPages, overflow_pages: found.overflowPages)
+    return NT_OK
+  }
+}
+
+@c @implementation public func nt_count(
+  _ txn: OpaquePointer?, _ tree: OpaquePointer?, _ count: UnsafeMutablePointer<UInt64>?
+) -> Int32 {
+  status { () throws(Failure) in
+    let transaction = try TransactionPointer(checking: txn)
+    guard let count else { throw .null }
+    let slice = try transaction.slice(of: transaction.tree(tree))
+    count.pointee = try engine { () throws(DatabaseError) in try slice.count() }
+    return NT_OK
+  }
+}

@@ -1,0 +1,57 @@
+// Validation of what C callers pass.
+
+import CNeedletailAPI
+
+extension nt_bytes {
+  /// A NULL `data` means that a key is missing, so the engine's empty values need an address.
+  @inline(__always) init(_ bytes: UnsafeRawBufferPointer) {
+    self.init(data: bytes.baseAddress ?? UnsafeRawPointer(("" as StaticString).utf8Start), size: bytes.count)
+  }
+
+  @inline(__always) func asKey() throws(Failure) -> UnsafeRawBufferPointer {
+    try checked("key", 1, Int(NT_KEY_MAX))
+  }
+
+  func asSeekKey() throws(Failure) -> UnsafeRawBufferPointer { try checked("key", 0, Int(NT_KEY_MAX)) }
+
+  func asValue() throws(Failure) -> UnsafeRawBufferPointer { try checked("value", 0, Int(NT_VALUE_MAX)) }
+
+  @inline(__always)
+  private func checked(_ what: StaticString, _ least: Int, _ most: Int) throws(Failure) -> UnsafeRawBufferPointer {
+    guard _fastPath(size >= least && size <= most && (data != nil || size == 0)) else {
+      throw rejection(what, least, most)
+    }
+    return UnsafeRawBufferPointer(start: data, count: size)
+  }
+
+  @inline(never) private func rejection(_ what: StaticString, _ least: Int, _ most: Int) -> Failure {
+    if size >= least, size <= most { return .invalid("the \(what) has a size, but its data is NULL") }
+    return .invalid("invalid \(what) length \(UInt(bitPattern: size)): expected \(least) to \(most) bytes")
+  }
+}
+
+struct Flags {
+  private let bits: Int
+
+  @inline(__always) init(_ flags: UInt32, allowed: Int) throws(Failure) {
+    bits = Int(flags)
+    guard bits & ~allowed == 0 else { throw .unknownFlags(flags) }
+  }
+
+  func hasAny(_ flags: Int) -> Bool { bits & flags != 0 }
+}
+
+func utf8String(_ text: UnsafePointer<CChar>, _ what: String) throws(Failure) -> String {
+  guard let string = String(validatingCString: text) else { throw .invalid("the \(what) is not valid UTF-8") }
+  return string
+}
+
+/// Checks the `size` field with which a structure begins, and returns it. A newer header may have added fields.
+@discardableResult
+func checkSize<Structure>(of structure: UnsafePointer<Structure>) throws(Failure) -> Int {
+  let size = Int(UnsafeRawPointer(structure).load(as: UInt32.self))
+  guard MemoryLayout<Structure>.size...256 ~= size else {
+    throw .invalid("invalid size field \(size): set it to sizeof(\(Structure.self))")
+  }
+  return size
+}

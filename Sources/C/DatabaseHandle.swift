@@ -1,0 +1,52 @@
+// What an `nt_db` points to. Handles are structures in manually managed memory, so that using one counts no references.
+
+import CNeedletailAPI
+import NeedletailBackend
+import NeedletailThreads
+import Synchronization
+
+typealias DatabasePointer = UnsafeMutablePointer<DatabaseHandle>
+
+struct DatabaseHandle: ~Copyable {
+  let database: Database
+  let home: HomeProcess.Mark
+  let isReadOnly: Bool
+  let trees: TreeRegistry
+  let readers = ReaderPool()
+  /// Reused by every write transaction; the engine's writer lock guards it.
+  let writer: TransactionPointer
+  /// Write transactions that are open, waiting or syncing.
+  let writes = Atomic(0)
+  /// The handle outlives `nt_close` while read transactions are open.
+  let isClosed = Atomic(false)
+}
+
+extension DatabasePointer {
+  static func make(_ database: Database, isReadOnly: Bool) -> DatabasePointer {
+    let handle = allocate(capacity: 1)
+    let trees = TreeRegistry(owner: handle)
+    let writer = TransactionPointer.make(
+      owner: handle, home: database.home, defaultTree: trees.defaultTree, reader: nil)
+    handle.initialize(
+      to: DatabaseHandle(database: database, home: database.home, isReadOnly: isReadOnly, trees: trees, writer: writer))
+    return handle
+  }
+
+  @inline(__always) init(checking db: OpaquePointer?) throws(Failure) {
+    guard let db else { throw .null }
+    self.init(db)
+    guard pointee.home.isHere else { throw .forked }
+    if pointee.isClosed.load(ordering: .relaxed) { throw Failure(.closed) }
+  }
+
+  func checkWritable() throws(Failure) {
+    if pointee.isReadOnly { throw Failure(NT_NOT_WRITABLE, "the database was opened read-only") }
+  }
+
+  /// The database is closed, and its last transaction has ended.
+  func destroy() {
+    pointee.writer.destroy()
+    deinitialize(count: 1)
+    deallocate()
+  }
+}

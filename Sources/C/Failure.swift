@@ -1,0 +1,105 @@
+// Error codes, and each thread's last message.
+
+import CNeedletailAPI
+import Glibc
+import NeedletailBackend
+
+/// Why a call fails. The code is one of the header's.
+struct Failure: Error {
+  let code: Int
+  let message: String
+  private var systemCode: Int32?
+
+  init(_ code: Int, _ message: String) {
+    self.code = code
+    self.message = message
+  }
+
+  static func invalid(_ message: String) -> Failure { Failure(NT_INVALID, message) }
+
+  static let null = invalid("a required argument is NULL")
+  static let forked = Failure(NT_FORKED, "the handle was inherited through fork: open the database again")
+  static let ended = Failure(NT_CLOSED, "the transaction has ended")
+
+  static func unknownFlags(_ flags: UInt32) -> Failure { invalid("invalid flags 0x\(String(flags, radix: 16))") }
+
+  /// The engine's messages name Swift options, so some are replaced.
+  init(_ error: DatabaseError) {
+    switch error {
+    case .io(_, let code, _):
+      self.init(code == ENOENT ? NT_NOT_FOUND : NT_IO, error.description)
+      systemCode = code
+    case .reservation(_, let code):
+      self.init(NT_IO, error.description)
+      systemCode = code
+    case .noSpace(let bytes):
+      self.init(NT_NO_SPACE, "no space left for \(bytes) bytes: free disk space, or raise max_bytes or `ulimit -v`")
+    case .treesFull: self.init(NT_NO_SPACE, error.description)
+    case .corrupt, .noValidMeta, .notADatabase: self.init(NT_CORRUPT, error.description)
+    case .unsupportedVersion: self.init(NT_VERSION, error.description)
+    case .pageSizeInvalid, .keyLength, .valueLength, .treeName: self.init(NT_INVALID, error.description)
+    case .inUse: self.init(NT_BUSY, "this thread has an open write transaction: commit or abort it first")
+    case .latched: self.init(NT_NOT_WRITABLE, error.description)
+    case .unsorted: self.init(NT_EXISTS, "NT_APPEND needs a key that is greater than the tree's last key")
+    case .readersFull(let maximum): self.init(NT_READERS_FULL, "too many read transactions (the limit is \(maximum))")
+    case .noSuchTree: self.init(NT_NOT_FOUND, error.description)
+    case .batchClosed, .closed: self.init(NT_CLOSED, error.description)
+    }
+  }
+
+  /// Makes this the thread's last error, and returns its code.
+  @inline(never) func report() -> Int32 {
+    if let key = messageKey {
+      let old = pthread_getspecific(key)
+      let new = strdup(message)
+      free(pthread_setspecific(key, new) == 0 ? old : UnsafeMutableRawPointer(new))
+    }
+    if let systemCode { errno = systemCode }
+    return Int32(code)
+  }
+}
+
+/// Nil if the process has no key left; errors then have no message.
+private let messageKey: pthread_key_t? = {
+  var key = pthread_key_t()
+  return pthread_key_create(&key) { free($0) } == 0 ? key : nil
+}()
+
+/// Runs the body of a C function, which returns a code or throws.
+@inline(__always) func status(_ body: () throws(Failure) -> Int) -> Int32 {
+  do { return Int32(truncatingIfNeeded: try body()) } catch { return error.report() }
+}
+
+/// Calls the engine, and converts its error.
+@inline(__always) func engine<R: ~Copyable>(_ body: () throws(DatabaseError) -> R) throws(Failure) -> R {
+  do { return try body() } catch { throw Failure(error) }
+}
+
+private func cString(_ text: StaticString) -> UnsafePointer<CChar> {
+  UnsafeRawPointer(text.utf8Start).assumingMemoryBound(to: CChar.self)
+}
+
+@c @implementation public func nt_last_error() -> UnsafePointer<CChar>? {
+  guard let key = messageKey, let message = pthread_getspecific(key) else { return cString("") }
+  return UnsafePointer(message.assumingMemoryBound(to: CChar.self))
+}
+
+@c @implementation public func nt_strerror(_ code: Int32) -> UnsafePointer<CChar>? {
+  switch Int(code) {
+  case NT_OK: cString("success")
+  case NT_NOT_FOUND: cString("not found")
+  case NT_EXISTS: cString("key exists or is out of order")
+  case NT_INVALID: cString("invalid argument")
+  case NT_BUSY: cString("database is busy")
+  case NT_NO_SPACE: cString("no space left")
+  case NT_CORRUPT: cString("file is corrupt or is not a database")
+  case NT_IO: cString("input/output error")
+  case NT_VERSION: cString("not supported by this release")
+  case NT_NOT_WRITABLE: cString("not writable")
+  case NT_READERS_FULL: cString("too many read transactions")
+  case NT_CLOSED: cString("transaction or database is closed")
+  case NT_FORKED: cString("handle was inherited through fork")
+  case NT_REPLACED: cString("database file was replaced")
+  default: cString("unknown error code")
+  }
+}

@@ -1,0 +1,171 @@
+// What an `nt_txn` points to, and how it finds trees.
+
+import CNeedletailAPI
+import NeedletailBackend
+import Synchronization
+
+typealias TransactionPointer = UnsafeMutablePointer<Transaction>
+
+struct Transaction: ~Copyable {
+  enum Phase: UInt8, AtomicRepresentable {
+    /// For `ending`, see `ReaderPool`. The write transaction stays `idle`.
+    case idle, reading, ending
+  }
+
+  /// A tree that was found by name. Entries outlive the transaction, so the next one on the same snapshot finds them.
+  struct CachedTree {
+    var tree: TreePointer?
+    /// A reader's transaction number, or the writer's `placesVersion`.
+    var version: UInt64 = 0
+    /// Readers keep `slice`; the writer keeps `place`, because every edit changes the slice.
+    var slice: TreeSlice?
+    var place: TreePlace?
+  }
+
+  static var cachedTrees: Int { 16 }
+
+  let phase = Atomic(Phase.idle)
+  let home: HomeProcess.Mark
+  let owner: DatabasePointer
+  let defaultTree: TreePointer
+  let cache: UnsafeMutablePointer<CachedTree>
+  var id: UInt64 = 0
+  /// The first of the open cursors.
+  var cursors: CursorPointer?
+  /// The result of `nt_tree_names`, in one allocation.
+  var names: UnsafeMutableRawPointer?
+
+  // Read transactions.
+  let reader: ReaderHandle?
+  var snapshot: SnapshotView?
+  var isReserved = false
+
+  // The write transaction.
+  var write: OpenWrite?
+  var durability = Durability.durable
+  /// Cursors compare it to find out whether they must seek again.
+  var edits: UInt64 = 0
+  /// Whether the caller has received a pointer into pages that an edit can change.
+  var hasLent = false
+}
+
+extension TransactionPointer {
+  static func make(
+    owner: DatabasePointer, home: HomeProcess.Mark, defaultTree: TreePointer, reader: ReaderHandle?
+  ) -> TransactionPointer {
+    let cache = UnsafeMutablePointer<Transaction.CachedTree>.allocate(capacity: Transaction.cachedTrees)
+    cache.initialize(repeating: Transaction.CachedTree(), count: Transaction.cachedTrees)
+    // Whole pairs of cache lines, so that the transactions of different threads share none.
+    let bytes = (MemoryLayout<Transaction>.size + 127) & ~127
+    let transaction = UnsafeMutableRawPointer.allocate(byteCount: bytes, alignment: 128)
+      .bindMemory(to: Transaction.self, capacity: 1)
+    transaction.initialize(
+      to: Transaction(home: home, owner: owner, defaultTree: defaultTree, cache: cache, reader: reader))
+    return transaction
+  }
+
+  func destroy() {
+    pointee.reader?.free()
+    pointee.cache.deallocate()
+    deinitialize(count: 1).deallocate()
+  }
+
+  @inline(__always) init(checking txn: OpaquePointer?) throws(Failure) {
+    guard let txn else { throw .null }
+    self.init(txn)
+    guard _fastPath(pointee.home.isHere) else { throw .forked }
+    if _slowPath(!isReading) { try resumeWrite() }
+  }
+
+  @inline(__always) var isReading: Bool { pointee.phase.load(ordering: .relaxed) == .reading }
+
+  @inline(never) private func resumeWrite() throws(Failure) {
+    guard let write = pointee.write else { throw .ended }
+    try engine { () throws(DatabaseError) in try write.resume() }
+  }
+
+  /// Frees what lasts only as long as the transaction.
+  @inline(__always) func releaseResults() {
+    while let cursor = pointee.cursors { cursor.detach() }
+    pointee.names.take()?.deallocate()
+  }
+
+  // MARK: Trees
+
+  @inline(__always) func tree(_ tree: OpaquePointer?) -> TreePointer { TreePointer(tree) ?? pointee.defaultTree }
+
+  /// The tree as the transaction sees it now.
+  @inline(__always) func slice(of tree: TreePointer) throws(Failure) -> TreeSlice {
+    let cached = pointee.cache + tree.pointee.cacheIndex
+    if _fastPath(cached.pointee.tree == tree && cached.pointee.version == pointee.id), let slice = cached.pointee.slice
+    {
+      return slice
+    }
+    return try findSlice(of: tree)
+  }
+
+  @inline(never) private func findSlice(of tree: TreePointer) throws(Failure) -> TreeSlice {
+    if let write = pointee.write {
+      let place = try place(of: tree, write)
+      pointee.hasLent = true
+      return try engine { () throws(DatabaseError) in try write.slice(place) }
+    }
+    try checkOwner(of: tree)
+    guard let snapshot = pointee.snapshot else { throw .ended }
+    let found = try engine { () throws(DatabaseError) in try snapshot.slice(named: tree.pointee.name) }
+    guard found != nil || tree == pointee.defaultTree else { throw Failure(.noSuchTree(tree.pointee.name)) }
+    let slice = found ?? snapshot.emptySlice
+    pointee.cache[tree.pointee.cacheIndex] = Transaction.CachedTree(tree: tree, version: pointee.id, slice: slice)
+    return slice
+  }
+
+  /// Nil for the default tree before it is written.
+  func place(of tree: TreePointer, _ write: OpenWrite) throws(Failure) -> TreePlace? {
+    let cached = pointee.cache + tree.pointee.cacheIndex
+    let version = write.placesVersion
+    if cached.pointee.tree == tree, cached.pointee.version == version { return cached.pointee.place }
+    try checkOwner(of: tree)
+    guard let place = try engine({ () throws(DatabaseError) in try write.place(named: tree.pointee.name) }) else {
+      guard tree == pointee.defaultTree else { throw Failure(.noSuchTree(tree.pointee.name)) }
+      return nil
+    }
+    cached.pointee = Transaction.CachedTree(tree: tree, version: version, place: place)
+    return place
+  }
+
+  private func checkOwner(of tree: TreePointer) throws(Failure) {
+    guard tree.pointee.owner == pointee.owner else { throw .invalid("the tree belongs to another database") }
+  }
+
+  // MARK: Edits
+
+  /// To be called before every edit.
+  func beginEdit() throws(Failure) -> OpenWrite {
+    guard let write = pointee.write else {
+      throw Failure(NT_NOT_WRITABLE, "the transaction is read-only: begin it with NT_WRITE")
+    }
+    pointee.edits &+= 1
+    return write
+  }
+
+  /// Gives `body` bytes that an edit cannot move. The caller's may lie in the very page that is edited.
+  @inline(__always) func withStable<R>(
+    _ bytes: UnsafeRawBufferPointer, _ body: (UnsafeRawBufferPointer) throws(DatabaseError) -> R
+  ) throws(DatabaseError) -> R {
+    guard pointee.hasLent else { return try body(bytes) }
+    return try withUnsafeTemporaryAllocation(byteCount: bytes.count, alignment: 8) { (copy) throws(DatabaseError) in
+      copy.copyMemory(from: bytes)
+      return try body(UnsafeRawBufferPointer(copy))
+    }
+  }
+
+  /// Returns NT_OK or NT_NOT_FOUND.
+  func delete(_ key: UnsafeRawBufferPointer, in tree: TreePointer) throws(Failure) -> Int {
+    let write = try beginEdit()
+    guard let place = try place(of: tree, write) else { return NT_NOT_FOUND }
+    let existed = try engine { () throws(DatabaseError) in
+      try withStable(key) { (key) throws(DatabaseError) in try write.delete(key, in: place) }
+    }
+    return existed ? NT_OK : NT_NOT_FOUND
+  }
+}
