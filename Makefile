@@ -49,6 +49,7 @@ DATA     ?= ./default.needletail
 SERVE    ?=
 PREFIX   ?= /usr/local
 DESTDIR  ?=
+LIB      ?= .build-lib
 IMAGE    ?= .build-image/needletail.tar
 # Where `make deps-kubernetes` installs kube-apiserver and kubeadm.
 KUBERNETES = $(CURDIR)/.build-kubernetes
@@ -67,7 +68,7 @@ endif
 
 .PHONY: help deps deps-python deps-test build build-tests build-released static install deb serve cluster quick test test-unit \
         test-released test-end-to-end list-end-to-end test-speed build-bench bench figures check lint docs messages sanitize soak soak-crowd mutants fuzz \
-        server-flags deps-kubernetes image
+        server-flags deps-kubernetes image lib install-lib test-lib
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -104,6 +105,13 @@ static: deps ## Build needletail, needletailctl and needletail-bench with the Sw
 install: ## Install the binaries of `make static`, a systemd unit, man pages and completions (PREFIX=/usr/local)
 	packaging/install .build-static/release $(PREFIX) $(DESTDIR)
 
+lib: ## Build the C library, its header and its pkg-config file in .build-lib
+	$(SWIFT) build -c release --product NeedletailC
+	packaging/lib $(PRODUCTS) $(LIB)
+
+install-lib: ## Install the files of `make lib` (PREFIX=/usr/local)
+	packaging/install-lib $(LIB) $(PREFIX) $(DESTDIR)
+
 deb: static ## Build a Debian package in .build-static
 	packaging/deb .build-static/release .build-static
 
@@ -122,10 +130,13 @@ quick: ## Build in debug mode and run the fast unit tests; installs nothing (FIL
 	$(SWIFT) build --scratch-path .build-quick --build-tests
 	bash .ci/unit-tests $(SWIFT) test --scratch-path .build-quick --skip-build --filter '$(or $(FILTER),$(QUICK))'
 
-test: test-unit test-released test-end-to-end test-speed ## Run all tests that a change must pass: test-unit, test-released, test-end-to-end and test-speed
+test: test-unit test-lib test-released test-end-to-end test-speed ## Run all tests that a change must pass: test-unit, test-lib, test-released, test-end-to-end and test-speed
 
 test-unit: build-tests ## Run the Swift tests, optimised and with assertions (FILTER=regex: only matching tests)
 	bash .ci/unit-tests $(SWIFT) test $(TESTBUILD) --skip-build --no-parallel $(if $(FILTER),--filter '$(FILTER)')
+
+test-lib: deps-test lib ## Test the C library under the address and undefined behaviour sanitizers
+	Tests/C/run $(LIB)
 
 # All four programs in one folder, and a user's program, which is built unoptimised as users do while they write it.
 test-released: build build-tests ## Test compatibility with the data, interfaces and Swift API of releases 0.1.0 and 0.2.0

@@ -1,0 +1,74 @@
+/* What the C tests share. Each test runs in a process and a directory of its own. */
+#ifndef CHECK_H
+#define CHECK_H
+
+#include <needletail.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+typedef struct {
+  const char *name;
+  void (*run)(void);
+} test;
+
+#define TEST(name) {#name, name}
+
+/* Each list ends with a NULL name. */
+extern const test basic_tests[], argument_tests[], process_tests[], model_tests[];
+extern unsigned long long seed;
+
+void fail(const char *file, int line, const char *what, const char *detail);
+
+#define CHECK(condition) ((condition) ? (void)0 : fail(__FILE__, __LINE__, #condition, ""))
+#define GIVES(code, call)                                                   \
+  do {                                                                      \
+    int found_ = (call);                                                    \
+    if (found_ != (code)) fail(__FILE__, __LINE__, #call, nt_strerror(found_)); \
+  } while (0)
+#define OK(call) GIVES(NT_OK, call)
+
+static inline nt_bytes bytes(const void *data, size_t size) { return (nt_bytes){data, size}; }
+
+static inline nt_bytes text(const char *string) { return bytes(string, strlen(string)); }
+
+static inline int same(nt_bytes a, nt_bytes b) {
+  return a.size == b.size && (a.size == 0 || memcmp(a.data, b.data, a.size) == 0);
+}
+
+static inline int try_open(const char *path, uint32_t flags, nt_db **db) {
+  nt_options options = {sizeof options, flags, 0};
+  return nt_open(path, &options, db);
+}
+
+static inline nt_db *open_db(const char *path) {
+  nt_db *db;
+  OK(nt_open(path, NULL, &db));
+  return db;
+}
+
+static inline nt_txn *begin(nt_db *db, uint32_t flags) {
+  nt_txn *txn;
+  OK(nt_begin(db, flags, &txn));
+  return txn;
+}
+
+static inline nt_tree *create_tree(nt_txn *txn, const char *name) {
+  nt_tree *tree;
+  OK(nt_tree_open(txn, name, NT_CREATE, &tree));
+  return tree;
+}
+
+static inline int holds(nt_txn *txn, nt_tree *tree, const char *key, const char *expected) {
+  nt_bytes value;
+  return nt_get(txn, tree, text(key), &value) == NT_OK && same(value, text(expected));
+}
+
+/* Commits one entry to the default tree. */
+static inline void store(nt_db *db, const char *key, const char *value) {
+  nt_txn *txn = begin(db, NT_WRITE | NT_NO_SYNC);
+  OK(nt_put(txn, NULL, text(key), text(value), 0));
+  OK(nt_commit(txn));
+}
+
+#endif

@@ -1,0 +1,143 @@
+/* Random operations, compared with arrays. A key is a number, and so is a value: 0 stands for none. */
+#include "check.h"
+
+enum { TREES = 3, KEYS = 600, NEW = -2, BEFORE_FIRST = -1, AFTER_LAST = KEYS };
+
+typedef struct {
+  uint32_t values[TREES][KEYS];
+} model;
+
+/* A transaction with a cursor in each tree. */
+typedef struct {
+  nt_txn *txn;
+  model model;
+  nt_cursor *cursors[TREES];
+  int positions[TREES];
+} view;
+
+/* The long names make two trees share a root. */
+static const char *names[TREES] = {NULL, "the first tree with a name of more than 31 bytes", "the second tree with such a long name"};
+static nt_tree *trees[TREES];
+
+static uint32_t below(uint32_t limit) {
+  seed = seed * 6364136223846793005ull + 1442695040888963407ull;
+  return (seed >> 33) % limit;
+}
+
+/* Some keys are longer than a page holds. */
+static nt_bytes key_of(int key) {
+  static char keys[KEYS][3000];
+  snprintf(keys[key], sizeof keys[key], "%04d", key);
+  return bytes(keys[key], key % 50 ? 4 + key % 30 : 3000);
+}
+
+static nt_bytes value_of(uint32_t value) {
+  static unsigned char pool[20000];
+  if (!pool[1]) for (size_t i = 0; i < sizeof pool; i++) pool[i] = i * 7 + i / 256;
+  return bytes(pool + value % 1000, value % 20 ? value % 150 : value % 19000);
+}
+
+static int agrees(nt_bytes found, uint32_t value) { return value ? found.data && same(found, value_of(value)) : !found.data; }
+
+/* The first entry from `key` on, in the given direction. */
+static int nearest(const uint32_t *values, int key, int step) {
+  while (key >= 0 && key < KEYS && !values[key]) key += step;
+  return key < 0 ? BEFORE_FIRST : key >= KEYS ? AFTER_LAST : key;
+}
+
+static void move_cursor(view *view, int tree) {
+  const uint32_t *values = view->model.values[tree];
+  int op = below(3) ? NT_NEXT + (int)below(2) : (int)below(6), target = below(KEYS), at = view->positions[tree];
+  if (op == NT_FIRST || (op == NT_NEXT && at == NEW)) at = nearest(values, 0, 1);
+  else if (op == NT_LAST || (op == NT_PREV && at == NEW)) at = nearest(values, KEYS - 1, -1);
+  else if (op == NT_NEXT) at = nearest(values, at + 1, 1);
+  else if (op == NT_PREV) at = nearest(values, at - 1, -1);
+  else if (op == NT_SEEK) at = nearest(values, target, 1);
+  view->positions[tree] = at;
+  int exists = at >= 0 && at < KEYS && values[at], wants_value = below(4);
+  nt_bytes key = key_of(target), value;
+  GIVES(exists ? NT_OK : NT_NOT_FOUND, nt_cursor_get(view->cursors[tree], op, &key, wants_value ? &value : NULL));
+  if (exists) CHECK(same(key, key_of(at)) && (!wants_value || agrees(value, values[at])));
+}
+
+static void read_something(view *view) {
+  int tree = below(TREES), chosen[70], size = below(8) ? 1 : 1 + below(70);
+  const uint32_t *values = view->model.values[tree];
+  nt_bytes keys[70], found[70];
+  for (int i = 0; i < size; i++) keys[i] = key_of(chosen[i] = below(KEYS));
+  if (size == 1) GIVES(values[chosen[0]] ? NT_OK : NT_NOT_FOUND, nt_get(view->txn, trees[tree], keys[0], found));
+  else OK(nt_get_many(view->txn, trees[tree], size, keys, found));
+  for (int i = 0; i < size; i++) CHECK(agrees(found[i], values[chosen[i]]));
+  uint64_t count;
+  OK(nt_count(view->txn, trees[tree], &count));
+  for (int key = 0; key < KEYS; key++) count -= values[key] != 0;
+  CHECK(count == 0);
+  move_cursor(view, tree);
+}
+
+static void edit_something(view *view) {
+  int tree = below(TREES), key = below(KEYS), other = key ^ 1, at = view->positions[tree], choice = below(1000);
+  uint32_t *values = view->model.values[tree];
+  nt_bytes value;
+  if (choice < 600) {
+    uint32_t flags = below(4) ? 0 : below(2) ? NT_APPEND : NT_NO_OVERWRITE, new = 1 + below(1000000);
+    int rejected = flags == NT_APPEND ? nearest(values, key, 1) != AFTER_LAST : flags && values[key];
+    GIVES(rejected ? NT_EXISTS : NT_OK, nt_put(view->txn, trees[tree], key_of(key), value_of(new), flags));
+    if (!rejected) values[key] = new;
+  } else if (choice < 750) {
+    /* The value lies in the page that the put changes. */
+    if (nt_get(view->txn, trees[tree], key_of(other), &value)) return;
+    OK(nt_put(view->txn, trees[tree], key_of(key), value, 0));
+    values[key] = values[other];
+  } else if (choice < 900) {
+    GIVES(values[key] ? NT_OK : NT_NOT_FOUND, nt_delete(view->txn, trees[tree], key_of(key)));
+    values[key] = 0;
+  } else if (choice < 999) {
+    int exists = at >= 0 && at < KEYS && values[at];
+    GIVES(exists ? NT_OK : NT_NOT_FOUND, nt_cursor_delete(view->cursors[tree]));
+    if (exists) values[at] = 0;
+  } else {
+    OK((below(2) ? nt_tree_clear : nt_tree_drop)(view->txn, trees[tree]));
+    if (names[tree]) create_tree(view->txn, names[tree]);
+    memset(values, 0, KEYS * sizeof *values);
+  }
+}
+
+static void open_view(view *view, nt_db *db, uint32_t flags, const model *model) {
+  view->txn = begin(db, flags);
+  view->model = *model;
+  for (int tree = 0; tree < TREES; tree++) {
+    OK(nt_cursor_open(view->txn, trees[tree], &view->cursors[tree]));
+    view->positions[tree] = NEW;
+  }
+}
+
+static void close_view(view *view, int commits) {
+  if (commits) OK(nt_commit(view->txn));
+  else nt_abort(view->txn);
+  for (int tree = 0; tree < TREES; tree++) nt_cursor_close(view->cursors[tree]);
+}
+
+static void random_operations(void) {
+  static model committed;
+  static view reader, writer;
+  for (int opens = 0; opens < 5; opens++) {
+    nt_db *db = open_db("db");
+    nt_txn *txn = begin(db, NT_WRITE);
+    for (int tree = 1; tree < TREES; tree++) trees[tree] = create_tree(txn, names[tree]);
+    OK(nt_commit(txn));
+    for (int round = 0; round < 100; round++) {
+      open_view(&reader, db, 0, &committed);
+      open_view(&writer, db, NT_WRITE | NT_NO_SYNC, &committed);
+      for (int i = below(600); i > 0; i--) (below(2) ? edit_something : read_something)(&writer);
+      int commits = below(4);
+      close_view(&writer, commits);
+      if (commits) committed = writer.model;
+      for (int i = 0; i < 100; i++) read_something(&reader);
+      close_view(&reader, below(2));
+    }
+    OK(nt_close(db));
+  }
+}
+
+const test model_tests[] = {TEST(random_operations), {0}};

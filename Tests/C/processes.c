@@ -1,0 +1,179 @@
+/* Threads, fork and other processes. */
+#include <pthread.h>
+#include <signal.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "check.h"
+
+static int wait_for(pid_t child) {
+  int status;
+  CHECK(child > 0 && waitpid(child, &status, 0) == child);
+  return status;
+}
+
+static pthread_t start(void *(*run)(void *), void *argument) {
+  pthread_t thread;
+  CHECK(pthread_create(&thread, NULL, run, argument) == 0);
+  return thread;
+}
+
+static void *join(pthread_t thread) {
+  void *result;
+  CHECK(pthread_join(thread, &result) == 0);
+  return result;
+}
+
+static void inherited_handles(void) {
+  nt_db *db = open_db("db"), *own;
+  store(db, "k", "v");
+  nt_txn *reader = begin(db, 0), *writer = begin(db, NT_WRITE), *txn;
+  nt_cursor *cursor;
+  nt_bytes value;
+  OK(nt_cursor_open(reader, NULL, &cursor));
+  OK(nt_put(writer, NULL, text("k"), text("aborted"), 0));
+  pid_t child = fork();
+  if (child == 0) {
+    own = open_db("own");
+    GIVES(NT_FORKED, nt_get(reader, NULL, text("k"), &value));
+    GIVES(NT_FORKED, nt_put(writer, NULL, text("k"), text("child"), 0));
+    GIVES(NT_FORKED, nt_cursor_get(cursor, NT_FIRST, NULL, NULL));
+    GIVES(NT_FORKED, nt_begin(db, 0, &txn));
+    GIVES(NT_FORKED, nt_sync(db));
+    GIVES(NT_FORKED, nt_commit(writer));
+    nt_cursor_close(cursor);
+    nt_abort(reader);
+    GIVES(NT_FORKED, nt_close(db));
+    GIVES(NT_BUSY, try_open("db", NT_READ_ONLY, &db));
+    CHECK(strstr(nt_last_error(), "open for writing"));
+    store(own, "k", "v");
+    OK(nt_close(own));
+    _exit(0);
+  }
+  CHECK(wait_for(child) == 0 && holds(reader, NULL, "k", "v") && holds(writer, NULL, "k", "aborted"));
+  nt_cursor_close(cursor);
+  nt_abort(reader);
+  nt_abort(writer);
+  OK(nt_close(db));
+}
+
+static void read_only_processes(void) {
+  nt_db *db = open_db("db"), *other;
+  store(db, "k", "v");
+  OK(nt_close(db));
+  OK(try_open("db", NT_READ_ONLY, &db));
+  pid_t child = fork();
+  if (child == 0) {
+    OK(try_open("db", NT_IMMUTABLE, &other));
+    CHECK(holds(begin(other, 0), NULL, "k", "v"));
+    _exit(0);
+  }
+  CHECK(wait_for(child) == 0);
+  nt_txn *txn;
+  GIVES(NT_NOT_WRITABLE, nt_begin(db, NT_WRITE, &txn));
+  GIVES(NT_NOT_WRITABLE, nt_sync(db));
+  GIVES(NT_BUSY, nt_open("db", NULL, &other));
+  OK(nt_close(db));
+}
+
+static void commits_survive_kill(void) {
+  for (int uses_sync = 0; uses_sync < 2; uses_sync++) {
+    const char *value = uses_sync ? "synced" : "durable";
+    pid_t child = fork();
+    nt_db *db = child == 0 ? open_db("db") : NULL;
+    if (child == 0) {
+      nt_txn *txn = begin(db, NT_WRITE | (uses_sync ? NT_NO_SYNC : 0));
+      OK(nt_put(txn, NULL, text("k"), text(value), 0));
+      OK(nt_commit(txn));
+      if (uses_sync) OK(nt_sync(db));
+      raise(SIGKILL);
+    }
+    CHECK(wait_for(child) == SIGKILL);
+    db = open_db("db");
+    nt_txn *txn = begin(db, 0);
+    CHECK(holds(txn, NULL, "k", value));
+    nt_abort(txn);
+    OK(nt_close(db));
+  }
+}
+
+static void *begin_write(void *db) { return begin(db, NT_WRITE); }
+
+static void *end(void *txn) {
+  OK(nt_commit(txn));
+  CHECK(!*nt_last_error());
+  return NULL;
+}
+
+/* The second thread usually gets the pthread_t of the first, and must wait all the same. */
+static void transactions_change_threads(void) {
+  nt_db *db = open_db("db");
+  GIVES(NT_INVALID, nt_sync(NULL));
+  nt_txn *txn = join(start(begin_write, db)), *nested;
+  pthread_t waiter = start(begin_write, db);
+  usleep(20000);
+  OK(nt_put(txn, NULL, text("k"), text("v"), 0));
+  GIVES(NT_BUSY, nt_begin(db, NT_WRITE, &nested));
+  join(start(end, txn));
+  txn = join(waiter);
+  CHECK(holds(txn, NULL, "k", "v"));
+  nt_abort(txn);
+  join(start(end, begin(db, 0)));
+  OK(nt_close(db));
+}
+
+static uint64_t counter(nt_txn *txn, nt_tree *tree) {
+  nt_bytes value;
+  uint64_t number = 0;
+  if (nt_get(txn, tree, text("n"), &value) == NT_OK) memcpy(&number, value.data, sizeof number);
+  return number;
+}
+
+static void *increment(void *db) {
+  for (int i = 0; i < 300; i++) {
+    nt_txn *txn = begin(db, NT_WRITE | (i % 100 ? NT_NO_SYNC : 0));
+    nt_tree *copy = create_tree(txn, "copy");
+    uint64_t number = counter(txn, NULL) + 1;
+    OK(nt_put(txn, NULL, text("n"), bytes(&number, 8), 0));
+    OK(nt_put(txn, copy, text("n"), bytes(&number, 8), 0));
+    OK(nt_commit(txn));
+    for (int j = 0; j < 50; j++) {
+      nt_txn *first = begin(db, 0), *second = begin(db, 0);
+      CHECK(counter(first, NULL) >= number && counter(first, NULL) == counter(first, copy));
+      CHECK(counter(second, copy) >= counter(first, NULL));
+      nt_abort(first);
+      nt_abort(second);
+    }
+  }
+  return NULL;
+}
+
+static void readers_beside_writers(void) {
+  nt_db *db = open_db("db");
+  pthread_t threads[6];
+  for (int i = 0; i < 6; i++) threads[i] = start(increment, db);
+  for (int i = 0; i < 6; i++) join(threads[i]);
+  nt_txn *txn = begin(db, 0);
+  CHECK(counter(txn, NULL) == 6 * 300);
+  nt_abort(txn);
+  OK(nt_close(db));
+}
+
+/* Whoever is last must free the database and unlock the file, exactly once. */
+static void close_races_with_readers(void) {
+  OK(nt_close(open_db("db")));
+  for (int i = 0; i < 300; i++) {
+    nt_db *db;
+    OK(try_open("db", NT_READ_ONLY, &db));
+    nt_txn *first = begin(db, 0), *second = begin(db, 0);
+    pthread_t threads[] = {start(end, first), start(end, second)};
+    OK(nt_close(db));
+    join(threads[0]);
+    join(threads[1]);
+  }
+  OK(nt_close(open_db("db")));
+}
+
+const test process_tests[] = {
+    TEST(inherited_handles),      TEST(read_only_processes),      TEST(commits_survive_kill), TEST(transactions_change_threads),
+    TEST(readers_beside_writers), TEST(close_races_with_readers), {0}};
