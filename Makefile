@@ -170,6 +170,7 @@ bench: deps-test build-bench ## Compare the servers' read performance, in up to 
 	perf/bench
 
 figures soak: export PATH := $(PATH):$(KUBERNETES)/bin
+figures: export LD_LIBRARY_PATH := $(abspath $(LIB))$(if $(LD_LIBRARY_PATH),:$(LD_LIBRARY_PATH))
 figures: ## Measure the published figures and rewrite them in README and docs (ONLY=name,name; PROGRAMS=dir skips the build)
 	SWIFT='$(SWIFT)' perf/figures $(if $(ONLY),--only '$(ONLY)') $(if $(PROGRAMS),--programs '$(PROGRAMS)')
 

@@ -205,7 +205,8 @@ let package = Package(
     .executableTarget(
       name: "needletail-bench",
       dependencies: [
-        "CLMDB", "CRocksDB", "CNeedletail", "CNghttp2", "CProcessor", "CZlib", "NeedletailBackend", "NeedletailBytes",
+        "CLMDB", "CRocksDB", "CNeedletail", "CNeedletailAPI", "CNghttp2", "CProcessor", "CZlib", "NeedletailBackend",
+        "NeedletailBytes",
         "NeedletailCommit", "NeedletailTLS", "NeedletailThreads", "NeedletailTransport", "NeedletailYAML",
         program("ArgumentParser", "swift-argument-parser"),
         program("Histogram", "hdrhistogram-swift"),

@@ -2,6 +2,7 @@
 
 import CNeedletailAPI
 import NeedletailBackend
+import NeedletailThreads
 import Synchronization
 
 @c @implementation public func nt_begin(
@@ -31,10 +32,12 @@ import Synchronization
 @inline(never)
 private func beginWrite(_ handle: DatabasePointer, _ durability: Durability) throws(Failure) -> TransactionPointer {
   try handle.checkWritable()
+  try engine { () throws(DatabaseError) in try handle.pointee.database.checkOutside() }
   handle.pointee.writes.add(1, ordering: .relaxed)
+  handle.pointee.writeTurn.lock()
   let write: OpenWrite
   do { write = try handle.pointee.database.beginWrite() } catch {
-    handle.pointee.writes.subtract(1, ordering: .releasing)
+    endTurn(handle)
     throw Failure(error)
   }
   let transaction = handle.pointee.writer
@@ -67,11 +70,14 @@ private func beginWrite(_ handle: DatabasePointer, _ durability: Durability) thr
 @inline(never) private func endWrite(_ transaction: TransactionPointer, commits: Bool) throws(Failure) {
   guard let write = transaction.pointee.write.take() else { throw .ended }
   transaction.releaseResults()
-  // The next writer reuses `transaction` as soon as the engine releases its lock.
-  let (owner, durability) = (transaction.pointee.owner, transaction.pointee.durability)
-  defer { owner.pointee.writes.subtract(1, ordering: .releasing) }
+  defer { endTurn(transaction.pointee.owner) }
   guard commits else { return write.abort() }
-  try engine { () throws(DatabaseError) in try write.commit(durability) }
+  try engine { () throws(DatabaseError) in try write.commit(transaction.pointee.durability) }
+}
+
+private func endTurn(_ handle: DatabasePointer) {
+  handle.pointee.writeTurn.unlock()
+  handle.pointee.writes.subtract(1, ordering: .releasing)
 }
 
 @c @implementation public func nt_txn_id(_ txn: OpaquePointer?) -> UInt64 {

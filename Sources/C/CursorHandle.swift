@@ -89,7 +89,12 @@ extension CursorPointer {
   }
 
   @inline(never) private func renew(in transaction: TransactionPointer) throws(Failure) {
-    pointee.entries = try transaction.slice(of: pointee.tree).cursor()
+    let slice = try transaction.slice(of: pointee.tree)
+    // With Swift 6.3, a plain assignment here leaks the buffers of the old cursor.
+    withUnsafeMutablePointer(to: &pointee.entries) {
+      $0.deinitialize(count: 1)
+      $0.initialize(to: slice.cursor())
+    }
   }
 
   private enum Landing {

@@ -13,7 +13,10 @@ struct DatabaseHandle: ~Copyable {
   let isReadOnly: Bool
   let trees: TreeRegistry
   let readers = ReaderPool()
-  /// Reused by every write transaction; the engine's writer lock guards it.
+  /// Held from the begin of a write transaction until its sync has ended. A sync needs the engine's writer lock, so
+  /// without this a commit would wait for the next transaction, which its caller may keep open indefinitely.
+  let writeTurn = Lock()
+  /// Reused by every write transaction, under `writeTurn`.
   let writer: TransactionPointer
   /// Write transactions that are open, waiting or syncing.
   let writes = Atomic(0)

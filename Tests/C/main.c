@@ -17,7 +17,7 @@ static int passes(const test *test) {
   pid_t child = fork();
   CHECK(child >= 0);
   if (child == 0) {
-    alarm(300); /* ends a deadlock */
+    alarm(120); /* ends a deadlock */
     CHECK(mkdir(test->name, 0700) == 0 && chdir(test->name) == 0);
     test->run();
     exit(0);

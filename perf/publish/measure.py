@@ -173,6 +173,7 @@ def prepare(names: list[str], programs: Path | None) -> Path:
     if programs is None and not run("git", "status", "--porcelain", capture=True):
         run("make", "deps-test", "build")
         run(os.environ.get("SWIFT", "swift"), "build", "-c", "release", "--product", "needletail-bench")
+        run("make", "lib")
     directory = (programs or ROOT / ".build/release").resolve()
     built = built_commit(directory)
     if programs is None and not run("git", "rev-parse", "HEAD", capture=True).startswith(built):

@@ -138,6 +138,13 @@ def engines(name: str, title: Callable[[Row], str] = test_title, cell: Cell = ra
         for line, group in grouped(rows, title).items()))
 
 
+def c_api() -> str:
+    rows = load("c-api")
+    return table(rows, ["per second", "Swift API", "C API", "C ÷ Swift (range)"], (
+        [line, *across(rows, group, rate), ratio(where(group, label="c"), where(group, label="backend"))]
+        for line, group in grouped(rows, test_title).items()))
+
+
 def churn() -> str:
     return pivot(load("engine-churn"), "records/s (written to disk)", test_title,
                  lambda own: f"{rate(own)} ({scaled(middle(own, 'device_bytes') / 1e6, 'MB', 'GB')})")
@@ -280,7 +287,7 @@ def thresholds() -> str:
 FIGURES: dict[str, Callable[[], str]] = {
     "headline-engine": headline_engine, "headline-server": headline_server, "headline-picture": partial(picture, "docs/"),
     **{name: partial(engines, name) for name in ("engine", "engine-10m", "engine-writes", "engine-commits", "ycsb")},
-    "engine-sizes": partial(engines, "engine-sizes", size_title), "engine-churn": churn, "larger-than-memory": larger_than_memory,
+    "engine-sizes": partial(engines, "engine-sizes", size_title), "engine-churn": churn, "c-api": c_api, "larger-than-memory": larger_than_memory,
     **{name: partial(servers, name) for name in ("server-1m", "puts", "reactors", "cluster")},
     "tls": partial(variants, "tls", security), "cluster-reads": partial(variants, "cluster-reads", lambda row: row["reads"], ", {endpoint}"),
     **{name: partial(open_loops, name) for name in ("read-path", "cluster-rates")},

@@ -12,8 +12,8 @@ struct EngineCommand: ParsableCommand {
       commit100. The tests ow1000sync, churnzipf and churnseq run only if --tests names them. These names of \
       RocksDB's db_bench are also accepted: \(DBBenchTest.summary).
 
-      Engines: backend (Needletail), lmdb, lmdb-writemap, rocksdb and hash. hash is an in-memory table that shows \
-      the upper limit for read tests. --with adds a named configuration of an engine:
+      Engines: backend (Needletail), c (Needletail's C library), lmdb, lmdb-writemap, rocksdb and hash. hash is an \
+      in-memory table that shows the upper limit for read tests. --with adds a named configuration of an engine:
         --with 'large=backend page-size=16384'
         --with 'cold=lmdb MDB_NORDAHEAD'
         --with 'rocks=rocksdb write_buffer_size=268435456'

@@ -1,4 +1,4 @@
-// The shared libraries of LMDB and RocksDB. They are loaded on first use, so the benchmarks build and start without them.
+// The shared libraries of LMDB, RocksDB and the C API. They are loaded on first use, so the benchmarks build and start without them.
 import CLMDB
 import CRocksDB
 import Foundation
@@ -11,6 +11,8 @@ struct EngineLibrary {
   static let rocksDB = EngineLibrary("RocksDB", files: ["librocksdb.so"], package: "librocksdb-dev") {
     nt_rocksdb_bind($0)
   }
+  static let needletail = EngineLibrary(
+    "libneedletail", files: ["libneedletail.so.0"], package: "it with `make lib install-lib`", bind: CFunctions.bind)
 
   /// Why the library is unusable, with the remedy. Nil if it is loaded.
   let problem: String?
@@ -22,7 +24,7 @@ struct EngineLibrary {
     for file in files {
       guard let handle = dlopen(file, RTLD_NOW) else { continue }
       problem = bind(handle).map { "\(file) has no function \(String(cString: $0)); install a newer \(name)" }
-      version = Self.version(handle)
+      version = dlsym(handle, "nt_abi_version") == nil ? Self.version(handle) : nil
       return
     }
     let reason = dlerror().map { String(cString: $0) } ?? "not found"
@@ -51,6 +53,7 @@ extension EngineName {
     switch self {
     case .lmdb, .lmdbWriteMap: .lmdb
     case .rocksdb: .rocksDB
+    case .c: .needletail
     case .backend, .hash: nil
     }
   }

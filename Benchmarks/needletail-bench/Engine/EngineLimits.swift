@@ -5,7 +5,7 @@ import NeedletailBackend
 extension EngineName {
   fileprivate var keyLengthMax: Int {
     switch self {
-    case .backend: Database.keyLengthMax
+    case .backend, .c: Database.keyLengthMax
     // MDB_MAXKEYSIZE of a default build.
     case .lmdb, .lmdbWriteMap: 511
     case .rocksdb, .hash: .max

@@ -6,9 +6,10 @@ enum EngineName: String, CaseIterable {
   case lmdbWriteMap = "lmdb-writemap"
   case rocksdb
   case hash
+  case c
 
-  /// Those that keep data: where none is named.
-  static var usual: [EngineName] { allCases.filter { $0 != .hash } }
+  /// Those that keep data, each once: where none is named.
+  static var usual: [EngineName] { allCases.filter { $0 != .hash && $0 != .c } }
 }
 
 extension Setup<EngineName> {
@@ -21,6 +22,7 @@ extension Setup<EngineName> {
     let folder = "\(directory)/\(label)/\(Record.shape.rawValue)-\(n)\(sizes)"
     return switch base {
     case .backend: Slot<BackendEngine>(n: n, folder: folder, options: words, keeps: keeps)
+    case .c: Slot<CEngine>(n: n, folder: folder, options: words, keeps: keeps)
     case .lmdb: Slot<LMDBEngine>(n: n, folder: folder, options: words, keeps: keeps)
     case .lmdbWriteMap: Slot<LMDBWriteMapEngine>(n: n, folder: folder, options: words, keeps: keeps)
     case .rocksdb: Slot<RocksDBEngine>(n: n, folder: folder, options: words, keeps: keeps)

@@ -8,6 +8,7 @@ extension YCSBTarget {
     try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
     switch setup.base {
     case .backend: return try make(BackendEngine.self, setup, folder, most, durable, writesTogether: false)
+    case .c: return try make(CEngine.self, setup, folder, most, durable, writesTogether: false)
     case .lmdb: return try make(LMDBEngine.self, setup, folder, most, durable, writesTogether: false)
     case .lmdbWriteMap: return try make(LMDBWriteMapEngine.self, setup, folder, most, durable, writesTogether: false)
     case .rocksdb: return try make(RocksDBEngine.self, setup, folder, most, durable, writesTogether: true)

@@ -235,7 +235,7 @@ public final class Database: @unchecked Sendable {
   }
 
   /// An update cannot wait for itself, nor a child for its parent.
-  func checkOutside() throws(DatabaseError) {
+  package func checkOutside() throws(DatabaseError) {
     guard home.isHere, !writerLock.isMine else { throw .inUse(path: path) }
   }
 
