@@ -145,8 +145,8 @@ int nt_close(nt_db *db);
 int nt_info(nt_db *db, nt_db_info *info);
 
 /* Begins a transaction. A read transaction sees a snapshot and never waits; a thread may have several. Pages that it
- * sees are not reused until it ends. A write transaction waits for the previous one, or returns NT_BUSY if the
- * calling thread was the last to use that one. */
+ * sees are not reused until it ends. A write transaction waits for the previous one and its sync, or returns NT_BUSY
+ * if the calling thread was the last to use that one. */
 int nt_begin(nt_db *db, uint32_t flags, nt_txn **txn);
 
 /* Commits and frees txn. The commit is durable unless txn began with NT_NO_SYNC. After an error in the final sync the

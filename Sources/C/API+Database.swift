@@ -1,3 +1,4 @@
+// swift-format-ignore-file: AllPublicDeclarationsHaveDocumentation
 // Opening, describing and closing a database. include/needletail.h documents all functions of this module.
 
 import CNeedletailAPI

@@ -1,3 +1,4 @@
+// swift-format-ignore-file: AllPublicDeclarationsHaveDocumentation
 // Gets, puts and deletes.
 
 import CNeedletailAPI
@@ -11,7 +12,7 @@ import NeedletailBackend
     guard let value else { throw .null }
     let key = try key.asKey()
     let slice = try transaction.slice(of: transaction.tree(tree))
-    let found = try engine { () throws(DatabaseError) in try slice.get(key) }
+    let found = try engine { () throws(DatabaseError) in try slice.pointee.get(key) }
     value.pointee = found.map { nt_bytes($0) } ?? nt_bytes()
     return found == nil ? NT_NOT_FOUND : NT_OK
   }
@@ -39,14 +40,14 @@ import NeedletailBackend
 private var groupMax: Int { 32 }
 
 private func getGroup(
-  _ keys: UnsafeBufferPointer<nt_bytes>, _ slice: TreeSlice, _ values: UnsafeMutablePointer<nt_bytes>
+  _ keys: UnsafeBufferPointer<nt_bytes>, _ slice: UnsafePointer<TreeSlice>, _ values: UnsafeMutablePointer<nt_bytes>
 ) throws(Failure) {
   try withUnsafeTemporaryAllocation(of: UnsafeRawBufferPointer.self, capacity: groupMax) { (checked) throws(Failure) in
     for i in keys.indices { checked[i] = try keys[i].asKey() }
     try withUnsafeTemporaryAllocation(of: UnsafeRawBufferPointer?.self, capacity: groupMax) { (found) throws(Failure) in
       guard let found = found.baseAddress else { return }
       try engine { () throws(DatabaseError) in
-        try slice.get(UnsafeBufferPointer(rebasing: checked[..<keys.count]), into: found)
+        try slice.pointee.get(UnsafeBufferPointer(rebasing: checked[..<keys.count]), into: found)
       }
       for i in keys.indices { values[i] = found[i].map { nt_bytes($0) } ?? nt_bytes() }
     }

@@ -1,3 +1,4 @@
+// swift-format-ignore-file: AllPublicDeclarationsHaveDocumentation
 // Beginning and ending transactions.
 
 import CNeedletailAPI

@@ -1,3 +1,4 @@
+// swift-format-ignore-file: AllPublicDeclarationsHaveDocumentation
 // Opening, listing, measuring and removing trees.
 
 import CNeedletailAPI
@@ -98,7 +99,7 @@ private func cStrings(_ strings: [String]) -> UnsafeMutablePointer<UnsafePointer
     guard let stats else { throw .null }
     try checkSize(of: stats)
     let slice = try transaction.slice(of: transaction.tree(tree))
-    let found = try engine { () throws(DatabaseError) in try slice.statistics() }
+    let found = try engine { () throws(DatabaseError) in try slice.pointee.statistics() }
     stats.pointee = nt_tree_stats(
       size: UInt32(MemoryLayout<nt_tree_stats>.size), depth: UInt32(clamping: found.levels), entries: found.entries,
       branch_pages: found.branchPages, leaf_pages: found.leafPages, overflow_pages: found.overflowPages)
@@ -113,7 +114,7 @@ private func cStrings(_ strings: [String]) -> UnsafeMutablePointer<UnsafePointer
     let transaction = try TransactionPointer(checking: txn)
     guard let count else { throw .null }
     let slice = try transaction.slice(of: transaction.tree(tree))
-    count.pointee = try engine { () throws(DatabaseError) in try slice.count() }
+    count.pointee = try engine { () throws(DatabaseError) in try slice.pointee.count() }
     return NT_OK
   }
 }

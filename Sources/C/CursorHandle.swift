@@ -35,7 +35,7 @@ extension CursorPointer {
     let cursor = allocate(capacity: 1)
     cursor.initialize(
       to: CursorHandle(
-        home: transaction.pointee.home, transaction: transaction, tree: tree, entries: slice.cursor(),
+        home: transaction.pointee.home, transaction: transaction, tree: tree, entries: slice.pointee.cursor(),
         edits: transaction.pointee.edits, next: transaction.pointee.cursors))
     transaction.pointee.cursors?.pointee.previous = cursor
     transaction.pointee.cursors = cursor
@@ -93,7 +93,7 @@ extension CursorPointer {
     // With Swift 6.3, a plain assignment here leaks the buffers of the old cursor.
     withUnsafeMutablePointer(to: &pointee.entries) {
       $0.deinitialize(count: 1)
-      $0.initialize(to: slice.cursor())
+      $0.initialize(to: slice.pointee.cursor())
     }
   }
 

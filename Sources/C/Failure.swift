@@ -1,3 +1,4 @@
+// swift-format-ignore-file: AllPublicDeclarationsHaveDocumentation
 // Error codes, and each thread's last message.
 
 import CNeedletailAPI

@@ -15,10 +15,10 @@ struct Transaction: ~Copyable {
   /// A tree that was found by name. Entries outlive the transaction, so the next one on the same snapshot finds them.
   struct CachedTree {
     var tree: TreePointer?
-    /// A reader's transaction number, or the writer's `placesVersion`.
+    /// The snapshot that its entry in `slices` shows. The writer sets none, because every edit changes the slice.
+    var transaction = UInt64.max
+    /// The writer keeps `place` instead, as of this `placesVersion`.
     var version: UInt64 = 0
-    /// Readers keep `slice`; the writer keeps `place`, because every edit changes the slice.
-    var slice: TreeSlice?
     var place: TreePlace?
   }
 
@@ -29,6 +29,7 @@ struct Transaction: ~Copyable {
   let owner: DatabasePointer
   let defaultTree: TreePointer
   let cache: UnsafeMutablePointer<CachedTree>
+  let slices = UnsafeMutablePointer<TreeSlice>.allocate(capacity: cachedTrees)
   var id: UInt64 = 0
   /// The first of the open cursors.
   var cursors: CursorPointer?
@@ -67,6 +68,7 @@ extension TransactionPointer {
   func destroy() {
     pointee.reader?.free()
     pointee.cache.deallocate()
+    pointee.slices.deallocate()
     deinitialize(count: 1).deallocate()
   }
 
@@ -94,29 +96,29 @@ extension TransactionPointer {
 
   @inline(__always) func tree(_ tree: OpaquePointer?) -> TreePointer { TreePointer(tree) ?? pointee.defaultTree }
 
-  /// The tree as the transaction sees it now.
-  @inline(__always) func slice(of tree: TreePointer) throws(Failure) -> TreeSlice {
-    let cached = pointee.cache + tree.pointee.cacheIndex
-    if _fastPath(cached.pointee.tree == tree && cached.pointee.version == pointee.id), let slice = cached.pointee.slice
-    {
-      return slice
+  /// The tree as the transaction sees it now. A pointer, valid until the next call: copying a slice slows a get down.
+  @inline(__always) func slice(of tree: TreePointer) throws(Failure) -> UnsafePointer<TreeSlice> {
+    let index = tree.pointee.cacheIndex
+    if _slowPath(pointee.cache[index].tree != tree || pointee.cache[index].transaction != pointee.id) {
+      try findSlice(of: tree)
     }
-    return try findSlice(of: tree)
+    return UnsafePointer(pointee.slices + index)
   }
 
-  @inline(never) private func findSlice(of tree: TreePointer) throws(Failure) -> TreeSlice {
+  @inline(never) private func findSlice(of tree: TreePointer) throws(Failure) {
+    let index = tree.pointee.cacheIndex
     if let write = pointee.write {
       let place = try place(of: tree, write)
       pointee.hasLent = true
-      return try engine { () throws(DatabaseError) in try write.slice(place) }
+      pointee.slices[index] = try engine { () throws(DatabaseError) in try write.slice(place) }
+      return
     }
     try checkOwner(of: tree)
     guard let snapshot = pointee.snapshot else { throw .ended }
     let found = try engine { () throws(DatabaseError) in try snapshot.slice(named: tree.pointee.name) }
     guard found != nil || tree == pointee.defaultTree else { throw Failure(.noSuchTree(tree.pointee.name)) }
-    let slice = found ?? snapshot.emptySlice
-    pointee.cache[tree.pointee.cacheIndex] = Transaction.CachedTree(tree: tree, version: pointee.id, slice: slice)
-    return slice
+    pointee.slices[index] = found ?? snapshot.emptySlice
+    pointee.cache[index] = Transaction.CachedTree(tree: tree, transaction: pointee.id)
   }
 
   /// Nil for the default tree before it is written.
