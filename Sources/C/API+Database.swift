@@ -1,5 +1,5 @@
 // swift-format-ignore-file: AllPublicDeclarationsHaveDocumentation
-// Opening, describing and closing a database. include/needletail.h documents all functions of this module.
+// Opening, describing and closing a database.
 
 import CNeedletailAPI
 import NeedletailBackend
