@@ -120,6 +120,19 @@ image: $(if $(PROGRAMS),,static) ## Build a container image as .build-image/need
 	packaging/image $(or $(PROGRAMS),.build-static/release) $(IMAGE)
 	packaging/check-image $(IMAGE)
 
+.PHONY: wheel install-test-wheel test-python
+wheel: $(if $(NEEDLETAIL_LIB),,lib) deps-python ## Build the Python wheel in dist (NEEDLETAIL_LIB=dir: use the library in it)
+	@bash .ci/dependencies wheel
+	rm -rf .build-python/wheel dist/needletail-*.whl
+	NEEDLETAIL_LIB=$(or $(NEEDLETAIL_LIB),.build-lib) CFLAGS="-Werror $$CFLAGS" \
+	  $(PYTHON) -m pip wheel --quiet --no-index --wheel-dir .build-python/wheel .
+	$(PYTHON) -m auditwheel repair --wheel-dir dist .build-python/wheel/*.whl
+
+# For the tests and for perf/python-reads.
+install-test-wheel: wheel
+	rm -rf .build-python/site
+	$(PYTHON) -m pip install --quiet --no-index --root-user-action=ignore --target .build-python/site dist/needletail-*.whl
+
 serve: build ## Build and run the server on ./default.needletail (DATA=dir, SERVE="more flags")
 	$(PRODUCTS)/needletail --data-dir $(DATA) $(SERVE)
 
@@ -130,7 +143,7 @@ quick: ## Build in debug mode and run the fast unit tests; installs nothing (FIL
 	$(SWIFT) build --scratch-path .build-quick --build-tests
 	bash .ci/unit-tests $(SWIFT) test --scratch-path .build-quick --skip-build --filter '$(or $(FILTER),$(QUICK))'
 
-test: test-unit test-lib test-released test-end-to-end test-speed ## Run all tests that a change must pass: test-unit, test-lib, test-released, test-end-to-end and test-speed
+test: test-unit test-lib test-released test-python test-end-to-end test-speed ## Run all tests that a change must pass: each test- target below
 
 test-unit: build-tests ## Run the Swift tests, optimised and with assertions (FILTER=regex: only matching tests)
 	bash .ci/unit-tests $(SWIFT) test $(TESTBUILD) --skip-build --no-parallel $(if $(FILTER),--filter '$(FILTER)')
@@ -156,6 +169,9 @@ test-end-to-end: $(if $(SCRIPTS),$(if $(filter safety test_mixed_versions test_o
 test-end-to-end: build build-tests ## Run the end-to-end tests with pytest (SCRIPTS="names": only those tests; JOBS=n: workers)
 	$(PYTHON) -m pytest Tests/EndToEnd -v --numprocesses=$(JOBS) --programs=$(PRODUCTS) --tools=.build-test/release \
 	  --scripts='$(SCRIPTS)'
+
+test-python: install-test-wheel ## Test the Python wheel, also with py-lmdb's own tests
+	PYTHONPATH=$(CURDIR)/.build-python/site PYTHONMALLOC=debug $(PYTHON) -m pytest python/tests
 
 list-end-to-end: deps-python ## List the names that SCRIPTS accepts
 	@$(PYTHON) -m pytest --list
@@ -217,6 +233,7 @@ soak: deps-kubernetes build build-tests ## Run the long randomized tests (NEEDLE
 	NEEDLETAIL_SEEDS=10 NEEDLETAIL_OPS=100000 NEEDLETAIL_SECONDS=60 \
 	  bash .ci/unit-tests $(SWIFT) test $(TESTBUILD) --skip-build --no-parallel
 	Tests/Embedding/package.sh $(PRODUCTS)
+	$(PYTHON) -m pytest --noconftest -m soak python/tests/test_installation.py
 	$(MAKE) static
 	packaging/check .build-static/release
 	$(MAKE) image PROGRAMS=.build-static/release

@@ -26,6 +26,7 @@ SCRIPTS = {
     "kube-apiserver": PYTHON + " perf/list-objects --server {programs}/needletail --peer pip --objects 10000 --lists 100",
     "catch-up": PYTHON + " Tests/EndToEnd/catchup.py --programs {programs} --joiner 2048",
     "crowd": PYTHON + " Tests/EndToEnd/crowd.py --programs {programs} --seconds 60 --scale 1 --judge",
+    "python": PYTHON + " perf/python-reads --records 1000000",
 }
 # Commands that produce JSON lines, but cannot resume.
 COMMANDS = {
@@ -178,6 +179,8 @@ def prepare(names: list[str], programs: Path | None) -> Path:
     built = built_commit(directory)
     if programs is None and not run("git", "rev-parse", "HEAD", capture=True).startswith(built):
         raise FigureError(f"the binaries are of commit {built}, not of HEAD: commit the results, so that they can be built again")
+    if "python" in names:
+        run("make", "install-test-wheel")
     for name in names:
         check_peers(name, directory)
     return directory

@@ -1,0 +1,75 @@
+/* Converts arguments. The stable ABI has no parser for METH_FASTCALL. */
+#include "engine.h"
+
+static bool parse_keywords(const Signature *signature, PyObject *const *values, PyObject *kwnames, PyObject **out) {
+  for (Py_ssize_t given = 0, count = PyTuple_Size(kwnames); given < count; given++) {
+    PyObject *name = PyTuple_GetItem(kwnames, given);
+    int at = 0;
+    while (signature->names[at] && PyUnicode_CompareWithASCIIString(name, signature->names[at]) != 0) at++;
+    if (!signature->names[at])
+      return PyErr_Format(PyExc_TypeError, "%s() got an unexpected keyword argument '%U'", signature->function, name);
+    if (out[at])
+      return PyErr_Format(PyExc_TypeError, "%s() got multiple values for argument '%U'", signature->function, name);
+    out[at] = values[given];
+  }
+  return true;
+}
+
+bool parse_arguments(const Signature *signature, FASTCALL_PARAMETERS, PyObject **out) {
+  if (nargs > MAX_PARAMETERS || (nargs > 0 && !signature->names[nargs - 1]))
+    return PyErr_Format(PyExc_TypeError, "%s() got too many arguments (%zd)", signature->function, nargs);
+  for (int at = 0; at < MAX_PARAMETERS; at++) out[at] = at < nargs ? args[at] : NULL;
+  if (kwnames && !parse_keywords(signature, args + nargs, kwnames, out)) return false;
+  for (int at = 0; at < signature->required; at++) {
+    if (!out[at])
+      return PyErr_Format(PyExc_TypeError, "%s() is missing the argument '%s'", signature->function, signature->names[at]);
+  }
+  for (int at = signature->required; at < MAX_PARAMETERS; at++) {
+    if (out[at] == Py_None) out[at] = NULL;
+  }
+  return true;
+}
+
+bool parse_flag(PyObject *object, bool *flag) {
+  if (!object) return true;
+  int truth = PyObject_IsTrue(object);
+  *flag = truth > 0;
+  return truth >= 0;
+}
+
+bool parse_put_flags(PyObject *overwrite, PyObject *append, uint32_t *flags) {
+  bool overwrites = true, appends = false;
+  if (!parse_flag(overwrite, &overwrites) || !parse_flag(append, &appends)) return false;
+  *flags = (overwrites ? 0 : NT_NO_OVERWRITE) | (appends ? NT_APPEND : 0);
+  return true;
+}
+
+static bool is_bytes_like(PyObject *object, const char *role) {
+  if (PyObject_CheckBuffer(object)) return true;
+  const char *advice = PyUnicode_Check(object) ? "; use str.encode()" : "";
+  return PyErr_Format(PyExc_TypeError, "a %s must be bytes-like, not %R%s", role, Py_TYPE(object), advice);
+}
+
+/* A mutable key is copied, because another thread could change it during a search. */
+PyObject *parse_search_key(PyObject *object, nt_bytes *key) {
+  if (!PyBytes_CheckExact(object) && !is_bytes_like(object, "key")) return NULL;
+  PyObject *owner = PyBytes_CheckExact(object) ? Py_NewRef(object) : PyBytes_FromObject(object);
+  if (!owner) return NULL;
+  *key = (nt_bytes){PyBytes_AsString(owner), (size_t)Py_SIZE(owner)};
+  if (key->size <= NT_KEY_MAX) return owner;
+  Py_DECREF(owner);
+  return raise_error("BadValsizeError", "the key has %zu bytes; the maximum is %d", key->size, NT_KEY_MAX);
+}
+
+PyObject *parse_key(PyObject *object, nt_bytes *key) {
+  PyObject *owner = parse_search_key(object, key);
+  if (!owner || key->size > 0) return owner;
+  Py_DECREF(owner);
+  return raise_error("BadValsizeError", "a key must not be empty");
+}
+
+bool parse_value(PyObject *object, Py_buffer *value) {
+  if (!is_bytes_like(object, "value") || PyObject_GetBuffer(object, value, PyBUF_SIMPLE) < 0) return false;
+  return value->len <= NT_VALUE_MAX ||
+         raise_error("BadValsizeError", "the value has %zd bytes; the maximum is %d", value->len, NT_VALUE_MAX);
+}

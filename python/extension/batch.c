@@ -1,0 +1,147 @@
+/* The methods that take an iterable: Transaction.get_many, Cursor.getmulti and Cursor.putmulti. */
+#include "engine.h"
+
+/* Smaller batches from memory are too short to repay releasing the GIL. */
+enum { MIN_KEYS_WITHOUT_GIL = 16 };
+/* How many values ahead of the copy are loaded into the cache, and how much of each. */
+enum { PREFETCH_VALUES = 8, PREFETCH_BYTES = 512, CACHE_LINE_BYTES = 64 };
+
+typedef struct {
+  Py_ssize_t count;
+  PyObject **owners, **results; /* results are raw */
+  nt_bytes *keys, *values;
+} Batch;
+
+static void batch_free(Batch *batch) {
+  for (Py_ssize_t at = 0; at < batch->count; at++) {
+    Py_DECREF(batch->owners[at]);
+    Py_XDECREF(batch->results[at]);
+  }
+  PyMem_Free(batch->owners);
+  PyMem_Free(batch->keys);
+}
+#define BATCH __attribute__((cleanup(batch_free))) Batch
+
+/* The tuple is a snapshot: neither the conversion of a key nor another thread can change it. */
+static bool batch_parse(Batch *batch, PyObject *iterable) {
+  OWNED keys = PySequence_Tuple(iterable);
+  if (!keys) return false;
+  Py_ssize_t count = PyTuple_Size(keys);
+  batch->owners = PyMem_Calloc((size_t)count, 2 * sizeof(PyObject *));
+  batch->keys = PyMem_Calloc((size_t)count, 2 * sizeof(nt_bytes));
+  if (!batch->owners || !batch->keys) return PyErr_NoMemory();
+  batch->results = batch->owners + count;
+  batch->values = batch->keys + count;
+  for (Py_ssize_t at = 0; at < count; batch->count = ++at) {
+    if (!(batch->owners[at] = parse_key(PyTuple_GetItem(keys, at), &batch->keys[at]))) return false;
+  }
+  return true;
+}
+
+static void prefetch(nt_bytes value) {
+  for (size_t at = 0; at < value.size && at < PREFETCH_BYTES; at += CACHE_LINE_BYTES)
+    __builtin_prefetch((const char *)value.data + at);
+}
+
+static bool batch_search(Batch *batch, Transaction *txn, nt_tree *tree) {
+  bool waits_for_disk = txn->env->exceeds_memory;
+  PyThreadState *thread = transaction_suspend(txn, waits_for_disk || batch->count >= MIN_KEYS_WITHOUT_GIL);
+  int code = nt_get_many(txn->handle, tree, (size_t)batch->count, batch->keys, batch->values);
+  if (code == NT_OK && waits_for_disk && !txn->buffers) {
+    for (Py_ssize_t at = 0; at < batch->count; at++) fault_in(batch->values[at]);
+  }
+  transaction_resume(txn, thread);
+  return succeeded(code);
+}
+
+static bool batch_make_results(Batch *batch, Transaction *txn) {
+  for (Py_ssize_t at = 0; at < batch->count; at++) {
+    if (at + PREFETCH_VALUES < batch->count) prefetch(batch->values[at + PREFETCH_VALUES]);
+    batch->results[at] = batch->values[at].data ? raw_value(txn, batch->values[at]) : Py_NewRef(Py_None);
+    if (!batch->results[at]) return false;
+  }
+  return true;
+}
+
+static PyObject *batch_take_result(Batch *batch, Transaction *txn, Py_ssize_t at) {
+  PyObject *raw = batch->results[at];
+  batch->results[at] = NULL;
+  return present(txn, raw);
+}
+
+PyObject *batch_get_many(Transaction *txn, FASTCALL_PARAMETERS) {
+  PARSE(argument, "get_many", 1, {"keys", "db"});
+  BATCH batch = {0};
+  Database *db = txn->db;
+  nt_tree *tree;
+  if (!batch_parse(&batch, argument[0]) || !parse_database(argument[1], txn->env, &db) ||
+      !database_enter(db, txn, &tree) || !batch_search(&batch, txn, tree) || !batch_make_results(&batch, txn))
+    return NULL;
+  OWNED list = PyList_New(batch.count);
+  for (Py_ssize_t at = 0; list && at < batch.count; at++) {
+    PyObject *value = batch_take_result(&batch, txn, at);
+    if (!value || PyList_SetItem(list, at, value) < 0) return NULL;
+  }
+  return Py_XNewRef(list);
+}
+
+static PyObject *list_found(Batch *batch, Transaction *txn, bool with_values) {
+  OWNED list = PyList_New(0);
+  for (Py_ssize_t at = 0; list && at < batch->count; at++) {
+    if (!batch->values[at].data) continue;
+    OWNED key = present(txn, Py_NewRef(batch->owners[at]));
+    OWNED value = key && with_values ? batch_take_result(batch, txn, at) : NULL;
+    OWNED item = !with_values ? Py_XNewRef(key) : value ? PyTuple_Pack(2, key, value) : NULL;
+    if (!item || PyList_Append(list, item) < 0) return NULL;
+  }
+  return Py_XNewRef(list);
+}
+
+PyObject *batch_getmulti(Cursor *cursor, FASTCALL_PARAMETERS) {
+  PARSE(argument, "getmulti", 1, {"keys", "dupdata", "dupfixed_bytes", "keyfixed", "values"});
+  bool has_fixed_values = false, has_fixed_keys = false, with_values = true;
+  if (!parse_flag(argument[2], &has_fixed_values) || !parse_flag(argument[3], &has_fixed_keys) ||
+      !parse_flag(argument[4], &with_values))
+    return NULL;
+  if (has_fixed_values || has_fixed_keys)
+    return raise_error("IncompatibleError", "dupfixed_bytes and keyfixed need dupsort, which is not supported");
+  BATCH batch = {0};
+  nt_tree *tree;
+  if (!batch_parse(&batch, argument[0]) || !cursor_enter_tree(cursor, &tree) ||
+      !batch_search(&batch, cursor->txn, tree) || (with_values && !batch_make_results(&batch, cursor->txn)) ||
+      (batch.count > 0 && !cursor_seek(cursor, batch.keys[batch.count - 1], true)))
+    return NULL;
+  return list_found(&batch, cursor->txn, with_values);
+}
+
+/* Returns the key's owner. The iterable may have ended the transaction, so each item enters it again. */
+static PyObject *put_item(Cursor *cursor, PyObject *item, uint32_t flags, nt_bytes *key, Py_ssize_t *added) {
+  if (!PyTuple_Check(item) || PyTuple_Size(item) != 2)
+    return PyErr_Format(PyExc_TypeError, "putmulti() expects (key, value) tuples");
+  nt_tree *tree;
+  VALUE_BUFFER value = {0};
+  OWNED owner = parse_key(PyTuple_GetItem(item, 0), key);
+  if (!owner || !parse_value(PyTuple_GetItem(item, 1), &value) || !cursor_enter_tree(cursor, &tree)) return NULL;
+  int code = nt_put(cursor->txn->handle, tree, *key, buffer_bytes(&value), flags);
+  *added += code == NT_OK;
+  return code == NT_EXISTS || succeeded(code) ? Py_NewRef(owner) : NULL;
+}
+
+PyObject *batch_putmulti(Cursor *cursor, FASTCALL_PARAMETERS) {
+  PARSE(argument, "putmulti", 1, {"items", "dupdata", "overwrite", "append"});
+  uint32_t flags;
+  if (!parse_put_flags(argument[2], argument[3], &flags)) return NULL;
+  OWNED items = PyObject_GetIter(argument[0]);
+  if (!items) return NULL;
+  Py_ssize_t consumed = 0, added = 0;
+  nt_bytes key = {0};
+  OWNED owner = NULL;
+  for (;; consumed++) {
+    OWNED item = PyIter_Next(items);
+    if (!item) break;
+    Py_XDECREF(owner);
+    if (!(owner = put_item(cursor, item, flags, &key, &added))) return NULL;
+  }
+  if (PyErr_Occurred() || !cursor_enter(cursor) || (owner && !cursor_seek(cursor, key, true))) return NULL;
+  return Py_BuildValue("nn", consumed, added);
+}

@@ -1,0 +1,80 @@
+/* _Database: the name of a tree. It finds the tree on first use, so it survives fork and pickling. */
+#include "engine.h"
+
+bool parse_database(PyObject *object, Environment *env, Database **db) {
+  if (!object) return true;
+  if (!Py_IS_TYPE(object, DatabaseType))
+    return PyErr_Format(PyExc_TypeError, "db must be a result of open_db(), not %R", Py_TYPE(object));
+  *db = (Database *)object;
+  return (*db)->env == env || raise_error("InvalidParameterError", "the database belongs to another environment");
+}
+
+/* The library reports a missing tree like a missing key, so each transaction checks that the tree exists. */
+static bool find_tree(Database *db, Transaction *txn) {
+  const char *name = PyBytes_AsString(db->name);
+  uint64_t count;
+  int code = db->generation == process_generation ? nt_count(txn->handle, db->handle, &count)
+                                                  : nt_tree_open(txn->handle, name, 0, &db->handle);
+  if (code == NT_NOT_FOUND)
+    return raise_error("InvalidParameterError", "the database '%s' does not exist in this transaction", name);
+  if (!succeeded(code)) return false;
+  db->generation = process_generation;
+  txn->existing_tree = db->handle;
+  return true;
+}
+
+bool database_enter(Database *db, Transaction *txn, nt_tree **tree) {
+  *tree = NULL;
+  if (!transaction_enter(txn)) return false;
+  if (!db || !db->name) return true;
+  bool exists = db->generation == process_generation && db->handle == txn->existing_tree;
+  if (!exists && !find_tree(db, txn)) return false;
+  *tree = db->handle;
+  return true;
+}
+
+static PyObject *database_new(PyTypeObject *type, PyObject *args, PyObject *kwargs) {
+  PyObject *env, *name;
+  if (!PyArg_ParseTupleAndKeywords(args, kwargs, "O!O", (char *[]){"env", "name", NULL}, EnvironmentType, &env, &name))
+    return NULL;
+  char *text;
+  if (name != Py_None && PyBytes_AsStringAndSize(name, &text, NULL) < 0) return NULL;
+  Database *db = (Database *)PyType_GenericAlloc(type, 0);
+  if (!db) return NULL;
+  db->env = (Environment *)Py_NewRef(env);
+  db->name = name == Py_None ? NULL : Py_NewRef(name);
+  return (PyObject *)db;
+}
+
+static void database_dealloc(Database *db) {
+  Py_DECREF(db->env);
+  Py_XDECREF(db->name);
+  free_object(db);
+}
+
+static PyObject *database_flags(Database *Py_UNUSED(db), FASTCALL_PARAMETERS) {
+  PARSE(argument, "flags", 0, {"txn"});
+  return Py_BuildValue("{sOsOsOsOsO}", "reverse_key", Py_False, "dupsort", Py_False, "integerkey", Py_False,
+                       "integerdup", Py_False, "dupfixed", Py_False);
+}
+
+static PyObject *database_reduce(Database *db, NO_PARAMETERS) {
+  return Py_BuildValue("O(OO)", DatabaseType, db->env, db->name ? db->name : Py_None);
+}
+
+static PyMethodDef methods[] = {
+    FASTCALL("flags", database_flags, "flags($self, /, txn=None)\n--\n\nReturn LMDB's flags. All are False."),
+    NOARGS("__reduce__", database_reduce, NULL),
+    {0},
+};
+
+static PyType_Slot slots[] = {
+    {Py_tp_doc, "A database in an environment. See Environment.open_db()."},
+    {Py_tp_new, database_new},
+    {Py_tp_dealloc, database_dealloc},
+    {Py_tp_methods, methods},
+    {0},
+};
+
+PyType_Spec database_spec = {"needletail._Database", sizeof(Database), 0, Py_TPFLAGS_DEFAULT | Py_TPFLAGS_IMMUTABLETYPE,
+                             slots};

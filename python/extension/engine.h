@@ -1,0 +1,229 @@
+/* Objects and functions that the files of needletail._engine share.
+ *
+ * The GIL protects every field. Python code can end any transaction, and it can run almost anywhere: in an iterator, in
+ * __bool__ or __buffer__, and in a finalizer whenever a tuple, list, memoryview or exception is allocated. Every method
+ * therefore works in three steps:
+ *
+ *   1. Convert the arguments.
+ *   2. Enter the transaction, call the library, and make "raw" results: bytes or View objects. Allocating these runs no
+ *      Python code.
+ *   3. Wrap the raw results. Handles and pointers of the library are no longer used.
+ *
+ * Step 2 may release the GIL, but only while the transaction is marked busy. Other threads wait for that to end.
+ */
+#ifndef ENGINE_H
+#define ENGINE_H
+
+#define Py_LIMITED_API 0x030B0000
+#include <Python.h>
+#include <structmember.h>
+
+#include <needletail.h>
+#include <semaphore.h>
+#include <stdbool.h>
+#include <string.h>
+
+/* The headers of Python 3.12 and 3.13 omit the reference that 3.11 needs, whatever Py_LIMITED_API says. */
+#undef Py_RETURN_NONE
+#define Py_RETURN_NONE return Py_NewRef(Py_None)
+
+/* A node of a circular list that owns no references. */
+typedef struct Link {
+  struct Link *previous, *next;
+} Link;
+
+static inline void link_init(Link *head) { head->previous = head->next = head; }
+static inline bool link_is_empty(const Link *head) { return head->next == head; }
+static inline void link_insert(Link *head, Link *link) {
+  *link = (Link){head, head->next};
+  head->next = head->next->previous = link;
+}
+static inline void link_remove(Link *link) {
+  link->previous->next = link->next;
+  link->next->previous = link->previous;
+}
+#define LINK_OWNER(Type, node) ((Type *)((char *)(node) - offsetof(Type, link)))
+
+typedef struct {
+  PyObject_HEAD
+  PyObject *file; /* bytes: the absolute path; NULL before __init__ */
+  nt_db *handle;  /* NULL until the first use in this process */
+  unsigned long generation;
+  bool readonly, immutable, durable, closed, exceeds_memory;
+  int busy; /* calls that use the handle without the GIL */
+  Link transactions;
+  /* Writers queue here instead of in the library, where neither a signal nor close() could end the wait. */
+  sem_t write_lock;
+  unsigned long writer_thread; /* 0 without a write transaction */
+} Environment;
+
+typedef struct {
+  PyObject_HEAD
+  Environment *env;
+  PyObject *name;  /* bytes; NULL for the main database */
+  nt_tree *handle; /* looked up on the first use in each process */
+  unsigned long generation;
+} Database;
+
+typedef enum { TRANSACTION_ENDED, TRANSACTION_ACTIVE, TRANSACTION_ENDED_BY_CLOSE } TransactionState;
+
+typedef struct {
+  PyObject_HEAD
+  Environment *env;
+  Database *db;   /* the default database, or NULL */
+  nt_txn *handle; /* outlives the active state while views exist */
+  nt_tree *existing_tree;
+  unsigned long generation;
+  TransactionState state;
+  bool write, buffers, busy;
+  int waiters;
+  Py_ssize_t views;
+  Link link, cursors;
+  PyObject *weak_references;
+} Transaction;
+
+typedef struct {
+  PyObject_HEAD
+  Transaction *txn;
+  Database *db;      /* or NULL */
+  nt_cursor *handle; /* NULL once the cursor or its transaction has ended */
+  bool positioned;
+  Link link;
+} Cursor;
+
+/* module.c */
+
+/* Increases in a forked child. Objects of an earlier generation leak their handles, because a thread that no longer
+ * exists may have been changing them. */
+extern unsigned long process_generation;
+extern PyTypeObject *EnvironmentType, *DatabaseType, *TransactionType, *CursorType, *IteratorType, *ViewType;
+extern PyType_Spec environment_spec, database_spec, transaction_spec, cursor_spec, iterator_spec, view_spec;
+
+void free_object(void *object);
+PyObject *return_self(PyObject *self, PyObject *unused);
+/* Lets a busy thread continue. Returns false at interpreter shutdown, when that thread never will. */
+bool yield_to_threads(void);
+
+#define FASTCALL(name, function, doc) {name, (PyCFunction)(void (*)(void))function, METH_FASTCALL | METH_KEYWORDS, doc}
+#define NOARGS(name, function, doc) {name, (PyCFunction)(void (*)(void))function, METH_NOARGS, doc}
+#define FASTCALL_PARAMETERS PyObject *const *args, Py_ssize_t nargs, PyObject *kwnames
+#define NO_PARAMETERS PyObject *Py_UNUSED(unused)
+
+static inline void release_object(PyObject **object) { Py_XDECREF(*object); }
+/* A reference that is released at the end of its scope. */
+#define OWNED __attribute__((cleanup(release_object))) PyObject *
+
+/* errors.c. The raise functions return NULL. */
+
+bool import_errors(void);
+void *raise_error(const char *class_name, const char *format, ...);
+void *raise_code(int code);
+/* Whether code is NT_OK. Raises otherwise. */
+bool succeeded(int code);
+
+/* arguments.c. A function that returns false or NULL has raised an exception. */
+
+enum { MAX_PARAMETERS = 6 };
+typedef struct {
+  const char *function;
+  int required;
+  const char *names[MAX_PARAMETERS + 1];
+} Signature;
+
+/* Sets out[i] to a borrowed reference, or to NULL if an optional argument is absent or None. */
+bool parse_arguments(const Signature *signature, FASTCALL_PARAMETERS, PyObject **out);
+#define PARSE(out, ...)                                                                                                \
+  static const Signature signature = {__VA_ARGS__};                                                                    \
+  PyObject *out[MAX_PARAMETERS];                                                                                       \
+  if (!parse_arguments(&signature, args, nargs, kwnames, out)) return NULL
+
+/* Leaves *flag unchanged if object is NULL. */
+bool parse_flag(PyObject *object, bool *flag);
+bool parse_put_flags(PyObject *overwrite, PyObject *append, uint32_t *flags);
+/* Returns the immutable object that owns *key. A search key may be empty. */
+PyObject *parse_search_key(PyObject *object, nt_bytes *key);
+PyObject *parse_key(PyObject *object, nt_bytes *key);
+bool parse_value(PyObject *object, Py_buffer *value);
+#define VALUE_BUFFER __attribute__((cleanup(PyBuffer_Release))) Py_buffer
+static inline nt_bytes buffer_bytes(const Py_buffer *buffer) { return (nt_bytes){buffer->buf, (size_t)buffer->len}; }
+
+/* environment.c */
+
+/* Opens the file if this process has not done so yet. */
+bool environment_enter(Environment *env);
+void environment_update_residency(Environment *env);
+
+/* database.c */
+
+/* Leaves *db unchanged if object is NULL. */
+bool parse_database(PyObject *object, Environment *env, Database **db);
+/* Enters txn and finds the tree of db, which may be NULL. */
+bool database_enter(Database *db, Transaction *txn, nt_tree **tree);
+
+/* transaction.c */
+
+PyObject *transaction_begin(Environment *env, PyObject *db, PyObject *parent, PyObject *write, PyObject *buffers);
+/* Waits until txn is not busy. Returns false, without an exception, if txn is inherited or stays busy for ever. */
+bool transaction_wait(Transaction *txn);
+/* Waits, and raises unless txn is active. */
+bool transaction_enter(Transaction *txn);
+/* txn must be active and not busy. */
+void transaction_abort(Transaction *txn, TransactionState state);
+void transaction_release_view(Transaction *txn);
+/* Releases the GIL if that is wanted and possible. transaction_resume accepts either result. */
+PyThreadState *transaction_suspend(Transaction *txn, bool wanted);
+void transaction_resume(Transaction *txn, PyThreadState *thread);
+
+/* records.c: operations on single keys. */
+
+PyObject *record_get(Transaction *txn, FASTCALL_PARAMETERS);
+PyObject *record_put(Transaction *txn, FASTCALL_PARAMETERS);
+PyObject *record_delete(Transaction *txn, FASTCALL_PARAMETERS);
+PyObject *record_replace(Transaction *txn, FASTCALL_PARAMETERS);
+PyObject *record_pop(Transaction *txn, FASTCALL_PARAMETERS);
+/* Returns the previous raw value or None. A NULL value deletes the key. */
+PyObject *record_exchange(Transaction *txn, nt_tree *tree, nt_bytes key, const Py_buffer *value);
+
+/* trees.c: operations on whole databases. */
+
+PyObject *tree_open(Transaction *txn, FASTCALL_PARAMETERS);
+PyObject *tree_names(Transaction *txn, NO_PARAMETERS);
+PyObject *tree_drop(Transaction *txn, FASTCALL_PARAMETERS);
+PyObject *tree_stat(Transaction *txn, FASTCALL_PARAMETERS);
+
+/* batch.c */
+
+PyObject *batch_get_many(Transaction *txn, FASTCALL_PARAMETERS);
+PyObject *batch_getmulti(Cursor *cursor, FASTCALL_PARAMETERS);
+PyObject *batch_putmulti(Cursor *cursor, FASTCALL_PARAMETERS);
+
+/* cursor.c */
+
+typedef enum { PART_KEY = 1, PART_VALUE = 2, PART_ITEM = PART_KEY | PART_VALUE } Part;
+typedef struct {
+  nt_bytes key, value;
+} Entry;
+
+PyObject *cursor_open(Transaction *txn, PyObject *db);
+bool cursor_enter(Cursor *cursor);
+bool cursor_enter_tree(Cursor *cursor, nt_tree **tree);
+/* Sets cursor->positioned, and the parts of *entry. For NT_SEEK, entry->key is also the input. */
+bool cursor_move(Cursor *cursor, int operation, Part parts, Entry *entry);
+bool cursor_seek(Cursor *cursor, nt_bytes key, bool exact);
+PyObject *cursor_result(Cursor *cursor, Part parts, const Entry *entry);
+void cursor_free_handle(Cursor *cursor);
+
+/* iterator.c */
+
+PyObject *iterator_new(Cursor *cursor, int step, Part parts);
+
+/* view.c */
+
+PyObject *raw_copy(nt_bytes bytes);
+PyObject *raw_value(Transaction *txn, nt_bytes value);
+/* Consumes a raw result, which may be None or NULL, and returns what the user receives. */
+PyObject *present(Transaction *txn, PyObject *raw);
+/* Reads a value from the disk now, so that copying it later does not block while holding the GIL. */
+void fault_in(nt_bytes value);
+
+#endif

@@ -1,0 +1,46 @@
+/* An iterator moves its cursor before each result but the first, so the loop body sees the cursor on that result. */
+#include "engine.h"
+
+typedef struct {
+  PyObject_HEAD
+  Cursor *cursor;
+  int operation, step;
+  Part parts;
+} Iterator;
+
+PyObject *iterator_new(Cursor *cursor, int step, Part parts) {
+  Entry entry;
+  if (!cursor_enter(cursor)) return NULL;
+  if (!cursor->positioned && !cursor_move(cursor, step == NT_NEXT ? NT_FIRST : NT_LAST, PART_KEY, &entry)) return NULL;
+  Iterator *iterator = (Iterator *)PyType_GenericAlloc(IteratorType, 0);
+  if (!iterator) return NULL;
+  iterator->cursor = (Cursor *)Py_NewRef((PyObject *)cursor);
+  iterator->operation = NT_CURRENT;
+  iterator->step = step;
+  iterator->parts = parts;
+  return (PyObject *)iterator;
+}
+
+static PyObject *iterator_next(Iterator *iterator) {
+  Cursor *cursor = iterator->cursor;
+  Entry entry;
+  if (!cursor_enter(cursor) || !cursor->positioned) return NULL;
+  if (!cursor_move(cursor, iterator->operation, iterator->parts, &entry) || !cursor->positioned) return NULL;
+  iterator->operation = iterator->step;
+  return cursor_result(cursor, iterator->parts, &entry);
+}
+
+static void iterator_dealloc(Iterator *iterator) {
+  Py_DECREF(iterator->cursor);
+  free_object(iterator);
+}
+
+static PyType_Slot slots[] = {
+    {Py_tp_dealloc, iterator_dealloc},
+    {Py_tp_iter, PyObject_SelfIter},
+    {Py_tp_iternext, iterator_next},
+    {0},
+};
+
+PyType_Spec iterator_spec = {"needletail._engine._Iterator", sizeof(Iterator), 0,
+                             Py_TPFLAGS_DEFAULT | Py_TPFLAGS_IMMUTABLETYPE | Py_TPFLAGS_DISALLOW_INSTANTIATION, slots};

@@ -1,0 +1,220 @@
+/* Transaction: how it begins and ends, and how threads share it. */
+#include "engine.h"
+
+bool transaction_wait(Transaction *txn) {
+  if (txn->generation != process_generation) return false;
+  if (!txn->busy) return true;
+  txn->waiters++;
+  while (txn->busy && yield_to_threads()) continue;
+  txn->waiters--;
+  return !txn->busy;
+}
+
+bool transaction_enter(Transaction *txn) {
+  if (transaction_wait(txn) && txn->state == TRANSACTION_ACTIVE) return true;
+  if (txn->generation != process_generation)
+    return raise_error("Error", "the transaction was inherited through fork; begin a new one in this process");
+  if (txn->state == TRANSACTION_ENDED_BY_CLOSE)
+    return raise_error("Error", "the transaction was aborted because its environment was closed");
+  return raise_error("Error", "the transaction has ended");
+}
+
+/* A waiter gets the GIL whenever this thread releases it, so it would always find the transaction busy again. Keeping
+ * the GIL lets the interpreter switch to the waiter between two calls instead. */
+PyThreadState *transaction_suspend(Transaction *txn, bool wanted) {
+  if (!wanted || txn->waiters || txn->env->closed) return NULL;
+  txn->busy = true;
+  return PyEval_SaveThread();
+}
+
+void transaction_resume(Transaction *txn, PyThreadState *thread) {
+  if (!thread) return;
+  PyEval_RestoreThread(thread);
+  txn->busy = false;
+}
+
+static bool lock_writer(Environment *env) {
+  unsigned long self = PyThread_get_thread_ident();
+  while (environment_enter(env)) {
+    if (env->readonly) return raise_error("ReadonlyError", "the environment is read-only in this process");
+    if (env->writer_thread == self)
+      return raise_error("LockError", "this thread already has a write transaction; commit or abort it first");
+    PyThreadState *thread = PyEval_SaveThread();
+    bool locked = sem_wait(&env->write_lock) == 0;
+    PyEval_RestoreThread(thread);
+    if (locked && !env->closed) {
+      env->writer_thread = self;
+      return true;
+    }
+    if (locked) sem_post(&env->write_lock);
+    if (PyErr_CheckSignals() < 0) return false;
+  }
+  return false;
+}
+
+static void unlock_writer(Environment *env) {
+  env->writer_thread = 0;
+  sem_post(&env->write_lock);
+}
+
+static bool begin_write(Environment *env, nt_txn **handle) {
+  if (!lock_writer(env)) return false;
+  uint32_t flags = NT_WRITE | (env->durable ? 0 : NT_NO_SYNC);
+  /* The library still waits for a sync of another thread. */
+  env->busy++;
+  PyThreadState *thread = PyEval_SaveThread();
+  int code = nt_begin(env->handle, flags, handle);
+  PyEval_RestoreThread(thread);
+  env->busy--;
+  if (code != NT_OK) unlock_writer(env);
+  return succeeded(code);
+}
+
+static bool begin_read(Environment *env, nt_txn **handle) {
+  return environment_enter(env) && succeeded(nt_begin(env->handle, 0, handle));
+}
+
+PyObject *transaction_begin(Environment *env, PyObject *db, PyObject *parent, PyObject *write, PyObject *buffers) {
+  if (parent) return raise_error("IncompatibleError", "nested transactions are not supported");
+  Database *database = NULL;
+  bool writes = false, has_buffers = false;
+  if (!parse_database(db, env, &database) || !parse_flag(write, &writes) || !parse_flag(buffers, &has_buffers))
+    return NULL;
+  OWNED object = PyType_GenericAlloc(TransactionType, 0);
+  Transaction *txn = (Transaction *)object;
+  if (!txn || !(writes ? begin_write : begin_read)(env, &txn->handle)) return NULL;
+  txn->env = (Environment *)Py_NewRef((PyObject *)env);
+  txn->db = (Database *)Py_XNewRef((PyObject *)database);
+  txn->generation = process_generation;
+  txn->state = TRANSACTION_ACTIVE;
+  txn->write = writes;
+  txn->buffers = has_buffers;
+  link_init(&txn->cursors);
+  link_insert(&env->transactions, &txn->link);
+  return Py_NewRef(object);
+}
+
+static void close_cursors(Transaction *txn) {
+  while (!link_is_empty(&txn->cursors)) cursor_free_handle(LINK_OWNER(Cursor, txn->cursors.next));
+}
+
+static void mark_ended(Transaction *txn, TransactionState state) {
+  txn->state = state;
+  link_remove(&txn->link);
+  if (txn->write) unlock_writer(txn->env);
+}
+
+void transaction_abort(Transaction *txn, TransactionState state) {
+  close_cursors(txn);
+  if (txn->views == 0) nt_abort(txn->handle);
+  mark_ended(txn, state);
+}
+
+void transaction_release_view(Transaction *txn) {
+  if (--txn->views == 0 && txn->state != TRANSACTION_ACTIVE && txn->generation == process_generation)
+    nt_abort(txn->handle);
+}
+
+static void abort_if_active(Transaction *txn) {
+  if (transaction_wait(txn) && txn->state == TRANSACTION_ACTIVE) transaction_abort(txn, TRANSACTION_ENDED);
+}
+
+static PyObject *abort_method(Transaction *txn, NO_PARAMETERS) {
+  abort_if_active(txn);
+  Py_RETURN_NONE;
+}
+
+static PyObject *commit_method(Transaction *txn, NO_PARAMETERS) {
+  if (!transaction_enter(txn)) return NULL;
+  if (!txn->write) return abort_method(txn, NULL);
+  close_cursors(txn);
+  PyThreadState *thread = transaction_suspend(txn, true);
+  int code = nt_commit(txn->handle);
+  transaction_resume(txn, thread);
+  mark_ended(txn, TRANSACTION_ENDED);
+  if (!succeeded(code)) return NULL;
+  environment_update_residency(txn->env);
+  Py_RETURN_NONE;
+}
+
+/* A write transaction that close() has aborted raises here, because its changes are lost. */
+static PyObject *exit_method(Transaction *txn, FASTCALL_PARAMETERS) {
+  PARSE(argument, "__exit__", 0, {"type", "value", "traceback"});
+  bool commits = txn->write && !argument[0] && txn->state != TRANSACTION_ENDED;
+  return commits ? commit_method(txn, NULL) : abort_method(txn, NULL);
+}
+
+static PyObject *id_method(Transaction *txn, NO_PARAMETERS) {
+  return transaction_enter(txn) ? PyLong_FromUnsignedLongLong(nt_txn_id(txn->handle)) : NULL;
+}
+
+static PyObject *cursor_method(Transaction *txn, FASTCALL_PARAMETERS) {
+  PARSE(argument, "cursor", 0, {"db"});
+  return cursor_open(txn, argument[0]);
+}
+
+static PyObject *transaction_new(PyTypeObject *Py_UNUSED(type), PyObject *args, PyObject *kwargs) {
+  static char *names[] = {"env", "db", "parent", "write", "buffers", NULL};
+  PyObject *env, *db = NULL, *parent = NULL, *write = NULL, *buffers = NULL;
+  if (!PyArg_ParseTupleAndKeywords(args, kwargs, "O!|OOOO:Transaction", names, EnvironmentType, &env, &db, &parent,
+                                   &write, &buffers))
+    return NULL;
+  return transaction_begin((Environment *)env, db == Py_None ? NULL : db, parent == Py_None ? NULL : parent, write,
+                           buffers);
+}
+
+static void transaction_dealloc(Transaction *txn) {
+  abort_if_active(txn);
+  if (txn->weak_references) PyObject_ClearWeakRefs((PyObject *)txn);
+  Py_XDECREF((PyObject *)txn->db);
+  Py_XDECREF((PyObject *)txn->env);
+  free_object(txn);
+}
+
+static PyMethodDef methods[] = {
+    FASTCALL("get", record_get,
+             "get($self, /, key, default=None, db=None)\n--\n\nReturn the value of key, or default."),
+    FASTCALL("get_many", batch_get_many,
+             "get_many($self, /, keys, db=None)\n--\n\nReturn a list of the keys' values, with None for a missing key."),
+    FASTCALL("put", record_put,
+             "put($self, /, key, value, dupdata=True, overwrite=True, append=False, db=None)\n--\n\n"
+             "Set key to value. Return False if overwrite=False or append=True prevents that."),
+    FASTCALL("replace", record_replace,
+             "replace($self, /, key, value, db=None)\n--\n\nSet key to value. Return the previous value, or None."),
+    FASTCALL("pop", record_pop, "pop($self, /, key, db=None)\n--\n\nDelete key. Return its value, or None."),
+    FASTCALL("delete", record_delete,
+             "delete($self, /, key, value=b'', db=None)\n--\n\nDelete key. Return whether it existed. Ignores value."),
+    FASTCALL("drop", tree_drop,
+             "drop($self, /, db, delete=True)\n--\n\nDelete a named database, or with delete=False only its entries."),
+    FASTCALL("stat", tree_stat,
+             "stat($self, /, db=None, pages=False)\n--\n\nReturn statistics of a database. The depth and the page "
+             "counts are 0 unless pages is true, because measuring them reads the whole tree."),
+    FASTCALL("cursor", cursor_method, "cursor($self, /, db=None)\n--\n\nReturn an unpositioned cursor."),
+    NOARGS("id", id_method, "id($self, /)\n--\n\nReturn the number of the commit that this transaction sees or makes."),
+    NOARGS("commit", commit_method, "commit($self, /)\n--\n\nCommit the transaction."),
+    NOARGS("abort", abort_method, "abort($self, /)\n--\n\nAbort the transaction, unless it has ended."),
+    FASTCALL("_open_tree", tree_open, NULL),
+    NOARGS("_tree_names", tree_names, NULL),
+    NOARGS("__enter__", return_self, NULL),
+    FASTCALL("__exit__", exit_method, NULL),
+    {"__class_getitem__", Py_GenericAlias, METH_O | METH_CLASS, NULL},
+    {0},
+};
+
+static PyMemberDef members[] = {
+    {"env", T_OBJECT_EX, offsetof(Transaction, env), READONLY, NULL},
+    {"__weaklistoffset__", T_PYSSIZET, offsetof(Transaction, weak_references), READONLY, NULL},
+    {0},
+};
+
+static PyType_Slot slots[] = {
+    {Py_tp_doc, "A transaction. A with statement commits it, or aborts it after an exception. Dropping it aborts it."},
+    {Py_tp_new, transaction_new},
+    {Py_tp_dealloc, transaction_dealloc},
+    {Py_tp_methods, methods},
+    {Py_tp_members, members},
+    {0},
+};
+
+PyType_Spec transaction_spec = {"needletail.Transaction", sizeof(Transaction), 0,
+                                Py_TPFLAGS_DEFAULT | Py_TPFLAGS_IMMUTABLETYPE, slots};

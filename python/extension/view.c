@@ -1,0 +1,55 @@
+/* Results. A View exports a value in the mapped file, and keeps the snapshot pinned for as long as it exists. */
+#include "engine.h"
+
+enum { MIN_PAGE_BYTES = 4096 };
+
+typedef struct {
+  PyObject_HEAD
+  Transaction *txn;
+  nt_bytes value;
+} View;
+
+PyObject *raw_copy(nt_bytes bytes) { return PyBytes_FromStringAndSize(bytes.data, (Py_ssize_t)bytes.size); }
+
+/* A write transaction's values are copied, because its next edit may overwrite them. */
+PyObject *raw_value(Transaction *txn, nt_bytes value) {
+  if (!txn->buffers || txn->write) return raw_copy(value);
+  View *view = (View *)PyType_GenericAlloc(ViewType, 0);
+  if (!view) return NULL;
+  view->txn = (Transaction *)Py_NewRef((PyObject *)txn);
+  view->value = value;
+  txn->views++;
+  return (PyObject *)view;
+}
+
+PyObject *present(Transaction *txn, PyObject *raw) {
+  if (!txn->buffers || !raw || raw == Py_None) return raw;
+  OWNED exporter = raw;
+  return PyMemoryView_FromObject(exporter);
+}
+
+void fault_in(nt_bytes value) {
+  const volatile char *bytes = value.data;
+  if (!bytes || value.size == 0) return;
+  for (size_t at = 0; at < value.size; at += MIN_PAGE_BYTES) (void)bytes[at];
+  (void)bytes[value.size - 1];
+}
+
+static int view_get_buffer(View *view, Py_buffer *buffer, int flags) {
+  return PyBuffer_FillInfo(buffer, (PyObject *)view, (void *)view->value.data, (Py_ssize_t)view->value.size, 1, flags);
+}
+
+static void view_dealloc(View *view) {
+  transaction_release_view(view->txn);
+  Py_DECREF(view->txn);
+  free_object(view);
+}
+
+static PyType_Slot slots[] = {
+    {Py_tp_dealloc, view_dealloc},
+    {Py_bf_getbuffer, view_get_buffer},
+    {0},
+};
+
+PyType_Spec view_spec = {"needletail._engine._View", sizeof(View), 0,
+                         Py_TPFLAGS_DEFAULT | Py_TPFLAGS_IMMUTABLETYPE | Py_TPFLAGS_DISALLOW_INSTANTIATION, slots};

@@ -1,0 +1,178 @@
+"""Environment: paths, options and pickling. Its base class owns the open file."""
+
+import contextlib
+import operator
+import os
+from typing import Any, Self
+
+from ._engine import BaseEnvironment, Transaction, _Database
+from ._errors import BadValsizeError, Error, IncompatibleError, InvalidError, InvalidParameterError, NotFoundError
+
+DATA_FILE = "data.ntdb"
+# The engine's name for the main database.
+MAIN_TREE = b"default"
+
+
+def data_file(path: str, subdir: bool) -> str:
+    return os.path.join(path, DATA_FILE) if subdir else path
+
+
+def check_size(name: str, size: int | None) -> None:
+    if size is not None and operator.index(size) < 0:
+        raise OverflowError(f"{name} must not be negative")
+
+
+def prepare_directory(path: str, create: bool, mode: int) -> None:
+    if create:
+        try:
+            with contextlib.suppress(FileExistsError):
+                os.mkdir(path, mode)
+        except OSError as error:
+            raise Error(f"cannot create the directory {path}: {error.strerror}") from error
+    if os.path.exists(os.path.join(path, "data.mdb")) and not os.path.exists(os.path.join(path, DATA_FILE)):
+        raise InvalidError(f"{path} contains an LMDB database; convert it with mdb_dump and `needletail db import`")
+
+
+def set_permissions(file: str, mode: int) -> None:
+    """The library creates a file for its owner only. That remains if /proc or the file system prevents a change."""
+    # os.umask() cannot read the mask without changing it for every thread.
+    with contextlib.suppress(OSError), open("/proc/self/status", "rb") as status:
+        for line in status:
+            if line.startswith(b"Umask:"):
+                os.chmod(file, mode & 0o666 & ~int(line.split()[1], 8))
+
+
+class Environment(BaseEnvironment):
+    """A database file: path/data.ntdb, or path itself with subdir=False.
+
+    One environment may have a file open for writing, or any number may have it open with readonly=True. With
+    sync=False, a crash may undo the commits since the last sync(). create applies to the directory. LMDB's tuning
+    arguments are ignored.
+
+    After fork or unpickling, an environment opens its file read-only on first use.
+    """
+
+    __slots__ = ("__weakref__", "_absolute_path", "_flags", "_path")
+
+    def __init__(
+        self, path: str | bytes | os.PathLike[str] | os.PathLike[bytes], map_size: int | None = None,
+        subdir: bool = True, readonly: bool = False, metasync: bool = True, sync: bool = True, map_async: bool = False,
+        mode: int = 0o755, create: bool = True, readahead: bool = True, writemap: bool = False, meminit: bool = True,
+        max_readers: int = 126, max_dbs: int = 0, max_spare_txns: int = 0, lock: bool = True,
+    ) -> None:
+        check_size("map_size", map_size)
+        flags = {"subdir": subdir, "readonly": readonly, "metasync": metasync, "sync": sync, "map_async": map_async,
+                 "readahead": readahead, "writemap": writemap, "meminit": meminit, "lock": lock}
+        path = os.fsdecode(path)
+        if not path:
+            raise InvalidParameterError("the path must not be empty")
+        self.__setstate__((path, {name: bool(value) for name, value in flags.items()}))
+        if subdir:
+            prepare_directory(path, create and not readonly, mode)
+        is_new = not os.path.exists(data_file(path, subdir))
+        self._describe()  # opens the file
+        if is_new:
+            set_permissions(data_file(path, subdir), mode)
+
+    def __getstate__(self) -> tuple[str, dict[str, bool]]:
+        self._check_open()
+        return self._absolute_path, self._flags | {"readonly": True}
+
+    def __setstate__(self, state: tuple[str, dict[str, bool]]) -> None:
+        # The file is not opened here: multiprocessing.Pool hangs if unpickling a task fails.
+        path, flags = state
+        # os.path.abspath would resolve ".." wrongly after a symbolic link.
+        absolute = path if os.path.isabs(path) else os.path.join(os.getcwd(), path)
+        immutable = flags["readonly"] and not flags["lock"]
+        self._configure(data_file(absolute, flags["subdir"]), flags["readonly"], immutable, flags["sync"])
+        self._path, self._absolute_path, self._flags = path, absolute, flags
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()
+
+    def _check_open(self) -> None:
+        if self._closed:
+            raise Error("the environment is closed")
+
+    def _check_owner(self, txn: Transaction[Any]) -> None:
+        if txn.env is not self:
+            raise InvalidParameterError("the transaction belongs to another environment")
+
+    def open_db(
+        self, key: bytes | None = None, txn: Transaction[Any] | None = None, reverse_key: bool = False,
+        dupsort: bool = False, create: bool = True, integerkey: bool = False, integerdup: bool = False,
+        dupfixed: bool = False,
+    ) -> _Database:
+        """Return the database named key, or the main database. Without txn, creating one commits a transaction."""
+        self._check_open()
+        if reverse_key or dupsort or integerkey or integerdup or dupfixed:
+            raise IncompatibleError("reverse_key, dupsort, integerkey, integerdup and dupfixed are not supported")
+        if key is None:
+            return _Database(self, None)
+        if isinstance(key, str):
+            raise TypeError("a database name must be bytes-like, not str; use str.encode()")
+        name = bytes(memoryview(key))
+        if not name or b"\0" in name:
+            raise BadValsizeError("a database name must not be empty or contain a zero byte")
+        if not self._find_tree(name, txn, create):
+            raise NotFoundError(f"the database {name!r} does not exist")
+        return _Database(self, name)
+
+    def _find_tree(self, name: bytes, txn: Transaction[Any] | None, create: bool) -> bool:
+        if txn is not None:
+            self._check_owner(txn)
+            return txn._open_tree(name, create)
+        with self.begin() as reader:
+            exists = reader._open_tree(name, False)
+        if exists or not create:
+            return exists
+        with self.begin(write=True) as writer:
+            return writer._open_tree(name, True)
+
+    def dbs(self, txn: Transaction[Any] | None = None) -> list[bytes]:
+        """Return the names of the named databases."""
+        with self.begin() if txn is None else contextlib.nullcontext(txn) as reader:
+            self._check_owner(reader)
+            return [name for name in reader._tree_names() if name != MAIN_TREE]
+
+    def stat(self, *, pages: bool = False) -> dict[str, int]:
+        """Return Transaction.stat() of the main database."""
+        with self.begin() as txn:
+            return txn.stat(pages=pages)
+
+    def info(self) -> dict[str, int]:
+        """Return py-lmdb's information. map_size is the maximum file size, and num_readers covers this environment."""
+        info = self._describe()
+        return {"map_addr": 0, "map_size": info["max_bytes"], "last_pgno": info["file_bytes"] // info["page_size"] - 1,
+                "last_txnid": info["last_txn_id"], "max_readers": info["max_readers"], "num_readers": info["readers"]}
+
+    def path(self) -> str:
+        """Return the path that the environment was opened with."""
+        self._check_open()
+        return self._path
+
+    def flags(self) -> dict[str, bool]:
+        """Return the Boolean arguments that the environment was opened with."""
+        self._check_open()
+        return self._flags | {"readonly": self.readonly}
+
+    def max_key_size(self) -> int:
+        """Return the maximum size of a key in bytes."""
+        return self._describe()["max_key_size"]
+
+    def max_readers(self) -> int:
+        """Return the maximum number of open read transactions."""
+        return self._describe()["max_readers"]
+
+    def set_mapsize(self, map_size: int) -> None:
+        """Do nothing: the file grows as needed."""
+        self._check_open()
+        check_size("map_size", map_size)
+
+    def reader_check(self) -> int:
+        """Return 0: a process that exits leaves no stale readers."""
+        self._check_open()
+        return 0

@@ -1,0 +1,155 @@
+"""Results and errors of single calls."""
+
+import array
+import os
+import random
+import subprocess
+import sys
+
+import lmdb
+import needletail
+import pytest
+
+
+@pytest.mark.parametrize("buffers", [False, True])
+@pytest.mark.parametrize("write", [False, True])
+@pytest.mark.parametrize("count", [0, 1, 15, 16, 17, 5000])
+def test_get_many(env, records, buffers, write, count):
+    keys = [b"%04d" % number for number in random.Random(count).choices(range(1200), k=count)]
+    with env.begin(write=write, buffers=buffers) as txn:
+        values = txn.get_many(iter(keys))
+        assert txn.cursor().getmulti(keys) == [(key, records[key]) for key in keys if key in records]
+    assert values == [records.get(key) for key in keys]
+    assert {type(value) for value in values} <= {memoryview if buffers else bytes, type(None)}
+
+
+def test_get_many_in_a_named_database(env):
+    keys = [b"key", bytearray(b"key"), memoryview(b"k.e.y")[::2], b"0001"]
+    assert env.begin().get_many(keys, db=env.open_db(b"named")) == [b"value"] * 3 + [None]
+
+
+@pytest.mark.parametrize(("error", "call"), [
+    (TypeError, lambda txn: txn.get("text")),
+    (TypeError, lambda txn: txn.get(5)),
+    (TypeError, lambda txn: txn.get()),
+    (TypeError, lambda txn: txn.get(b"a", None, None, None)),
+    (TypeError, lambda txn: txn.get(*[b"a"] * 20)),
+    (TypeError, lambda txn: txn.get(b"a", unknown=1)),
+    (TypeError, lambda txn: txn.get(b"a", db=b"named")),
+    (TypeError, lambda txn: txn.get_many(b"keys")),
+    (TypeError, lambda txn: txn.get_many([b"a", [1, 2]])),
+    (TypeError, lambda txn: txn.put(b"a", None)),
+    (TypeError, lambda txn: txn.delete(b"0001", txn.env.open_db(b"named"))),
+    (TypeError, lambda txn: txn.drop(None)),
+    (TypeError, lambda txn: txn.cursor().putmulti([(b"a",)])),
+    (BufferError, lambda txn: txn.put(b"a", memoryview(b"abc")[::2])),
+    (ZeroDivisionError, lambda txn: txn.get_many(b"%d" % (1 // number) for number in (1, 0))),
+    (needletail.BadValsizeError, lambda txn: txn.get_many([b"a", b""])),
+    (needletail.BadValsizeError, lambda txn: txn.put(bytes(txn.env.max_key_size() + 1), b"")),
+    (needletail.BadValsizeError, lambda txn: txn.env.open_db(b"a\0b", txn=txn)),
+    (needletail.InvalidParameterError, lambda txn: txn.env.open_db(b"\xff", txn=txn)),
+    (needletail.IncompatibleError, lambda txn: txn.env.begin(parent=txn, write=True)),
+    (needletail.IncompatibleError, lambda txn: txn.env.open_db(b"a", txn=txn, dupsort=True)),
+    (needletail.IncompatibleError, lambda txn: txn.env.open_db(b"a", txn=txn, integerkey=True)),
+    (needletail.IncompatibleError, lambda txn: txn.env.open_db(b"a", txn=txn, reverse_key=True)),
+    (needletail.LockError, lambda txn: txn.env.begin(write=True)),
+    (needletail.NotFoundError, lambda txn: txn.env.open_db(b"absent", create=False)),
+])
+def test_a_bad_call_leaves_the_transaction_usable(env, records, error, call):
+    with env.begin(write=True) as txn:
+        with pytest.raises(error):
+            call(txn)
+        txn.put(b"new", array.array("B", b"value"))
+    assert dict(env.begin().cursor()) == records | {b"new": b"value"}
+
+
+@pytest.mark.parametrize("call", [
+    lambda txn: txn.put(b"0001", b""), lambda txn: txn.delete(b"0001"), lambda txn: txn.pop(b"absent"),
+    lambda txn: txn.replace(b"0001", b""), lambda txn: txn.drop(txn.env.open_db()),
+    lambda txn: txn.cursor().putmulti([(b"a", b"")]), lambda txn: (cursor := txn.cursor()).first() and cursor.delete(),
+])
+def test_a_read_transaction_rejects_writes(env, call):
+    with pytest.raises(needletail.ReadonlyError):
+        call(env.begin())
+
+
+def test_handles_of_another_environment(env, tmp_path):
+    with needletail.open(tmp_path / "other") as other:
+        with pytest.raises(needletail.InvalidParameterError, match="another environment"):
+            other.begin().get(b"key", db=env.open_db(b"named"))
+        with pytest.raises(needletail.InvalidParameterError, match="another environment"):
+            other.open_db(b"named", txn=env.begin())
+
+
+def test_a_dropped_database_stays_in_older_snapshots(env):
+    named, old = env.open_db(b"named"), env.begin()
+    with env.begin(write=True) as txn:
+        txn.drop(named)
+    assert old.get(b"key", db=named) == b"value"
+    with pytest.raises(needletail.InvalidParameterError, match="does not exist"):
+        env.begin().get(b"key", db=named)
+
+
+def test_stat_and_ids(env, records):
+    stat = env.stat(pages=True)
+    assert stat["entries"] == env.stat()["entries"] == len(records)
+    assert stat["depth"] > 1
+    assert (stat["leaf_pages"] + stat["overflow_pages"]) * stat["psize"] > sum(map(len, records.values()))
+    before = env.begin().id()
+    with env.begin(write=True) as txn:
+        txn.put(b"new", b"")
+        written = txn.id()
+    assert before < written == env.begin().id() == env.info()["last_txnid"]
+
+
+def test_an_lmdb_directory_is_rejected(tmp_path):
+    lmdb.open(str(tmp_path)).close()
+    with pytest.raises(needletail.InvalidError, match="needletail db import"):
+        needletail.open(tmp_path)
+    assert not (tmp_path / "data.ntdb").exists()
+
+
+def test_mode(tmp_path):
+    previous = os.umask(0o022)
+    try:
+        needletail.open(tmp_path / "db", mode=0o770).close()
+    finally:
+        os.umask(previous)
+    assert [(tmp_path / name).stat().st_mode & 0o777 for name in ("db", "db/data.ntdb")] == [0o750, 0o640]
+
+
+def test_an_uninitialized_environment_raises():
+    with pytest.raises(needletail.Error):
+        needletail.Environment.__new__(needletail.Environment).begin()
+
+
+CURSOR_ARGUMENTS = {"set_key": 1, "set_range": 1, "get": 1, "pop": 1, "put": 2, "replace": 2}
+
+
+def apply(txn, cursor, operation, key, value):
+    """LMDB leaves the position after a miss undefined, so each miss ends with a move to the first entry."""
+    if operation in ("put", "replace"):
+        result = getattr(txn, operation)(key, value)
+    elif operation in ("get", "pop", "delete"):
+        result = getattr(txn, operation)(key)
+    else:
+        name = operation.removeprefix("cursor.")
+        result = getattr(cursor, name)(*(key, value)[:CURSOR_ARGUMENTS.get(name, 0)])
+    return result, cursor.item(), bool(cursor.key()) or cursor.first()
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_random_calls_match_py_lmdb(tmp_path, seed):
+    operations = """put put put replace get pop delete set_key set_range next next prev first last
+        cursor.put cursor.replace cursor.get cursor.pop cursor.delete""".split()
+    choices = random.Random(seed)
+    with needletail.open(tmp_path / "ours") as ours, lmdb.open(str(tmp_path / "theirs")) as theirs:
+        sides = [(txn, txn.cursor()) for txn in (ours.begin(write=True), theirs.begin(write=True))]
+        for step in range(10_000):
+            call = choices.choice(operations), b"%d" % choices.randrange(400), choices.randbytes(choices.choice([0, 9, 300, 5000]))
+            assert apply(*sides[0], *call) == apply(*sides[1], *call), (step, call[:2])
+        assert list(sides[0][0].cursor()) == list(sides[1][0].cursor())
+
+
+def test_stubs_match_the_module(tmp_path):
+    subprocess.run([sys.executable, "-m", "mypy.stubtest", "needletail"], cwd=tmp_path, check=True)

@@ -1,0 +1,131 @@
+"""Environments in forked and spawned workers."""
+
+import multiprocessing
+import os
+import pickle
+import threading
+
+import needletail
+import pytest
+
+
+def run_in_child(function, *arguments, method="fork"):
+    child = multiprocessing.get_context(method).Process(target=function, args=arguments)
+    child.start()
+    child.join(60)
+    child.kill()
+    assert child.exitcode == 0
+
+
+def read_everything(env, named, records):
+    with env.begin() as txn:
+        assert dict(txn.cursor()) == records
+        assert txn.get(b"key", db=named) == b"value"
+    with pytest.raises(needletail.ReadonlyError):
+        env.begin(write=True)
+    env.close()
+
+
+def expect_lock_error(env):
+    with pytest.raises(needletail.LockError, match="open for writing.*readonly=True"):
+        env.begin()
+
+
+@pytest.mark.parametrize("method", ["fork", "spawn", "forkserver"])
+def test_a_worker_reopens(reader, records, method):
+    named, txn = reader.open_db(b"named"), reader.begin()
+    assert txn.get(b"key", db=named) == b"value"
+    run_in_child(read_everything, reader, named, records, method=method)
+    assert dict(txn.cursor()) == records
+
+
+@pytest.mark.parametrize("method", ["fork", "spawn"])
+def test_a_worker_cannot_read_beside_a_writer(env, method):
+    run_in_child(expect_lock_error, env, method=method)
+    with env.begin(write=True) as txn:
+        assert txn.put(b"new", b"")
+
+
+def test_a_worker_reads_once_the_writer_has_closed(env, records):
+    parent, child = multiprocessing.Pipe()
+
+    def work(named):
+        expect_lock_error(env)
+        child.send("rejected")
+        child.recv()
+        read_everything(env, named, records)
+
+    worker = multiprocessing.get_context("fork").Process(target=work, args=[env.open_db(b"named")], daemon=True)
+    worker.start()
+    assert parent.poll(60)
+    env.close()
+    parent.send("closed")
+    worker.join(60)
+    assert worker.exitcode == 0
+
+
+def test_a_writer_cannot_open_beside_a_reader(reader):
+    with pytest.raises(needletail.LockError, match="readonly=True"):
+        needletail.open(reader.path())
+
+
+def test_inherited_objects_raise_and_do_not_affect_the_parent(env, records):
+    writer, snapshot = env.begin(write=True), env.begin(buffers=True)
+    writer.put(b"new", b"")
+    objects = [iter(writer.cursor()), snapshot.cursor(), snapshot.get(b"0001")]
+
+    def work():
+        for call in (writer.commit, lambda: snapshot.get(b"0001"), objects[0].__next__, objects[1].first):
+            with pytest.raises(needletail.Error, match="fork"):
+                call()
+        writer.abort()
+        snapshot.abort()
+        objects.clear()
+        env.close()
+
+    run_in_child(work)
+    writer.commit()
+    assert objects[2] == records[b"0001"]
+    assert env.begin().get(b"new") == b""
+
+
+def test_fork_while_a_thread_reads(reader, records):
+    named, txn, stop = reader.open_db(b"named"), reader.begin(), threading.Event()
+
+    def read():
+        while not stop.is_set():
+            txn.get_many(list(records) * 20)
+
+    def work():
+        txn.abort()
+        read_everything(reader, named, records)
+
+    thread = threading.Thread(target=read)
+    thread.start()
+    try:
+        for _ in range(10):
+            run_in_child(work)
+    finally:
+        stop.set()
+        thread.join()
+
+
+@pytest.mark.parametrize("subdir", [False, True])
+def test_a_pickle_has_the_absolute_path_and_is_read_only(tmp_path, monkeypatch, subdir):
+    monkeypatch.chdir(tmp_path)
+    with needletail.open("relative", subdir=subdir) as env:
+        with env.begin(write=True) as txn:
+            txn.put(b"key", b"value")
+        monkeypatch.chdir(tmp_path.parent)
+        pickled = pickle.dumps(env)
+    with pickle.loads(pickled) as copy:
+        assert copy.readonly and os.path.isabs(copy.path())
+        assert copy.begin().get(b"key") == b"value"
+
+
+def test_transactions_and_closed_environments_cannot_be_pickled(env):
+    with pytest.raises(TypeError):
+        pickle.dumps(env.begin())
+    env.close()
+    with pytest.raises(needletail.Error, match="closed"):
+        pickle.dumps(env)
