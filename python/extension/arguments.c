@@ -22,7 +22,7 @@ bool parse_arguments(const Signature *signature, FASTCALL_PARAMETERS, PyObject *
   if (kwnames && !parse_keywords(signature, args + nargs, kwnames, out)) return false;
   for (int at = 0; at < signature->required; at++) {
     if (!out[at])
-      return PyErr_Format(PyExc_TypeError, "%s() is missing the argument '%s'", signature->function, signature->names[at]);
+      return PyErr_Format(PyExc_TypeError, "%s() requires '%s'", signature->function, signature->names[at]);
   }
   for (int at = signature->required; at < MAX_PARAMETERS; at++) {
     if (out[at] == Py_None) out[at] = NULL;

@@ -124,7 +124,7 @@ static PyObject *put_item(Cursor *cursor, PyObject *item, uint32_t flags, nt_byt
   if (!owner || !parse_value(PyTuple_GetItem(item, 1), &value) || !cursor_enter_tree(cursor, &tree)) return NULL;
   int code = nt_put(cursor->txn->handle, tree, *key, buffer_bytes(&value), flags);
   *added += code == NT_OK;
-  return code == NT_EXISTS || succeeded(code) ? Py_NewRef(owner) : NULL;
+  return code == NT_EXISTS || edited(cursor->txn, code) ? Py_NewRef(owner) : NULL;
 }
 
 PyObject *batch_putmulti(Cursor *cursor, FASTCALL_PARAMETERS) {

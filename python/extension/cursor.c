@@ -36,7 +36,8 @@ bool cursor_move(Cursor *cursor, int operation, Part parts, Entry *entry) {
   PyThreadState *thread = transaction_suspend(cursor->txn, cursor->txn->env->exceeds_memory);
   int code = nt_cursor_get(cursor->handle, operation, &entry->key, value);
   /* As in LMDB, a cursor whose entry was deleted shows the next one. */
-  if (code == NT_NOT_FOUND && operation == NT_CURRENT) code = nt_cursor_get(cursor->handle, NT_NEXT, &entry->key, value);
+  if (code == NT_NOT_FOUND && operation == NT_CURRENT)
+    code = nt_cursor_get(cursor->handle, NT_NEXT, &entry->key, value);
   if (thread && value && code == NT_OK && !cursor->txn->buffers) fault_in(*value);
   transaction_resume(cursor->txn, thread);
   cursor->positioned = code == NT_OK;
@@ -117,7 +118,7 @@ static PyObject *put_method(Cursor *cursor, FASTCALL_PARAMETERS) {
       !cursor_enter_tree(cursor, &tree))
     return NULL;
   int code = nt_put(cursor->txn->handle, tree, key, buffer_bytes(&value), flags);
-  if ((code != NT_EXISTS && !succeeded(code)) || !cursor_seek(cursor, key, true)) return NULL;
+  if ((code != NT_EXISTS && !edited(cursor->txn, code)) || !cursor_seek(cursor, key, true)) return NULL;
   return PyBool_FromLong(code == NT_OK);
 }
 
@@ -147,8 +148,8 @@ static PyObject *delete_method(Cursor *cursor, FASTCALL_PARAMETERS) {
   Entry entry;
   if (!cursor_enter(cursor) || (cursor->positioned && !cursor_move(cursor, NT_CURRENT, PART_KEY, &entry))) return NULL;
   if (!cursor->positioned) return Py_NewRef(Py_False);
-  if (!succeeded(nt_cursor_delete(cursor->handle)) || !cursor_move(cursor, NT_NEXT, PART_KEY, &entry)) return NULL;
-  return Py_NewRef(Py_True);
+  if (!edited(cursor->txn, nt_cursor_delete(cursor->handle))) return NULL;
+  return cursor_move(cursor, NT_NEXT, PART_KEY, &entry) ? Py_NewRef(Py_True) : NULL;
 }
 
 static PyObject *iterate(Cursor *cursor, int direction, PyObject *keys, PyObject *values) {
@@ -180,8 +181,8 @@ static PyObject *close_method(Cursor *cursor, PyObject *Py_UNUSED(args)) {
 
 static PyObject *cursor_new(PyTypeObject *Py_UNUSED(type), PyObject *args, PyObject *kwargs) {
   PyObject *db, *txn;
-  if (!PyArg_ParseTupleAndKeywords(args, kwargs, "OO!:Cursor", (char *[]){"db", "txn", NULL}, &db, TransactionType, &txn))
-    return NULL;
+  static char *names[] = {"db", "txn", NULL};
+  if (!PyArg_ParseTupleAndKeywords(args, kwargs, "OO!:Cursor", names, &db, TransactionType, &txn)) return NULL;
   return cursor_open((Transaction *)txn, db);
 }
 
@@ -214,10 +215,12 @@ static PyMethodDef methods[] = {
     FASTCALL("putmulti", batch_putmulti,
              "putmulti($self, /, items, dupdata=True, overwrite=True, append=False)\n--\n\n"
              "Put (key, value) pairs. Return how many were consumed and how many were written."),
-    FASTCALL("replace", replace_method, "replace($self, /, key, value)\n--\n\nLike Transaction.replace(), and move to key."),
+    FASTCALL("replace", replace_method,
+             "replace($self, /, key, value)\n--\n\nLike Transaction.replace(), and move to key."),
     FASTCALL("pop", pop_method, "pop($self, /, key)\n--\n\nLike Transaction.pop(), and move to the entry after key."),
     FASTCALL("delete", delete_method,
-             "delete($self, /, dupdata=False)\n--\n\nDelete the entry and move to the next. Return False if unpositioned."),
+             "delete($self, /, dupdata=False)\n--\n\n"
+             "Delete the entry and move to the next. Return False if the cursor is unpositioned."),
     FASTCALL("iternext", iternext_method,
              "iternext($self, /, keys=True, values=True)\n--\n\nIterate forwards from the position, or from the start."),
     FASTCALL("iterprev", iterprev_method,
@@ -244,4 +247,5 @@ static PyType_Slot slots[] = {
     {0},
 };
 
-PyType_Spec cursor_spec = {"needletail.Cursor", sizeof(Cursor), 0, Py_TPFLAGS_DEFAULT | Py_TPFLAGS_IMMUTABLETYPE, slots};
+PyType_Spec cursor_spec = {"needletail.Cursor", sizeof(Cursor), 0, Py_TPFLAGS_DEFAULT | Py_TPFLAGS_IMMUTABLETYPE,
+                           slots};

@@ -120,6 +120,8 @@ void *raise_error(const char *class_name, const char *format, ...);
 void *raise_code(int code);
 /* Whether code is NT_OK. Raises otherwise. */
 bool succeeded(int code);
+/* The same for an edit. The library's message for a read transaction would name a flag of the C API. */
+bool edited(Transaction *txn, int code);
 
 /* arguments.c. A function that returns false or NULL has raised an exception. */
 

@@ -33,3 +33,8 @@ static const char *error_class(int code) {
 void *raise_code(int code) { return raise_error(error_class(code), "%s", nt_last_error()); }
 
 bool succeeded(int code) { return code == NT_OK || raise_code(code); }
+
+bool edited(Transaction *txn, int code) {
+  if (code != NT_NOT_WRITABLE || txn->write) return succeeded(code);
+  return raise_error("ReadonlyError", "the transaction is read-only; begin it with write=True");
+}

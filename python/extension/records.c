@@ -32,7 +32,7 @@ PyObject *record_put(Transaction *txn, FASTCALL_PARAMETERS) {
       !enter(txn, argument[5], &tree))
     return NULL;
   int code = nt_put(txn->handle, tree, key, buffer_bytes(&value), flags);
-  return code == NT_EXISTS || succeeded(code) ? PyBool_FromLong(code == NT_OK) : NULL;
+  return code == NT_EXISTS || edited(txn, code) ? PyBool_FromLong(code == NT_OK) : NULL;
 }
 
 PyObject *record_delete(Transaction *txn, FASTCALL_PARAMETERS) {
@@ -45,7 +45,7 @@ PyObject *record_delete(Transaction *txn, FASTCALL_PARAMETERS) {
   OWNED owner = parse_key(argument[0], &key);
   if (!owner || !enter(txn, argument[2], &tree)) return NULL;
   int code = nt_delete(txn->handle, tree, key);
-  return code == NT_NOT_FOUND || succeeded(code) ? PyBool_FromLong(code == NT_OK) : NULL;
+  return code == NT_NOT_FOUND || edited(txn, code) ? PyBool_FromLong(code == NT_OK) : NULL;
 }
 
 PyObject *record_exchange(Transaction *txn, nt_tree *tree, nt_bytes key, const Py_buffer *value) {
@@ -55,7 +55,7 @@ PyObject *record_exchange(Transaction *txn, nt_tree *tree, nt_bytes key, const P
   OWNED previous = code == NT_OK ? raw_copy(found) : Py_NewRef(Py_None);
   if (!previous) return NULL;
   code = value ? nt_put(txn->handle, tree, key, buffer_bytes(value), 0) : nt_delete(txn->handle, tree, key);
-  return (!value && code == NT_NOT_FOUND) || succeeded(code) ? Py_NewRef(previous) : NULL;
+  return (!value && code == NT_NOT_FOUND) || edited(txn, code) ? Py_NewRef(previous) : NULL;
 }
 
 PyObject *record_replace(Transaction *txn, FASTCALL_PARAMETERS) {

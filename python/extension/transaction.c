@@ -175,7 +175,7 @@ static PyMethodDef methods[] = {
     FASTCALL("get", record_get,
              "get($self, /, key, default=None, db=None)\n--\n\nReturn the value of key, or default."),
     FASTCALL("get_many", batch_get_many,
-             "get_many($self, /, keys, db=None)\n--\n\nReturn a list of the keys' values, with None for a missing key."),
+             "get_many($self, /, keys, db=None)\n--\n\nReturn the keys' values, with None for a missing key."),
     FASTCALL("put", record_put,
              "put($self, /, key, value, dupdata=True, overwrite=True, append=False, db=None)\n--\n\n"
              "Set key to value. Return False if overwrite=False or append=True prevents that."),

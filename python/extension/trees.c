@@ -12,7 +12,7 @@ PyObject *tree_open(Transaction *txn, FASTCALL_PARAMETERS) {
   nt_tree *tree;
   int code = nt_tree_open(txn->handle, name, 0, &tree);
   if (code == NT_NOT_FOUND && create) code = nt_tree_open(txn->handle, name, NT_CREATE, &tree);
-  return code == NT_NOT_FOUND || succeeded(code) ? PyBool_FromLong(code == NT_OK) : NULL;
+  return code == NT_NOT_FOUND || edited(txn, code) ? PyBool_FromLong(code == NT_OK) : NULL;
 }
 
 PyObject *tree_names(Transaction *txn, NO_PARAMETERS) {
@@ -39,7 +39,7 @@ PyObject *tree_drop(Transaction *txn, FASTCALL_PARAMETERS) {
   PyThreadState *thread = transaction_suspend(txn, true);
   int code = deletes && tree ? nt_tree_drop(txn->handle, tree) : nt_tree_clear(txn->handle, tree);
   transaction_resume(txn, thread);
-  return succeeded(code) ? Py_NewRef(Py_None) : NULL;
+  return edited(txn, code) ? Py_NewRef(Py_None) : NULL;
 }
 
 /* Data loaders call stat() for the number of entries, which must not read the whole file. */

@@ -69,7 +69,7 @@ def test_a_bad_call_leaves_the_transaction_usable(env, records, error, call):
     lambda txn: txn.cursor().putmulti([(b"a", b"")]), lambda txn: (cursor := txn.cursor()).first() and cursor.delete(),
 ])
 def test_a_read_transaction_rejects_writes(env, call):
-    with pytest.raises(needletail.ReadonlyError):
+    with pytest.raises(needletail.ReadonlyError, match="write=True"):
         call(env.begin())
 
 
