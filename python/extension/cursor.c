@@ -222,9 +222,9 @@ static PyMethodDef methods[] = {
              "delete($self, /, dupdata=False)\n--\n\n"
              "Delete the entry and move to the next. Return False if the cursor is unpositioned."),
     FASTCALL("iternext", iternext_method,
-             "iternext($self, /, keys=True, values=True)\n--\n\nIterate forwards from the position, or from the start."),
+             "iternext($self, /, keys=True, values=True)\n--\n\nIterate forwards from the position or the start."),
     FASTCALL("iterprev", iterprev_method,
-             "iterprev($self, /, keys=True, values=True)\n--\n\nIterate backwards from the position, or from the end."),
+             "iterprev($self, /, keys=True, values=True)\n--\n\nIterate backwards from the position or the end."),
     NOARGS("close", close_method, "close($self, /)\n--\n\nClose the cursor."),
     NOARGS("__enter__", return_self, NULL),
     {"__exit__", (PyCFunction)close_method, METH_VARARGS, NULL},
