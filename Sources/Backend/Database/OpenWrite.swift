@@ -65,25 +65,23 @@ package struct OpenWrite {
 
   package func createTree(_ name: String) throws(DatabaseError) -> TreePlace {
     let place = try batch.openPlace(name)
-    try batch.relieve()
+    try batch.spillIfLarge()
     return place
   }
 
   package func dropTree(_ name: String) throws(DatabaseError) {
-    _ = try batch.dropPlace(name)
-    try batch.relieve()
+    _ = try batch.edit(isDeletion: true) { () throws(DatabaseError) in try batch.dropPlace(name) }
   }
 
   package func deleteAll(in place: TreePlace) throws(DatabaseError) {
-    _ = try batch.deleteAll(place)
-    try batch.relieve()
+    _ = try batch.edit(isDeletion: true) { () throws(DatabaseError) in try batch.deleteAll(place) }
   }
 
   package func put(
     _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, in place: TreePlace
   ) throws(DatabaseError) {
     try place.withKey(key.bytes) { (key) throws(DatabaseError) in try batch.put(place.id, key, value) }
-    try batch.relieve()
+    try batch.spillIfLarge()
   }
 
   /// Throws `unsorted` unless `key` is greater than the tree's last key.
@@ -97,12 +95,12 @@ package struct OpenWrite {
       return try put(key, value, in: place)
     }
     try batch.append(place.id, key, value)
-    try batch.relieve()
+    try batch.spillIfLarge()
   }
 
   package func delete(_ key: UnsafeRawBufferPointer, in place: TreePlace) throws(DatabaseError) -> Bool {
     let existed = try place.withKey(key.bytes) { (key) throws(DatabaseError) in try batch.delete(place.id, key) }
-    if existed { try batch.relieve() }
+    if existed { try batch.spillIfLarge(isDeletion: true) }
     return existed
   }
 }

@@ -188,7 +188,7 @@ extension WatchHub {
         else { continue }
       }
       var answer = WatchResponse()
-      answer.header = header(hasWatchers && !mutant(.progressOfUnseenCommit) ? through : wanted)
+      answer.header = header(hasWatchers ? max(through, wanted) : wanted)
       answer.watchID = -1
       send(answer, on: stream)
       stream.progressWanted = nil
