@@ -34,6 +34,11 @@ extension MemberCore {
     try maintain(&effects)
     if reads.canBegin { needsTurn = true }
     forwarding.recountChanges()
+    if lifecycle.state == .removed, !proposals.isEmpty {
+      // No leader will tell this member of another commit.
+      proposals.forgetWaiting(&effects)
+      proposals.rejectHeld(.timedOut, &effects)
+    }
     finishStop(&effects)
   }
 
@@ -47,7 +52,7 @@ extension MemberCore {
     if log.isFull {
       proposals.rejectHeld(.noSpace, &effects)
     } else if proposals.isHolding, standing.role == .leader || canForwardProposals {
-      proposals.submit(to: node, now_ns: now_ns, &effects)
+      if proposals.submit(to: node, now_ns: now_ns, &effects) { needsTurn = true }
     }
     if !lifecycle.isSoleVoter,
       let round = reads.begin(leader: standing.leader, term: standing.term, now_ns: now_ns, &effects)

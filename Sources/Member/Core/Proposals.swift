@@ -10,6 +10,7 @@ import NeedletailRaft
 struct Proposals {
   /// Bytes of entries that Raft is given at a time: one message to a follower.
   private static var batchBytes: Int { 1 << 20 }
+  private static var turnBytes: Int { 8 << 20 }
 
   private let incarnation: UInt64
   private let timeout_ns: UInt64
@@ -71,11 +72,15 @@ struct Proposals {
 
   // MARK: Raft
 
-  /// Gives Raft as many as it takes. The caller has checked that the leader can be reached.
-  mutating func submit(to node: RaftNode, now_ns: UInt64, _ effects: inout Effects) {
+  /// Gives Raft as many as it takes. The caller has checked that the leader can be reached. True if the rest needs
+  /// another turn: copying a burst of large requests in one would delay heartbeats.
+  mutating func submit(to node: RaftNode, now_ns: UInt64, _ effects: inout Effects) -> Bool {
+    var bytesLeft = Self.turnBytes
     while !held.isEmpty {
+      guard bytesLeft > 0 else { return true }
       var batch = nextBatch(leading: node.leads(node.standing.term) ? node.standing.term : nil, now_ns, &effects)
-      guard !batch.isEmpty else { return }
+      guard !batch.isEmpty else { break }
+      bytesLeft -= batch.byteCount
       var entries: [Entry] = []
       entries.reserveCapacity(batch.count)
       for proposal in batch {
@@ -85,7 +90,8 @@ struct Proposals {
       var index = node.standing.lastIndex
       do { try node.propose(entries) } catch {
         batch.append(held)
-        return held = batch
+        held = batch
+        break
       }
       while let proposal = batch.removeFirst() {
         index += 1
@@ -94,6 +100,7 @@ struct Proposals {
         waiting.add(proposal)
       }
     }
+    return false
   }
 
   /// An expired write is never proposed: it could overwrite its client's later writes.

@@ -28,8 +28,9 @@ package indirect enum PeerMessage: Equatable, Sendable {
   /// Whether a driver may queue it behind so many bytes. Raft bounds the entries in flight itself.
   package func fits(behind backlog: Int) -> Bool {
     if backlog < 4 << 20 { return true }
-    if case .raft(let message) = self, PeerLink.channel(of: message) == .control { return false }
-    return backlog < 96 << 20
+    // Raft repeats what it cannot send. Any other frame closes the connection, so it must fit behind all that Raft can queue.
+    guard case .raft(let message) = self else { return backlog < (96 << 20) + 2 * PeerFrame.bodyMax }
+    return PeerLink.channel(of: message) == .data && backlog < 96 << 20
   }
 
   package func write(to out: inout [UInt8]) {

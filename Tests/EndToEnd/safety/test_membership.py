@@ -1,5 +1,7 @@
 """Membership changes keep a quorum, a learner is not ready, and a removed member stops."""
 
+from concurrent.futures import ThreadPoolExecutor
+
 from harness.testbed import NO_RECONFIG_CHECK, TIMEOUT, Node, Testbed, initial_cluster, wait_for
 
 
@@ -86,6 +88,24 @@ def test_removed_member_exits(testbed: Testbed) -> None:
 
     removed.start()
     assert removed.wait(TIMEOUT) == 0, "the removed member came back"
+
+
+def test_removed_member_responds_to_its_pending_writes(testbed: Testbed) -> None:
+    """Their outcome will never reach the member, so it must not wait for them while it stops."""
+    # Both timeouts are longer than the test waits.
+    testbed.flags += [NO_RECONFIG_CHECK, f"--stop-timeout={int(TIMEOUT) * 2000}"]
+    leader, removed, _ = testbed.bootstrap(3)
+    removed.stop()
+    removed.start(more=["--election-timeout=40000"])
+    removed.write(b"connected")
+    testbed.partition(removed)
+    with ThreadPoolExecutor() as pool:
+        put = pool.submit(removed.put, b"key", timeout=TIMEOUT)
+        wait_for("a pending write", lambda: removed.metric("etcd_server_proposals_pending"))
+        leader.retry("cluster/member/remove", {"ID": removed.id}, done="member not found")
+        testbed.heal()
+        assert "timed out" in put.result().error
+    assert removed.wait(TIMEOUT) == 0
 
 
 def test_learner_is_live_but_not_ready(testbed: Testbed) -> None:

@@ -1,6 +1,7 @@
 // Parts of the member core by themselves. The simulator tests them together.
 import NeedletailMVCC
 import NeedletailMessages
+import NeedletailRaft
 import Testing
 
 @testable import NeedletailMember
@@ -44,6 +45,13 @@ import Testing
     let second = leases.serve(try #require(again), ResponseHeader(), canPropose: true, now_ns: 4, &effects)
     let responses = effects.list.count { if case .respond = $0 { true } else { false } }
     #expect(second == nil && responses == 1 && leases.isIdle)
+  }
+
+  /// A ping that does not fit closes the connection, and the proposals before it are lost.
+  @Test func aPingFitsBehindAllProposalsThatDo() throws {
+    let proposal = PeerMessage.raft(Message(.propose))
+    let full = try #require(stride(from: 0, to: 1 << 30, by: 1 << 20).first { !proposal.fits(behind: $0) })
+    #expect(PeerMessage.ping(1).fits(behind: full + PeerFrame.bodyMax))
   }
 
   @Test func fewMembershipChangesWaitForALeader() {
