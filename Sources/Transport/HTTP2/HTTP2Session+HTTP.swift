@@ -25,8 +25,16 @@ extension HTTP2Session {
   }
 
   func admitHTTP(_ stream: HTTP2StreamPointer) -> Bool {
-    guard state.pointee.httpStreams.count < state.pointee.pool.pointee.limits.httpStreams else {
-      refuse(stream, status: "429")
+    let limits = state.pointee.pool.pointee.limits
+    if !state.pointee.hasServedHTTP {
+      // Only now is the client known not to be gRPC's. With the limit, it queues requests or opens another connection.
+      var lowered = limits
+      lowered.streams = min(limits.streams, UInt32(limits.httpStreams))
+      sendSettings(lowered)
+      state.pointee.hasServedHTTP = true
+    }
+    guard state.pointee.httpStreams.count < limits.httpStreams else {
+      reset(stream, .refusedStream)
       return false
     }
     stream.pointee.flags.insert(.isHTTP)

@@ -62,7 +62,8 @@ package struct HTTP2SessionState {
   var admission = HTTP2Admission()
   /// As in etcd, only with TLS.
   let servesHTTP: Bool
-  /// The streams with the flag `isHTTP`, until they are released.
+  var hasServedHTTP = false
+  /// The open streams with the flag `isHTTP`.
   var httpStreams: [UInt32] = []
   /// Of the message at the end of the output: where its frames are cut.
   var cuts = FrameCuts(start: 0)
@@ -245,9 +246,6 @@ package struct HTTP2Session {
     forgetInput(stream)
     count(held: -stream.pointee.heldBytes, stream)
     state.pointee.admission.overheadBytes &-= stream.pointee.overheadBytes
-    if _slowPath(stream.pointee.flags.contains(.isHTTP)) {
-      state.pointee.httpStreams.removeAll { $0 == stream.pointee.id }
-    }
     state.pointee.pool.pointee.giveBack(stream)
   }
 
@@ -292,6 +290,9 @@ package struct HTTP2Session {
   /// Nothing more comes or goes on it.
   func closed(_ stream: HTTP2StreamPointer) {
     unlink(stream)
+    if _slowPath(stream.pointee.flags.contains(.isHTTP)) {
+      state.pointee.httpStreams.removeAll { $0 == stream.pointee.id }
+    }
     if stream.pointee.flags.contains(.queued) { dequeue(stream) }
     stream.pointee.flags.insert(.closed)
     stream.pointee.next = state.pointee.closedFirst

@@ -7,9 +7,10 @@ import socket
 import subprocess
 from typing import Any
 
+import hpack
 import pytest
 from harness.certificates import CA, LOOPBACK
-from harness.grpc import Connection
+from harness.grpc import END_HEADERS, HEADERS, Connection, Stream, frame
 from harness.testbed import to_json
 from launcher import Launcher, Node
 
@@ -105,3 +106,17 @@ def test_gateway_watch(curl: Curl) -> None:
         finally:
             watch.kill()
     assert curl.fetch("/health")[0] == 200
+
+
+def test_limit_of_http_requests_is_announced(node: Node, module_ca: CA) -> None:
+    """Without the setting, Go's client sends all requests on one connection. It retries those that are refused."""
+    fields = [(":method", "POST"), (":scheme", "https"), (":path", "/v3/kv/put"), (":authority", "localhost")]
+    block = hpack.Encoder().encode(fields)
+    with Connection(node.port, context=module_ca.client()) as connection:
+        streams = [Stream(2 * index + 1, 0) for index in range(251)]
+        for stream in streams:
+            connection.streams[stream.number] = stream
+            connection.output += frame(HEADERS, END_HEADERS, stream.number, block)
+        connection.wait(streams[-1:])
+        assert (connection.max_streams, streams[-1].message) == (250, "reset with 7")
+        assert not any(stream.done for stream in streams[:-1])
