@@ -96,7 +96,7 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
       (["--experimental-enable-v2v3", "/v2"], "v2"),
       (["--heartbeat-interval", "300"], "at least as 5 times"), (["--election-timeout", "60000"], "too long"),
       (["--log-level", "loud"], "log-level"), (["--log-format", "xml"], "log-format"),
-      (["--auto-compaction-mode", "x"], "periodic"), (["--metrics", "all"], "extensive"),
+      (["--auto-compaction-mode", "x"], "periodic"),
       (["--listen-metrics-urls", "http://0.0.0.0:2379"], "port or path"),
       (["--warning-apply-duration", "100"], "parse error"),
     ] {

@@ -200,11 +200,7 @@ struct Configuration {
     if let hosts = flags.list("host-whitelist"), !hosts.isEmpty, !hosts.contains("*") {
       options.hosts = hosts.map { $0.lowercased() }
     }
-    switch flags["metrics"] ?? "basic" {
-    case "basic": options.showsHandlingTimes = false
-    case "extensive": options.showsHandlingTimes = true
-    case let other: throw FlagError(description: "invalid value '\(other)' for --metrics: expected basic or extensive")
-    }
+    options.showsHandlingTimes = flags["metrics"] == "extensive"
     if let streams = try streams(flags) { options.places = GatewayPlaces(streams) }
     return options
   }

@@ -20,6 +20,17 @@ def test_unknown_key_warns(launcher: Launcher, value: str) -> None:
     assert "no-such-key" in launcher.node().start(yaml=f"no-such-key: {value}\n").ready().output()
 
 
+@pytest.mark.parametrize("yaml", [
+    'proxy: ""\ninitial-cluster-state: ""\n', 'auto-tls: ""\nsnapshot-count: ""\n', "metrics: Extensive\n",
+    "experimental-compaction-batch-limit: -1\n"], ids=lambda yaml: yaml.partition(":")[0])
+def test_value_that_selects_the_default(launcher: Launcher, yaml: str) -> None:
+    launcher.node().start(yaml=yaml).ready()
+
+
+def test_integer_in_exponent_notation(launcher: Launcher) -> None:
+    assert "8589934592" in launcher.node().start(yaml="quota-backend-bytes: 8.589934592e+09\n").ready().output()
+
+
 def test_alias_of_a_scalar(launcher: Launcher) -> None:
     node = launcher.node()
     del node.settings["listen-client-urls"], node.settings["advertise-client-urls"]

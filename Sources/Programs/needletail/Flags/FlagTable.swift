@@ -34,7 +34,7 @@ struct FlagTable: Sendable {
 
   static let defaultWhenEmpty = [
     "name", "data-dir", "log-level", "log-format", "logger", "metrics", "auto-compaction-mode",
-    "auto-compaction-retention",
+    "auto-compaction-retention", "proxy", "initial-cluster-state",
   ]
   static let defaultWhenZero = [
     "compaction-batch-limit", "watch-progress-notify-interval", "warning-apply-duration",

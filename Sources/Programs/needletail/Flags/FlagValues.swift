@@ -68,6 +68,10 @@ struct FlagValues {
       guard let text = values[name], Flag.integer(text) == 0 || GoDuration(text)?.nanoseconds == 0 else { continue }
       values[name] = nil
     }
+    if values["compaction-batch-limit"].flatMap(Flag.integer) ?? 0 < 0 { values["compaction-batch-limit"] = nil }
+    guard let level = values["metrics"], level != "basic", level != "extensive" else { return }
+    warn("flag has no effect", "--metrics", "'\(level)' is neither basic nor extensive")
+    values["metrics"] = nil
   }
 
   /// A configuration file replaces all environment variables, as in etcd.
@@ -125,10 +129,15 @@ struct FlagValues {
         warn("unknown key in the configuration file", name, "no flag has this name")
         continue
       }
+      // Templates write an empty text for a key that is not set.
+      if value.isEmpty, flag.kind != .text { continue }
       let text =
         switch flag.kind {
         // etcd's file has durations as nanoseconds.
         case .duration where Int64(value) != nil && value != "0": value + "ns"
+        // Helm writes large numbers as 8.589934592e+09.
+        case .integer where Flag.integer(value) == nil:
+          Double(value).flatMap(Int.init(exactly:)).map(String.init) ?? value
         case .boolean: ConfigFile.switchText(value)
         default: value
         }
