@@ -69,6 +69,7 @@ PyObject *parse_key(PyObject *object, nt_bytes *key) {
 }
 
 bool parse_value(PyObject *object, Py_buffer *value) {
+  if (object == Py_None) return PyBuffer_FillInfo(value, NULL, "", 0, 1, PyBUF_SIMPLE) == 0;
   if (!is_bytes_like(object, "value") || PyObject_GetBuffer(object, value, PyBUF_SIMPLE) < 0) return false;
   return value->len <= NT_VALUE_MAX ||
          raise_error("BadValsizeError", "the value has %zd bytes; the maximum is %d", value->len, NT_VALUE_MAX);

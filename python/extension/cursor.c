@@ -31,13 +31,25 @@ bool cursor_enter_tree(Cursor *cursor, nt_tree **tree) {
   return cursor_enter(cursor) && database_enter(cursor->db, cursor->txn, tree);
 }
 
+/* As in LMDB, a step that fails at either end leaves the handle on its entry. The library would move past the end. */
+static int move_handle(Cursor *cursor, int operation, nt_bytes *key, nt_bytes *value) {
+  bool stays = cursor->on_entry && (operation == NT_NEXT || operation == NT_PREV);
+  /* An edit may have deleted the entry. */
+  if (stays && cursor->txn->write) stays = nt_cursor_get(cursor->handle, NT_CURRENT, NULL, NULL) == NT_OK;
+  int code = nt_cursor_get(cursor->handle, operation, key, value);
+  cursor->on_entry = code == NT_OK;
+  if (code != NT_NOT_FOUND || !stays) return code;
+  code = nt_cursor_get(cursor->handle, operation == NT_NEXT ? NT_PREV : NT_NEXT, NULL, NULL);
+  cursor->on_entry = code == NT_OK;
+  return code == NT_OK ? NT_NOT_FOUND : code;
+}
+
 bool cursor_move(Cursor *cursor, int operation, Part parts, Entry *entry) {
   nt_bytes *value = parts & PART_VALUE ? &entry->value : NULL;
   PyThreadState *thread = transaction_suspend(cursor->txn, cursor->txn->env->exceeds_memory);
-  int code = nt_cursor_get(cursor->handle, operation, &entry->key, value);
+  int code = move_handle(cursor, operation, &entry->key, value);
   /* As in LMDB, a cursor whose entry was deleted shows the next one. */
-  if (code == NT_NOT_FOUND && operation == NT_CURRENT)
-    code = nt_cursor_get(cursor->handle, NT_NEXT, &entry->key, value);
+  if (code == NT_NOT_FOUND && operation == NT_CURRENT) code = move_handle(cursor, NT_NEXT, &entry->key, value);
   if (thread && value && code == NT_OK && !cursor->txn->buffers) fault_in(*value);
   transaction_resume(cursor->txn, thread);
   cursor->positioned = code == NT_OK;

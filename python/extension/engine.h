@@ -19,6 +19,7 @@
 #include <structmember.h>
 
 #include <needletail.h>
+#include <pthread.h>
 #include <semaphore.h>
 #include <stdbool.h>
 #include <string.h>
@@ -55,6 +56,10 @@ typedef struct {
   /* Writers queue here instead of in the library, where neither a signal nor close() could end the wait. */
   sem_t write_lock;
   unsigned long writer_thread; /* 0 without a write transaction */
+  /* For shutdown.c, which runs without the GIL. */
+  nt_txn *writer;              /* the write transaction, until its commit or abort starts */
+  pthread_mutex_t writer_call; /* held while the write transaction is in the library without the GIL */
+  Link link;
 } Environment;
 
 typedef struct {
@@ -78,7 +83,8 @@ typedef struct {
   bool write, buffers, busy;
   int waiters;
   Py_ssize_t views;
-  Link link, cursors;
+  Link link; /* in env->transactions while active; then in view.c's list while views exist */
+  Link cursors;
   PyObject *weak_references;
 } Transaction;
 
@@ -88,6 +94,7 @@ typedef struct {
   Database *db;      /* or NULL */
   nt_cursor *handle; /* NULL once the cursor or its transaction has ended */
   bool positioned;
+  bool on_entry; /* the handle is on an entry, which an unpositioned cursor does not show */
   Link link;
 } Cursor;
 
@@ -145,6 +152,7 @@ bool parse_put_flags(PyObject *overwrite, PyObject *append, uint32_t *flags);
 /* Returns the immutable object that owns *key. A search key may be empty. */
 PyObject *parse_search_key(PyObject *object, nt_bytes *key);
 PyObject *parse_key(PyObject *object, nt_bytes *key);
+/* None is the empty value, as in py-lmdb. */
 bool parse_value(PyObject *object, Py_buffer *value);
 #define VALUE_BUFFER __attribute__((cleanup(PyBuffer_Release))) Py_buffer
 static inline nt_bytes buffer_bytes(const Py_buffer *buffer) { return (nt_bytes){buffer->buf, (size_t)buffer->len}; }
@@ -154,6 +162,13 @@ static inline nt_bytes buffer_bytes(const Py_buffer *buffer) { return (nt_bytes)
 /* Opens the file if this process has not done so yet. */
 bool environment_enter(Environment *env);
 void environment_update_residency(Environment *env);
+
+/* shutdown.c */
+
+bool shutdown_install(void);
+void shutdown_watch(Environment *env);
+/* Raises if the interpreter is shutting down and a write transaction is open, because a wait for it would never end. */
+bool shutdown_allows_wait(Environment *env);
 
 /* database.c */
 
@@ -171,7 +186,6 @@ bool transaction_wait(Transaction *txn);
 bool transaction_enter(Transaction *txn);
 /* txn must be active and not busy. */
 void transaction_abort(Transaction *txn, TransactionState state);
-void transaction_release_view(Transaction *txn);
 /* Releases the GIL if that is wanted and possible. transaction_resume accepts either result. */
 PyThreadState *transaction_suspend(Transaction *txn, bool wanted);
 void transaction_resume(Transaction *txn, PyThreadState *thread);
@@ -225,6 +239,10 @@ PyObject *raw_copy(nt_bytes bytes);
 PyObject *raw_value(Transaction *txn, nt_bytes value);
 /* Consumes a raw result, which may be None or NULL, and returns what the user receives. */
 PyObject *present(Transaction *txn, PyObject *raw);
+/* Keeps the handle of an ended transaction until its last view is released. */
+void views_keep(Transaction *txn);
+/* Whether a view from a closed environment of this process keeps file locked. */
+bool views_lock_file(const char *file);
 /* Reads a value from the disk now, so that copying it later does not block while holding the GIL. */
 void fault_in(nt_bytes value);
 

@@ -1,6 +1,8 @@
 /* The base class of needletail.Environment: one open file, which a forked child opens again. */
 #include "engine.h"
 
+#include <errno.h>
+
 /* Forgets the parent's state in a forked child. */
 static void adopt(Environment *env) {
   if (env->generation == process_generation) return;
@@ -12,17 +14,26 @@ static void adopt(Environment *env) {
 }
 
 static void raise_open_error(Environment *env, int code) {
+  int cause = code == NT_NOT_FOUND ? ENOENT : errno;
   const char *file = PyBytes_AsString(env->file);
-  if (code == NT_BUSY && env->readonly) {
+  if (code == NT_BUSY && views_lock_file(file)) {
     raise_error("LockError",
-                "%s is open for writing, and cannot be read at the same time. Close the writing environment first. "
-                "Before starting worker processes, close it and open it again with readonly=True.", file);
+                "%s is still locked by a memoryview from a closed environment. Release or delete the results of "
+                "begin(buffers=True), including loop variables, or copy them with bytes().", file);
+  } else if (code == NT_BUSY && env->readonly) {
+    raise_error("LockError",
+                "%s is open for writing, and cannot be read at the same time. Close the writing environment and "
+                "release its memoryviews first. Before starting worker processes, close it and open it again with "
+                "readonly=True.", file);
   } else if (code == NT_BUSY) {
     raise_error("LockError",
                 "%s is already open, and a writer needs exclusive access. Close the other environments and release "
                 "their memoryviews, or open all of them with readonly=True.", file);
   } else if (code == NT_CORRUPT) {
     raise_error("InvalidError", "cannot open %s: %s", file, nt_last_error());
+  } else if (code == NT_NOT_FOUND || (code == NT_IO && strstr(nt_last_error(), " failed at byte 0:"))) {
+    /* The offset means nothing here. Other messages of the library contain advice. */
+    raise_error(code == NT_IO ? "DiskError" : "NotFoundError", "cannot open %s: %s", file, strerror(cause));
   } else {
     raise_code(code);
   }
@@ -51,6 +62,8 @@ static PyObject *environment_new(PyTypeObject *type, PyObject *Py_UNUSED(args), 
   env->generation = process_generation;
   link_init(&env->transactions);
   sem_init(&env->write_lock, 0, 1);
+  pthread_mutex_init(&env->writer_call, NULL);
+  shutdown_watch(env);
   return (PyObject *)env;
 }
 
@@ -71,6 +84,7 @@ static PyObject *environment_configure(Environment *env, PyObject *args) {
 
 static void environment_dealloc(Environment *env) {
   adopt(env);
+  link_remove(&env->link);
   nt_close(env->handle);
   Py_XDECREF(env->file);
   free_object(env);
@@ -104,7 +118,7 @@ static PyObject *environment_sync(Environment *env, FASTCALL_PARAMETERS) {
   PARSE(argument, "sync", 0, {"force"});
   if (!environment_enter(env)) return NULL;
   if (env->readonly || env->durable) Py_RETURN_NONE;
-  return call_unlocked(env, nt_sync, env->handle);
+  return shutdown_allows_wait(env) ? call_unlocked(env, nt_sync, env->handle) : NULL;
 }
 
 static PyObject *environment_begin(Environment *env, FASTCALL_PARAMETERS) {

@@ -1,7 +1,6 @@
 /* The module's initialization, and helpers for all types. */
 #include "engine.h"
 
-#include <pthread.h>
 #include <time.h>
 
 unsigned long process_generation = 1;
@@ -40,7 +39,8 @@ static struct PyModuleDef definition = {
 PyMODINIT_FUNC PyInit__engine(void) {
   if (pthread_atfork(NULL, NULL, count_fork) != 0) return PyErr_NoMemory();
   OWNED module = PyModule_Create(&definition);
-  bool ready = module && import_errors() && add_type(module, &environment_spec, &EnvironmentType) &&
+  bool ready = module && import_errors() && shutdown_install() &&
+               add_type(module, &environment_spec, &EnvironmentType) &&
                add_type(module, &database_spec, &DatabaseType) &&
                add_type(module, &transaction_spec, &TransactionType) && add_type(module, &cursor_spec, &CursorType) &&
                add_type(module, &iterator_spec, &IteratorType) && add_type(module, &view_spec, &ViewType) &&

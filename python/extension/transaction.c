@@ -24,11 +24,13 @@ bool transaction_enter(Transaction *txn) {
 PyThreadState *transaction_suspend(Transaction *txn, bool wanted) {
   if (!wanted || txn->waiters || txn->env->closed) return NULL;
   txn->busy = true;
+  if (txn->write) pthread_mutex_lock(&txn->env->writer_call);
   return PyEval_SaveThread();
 }
 
 void transaction_resume(Transaction *txn, PyThreadState *thread) {
   if (!thread) return;
+  if (txn->write) pthread_mutex_unlock(&txn->env->writer_call);
   PyEval_RestoreThread(thread);
   txn->busy = false;
 }
@@ -39,6 +41,7 @@ static bool lock_writer(Environment *env) {
     if (env->readonly) return raise_error("ReadonlyError", "the environment is read-only in this process");
     if (env->writer_thread == self)
       return raise_error("LockError", "this thread already has a write transaction; commit or abort it first");
+    if (!shutdown_allows_wait(env)) return false;
     PyThreadState *thread = PyEval_SaveThread();
     bool locked = sem_wait(&env->write_lock) == 0;
     PyEval_RestoreThread(thread);
@@ -53,6 +56,7 @@ static bool lock_writer(Environment *env) {
 }
 
 static void unlock_writer(Environment *env) {
+  env->writer = NULL;
   env->writer_thread = 0;
   sem_post(&env->write_lock);
 }
@@ -62,8 +66,11 @@ static bool begin_write(Environment *env, nt_txn **handle) {
   uint32_t flags = NT_WRITE | (env->durable ? 0 : NT_NO_SYNC);
   /* The library still waits for a sync of another thread. */
   env->busy++;
+  pthread_mutex_lock(&env->writer_call);
   PyThreadState *thread = PyEval_SaveThread();
   int code = nt_begin(env->handle, flags, handle);
+  env->writer = *handle;
+  pthread_mutex_unlock(&env->writer_call);
   PyEval_RestoreThread(thread);
   env->busy--;
   if (code != NT_OK) unlock_writer(env);
@@ -108,11 +115,7 @@ void transaction_abort(Transaction *txn, TransactionState state) {
   close_cursors(txn);
   if (txn->views == 0) nt_abort(txn->handle);
   mark_ended(txn, state);
-}
-
-void transaction_release_view(Transaction *txn) {
-  if (--txn->views == 0 && txn->state != TRANSACTION_ACTIVE && txn->generation == process_generation)
-    nt_abort(txn->handle);
+  if (txn->views > 0) views_keep(txn);
 }
 
 static void abort_if_active(Transaction *txn) {
@@ -128,6 +131,7 @@ static PyObject *commit_method(Transaction *txn, NO_PARAMETERS) {
   if (!transaction_enter(txn)) return NULL;
   if (!txn->write) return abort_method(txn, NULL);
   close_cursors(txn);
+  txn->env->writer = NULL;
   PyThreadState *thread = transaction_suspend(txn, true);
   int code = nt_commit(txn->handle);
   transaction_resume(txn, thread);

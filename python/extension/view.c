@@ -1,6 +1,8 @@
 /* Results. A View exports a value in the mapped file, and keeps the snapshot pinned for as long as it exists. */
 #include "engine.h"
 
+#include <sys/stat.h>
+
 enum { MIN_PAGE_BYTES = 4096 };
 
 typedef struct {
@@ -8,6 +10,24 @@ typedef struct {
   Transaction *txn;
   nt_bytes value;
 } View;
+
+/* The ended transactions that still have views. */
+static Link kept = {&kept, &kept};
+
+void views_keep(Transaction *txn) { link_insert(&kept, &txn->link); }
+
+bool views_lock_file(const char *file) {
+  struct stat wanted, held;
+  if (stat(file, &wanted) != 0) return false;
+  for (Link *node = kept.next; node != &kept; node = node->next) {
+    Transaction *txn = LINK_OWNER(Transaction, node);
+    if (txn->generation == process_generation && txn->env->closed &&
+        stat(PyBytes_AsString(txn->env->file), &held) == 0 && held.st_dev == wanted.st_dev &&
+        held.st_ino == wanted.st_ino)
+      return true;
+  }
+  return false;
+}
 
 PyObject *raw_copy(nt_bytes bytes) { return PyBytes_FromStringAndSize(bytes.data, (Py_ssize_t)bytes.size); }
 
@@ -40,8 +60,12 @@ static int view_get_buffer(View *view, Py_buffer *buffer, int flags) {
 }
 
 static void view_dealloc(View *view) {
-  transaction_release_view(view->txn);
-  Py_DECREF(view->txn);
+  Transaction *txn = view->txn;
+  if (--txn->views == 0 && txn->state != TRANSACTION_ACTIVE) {
+    link_remove(&txn->link);
+    if (txn->generation == process_generation) nt_abort(txn->handle);
+  }
+  Py_DECREF(txn);
   free_object(view);
 }
 

@@ -7,10 +7,13 @@ from typing import Any, Self
 
 from ._engine import BaseEnvironment, Transaction, _Database
 from ._errors import BadValsizeError, Error, IncompatibleError, InvalidError, InvalidParameterError, NotFoundError
+from ._workers import close_when_worker_ends
 
 DATA_FILE = "data.ntdb"
 # The engine's name for the main database.
 MAIN_TREE = b"default"
+# LMDB's magic number follows a page header of 12, 16 or 24 bytes, depending on the version and the word size.
+LMDB_MAGIC, LMDB_MAGIC_OFFSETS = (0xBEEFC0DE).to_bytes(4, "little"), (12, 16, 24)
 
 
 def data_file(path: str, subdir: bool) -> str:
@@ -22,15 +25,32 @@ def check_size(name: str, size: int | None) -> None:
         raise OverflowError(f"{name} must not be negative")
 
 
-def prepare_directory(path: str, create: bool, mode: int) -> None:
-    if create:
-        try:
-            with contextlib.suppress(FileExistsError):
-                os.mkdir(path, mode)
-        except OSError as error:
-            raise Error(f"cannot create the directory {path}: {error.strerror}") from error
-    if os.path.exists(os.path.join(path, "data.mdb")) and not os.path.exists(os.path.join(path, DATA_FILE)):
+def is_lmdb_file(path: str) -> bool:
+    with contextlib.suppress(OSError):
+        if os.path.isfile(path):
+            with open(path, "rb") as file:
+                header = file.read(32)
+            return any(header.startswith(LMDB_MAGIC, offset) for offset in LMDB_MAGIC_OFFSETS)
+    return False
+
+
+def check_path(path: str, subdir: bool) -> None:
+    """Explain the common mistakes. The library reports all other failures."""
+    is_lmdb_directory = os.path.exists(os.path.join(path, "data.mdb")) and not os.path.exists(os.path.join(path, DATA_FILE))
+    if is_lmdb_directory or is_lmdb_file(path):
         raise InvalidError(f"{path} contains an LMDB database; convert it with mdb_dump and `needletail db import`")
+    if subdir and os.path.isfile(path):
+        raise InvalidParameterError(f"{path} is a file, not a directory; open it with subdir=False")
+    if not subdir and os.path.isdir(path):
+        raise InvalidParameterError(f"{path} is a directory, not a file; open it with subdir=True")
+
+
+def create_directory(path: str, mode: int) -> None:
+    try:
+        with contextlib.suppress(FileExistsError):
+            os.mkdir(path, mode)
+    except OSError as error:
+        raise Error(f"cannot create the directory {path}: {error.strerror}") from error
 
 
 def set_permissions(file: str, mode: int) -> None:
@@ -46,8 +66,8 @@ class Environment(BaseEnvironment):
     """A database file: path/data.ntdb, or path itself with subdir=False.
 
     One environment may have a file open for writing, or any number may have it open with readonly=True. With
-    sync=False, a crash may undo the commits since the last sync(). create applies to the directory. LMDB's tuning
-    arguments are ignored.
+    sync=False, a process that is killed loses its commits since the last sync(). create applies to the directory.
+    LMDB's tuning arguments are ignored.
 
     After fork or unpickling, an environment opens its file read-only on first use.
     """
@@ -67,12 +87,15 @@ class Environment(BaseEnvironment):
         if not path:
             raise InvalidParameterError("the path must not be empty")
         self.__setstate__((path, {name: bool(value) for name, value in flags.items()}))
-        if subdir:
-            prepare_directory(path, create and not readonly, mode)
+        check_path(path, subdir)
+        if subdir and create and not readonly:
+            create_directory(path, mode)
         is_new = not os.path.exists(data_file(path, subdir))
         self._describe()  # opens the file
         if is_new:
             set_permissions(data_file(path, subdir), mode)
+        if not sync and not readonly:
+            close_when_worker_ends(self)
 
     def __getstate__(self) -> tuple[str, dict[str, bool]]:
         self._check_open()

@@ -1,6 +1,7 @@
 """Results and errors of single calls."""
 
 import array
+import itertools
 import os
 import random
 import subprocess
@@ -38,7 +39,7 @@ def test_get_many_in_a_named_database(env):
     (TypeError, lambda txn: txn.get(b"a", db=b"named")),
     (TypeError, lambda txn: txn.get_many(b"keys")),
     (TypeError, lambda txn: txn.get_many([b"a", [1, 2]])),
-    (TypeError, lambda txn: txn.put(b"a", None)),
+    (TypeError, lambda txn: txn.put(b"a", 5)),
     (TypeError, lambda txn: txn.delete(b"0001", txn.env.open_db(b"named"))),
     (TypeError, lambda txn: txn.drop(None)),
     (TypeError, lambda txn: txn.cursor().putmulti([(b"a",)])),
@@ -109,6 +110,31 @@ def test_an_lmdb_directory_is_rejected(tmp_path):
     assert not (tmp_path / "data.ntdb").exists()
 
 
+@pytest.mark.parametrize("readonly", [False, True])
+@pytest.mark.parametrize(("name", "subdir", "error", "message"), [
+    ("ours/data.ntdb", True, needletail.InvalidParameterError, "subdir=False"),
+    ("ours", False, needletail.InvalidParameterError, "subdir=True"),
+    ("theirs/data.mdb", True, needletail.InvalidError, "needletail db import"),
+    ("theirs/data.mdb", False, needletail.InvalidError, "needletail db import"),
+    ("absent", True, needletail.NotFoundError, "absent/data.ntdb: No such file or directory$"),
+    ("absent/file", False, needletail.NotFoundError, "absent/file: No such file or directory$"),
+    ("ours/data.ntdb/file", False, needletail.DiskError, "data.ntdb/file: Not a directory$"),
+])
+def test_a_wrong_path_is_explained(tmp_path, name, subdir, error, message, readonly):
+    needletail.open(tmp_path / "ours").close()
+    lmdb.open(str(tmp_path / "theirs")).close()
+    with pytest.raises(error, match=message):
+        needletail.open(tmp_path / name, subdir=subdir, readonly=readonly, create=False)
+
+
+@pytest.mark.parametrize("method", ["put", "replace"])
+def test_none_is_the_empty_value(env, method):
+    with env.begin(write=True) as txn:
+        getattr(txn, method)(b"0001", None)
+        getattr(txn.cursor(), method)(b"0002", None)
+        assert txn.get_many([b"0001", b"0002"]) == [b"", b""]
+
+
 def test_mode(tmp_path):
     previous = os.umask(0o022)
     try:
@@ -149,6 +175,33 @@ def test_random_calls_match_py_lmdb(tmp_path, seed):
             call = choices.choice(operations), b"%d" % choices.randrange(400), choices.randbytes(choices.choice([0, 9, 300, 5000]))
             assert apply(*sides[0], *call) == apply(*sides[1], *call), (step, call[:2])
         assert list(sides[0][0].cursor()) == list(sides[1][0].cursor())
+
+
+MOVES = {
+    "next": lambda cursor: cursor.next(), "prev": lambda cursor: cursor.prev(), "forwards": list,
+    "backwards": lambda cursor: list(cursor.iterprev()), "beyond": lambda cursor: cursor.set_range(b"z"),
+}
+
+
+@pytest.mark.parametrize("write", [False, True])
+@pytest.mark.parametrize("count", [1, 3])
+def test_steps_at_the_ends_match_py_lmdb(tmp_path, write, count):
+    with needletail.open(tmp_path / "ours") as ours, lmdb.open(str(tmp_path / "theirs")) as theirs:
+        for env in (ours, theirs):
+            with env.begin(write=True) as txn:
+                txn.cursor().putmulti((b"%d" % number, b"value") for number in range(count))
+        transactions = ours.begin(write=write), theirs.begin(write=write)
+        for names in itertools.product(MOVES, repeat=4):
+            cursors = [txn.cursor() for txn in transactions]
+            results = [[(MOVES[name](cursor), cursor.item()) for name in names] for cursor in cursors]
+            assert results[0] == results[1], names
+
+
+def test_prev_after_deleting_the_last_entry_skips_nothing(env):
+    with env.begin(write=True) as txn:
+        cursor = txn.cursor()
+        assert cursor.last() and txn.delete(b"0999") and not cursor.next()
+        assert cursor.prev() and cursor.key() == b"0998"
 
 
 def test_stubs_match_the_module(tmp_path):

@@ -45,7 +45,7 @@ def test_views_survive_abort_overwrite_and_close(env, records, source, write):
 def test_the_last_view_unlocks_the_file(env):
     path, view = env.path(), env.begin(buffers=True).get(b"0001")
     env.close()
-    with pytest.raises(needletail.LockError, match="memoryviews"):
+    with pytest.raises(needletail.LockError, match="locked by a memoryview"):
         needletail.open(path)
     view.release()
     needletail.open(path).close()

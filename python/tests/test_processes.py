@@ -69,6 +69,21 @@ def test_a_writer_cannot_open_beside_a_reader(reader):
         needletail.open(reader.path())
 
 
+@pytest.mark.parametrize("readonly", [False, True])
+def test_a_lock_error_names_a_leftover_view(reader, readonly):
+    path = reader.path()
+    with pytest.raises(needletail.LockError, match="already open"):
+        needletail.open(path)
+    reader.close()
+    with needletail.open(path) as writer, writer.begin(buffers=True) as txn:
+        view = txn.get(b"0001")
+    with pytest.raises(needletail.LockError, match="locked by a memoryview"):
+        needletail.open(f"{path}/../db", readonly=readonly)
+    view.release()
+    with needletail.open(path), pytest.raises(needletail.LockError, match="open for writing"):
+        needletail.open(path, readonly=True)
+
+
 def test_inherited_objects_raise_and_do_not_affect_the_parent(env, records):
     writer, snapshot = env.begin(write=True), env.begin(buffers=True)
     writer.put(b"new", b"")

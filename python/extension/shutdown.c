@@ -1,0 +1,31 @@
+/* The end of the interpreter, which stops daemon threads without ending their transactions.
+ *
+ * The library's exit handler syncs each open file, and must wait for its write transaction to do so. */
+#include "engine.h"
+
+static Link environments = {&environments, &environments};
+
+/* Runs after the last Python code, so atexit functions and finalizers can still commit. A daemon thread may be in the
+ * library, but it stops when it next needs the GIL. */
+static void abort_writers(void) {
+  for (Link *node = environments.next; node != &environments; node = node->next) {
+    Environment *env = LINK_OWNER(Environment, node);
+    if (env->generation != process_generation || env->readonly) continue;
+    pthread_mutex_lock(&env->writer_call);
+    nt_abort(env->writer);
+    env->writer = NULL;
+    pthread_mutex_unlock(&env->writer_call);
+  }
+}
+
+bool shutdown_install(void) {
+  return Py_AtExit(abort_writers) == 0 || PyErr_Format(PyExc_ImportError, "too many exit functions are registered");
+}
+
+void shutdown_watch(Environment *env) { link_insert(&environments, &env->link); }
+
+bool shutdown_allows_wait(Environment *env) {
+  int available;
+  if (Py_IsInitialized() || (sem_getvalue(&env->write_lock, &available) == 0 && available > 0)) return true;
+  return raise_error("LockError", "the interpreter is shutting down, and a write transaction is still open");
+}
