@@ -194,7 +194,7 @@ import Testing
     defer { proposals.freeAll() }
     proposals.hold(.leaseRevoke, [8, 1], term: 4, now_ns: 0, &effects)
     proposals.hold(.compact, [8, 1], now_ns: 0, &effects)
-    proposals.submit(to: node, now_ns: 1, &effects)
+    _ = proposals.submit(to: node, now_ns: 1, &effects)
     try node.work()
     let forwarded = node.output.messages.filter { $0.type == .propose }.flatMap(\.entries)
     #expect(forwarded.map { $0.data[1] } == [CommandTag.compact.rawValue])

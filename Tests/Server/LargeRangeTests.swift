@@ -286,6 +286,6 @@ import Testing
     let header = try #require(more.last).frame().header
     #expect(header.status == 0 && header.length > 60_000_000)
     #expect(eventually { server.metrics[0].handled(.range, .resourceExhausted) == 1 })
-    withExtendedLifetime(slow) {}
+    withExtendedLifetime((slow, more)) {}
   }
 }

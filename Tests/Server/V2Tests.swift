@@ -255,8 +255,10 @@ private final class V2Store {
     // Whoever asks for the past has it at once.
     #expect(try watch("/b?wait=true&waitIndex=1").text().contains(#""key":"/b""#))
     #expect(try watch("/b?wait=true&waitIndex=2").text().contains(#""action":"expire""#))
-    server.stop()
-    let told = try all.text()
-    #expect(told.contains(#""key":"/a""#) && told.contains(#""action":"expire""#))
+    // The history has an event before a stream does, and a stop would end the stream without it.
+    var told = ""
+    while !told.contains(#""key":"/a""#) || !told.contains(#""action":"expire""#) {
+      told += String(decoding: try all.receive(exactly: 1), as: UTF8.self)
+    }
   }
 }
