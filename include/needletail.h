@@ -55,7 +55,7 @@ typedef struct {
 typedef struct {
   uint32_t size;      /* sizeof(nt_options) */
   uint32_t flags;     /* NT_CREATE, NT_READ_ONLY, NT_IMMUTABLE */
-  uint64_t max_bytes; /* the maximum file size; 0 means 1 TiB; at least 2 MiB, and twice the size at nt_open */
+  uint64_t max_bytes; /* the maximum file size; 0 means 1 TiB; raised to 2 MiB and to twice the size at nt_open */
 } nt_options;
 
 typedef struct {
