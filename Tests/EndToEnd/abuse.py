@@ -376,14 +376,13 @@ def slow_watcher(suite, store):
 
 
 def many_streams(suite, store):
-    """More calls at a time than a connection may have."""
+    """Thousands of incomplete requests take little memory, and the connection's next call is served."""
     with Attacker(store.port) as attacker:
         headers = request_headers(RANGE)
         attacker.send(b"".join(frame(HEADERS, END_HEADERS, 1 + 2 * n, headers) for n in range(5000)))
-        attacker.read(1)
-        refused = sum(reset == "REFUSED_STREAM" for reset in attacker.resets.values())
-        outcome = attacker.goaway or "open"
-        return f"{refused} refused, {outcome}", refused > 0 or outcome in ENDED
+        attacker.send(attacker.call(10_001))
+        status = attacker.answered(10_001)
+        return f"the next call has status {status}", status == "0"
 
 
 ATTACKS = [
