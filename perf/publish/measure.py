@@ -23,6 +23,7 @@ BUILT_IN = ["larger-than-memory", "read-sweep", "busy-poll"]
 # Measurements that no matrix can express. Their output is stored.
 SCRIPTS = {
     "kubernetes": PYTHON + " Tests/EndToEnd/kubernetes.py --server {programs}/needletail --peer pip --objects 100000 --operations 5000 --disk",
+    "kube-apiserver": PYTHON + " perf/list-objects --server {programs}/needletail --peer pip --objects 10000 --lists 100",
     "catch-up": PYTHON + " Tests/EndToEnd/catchup.py --programs {programs} --joiner 2048",
     "crowd": PYTHON + " Tests/EndToEnd/crowd.py --programs {programs} --seconds 60 --scale 1 --judge",
     "python": PYTHON + " perf/python-reads --records 1000000",
@@ -73,7 +74,8 @@ def matrix(name: str, programs: Path) -> list[str | Path]:
 def script_peers(name: str) -> list[str]:
     """The binaries of a script's comparison systems and of their clients."""
     etcd = str(ROOT / (newer_etcd() or ".venv-test/etcd"))
-    return {"kubernetes": [etcd], "peers": ["etcd", "go", "redis-server", "redis-benchmark", "c++"]}.get(name, [])
+    return {"kubernetes": [etcd], "kube-apiserver": [etcd, os.path.join(os.environ.get("KUBE_BIN", ""), "kube-apiserver")],
+            "peers": ["etcd", "go", "redis-server", "redis-benchmark", "c++"]}.get(name, [])
 
 
 def check_peers(name: str, programs: Path) -> None:

@@ -291,7 +291,7 @@ FIGURES: dict[str, Callable[[], str]] = {
     **{name: partial(servers, name) for name in ("server-1m", "puts", "reactors", "cluster")},
     "tls": partial(variants, "tls", security), "cluster-reads": partial(variants, "cluster-reads", lambda row: row["reads"], ", {endpoint}"),
     **{name: partial(open_loops, name) for name in ("read-path", "cluster-rates")},
-    **{name: partial(transcript, name) for name in ("kubernetes", "catch-up", "crowd", "python")},
+    **{name: partial(transcript, name) for name in ("kubernetes", "kube-apiserver", "catch-up", "crowd", "python")},
     "footprint": footprint, "watch": watch, "mvcc": mvcc, "grpc": ranges, "thresholds": thresholds,
     "read-sweep": read_sweep, "busy-poll": busy_poll, "peers": peers, EXAMPLE: comparison_example,
 }
