@@ -114,6 +114,26 @@ struct ErrorInjectionTests {
     try workload.compareAll()
   }
 
+  /// A failed sync may lose the file's new size while the page cache still shows it to the next process.
+  @Test(arguments: [false, true]) func aSizeThatAFailedSyncLost(atCreation: Bool) throws {
+    var random = SeededGenerator(seed: 1)
+    // Which changes a failed sync loses depends on its number.
+    for padding in 0...1 {
+      let store = SimulatedPageStore()
+      let options = options(pageSize: 4096)
+      if !atCreation { try Database(store: store, path: "lost", options: options).close() }
+      for _ in 0..<padding { try store.sync() }
+      try store.grow(to: store.size + (2 << 20))
+      store.faults[store.operations] = .lost
+      #expect(throws: DatabaseError.self) { try store.sync() }
+      let restarted = store.processCrash()
+      let database = try Database(store: restarted, path: "lost", options: options)
+      try database.update(.durable) { _ = try $0.tree("t") }
+      let recovered = try Database(store: restarted.powerCut(.none, using: &random), path: "lost", options: options)
+      #expect(recovered.tree(named: "t") != nil)
+    }
+  }
+
   @Test func diskFullForAWhile() throws {
     let store = SimulatedPageStore()
     store.poisonsReleased = true

@@ -237,6 +237,7 @@ extension Database {
   static func format(_ store: any PageStore, pageSize: Int) throws(DatabaseError) {
     let geometry = try PageGeometry(pageSize: pageSize)
     let stride = FileLayout.metaStride(pageSize: pageSize)
+    if store.size > 0, !mutant(.sizeNotRestated) { try store.restateSize() }
     try store.grow(to: max(sizeAtCreation, UInt64(8 * stride)))
     let pages = store.size >> geometry.shift
     let meta = Meta(checkpoint: 1, transaction: 1, pages: pages, storeID: .random(in: 1...UInt64.max))
@@ -308,8 +309,9 @@ extension Database {
   }
 
   /// After a process death the page cache may show a meta page that the disk does not have yet: writes it again, the same
-  /// bytes, and syncs.
+  /// bytes, and syncs. The same holds for a size beyond the checkpoint's, which the next checkpoint will rely on.
   private func confirm(_ meta: Meta, slot: Int) throws(DatabaseError) {
+    if store.size > meta.pages << geometry.shift, !mutant(.sizeNotRestated) { try store.restateSize() }
     if !mutant(.metaNotRewritten) {
       try Self.writeMeta(meta, slot: slot, store: store, pageSize: geometry.pageSize)
     }

@@ -61,6 +61,7 @@ enum Mutant: String, CaseIterable, Sendable {
   case spillsHideDamage
   case slackIsNeeded
   case slackWhileShrinking
+  case sizeNotRestated
 }
 
 #if Mutants

@@ -311,6 +311,12 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     }
   }
 
+  /// `ftruncate` marks the inode as dirty even if the size is unchanged, but only `fsync` then has to write it.
+  func restateSize() throws(DatabaseError) {
+    guard ftruncate(descriptor, off_t(size)) == 0 else { throw .io(operation: "ftruncate", errno: errno, offset: size) }
+    guard fsync(descriptor) == 0 else { throw .io(operation: "fsync", errno: errno, offset: 0) }
+  }
+
   func grow(to newSize: UInt64) throws(DatabaseError) {
     guard newSize > size else { return }
     guard newSize <= capacity else { throw .noSpace(bytes: newSize - size) }

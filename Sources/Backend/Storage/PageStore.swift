@@ -37,6 +37,8 @@ package protocol PageStore: AnyObject, Sendable {
   func sync() throws(DatabaseError)
   /// The same of one run alone, which was written before and is within one page.
   func sync(_ run: PageRun) throws(DatabaseError)
+  /// Makes the size durable with the next `sync`, even if an earlier process's failed sync has lost it.
+  func restateSize() throws(DatabaseError)
   /// Makes the store at least `size` bytes long, the new ones zeros with space behind them. Throws `noSpace` and
   /// leaves the store as it was when there is none.
   func grow(to size: UInt64) throws(DatabaseError)
@@ -51,6 +53,7 @@ package protocol PageStore: AnyObject, Sendable {
 extension PageStore {
   package var hasMoved: Bool { false }
   package func forgetOldPlaces() {}
+  package func restateSize() throws(DatabaseError) {}
   package var refusesOverwrites: Bool { false }
   package var isWrittenAside: Bool { false }
   package func publish(_ runs: [PageRun]) throws(DatabaseError) { try write(runs) }

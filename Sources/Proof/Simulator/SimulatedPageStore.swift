@@ -154,6 +154,11 @@ package final class SimulatedPageStore: PageStore, @unchecked Sendable {
     if fault != nil { throw .io(operation: "fallocate", errno: EIO, offset: old) }
   }
 
+  package func restateSize() {
+    let isPending = pending.contains { if case .write = $0 { false } else { true } }
+    if !isPending, size > durableSize { pending.append(.grow(to: size)) }
+  }
+
   private func extend(to newSize: UInt64) {
     size = newSize
     visible.protect(beyond: Int(newSize))
