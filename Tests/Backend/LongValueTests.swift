@@ -53,6 +53,25 @@ struct LongValueTests {
     database.close()
   }
 
+  /// The durable checkpoint still has bitmap pages in the end that a shrink has given up.
+  @Test func firstLongValueDuringAShrink() throws {
+    let store = SimulatedPageStore(capacity: 64 << 20)
+    let database = try Database(store: store, path: "long", options: options())
+    let tree = try database.write { try $0.openTree("t") }
+    for i: UInt8 in 0..<12 { try database.write { try $0.put(tree, [i], value(1_000_000, i)) } }
+    try database.write { _ = try $0.deleteRange(tree, from: nil, to: nil) }
+    var crashed: SimulatedPageStore?
+    store.observer = { [unowned store, unowned database] operation in
+      guard operation == .sync, UInt64(database.writer.free.pages * 512) < store.size else { return }
+      store.observer = nil
+      #expect(throws: Never.self) { try database.write { try $0.put(tree, [0], value(5_000_000, 1)) } }
+      crashed = store.processCrash()
+    }
+    try database.shrink()
+    try Database(store: try #require(crashed), path: "long", options: options()).expectSound()
+    try database.expectSound()
+  }
+
   /// The layout accounts for each page once, wherever the file ends.
   @Test(arguments: [512, 4096, 65536]) func layout(pageSize: Int) {
     for firstWide in [1, 3] {

@@ -409,7 +409,7 @@ public final class Database: @unchecked Sendable {
 // What the open batch calls, under the writer lock.
 extension Database {
   func allocateRun(_ count: Int) throws(DatabaseError) -> PageID {
-    if count > writer.free.layout.runMax { writer.free.widen() }
+    if count > writer.free.layout.runMax { widen() }
     defer { writer.free.narrow() }
     while true {
       if count + spare <= writer.free.available, let first = writer.free.allocateRun(count) { return first }
@@ -417,6 +417,16 @@ extension Database {
       try grow(by: count + count / 8 + max(8, spare))
       batch.raiseLimit(to: PageID(writer.free.pages), base: store.base)
     }
+  }
+
+  /// Wide groups begin behind the whole file. A checkpoint may still have bitmap pages in an end that a shrink has given
+  /// up but not yet cut, so this takes the end back.
+  private func widen() {
+    if writer.free.layout.firstWide == nil, !mutant(.widensIntoForgottenEnd) {
+      writer.free.extend(to: Int(min(store.size >> geometry.shift, UInt64(dirtyBit))))
+      batch.raiseLimit(to: PageID(writer.free.pages), base: store.base)
+    }
+    writer.free.widen()
   }
 
   func releaseRun(_ first: PageID, count: Int) { release(first, count: count, &writer) }

@@ -62,6 +62,7 @@ enum Mutant: String, CaseIterable, Sendable {
   case slackIsNeeded
   case slackWhileShrinking
   case sizeNotRestated
+  case widensIntoForgottenEnd
 }
 
 #if Mutants
