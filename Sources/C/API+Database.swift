@@ -20,13 +20,20 @@ import Synchronization
       return NT_OK
     } catch {
       guard case .inUse = error else { throw Failure(error) }
-      let cause = options.readOnly ? "open for writing, which excludes read-only opens" : "already open"
-      throw Failure(NT_BUSY, "\(name) is \(cause): close it in this or the other process first")
+      throw Failure(NT_BUSY, "\(name) is \(options.conflict): close it in this or the other process first")
     }
   }
 }
 
 extension DatabaseOptions {
+  /// What can keep an open with these options from succeeding.
+  fileprivate var conflict: String {
+    let lostSharedFile = "its -shm file was deleted, belongs to another name"
+    if immutable { return "open for writing, which excludes immutable opens" }
+    if readOnly { return "open for writing without sharing, or \(lostSharedFile) or is not writable" }
+    return shared ? "already open for writing or without sharing, or \(lostSharedFile) or is corrupt" : "already open"
+  }
+
   fileprivate init(_ options: UnsafePointer<nt_options>?) throws(Failure) {
     self.init()
     guard let options else { return }
@@ -35,9 +42,8 @@ extension DatabaseOptions {
       throw .invalid("nt_options sets a field that this release does not have")
     }
     let flags = try Flags(options.pointee.flags, allowed: NT_CREATE | NT_READ_ONLY | NT_SHARED | NT_IMMUTABLE)
-    guard !flags.hasAny(NT_SHARED) else {
-      throw Failure(NT_VERSION, "this release does not support NT_SHARED: no process can read beside a writer")
-    }
+    shared = flags.hasAny(NT_SHARED)
+    immutable = flags.hasAny(NT_IMMUTABLE)
     readOnly = flags.hasAny(NT_READ_ONLY | NT_IMMUTABLE)
     create = flags.hasAny(NT_CREATE)
     // No file has more than 2³¹ pages of 64 KiB.

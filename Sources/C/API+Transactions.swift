@@ -27,7 +27,13 @@ import Synchronization
   transaction.pointee.snapshot = snapshot
   transaction.pointee.id = snapshot.transaction
   transaction.pointee.phase.store(.reading, ordering: .relaxed)
+  do { try snapshot.checkOpen() } catch { throw abandonRead(transaction, error) }
   return transaction
+}
+
+@inline(never) private func abandonRead(_ transaction: TransactionPointer, _ error: DatabaseError) -> Failure {
+  endRead(transaction)
+  return Failure(error)
 }
 
 @inline(never)

@@ -28,7 +28,7 @@ struct Failure: Error {
   init(_ error: DatabaseError) {
     switch error {
     case .io(_, let code, _):
-      self.init(code == ENOENT ? NT_NOT_FOUND : NT_IO, error.description)
+      self.init([ENOENT: NT_NOT_FOUND, ESTALE: NT_REPLACED, EAGAIN: NT_BUSY][code] ?? NT_IO, error.description)
       systemCode = code
     case .reservation(_, let code):
       self.init(NT_IO, error.description)
@@ -42,7 +42,8 @@ struct Failure: Error {
     case .inUse: self.init(NT_BUSY, "this thread has an open write transaction: commit or abort it first")
     case .latched: self.init(NT_NOT_WRITABLE, error.description)
     case .unsorted: self.init(NT_EXISTS, "NT_APPEND needs a key that is greater than the tree's last key")
-    case .readersFull(let maximum): self.init(NT_READERS_FULL, "too many read transactions (the limit is \(maximum))")
+    case .readersFull(let maximum):
+      self.init(NT_READERS_FULL, "too many read transactions (the limit is \(maximum)) or reader processes (256)")
     case .noSuchTree: self.init(NT_NOT_FOUND, error.description)
     case .batchClosed, .closed: self.init(NT_CLOSED, error.description)
     }

@@ -37,7 +37,7 @@ package final class AtomicFile {
     self.path = path
     self.calls = calls
     temporaryPath = path + ".part"
-    for name in [path, temporaryPath] where Self.isInUse(name) { throw .database(.inUse(path: name)) }
+    for name in [path, temporaryPath] where FileLock.isInUse(name) { throw .database(.inUse(path: name)) }
     descriptor = calls.open(temporaryPath, O_RDWR | O_CLOEXEC | O_CREAT | (resuming ? 0 : O_TRUNC))
     guard descriptor >= 0 else {
       // `deinit` runs all the same, and would remove the part that is there to go on with.
@@ -47,18 +47,6 @@ package final class AtomicFile {
   }
 
   deinit { abandon() }
-
-  /// Whether somebody has this file open as a database, under whatever name: it may be what is being copied.
-  private static func isInUse(_ path: String) -> Bool {
-    do {
-      // A plain `flock` would outlive this call in a child that another thread forks meanwhile.
-      try FileLock.acquire(path, .exclusive, access: O_RDONLY).release()
-      return false
-    } catch {
-      if case .busy = error { return true }
-      return false
-    }
-  }
 
   package func write(_ bytes: UnsafeRawBufferPointer) throws(SnapshotError) {
     var rest = bytes

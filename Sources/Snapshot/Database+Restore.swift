@@ -53,6 +53,7 @@ extension Database {
     defer { reader.free() }
     let view = reader.pin()
     defer { reader.unpin() }
+    do { try view.checkOpen() } catch { throw .database(error) }
     let names = view.treeNames
     let loader = try DatabaseLoader(path, pageSize: pageSize ?? self.pageSize, trees: Array(names))
     var done = SnapshotProgress()

@@ -92,6 +92,7 @@ package final class SnapshotStream {
     seed = headerBytes.withUnsafeBytes { $0.u32($0.count - 4) }
     cursor = view.tree(TreeID(0)).cursor()
     do throws(SnapshotError) {
+      do { try view.checkOpen() } catch { throw .database(error) }
       digest = try Digest()
       compressor = try Compressor()
     } catch {

@@ -101,7 +101,8 @@ extension Database {
       storeID: storeID)
     meta.firstWide = writer.free.layout.firstWide
     if meta.firstWide != nil { writer.version = max(writer.version, FormatVersion.wideGroups) }
-    meta.version = writer.version
+    (meta.version, meta.isShared) = (writer.version, writer.isShared)
+    meta.heldForEarlierReleases = writer.heldForEarlierReleases
     meta.words = snapshot.pointee.wordList
     meta.trees = Array(zip(writer.names.list, snapshot.pointee.rootList)).map { (name: $0.0, root: $0.1) }
     writer.inFlight = transaction
@@ -112,8 +113,8 @@ extension Database {
 
   /// The part that goes on beside writers.
   func finish(_ work: Work) throws(DatabaseError) {
+    var meta = work.meta
     do throws(DatabaseError) {
-      var meta = work.meta
       meta.bitmap = try writeBitmap(work)
       let begun_ns = monotonicNanoseconds()
       if !mutant(.metaBeforeData) { try store.sync() }
@@ -138,6 +139,9 @@ extension Database {
       writer.durableVersion = work.meta.version
       writer.durable = work.meta.transaction
       writer.durableSlot = work.slot
+      writer.sharedSlots[work.slot] = meta.isShared
+      // If `settle` fails after this checkpoint, it must continue from this one.
+      if writer.unsettled != nil { writer.unsettled = meta }
       writer.durableWords = work.meta.words
       writer.checkpointNumber = work.meta.checkpoint
       writer.inFlight = nil
@@ -273,12 +277,25 @@ extension Database {
     var geometry: PageGeometry
     var free: FreeSpace
     /// The other meta page is no meta page: it may have named a newer checkpoint, after which pages of this one were reused.
-    var isDoubtful: Bool
+    var isDoubtful = false
+    /// Whether each meta page is valid and has the shared format.
+    var sharedSlots = [false, false]
+  }
+
+  static func createOrRecover(
+    _ store: any PageStore, _ participant: Participant?, path: String, options: DatabaseOptions
+  ) throws(DatabaseError) -> Recovered {
+    let isNew =
+      participant?.isFirst != false && (mutant(.unfinishedCreationKept) ? store.size == 0 : isUnfinished(store))
+    if isNew, options.mustExist { throw .notADatabase(path: path) }
+    if isNew, !options.readOnly { try format(store, pageSize: options.pageSize) }
+    guard let participant else { return try recover(store, path: path) }
+    return try recover(store, path: path, as: participant, readOnly: options.readOnly)
   }
 
   /// Transactions are never used twice, also not by a life of the database whose last batches a crash undid: each open
   /// begins a range of its own.
-  private static let transactionsPerLife: UInt64 = 1 << 40
+  static let transactionsPerLife: UInt64 = 1 << 40
 
   /// How many times the file was opened for writing, this time included.
   package var lives: UInt64 { readers.current.pointee.transaction.load(ordering: .relaxed) / Self.transactionsPerLife }
@@ -296,6 +313,7 @@ extension Database {
       guard let meta = writer.unsettled else { return nil }
       if writer.isClosed { throw .closed }
       if let cause = writer.latch { throw .latched(cause: cause) }
+      if let participant = readers.participant { holdForEarlierReleases(participant, &writer) }
       return (meta, writer.durableSlot)
     }
     guard let found else { return }
@@ -304,8 +322,13 @@ extension Database {
       withWriter { $0.latch = $0.latch ?? error.description }
       throw error
     }
-    if !mutant(.transactionsUsedAgain) { try beginLife(after: found.meta.transaction) }
-    withWriter { $0.unsettled = nil }
+    let exported = readers.participant?.memory.exported.transaction ?? 0
+    if !mutant(.transactionsUsedAgain) { try beginLife(after: max(found.meta.transaction, exported)) }
+    try convertFormat()
+    withWriter { writer in
+      if let participant = readers.participant { beginExporting(participant, &writer) }
+      writer.unsettled = nil
+    }
   }
 
   /// After a process death the page cache may show a meta page that the disk does not have yet: writes it again, the same
@@ -346,14 +369,28 @@ extension Database {
     show(snapshot, &writer)
   }
 
-  static func recover(_ store: any PageStore, path: String) throws(DatabaseError) -> Recovered {
+  /// `exported`: the snapshot that readers in other processes may still be using.
+  static func recover(
+    _ store: any PageStore, path: String, exported: Descriptor.Summary? = nil
+  ) throws(DatabaseError) -> Recovered {
     let (meta, slot, pageSize) = try chooseMeta(store, path: path)
     let geometry = try PageGeometry(pageSize: pageSize)
-    var free = FreeSpace(geometry: geometry, pages: Int(meta.pages), firstWide: meta.firstWide)
+    var firstWide = meta.firstWide
+    // Beyond the checkpoint's end, another layout would put bitmap pages into values that those readers see.
+    if let exported,
+      [meta.firstWide, exported.firstWide].allSatisfy({ meta.endsBefore(group: $0, pageSize: pageSize) })
+    {
+      firstWide = exported.firstWide
+    }
+    var free = FreeSpace(geometry: geometry, pages: Int(meta.pages), firstWide: firstWide)
     try loadBitmap(&free, meta, area: slot, store: store)
     let isDoubtful = try isDoubtful(meta, slot: slot, store: store, free: free, path: path)
     free.extend(to: Int(min(store.size >> geometry.shift, UInt64(dirtyBit))))
-    return Recovered(meta: meta, slot: slot, geometry: geometry, free: free, isDoubtful: isDoubtful)
+    let sharedSlots = [0, FileLayout.metaStride(pageSize: pageSize)].map {
+      (try? Meta(decoding: store.base + $0, fileSize: store.size))?.isShared == true
+    }
+    return Recovered(
+      meta: meta, slot: slot, geometry: geometry, free: free, isDoubtful: isDoubtful, sharedSlots: sharedSlots)
   }
 
   /// Whether the other meta page is none, as a torn write leaves it. One that is whole and impossible is no crash's doing: it may

@@ -31,7 +31,10 @@ extension Database {
 
   private func close(reporting closeFailed: (DatabaseError) -> Void) {
     // A child that goes must leave its parent's file alone.
-    guard home.isHere else { return store.close() }
+    guard home.isHere else {
+      readers.participant?.detach()
+      return store.close()
+    }
     guard !writerLock.isMine else { return closeFailed(.inUse(path: path)) }
     checkpointLock.lock()
     defer { checkpointLock.unlock() }
@@ -39,6 +42,7 @@ extension Database {
     defer { writerLock.unlock() }
     guard !writer.isClosed else { return }
     if savesAtClose, let error = save() { closeFailed(error) }
+    readers.participant?.admitOthers()
     writer.isClosed = true
     let last = writer.snapshots.take()
     Snapshot.fill(last, transaction: publishedTransaction + 1, limit: 0, roots: [], words: [], names: TreeNames([]))
@@ -50,14 +54,17 @@ extension Database {
 
   /// Under both locks, so that nothing can be published meanwhile. Returns why the last updates are lost, if they are.
   func save() -> DatabaseError? {
-    guard publishedTransaction != writer.durable, writer.unsettled == nil else { return nil }
-    do throws(DatabaseError) {
-      if let work = try begin() { try finish(work) }
-      try replaceOldFormat()
-      return nil
-    } catch {
-      return error
+    guard writer.unsettled == nil else { return nil }
+    if publishedTransaction != writer.durable {
+      do throws(DatabaseError) {
+        if let work = try begin() { try finish(work) }
+        try replaceOldFormat()
+      } catch {
+        return error
+      }
     }
+    endSharing()
+    return nil
   }
 
   /// A snapshot of a closed database has ended.
@@ -67,7 +74,10 @@ extension Database {
 
   /// Under the writer lock: closes the file unless somebody still reads it.
   private func closeFile() {
-    guard readers.pinned().allSatisfy({ $0 == publishedTransaction }) else { return }
+    // A follower's readers never pin the last snapshot, and its number may be that of a real one.
+    guard readers.pinned().allSatisfy({ $0 == publishedTransaction && readers.follower == nil }) else { return }
+    readers.follower?.releaseBlocks()
+    readers.participant?.detach()
     store.close()
   }
 
@@ -77,6 +87,7 @@ extension Database {
   func free() {
     OpenDatabases.remove(self)
     close()
+    readers.participant?.detach()
     store.close()
     writer.snapshots.free()
     verified?.free()

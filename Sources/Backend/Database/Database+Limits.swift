@@ -8,5 +8,5 @@ extension Database {
   package var pageKeyLength: Int { geometry.keyMax }
 
   /// Whether the file has nothing that release 0.1.0 could not read.
-  package var hasFirstFormat: Bool { withWriter { $0.version == FormatVersion.first } }
+  package var hasFirstFormat: Bool { (readers.follower?.version ?? withWriter { $0.version }) == FormatVersion.first }
 }

@@ -107,7 +107,7 @@ extension Database {
     try withWriter { (writer) throws(DatabaseError) in
       if writer.isClosed { throw .closed }
       if let cause = writer.latch { throw .latched(cause: cause) }
-      reclaim(&writer)
+      if !reclaimFromDeparted(&writer) { reclaim(&writer) }
       let pageSize = geometry.pageSize
       let step = 2 << 20
       // Room for bitmap pages, and for what batches replace before they can use it again.
@@ -173,7 +173,7 @@ extension Database {
   /// Step 4, if nothing needs the end any more. The snapshot published here knows the new end.
   private func forgetTail(_ goal: Int) -> Bool {
     withWriter { writer in
-      reclaim(&writer)
+      if !reclaimFromDeparted(&writer) { reclaim(&writer) }
       guard writer.latch == nil, !writer.isClosed, writer.free.forget(from: goal) else { return false }
       republish(&writer, transaction: readers.current.pointee.transaction.load(ordering: .relaxed) + 1)
       return true

@@ -37,6 +37,15 @@ public final class Database: @unchecked Sendable {
     var lastElsewhere: UInt64 = 0
     var bytesSinceCheckpoint: UInt64 = 0
     var statistics = DatabaseStatistics()
+    /// The transaction of the checkpoint that the database was opened at.
+    let recovered: UInt64
+    /// Whether checkpoints have the shared format, and whether each meta page has it.
+    var isShared: Bool
+    var sharedSlots: [Bool]
+    /// See `Database+Format`.
+    var heldForEarlierReleases: UInt64?
+    /// Set when a shared writer has settled.
+    var exporter: Exporter?
   }
 
   let path: String
@@ -75,17 +84,19 @@ public final class Database: @unchecked Sendable {
 
   /// Opens the database file at `path`. By default, a missing file is created.
   ///
-  /// The file is locked: a conflicting open, from this process or another, throws `inUse`. After a crash, the database
-  /// opens at its last checkpoint, which is the state saved by the last `sync`, durable update or `close`.
+  /// The file is locked: a conflicting open, from this process or another, throws `inUse`. `DatabaseOptions.shared`
+  /// admits readers beside a writer. After a crash, the database opens at its last checkpoint, which is the state saved
+  /// by the last `sync`, durable update or `close`.
   public static func open(
     _ path: String, _ options: DatabaseOptions = DatabaseOptions()
   ) throws(DatabaseError) -> Database {
-    let store = try FilePageStore.open(
-      path, create: options.create && !options.mustExist, readOnly: options.readOnly, reservation: options.reservation,
-      hugePages: options.hugePages)
+    var options = options
+    if options.immutable { options.readOnly = true }
+    let (store, participant) = try openFile(path, options)
     do throws(DatabaseError) {
-      return try Database(store: store, path: path, options: options, savesAtClose: options.savesAtClose)
+      return try Database(store, participant, path: path, options: options, savesAtClose: options.savesAtClose)
     } catch {
+      participant?.abandon()
       store.close()
       throw error
     }
@@ -93,20 +104,24 @@ public final class Database: @unchecked Sendable {
 
   /// Opens what `store` holds; an empty store becomes an empty database. On an error the store is the caller's to close,
   /// who may find it closed. With `savesAtClose` false, closing is as a crash: only checkpoints last.
-  package init(
+  package convenience init(
     store: any PageStore, path: String, options: DatabaseOptions, savesAtClose: Bool = false
+  ) throws(DatabaseError) {
+    try self.init(store, nil, path: path, options: options, savesAtClose: savesAtClose)
+  }
+
+  private init(
+    _ store: any PageStore, _ participant: Participant?, path: String, options: DatabaseOptions, savesAtClose: Bool
   ) throws(DatabaseError) {
     self.store = store
     self.path = path
     closeFailed = options.closeFailed
     slack = options.slack
-    let isNew = mutant(.unfinishedCreationKept) ? store.size == 0 : Self.isUnfinished(store)
-    if isNew, options.mustExist { throw .notADatabase(path: path) }
-    if isNew, !options.readOnly { try Self.format(store, pageSize: options.pageSize) }
-    let opened = try Self.recover(store, path: path)
+    let opened = try Self.createOrRecover(store, participant, path: path, options: options)
     geometry = opened.geometry
     storeID = opened.meta.storeID
-    let pagesMax = min(store.capacity >> geometry.shift, UInt64(dirtyBit))
+    let follows = participant != nil && options.readOnly
+    let pagesMax = follows ? Follower.pagesMax(geometry) : min(store.capacity >> geometry.shift, UInt64(dirtyBit))
     verified = options.verifiesReads ? try VerifiedPages(pages: pagesMax, newest: opened.meta.transaction) : nil
     hints = options.guessesRecords ? RecordHints() : nil
     var snapshots = SnapshotPool()
@@ -114,16 +129,34 @@ public final class Database: @unchecked Sendable {
     let names = TreeNames(opened.meta.trees.map { $0.name })
     Snapshot.fill(first, from: opened.meta, limit: PageID(opened.free.pages), names: names)
     first.pointee.base = store.base
-    readers = ReaderTable(capacity: options.readersMax, first: first, membarrier: options.membarrier)
+    var follower: Follower?
+    if follows, let participant, let file = store as? FilePageStore {
+      follower = Follower(participant, store: file, path: path, geometry: geometry, verified: verified)
+    }
+    readers = ReaderTable(
+      capacity: options.readersMax, first: first, membarrier: options.membarrier, participant: participant,
+      follower: follower)
     writer = Writer(
       free: opened.free, snapshots: snapshots, names: names,
       durable: opened.meta.transaction, durableSlot: opened.slot, checkpointNumber: opened.meta.checkpoint,
-      durableWords: opened.meta.words, version: opened.meta.version, durableVersion: opened.meta.version)
+      durableWords: opened.meta.words, version: opened.meta.version, durableVersion: opened.meta.version,
+      recovered: opened.meta.transaction, isShared: participant != nil, sharedSlots: opened.sharedSlots,
+      heldForEarlierReleases: participant == nil ? nil : opened.meta.heldForEarlierReleases)
     batch = WriteBatch(
       geometry: geometry, allocator: self, base: store.base, verified: verified, bytesMax: options.batchBytes)
-    if opened.isDoubtful, !options.readOnly, !mutant(.olderCheckpointTrusted) { try verifyDoubtful() }
-    if options.readOnly {
+    try start(from: opened, readOnly: options.readOnly)
+    self.savesAtClose = savesAtClose && !options.readOnly
+    _ = OpenDatabases.forkHandlers
+    if self.savesAtClose { OpenDatabases.add(self) }
+  }
+
+  private func start(from opened: Recovered, readOnly: Bool) throws(DatabaseError) {
+    if opened.isDoubtful, !readOnly, !mutant(.olderCheckpointTrusted) { try verifyDoubtful() }
+    if let participant = readers.participant, participant.isFirst { exportCheckpoint(to: participant) }
+    if readOnly {
       writer.latch = DatabaseError.readOnlyCause
+      // Claims a block of slots, which makes this process visible to `SharingReport`.
+      if readers.follower != nil { try makeReader().free() }
     } else {
       writer.unsettled = opened.meta
       // On a full disk reads go on, and the first write tries again.
@@ -131,10 +164,8 @@ public final class Database: @unchecked Sendable {
         guard case .noSpace = error else { throw error }
       }
     }
+    readers.participant?.admitOthers()
     noteStatistics(&writer)
-    self.savesAtClose = savesAtClose && !options.readOnly
-    _ = OpenDatabases.forkHandlers
-    if self.savesAtClose { OpenDatabases.add(self) }
   }
 
   /// Also inside an update, on its thread.
@@ -155,9 +186,20 @@ public final class Database: @unchecked Sendable {
     return ReaderHandle(table: readers, index: index, slot: slot, geometry: geometry, verified: verified, hints: hints)
   }
 
+  /// Runs `body` on a pinned snapshot, with a reader of its own.
+  func withPin<R>(_ body: (SnapshotView) throws(DatabaseError) -> R) throws(DatabaseError) -> R {
+    let reader = try makeReader()
+    defer { reader.free() }
+    let view = reader.pin()
+    defer { if reader.unpinAsksClosing() { letGo() } }
+    try view.checkOpen()
+    return try body(view)
+  }
+
   /// The tree of that name in the published snapshot. A tree keeps its id for as long as the database is open.
   package func tree(named name: String) -> TreeID? {
-    withWriter { writer in
+    if readers.follower != nil { return try? withPin { $0.tree(named: name) } }
+    return withWriter { writer in
       let names = writer.names.list.prefix(namedTreesMax)
       return name.isEmpty ? nil : names.firstIndex { isSameName($0, name) }.map { TreeID(UInt8($0)) }
     }
@@ -246,6 +288,7 @@ public final class Database: @unchecked Sendable {
   private func checkWritable() throws(DatabaseError) {
     if writer.isClosed { throw .closed }
     if let cause = writer.latch { throw .latched(cause: cause) }
+    if let exporter = writer.exporter { try tendReaders(exporter) }
   }
 
   /// Frees what no pinned epoch holds any more.
@@ -261,7 +304,7 @@ public final class Database: @unchecked Sendable {
     readers.current.pointee.base != store.base || readers.pinned().contains { $0 <= writer.lastElsewhere }
   }
 
-  private func release(_ pages: [FreedPage], _ writer: inout Writer) {
+  func release(_ pages: [FreedPage], _ writer: inout Writer) {
     for page in pages { release(page.first, count: Int(page.count), &writer) }
   }
 
@@ -270,11 +313,16 @@ public final class Database: @unchecked Sendable {
     store.release(offset: offset(of: first), count: UInt64(count) << geometry.shift)
   }
 
-  private func pinnedEpochs(_ writer: inout Writer) -> [UInt64] {
+  func pinnedEpochs(_ writer: inout Writer) -> [UInt64] {
     var epochs = readers.pinned()
     if !mutant(.durableNotPinned) { epochs.append(writer.durable) }
     if let inFlight = writer.inFlight, !mutant(.checkpointInFlightNotPinned) { epochs.append(inFlight) }
     epochs.append(readers.current.pointee.transaction.load(ordering: .relaxed))
+    if let exporter = writer.exporter {
+      exporter.scan()
+      for pin in exporter.pins { epochs.append(pin.transaction) }
+      if let held = writer.heldForEarlierReleases { epochs.append(held) }
+    }
     epochs.sort()
     return epochs
   }
@@ -358,6 +406,10 @@ public final class Database: @unchecked Sendable {
     snapshot.pointee.base = store.base
     readers.publish(snapshot)
     writer.snapshots.retire(old)
+    // Other processes keep reading the last state after this one has closed.
+    if let exporter = writer.exporter, !writer.isClosed {
+      exporter.export(snapshot, version: writer.version, firstWide: writer.free.layout.firstWide)
+    }
   }
 
   private func offset(of id: PageID) -> UInt64 { UInt64(id) << geometry.shift }
@@ -377,9 +429,11 @@ public final class Database: @unchecked Sendable {
   }
 
   /// Grows the file by at least `count` pages, in steps of 2 MiB or a 32nd of the file, at most 8 MiB more than asked.
+  /// If dead readers held pages, it frees those instead, and the caller must try again.
   func grow(by count: Int) throws(DatabaseError) {
     try checkHome()
     try land()
+    if reclaimFromDeparted(&writer) { return }
     let step: UInt64 = 2 << 20
     let size = store.size
     let wanted = UInt64(count) << geometry.shift

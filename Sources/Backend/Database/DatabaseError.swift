@@ -1,5 +1,7 @@
 // Every way the engine can say no. Bad input and bad files end here, never in a trap.
 
+import Glibc
+
 /// The kind of corruption found in a page or a file.
 public enum CorruptionReason: String, Sendable, Equatable {
   case pageOutOfFile = "page number beyond the end of the file"
@@ -22,6 +24,9 @@ public enum CorruptionReason: String, Sendable, Equatable {
 /// An error thrown by a database operation.
 public enum DatabaseError: Error, Sendable, Equatable {
   /// A system call failed. `offset` is the position in the file, if the call has one.
+  ///
+  /// A shared database also throws this with `ESTALE` if another file has replaced it, with `EAGAIN` if another process
+  /// does not finish opening or closing it, and with `ENOTSUP` on a network file system.
   case io(operation: String, errno: Int32, offset: UInt64)
   /// The file system is full, or the file has reached `DatabaseOptions.reservation`. Published data is intact, and
   /// updates that delete still work.
@@ -66,10 +71,24 @@ public enum DatabaseError: Error, Sendable, Equatable {
 
 extension DatabaseError: CustomStringConvertible {
   static let readOnlyCause = "opened read-only"
+  private static let sharingPrefix = "cannot share "
+
+  /// A failure of sharing that no system call has reported.
+  static func sharing(_ path: String, _ errno: Int32) -> DatabaseError {
+    .io(operation: sharingPrefix + path, errno: errno, offset: 0)
+  }
+
+  static let replaced = sharing("the database", ESTALE)
 
   /// A one-line message that describes the error.
   public var description: String {
     switch self {
+    case .io(let operation, ESTALE, _) where operation.hasPrefix(Self.sharingPrefix):
+      "\(operation): the file was replaced while it was open; close it in every process and open it again"
+    case .io(let operation, EAGAIN, _) where operation.hasPrefix(Self.sharingPrefix):
+      "\(operation): another process has been opening or closing it for 5 seconds, and may be stopped; try again"
+    case .io(let operation, ENOTSUP, _) where operation.hasPrefix(Self.sharingPrefix):
+      "\(operation): it is on a network or FUSE file system; move it to a local one, or open it unshared"
     case .io(let operation, let errno, let offset):
       "\(operation) failed at byte \(offset): \(systemMessage(errno)) (errno \(errno))"
     case .noSpace(let bytes):
@@ -92,6 +111,7 @@ extension DatabaseError: CustomStringConvertible {
     case .unsorted: "cannot append a key that is not greater than the tree's last key: sort the input, or use `put`"
     case .readersFull(let maximum):
       "too many readers (the limit is \(maximum)): release unused readers, or raise `DatabaseOptions.readersMax`"
+        + (maximum == SharedMemory.slotsMax ? "; a shared file admits \(SharedMemory.blocks) reader processes" : "")
     case .treesFull(let maximum): "too many trees (the limit is \(maximum))"
     case .treeName(let name): "invalid tree name length \(name.utf8.count): expected 1 to \(treeNameMax) bytes"
     case .noSuchTree(let name): "there is no tree named \"\(name)\""

@@ -15,8 +15,16 @@ public struct DatabaseOptions: Sendable {
   /// The file is known to hold a database: one that is missing or empty was lost, and is not made anew.
   package var mustExist = false
   /// Opens the file without ever writing to it, not even for crash recovery. `update` and `sync` throw `latched`.
-  /// Several processes can open a file read-only at once, but not while it is open for writing.
+  /// Several processes can open a file read-only at once. They exclude writers, unless the file is `shared`.
   public var readOnly = false
+  /// Whether other processes on this host may read the file while one process writes it.
+  ///
+  /// The writer must set this. A `readOnly` open joins a file that is already shared even without it; with it, a writer
+  /// can also start later. The processes coordinate through a second file, whose name ends in `-shm`. On a network file
+  /// system, opening throws `io` with `ENOTSUP`.
+  public var shared = false
+  /// Opens the file read-only at its last checkpoint and excludes all writers, even if the file is `shared`.
+  public var immutable = false
   /// Whether to verify a page's checksum on its first read after opening. If false, only `check` and edits verify it.
   public var verifiesReads = true
   /// Whether the writer issues the `membarrier` system call on behalf of all readers. If false, each read transaction

@@ -20,9 +20,10 @@ public struct DatabaseStatistics: Sendable, Equatable {
   public var bytesWritten: UInt64 = 0
   /// The transaction number of the newest published update.
   public var transaction: UInt64 = 0
-  /// The transaction number of the oldest open snapshot, or `transaction` if none is open.
+  /// The transaction number of the oldest open snapshot, or `transaction` if none is open. In a shared
+  /// database, the snapshots of all processes count.
   public var oldestPinned: UInt64 = 0
-  /// The number of open snapshots.
+  /// The number of open snapshots of this `Database`.
   public var readers = 0
 }
 
@@ -50,10 +51,24 @@ extension Database {
   public var statistics: DatabaseStatistics {
     var figures = noted.withLock { $0 }
     guard !readers.isClosing else { return figures }
+    if let memory = readers.follower?.participant.memory, home.isHere { noteExported(memory, &figures) }
     let pinned = readers.pinned()
     figures.oldestPinned = min(pinned.min() ?? figures.transaction, figures.transaction)
+    readers.participant?.memory.forEachPin { figures.oldestPinned = min(figures.oldestPinned, $1) }
     figures.readers = pinned.count
     return figures
+  }
+
+  /// The figures of a writer in another process.
+  private func noteExported(_ memory: SharedMemory, _ figures: inout DatabaseStatistics) {
+    let exported = memory.exported
+    figures.transaction = exported.transaction
+    figures.fileBytes = UInt64(exported.limit) << geometry.shift
+    figures.liveBytes = min(memory[.livePages].relaxed << geometry.shift, figures.fileBytes)
+    figures.pendingBytes = min(memory[.pendingPages].relaxed << geometry.shift, figures.fileBytes - figures.liveBytes)
+    // This includes the few meta and bitmap pages.
+    figures.reusableBytes = figures.fileBytes - figures.liveBytes - figures.pendingBytes
+    sizes.note(fileBytes: figures.fileBytes, liveBytes: figures.liveBytes)
   }
 
   /// Under the writer lock. Changes nothing of the writer's: lent as `inout`, since borrowing what a class holds copies it.
@@ -66,6 +81,7 @@ extension Database {
     figures.reusableBytes = UInt64(writer.free.reusablePages) << shift
     figures.transaction = readers.current.pointee.transaction.load(ordering: .relaxed)
     noted.withLock { $0 = figures }
+    if let exporter = writer.exporter { exporter.report(livePages: writer.free.livePages, writer.reclaimer) }
     sizes.note(fileBytes: figures.fileBytes, liveBytes: figures.liveBytes)
   }
 }

@@ -63,6 +63,8 @@ enum Mutant: String, CaseIterable, Sendable {
   case slackWhileShrinking
   case sizeNotRestated
   case widensIntoForgottenEnd
+  case restartUnprotected
+  case exportedLayoutIgnored
 }
 
 #if Mutants

@@ -10,24 +10,32 @@ public struct ReaderReport: Sendable, Equatable {
   public var transaction: UInt64
   /// The bytes in replaced pages that are retained for this reader and for no newer one.
   public var heldBytes: UInt64
+  /// The PID of a reader that has joined a shared database, as its own PID namespace numbers it. Nil for the writer's
+  /// own readers. The two kinds of readers number their slots separately.
+  public var process: Int32?
 }
 
 extension Database {
   /// The readers that prevent pages from being reused, oldest first. Waits for an update in progress.
   ///
   /// Readers of the newest snapshot are not listed. A reader that appears in two calls with the same transaction number
-  /// has kept its snapshot open between them.
+  /// has kept its snapshot open between them. In a shared database, only the writer has this list.
   public var readersHoldingBack: [ReaderReport] {
     // In a forked child nobody is left to let go of the lock.
     guard home.isHere else { return [] }
     return withWriter { writer in
-      guard !writer.isClosed else { return [] }
+      guard !writer.isClosed, readers.follower == nil else { return [] }
       let published = readers.current.pointee.transaction.load(ordering: .relaxed)
       var reports: [ReaderReport] = []
-      readers.forEachPin { (slot, transaction) in
+      func add(_ slot: Int, _ transaction: UInt64, process: Int32?) {
         guard transaction < published else { return }
         let held = UInt64(writer.reclaimer.pages(heldBy: transaction)) << geometry.shift
-        reports.append(ReaderReport(slot: slot, transaction: transaction, heldBytes: held))
+        reports.append(ReaderReport(slot: slot, transaction: transaction, heldBytes: held, process: process))
+      }
+      _ = reclaimFromDeparted(&writer)
+      readers.forEachPin { add($0, $1, process: nil) }
+      if let memory = writer.exporter?.participant.memory {
+        memory.forEachPin { add($0, $1, process: memory.process(ofBlock: $0 / SharedMemory.blockSlots).pid) }
       }
       return reports.sorted { ($0.transaction, $0.slot) < ($1.transaction, $1.slot) }
     }

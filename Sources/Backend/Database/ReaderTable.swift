@@ -19,6 +19,8 @@
 // The reader's barrier is a compiler fence when the kernel gives us membarrier(2): the writer's call then makes every
 // running thread pass a full barrier, and threads not running have passed one. Where it is refused the reader
 // pays for a real fence (60–90 ns in a pointer-chasing loop, hence the trouble).
+//
+// A process that reads what another one writes has its slots in shared memory, and pins through `SharedPin`.
 
 import CNeedletail
 import NeedletailThreads
@@ -26,13 +28,16 @@ import Synchronization
 
 /// Unchecked Sendable: the slots are atomics, the rest is immutable.
 final class ReaderTable: @unchecked Sendable {
-  static let idle = UInt64.max
+  /// No transaction has this number.
+  static var idle: UInt64 { 0 }
   /// Two cache lines: the adjacent-line prefetcher makes neighbours share.
   static let stride = 128
 
   /// At most so many readers.
   let capacity: Int
   let usesMembarrier: Bool
+  let participant: Participant?
+  let follower: Follower?
   private let slots = Guarded(Slots())
   let published: UnsafeMutablePointer<Atomic<UInt>>
   /// Beside the published pointer, whose line every reader has: 1 when the database closes.
@@ -51,21 +56,27 @@ final class ReaderTable: @unchecked Sendable {
         .assumingMemoryBound(to: Atomic<UInt64>.self)
     }
 
-    mutating func addPiece() {
-      let memory = UnsafeMutableRawPointer.allocate(
-        byteCount: ReaderTable.stride * ReaderTable.piece, alignment: ReaderTable.stride)
-      for i in 0..<ReaderTable.piece {
-        (memory + i * ReaderTable.stride).initializeMemory(as: UInt64.self, repeating: ReaderTable.idle, count: 1)
-      }
-      pieces.append(memory)
+    mutating func add(_ piece: UnsafeMutableRawPointer) {
+      pieces.append(piece)
       isTaken += repeatElement(false, count: ReaderTable.piece)
     }
   }
   /// Slots are added so many at a time.
-  private static let piece = 32
+  static let piece = 32
 
-  init(capacity: Int, first: SnapshotPointer, membarrier: Bool) {
-    self.capacity = capacity
+  /// Idle slots. Nil if shared memory has none left.
+  private func makePiece() -> UnsafeMutableRawPointer? {
+    if let follower { return follower.claimBlock().map { UnsafeMutableRawPointer($0) } }
+    let memory = UnsafeMutableRawPointer.allocate(byteCount: Self.stride * Self.piece, alignment: Self.stride)
+    for i in 0..<Self.piece {
+      (memory + i * Self.stride).initializeMemory(as: UInt64.self, repeating: Self.idle, count: 1)
+    }
+    return memory
+  }
+
+  init(capacity: Int, first: SnapshotPointer, membarrier: Bool, participant: Participant?, follower: Follower?) {
+    self.capacity = follower == nil ? capacity : min(capacity, SharedMemory.slotsMax)
+    (self.participant, self.follower) = (participant, follower)
     usesMembarrier = membarrier && nt_membarrier_register() == 0
     // A line of its own.
     published = UnsafeMutableRawPointer.allocate(byteCount: Self.stride, alignment: Self.stride)
@@ -77,7 +88,7 @@ final class ReaderTable: @unchecked Sendable {
   deinit {
     published.deinitialize(count: 2)
     UnsafeMutableRawPointer(published).deallocate()
-    slots.withLock { slots in for piece in slots.pieces { piece.deallocate() } }
+    if follower == nil { slots.withLock { slots in for piece in slots.pieces { piece.deallocate() } } }
   }
 
   /// A slot for a new reader; nil where there are as many as there may be.
@@ -86,7 +97,11 @@ final class ReaderTable: @unchecked Sendable {
       while slots.free < slots.end, slots.isTaken[slots.free] { slots.free += 1 }
       let index = slots.free
       guard index < capacity else { return nil }
-      if index == slots.isTaken.count { slots.addPiece() }
+      if index == slots.isTaken.count {
+        guard let piece = makePiece() else { return nil }
+        slots.add(piece)
+      }
+      follower?.participant.memory.noteUse(of: slots.slot(index))
       slots.isTaken[index] = true
       slots.end = max(slots.end, index + 1)
       return (index, slots.slot(index))
@@ -100,6 +115,14 @@ final class ReaderTable: @unchecked Sendable {
       slots.free = min(slots.free, index)
       while slots.end > 0, !slots.isTaken[slots.end - 1] { slots.end -= 1 }
     }
+  }
+
+  /// Nil unless the database is shared. The caller frees it.
+  fileprivate func makeSharedPin(for slot: SharedWord) -> UnsafeMutablePointer<SharedPin>? {
+    guard let participant else { return nil }
+    let pin = UnsafeMutablePointer<SharedPin>.allocate(capacity: 1)
+    pin.initialize(to: SharedPin(participant.memory, slot: slot, closing: closing, follower: follower))
+    return pin
   }
 
   var current: SnapshotPointer {
@@ -148,6 +171,7 @@ package struct ReaderHandle {
   private let usesMembarrier: Bool
   private let verified: VerifiedPages?
   private let hints: RecordHints?
+  private let shared: UnsafeMutablePointer<SharedPin>?
 
   init(
     table: ReaderTable, index: Int, slot: UnsafeMutablePointer<Atomic<UInt64>>, geometry: PageGeometry,
@@ -162,10 +186,12 @@ package struct ReaderHandle {
     self.index = index
     self.table = .passRetained(table)
     usesMembarrier = table.usesMembarrier
+    shared = table.makeSharedPin(for: slot)
   }
 
   /// Pins the published snapshot. Not nested: one pin at a time per handle.
   package func pin() -> SnapshotView {
+    if _slowPath(shared != nil), let snapshot = shared?.pointee.pin() { return view(of: snapshot) }
     while true {
       let bits = published.pointee.load(ordering: .acquiring)
       let snapshot = SnapshotPointer(bitPattern: bits).unsafelyUnwrapped
@@ -211,6 +237,7 @@ package struct ReaderHandle {
 
   /// Gives the slot back. The handle must not be used again.
   package func free() {
+    shared?.deinitialize(count: 1).deallocate()
     table._withUnsafeGuaranteedRef { $0.give(back: index) }
     table.release()
   }

@@ -12,7 +12,7 @@ struct Snapshot: ~Copyable {
   let transaction: Atomic<UInt64>
   /// Where the file was mapped when this was published.
   var base: UnsafeRawPointer?
-  /// Pages in the file; 0 in the last snapshot, which says that the database is closed.
+  /// Pages in the file; 0 in a snapshot that only says that the database is closed, or that carries `failure`.
   var limit: PageID = 0
   var treeCount = 0
   var words: InlineArray<8, UInt64>
@@ -20,6 +20,8 @@ struct Snapshot: ~Copyable {
   var labels: InlineArray<49, TreeLabel>
   /// Which `TreeNames` the labels are of: they rarely change, and are copied only then.
   var naming = 0
+  /// Why a reader of a shared database got no snapshot.
+  var failure: DatabaseError?
 
   init() {
     transaction = Atomic(0)
@@ -94,7 +96,11 @@ package struct SnapshotView {
 
   package var transaction: UInt64 { snapshot.pointee.transaction.load(ordering: .relaxed) }
   package func word(_ i: Int) -> UInt64 { snapshot.pointee.words[i] }
-  var isClosed: Bool { snapshot.pointee.limit == 0 }
+
+  /// Throws if the pin found no snapshot: the database is closed, or it is shared and was replaced or cannot be mapped.
+  @inline(__always) package func checkOpen() throws(DatabaseError) {
+    if _slowPath(snapshot.pointee.limit == 0) { throw snapshot.pointee.failure ?? .closed }
+  }
 
   /// The tree of that name, if this snapshot has it. No lock, no allocation.
   package func tree(named name: String) -> TreeID? {

@@ -2,7 +2,7 @@
 
 /// The name's length, its bytes, zeros. Longer names are in the shared tree.
 struct TreeLabel: Equatable {
-  private var words = SIMD4<UInt64>(repeating: 0)
+  private(set) var words = SIMD4<UInt64>(repeating: 0)
 
   /// What a slot without a tree has; no name gives it.
   static let none = TreeLabel()
@@ -18,6 +18,12 @@ struct TreeLabel: Equatable {
         UnsafeMutableRawBufferPointer(rebasing: label[1...]).copyMemory(from: UnsafeRawBufferPointer(bytes))
       }
     }
+  }
+
+  /// Nil if the length is impossible.
+  init?(words: SIMD4<UInt64>) {
+    guard words[0].littleEndian & 0xFF < 32 else { return nil }
+    self.words = words
   }
 
   var name: String {

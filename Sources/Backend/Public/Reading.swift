@@ -102,6 +102,7 @@ public struct ReadTransaction: ~Copyable, ~Escapable {
   /// others.
   ///
   /// Throws `noSuchTree`, `closed` if the database was closed before this snapshot began, or `inUse` in a forked child.
+  /// Throws `io` with `ESTALE` if the database is shared and another file has replaced it.
   @_lifetime(borrow self)
   public func tree(_ name: String) throws(DatabaseError) -> Tree {
     guard place.pointee.home.isHere else { throw .inUse(path: place.pointee.database.path) }
@@ -120,7 +121,8 @@ public struct ReadTransaction: ~Copyable, ~Escapable {
       return _overrideLifetime(Tree(view: tree), borrowing: self)
     }
     guard let tree = view.sharedTree, let share = try tree.share(named: name) else {
-      throw view.isClosed ? .closed : .noSuchTree(name)
+      try view.checkOpen()
+      throw .noSuchTree(name)
     }
     return _overrideLifetime(try Tree(view: tree, share: share), borrowing: self)
   }
@@ -128,7 +130,7 @@ public struct ReadTransaction: ~Copyable, ~Escapable {
   /// Returns the names of all trees: the first 48 in order of creation, then the others in alphabetical order.
   public func treeNames() throws(DatabaseError) -> [String] {
     let view = try self.view()
-    if view.isClosed { throw .closed }
+    try view.checkOpen()
     return try view.treeNames.prefix(namedTreesMax).filter { !$0.isEmpty } + (view.sharedTree?.sharedNames() ?? [])
   }
 

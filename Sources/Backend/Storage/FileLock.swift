@@ -1,19 +1,21 @@
-// A `flock` that belongs to one process: a forked child neither keeps it nor releases it.
+// The locks that one process holds on a file: a `flock`, and locks on single bytes. A forked child neither keeps them
+// nor releases them.
 //
-// The kernel ties a `flock` to the open file description. A forked child shares that description through its descriptors
+// The kernel ties both kinds to the open file description. A forked child shares that description through its descriptors
 // and its mappings, and a mapping cannot be dropped while the child may read it. So the lock has a descriptor of its own,
 // which is never mapped, and a fork handler closes that descriptor in the child.
 
+import CNeedletail
 import Glibc
 import NeedletailThreads
 
 /// Held until `release`. Unchecked Sendable: `mutex` guards all mutable state.
 package final class FileLock: @unchecked Sendable {
-  package enum Mode {
+  enum Mode {
     case shared, exclusive
   }
 
-  package enum Failure: Error {
+  enum Failure: Error {
     /// Another descriptor holds a conflicting lock.
     case busy
     case system(operation: String, errno: Int32)
@@ -22,6 +24,8 @@ package final class FileLock: @unchecked Sendable {
   /// -1 after `release`, and in a forked child.
   private var descriptor: Int32
   private let owner = getpid()
+  /// See `protect`.
+  private var mapping: UnsafeMutableRawBufferPointer?
   // A list and not a collection: the child handler must not allocate or instantiate generic metadata, because another
   // thread of the parent may have held the runtime's locks.
   private var next: FileLock?
@@ -39,33 +43,102 @@ package final class FileLock: @unchecked Sendable {
 
   private init(descriptor: Int32) { self.descriptor = descriptor }
 
-  /// Locks the existing file `path` without waiting. `access` is `O_RDONLY` or `O_RDWR`; NFS needs the latter for an
-  /// exclusive lock.
-  package static func acquire(_ path: String, _ mode: Mode, access: Int32) throws(Failure) -> FileLock {
-    let lock = try open(path, access: access)
-    guard flock(lock.descriptor, (mode == .shared ? LOCK_SH : LOCK_EX) | LOCK_NB) == 0 else {
-      let code = errno
-      lock.release()
-      throw code == EWOULDBLOCK ? .busy : .system(operation: "flock", errno: code)
+  /// Whether a database is open on the file, under any name and in any process.
+  package static func isInUse(_ path: String) -> Bool {
+    guard let probe = try? open(path, access: O_RDONLY) else { return false }
+    defer { probe.release() }
+    do { try probe.takeFlock(.exclusive) } catch { if case .busy = error { return true } }
+    return probe.isLocked(0..<Participant.bytes.upperBound)
+  }
+
+  /// Whether a database is open for writing on the file.
+  package static func hasWriter(_ path: String) -> Bool {
+    guard let probe = try? open(path, access: O_RDONLY) else { return false }
+    defer { probe.release() }
+    return (try? probe.takeFlock(.shared)) == nil || probe.isLocked(0..<Participant.bytes.upperBound)
+  }
+
+  /// Takes or converts the `flock`. After a failed conversion, none is held.
+  func takeFlock(_ mode: Mode, patience_ms: Int = 0) throws(Failure) {
+    try attempt("flock", patience_ms) {
+      flock($0, (mode == .shared ? LOCK_SH : LOCK_EX) | LOCK_NB) == 0 ? 0 : errno
     }
-    return lock
+  }
+
+  func releaseFlock() { _ = withDescriptor { flock($0, LOCK_UN) } }
+
+  func lock(byte: UInt64, _ mode: Mode, patience_ms: Int = 0) throws(Failure) {
+    try attempt("lock", patience_ms) { -nt_lock_bytes($0, mode == .shared ? F_RDLCK : F_WRLCK, Int64(byte), 1) }
+  }
+
+  func unlock(byte: UInt64) { _ = withDescriptor { nt_lock_bytes($0, F_UNLCK, Int64(byte), 1) } }
+
+  /// Whether another descriptor's lock on one of `bytes` would prevent a lock in `mode`.
+  func isLocked(_ bytes: Range<UInt64>, against mode: Mode = .exclusive) -> Bool {
+    let (start, count) = (Int64(bytes.lowerBound), Int64(bytes.upperBound - bytes.lowerBound))
+    return count > 0
+      && withDescriptor { nt_bytes_are_locked($0, mode == .shared ? F_RDLCK : F_WRLCK, start, count) != 0 }
+  }
+
+  /// `call` returns an error number, or 0. It polls, because the kernel has no timed wait for these locks.
+  private func attempt(_ operation: String, _ patience_ms: Int, _ call: (Int32) -> Int32) throws(Failure) {
+    let end_ns = monotonicNanoseconds() + UInt64(patience_ms) * 1_000_000
+    while true {
+      let code = withDescriptor(call)
+      if code == 0 { return }
+      guard code == EAGAIN else { throw .system(operation: operation, errno: code) }
+      guard monotonicNanoseconds() < end_ns else { throw .busy }
+      usleep(500)
+    }
+  }
+
+  /// After `release` the descriptor is -1, and calls fail.
+  private func withDescriptor<R>(_ body: (Int32) -> R) -> R {
+    Self.mutex.lock()
+    defer { Self.mutex.unlock() }
+    return body(descriptor)
   }
 
   /// Whether `other` is a descriptor of the locked file.
-  func covers(_ other: Int32) -> Bool {
-    var (locked, opened) = (stat(), stat())
-    guard fstat(descriptor, &locked) == 0, fstat(other, &opened) == 0 else { return false }
-    return locked.st_dev == opened.st_dev && locked.st_ino == opened.st_ino
+  func covers(_ other: Int32) -> Bool { covers { fstat(other, &$0) } }
+
+  /// Whether `path` still names the locked file.
+  func covers(path: String) -> Bool { covers { stat(path, &$0) } }
+
+  private func covers(_ describe: (inout stat) -> Int32) -> Bool {
+    var (locked, other) = (stat(), stat())
+    guard fstat(descriptor, &locked) == 0, describe(&other) == 0 else { return false }
+    return locked.st_dev == other.st_dev && locked.st_ino == other.st_ino
+  }
+
+  /// Up to `count` bytes from the start of the file.
+  func read(count: Int) -> [UInt8] {
+    var bytes = [UInt8](repeating: 0, count: count)
+    let length = nt_pread(descriptor, &bytes, count, 0)
+    return Array(bytes.prefix(max(0, length)))
+  }
+
+  /// `mapping` is shared memory that only the holder of these locks may write. When they are released, and in a forked
+  /// child, private zeros replace it.
+  func protect(_ mapping: UnsafeMutableRawBufferPointer?) { withDescriptor { _ in self.mapping = mapping } }
+
+  private func isolateMapping() {
+    guard let mapping = mapping.take() else { return }
+    mmap(mapping.baseAddress, mapping.count, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_FIXED, -1, 0)
   }
 
   /// Idempotent. In a forked child it leaves the parent's lock in place.
-  package func release() {
+  func release() {
     Self.mutex.lock()
     defer { Self.mutex.unlock() }
+    isolateMapping()
     if descriptor >= 0 {
       // Closing is not enough: a child still has a copy until it runs its handler or `exec`. A child that was created
       // without fork handlers gets here too, and must not unlock.
-      if getpid() == owner { flock(descriptor, LOCK_UN) }
+      if getpid() == owner {
+        flock(descriptor, LOCK_UN)
+        _ = nt_lock_bytes(descriptor, F_UNLCK, 0, 0)
+      }
       close(descriptor)
       descriptor = -1
     }
@@ -75,12 +148,13 @@ package final class FileLock: @unchecked Sendable {
     (previous, next) = (nil, nil)
   }
 
-  private static func open(_ path: String, access: Int32) throws(Failure) -> FileLock {
+  /// Holds no lock yet. `access` has the flags of `open`; an exclusive lock on a byte, or on NFS, needs `O_RDWR`.
+  static func open(_ path: String, access: Int32, mode: mode_t = 0) throws(Failure) -> FileLock {
     guard handlerStatus == 0 else { throw .system(operation: "pthread_atfork", errno: handlerStatus) }
     mutex.lock()
     defer { mutex.unlock() }
     // O_NONBLOCK: opening a FIFO would otherwise block every fork of the process.
-    let descriptor = Glibc.open(path, access | O_CLOEXEC | O_NONBLOCK)
+    let descriptor = Glibc.open(path, access | O_CLOEXEC | O_NONBLOCK, mode)
     guard descriptor >= 0 else { throw .system(operation: "open", errno: errno) }
     let lock = FileLock(descriptor: descriptor)
     lock.next = first
@@ -96,8 +170,18 @@ package final class FileLock: @unchecked Sendable {
       if lock.descriptor >= 0 { close(lock.descriptor) }
       // The child may reuse the number before it closes the inherited database.
       lock.descriptor = -1
+      lock.isolateMapping()
       current = lock.next
     }
     mutex.unlock()
+  }
+}
+
+extension DatabaseError {
+  init(_ failure: FileLock.Failure, path: String) {
+    switch failure {
+    case .busy: self = .inUse(path: path)
+    case .system(let operation, let code): self = .io(operation: "\(operation) \(path)", errno: code, offset: 0)
+    }
   }
 }

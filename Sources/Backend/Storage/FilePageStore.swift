@@ -49,21 +49,27 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   private var isClosed = false
   /// The kernel takes no more pieces in one call (UIO_MAXIOV).
   private static let vectorsMax = 1024
-  private static let openAttemptsMax = 8
+  static let openAttemptsMax = 8
 
-  /// Opens `path`, creating it when `create`; takes the lock that keeps a second writer out.
+  /// Takes the locks on the file that `descriptor` and `lock` have open. False if that file no longer has its path.
+  typealias Locking = (_ descriptor: Int32, _ lock: FileLock) throws(DatabaseError) -> Bool
+
+  /// Opens `path`, creating it when `create`. Without `locking`, a writer excludes all others and a reader all writers.
   static func open(
-    _ path: String, create: Bool, readOnly: Bool, reservation: UInt64, hugePages: Bool
+    _ path: String, create: Bool, readOnly: Bool, reservation: UInt64, hugePages: Bool, locking: Locking? = nil
   ) throws(DatabaseError) -> FilePageStore {
     // The system would open what stands before the zero.
     guard !path.utf8.contains(0) else { throw .io(operation: "open \(path)", errno: EINVAL, offset: 0) }
     for _ in 0..<openAttemptsMax {
-      let (descriptor, created) = try openFile(path, create: create, readOnly: readOnly)
+      guard let descriptor = try openFile(path, create: create, readOnly: readOnly) else { continue }
       var lock: FileLock?
       do throws(DatabaseError) {
-        lock = try takeLock(path, of: descriptor, readOnly: readOnly)
-        if let lock {
-          if created { try syncDirectory(of: path) }
+        lock = try openLock(path, readOnly: readOnly)
+        // If the file was replaced after `descriptor` was opened, the lock would protect another file.
+        if let lock, lock.covers(descriptor), try locking?(descriptor, lock) != false {
+          if locking == nil { try lockUnshared(lock, path: path, readOnly: readOnly) }
+          // Of several processes that open a new file at once, the one that created it may not get the lock.
+          if !readOnly, create, nt_file_size(descriptor) == 0 { try syncDirectory(of: path) }
           return try FilePageStore(
             descriptor: descriptor, lock: lock, path: path, readOnly: readOnly, reservation: reservation,
             hugePages: hugePages)
@@ -74,39 +80,45 @@ final class FilePageStore: PageStore, @unchecked Sendable {
         throw error
       }
       Glibc.close(descriptor)
+      lock?.release()
     }
     // Another process keeps replacing the file.
     throw .inUse(path: path)
   }
 
-  private static func openFile(
-    _ path: String, create: Bool, readOnly: Bool
-  ) throws(DatabaseError) -> (descriptor: Int32, created: Bool) {
-    var created = false
+  /// Nil if another process has created the file meanwhile.
+  private static func openFile(_ path: String, create: Bool, readOnly: Bool) throws(DatabaseError) -> Int32? {
     var descriptor = Glibc.open(path, (readOnly ? O_RDONLY : O_RDWR) | O_CLOEXEC)
     if descriptor < 0, errno == ENOENT, create, !readOnly {
       descriptor = Glibc.open(path, O_RDWR | O_CLOEXEC | O_CREAT | O_EXCL, 0o600)
-      created = true
-      if descriptor >= 0 { nt_overwrite_in_place(descriptor) }
+      let code = errno
+      if descriptor >= 0 {
+        nt_overwrite_in_place(descriptor)
+      } else if code == EEXIST, access(path, F_OK) == 0 {
+        return nil
+      }
+      errno = code
     }
     guard descriptor >= 0 else { throw .io(operation: "open \(path)", errno: errno, offset: 0) }
-    return (descriptor, created)
+    return descriptor
   }
 
-  /// Nil if the file was replaced or removed after `descriptor` was opened: the lock would protect another file.
-  private static func takeLock(_ path: String, of descriptor: Int32, readOnly: Bool) throws(DatabaseError) -> FileLock?
-  {
-    do {
-      let lock = try FileLock.acquire(path, readOnly ? .shared : .exclusive, access: readOnly ? O_RDONLY : O_RDWR)
-      if lock.covers(descriptor) { return lock }
-      lock.release()
-      return nil
-    } catch {
-      switch error {
-      case .busy: throw .inUse(path: path)
-      case .system(_, ENOENT): return nil
-      case .system(let operation, let code): throw .io(operation: "\(operation) \(path)", errno: code, offset: 0)
-      }
+  /// Nil if the file was removed.
+  private static func openLock(_ path: String, readOnly: Bool) throws(DatabaseError) -> FileLock? {
+    do { return try FileLock.open(path, access: readOnly ? O_RDONLY : O_RDWR) } catch {
+      if case .system(_, ENOENT) = error { return nil }
+      throw DatabaseError(error, path: path)
+    }
+  }
+
+  private static func lockUnshared(_ lock: FileLock, path: String, readOnly: Bool) throws(DatabaseError) {
+    do { try lock.takeFlock(readOnly ? .shared : .exclusive) } catch { throw DatabaseError(error, path: path) }
+    if readOnly {
+      // Excludes a shared writer. A file system without such locks has none.
+      do { try lock.lock(byte: 0, .shared) } catch { if case .busy = error { throw .inUse(path: path) } }
+    } else if lock.isLocked(Participant.bytes) {
+      // Participants may have released their `flock`.
+      throw .inUse(path: path)
     }
   }
 
@@ -320,7 +332,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   func grow(to newSize: UInt64) throws(DatabaseError) {
     guard newSize > size else { return }
     guard newSize <= capacity else { throw .noSpace(bytes: newSize - size) }
-    if newSize > mapping.capacity { try move(to: newSize) }
+    if newSize > mapping.capacity { try move(to: newSize, wanted: newSize <= capacity / 8 ? newSize * 8 : capacity) }
     let code = posix_fallocate(descriptor, off_t(size), off_t(newSize - size))
     guard code == 0 else {
       _ = ftruncate(descriptor, off_t(size))
@@ -332,9 +344,18 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     adviseReads()
   }
 
-  /// Maps the file anew, with room for `newSize` bytes and for a while to come.
-  private func move(to newSize: UInt64) throws(DatabaseError) {
-    let wanted = newSize <= capacity / 8 ? newSize * 8 : capacity
+  /// Adopts the size that a writer in another process has given the file. `capacity` does not limit it.
+  func followGrowth() throws(DatabaseError) {
+    let found = nt_file_size(descriptor)
+    guard found >= 0 else { throw .io(operation: "fstat", errno: Int32(-found), offset: 0) }
+    let newSize = UInt64(found)
+    if newSize > mapping.capacity { try move(to: newSize, wanted: min(newSize, 1 << 47) * 8) }
+    size = newSize
+    adviseReads()
+  }
+
+  /// Maps the file anew, with room for `newSize` bytes and, if there are enough addresses, for `wanted`.
+  private func move(to newSize: UInt64, wanted: UInt64) throws(DatabaseError) {
     let new = try FileMapping.reserve(descriptor, size: newSize, wanted: wanted, writable: stores != nil)
     outgrown.append(mapping)
     stores?.unmap()

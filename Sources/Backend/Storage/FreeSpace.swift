@@ -135,6 +135,19 @@ struct FreeSpace {
     return PageID(page)
   }
 
+  /// Takes every reusable page in `range`, none of which may be forbidden.
+  mutating func takeAll(in range: Range<Int>) -> [Range<Int>] {
+    assert(range.upperBound <= allowed)
+    var taken: [Range<Int>] = []
+    while let first = reusable.first(from: taken.last?.upperBound ?? range.lowerBound), first < range.upperBound {
+      let run = first..<first + reusable.runLength(from: first, limit: range.upperBound - first)
+      for page in run { take(page) }
+      reusablePages -= run.count
+      taken.append(run)
+    }
+    return taken
+  }
+
   /// Gives back pages that no snapshot has ever shown, or none shows any more.
   mutating func release(_ first: PageID, count: Int) {
     for page in Int(first)..<Int(first) + count {

@@ -6,6 +6,8 @@
 //     64  8 × u64  user words
 //    128  49 × tree { u8 name length · 31 name bytes · u32 root page · u32 root level · u64 live entries · 16 reserved }
 //   3264  u32  first wide group, 0: none
+//   3268  u32  format 3 only: the version of the contents, 1 or 2
+//   3272  u64  format 3 only: a transaction that readers of earlier releases may be using, 0: none
 //   4092  u32  crc32c of bytes 0..<4092
 
 import CNeedletail
@@ -21,18 +23,24 @@ enum FormatVersion {
   static let wideGroups: UInt32 = 2
   /// The place of a dropped tree, or trees that have no root here.
   static let freeNames: UInt32 = 2
-  static let newest: UInt32 = 2
+  /// Only while processes share the file: see `Database+Format`.
+  static let shared: UInt32 = 3
+  static let newest: UInt32 = 3
 }
 private let magic: UInt64 = 0x4C54_454C_4445_454E  // "NEEDLETL", read as a little-endian integer
 private let treesOffset = 128
 private let treeSize = 64
 private let nameMax = 31
 private let wideOffset = treesOffset + treeSize * treesMax
+private let sharedOffset = wideOffset + 4
 
 /// What one checkpoint says. Which of the two meta pages counts is decided by the higher checkpoint number: transaction
 /// numbers alone would tie when a checkpoint is repeated after a crash.
 struct Meta: Equatable {
+  /// Of the contents. The page states `FormatVersion.shared` instead if `isShared`.
   var version = FormatVersion.first
+  var isShared = false
+  var heldForEarlierReleases: UInt64?
   var checkpoint: UInt64
   var transaction: UInt64
   var pages: UInt64
@@ -46,7 +54,7 @@ struct Meta: Equatable {
 
   static func == (a: Meta, b: Meta) -> Bool {
     a.version == b.version && a.checkpoint == b.checkpoint && a.transaction == b.transaction && a.pages == b.pages
-      && a.storeID == b.storeID
+      && a.storeID == b.storeID && a.isShared == b.isShared && a.heldForEarlierReleases == b.heldForEarlierReleases
       && a.bitmap == b.bitmap && a.firstWide == b.firstWide && a.words == b.words
       && a.trees.elementsEqual(b.trees) { $0.name == $1.name && $0.root == $1.root }
   }
@@ -64,10 +72,15 @@ struct Meta: Equatable {
 
   func layout(pageSize: Int) -> FileLayout { FileLayout(pageSize: pageSize, firstWide: firstWide) }
 
+  /// Whether the checkpoint has no page in that group or a later one. True for nil.
+  func endsBefore(group: Int?, pageSize: Int) -> Bool {
+    group.map { Int(pages) <= $0 * FileLayout.groupPages(pageSize: pageSize) } ?? true
+  }
+
   func encode(into page: UnsafeMutableRawPointer, pageSize: Int) {
     memset(page, 0, metaSize)
     page.setU64(0, magic)
-    page.setU32(8, version)
+    page.setU32(8, isShared ? FormatVersion.shared : version)
     page.setU32(12, UInt32(pageSize))
     page.setU64(16, checkpoint)
     page.setU64(24, transaction)
@@ -86,6 +99,10 @@ struct Meta: Equatable {
       at.setU64(40, tree.root.live)
     }
     page.setU32(wideOffset, UInt32(firstWide ?? 0))
+    if isShared {
+      page.setU32(sharedOffset, version)
+      page.setU64(sharedOffset + 4, heldForEarlierReleases ?? 0)
+    }
     page.setU32(metaSize - 4, nt_crc32c(0, page, metaSize - 4))
   }
 
@@ -110,6 +127,14 @@ struct Meta: Equatable {
     guard page.u32(metaSize - 4) == nt_crc32c(0, page, metaSize - 4) else { throw .damaged("checksum") }
     guard FormatVersion.first...FormatVersion.newest ~= page.u32(8) else { throw .version(page.u32(8)) }
     return Int(page.u32(12))
+  }
+
+  /// Whether a file that begins with these bytes has the shared format. They are the same in every checkpoint, so a
+  /// concurrent write cannot tear them.
+  static func isShared(start: [UInt8]) -> Bool {
+    start.withUnsafeBytes {
+      $0.count >= 12 && $0.baseAddress.map { ($0.u64(0), $0.u32(8)) == (magic, FormatVersion.shared) } == true
+    }
   }
 
   /// What a torn write of a first meta page may leave: zeros or our magic number in front, and no valid page.
@@ -139,7 +164,10 @@ struct Meta: Equatable {
     let firstPage = UInt64(FileLayout.metaPages(pageSize: pageSize) + 2)
     guard pages >= firstPage else { throw .damaged("page count \(pages) is below the minimum") }
     guard 1..<Self.countersEnd ~= checkpoint, 1..<Self.countersEnd ~= transaction else { throw .damaged("counters") }
-    version = page.u32(8)
+    isShared = page.u32(8) == FormatVersion.shared
+    version = page.u32(isShared ? sharedOffset : 8)
+    guard FormatVersion.first..<FormatVersion.shared ~= version else { throw .damaged("version of the contents") }
+    heldForEarlierReleases = isShared && page.u64(sharedOffset + 4) != 0 ? page.u64(sharedOffset + 4) : nil
     bitmap = page.u32(52)
     firstWide = page.u32(wideOffset) == 0 ? nil : Int(page.u32(wideOffset))
     let count = Int(page.u32(48))

@@ -16,7 +16,17 @@ struct FreedPage: Equatable {
 /// Pages that wait, filed under one epoch that holds them: only when that epoch is gone need they be looked at again, so
 /// a page is examined at most once per reader that held it.
 struct Reclaimer {
-  private var waiting: [UInt64: [FreedPage]] = [:]
+  private struct Held {
+    var runs: [FreedPage] = []
+    var pages = 0
+
+    mutating func append(_ run: FreedPage) {
+      runs.append(run)
+      pages += Int(run.count)
+    }
+  }
+
+  private var waiting: [UInt64: Held] = [:]
   private(set) var pendingPages = 0
 
   /// Files freed pages; returns those that are reusable at once. `epochs` is ascending.
@@ -31,7 +41,7 @@ struct Reclaimer {
     let gone = waiting.keys.filter { !Self.contains(epochs, $0) }
     var reusable: [FreedPage] = []
     for epoch in gone {
-      if let pages = waiting.removeValue(forKey: epoch) { reusable += file(pages, epochs: epochs) }
+      if let held = waiting.removeValue(forKey: epoch) { reusable += file(held.runs, epochs: epochs) }
     }
     return reusable
   }
@@ -42,7 +52,7 @@ struct Reclaimer {
       // The newest pinned epoch below `freed` is the only one to ask: if it is below `born`, so are all others.
       let index = Self.lowerBound(epochs, page.freed)
       if index > 0, epochs[index - 1] >= page.born {
-        waiting[epochs[index - 1], default: []].append(page)
+        waiting[epochs[index - 1], default: Held()].append(page)
       } else {
         pendingPages -= Int(page.count)
         reusable.append(page)
@@ -52,7 +62,7 @@ struct Reclaimer {
   }
 
   /// Pages held by each epoch, for reports of what a long reader costs.
-  func pages(heldBy epoch: UInt64) -> Int { waiting[epoch]?.reduce(0) { $0 + Int($1.count) } ?? 0 }
+  func pages(heldBy epoch: UInt64) -> Int { waiting[epoch]?.pages ?? 0 }
 
   private static func lowerBound(_ epochs: [UInt64], _ epoch: UInt64) -> Int {
     var low = 0

@@ -29,6 +29,14 @@ struct VerifiedPages: @unchecked Sendable {
   /// No page without its bit is newer, unless it is damaged.
   var newest: UInt64 { newestWord.pointee.load(ordering: .relaxed) }
 
+  /// For a process that reads what another one writes.
+  func raiseNewest(to transaction: UInt64) {
+    if transaction > newest { newestWord.pointee.max(transaction, ordering: .relaxed) }
+  }
+
+  /// The number of pages that have a bit.
+  var capacity: UInt64 { UInt64(byteCount - 8) * 8 }
+
   /// The bits, for those who test them elsewhere.
   @inline(__always) var bits: UnsafeRawPointer { UnsafeRawPointer(words) }
 

@@ -60,6 +60,7 @@ struct TreeChecker {
     self.source = source
     self.geometry = geometry
     self.transaction = transaction
+    report.pages = UInt64(source.limit)
     reached = Bitmap(count: Int(source.limit))
     buffer = [UInt8](repeating: 0, count: geometry.pageSize * 2 + 16)
   }
@@ -88,7 +89,6 @@ struct TreeChecker {
 
   /// Every page that is not reachable must be free, and the other way round.
   mutating func checkFreeSpace(_ free: FreeSpace) {
-    report.pages = UInt64(free.pages)
     report.freePages = UInt64(free.reusablePages)
     for page in 0..<free.pages where free.live.contains(page) != (page < reached.count && reached.contains(page)) {
       if free.live.contains(page) {
@@ -291,21 +291,29 @@ extension Database {
   /// Reads and verifies every page of the newest published state. Writers are blocked until the check finishes.
   ///
   /// Corruption is listed in the report. Throws `closed`, or `inUse` inside an update.
+  ///
+  /// A reader of a shared database checks the trees of one snapshot. It does not block the writer, and cannot check or
+  /// count free pages.
   public func check() throws(DatabaseError) -> CheckReport {
     try checkOutside()
+    if readers.follower != nil { return try withPin { checkTrees(of: $0.snapshot, base: $0.base).report } }
     return try withWriter { (writer) throws(DatabaseError) in
       if writer.isClosed { throw .closed }
-      let snapshot = readers.current
-      let source = PageSource(
-        base: store.base, shift: geometry.shift, pageSize: geometry.pageSize, limit: snapshot.pointee.limit,
-        verified: nil, scratch: nil)
-      var checker = TreeChecker(
-        source: source, geometry: geometry, transaction: snapshot.pointee.transaction.load(ordering: .relaxed))
-      for (i, name) in writer.names.list.enumerated() where !name.isEmpty {
-        checker.check(name: name, tree: UInt8(i), root: snapshot.pointee.roots[i])
-      }
+      var checker = checkTrees(of: readers.current, base: store.base)
       checker.checkFreeSpace(writer.free)
       return checker.report
     }
+  }
+
+  private func checkTrees(of snapshot: SnapshotPointer, base: UnsafeRawPointer) -> TreeChecker {
+    let source = PageSource(
+      base: base, shift: geometry.shift, pageSize: geometry.pageSize, limit: snapshot.pointee.limit, verified: nil,
+      scratch: nil)
+    var checker = TreeChecker(
+      source: source, geometry: geometry, transaction: snapshot.pointee.transaction.load(ordering: .relaxed))
+    for i in 0..<snapshot.pointee.treeCount where snapshot.pointee.labels[i] != .none {
+      checker.check(name: snapshot.pointee.labels[i].name, tree: UInt8(i), root: snapshot.pointee.roots[i])
+    }
+    return checker
   }
 }

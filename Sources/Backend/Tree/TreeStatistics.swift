@@ -43,6 +43,7 @@ extension Database {
     defer { reader.free() }
     let view = reader.pin()
     defer { reader.unpin() }
+    try view.checkOpen()
     var all: [TreeStatistics] = []
     for (i, name) in view.treeNames.prefix(namedTreesMax).enumerated() where !name.isEmpty {
       let tree = view.tree(TreeID(UInt8(i)))

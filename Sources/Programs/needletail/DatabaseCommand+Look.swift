@@ -15,7 +15,7 @@ extension DatabaseCommand {
       """
   ) { line throws(Failure) in
     try line.expect(1)
-    let database = try open(line.arguments[0])
+    let database = try open(line.arguments[0], immutable: true)
     defer { database.close() }
     let report: CheckReport
     do { report = try database.check() } catch { throw .failed("\(error)") }
@@ -133,8 +133,7 @@ private struct RawDatabaseFile {
     }
     self.descriptor = descriptor
     bytes = UInt64(status.st_size)
-    isInUse = flock(descriptor, LOCK_SH | LOCK_NB) != 0
-    flock(descriptor, LOCK_UN)
+    isInUse = FileLock.hasWriter(path)
     let start = Self.read(descriptor, 4096, at: 0)
     guard let size = pageSize ?? start.flatMap({ $0.withUnsafeBytes { PageDump.pageSize(start: $0) } }) else {
       Glibc.close(descriptor)

@@ -34,8 +34,9 @@ struct DatabaseCommand: Sendable {
             PATH is a database file, or a data directory, in which case member/db is used. PATH is never modified.
             A running server locks its database, and only dump-page can read a locked file. For a running server, use
             needletailctl snapshot save for a copy and /metrics for statistics. Its background scrub verifies the file.
+            If programs share the file, every command except check can run beside their writer.
         """,
-      commands: [check, stats, dumpPage, backup, compact, restore, importDump, exportDump])
+      commands: [check, stats, readers, dumpPage, backup, compact, restore, importDump, exportDump])
 
     static let log = Group(
       word: "wal", title: "Check a write-ahead log, or truncate a corrupt one.",
@@ -175,10 +176,10 @@ extension DatabaseCommand {
     return stat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFDIR
   }
 
-  /// Opens without changing a byte.
-  static func open(_ path: String) throws(Failure) -> Database {
+  /// Opens without changing a byte. Unless `immutable`, it joins a shared file.
+  static func open(_ path: String, immutable: Bool = false) throws(Failure) -> Database {
     var options = DatabaseOptions()
-    options.readOnly = true
+    (options.readOnly, options.immutable) = (true, immutable)
     options.create = false
     do { return try Database.open(file(in: path), options) } catch {
       if case .inUse = error {

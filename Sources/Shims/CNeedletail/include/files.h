@@ -18,6 +18,8 @@
 // Values of the Linux ABI, for headers that hide them without _GNU_SOURCE.
 #define NT_RWF_DSYNC 0x00000002
 #define NT_SEEK_DATA 3
+#define NT_OFD_GETLK 36
+#define NT_OFD_SETLK 37
 #define NT_IOC_GETFLAGS _IOR('f', 1, long)
 #define NT_IOC_SETFLAGS _IOW('f', 2, long)
 #define NT_NOCOW_FL 0x00800000
@@ -139,6 +141,41 @@ static inline void nt_overwrite_in_place(int fd) {
   if (ioctl(fd, NT_IOC_GETFLAGS, &flags) != 0) return;
   flags |= NT_NOCOW_FL;
   (void)ioctl(fd, NT_IOC_SETFLAGS, &flags);
+}
+
+/// Sets or removes an open file description lock on `count` bytes, or to the end if that is 0. Does not wait. 0 or -errno.
+static inline int nt_lock_bytes(int fd, int type, int64_t start, int64_t count) {
+  struct flock lock = {.l_type = (short)type, .l_whence = SEEK_SET, .l_start = start, .l_len = count};
+  return fcntl(fd, NT_OFD_SETLK, &lock) == 0 ? 0 : -errno;
+}
+
+/// Whether another descriptor holds a lock on some of these bytes that conflicts with `type`. A lock of the whole file does
+/// not count: that is how NFS implements flock.
+static inline int nt_bytes_are_locked(int fd, int type, int64_t start, int64_t count) {
+  struct flock lock = {.l_type = (short)type, .l_whence = SEEK_SET, .l_start = start, .l_len = count};
+  return fcntl(fd, NT_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK && lock.l_len != 0;
+}
+
+/// Whether other hosts may have the file open, with page caches of their own. FUSE counts, because it hides what is behind it.
+static inline int nt_is_on_network(int fd) {
+  struct statfs status;
+  if (fstatfs(fd, &status) != 0) return 0;
+  switch ((uint32_t)status.f_type) {
+    case 0x6969:                                    // NFS
+    case 0x517B: case 0xFF534D42: case 0xFE534D42:  // SMB
+    case 0x5346414F: case 0x6B414653:               // AFS
+    case 0x01021997:                                // 9P
+    case 0x00C36400:                                // Ceph
+    case 0x73757245:                                // Coda
+    case 0x0BD00BD0:                                // Lustre
+    case 0x19830326:                                // BeeGFS
+    case 0x47504653:                                // GPFS
+    case 0x01161970:                                // GFS2
+    case 0x7461636F:                                // OCFS2
+    case 0x65735546:                                // FUSE
+      return 1;
+    default: return 0;
+  }
 }
 
 /// Whether an overwrite of a file's allocated part never needs new space: ext2 to ext4. Not XFS, where a plain `cp` has two

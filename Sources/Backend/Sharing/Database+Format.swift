@@ -1,0 +1,50 @@
+// Keeping releases 0.1.0 and 0.2.0 safe beside a shared writer.
+//
+// They know only `flock`. The participants' shared `flock` excludes their writers, but not their readers. So a shared
+// file has format 3, which they reject, and a writer converts both meta pages before it changes a tree.
+//
+// An exclusive `flock` during the conversion proves that no such reader came earlier. If participating readers opened
+// the file first, the writer cannot get that lock and cannot tell who holds it. It then pins the checkpoint that any
+// earlier reader must be using, and asks the participants to release their `flock`, which format 3 has made redundant.
+// The pin ends when the writer gets the exclusive lock. It is recorded in the meta page, so that it survives the writer.
+
+extension Database {
+  /// Before the first checkpoint of a shared writer.
+  func holdForEarlierReleases(_ participant: Participant, _ writer: inout Writer) {
+    let isConverted = writer.sharedSlots == [true, true]
+    if participant.isExclusive {
+      writer.heldForEarlierReleases = nil
+    } else if !isConverted {
+      writer.heldForEarlierReleases = writer.heldForEarlierReleases ?? writer.durable
+    }
+    // Readers that want to join need not wait for the syncs that follow.
+    if isConverted || !participant.isExclusive { participant.admitOthers() }
+  }
+
+  /// True if the pin has ended now.
+  func endHoldForEarlierReleases(_ participant: Participant, _ writer: inout Writer) -> Bool {
+    guard writer.heldForEarlierReleases != nil, participant.excludeOthers(ifAlone: false) else { return false }
+    writer.heldForEarlierReleases = nil
+    participant.memory[.releasesFlock].relaxed = 0
+    participant.admitOthers()
+    return true
+  }
+
+  /// Checkpoints until both meta pages say whether the file is shared. Under the checkpoint lock.
+  func convertFormat() throws(DatabaseError) {
+    while withWriter({ $0.sharedSlots.contains(!$0.isShared) }), let work = try begin(force: true) { try finish(work) }
+  }
+
+  /// Restores the unshared format if this is the last participant. Under both locks, after `save`.
+  ///
+  /// Others stay excluded until `admitOthers`, because at process exit other threads may still write. After a failure the
+  /// file keeps format 3 and all its data, as after a crash.
+  func endSharing() {
+    guard let participant = writer.exporter?.participant, writer.isShared, writer.latch == nil,
+      participant.excludeOthers(ifAlone: true)
+    else { return }
+    (writer.isShared, writer.heldForEarlierReleases) = (false, nil)
+    participant.memory[.releasesFlock].relaxed = 0
+    try? convertFormat()
+  }
+}

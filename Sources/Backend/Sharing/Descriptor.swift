@@ -1,0 +1,98 @@
+// A snapshot in shared memory. The writer fills the descriptor that `current` does not name, and then names it. A writer
+// that is killed at any step therefore leaves a complete one.
+//
+// A reader may copy a descriptor while the writer fills it again. The copy counts only if `current` is unchanged afterwards.
+
+import Synchronization
+
+struct Descriptor {
+  private enum Field: Int {
+    case limit, treeCount, version, firstWide
+    /// The transaction that first exported the labels. Labels rarely change, and are copied only then.
+    case naming
+    case userWords = 8
+    /// Two words for each tree.
+    case roots = 16
+    /// Four words for each tree.
+    case labels = 128
+  }
+
+  let words: SharedWord
+
+  private subscript(field: Field, index: Int = 0) -> UInt64 {
+    @inline(__always) get { (words + field.rawValue + index).relaxed }
+    @inline(__always) nonmutating set { (words + field.rawValue + index).relaxed = newValue }
+  }
+
+  /// The format version that the contents need.
+  var version: UInt32 { UInt32(truncatingIfNeeded: self[.version]) }
+
+  func fill(from snapshot: SnapshotPointer, naming: UInt64, version: UInt32, firstWide: Int?) {
+    let count = snapshot.pointee.treeCount
+    self[.limit] = UInt64(snapshot.pointee.limit)
+    self[.treeCount] = UInt64(count)
+    self[.version] = UInt64(version)
+    self[.firstWide] = UInt64(firstWide ?? 0)
+    for i in 0..<wordsMax { self[.userWords, i] = snapshot.pointee.words[i] }
+    for i in 0..<count {
+      let root = snapshot.pointee.roots[i]
+      self[.roots, 2 * i] = UInt64(root.page) | UInt64(root.level) << 32
+      self[.roots, 2 * i + 1] = root.live
+    }
+    guard self[.naming] != naming else { return }
+    for i in 0..<4 * count { self[.labels, i] = snapshot.pointee.labels[i / 4].words[i % 4] }
+    self[.naming] = naming
+  }
+
+  /// Copies all but the transaction and the base. Returns false if a value is impossible, which a torn copy may cause too.
+  func copy(to snapshot: SnapshotPointer) -> Bool {
+    let (limit, count) = (self[.limit], self[.treeCount])
+    guard 1...UInt64(dirtyBit) ~= limit, count <= treesMax else { return false }
+    snapshot.pointee.limit = PageID(limit)
+    for i in 0..<wordsMax { snapshot.pointee.words[i] = self[.userWords, i] }
+    for i in Int(count)..<max(Int(count), snapshot.pointee.treeCount) { snapshot.pointee.roots[i] = .empty }
+    snapshot.pointee.treeCount = Int(count)
+    for i in 0..<Int(count) {
+      let (place, live) = (self[.roots, 2 * i], self[.roots, 2 * i + 1])
+      guard place >> 32 < depthLimit, live < Meta.countersEnd else { return false }
+      snapshot.pointee.roots[i] = TreeRoot(
+        page: PageID(truncatingIfNeeded: place), level: Int32(place >> 32), live: live)
+    }
+    let naming = Int(truncatingIfNeeded: self[.naming])
+    guard naming != snapshot.pointee.naming || naming == 0 else { return true }
+    for i in 0..<Int(count) {
+      let words = SIMD4(
+        self[.labels, 4 * i], self[.labels, 4 * i + 1], self[.labels, 4 * i + 2], self[.labels, 4 * i + 3])
+      guard let label = TreeLabel(words: words) else { return false }
+      snapshot.pointee.labels[i] = label
+    }
+    snapshot.pointee.naming = naming
+    return true
+  }
+
+  /// What can be known about an exported snapshot without pinning it.
+  struct Summary {
+    var transaction: UInt64
+    var limit: Int
+    var firstWide: Int?
+    var words: [UInt64]
+  }
+
+  fileprivate func summary(transaction: UInt64) -> Summary {
+    let firstWide = Int(min(self[.firstWide], UInt64(dirtyBit)))
+    return Summary(
+      transaction: transaction, limit: Int(min(self[.limit], UInt64(dirtyBit))),
+      firstWide: firstWide == 0 ? nil : firstWide, words: (0..<wordsMax).map { self[.userWords, $0] })
+  }
+}
+
+extension SharedMemory {
+  var exported: Descriptor.Summary {
+    while true {
+      let current = self[.current].pointee.load(ordering: .acquiring)
+      let summary = descriptor(of: current).summary(transaction: current >> 1)
+      atomicMemoryFence(ordering: .acquiring)
+      if self[.current].relaxed == current { return summary }
+    }
+  }
+}

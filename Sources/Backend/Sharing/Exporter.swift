@@ -1,0 +1,70 @@
+// The writer's half of the protocol between processes. `Follower` has the readers' half and the argument.
+
+import NeedletailThreads
+import Synchronization
+
+/// Used under the writer lock.
+final class Exporter {
+  private static var sweepInterval_ns: UInt64 { 1_000_000_000 }
+
+  let participant: Participant
+  private let memory: SharedMemory
+  /// `TreeNames.naming` of the last export, and the transaction that first exported those names.
+  private var naming = (local: 0, exported: UInt64(0))
+  /// The result of the last scan.
+  private(set) var pins: [(slot: Int, transaction: UInt64)] = []
+  private var nextSweep_ns: UInt64 = 0
+
+  init(_ participant: Participant) {
+    self.participant = participant
+    memory = participant.memory
+  }
+
+  /// The snapshot's pages must be in the file.
+  func export(_ snapshot: SnapshotPointer, version: UInt32, firstWide: Int?) {
+    let transaction = snapshot.pointee.transaction.load(ordering: .relaxed)
+    if naming.local != snapshot.pointee.naming { naming = (snapshot.pointee.naming, transaction) }
+    let next = transaction << 1 | ~memory[.current].relaxed & 1
+    memory.descriptor(of: next).fill(from: snapshot, naming: naming.exported, version: version, firstWide: firstWide)
+    memory[.current].pointee.store(next, ordering: .releasing)
+    // Orders the store before every later scan, and before the next filling of the other descriptor.
+    atomicMemoryFence(ordering: .sequentiallyConsistent)
+  }
+
+  /// Updates `pins`. A reader that this misses uses the exported snapshot or a later one.
+  func scan() {
+    pins.removeAll(keepingCapacity: true)
+    memory.forEachPin { pins.append(($0, $1)) }
+  }
+
+  /// True at most once a second.
+  func isSweepDue() -> Bool {
+    let now_ns = monotonicNanoseconds()
+    guard now_ns >= nextSweep_ns else { return false }
+    nextSweep_ns = now_ns + Self.sweepInterval_ns
+    return true
+  }
+
+  /// Clears the blocks of readers that have died. Returns whether one of them had a pin.
+  @discardableResult func sweep() -> Bool {
+    var hadPin = false
+    memory.forEachBlock { block in
+      // Testing the lock would not be enough: a new reader could claim the block before it is cleared.
+      guard participant.lock(block: block) else { return }
+      memory.forEachPin(inBlock: block) { _, _ in hadPin = true }
+      memory.clear(block: block)
+      participant.unlock(block: block)
+    }
+    return hadPin
+  }
+
+  /// For the readers' statistics and for `SharingReport`.
+  func report(livePages: Int, _ reclaimer: Reclaimer) {
+    memory[.livePages].relaxed = UInt64(livePages)
+    memory[.pendingPages].relaxed = UInt64(reclaimer.pendingPages)
+    for pin in pins {
+      let report = memory.report(ofSlot: pin.slot)
+      (report.relaxed, (report + 1).relaxed) = (pin.transaction, UInt64(reclaimer.pages(heldBy: pin.transaction)))
+    }
+  }
+}

@@ -1,0 +1,116 @@
+// Membership among the processes that share a database file.
+//
+// All locks but the `flock` are open file description locks. The kernel releases them when their process dies, and they
+// do not depend on PIDs.
+//
+//   database, flock, shared       every participant: excludes writers that know nothing of sharing
+//   database, byte 0, exclusive   the writer; read-only opens that do not participate hold it shared
+//   database, byte 1 + nonce      every participant, shared: shows that PATH-shm is in use, and which one
+//   PATH-shm, byte 0              the attach lock: a process that joins, or that needs the `flock` exclusively
+//   PATH-shm, byte 1 + block      the reader process that owns the block, or the writer while it clears the block
+
+import CNeedletail
+import Glibc
+
+/// Unchecked Sendable: `isExclusive` changes only while the database opens, or under its writer lock.
+final class Participant: @unchecked Sendable {
+  static var noncesEnd: UInt64 { 1 << 62 }
+  /// The bytes of all possible nonces.
+  static var bytes: Range<UInt64> { 1..<1 + noncesEnd }
+  /// Outlasts a process that holds the `flock` only to reject the file, or that is exiting.
+  private static var flockPatience_ms: Int { 100 }
+
+  let memory: SharedMemory
+  /// No other participant existed, so `memory` is blank and the opener must export the checkpoint.
+  let isFirst: Bool
+  /// Owned by the page store.
+  let databaseLock: FileLock
+  private let file: SharedFile
+  /// Whether this holds the `flock` exclusively, which proves that no program of an earlier release has the file open.
+  private(set) var isExclusive: Bool
+
+  /// Joins the participants of the file that `lock` has open, and returns with the attach lock held. Nil if that file no
+  /// longer has this path.
+  static func attach(
+    _ path: String, descriptor: Int32, lock: FileLock, isWriter: Bool
+  ) throws(DatabaseError) -> Participant? {
+    var status = stat()
+    guard fstat(descriptor, &status) == 0, status.st_mode & S_IFMT == S_IFREG else { throw .notADatabase(path: path) }
+    guard nt_is_on_network(descriptor) == 0 else { throw .sharing(path, ENOTSUP) }
+    // A file that another user creates might not be writable for the writer.
+    let creates = isWriter || faccessat(AT_FDCWD, path, W_OK, AT_EACCESS) == 0
+    var file = try SharedFile(attaching: try SharedFile.path(forDatabase: path), creates: creates, database: status)
+    do throws(DatabaseError) {
+      if lock.covers(path: path) { return try Participant(path, status, lock, &file, isWriter: isWriter) }
+      file.abandon()
+      return nil
+    } catch {
+      file.abandon()
+      throw error
+    }
+  }
+
+  private init(
+    _ path: String, _ status: stat, _ lock: FileLock, _ file: inout SharedFile, isWriter: Bool
+  ) throws(DatabaseError) {
+    isFirst = !lock.isLocked(Self.bytes)
+    do throws(FileLock.Failure) {
+      if isWriter { try lock.lock(byte: 0, .exclusive) }
+      isExclusive =
+        isWriter && (try? lock.takeFlock(.exclusive, patience_ms: isFirst ? Self.flockPatience_ms : 0)) != nil
+      if !isExclusive { try lock.takeFlock(.shared, patience_ms: Self.flockPatience_ms) }
+    } catch {
+      throw DatabaseError(error, path: path)
+    }
+    guard let memory = try isFirst ? file.initialize(for: status) : file.join() else { throw .inUse(path: path) }
+    (self.memory, databaseLock, self.file) = (memory, lock, file)
+    // Another nonce means that PATH-shm was deleted, or that the database has another name. Locking precedes looking, so
+    // that two such openers cannot both succeed.
+    let byte = 1 + memory[.nonce].relaxed % Self.noncesEnd
+    do { try lock.lock(byte: byte, .shared) } catch { throw DatabaseError(error, path: path) }
+    guard !lock.isLocked(1..<byte), !lock.isLocked(byte + 1..<Self.bytes.upperBound) else { throw .inUse(path: path) }
+  }
+
+  deinit {
+    // A fork handler would otherwise replace whatever is mapped at this address later.
+    file.lock.protect(nil)
+    munmap(memory.address, SharedMemory.byteCount)
+  }
+
+  var isReplaced: Bool { memory[.replaced].relaxed != 0 }
+  var isAlone: Bool { !databaseLock.isLocked(Self.bytes) }
+
+  /// Takes the attach lock and the exclusive `flock`, until `admitOthers`. `ifAlone`: only if there is no other
+  /// participant, and then with patience.
+  func excludeOthers(ifAlone: Bool) -> Bool {
+    guard !ifAlone || isAlone,
+      (try? file.lock.lock(byte: 0, .exclusive, patience_ms: ifAlone ? SharedFile.patience_ms : 0)) != nil
+    else { return false }
+    if !ifAlone || isAlone {
+      isExclusive = (try? databaseLock.takeFlock(.exclusive, patience_ms: ifAlone ? Self.flockPatience_ms : 0)) != nil
+      if isExclusive { return true }
+      // A failed conversion has released the shared lock.
+      try? databaseLock.takeFlock(.shared)
+    }
+    admitOthers()
+    return false
+  }
+
+  /// Ends `attach` or `excludeOthers`. Idempotent.
+  func admitOthers() {
+    if isExclusive { try? databaseLock.takeFlock(.shared) }
+    isExclusive = false
+    file.lock.unlock(byte: 0)
+  }
+
+  /// False if another process holds the block. A lock that this participant holds is no obstacle.
+  func lock(block: Int) -> Bool { (try? file.lock.lock(byte: 1 + UInt64(block), .exclusive)) != nil }
+
+  func unlock(block: Int) { file.lock.unlock(byte: 1 + UInt64(block)) }
+
+  /// Releases the blocks. From then on `memory` is private and zero, so that a late reader disturbs no other process.
+  func detach() { file.lock.release() }
+
+  /// `detach` after a failed open.
+  func abandon() { file.abandon() }
+}

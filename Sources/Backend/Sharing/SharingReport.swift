@@ -1,0 +1,81 @@
+// Who uses a shared database, for people. It takes no lock and does not participate, so it cannot disturb them.
+
+import Glibc
+
+package struct SharingReport {
+  package struct Process {
+    package let pid: Int32
+    /// False if `pid` belongs to another PID namespace than the caller's.
+    package let isLocal: Bool
+    package let command: String
+
+    fileprivate init(_ record: ProcessRecord) { (pid, isLocal, command) = (record.pid, record.isLocal, record.command) }
+  }
+
+  package struct Reader {
+    package let process: Process
+    /// False for a dead reader whose pins the writer has not cleared yet.
+    package let isAlive: Bool
+    /// Of its open read transactions.
+    package var transactions: [UInt64] = []
+    /// As `ReaderReport.heldBytes`, when the writer last updated the database.
+    package var heldBytes: UInt64 = 0
+  }
+
+  package let writer: Process?
+  /// The newest exported transaction.
+  package let transaction: UInt64
+  package private(set) var readers: [Reader] = []
+
+  /// Nil if no process shares the file.
+  package init?(path: String) throws(DatabaseError) {
+    let database = try Self.open(path)
+    defer { database.release() }
+    guard database.isLocked(Participant.bytes) else { return nil }
+    let file = try Self.open(try SharedFile.path(forDatabase: path))
+    defer { file.release() }
+    let bytes = file.read(count: SharedMemory.byteCount)
+    let memory = SharedMemory(address: .allocate(byteCount: SharedMemory.byteCount, alignment: 64))
+    defer { memory.address.deallocate() }
+    memory.address.copyMemory(from: bytes, byteCount: bytes.count)
+    guard bytes.count == SharedMemory.byteCount, memory[.magic].relaxed == SharedMemory.magic else {
+      throw .inUse(path: path)
+    }
+    guard memory[.layout].relaxed == SharedMemory.layout else {
+      throw .unsupportedVersion(
+        found: UInt32(clamping: memory[.layout].relaxed), supported: UInt32(SharedMemory.layout))
+    }
+    let nonceByte = 1 + memory[.nonce].relaxed % Participant.noncesEnd
+    guard database.isLocked(nonceByte..<nonceByte + 1) else { throw .inUse(path: path) }
+    writer = database.isLocked(0..<1, against: .shared) ? Process(memory.writerProcess) : nil
+    transaction = memory[.current].relaxed >> 1
+    readers = Self.readers(memory, file)
+  }
+
+  /// Nil if a writer has started since that transaction, which makes the numbers jump.
+  package func commits(since older: UInt64) -> UInt64? {
+    guard older / Database.transactionsPerLife == transaction / Database.transactionsPerLife else { return nil }
+    return transaction - min(older, transaction)
+  }
+
+  private static func open(_ path: String) throws(DatabaseError) -> FileLock {
+    do { return try FileLock.open(path, access: O_RDONLY) } catch { throw DatabaseError(error, path: path) }
+  }
+
+  private static func readers(_ memory: SharedMemory, _ file: FileLock) -> [Reader] {
+    var readers: [Reader] = []
+    memory.forEachBlock { block in
+      let byte = 1 + UInt64(block)
+      var reader = Reader(process: Process(memory.process(ofBlock: block)), isAlive: file.isLocked(byte..<byte + 1))
+      var heldPages: [UInt64: UInt64] = [:]
+      memory.forEachPin(inBlock: block) { slot, transaction in
+        reader.transactions.append(transaction)
+        let report = memory.report(ofSlot: slot)
+        if report.relaxed == transaction { heldPages[transaction] = (report + 1).relaxed }
+      }
+      reader.heldBytes = heldPages.values.reduce(0, &+) &* memory[.pageSize].relaxed
+      if reader.isAlive || !reader.transactions.isEmpty { readers.append(reader) }
+    }
+    return readers
+  }
+}

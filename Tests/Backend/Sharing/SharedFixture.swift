@@ -1,0 +1,94 @@
+// A shared database whose participants all live in the test's process. Each open has its own descriptors and locks, so the
+// kernel treats them as it treats processes. Tests/C has the tests with real processes.
+
+import Glibc
+import Testing
+
+@testable import NeedletailBackend
+
+struct SharedFixture {
+  static let keys = 300
+  private let directory: TemporaryDirectory
+  let path: String
+
+  init() throws {
+    directory = try TemporaryDirectory()
+    path = directory.file("db")
+  }
+
+  func open(_ configure: (inout DatabaseOptions) -> Void = { _ in }) throws(DatabaseError) -> Database {
+    var options = DatabaseOptions()
+    options.pageSize = 512
+    configure(&options)
+    return try Database.open(path, options)
+  }
+
+  /// With `crashes`, closing loses what no checkpoint has saved.
+  func writer(crashes: Bool = false) throws(DatabaseError) -> Database {
+    try open { ($0.shared, $0.savesAtClose) = (true, !crashes) }
+  }
+
+  func reader() throws(DatabaseError) -> Database { try open { ($0.shared, $0.readOnly) = (true, true) } }
+
+  var bytes: [UInt8] {
+    get throws {
+      let file = try FileLock.open(path, access: O_RDONLY)
+      defer { file.release() }
+      return file.read(count: 16 << 20)
+    }
+  }
+
+  /// The versions that the two meta pages state.
+  var formats: [UInt8] { get throws { try [bytes[8], bytes[4096 + 8]] } }
+}
+
+extension Database {
+  /// Overwrites every value with its generation's number.
+  func write(generations: ClosedRange<UInt8>) throws {
+    for generation in generations {
+      try write { batch in
+        let tree = try batch.openTree("t")
+        for i in 0..<SharedFixture.keys {
+          try batch.put(tree, Array("key \(i)".utf8), [UInt8](repeating: generation, count: i % 50 == 0 ? 2000 : 60))
+        }
+      }
+    }
+  }
+
+  var generation: UInt8? { get throws { try Pinned(self).generation } }
+
+  /// Releases a reader's locks without clearing its slots, as the kernel does for a killed process.
+  func die() {
+    readers.participant?.detach()
+    readers.participant?.databaseLock.release()
+  }
+}
+
+/// An open read transaction.
+final class Pinned {
+  private let database: Database
+  private let reader: ReaderHandle
+  let view: SnapshotView
+
+  init(_ database: Database) throws {
+    self.database = database
+    reader = try database.makeReader()
+    view = reader.pin()
+    try view.checkOpen()
+  }
+
+  deinit {
+    if reader.unpinAsksClosing() { database.letGo() }
+    reader.free()
+  }
+
+  /// Nil unless all values belong to one generation.
+  var generation: UInt8? {
+    get throws {
+      let tree = view.tree(try #require(view.tree(named: "t")))
+      let values = try (0..<SharedFixture.keys).map { try tree.value(Array("key \($0)".utf8)) ?? [] }
+      let first = values[0].first
+      return values.allSatisfy { !$0.isEmpty && $0.allSatisfy { $0 == first } } ? first : nil
+    }
+  }
+}

@@ -1,0 +1,152 @@
+// Who may open a shared file beside whom, and which format the file has meanwhile.
+
+import Glibc
+import Testing
+
+@testable import NeedletailBackend
+
+struct SharedOpeningTests {
+  let fixture: SharedFixture
+  var inUse: DatabaseError { .inUse(path: fixture.path) }
+
+  init() throws {
+    fixture = try SharedFixture()
+    try fixture.open().write(generations: 1...1)
+  }
+
+  /// Releases 0.1.0 and 0.2.0 take the `flock` and nothing else.
+  private func earlierReader() throws -> Database {
+    let database = try FilePageStore.open(fixture.path, create: false, readOnly: true, reservation: 0, hugePages: false)
+    {
+      _, lock in (try? lock.takeFlock(.shared)) != nil
+    }
+    var options = DatabaseOptions()
+    options.readOnly = true
+    return try Database(store: database, path: fixture.path, options: options)
+  }
+
+  @Test func unsharedOpensCreateNoFile() throws {
+    let reader = try fixture.open { $0.readOnly = true }
+    #expect(throws: inUse) { try fixture.writer() }
+    reader.close()
+    try withExtendedLifetime(fixture.open()) { #expect(throws: inUse) { try fixture.reader() } }
+    #expect(access(fixture.path + "-shm", F_OK) != 0)
+  }
+
+  @Test func exclusion() throws {
+    let writer = try fixture.writer()
+    #expect(throws: inUse) { try fixture.writer() }
+    #expect(throws: inUse) { try fixture.open() }
+    #expect(throws: inUse) { try fixture.open { $0.immutable = true } }
+    let reader = try fixture.reader()
+    writer.close()
+    #expect(throws: inUse) { try fixture.open() }
+    let immutable = try fixture.open { $0.immutable = true }
+    #expect(throws: inUse) { try fixture.writer() }
+    immutable.close()
+    try fixture.writer().write(generations: 2...2)
+    #expect(try reader.generation == 2)
+  }
+
+  @Test func theLastWriterRestoresTheFormat() throws {
+    let writer = try fixture.writer()
+    #expect(try fixture.formats == [3, 3])
+    writer.close()
+    #expect(try fixture.formats == [1, 1])
+    try fixture.writer().write { try $0.put($0.openTree("t"), [UInt8](repeating: 1, count: 5000), []) }
+    #expect(try fixture.formats == [2, 2])
+  }
+
+  @Test func onlyWritersConvert() throws {
+    for expected: UInt8 in [1, 3] {
+      let before = try fixture.bytes
+      #expect(try fixture.reader().generation == 1)
+      #expect(try fixture.open { $0.readOnly = true }.generation == 1)
+      #expect(try fixture.open { $0.immutable = true }.generation == 1)
+      #expect(try fixture.bytes == before && fixture.formats == [expected, expected])
+      try fixture.writer(crashes: true).close()
+    }
+    let unshared = try fixture.open()
+    #expect(try fixture.formats == [1, 1] && unshared.generation == 1)
+  }
+
+  @Test func aWriterStartsBesideReadersOfAnUnconvertedFile() throws {
+    let reader = try fixture.reader()
+    let earlier = try earlierReader()
+    var writer = try fixture.writer(crashes: true)
+    try writer.write(generations: 2...9)
+    try writer.sync()
+    #expect(try reader.generation == 9)
+    // The reader has released its `flock`, and still excludes unshared writers.
+    writer.close()
+    reader.close()
+    writer = try fixture.writer()
+    try writer.write(generations: 10...19)
+    writer.close()
+    #expect(try fixture.formats == [3, 3])
+    #expect(try earlier.generation == 1)
+    earlier.close()
+    try fixture.writer().close()
+    #expect(try fixture.formats == [1, 1])
+  }
+
+  @Test func theHoldForEarlierReleasesEnds() throws {
+    let reader = try fixture.reader()
+    let writer = try fixture.writer()
+    try writer.write(generations: 2...2)
+    #expect(writer.readersHoldingBack == [] && writer.writer.heldForEarlierReleases != nil)
+    #expect(try reader.generation == 2)
+    #expect(writer.readersHoldingBack == [] && writer.writer.heldForEarlierReleases == nil)
+    writer.close()
+    #expect(throws: inUse) { try fixture.open() }
+    #expect(FileLock.isInUse(fixture.path))
+  }
+
+  @Test func anEarlierReaderAloneExcludesAWriter() throws {
+    try withExtendedLifetime(earlierReader()) { #expect(throws: inUse) { try fixture.writer() } }
+    #expect(try fixture.formats == [1, 1])
+  }
+
+  @Test func replacement() throws {
+    let (writer, reader) = (try fixture.writer(), try fixture.reader())
+    let pinned = try Pinned(reader)
+    try Database.open(fixture.path + ".next").write(generations: 7...7)
+    #expect(rename(fixture.path + ".next", fixture.path) == 0)
+    #expect(try fixture.reader().generation == 7)
+    #expect(try pinned.generation == 1)
+    #expect(throws: DatabaseError.replaced) { try reader.generation }
+    #expect(throws: DatabaseError.replaced) { try reader.treeStatistics() }
+    #expect(throws: DatabaseError.replaced) { try writer.generation }
+    #expect(throws: DatabaseError.replaced) { try writer.write(generations: 2...2) }
+  }
+
+  @Test func otherNames() throws {
+    let writer = try fixture.writer()
+    var options = DatabaseOptions()
+    options.readOnly = true
+    #expect(symlink(fixture.path, fixture.path + ".soft") == 0 && link(fixture.path, fixture.path + ".hard") == 0)
+    #expect(try Database.open(fixture.path + ".soft", options).generation == 1)
+    #expect(throws: DatabaseError.inUse(path: fixture.path + ".hard")) {
+      try Database.open(fixture.path + ".hard", options)
+    }
+    #expect(unlink(fixture.path + "-shm") == 0)
+    #expect(throws: inUse) { try fixture.reader() }
+    writer.close()
+    #expect(try fixture.reader().generation == 1)
+  }
+
+  @Test func anUnknownLayout() throws {
+    let writer = try fixture.writer()
+    writer.readers.participant?.memory[.layout].relaxed = 9
+    #expect(throws: DatabaseError.unsupportedVersion(found: 9, supported: 1)) { try fixture.reader() }
+    writer.close()
+    #expect(try fixture.reader().generation == 1)
+  }
+
+  @Test func theSharedFileHasTheDatabasesPermissions() throws {
+    var status = stat()
+    #expect(chmod(fixture.path, 0o664) == 0)
+    try fixture.writer().close()
+    #expect(stat(fixture.path + "-shm", &status) == 0 && status.st_mode & 0o777 == 0o664)
+  }
+}
