@@ -96,4 +96,16 @@ extension HTTP2Session {
     _ = appendFrame(HTTP2Kind.data, HTTP2Flag.endStream, stream.pointee.id, 0)
     over(stream)
   }
+
+  /// RFC 9113 allows a reset without an error here, and gRPC's clients expect it. curl 7.88 then drops the response, so the rest
+  /// of an HTTP request is read and discarded, for at most `stall_ms`.
+  @inline(never)
+  func endedBeforeRequest(_ stream: HTTP2StreamPointer) {
+    guard stream.pointee.flags.contains(.isHTTP) else { return reset(stream, .none) }
+    stream.pointee.flags.insert(.discardsBody)
+    stream.pointee.active_ms = state.pointee.pool.pointee.now_ms
+    // After a successful response, curl finishes its upload but reads no further WINDOW_UPDATE.
+    stream.pointee.unconsumed -= state.pointee.connectionWindow
+    sendWindowUpdate(stream.pointee.id, state.pointee.connectionWindow)
+  }
 }

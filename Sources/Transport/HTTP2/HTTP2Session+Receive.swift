@@ -184,6 +184,8 @@ extension HTTP2Session {
   /// The client has sent its last.
   func ended(_ stream: HTTP2StreamPointer) {
     stream.pointee.flags.insert(.clientEnded)
+    // A client that has received an error may send less than its Content-Length.
+    if _slowPath(stream.pointee.flags.contains(.discardsBody)) { return closed(stream) }
     let announced = stream.pointee.announcedBytes
     if _slowPath(announced >= 0 && announced != stream.pointee.receivedBytes) { return reset(stream, .protocolError) }
     enqueue(stream)
@@ -191,10 +193,10 @@ extension HTTP2Session {
 
   private func take(_ stream: HTTP2StreamPointer, _ bytes: UnsafeRawBufferPointer) {
     stream.pointee.receivedBytes &+= bytes.count
-    stream.pointee.active_ms = state.pointee.pool.pointee.now_ms
-    // Nobody wants it any more.
+    // Discarded bytes do not count as progress, so they cannot keep the stream open.
     let done: HTTP2StreamFlags = [.answered, .ending, .messageTooLarge, .tooMuchWaiting]
     guard stream.pointee.flags.isDisjoint(with: done) else { return consume(stream) }
+    stream.pointee.active_ms = state.pointee.pool.pointee.now_ms
     let before = stream.pointee.input.count
     let hasRoom = mayBuffer(bytes.count)
     if hasRoom { stream.pointee.input.append(bytes) }

@@ -278,10 +278,10 @@ extension HTTP2Session {
     HTTP2FrameHead.store(length, HTTP2Kind.headers, flags, stream.pointee.id, to: start + at)
   }
 
-  /// Our last is sent. A client that has not sent its own is told that nobody listens.
+  /// The response has been sent in full.
   @inline(__always)
   func over(_ stream: HTTP2StreamPointer) {
-    if _slowPath(!stream.pointee.flags.contains(.clientEnded)) { return reset(stream, .none) }
+    if _slowPath(!stream.pointee.flags.contains(.clientEnded)) { return endedBeforeRequest(stream) }
     closed(stream)
   }
 

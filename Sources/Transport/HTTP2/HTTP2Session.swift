@@ -372,6 +372,10 @@ package struct HTTP2Session {
     var next = firstOpen
     while let stream = next {
       next = open(after: stream)
+      if stream.pointee.flags.contains(.discardsBody) {
+        if state.pointee.isLeaving || now > stream.pointee.active_ms + limits.stall_ms { reset(stream, .none) }
+        continue
+      }
       let isUnfinished =
         stream.pointee.flags.isDisjoint(with: [.clientEnded, .awaitsWindow])
         && (!stream.pointee.route.isStream || stream.pointee.reservedBytes != 0)

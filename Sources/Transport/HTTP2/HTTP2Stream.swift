@@ -45,6 +45,8 @@ package struct HTTP2StreamFlags: OptionSet, Sendable {
   @inlinable package static var isHTTP: Self { Self(rawValue: 1 << 17) }
   /// Its large message waits for a window.
   static var awaitsWindow: Self { Self(rawValue: 1 << 18) }
+  /// The HTTP response has been sent in full. The stream stays open until the client ends its request.
+  static var discardsBody: Self { Self(rawValue: 1 << 19) }
 }
 
 /// How a client's messages are packed.
@@ -112,7 +114,7 @@ package struct HTTP2Stream {
   init(id: UInt32) { self.id = id }
 
   /// Whether a reset is how its client properly ends it: a watch, say, that was served. Any other lost its request, or its answer.
-  var mayEndAnyTime: Bool { route.isStream && owner != nil }
+  var mayEndAnyTime: Bool { (route.isStream && owner != nil) || flags.contains(.discardsBody) }
 
   /// Its one request is with a handler, and nothing has come back.
   @inline(__always)
