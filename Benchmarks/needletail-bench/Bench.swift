@@ -9,6 +9,6 @@ struct Bench: ParsableCommand {
     version: "Git SHA: \(buildCommit())",
     subcommands: [
       MatrixCommand.self, ReportCommand.self, CompareCommand.self, EngineCommand.self, ServerCommand.self,
-      MVCCCommand.self, WatchCommand.self, YCSBCommand.self, FloorCommand.self,
+      MVCCCommand.self, WatchCommand.self, YCSBCommand.self, FloorCommand.self, ReaderCommand.self,
     ])
 }

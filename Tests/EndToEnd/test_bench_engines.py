@@ -88,6 +88,40 @@ def test_tiny_datasets(tools: Path, n: int) -> None:
         assert (row["n"], row["key_bytes"], row["value_bytes"], row["errors"]) == (n, 24, 256, 0)
 
 
+def test_reader_processes(tools: Path) -> None:
+    result = bench(tools, "engine --processes 2 --commit-rate 200 --tests get,getsame --n 500 --value-size 100 --thin 100 --reps 1")
+    found = rows(result)
+    arrangements = {"": (None, None), "+processes": (2, None), "+processes+writer": (2, 200)}
+    assert [(row["test"], row["label"], row.get("processes"), row.get("commit_rate")) for row in found] == [
+        (test + name, label, *fields) for test in ("get", "getsame") for name, fields in arrangements.items() for label in ("backend", "lmdb")]
+    # Threads and processes read the same values, and time the same number of gets.
+    assert len({(row["test"].split("+")[0], row["checksum"], row["samples"]) for row in found}) == 2
+    assert all(row["commits_per_s"] > 0 for row in found if "commit_rate" in row)
+    assert "ns per transaction" in result.stderr
+
+
+def test_failed_reader_process_fails_the_run(tools: Path, tmp_path: Path) -> None:
+    (tmp_path / "setpriv").write_text("#!/bin/sh\nexit 3\n")
+    (tmp_path / "setpriv").chmod(0o755)
+    result = bench(tools, "engine --processes 1 --tests get --n 100 --thin 100", PATH=f"{tmp_path}:{os.environ['PATH']}")
+    assert result.returncode == 1
+    assert "a reader process exited with status 3" in result.stderr
+
+
+@pytest.mark.parametrize(("arguments", "message"), [
+    ("--processes 0", "--processes must be numbers from 1 to 64"),
+    ("--processes 1 --threads 2", "cannot be combined with --threads"),
+    ("--processes 1 --engines hash", "'hash' has no reader processes"),
+    ("--processes 1 --cache cold", "reader processes take no"),
+    ("--processes 1 --commit-rate 0", "--commit-rate must be a number"),
+    ("--commit-rate 5", "--commit-rate requires --processes or --writer"),
+])
+def test_invalid_reader_processes(tools: Path, arguments: str, message: str) -> None:
+    result = bench(tools, f"engine --n 100 {arguments}")
+    assert result.returncode > 0
+    assert message in result.stderr
+
+
 @pytest.mark.parametrize(("engine", "resource"), [("backend", "disk space"), ("hash", "memory")])
 def test_dataset_does_not_fit(tools: Path, tmp_path: Path, engine: str, resource: str) -> None:
     if shutil.disk_usage(tmp_path).free > 400_000_000 * 16_384:

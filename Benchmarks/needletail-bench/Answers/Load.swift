@@ -5,7 +5,7 @@ struct Load: Hashable, Comparable {
   private static let fields = [
     "suite", "test", "shape", "n", "threads", "connections", "depth", "value_bytes", "watchers", "window", "loop",
     "target_per_s", "memory_limit", "key_bytes", "limit", "distribution", "client_threads", "cache", "data",
-    "event_list", "host",
+    "event_list", "commit_rate", "host",
   ]
 
   private var values: [String]
@@ -72,7 +72,7 @@ struct Load: Hashable, Comparable {
     let depth = ["", "1"].contains(self["depth"]) ? "" : " × \(self["depth"])"
     let parts: [String?] = [
       title,
-      part("threads") { counted($0, "thread") },
+      part("threads") { counted($0, self["test"].contains("+processes") ? "reader" : "thread") },
       part("watchers", always: true) { counted($0, "watcher") },
       part("connections", always: target == nil && self["watchers"].isEmpty || isNamed("depth")) {
         counted($0, "connection") + depth
@@ -88,6 +88,7 @@ struct Load: Hashable, Comparable {
       part("cache") { $0 + " cache" },
       part("data") { $0 + " data" },
       part("event_list") { $0 },
+      part("commit_rate", always: true) { grouped($0) + " commits/s" },
       part("memory_limit") { readable(Double($0) ?? 0) + "B of memory" },
       part("host") { "on " + $0 },
     ]

@@ -20,7 +20,7 @@ final class BackendEngine: Engine {
   init(directory: String, count: UInt64, options: [String]) throws {
     self.options = try BackendOptions(options)
     database = try Database.open(directory + "/tree", self.options.database)
-    try database.update { _ = try $0.tree(Self.treeName) }
+    if !self.options.database.readOnly { try database.update { _ = try $0.tree(Self.treeName) } }
   }
 
   func write(_ records: RecordBlock, durable: Bool) throws {

@@ -10,7 +10,7 @@ struct BackendOptions {
 
   private static let names = [
     "page-size", "readers-max", "reservation", "verifies-reads", "membarrier", "huge-pages", "record-hints",
-    "head-search", "prefetch", "slack-percent",
+    "head-search", "prefetch", "slack-percent", "shared", "read-only",
   ]
 
   init(_ words: [String]) throws {
@@ -29,6 +29,8 @@ struct BackendOptions {
       case "reservation": database.reservation = try number(value)
       case "slack-percent": database.slack = value == "0" ? 0 : Double(try number(value)) / 100
       case "verifies-reads": database.verifiesReads = try isOn()
+      case "shared": database.shared = try isOn()
+      case "read-only": database.readOnly = try isOn()
       case "membarrier": database.membarrier = try isOn()
       case "huge-pages": database.hugePages = try isOn()
       case "record-hints": database.guessesRecords = try isOn()

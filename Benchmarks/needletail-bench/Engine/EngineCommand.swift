@@ -6,10 +6,10 @@ extension RecordShape: ExpressibleByArgument {}
 
 struct EngineCommand: ParsableCommand {
   static let configuration = CommandConfiguration(
-    commandName: "engine", abstract: "Benchmarks the storage engine, LMDB and RocksDB in one process.",
+    commandName: "engine", abstract: "Benchmarks the storage engine, LMDB and RocksDB without a server.",
     discussion: """
       Tests: load, bulk, get, getfresh, multiget, zipf, miss, scan100, full, count, ow1000, churn, commit1 and \
-      commit100. The tests ow1000sync, churnzipf and churnseq run only if --tests names them. These names of \
+      commit100. The tests getsame, ow1000sync, churnzipf and churnseq run only if --tests names them. These names of \
       RocksDB's db_bench are also accepted: \(DBBenchTest.summary).
 
       Engines: backend (Needletail), c (Needletail's C library), lmdb, lmdb-writemap, rocksdb and hash. hash is an \
@@ -17,6 +17,16 @@ struct EngineCommand: ParsableCommand {
         --with 'large=backend page-size=16384'
         --with 'cold=lmdb MDB_NORDAHEAD'
         --with 'rocks=rocksdb write_buffer_size=268435456'
+
+      --processes N compares reader processes beside a writer, by default for backend and lmdb. Each read test runs \
+      in three arrangements:
+        get                    N threads, in a store that is not shared
+        get+processes          N reader processes, beside an idle writer
+        get+processes+writer   the same, while the writer commits
+      The writer is this process. Each commit overwrites \(BackgroundWriter.pacedBatch) records, without a sync. The \
+      result has the rate that the writer reached. The default tests are get (1,000 gets per transaction), getfresh \
+      (one get per transaction) and getsame (one get of a fixed key per transaction, which shows the cost of a \
+      transaction). Use at most one reader less than the machine has CPUs.
 
       The engines are measured interleaved. Results are written as JSON lines to standard output or --out. Progress \
       and a table of ratios go to standard error. If a checksum differs between engines or repetitions, the run \
@@ -30,7 +40,15 @@ struct EngineCommand: ParsableCommand {
   @Option(help: "Value size in bytes, up to 1MiB, comma-separated.") var valueSize: String?
   @Option(help: "warm, or cold: reopen the store with its files evicted, and skip the warm-up.") var cache: String?
   @Option(help: "A cgroup memory limit for read tests, such as 256MiB. Requires root.") var memory: String?
-  @Option(help: "Reader threads, comma-separated.") var threads = "1,2"
+  @Option(help: "Reader threads, comma-separated. The default is 1,2.") var threads: String?
+  @Option(help: "Reader processes beside a writer, comma-separated. Replaces --threads and --writer.")
+  var processes: String?
+  @Option(
+    help: """
+      The writer's commits per second. The default is \(BackgroundWriter.usualRate) with --processes, and full speed \
+      with --writer.
+      """)
+  var commitRate: String?
   @Option(help: "Tests, comma-separated. The default is all regular tests.") var tests: String?
   @Option(help: "Engines, comma-separated. Without --with, the default is all installed engines except hash.")
   var engines: String?
@@ -39,7 +57,7 @@ struct EngineCommand: ParsableCommand {
       "Add a named configuration of an engine. Repeatable.", valueName: "name=engine option …"))
   var with: [String] = []
   @Option(help: "Number of repetitions.") var reps = 3
-  @Flag(help: "Repeat each read test while another thread overwrites records at full speed.")
+  @Flag(help: "Repeat each read test while another thread overwrites records.")
   var writer = false
   @Flag(help: "Write JSON lines to standard output. This is the default.") var json = false
   @Option(help: "Write the JSON lines to this file instead of standard output.") var out: String?
@@ -60,7 +78,7 @@ struct EngineCommand: ParsableCommand {
       throw ValidationError("--stores supports only read tests: select them with --tests")
     }
     guard reps >= 1 else { throw ValidationError("--reps must be at least 1") }
-    _ = try parsedThreads()
+    _ = try parsedLoads()
     _ = try parsedEngines()
     for name in testNames where ReadTest(rawValue: name) == nil && WriteTest(rawValue: name) == nil {
       throw ValidationError("unknown test '\(name)'")
@@ -69,20 +87,45 @@ struct EngineCommand: ParsableCommand {
   }
 
   private var testNames: [String] {
-    guard let tests else { return WriteTest.usual.map(\.rawValue) + ReadTest.allCases.map(\.rawValue) }
+    if tests == nil, processes != nil { return [ReadTest.get, .getfresh, .getsame].map(\.rawValue) }
+    guard let tests else { return WriteTest.usual.map(\.rawValue) + ReadTest.usual.map(\.rawValue) }
     return list(tests).map { DBBenchTest(rawValue: $0)?.name ?? $0 }
   }
 
-  private func parsedThreads() throws -> [Int] {
-    let counts = list(threads).map { Int($0) ?? 0 }
+  private func parsedLoads() throws -> [Matrix.Load] {
+    let inProcesses = processes != nil
+    if inProcesses, threads != nil || writer {
+      throw ValidationError("--processes cannot be combined with --threads or --writer")
+    }
+    let rate = try parsedCommitRate()
+    return try parsedReaders().flatMap { readers in
+      let plain = Matrix.Load(threads: [readers], thin: thin)
+      let idle = Matrix.Load(threads: [readers], thin: thin, inProcesses: true)
+      let busy = Matrix.Load(
+        threads: [readers], thin: thin, besideWriter: true, inProcesses: inProcesses, commitRate: rate)
+      return inProcesses ? [plain, idle, busy] : writer ? [plain, busy] : [plain]
+    }
+  }
+
+  private func parsedCommitRate() throws -> Int? {
+    guard let commitRate else { return processes == nil ? nil : BackgroundWriter.usualRate }
+    guard writer || processes != nil else { throw ValidationError("--commit-rate requires --processes or --writer") }
+    guard let rate = parseCount(commitRate, BackgroundWriter.rates) else {
+      throw ValidationError("--commit-rate must be a number from 1 to 1M")
+    }
+    return rate
+  }
+
+  private func parsedReaders() throws -> [Int] {
+    let counts = list(processes ?? threads ?? "1,2").map { Int($0) ?? 0 }
     guard !counts.isEmpty, counts.allSatisfy({ (1...64).contains($0) }) else {
-      throw ValidationError("--threads must be numbers from 1 to 64")
+      throw ValidationError("--\(processes == nil ? "threads" : "processes") must be numbers from 1 to 64")
     }
     return counts
   }
 
   private func parsedEngines() throws -> [Setup<EngineName>] {
-    try setups(engines, with, usual: EngineName.usual, "engine")
+    try setups(engines, with, usual: processes == nil ? EngineName.usual : [.backend, .lmdb], "engine")
   }
 
   func run() throws {
@@ -94,9 +137,7 @@ struct EngineCommand: ParsableCommand {
     try engines.requireLibraries()
     var matrix = Matrix(name: "engine", subject: .engines(engines), tests: testNames, repetitions: reps)
     matrix.records = Matrix.Records(counts: [n], shape: shape)
-    matrix.loads = try parsedThreads().flatMap { threads in
-      (writer ? [false, true] : [false]).map { Matrix.Load(threads: [threads], thin: thin, besideWriter: $0) }
-    }
+    matrix.loads = try parsedLoads()
     try matrix.apply(flags: settings)
     try EngineMatrix(matrix: matrix, engines: engines, stores: stores)
       .run(MatrixRun(options: RunOptions(out: out, csv: csv, dir: dir)))

@@ -3,24 +3,34 @@
 struct EngineRead {
   var test: ReadTest
   var threads: Int
-  /// While another thread overwrites records at full speed.
+  /// While another thread overwrites records.
   var besideWriter = false
   /// The store is reopened with its files evicted, and there is no warm-up.
   var isCold = false
   /// One in so many of the test's operations is done.
   var thin = 1
+  /// Each of `threads` is a process.
+  var inProcesses = false
+  /// The writer's commits per second. Nil for full speed.
+  var commitRate: Int?
+  /// The store is reopened, and the warm-up gets every key. Reader threads then start in the state of a reader process.
+  var reopens = false
 
   func place(_ label: String, _ repetition: Int) -> Place {
     Place(
-      label: label, test: test.rawValue + (besideWriter ? "+writer" : ""), shape: [threads], variant: variant,
+      label: label, test: test.rawValue + (inProcesses ? "+processes" : "") + (besideWriter ? "+writer" : ""),
+      shape: [threads], variant: variant,
       repetition: repetition)
   }
 
-  private var variant: String { isCold ? "cold cache" : "" }
+  private var variant: String {
+    [isCold ? "cold cache" : nil, commitRate.map { "\($0) commits/s" }].compactMap { $0 }.joined(separator: ", ")
+  }
 
   /// About; a run corrects it as it goes.
   func seconds(_ n: UInt64) -> Double {
-    0.1 + Double(threads) * Double(min(n, 1_000_000)) * (isCold ? 100e-6 : 1.2e-6) / Double(thin)
+    let warmUp = reopens ? Double(n) * 0.6e-6 : 0
+    return 0.1 + warmUp + Double(threads) * Double(min(n, 1_000_000)) * (isCold ? 100e-6 : 1.2e-6) / Double(thin)
   }
 }
 

@@ -1,7 +1,7 @@
 // An engine's store in its folder, under one type whatever the engine is.
 import Foundation
 
-enum EngineName: String, CaseIterable {
+enum EngineName: String, CaseIterable, Codable {
   case backend, lmdb
   case lmdbWriteMap = "lmdb-writemap"
   case rocksdb
@@ -40,13 +40,17 @@ protocol EngineSlot: AnyObject {
   func load() throws -> Measurement
   func bulk() throws -> Measurement
   func write(_ test: WriteTest, seed: UInt64) throws -> Measurement
-  func read(_ read: EngineRead, seed: UInt64, zipf: Zipf?) throws -> [Measurement]
+  /// Each thread calls `whenWarm` between its warm-up and its measurement.
+  func read(_ read: EngineRead, seed: UInt64, zipf: Zipf?, whenWarm: @escaping () throws -> Void) throws
+    -> [Measurement]
+  /// Opens the loaded store with additional options. An open store is closed and synced first.
+  func reopen(adding extra: [String]) throws
   /// Reopens the store with its files evicted from the page cache.
   func evict() throws
   /// Reads an evicted store back into memory.
   func restore() throws
-  /// Runs `body` while a thread overwrites random records at full speed; returns how many it wrote as well.
-  func besideWriter<R>(_ body: () throws -> R) throws -> (result: R, written: UInt64)
+  /// Runs `body` while a thread overwrites random records, in `rate` commits per second or at full speed.
+  func besideWriter<R>(rate: Int?, _ body: () throws -> R) throws -> (result: R, work: BackgroundWriter.Work)
   var fileBytes: Int { get }
   var isOpen: Bool { get }
   func close()
@@ -130,6 +134,15 @@ final class Slot<Store: Engine>: EngineSlot {
     return result
   }
 
+  func reopen(adding extra: [String]) throws {
+    if isOpen {
+      close()
+      // Otherwise the kernel would write these pages during a later measurement.
+      syncFiles(below: folder)
+    }
+    store = try Store(directory: folder + "/random", count: n, options: options + extra)
+  }
+
   func evict() throws {
     close()
     syncFiles(below: folder, evicts: true)
@@ -138,11 +151,13 @@ final class Slot<Store: Engine>: EngineSlot {
   }
 
   func restore() throws {
-    if isEvicted { _ = try read(EngineRead(test: .full, threads: 1), seed: 0, zipf: nil) }
+    if isEvicted { _ = try read(EngineRead(test: .full, threads: 1), seed: 0, zipf: nil) {} }
     isEvicted = false
   }
 
-  func read(_ read: EngineRead, seed: UInt64, zipf: Zipf?) throws -> [Measurement] {
+  func read(_ read: EngineRead, seed: UInt64, zipf: Zipf?, whenWarm: @escaping () throws -> Void) throws
+    -> [Measurement]
+  {
     let store = try opened()
     let (n, test, threads) = (n, read.test, read.threads)
     let line = StartingLine(threads)
@@ -155,20 +170,36 @@ final class Slot<Store: Engine>: EngineSlot {
       // A twentieth of the work with other choices brings caches and tables to the state they stay in.
       let rounds = max(2, test.rounds(n) / read.thin)
       let warm = ReadPlan(n: n, rounds: max(1, rounds / 20), seed: ~seed, zipf: zipf)
-      let warming = Result { read.isCold ? nil : try reader.measure(test, warm) }
+      let warming = Result {
+        if read.isCold { return }
+        if read.reopens { try Self.getEveryKey(&reader, n: n) }
+        _ = try reader.measure(test, warm)
+      }
       line.wait()
-      _ = try warming.get()
-      let plan = ReadPlan(n: n, rounds: rounds, seed: seed &+ UInt64(thread) &* 0x1_0000, zipf: zipf)
+      try warming.get()
+      try whenWarm()
+      let plan = ReadPlan(n: n, rounds: rounds, seed: ReadPlan.seed(seed, ofReader: thread), zipf: zipf)
       return try reader.measure(test, plan)
     }
   }
 
-  func besideWriter<R>(_ body: () throws -> R) throws -> (result: R, written: UInt64) {
+  /// A store that was just opened has an empty mapping. Needletail also has yet to verify its pages and to learn its hints.
+  private static func getEveryKey(_ reader: inout Store.Reader, n: UInt64) throws {
+    let key = KeyBlock(capacity: 1)
+    for id in 0..<n {
+      key.set(0, number: 2 * id)
+      guard try reader.transaction({ try $0.get(key.key(0)) }) != nil else {
+        throw BenchError("record \(id) is missing")
+      }
+    }
+  }
+
+  func besideWriter<R>(rate: Int?, _ body: () throws -> R) throws -> (result: R, work: BackgroundWriter.Work) {
     let store = try opened()
-    let writer = BackgroundWriter(n: n) { try store.write($0, durable: false) }
+    let writer = BackgroundWriter(n: n, rate: rate) { try store.write($0, durable: false) }
     let result = Result { try body() }
-    let written = try writer.stop()
-    return (try result.get(), written)
+    let work = try writer.stop()
+    return (try result.get(), work)
   }
 
   /// Blocks the store's files occupy.

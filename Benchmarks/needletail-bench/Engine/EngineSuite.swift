@@ -3,7 +3,7 @@
 import Foundation
 
 struct EngineSuite {
-  let n: UInt64
+  let dataset: Dataset
   let reads: [EngineRead]
   let writes: [WriteTest]
   let engines: [Setup<EngineName>]
@@ -20,16 +20,17 @@ struct EngineSuite {
   /// What an interrupted run has measured.
   var done: Set<Place> = []
 
+  private var n: UInt64 { dataset.count }
   private var checksums: [String: (engine: String, checksum: UInt64)] = [:]
   private var rates: [String: [String: [Double]]] = [:]
   private var order: [String] = []
   private var handicaps: [String: String] = [:]
 
   init(
-    n: UInt64, reads: [EngineRead], writes: [WriteTest], engines: [Setup<EngineName>], repetitions: Int,
+    dataset: Dataset, reads: [EngineRead], writes: [WriteTest], engines: [Setup<EngineName>], repetitions: Int,
     directory: String, output: Output, pace: Pace
   ) {
-    self.n = n
+    self.dataset = dataset
     self.reads = reads
     self.writes = writes
     self.engines = engines
@@ -43,7 +44,7 @@ struct EngineSuite {
   mutating func run() throws {
     try engines.requireLibraries()
     try engines.checkCapacity(n: n, directory: keeps ? nil : directory)
-    let zipf = reads.contains { $0.test == .zipf } ? Zipf(count: n, theta: 0.99) : nil
+    let zipf = reads.contains { $0.test == .zipf } ? Zipf(count: n, theta: ReadTest.zipfTheta) : nil
     let slots = engines.map { ($0, $0.makeSlot(n: n, directory: directory, keeps: keeps)) }
     defer { for (_, slot) in slots { slot.close() } }
     for repetition in 1...repetitions {
@@ -118,19 +119,34 @@ struct EngineSuite {
       let group = try setup.server.memory.map { try MemoryGroup(name: "engine", bytes: $0) }
       defer { withExtendedLifetime(group) {} }
       try group?.join()
+      if read.reopens { try slot.reopen(adding: read.inProcesses ? setup.base.sharing?.writer ?? [] : []) }
       try read.isCold || group != nil ? slot.evict() : slot.restore()
-      func parts() throws -> [Measurement] { try slot.read(read, seed: Self.seed(read.test.rawValue), zipf: zipf) }
+      func parts() throws -> [Measurement] {
+        if read.inProcesses { return try inProcesses(jobs(read, setup)) }
+        return try slot.read(read, seed: Self.seed(read.test.rawValue), zipf: zipf) {}
+      }
       guard read.besideWriter else { return (try parts(), nil) }
       // Overwrites store the value that was there: the checksum is the same as without them.
-      let (result, written) = try slot.besideWriter(parts)
-      return (result, written)
+      let (result, work) = try slot.besideWriter(rate: read.commitRate, parts)
+      return (result, work)
     }
+    // The following tests expect a store that is not shared.
+    if read.inProcesses { try slot.reopen(adding: []) }
     try report(place, unit: read.test.unit, setup, slot, measured, read: read)
+  }
+
+  private func jobs(_ read: EngineRead, _ setup: Setup<EngineName>) -> [ReaderJob] {
+    (0..<read.threads).map { index in
+      ReaderJob(
+        label: setup.label, engine: setup.base, options: setup.words, directory: directory, n: n, shape: dataset.shape,
+        keySize: dataset.keySize, valueSize: dataset.valueSize, test: read.test, thin: read.thin,
+        seed: ReadPlan.seed(Self.seed(read.test.rawValue), ofReader: index))
+    }
   }
 
   private struct Measured {
     var parts: [Measurement]
-    var written: UInt64?
+    var written: BackgroundWriter.Work?
     var usage: Usage
     var diskBytesRead: Int
     var tries = 1
@@ -138,13 +154,15 @@ struct EngineSuite {
 
   /// The quietest of three at most, whatever their results.
   private func undisturbed(
-    expected: Double, _ body: () throws -> (parts: [Measurement], written: UInt64?)
+    expected: Double, _ body: () throws -> (parts: [Measurement], written: BackgroundWriter.Work?)
   ) throws -> Measured {
+    // Reader processes belong to the measurement: their CPU time is not foreign.
+    func usage() -> Usage { Usage(server: ProcessorTime.ofChildren()) }
     func once() throws -> Measured {
-      let (before, read) = (Usage(server: 0), Footprint(of: getpid()).diskBytesRead)
+      let (before, read) = (usage(), Footprint(of: getpid()).diskBytesRead)
       let (parts, written) = try body()
       return Measured(
-        parts: parts, written: written, usage: Usage(server: 0).since(before),
+        parts: parts, written: written, usage: usage().since(before),
         diskBytesRead: Footprint(of: getpid()).diskBytesRead - read)
     }
     let start = pace.elapsed
@@ -179,6 +197,8 @@ struct EngineSuite {
     line.add("key_bytes", Record.keyLength)
     line.add("value_bytes", Record.valueLength)
     line.add("threads", threads)
+    if read?.inProcesses == true { line.add("processes", threads) }
+    if let rate = read?.commitRate { line.add("commit_rate", rate) }
     line.add("cache", read?.isCold == true ? "cold" : "warm")
     if !place.variant.isEmpty { line.add("variant", place.variant) }
     if let memory = setup.server.memory { line.add("memory", memory) }
@@ -192,7 +212,10 @@ struct EngineSuite {
     line.add(latencies, microseconds: false)
     line.add("checksum", hex: checksum)
     if let fileBytes { line.add("file_bytes", fileBytes) }
-    if let written = measured.written { line.add("written_beside", Int(written)) }
+    if let written = measured.written {
+      line.add("written_beside", Int(written.records))
+      line.add("commits_per_s", figure: written.commitsPerSecond)
+    }
     let deviceBytes = measured.parts.first?.deviceBytes
     if let deviceBytes { line.add("device_bytes", deviceBytes) }
     line.add("client_cpu", figure: measured.usage.clientShare)
@@ -206,12 +229,14 @@ struct EngineSuite {
         + padded(setup.label + " ", -14)
         + padded(readable(rate), 10) + " \(unit)/s   " + latencies.summary
         + (deviceBytes.map { "   \(readable(Double($0)))B written to disk" } ?? "")
+        + (measured.written.map { "   \(readable($0.commitsPerSecond)) commits/s" } ?? "")
         + (slot.handicap.map { "   (\($0))" } ?? "")
         + (measured.tries > 1 ? "   (least disturbed of \(measured.tries))" : ""))
     if rates[id] == nil { order.append(id) }
     rates[id, default: [:]][setup.label, default: []].append(rate)
     handicaps[setup.label] = slot.handicap
-    let work = "\(id) \(read?.thin ?? 1)"
+    // Readers must find the same values in threads and in processes, with and without a writer.
+    let work = read.map { "\($0.test) \($0.threads) \($0.thin)" } ?? id
     guard let known = checksums[work] else {
       checksums[work] = (setup.label, checksum)
       return
@@ -242,5 +267,18 @@ struct EngineSuite {
     for row in aligned([head] + rows) { output.progress(row) }
     if !ratios.legend.isEmpty { output.progress(ratios.legend) }
     for (label, handicap) in handicaps.sorted(by: { $0.key < $1.key }) { output.progress("* \(label): \(handicap)") }
+    printTransactionCosts()
+  }
+
+  /// The rates of `getsame` as times, in which the differences between the readers are the costs of their transactions.
+  private func printTransactionCosts() {
+    let rows = reads.filter { $0.test == .getsame }.map { read in
+      let id = located(read.place("", 1)).title
+      let times = engines.map { rates[id]?[$0.label].map { readable(Double(read.threads) * 1e9 / median($0)) } ?? "–" }
+      return [id] + times
+    }
+    if rows.isEmpty { return }
+    output.progress("")
+    for row in aligned([["ns per transaction with one get"] + engines.map(\.label)] + rows) { output.progress(row) }
   }
 }

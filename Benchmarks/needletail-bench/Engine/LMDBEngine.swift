@@ -14,7 +14,7 @@ private enum LMDBFlag {
   /// What a configuration may ask for, by the header's names.
   static let named: [String: UInt32] = [
     "MDB_NOMETASYNC": 0x40000, "MDB_WRITEMAP": writeMap, "MDB_NOLOCK": 0x400000, "MDB_NORDAHEAD": 0x800000,
-    "MDB_NOMEMINIT": 0x1000000,
+    "MDB_NOMEMINIT": 0x1000000, "MDB_RDONLY": readOnly,
   ]
   static let mapAsync: UInt32 = 0x100000
   static let noTLS: UInt32 = 0x200000
@@ -48,7 +48,7 @@ class LMDBEngine: Engine {
     try check(mdb_env_set_mapsize(created, Self.mapSize(count: count)), "mdb_env_set_mapsize")
     try check(mdb_env_open(created, directory, LMDBFlag.noTLS | flags, 0o600), "mdb_env_open")
     var transaction: OpaquePointer?
-    try check(mdb_txn_begin(created, nil, 0, &transaction), "mdb_txn_begin")
+    try check(mdb_txn_begin(created, nil, flags & LMDBFlag.readOnly, &transaction), "mdb_txn_begin")
     var opened: MDB_dbi = 0
     try check(mdb_dbi_open(transaction, nil, 0, &opened), "mdb_dbi_open")
     try check(mdb_txn_commit(transaction), "mdb_txn_commit")

@@ -22,11 +22,18 @@ struct ReadPlan {
   var rounds: Int
   var seed: UInt64
   var zipf: Zipf?
+
+  /// Each thread or process of a test makes its own choices.
+  static func seed(_ seed: UInt64, ofReader index: Int) -> UInt64 { seed &+ UInt64(index) &* 0x1_0000 }
 }
 
-enum ReadTest: String, CaseIterable {
-  case get, getfresh, multiget, zipf, miss, scan100, full, count
+enum ReadTest: String, CaseIterable, Codable {
+  case get, getfresh, getsame, multiget, zipf, miss, scan100, full, count
 
+  /// The others run where they are named.
+  static let usual = allCases.filter { $0 != .getsame }
+
+  static let zipfTheta = 0.99
   static let transactionLength = 1_000
   static let group = 16
   static let scanLength = 100
@@ -36,6 +43,7 @@ enum ReadTest: String, CaseIterable {
   func rounds(_ n: UInt64) -> Int {
     switch self {
     case .get, .getfresh, .multiget, .zipf, .miss: Int(min(max(n, 64_000), 1_000_000)) / Self.transactionLength
+    case .getsame: 5 * Self.get.rounds(n)
     case .scan100: Int(min(max(n / 50, 640), 20_000)) / Self.transactionBlock
     case .full: 3
     case .count: 64
@@ -46,7 +54,7 @@ enum ReadTest: String, CaseIterable {
 
   var unit: String {
     switch self {
-    case .get, .getfresh, .multiget, .zipf, .miss: "keys"
+    case .get, .getfresh, .getsame, .multiget, .zipf, .miss: "keys"
     case .scan100, .full: "records"
     case .count: "counts"
     }
@@ -75,6 +83,11 @@ enum ReadTest: String, CaseIterable {
     case .getfresh:
       return try Self.freshGets(&reader, rounds) { keys in
         for i in 0..<length { keys.set(i, number: 2 * rng.below(n)) }
+      }
+    case .getsame:
+      // This get misses no cache, so the cost of its transaction is not lost in the noise of memory latency.
+      return try Self.freshGets(&reader, rounds) { keys in
+        for i in 0..<length { keys.set(i, number: 2 * (n / 2)) }
       }
     case .multiget:
       return try Self.groups(&reader, rounds) { keys in

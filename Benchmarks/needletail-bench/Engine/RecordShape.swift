@@ -2,7 +2,7 @@
 // where the record is stored, and a key grows with its number, of 31 bits at most.
 import Glibc
 
-enum RecordShape: String, CaseIterable {
+enum RecordShape: String, CaseIterable, Codable {
   /// Workload W's own: "/registry/pods/%09d" and 256 bytes.
   case pods
   /// Keys of 8 bytes, as random ones are when sorted: the number in front, then random bits.

@@ -8,11 +8,14 @@ struct EngineMatrix {
   var stores: String?
 
   private var reads: [EngineRead] {
-    ReadTest.allCases.filter { matrix.tests.contains($0.rawValue) }.flatMap { test in
+    let reopens = matrix.loads.contains(where: \.inProcesses)
+    return ReadTest.allCases.filter { matrix.tests.contains($0.rawValue) }.flatMap { test in
       matrix.loads.flatMap { load in
         load.threads.flatMap { threads in
           load.isCold.map {
-            EngineRead(test: test, threads: threads, besideWriter: load.besideWriter, isCold: $0, thin: load.thin)
+            EngineRead(
+              test: test, threads: threads, besideWriter: load.besideWriter, isCold: $0, thin: load.thin,
+              inProcesses: load.inProcesses, commitRate: load.commitRate, reopens: reopens)
           }
         }
       }
@@ -48,7 +51,7 @@ struct EngineMatrix {
     for dataset in matrix.datasets {
       Record.use(dataset)
       var suite = EngineSuite(
-        n: dataset.count, reads: reads, writes: writes, engines: engines, repetitions: matrix.repetitions,
+        dataset: dataset, reads: reads, writes: writes, engines: engines, repetitions: matrix.repetitions,
         directory: path, output: output, pace: pace)
       (suite.repeatsDisturbed, suite.done) = (run.isMatrix, former?.done ?? [])
       (suite.keeps, suite.details) = (stores != nil, dataset.details(among: matrix.datasets))

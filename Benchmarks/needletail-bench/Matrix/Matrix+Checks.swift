@@ -45,6 +45,13 @@ extension Matrix {
   private func check(_ engines: [Setup<EngineName>]) throws {
     let isLimited = engines.contains { $0.server.memory != nil }
     let evicts = isLimited || loads.contains { $0.isCold.contains(true) }
+    if loads.contains(where: \.inProcesses) {
+      try require(!evicts && !hasMixes, "reader processes take no 'memory', 'cache: cold' or YCSB workload")
+      for setup in engines {
+        try require(
+          setup.base.sharing != nil, "'\(setup.label)' has no reader processes: use backend, lmdb or lmdb-writemap")
+      }
+    }
     guard !hasMixes else {
       try require(
         tests.allSatisfy(YCSBMatrix.testNames.contains), "YCSB workloads on engines need a matrix of their own")

@@ -54,7 +54,9 @@ extension Matrix {
       if !settings.has(field) { tests = [] }
     }
     guard !servers.isEmpty else {
-      if tests.isEmpty, workloadFile == nil { tests = engineTests }
+      if tests.isEmpty, workloadFile == nil {
+        tests = WriteTest.allCases.map(\.rawValue) + ReadTest.usual.map(\.rawValue)
+      }
       if hasMixes {
         operations =
           try settings.value("operations", "a number from 1k to 100M") { parseCount($0, YCSBMatrix.counts) }

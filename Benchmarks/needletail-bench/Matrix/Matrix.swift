@@ -55,6 +55,10 @@ struct Matrix {
     /// An engine does one in so many of the operations of a reading test.
     var thin = 1
     var besideWriter = false
+    /// Each of an engine's `threads` is a process.
+    var inProcesses = false
+    /// The commits per second of an engine's writer. Nil for full speed.
+    var commitRate: Int?
     var repetitions: Int?
     var seconds: Double?
     var clientThreads = [1]

@@ -117,13 +117,23 @@ extension Matrix {
       guard servers.isEmpty else {
         return try Self.serverLoad(top.nested(node, line: line, "a load", names), line: line)
       }
-      let settings = try top.nested(node, line: line, "a load of engines", ["threads", "writer", "cache", "thin"])
-      var load = Load(
-        threads: try settings.counts("threads", 1...64) ?? [1], besideWriter: try settings.boolean("writer") ?? false)
-      load.thin = try settings.value("thin", "a number from 1 to 1000") { parseCount($0, 1...1_000) } ?? 1
-      try load.readCache(settings)
-      return load
+      let engineNames = ["threads", "processes", "writer", "commit-rate", "cache", "thin"]
+      return try Self.engineLoad(top.nested(node, line: line, "a load of engines", engineNames))
     }
+  }
+
+  private static func engineLoad(_ settings: Settings) throws -> Load {
+    var load = Load(besideWriter: try settings.boolean("writer") ?? false, inProcesses: settings.has("processes"))
+    if load.inProcesses, settings.has("threads") {
+      throw settings.error("processes", "cannot be combined with 'threads'")
+    }
+    load.threads = try settings.counts(load.inProcesses ? "processes" : "threads", 1...64) ?? [1]
+    let rate = try settings.value("commit-rate", "a number from 1 to 1M") { parseCount($0, BackgroundWriter.rates) }
+    if rate != nil, !load.besideWriter { throw settings.error("commit-rate", "needs 'writer: yes'") }
+    load.commitRate = rate ?? (load.inProcesses && load.besideWriter ? BackgroundWriter.usualRate : nil)
+    load.thin = try settings.value("thin", "a number from 1 to 1000") { parseCount($0, 1...1_000) } ?? 1
+    try load.readCache(settings)
+    return load
   }
 
   private func watchLoad(_ top: Settings, _ node: YAMLNode, line: Int) throws -> Load {

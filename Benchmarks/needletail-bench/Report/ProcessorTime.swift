@@ -8,6 +8,13 @@ enum ProcessorTime {
   /// Of the calling thread so far, in ns.
   static func ofThread() -> UInt64 { read(CLOCK_THREAD_CPUTIME_ID) }
 
+  /// Of the child processes that have exited, in ns.
+  static func ofChildren() -> UInt64 {
+    var usage = rusage()
+    getrusage(RUSAGE_CHILDREN.rawValue, &usage)
+    return [usage.ru_utime, usage.ru_stime].reduce(0) { $0 + UInt64($1.tv_sec * 1_000_000 + $1.tv_usec) * 1_000 }
+  }
+
   /// Of another process so far, in ns. Its clock is exact, whereas /proc counts in ticks of 10 ms.
   static func of(process: Int32) -> UInt64? {
     var clock = clockid_t()
