@@ -108,4 +108,12 @@ extension HTTP2Session {
     stream.pointee.unconsumed -= state.pointee.connectionWindow
     sendWindowUpdate(stream.pointee.id, state.pointee.connectionWindow)
   }
+
+  /// The body's length is not checked, because a client that has received an error may send less than its Content-Length.
+  @inline(never)
+  func endDiscardedBody(_ stream: HTTP2StreamPointer) {
+    // After a response without a body, curl 7.88 notices that the stream has closed only when another frame arrives.
+    appendFrame(HTTP2Kind.ping, 0, 0, 8).storeBytes(of: 0, as: UInt64.self)
+    closed(stream)
+  }
 }

@@ -184,8 +184,7 @@ extension HTTP2Session {
   /// The client has sent its last.
   func ended(_ stream: HTTP2StreamPointer) {
     stream.pointee.flags.insert(.clientEnded)
-    // A client that has received an error may send less than its Content-Length.
-    if _slowPath(stream.pointee.flags.contains(.discardsBody)) { return closed(stream) }
+    if _slowPath(stream.pointee.flags.contains(.discardsBody)) { return endDiscardedBody(stream) }
     let announced = stream.pointee.announcedBytes
     if _slowPath(announced >= 0 && announced != stream.pointee.receivedBytes) { return reset(stream, .protocolError) }
     enqueue(stream)
