@@ -10,7 +10,7 @@ from typing import Any
 import hpack
 import pytest
 from harness.certificates import CA, LOOPBACK
-from harness.grpc import END_HEADERS, HEADERS, Connection, Stream, frame
+from harness.grpc import END_HEADERS, END_STREAM, HEADERS, RST_STREAM, Connection, Stream, frame
 from harness.testbed import to_json
 from launcher import Launcher, Node
 
@@ -78,6 +78,44 @@ def test_errors(curl: Curl) -> None:
     assert curl.fetch("/v3/kv/no-such-call", {})[0] == 404
     status, body = curl.fetch("/v3/kv/put", {})
     assert (status, json.loads(body)["message"]) == (400, "etcdserver: key is not provided")
+
+
+@pytest.mark.parametrize(("path", "size", "status"), [
+    ("/v3/kv/no-such-call", 200_000, 404), ("/version", 200_000, 405), ("/v3//kv/put", 200_000, 301), ("/v3/kv/put", 4 << 20, 400)])
+def test_curl_gets_an_early_response(node: Node, module_ca: CA, path: str, size: int, status: int) -> None:
+    """The body exceeds the stream's window, so the response precedes the end of the request."""
+    assert Curl(node, module_ca, "2").fetch(path, {"value": bytes(size)})[0] == status
+
+
+class ResetRecorder(Connection):
+    """`Connection` ignores a reset that follows a complete response."""
+
+    resets = 0
+
+    def take_frame(self, kind: int, flags: int, number: int, payload: bytes) -> None:
+        self.resets += kind == RST_STREAM
+        super().take_frame(kind, flags, number, payload)
+
+    def request(self, method: str, path: str, length: int = 0) -> Stream:
+        """Sends only the headers, and waits for the whole response."""
+        fields = [(":method", method), (":scheme", "https"), (":path", path), (":authority", "localhost"), ("content-length", str(length))]
+        stream = self.streams[self.next] = Stream(self.next, self.stream_window)
+        self.next += 2
+        self.output += frame(HEADERS, END_HEADERS | (0 if length else END_STREAM), stream.number, hpack.Encoder().encode(fields))
+        self.wait([stream])
+        return stream
+
+
+@pytest.mark.parametrize("body", [b"{}", b"{"], ids=["whole", "cut-short"])
+def test_body_after_the_response_is_discarded(node: Node, module_ca: CA, body: bytes) -> None:
+    """curl 7.88 drops a response that a reset follows. It also ends its body early when it receives an error."""
+    with ResetRecorder(node.port, context=module_ca.client()) as connection:
+        # More than the limit of concurrent requests, which shows that each stream closes.
+        for _ in range(260):
+            stream = connection.request("POST", "/v3/kv/no-such-call", length=2)
+            assert (stream.headers[":status"], connection.resets) == ("404", 0)
+            connection.send_data(stream, body, end=True)
+        assert (connection.request("GET", "/version").headers[":status"], connection.resets) == ("200", 0)
 
 
 @pytest.mark.parametrize(("count", "size"), [(1, 5), (5, 1 << 20)], ids=["small", "large"])
