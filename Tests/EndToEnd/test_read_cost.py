@@ -39,7 +39,9 @@ def test_reactors_retain_no_common_object(launcher: Launcher, tmp_path: Path, co
     threads = {address: {thread for thread, other, _ in retains if other == address} for _, address, _ in retains}
     assert not {(address, caller) for _, address, caller in retains if len(threads[address]) > 1}
     # Each reactor retains its own record of the user, which shows that the library counts.
-    assert not authenticated or len({thread for thread, _, _ in retains}) == 2
+    # A periodic thread also appears in the log if one of its counts happens to reach a multiple of 1,000.
+    names = {Path(f"/proc/{node.process.pid}/task/{thread}/comm").read_text().strip() for thread in {line[0] for line in retains}}
+    assert not authenticated or {"reactor-0", "reactor-1"} <= names
 
 
 def test_lone_get_in_the_swift_client(launcher: Launcher, tools: Path, tmp_path: Path) -> None:
