@@ -112,6 +112,9 @@ class Node(Process):
 
     def send_signal(self, number: signal.Signals) -> None:
         self.process.send_signal(number)
+        if number == signal.SIGSTOP and self.process.returncode is None:
+            # On a busy machine, the member's other threads keep serving until the thread that got the signal is scheduled.
+            os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
     def call(self, path: str, body: dict[str, Any] | None = None, token: str = "", timeout: float = 20, **headers: str) -> Response:
         """POST /v3/PATH. Bytes in the body are sent as base64."""
