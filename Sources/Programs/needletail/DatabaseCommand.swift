@@ -34,7 +34,7 @@ struct DatabaseCommand: Sendable {
             PATH is a database file, or a data directory, in which case member/db is used. PATH is never modified.
             A running server locks its database, and only dump-page can read a locked file. For a running server, use
             needletailctl snapshot save for a copy and /metrics for statistics. Its background scrub verifies the file.
-            If programs share the file, every command except check can run beside their writer.
+            If programs share the file, every command except check and import can run beside them.
         """,
       commands: [check, stats, readers, dumpPage, backup, compact, restore, importDump, exportDump])
 
