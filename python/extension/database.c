@@ -1,4 +1,4 @@
-/* _Database: the name of a tree. It finds the tree on first use, so it survives fork and pickling. */
+/* _Database: the name of a tree. It finds the tree on first use, so it survives fork, pickling and reopening. */
 #include "engine.h"
 
 bool parse_database(PyObject *object, Environment *env, Database **db) {
@@ -13,13 +13,14 @@ bool parse_database(PyObject *object, Environment *env, Database **db) {
 static bool find_tree(Database *db, Transaction *txn) {
   const char *name = PyBytes_AsString(db->name);
   uint64_t count;
-  int code = db->generation == process_generation ? nt_count(txn->handle, db->handle, &count)
-                                                  : nt_tree_open(txn->handle, name, 0, &db->handle);
+  nt_tree *tree = db->handle;
+  int code = db->attachment_id == txn->attachment_id ? nt_count(txn->handle, tree, &count)
+                                                     : nt_tree_open(txn->handle, name, 0, &tree);
   if (code == NT_NOT_FOUND)
     return raise_error("InvalidParameterError", "the database '%s' does not exist in this transaction", name);
   if (!succeeded(code)) return false;
-  db->generation = process_generation;
-  txn->existing_tree = db->handle;
+  db->attachment_id = txn->attachment_id;
+  db->handle = txn->existing_tree = tree;
   return true;
 }
 
@@ -27,7 +28,7 @@ bool database_enter(Database *db, Transaction *txn, nt_tree **tree) {
   *tree = NULL;
   if (!transaction_enter(txn)) return false;
   if (!db || !db->name) return true;
-  bool exists = db->generation == process_generation && db->handle == txn->existing_tree;
+  bool exists = db->attachment_id == txn->attachment_id && db->handle == txn->existing_tree;
   if (!exists && !find_tree(db, txn)) return false;
   *tree = db->handle;
   return true;

@@ -45,17 +45,33 @@ static inline void link_remove(Link *link) {
 }
 #define LINK_OWNER(Type, node) ((Type *)((char *)(node) - offsetof(Type, link)))
 
+/* One result of nt_open. The environment, its write transaction and each sync hold a reference. Read transactions need
+ * none, because they survive nt_close. */
+typedef struct {
+  nt_db *handle;
+  unsigned long id; /* unique in this process and its ancestors; never 0 */
+  int references;
+  bool writes, shared;
+  uint32_t page_size;
+  int64_t next_measurement; /* see environment_follow_growth */
+} Attachment;
+
+typedef enum { ROLE_NONE, ROLE_READER, ROLE_WRITER } Role;
+
 typedef struct {
   PyObject_HEAD
-  PyObject *file; /* bytes: the absolute path; NULL before __init__ */
-  nt_db *handle;  /* NULL until the first use in this process */
+  PyObject *file;         /* bytes: the absolute path; NULL before __init__ */
+  Attachment *attachment; /* NULL until the first use in this process, and after the file was replaced */
+  Role role;              /* of the latest attachment */
   unsigned long generation;
   bool readonly, immutable, durable, closed, exceeds_memory;
-  int busy; /* calls that use the handle without the GIL */
+  bool opening; /* a thread is in nt_open */
+  int busy;     /* calls that open or use an attachment without the GIL */
   Link transactions;
   /* Writers queue here instead of in the library, where neither a signal nor close() could end the wait. */
   sem_t write_lock;
   unsigned long writer_thread; /* 0 without a write transaction */
+  Attachment *writer_attachment;
   /* For shutdown.c, which runs without the GIL. */
   nt_txn *writer;              /* the write transaction, until its commit or abort starts */
   pthread_mutex_t writer_call; /* held while the write transaction is in the library without the GIL */
@@ -66,8 +82,8 @@ typedef struct {
   PyObject_HEAD
   Environment *env;
   PyObject *name;  /* bytes; NULL for the main database */
-  nt_tree *handle; /* looked up on the first use in each process */
-  unsigned long generation;
+  nt_tree *handle; /* valid only in transactions with the same attachment_id */
+  unsigned long attachment_id;
 } Database;
 
 typedef enum { TRANSACTION_ENDED, TRANSACTION_ACTIVE, TRANSACTION_ENDED_BY_CLOSE } TransactionState;
@@ -78,9 +94,11 @@ typedef struct {
   Database *db;   /* the default database, or NULL */
   nt_txn *handle; /* outlives the active state while views exist */
   nt_tree *existing_tree;
-  unsigned long generation;
+  unsigned long generation, attachment_id;
+  uint32_t page_size;
   TransactionState state;
   bool write, buffers, busy;
+  bool excludes_writers; /* its attachment does, for as long as the handle exists */
   int waiters;
   Py_ssize_t views;
   Link link; /* in env->transactions while active; then in view.c's list while views exist */
@@ -125,6 +143,8 @@ static inline void release_object(PyObject **object) { Py_XDECREF(*object); }
 bool import_errors(void);
 void *raise_error(const char *class_name, const char *format, ...);
 void *raise_code(int code);
+/* errno must still be that of nt_open. */
+void *raise_open_error(Environment *env, const Attachment *attempt, int code);
 /* Whether code is NT_OK. Raises otherwise. */
 bool succeeded(int code);
 /* The same for an edit. The library's message for a read transaction would name a flag of the C API. */
@@ -157,11 +177,24 @@ bool parse_value(PyObject *object, Py_buffer *value);
 #define VALUE_BUFFER __attribute__((cleanup(PyBuffer_Release))) Py_buffer
 static inline nt_bytes buffer_bytes(const Py_buffer *buffer) { return (nt_bytes){buffer->buf, (size_t)buffer->len}; }
 
-/* environment.c */
+/* attachment.c */
 
-/* Opens the file if this process has not done so yet. */
+Attachment *attachment_retain(Attachment *attachment);
+/* Closes the handle with the last reference. attachment may be NULL. */
+void attachment_release(Attachment *attachment);
+/* Forgets the parent's state in a forked child. */
+void environment_adopt(Environment *env);
+bool environment_is_attached(const Environment *env, bool must_write);
+/* Opens the file unless env is attached. Python code may run meanwhile. */
 bool environment_enter(Environment *env);
-void environment_update_residency(Environment *env);
+/* The same, and makes env the writer. Waits a short time for another writer to close. */
+bool environment_enter_writer(Environment *env);
+/* The next use opens the file again. */
+void environment_detach(Environment *env);
+/* Updates exceeds_memory and the page size. */
+void environment_measure(Environment *env);
+/* Measures a file that another writer can grow, but only now and then: nt_info costs more than a transaction. */
+void environment_follow_growth(Environment *env);
 
 /* shutdown.c */
 

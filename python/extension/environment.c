@@ -1,60 +1,5 @@
-/* The base class of needletail.Environment: one open file, which a forked child opens again. */
+/* The base class of needletail.Environment. attachment.c opens its file. */
 #include "engine.h"
-
-#include <errno.h>
-
-/* Forgets the parent's state in a forked child. */
-static void adopt(Environment *env) {
-  if (env->generation == process_generation) return;
-  env->generation = process_generation;
-  env->handle = NULL;
-  env->readonly = true;
-  env->busy = 0;
-  link_init(&env->transactions);
-}
-
-static void raise_open_error(Environment *env, int code) {
-  int cause = code == NT_NOT_FOUND ? ENOENT : errno;
-  const char *file = PyBytes_AsString(env->file);
-  if (code == NT_BUSY && views_lock_file(file)) {
-    raise_error("LockError",
-                "%s is still locked by a memoryview from a closed environment. Release or delete the results of "
-                "begin(buffers=True), including loop variables, or copy them with bytes().", file);
-  } else if (code == NT_BUSY && env->readonly) {
-    raise_error("LockError",
-                "%s is open for writing, and cannot be read at the same time. Close the writing environment and "
-                "release its memoryviews first. Before starting worker processes, close it and open it again with "
-                "readonly=True.", file);
-  } else if (code == NT_BUSY) {
-    raise_error("LockError",
-                "%s is already open, and a writer needs exclusive access. Close the other environments and release "
-                "their memoryviews, or open all of them with readonly=True.", file);
-  } else if (code == NT_CORRUPT) {
-    raise_error("InvalidError", "cannot open %s: %s", file, nt_last_error());
-  } else if (code == NT_NOT_FOUND || (code == NT_IO && strstr(nt_last_error(), " failed at byte 0:"))) {
-    /* The offset means nothing here. Other messages of the library contain advice. */
-    raise_error(code == NT_IO ? "DiskError" : "NotFoundError", "cannot open %s: %s", file, strerror(cause));
-  } else {
-    raise_code(code);
-  }
-}
-
-void environment_update_residency(Environment *env) {
-  nt_db_info info = {.size = sizeof info};
-  if (nt_info(env->handle, &info) == NT_OK) env->exceeds_memory = info.exceeds_memory;
-}
-
-bool environment_enter(Environment *env) {
-  if (env->closed || !env->file) return raise_error("Error", "the environment is closed");
-  adopt(env);
-  if (env->handle) return true;
-  nt_options options = {.size = sizeof options};
-  options.flags = !env->readonly ? NT_CREATE : env->immutable ? NT_IMMUTABLE : NT_READ_ONLY;
-  int code = nt_open(PyBytes_AsString(env->file), &options, &env->handle);
-  if (code == NT_OK) environment_update_residency(env);
-  else raise_open_error(env, code);
-  return code == NT_OK;
-}
 
 static PyObject *environment_new(PyTypeObject *type, PyObject *Py_UNUSED(args), PyObject *Py_UNUSED(kwargs)) {
   Environment *env = (Environment *)PyType_GenericAlloc(type, 0);
@@ -83,25 +28,25 @@ static PyObject *environment_configure(Environment *env, PyObject *args) {
 }
 
 static void environment_dealloc(Environment *env) {
-  adopt(env);
+  environment_adopt(env);
   link_remove(&env->link);
-  nt_close(env->handle);
+  environment_detach(env);
   Py_XDECREF(env->file);
   free_object(env);
 }
 
 /* Runs function without the GIL. close() waits for it. */
-static PyObject *call_unlocked(Environment *env, int (*function)(nt_db *), nt_db *handle) {
+static int call_unlocked(Environment *env, int (*function)(nt_db *), nt_db *handle) {
   env->busy++;
   PyThreadState *thread = PyEval_SaveThread();
   int code = function(handle);
   PyEval_RestoreThread(thread);
   env->busy--;
-  return succeeded(code) ? Py_NewRef(Py_None) : NULL;
+  return code;
 }
 
 static PyObject *environment_close(Environment *env, NO_PARAMETERS) {
-  adopt(env);
+  environment_adopt(env);
   env->closed = true;
   while (env->busy || !link_is_empty(&env->transactions)) {
     /* A busy call may be waiting for the write transaction, so transactions end first. */
@@ -109,16 +54,25 @@ static PyObject *environment_close(Environment *env, NO_PARAMETERS) {
     if (txn && !txn->busy) transaction_abort(txn, TRANSACTION_ENDED_BY_CLOSE);
     else if (!yield_to_threads()) Py_RETURN_NONE;
   }
-  nt_db *handle = env->handle;
-  env->handle = NULL;
-  return call_unlocked(env, nt_close, handle);
+  if (!env->attachment) Py_RETURN_NONE;
+  /* No other reference remains. Closing the handle here releases the GIL and reports an error. */
+  nt_db *handle = env->attachment->handle;
+  env->attachment->handle = NULL;
+  environment_detach(env);
+  return succeeded(call_unlocked(env, nt_close, handle)) ? Py_NewRef(Py_None) : NULL;
 }
 
 static PyObject *environment_sync(Environment *env, FASTCALL_PARAMETERS) {
   PARSE(argument, "sync", 0, {"force"});
   if (!environment_enter(env)) return NULL;
-  if (env->readonly || env->durable) Py_RETURN_NONE;
-  return shutdown_allows_wait(env) ? call_unlocked(env, nt_sync, env->handle) : NULL;
+  if (env->readonly) Py_RETURN_NONE;
+  if (!environment_enter_writer(env)) return NULL;
+  if (env->durable) Py_RETURN_NONE;
+  if (!shutdown_allows_wait(env)) return NULL;
+  Attachment *attachment = attachment_retain(env->attachment);
+  int code = call_unlocked(env, nt_sync, attachment->handle);
+  attachment_release(attachment);
+  return succeeded(code) ? Py_NewRef(Py_None) : NULL;
 }
 
 static PyObject *environment_begin(Environment *env, FASTCALL_PARAMETERS) {
@@ -128,7 +82,7 @@ static PyObject *environment_begin(Environment *env, FASTCALL_PARAMETERS) {
 
 static PyObject *environment_describe(Environment *env, NO_PARAMETERS) {
   nt_db_info info = {.size = sizeof info};
-  if (!environment_enter(env) || !succeeded(nt_info(env->handle, &info))) return NULL;
+  if (!environment_enter(env) || !succeeded(nt_info(env->attachment->handle, &info))) return NULL;
   typedef unsigned long long Count;
   return Py_BuildValue("{sIsIsKsKsKsKsK}", "page_size", info.page_size, "max_key_size", info.max_key_size, "file_bytes",
                        (Count)info.file_bytes, "max_bytes", (Count)info.max_bytes, "last_txn_id",
@@ -136,7 +90,7 @@ static PyObject *environment_describe(Environment *env, NO_PARAMETERS) {
 }
 
 static PyObject *environment_readonly(Environment *env, void *Py_UNUSED(closure)) {
-  adopt(env);
+  environment_adopt(env);
   return PyBool_FromLong(env->readonly);
 }
 
@@ -145,8 +99,11 @@ static PyObject *environment_closed(Environment *env, void *Py_UNUSED(closure)) 
 static PyMethodDef methods[] = {
     FASTCALL("begin", environment_begin,
              "begin($self, /, db=None, parent=None, write=False, buffers=False)\n--\n\n"
-             "Begin a transaction. A write transaction waits for the previous one."),
-    FASTCALL("sync", environment_sync, "sync($self, /, force=False)\n--\n\nMake all commits durable."),
+             "Begin a transaction. A write transaction waits for the previous one of this environment. It raises "
+             "LockError if another environment is the file's writer and does not close within 2 seconds."),
+    FASTCALL("sync", environment_sync,
+             "sync($self, /, force=False)\n--\n\n"
+             "Make all commits durable. Becomes the writer as begin(write=True) does, unless read-only."),
     NOARGS("close", environment_close, "close($self, /)\n--\n\nAbort all transactions, sync and close the file."),
     NOARGS("_describe", environment_describe, NULL),
     {"_configure", (PyCFunction)environment_configure, METH_VARARGS, NULL},

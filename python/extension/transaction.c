@@ -37,16 +37,16 @@ void transaction_resume(Transaction *txn, PyThreadState *thread) {
 
 static bool lock_writer(Environment *env) {
   unsigned long self = PyThread_get_thread_ident();
-  while (environment_enter(env)) {
-    if (env->readonly) return raise_error("ReadonlyError", "the environment is read-only in this process");
+  while (environment_enter_writer(env)) {
     if (env->writer_thread == self)
       return raise_error("LockError", "this thread already has a write transaction; commit or abort it first");
     if (!shutdown_allows_wait(env)) return false;
     PyThreadState *thread = PyEval_SaveThread();
     bool locked = sem_wait(&env->write_lock) == 0;
     PyEval_RestoreThread(thread);
-    if (locked && !env->closed) {
+    if (locked && environment_is_attached(env, true)) {
       env->writer_thread = self;
+      env->writer_attachment = attachment_retain(env->attachment);
       return true;
     }
     if (locked) sem_post(&env->write_lock);
@@ -58,27 +58,54 @@ static bool lock_writer(Environment *env) {
 static void unlock_writer(Environment *env) {
   env->writer = NULL;
   env->writer_thread = 0;
+  attachment_release(env->writer_attachment);
+  env->writer_attachment = NULL;
   sem_post(&env->write_lock);
 }
 
-static bool begin_write(Environment *env, nt_txn **handle) {
-  if (!lock_writer(env)) return false;
+static void note_attachment(Transaction *txn, const Attachment *attachment) {
+  txn->attachment_id = attachment->id;
+  txn->page_size = attachment->page_size;
+  txn->excludes_writers = attachment->writes || !attachment->shared;
+}
+
+/* The begin functions return the library's code, or RAISED. They detach env from a file that was replaced. */
+enum { RAISED = -1 };
+
+static int begin_write(Environment *env, Transaction *txn) {
+  if (!lock_writer(env)) return RAISED;
+  Attachment *attachment = env->writer_attachment;
+  note_attachment(txn, attachment);
   uint32_t flags = NT_WRITE | (env->durable ? 0 : NT_NO_SYNC);
   /* The library still waits for a sync of another thread. */
   env->busy++;
   pthread_mutex_lock(&env->writer_call);
   PyThreadState *thread = PyEval_SaveThread();
-  int code = nt_begin(env->handle, flags, handle);
-  env->writer = *handle;
+  int code = nt_begin(attachment->handle, flags, &txn->handle);
+  env->writer = txn->handle;
   pthread_mutex_unlock(&env->writer_call);
   PyEval_RestoreThread(thread);
   env->busy--;
+  if (code == NT_REPLACED && env->attachment == attachment) environment_detach(env);
   if (code != NT_OK) unlock_writer(env);
-  return succeeded(code);
+  return code;
 }
 
-static bool begin_read(Environment *env, nt_txn **handle) {
-  return environment_enter(env) && succeeded(nt_begin(env->handle, 0, handle));
+static int begin_read(Environment *env, Transaction *txn) {
+  if (!environment_enter(env)) return RAISED;
+  note_attachment(txn, env->attachment);
+  int code = nt_begin(env->attachment->handle, 0, &txn->handle);
+  if (code == NT_OK) environment_follow_growth(env);
+  if (code == NT_REPLACED) environment_detach(env);
+  return code;
+}
+
+/* Each repetition needs another replacement of the file, and checks for signals. */
+static bool begin(Environment *env, Transaction *txn, bool writes) {
+  int code;
+  do code = writes ? begin_write(env, txn) : begin_read(env, txn);
+  while (code == NT_REPLACED);
+  return code != RAISED && succeeded(code);
 }
 
 PyObject *transaction_begin(Environment *env, PyObject *db, PyObject *parent, PyObject *write, PyObject *buffers) {
@@ -89,7 +116,7 @@ PyObject *transaction_begin(Environment *env, PyObject *db, PyObject *parent, Py
     return NULL;
   OWNED object = PyType_GenericAlloc(TransactionType, 0);
   Transaction *txn = (Transaction *)object;
-  if (!txn || !(writes ? begin_write : begin_read)(env, &txn->handle)) return NULL;
+  if (!txn || !begin(env, txn, writes)) return NULL;
   txn->env = (Environment *)Py_NewRef((PyObject *)env);
   txn->db = (Database *)Py_XNewRef((PyObject *)database);
   txn->generation = process_generation;
@@ -137,7 +164,7 @@ static PyObject *commit_method(Transaction *txn, NO_PARAMETERS) {
   transaction_resume(txn, thread);
   mark_ended(txn, TRANSACTION_ENDED);
   if (!succeeded(code)) return NULL;
-  environment_update_residency(txn->env);
+  environment_measure(txn->env);
   Py_RETURN_NONE;
 }
 

@@ -51,15 +51,13 @@ PyObject *tree_stat(Transaction *txn, FASTCALL_PARAMETERS) {
   if (!parse_database(argument[0], txn->env, &db) || !parse_flag(argument[1], &pages) ||
       !database_enter(db, txn, &tree))
     return NULL;
-  nt_db_info info = {.size = sizeof info};
-  if (!succeeded(nt_info(txn->env->handle, &info))) return NULL;
   nt_tree_stats stats = {.size = sizeof stats};
   PyThreadState *thread = transaction_suspend(txn, pages);
   int code = pages ? nt_tree_stat(txn->handle, tree, &stats) : nt_count(txn->handle, tree, &stats.entries);
   transaction_resume(txn, thread);
   if (!succeeded(code)) return NULL;
   typedef unsigned long long Count;
-  return Py_BuildValue("{sIsIsKsKsKsK}", "psize", info.page_size, "depth", stats.depth, "branch_pages",
+  return Py_BuildValue("{sIsIsKsKsKsK}", "psize", txn->page_size, "depth", stats.depth, "branch_pages",
                        (Count)stats.branch_pages, "leaf_pages", (Count)stats.leaf_pages, "overflow_pages",
                        (Count)stats.overflow_pages, "entries", (Count)stats.entries);
 }

@@ -21,7 +21,7 @@ bool views_lock_file(const char *file) {
   if (stat(file, &wanted) != 0) return false;
   for (Link *node = kept.next; node != &kept; node = node->next) {
     Transaction *txn = LINK_OWNER(Transaction, node);
-    if (txn->generation == process_generation && txn->env->closed &&
+    if (txn->generation == process_generation && txn->env->closed && txn->excludes_writers &&
         stat(PyBytes_AsString(txn->env->file), &held) == 0 && held.st_dev == wanted.st_dev &&
         held.st_ino == wanted.st_ino)
       return true;

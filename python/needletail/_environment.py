@@ -10,6 +10,7 @@ from ._errors import BadValsizeError, Error, IncompatibleError, InvalidError, In
 from ._workers import close_when_worker_ends
 
 DATA_FILE = "data.ntdb"
+SHARED_SUFFIX = "-shm"
 # The engine's name for the main database.
 MAIN_TREE = b"default"
 # LMDB's magic number follows a page header of 12, 16 or 24 bytes, depending on the version and the word size.
@@ -54,19 +55,24 @@ def create_directory(path: str, mode: int) -> None:
 
 
 def set_permissions(file: str, mode: int) -> None:
-    """The library creates a file for its owner only. That remains if /proc or the file system prevents a change."""
+    """The library creates both files for their owner only. That remains if /proc or the file system prevents a change."""
     # os.umask() cannot read the mask without changing it for every thread.
     with contextlib.suppress(OSError), open("/proc/self/status", "rb") as status:
         for line in status:
             if line.startswith(b"Umask:"):
-                os.chmod(file, mode & 0o666 & ~int(line.split()[1], 8))
+                # The second file is absent on a network file system.
+                for path in (file, file + SHARED_SUFFIX):
+                    os.chmod(path, mode & 0o666 & ~int(line.split()[1], 8))
 
 
 class Environment(BaseEnvironment):
     """A database file: path/data.ntdb, or path itself with subdir=False.
 
-    One environment may have a file open for writing, or any number may have it open with readonly=True. With
-    sync=False, a process that is killed loses its commits since the last sync(). create applies to the directory.
+    Any number of environments and processes may read the file while one writes. The first environment that opens it
+    without readonly=True is the writer until it closes. A later one reads, and becomes the writer when it needs to
+    write and the role is free. readonly=True with lock=False excludes all writers.
+
+    With sync=False, a process that is killed loses its commits since the last sync(). create applies to the directory.
     LMDB's tuning arguments are ignored.
 
     After fork or unpickling, an environment opens its file read-only on first use.
@@ -99,7 +105,9 @@ class Environment(BaseEnvironment):
 
     def __getstate__(self) -> tuple[str, dict[str, bool]]:
         self._check_open()
-        return self._absolute_path, self._flags | {"readonly": True}
+        # The copy of a writer with lock=False must not exclude that writer.
+        lock = self._flags["lock"] or not self._flags["readonly"]
+        return self._absolute_path, self._flags | {"readonly": True, "lock": lock}
 
     def __setstate__(self, state: tuple[str, dict[str, bool]]) -> None:
         # The file is not opened here: multiprocessing.Pool hangs if unpickling a task fails.
@@ -167,7 +175,11 @@ class Environment(BaseEnvironment):
             return txn.stat(pages=pages)
 
     def info(self) -> dict[str, int]:
-        """Return py-lmdb's information. map_size is the maximum file size, and num_readers covers this environment."""
+        """Return py-lmdb's information. map_size is the maximum file size.
+
+        num_readers counts the read transactions that this environment began since it last opened the file.
+        `needletail db readers` lists those of all processes.
+        """
         info = self._describe()
         return {"map_addr": 0, "map_size": info["max_bytes"], "last_pgno": info["file_bytes"] // info["page_size"] - 1,
                 "last_txnid": info["last_txn_id"], "max_readers": info["max_readers"], "num_readers": info["readers"]}
@@ -196,6 +208,6 @@ class Environment(BaseEnvironment):
         check_size("map_size", map_size)
 
     def reader_check(self) -> int:
-        """Return 0: a process that exits leaves no stale readers."""
+        """Return 0: the writer frees the snapshots of dead reader processes by itself."""
         self._check_open()
         return 0

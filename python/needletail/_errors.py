@@ -30,7 +30,7 @@ class InvalidParameterError(Error):
 
 
 class LockError(Error):
-    """The file is in use, or the thread already has a write transaction."""
+    """Another environment is the writer or excludes this one, or the thread already has a write transaction."""
 
 
 class NotFoundError(Error):
@@ -38,7 +38,7 @@ class NotFoundError(Error):
 
 
 class ReadersFullError(Error):
-    """Too many read transactions are open."""
+    """Too many read transactions or reader processes use the file."""
 
 
 class ReadonlyError(Error):

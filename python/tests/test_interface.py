@@ -141,7 +141,7 @@ def test_mode(tmp_path):
         needletail.open(tmp_path / "db", mode=0o770).close()
     finally:
         os.umask(previous)
-    assert [(tmp_path / name).stat().st_mode & 0o777 for name in ("db", "db/data.ntdb")] == [0o750, 0o640]
+    assert [(tmp_path / name).stat().st_mode & 0o777 for name in ("db", "db/data.ntdb", "db/data.ntdb-shm")] == [0o750, 0o640, 0o640]
 
 
 def test_an_uninitialized_environment_raises():

@@ -42,13 +42,14 @@ def test_views_survive_abort_overwrite_and_close(env, records, source, write):
     assert all(view.readonly for view in slices + keys)
 
 
-def test_the_last_view_unlocks_the_file(env):
+def test_the_last_view_of_a_writer_frees_its_role(env):
     path, view = env.path(), env.begin(buffers=True).get(b"0001")
     env.close()
-    with pytest.raises(needletail.LockError, match="locked by a memoryview"):
-        needletail.open(path)
-    view.release()
-    needletail.open(path).close()
+    with needletail.open(f"{path}/../db") as second:
+        with pytest.raises(needletail.LockError, match="locked by a memoryview"):
+            second.begin(write=True)
+        view.release()
+        second.begin(write=True).commit()
 
 
 def test_dropping_a_transaction_aborts_it(env):

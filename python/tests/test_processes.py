@@ -26,11 +26,6 @@ def read_everything(env, named, records):
     env.close()
 
 
-def expect_lock_error(env):
-    with pytest.raises(needletail.LockError, match="open for writing.*readonly=True"):
-        env.begin()
-
-
 @pytest.mark.parametrize("method", ["fork", "spawn", "forkserver"])
 def test_a_worker_reopens(reader, records, method):
     named, txn = reader.open_db(b"named"), reader.begin()
@@ -39,49 +34,34 @@ def test_a_worker_reopens(reader, records, method):
     assert dict(txn.cursor()) == records
 
 
-@pytest.mark.parametrize("method", ["fork", "spawn"])
-def test_a_worker_cannot_read_beside_a_writer(env, method):
-    run_in_child(expect_lock_error, env, method=method)
-    with env.begin(write=True) as txn:
-        assert txn.put(b"new", b"")
+def follow_the_writer(env, named, pipe):
+    with pytest.raises(needletail.ReadonlyError):
+        env.begin(write=True)
+    first = env.begin(named)
+    for value in (b"1", b"2"):
+        pipe.send("ready")
+        pipe.recv()
+        assert env.begin(named).get(b"key") == value
+    assert first.get(b"key") == b"value"
 
 
-def test_a_worker_reads_once_the_writer_has_closed(env, records):
-    parent, child = multiprocessing.Pipe()
-
-    def work(named):
-        expect_lock_error(env)
-        child.send("rejected")
-        child.recv()
-        read_everything(env, named, records)
-
-    worker = multiprocessing.get_context("fork").Process(target=work, args=[env.open_db(b"named")], daemon=True)
-    worker.start()
-    assert parent.poll(60)
+@pytest.mark.parametrize(("method", "lock"), [("fork", True), ("spawn", True), ("forkserver", True), ("fork", False), ("spawn", False)])
+def test_a_worker_follows_the_writer_of_its_parent(env, method, lock):
+    path, context = env.path(), multiprocessing.get_context(method)
     env.close()
-    parent.send("closed")
-    worker.join(60)
+    pipe, other_end = context.Pipe()
+    with needletail.open(path, lock=lock) as writer:
+        named = writer.open_db(b"named")
+        worker = context.Process(target=follow_the_writer, args=[writer, named, other_end], daemon=True)
+        worker.start()
+        other_end.close()
+        for value in (b"1", b"2"):
+            pipe.recv()
+            with writer.begin(named, write=True) as txn:
+                txn.put(b"key", value)
+            pipe.send("committed")
+        worker.join(60)
     assert worker.exitcode == 0
-
-
-def test_a_writer_cannot_open_beside_a_reader(reader):
-    with pytest.raises(needletail.LockError, match="readonly=True"):
-        needletail.open(reader.path())
-
-
-@pytest.mark.parametrize("readonly", [False, True])
-def test_a_lock_error_names_a_leftover_view(reader, readonly):
-    path = reader.path()
-    with pytest.raises(needletail.LockError, match="already open"):
-        needletail.open(path)
-    reader.close()
-    with needletail.open(path) as writer, writer.begin(buffers=True) as txn:
-        view = txn.get(b"0001")
-    with pytest.raises(needletail.LockError, match="locked by a memoryview"):
-        needletail.open(f"{path}/../db", readonly=readonly)
-    view.release()
-    with needletail.open(path), pytest.raises(needletail.LockError, match="open for writing"):
-        needletail.open(path, readonly=True)
 
 
 def test_inherited_objects_raise_and_do_not_affect_the_parent(env, records):

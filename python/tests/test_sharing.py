@@ -1,0 +1,326 @@
+"""Several environments on one file: the writer's role, readers in other processes, and replacement."""
+
+import contextlib
+import multiprocessing
+import os
+import shlex
+import signal
+import subprocess
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import needletail
+import pytest
+
+FORK = multiprocessing.get_context("fork")
+
+
+def put(env, key, value, db=None):
+    with env.begin(db, write=True) as txn:
+        txn.put(key, value)
+
+
+def overwrite(env, records):
+    """Reuses every page that no snapshot pins."""
+    for filler in (b"x", b"y", b"z"):
+        with env.begin(write=True) as txn:
+            txn.cursor().putmulti((key, filler * len(value)) for key, value in records.items())
+        env.sync()
+
+
+@contextlib.contextmanager
+def processes(function, *arguments, count=1):
+    """Each process must succeed, unless the test kills it."""
+    children = [FORK.Process(target=function, args=arguments) for _ in range(count)]
+    try:
+        for child in children:
+            child.start()
+        yield children
+        for child in children:
+            child.join(60)
+        assert {child.exitcode for child in children} <= {0, -signal.SIGKILL}
+    finally:
+        for child in children:
+            child.kill()
+
+
+@pytest.fixture
+def path(env):
+    """The file of env, which no environment has open."""
+    path = Path(env.path())
+    env.close()
+    return path
+
+
+@pytest.fixture
+def stop_writer(path):
+    """Another process is the writer. Returns a function that makes it close the file, or kills it."""
+    pipe, other_end = FORK.Pipe()
+
+    def write():
+        with needletail.open(path):
+            other_end.send("opened")
+            other_end.recv()
+
+    def stop(kill=False):
+        child.kill() if kill else pipe.send("close")
+        child.join(60)
+
+    with processes(write) as [child]:
+        assert pipe.poll(60)
+        yield stop
+        stop(kill=True)
+
+
+def test_a_second_environment_reads_and_cannot_write(path, records, stop_writer):
+    with needletail.open(path, sync=False) as second, ThreadPoolExecutor(3) as pool:
+        calls = [pool.submit(second.begin, write=True), pool.submit(second.sync), pool.submit(second.open_db, b"new")]
+        assert second.begin(second.open_db(b"named")).get(b"key") == b"value"
+        for call in calls:
+            with pytest.raises(needletail.LockError, match="another environment is its writer.*Close that environment"):
+                call.result()
+        assert not second.readonly
+        assert dict(second.begin().cursor()) == records
+
+
+@pytest.mark.parametrize("kill", [False, True])
+def test_objects_stay_valid_when_a_reader_becomes_the_writer(path, records, stop_writer, kill):
+    with needletail.open(path, sync=False) as env:
+        named, old = env.open_db(b"named"), env.begin()
+        assert old.get(b"key", db=named) == b"value"
+        cursor, views = old.cursor(), env.begin(buffers=True).get_many(records)
+        stop_writer(kill)
+        put(env, b"key", b"new", named)
+        overwrite(env, records)
+        new = env.begin()
+        assert [txn.get(b"key", db=named) for txn in (old, new, old, new)] == [b"value", b"new"] * 2
+        assert dict(cursor) == records
+        assert old.stat() == new.stat()
+        old.abort()
+        overwrite(env, records)
+    assert views == list(records.values())
+
+
+def test_waiting_threads_write_once_the_writer_closes(path, stop_writer):
+    with needletail.open(path) as env, ThreadPoolExecutor(3) as pool:
+        writes = [pool.submit(put, env, b"thread %d" % number, b"") for number in range(3)]
+        with pytest.raises(TimeoutError):
+            writes[0].result(0.05)
+        stop_writer()
+        for write in writes:
+            write.result()
+        assert env.begin().get_many(b"thread %d" % number for number in range(3)) == [b""] * 3
+
+
+def test_close_ends_the_wait_for_the_role(env):
+    with needletail.open(env.path()) as second, ThreadPoolExecutor(1) as pool:
+        write = pool.submit(second.begin, write=True)
+        with pytest.raises(TimeoutError):
+            write.result(0.05)
+        second.close()
+        assert "the environment is closed" in str(write.exception())
+
+
+def test_a_signal_handler_runs_during_the_wait_for_the_role(env):
+    previous = signal.signal(signal.SIGUSR1, lambda *_: env.close())
+    try:
+        with needletail.open(env.path()) as second:
+            threading.Timer(0.1, signal.pthread_kill, [threading.get_ident(), signal.SIGUSR1]).start()
+            put(second, b"new", b"")
+    finally:
+        signal.signal(signal.SIGUSR1, previous)
+
+
+def test_a_writer_opens_after_its_reader(reader, records):
+    old = reader.begin()
+    with needletail.open(reader.path()) as writer:
+        overwrite(writer, records)
+        put(writer, b"large", bytes(8 << 20))
+        assert reader.info() | {"num_readers": 0} == writer.info()
+        assert reader.begin().get(b"large") == bytes(8 << 20)
+    assert dict(old.cursor()) == records
+
+
+def test_immutable_environments_and_writers_exclude_each_other(env, records):
+    path = env.path()
+    with pytest.raises(needletail.LockError, match="Omit lock=False"):
+        needletail.open(path, readonly=True, lock=False)
+    env.close()
+    with needletail.open(path, readonly=True, lock=False) as immutable, needletail.open(path) as second:
+        with pytest.raises(needletail.LockError, match="lock=False"):
+            second.begin(write=True)
+        assert dict(immutable.begin().cursor()) == records
+        immutable.close()
+        put(second, b"new", b"")
+
+
+def test_processes_open_a_new_environment_at_once(tmp_path):
+    barrier, paths = FORK.Barrier(6, timeout=30), [tmp_path / str(number) for number in range(15)]
+
+    def open_each():
+        for path in paths:
+            barrier.wait()
+            with needletail.open(path) as env:
+                assert env.stat()["entries"] == 0
+
+    with processes(open_each, count=barrier.parties):
+        pass
+
+
+def test_readers_see_whole_commits(env):
+    keys, barrier = [b"generation %03d" % number for number in range(200)], FORK.Barrier(3, timeout=60)
+
+    def commit(generation):
+        with env.begin(write=True) as txn:
+            txn.cursor().putmulti((key, b"%09d" % generation * 30) for key in keys)
+
+    def read():
+        barrier.wait()
+        seen = set()
+        while len(seen) < 20:
+            with env.begin() as txn:
+                [value] = {txn.get(key) for key in keys}
+            assert value >= max(seen, default=b"")
+            seen.add(value)
+
+    commit(generation := 0)
+    with processes(read, count=2) as readers:
+        barrier.wait()
+        while any(reader.is_alive() for reader in readers):
+            commit(generation := generation + 1)
+
+
+def test_killed_readers_do_not_grow_the_file(env, records):
+    def die_while_reading():
+        with env.begin():
+            os.kill(os.getpid(), signal.SIGKILL)
+
+    def pages_after(rounds):
+        for _ in range(rounds):
+            with processes(die_while_reading):
+                pass
+            overwrite(env, records)
+        return env.info()["last_pgno"]
+
+    assert pages_after(3) >= pages_after(30)
+    assert env.reader_check() == 0
+
+
+def replace(path, tmp_path):
+    with needletail.open(tmp_path / "new") as new:
+        put(new, b"key", b"replaced", new.open_db(b"named"))
+    os.rename(tmp_path / "new/data.ntdb", Path(path, "data.ntdb"))
+    with processes(lambda: needletail.open(path, readonly=True).close()):
+        pass
+
+
+@pytest.mark.parametrize("readonly", [False, True])
+def test_an_environment_follows_a_replacement(path, tmp_path, records, readonly):
+    with needletail.open(path, readonly=readonly) as env:
+        named, old, views = env.open_db(b"named"), env.begin(), env.begin(buffers=True).get_many(records)
+        assert old.get(b"key", db=named) == b"value"
+        replace(path, tmp_path)
+        if not readonly:
+            put(env, b"new", b"")
+        assert env.begin().get(b"key", db=named) == b"replaced"
+        assert old.get(b"key", db=named) == b"value"
+        assert dict(old.cursor()) == records
+    assert views == list(records.values())
+    assert needletail.open(path).stat()["entries"] == (0 if readonly else 1)
+
+
+def test_a_replacement_keeps_the_roles(env, tmp_path):
+    with needletail.open(env.path()) as second:
+        named, earlier = env.open_db(b"named"), env.begin(write=True)
+        replace(env.path(), tmp_path)
+        assert second.stat()["entries"] == 0
+        assert env.begin(named).get(b"key") == b"replaced"
+        earlier.put(b"old file", b"", db=named)
+        earlier.commit()
+        put(env, b"new file", b"", named)
+        assert dict(second.begin(second.open_db(b"named")).cursor()) == {b"key": b"replaced", b"new file": b""}
+
+
+def test_becoming_the_writer_does_not_recreate_a_deleted_file(path, stop_writer):
+    with needletail.open(path) as env:
+        stop_writer()
+        (path / "data.ntdb").unlink()
+        with pytest.raises(needletail.NotFoundError):
+            env.begin(write=True)
+
+
+def run_with_preload(tmp_path, source, program):
+    """Runs program with the functions of source in place of the C library's."""
+    library = tmp_path / "preload.so"
+    compiler = shlex.split(os.environ.get("CC", "cc"))
+    subprocess.run([*compiler, "-D_GNU_SOURCE", "-shared", "-fPIC", "-xc", "-", "-o", library], input=source, text=True, check=True)
+    subprocess.run([sys.executable, "-c", program], cwd=tmp_path, env=os.environ | {"LD_PRELOAD": str(library)}, check=True, timeout=60)
+
+
+NFS = """
+#include <linux/magic.h>
+#include <sys/vfs.h>
+int statfs(const char *path, struct statfs *status) {
+  *status = (struct statfs){.f_type = NFS_SUPER_MAGIC};
+  return 0;
+}
+int fstatfs(int descriptor, struct statfs *status) { return statfs("", status); }
+"""
+
+UNSHARED = """
+import os, needletail, pytest
+os.umask(0o022)
+with needletail.open("db") as env:
+    with env.begin(write=True) as txn:
+        txn.put(b"key", b"value")
+    for readonly in (False, True):
+        with pytest.raises(needletail.LockError, match="network file system"):
+            needletail.open("db", readonly=readonly)
+readers = [needletail.open("db", readonly=True) for _ in range(2)]
+assert [reader.begin().get(b"key") for reader in readers] == [b"value"] * 2
+"""
+
+
+def test_a_network_file_system_is_not_shared(tmp_path):
+    run_with_preload(tmp_path, NFS, UNSHARED)
+    assert {file.name: file.stat().st_mode & 0o777 for file in (tmp_path / "db").iterdir()} == {"data.ntdb": 0o644}
+
+
+SMALL_MEMORY = """
+#include <dlfcn.h>
+#include <unistd.h>
+long sysconf(int name) {
+  long (*real)(int) = dlsym(RTLD_NEXT, "sysconf");
+  return name == _SC_PHYS_PAGES ? (32 << 20) / real(_SC_PAGESIZE) : real(name);
+}
+"""
+
+# With this switch interval, another thread runs only when a call releases the GIL.
+GROWTH = """
+import sys, threading, needletail
+
+def releases_gil(gets):
+    gate, ran = threading.Event(), []
+    thread = threading.Thread(target=lambda: ran.append(gate.wait()))
+    thread.start()
+    gate.set()
+    for _ in range(gets):
+        reader.begin().get(b"key")
+    released = bool(ran)
+    thread.join()
+    return released
+
+sys.setswitchinterval(1000)
+writer, reader = needletail.open("db", sync=False), needletail.open("db", readonly=True)
+assert not releases_gil(50_000)
+with writer.begin(write=True) as txn:
+    txn.put(b"large", bytes(32 << 20))
+while not releases_gil(1000):
+    pass
+"""
+
+
+def test_gets_release_the_gil_once_another_writer_grows_the_file_beyond_memory(tmp_path):
+    run_with_preload(tmp_path, SMALL_MEMORY, GROWTH)
