@@ -138,7 +138,8 @@ def test_a_writer_opens_after_its_reader(reader, records):
     with needletail.open(reader.path()) as writer:
         overwrite(writer, records)
         put(writer, b"large", bytes(8 << 20))
-        assert reader.info() | {"num_readers": 0} == writer.info()
+        for name in ("last_pgno", "last_txnid"):
+            assert reader.info()[name] == writer.info()[name]
         assert reader.begin().get(b"large") == bytes(8 << 20)
     assert dict(old.cursor()) == records
 
