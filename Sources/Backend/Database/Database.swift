@@ -408,7 +408,7 @@ public final class Database: @unchecked Sendable {
     writer.snapshots.retire(old)
     // Other processes keep reading the last state after this one has closed.
     if let exporter = writer.exporter, !writer.isClosed {
-      exporter.export(snapshot, version: writer.version, firstWide: writer.free.layout.firstWide)
+      exporter.export(snapshot, of: &writer)
     }
   }
 

@@ -83,8 +83,10 @@ extension Database {
   func exportCheckpoint(to participant: Participant) {
     participant.memory[.storeID].relaxed = storeID
     participant.memory[.pageSize].relaxed = UInt64(geometry.pageSize)
+    // Nothing records which pages the snapshot of an earlier release's reader uses.
+    if writer.heldForEarlierReleases != nil { writer.free.raiseUsedEnd(to: writer.free.pages) }
     let exporter = Exporter(participant)
-    exporter.export(readers.current, version: writer.version, firstWide: writer.free.layout.firstWide)
+    exporter.export(readers.current, of: &writer)
     exporter.report(livePages: writer.free.livePages, writer.reclaimer)
   }
 }

@@ -6,14 +6,15 @@ extension Database {
   /// Ends `settle`: the new range of transactions and the shared format are durable, and no page has been allocated.
   func beginExporting(_ participant: Participant, _ writer: inout Writer) {
     let memory = participant.memory
-    let limit = min(memory.exported.limit, writer.free.pages)
+    // The first export must pass this on, because this writer may be killed at once.
+    writer.free.raiseUsedEnd(to: memory.exported.usedEnd)
     let exporter = Exporter(participant)
     memory.writerProcess.recordThisProcess()
     memory[.releasesFlock].relaxed = writer.heldForEarlierReleases == nil ? 0 : 1
-    exporter.export(readers.current, version: writer.version, firstWide: writer.free.layout.firstWide)
+    exporter.export(readers.current, of: &writer)
     exporter.sweep()
     writer.exporter = exporter
-    if !mutant(.restartUnprotected) { protectOlderSnapshots(below: limit, memory, &writer) }
+    if !mutant(.restartUnprotected) { protectOlderSnapshots(below: writer.free.usedEnd, memory, &writer) }
   }
 
   /// Recovery has freed every page outside the checkpoint, but readers of other snapshots may use any of them. The
@@ -22,7 +23,7 @@ extension Database {
     let first = readers.current.pointee.transaction.load(ordering: .relaxed)
     let epochs = pinnedEpochs(&writer)
     guard let oldest = epochs.first(where: { $0 < first && $0 != writer.recovered }) else { return }
-    // The oldest pin keeps only the pages that existed at the first restart after it. Otherwise each restart under one
+    // The oldest pin keeps only the pages that had been used at the first restart after it. Otherwise each restart under one
     // long transaction would grow the file.
     if oldest >= memory[.protectedBefore].relaxed {
       memory[.protectedLimit].relaxed = UInt64(limit)

@@ -7,7 +7,7 @@ import Synchronization
 
 struct Descriptor {
   private enum Field: Int {
-    case limit, treeCount, version, firstWide
+    case limit, treeCount, version, firstWide, usedEnd
     /// The transaction that first exported the labels. Labels rarely change, and are copied only then.
     case naming
     case userWords = 8
@@ -27,12 +27,13 @@ struct Descriptor {
   /// The format version that the contents need.
   var version: UInt32 { UInt32(truncatingIfNeeded: self[.version]) }
 
-  func fill(from snapshot: SnapshotPointer, naming: UInt64, version: UInt32, firstWide: Int?) {
+  func fill(from snapshot: SnapshotPointer, naming: UInt64, version: UInt32, firstWide: Int?, usedEnd: Int) {
     let count = snapshot.pointee.treeCount
     self[.limit] = UInt64(snapshot.pointee.limit)
     self[.treeCount] = UInt64(count)
     self[.version] = UInt64(version)
     self[.firstWide] = UInt64(firstWide ?? 0)
+    self[.usedEnd] = UInt64(usedEnd)
     for i in 0..<wordsMax { self[.userWords, i] = snapshot.pointee.words[i] }
     for i in 0..<count {
       let root = snapshot.pointee.roots[i]
@@ -75,6 +76,8 @@ struct Descriptor {
     var transaction: UInt64
     var limit: Int
     var firstWide: Int?
+    /// As `FreeSpace.usedEnd`. It covers all earlier snapshots too.
+    var usedEnd: Int
     var words: [UInt64]
   }
 
@@ -82,7 +85,8 @@ struct Descriptor {
     let firstWide = Int(min(self[.firstWide], UInt64(dirtyBit)))
     return Summary(
       transaction: transaction, limit: Int(min(self[.limit], UInt64(dirtyBit))),
-      firstWide: firstWide == 0 ? nil : firstWide, words: (0..<wordsMax).map { self[.userWords, $0] })
+      firstWide: firstWide == 0 ? nil : firstWide, usedEnd: Int(min(self[.usedEnd], UInt64(dirtyBit))),
+      words: (0..<wordsMax).map { self[.userWords, $0] })
   }
 }
 

@@ -20,12 +20,14 @@ final class Exporter {
     memory = participant.memory
   }
 
-  /// The snapshot's pages must be in the file.
-  func export(_ snapshot: SnapshotPointer, version: UInt32, firstWide: Int?) {
+  /// The snapshot's pages must be in the file. `writer` is `inout` only because borrowing it from its class would copy it.
+  func export(_ snapshot: SnapshotPointer, of writer: inout Database.Writer) {
     let transaction = snapshot.pointee.transaction.load(ordering: .relaxed)
     if naming.local != snapshot.pointee.naming { naming = (snapshot.pointee.naming, transaction) }
     let next = transaction << 1 | ~memory[.current].relaxed & 1
-    memory.descriptor(of: next).fill(from: snapshot, naming: naming.exported, version: version, firstWide: firstWide)
+    memory.descriptor(of: next).fill(
+      from: snapshot, naming: naming.exported, version: writer.version, firstWide: writer.free.layout.firstWide,
+      usedEnd: writer.free.usedEnd)
     memory[.current].pointee.store(next, ordering: .releasing)
     // Orders the store before every later scan, and before the next filling of the other descriptor.
     atomicMemoryFence(ordering: .sequentiallyConsistent)

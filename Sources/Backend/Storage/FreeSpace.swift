@@ -26,6 +26,8 @@ struct FreeSpace {
   private(set) var allowed = 0
   /// Reusable pages among those.
   private var forbiddenPages = 0
+  /// No snapshot has used a page from here on.
+  private(set) var usedEnd = 0
   var available: Int { reusablePages - forbiddenPages }
 
   init(geometry: PageGeometry, pages: Int, firstWide: Int? = nil) {
@@ -84,8 +86,12 @@ struct FreeSpace {
     reusablePages -= 1
     live.insert(page)
     livePages += 1
+    usedEnd = max(usedEnd, page + 1)
     return true
   }
+
+  /// For snapshots of an earlier writer.
+  mutating func raiseUsedEnd(to end: Int) { usedEnd = max(usedEnd, min(end, pages)) }
 
   // MARK: Allocation
 
@@ -116,6 +122,7 @@ struct FreeSpace {
         ids.append(PageID(page))
       }
       position = page + run
+      usedEnd = max(usedEnd, position)
       left -= run
     }
   }
@@ -131,6 +138,7 @@ struct FreeSpace {
       page + count <= allowed
     else { return nil }
     for offset in 0..<count { take(page + offset) }
+    usedEnd = max(usedEnd, page + count)
     reusablePages -= count
     return PageID(page)
   }
@@ -210,6 +218,7 @@ struct FreeSpace {
     reusablePages -= forbiddenPages
     forbiddenPages = 0
     pages = end
+    usedEnd = min(usedEnd, end)
     for area in 0...1 { changedGroups[area].removeLast(changedGroups[area].count - groups) }
     return true
   }

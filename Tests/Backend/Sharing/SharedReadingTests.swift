@@ -99,6 +99,20 @@ struct SharedReadingTests {
     #expect(try writer.check().isClean)
   }
 
+  @Test func restartsUnderChangingPinsLeaveUnusedPagesFree() throws {
+    var writer = try fixture.writer(crashes: true)
+    let reader = try fixture.reader()
+    try writer.write(generations: 1...1)
+    for generation: UInt8 in 1...20 {
+      let pinned = try Pinned(reader)
+      writer.close()
+      writer = try fixture.writer(crashes: true)
+      try writer.write(generations: generation + 1...generation + 1)
+      #expect(try pinned.generation == generation)
+    }
+    #expect(writer.statistics.fileBytes == 2 << 20)
+  }
+
   /// The value spans the place where the checkpoint's layout has bitmap pages.
   @Test func anUnsavedLongValueSurvivesARestart() throws {
     var writer = try fixture.writer(crashes: true)
@@ -170,7 +184,7 @@ struct SharedReadingTests {
     let descriptor = memory.descriptor(of: memory[.current].relaxed)
     var errors = 0
     for _ in 0..<300 {
-      let word = descriptor.words + [0, 1, 4, 16, 17, 128].randomElement(using: &random).unsafelyUnwrapped
+      let word = descriptor.words + [0, 1, 5, 16, 17, 128].randomElement(using: &random).unsafelyUnwrapped
       let old = word.relaxed
       word.relaxed = .random(in: 0...UInt64.max, using: &random) >> UInt64.random(in: 0..<64, using: &random)
       do {
