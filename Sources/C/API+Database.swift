@@ -20,20 +20,12 @@ import Synchronization
       return NT_OK
     } catch {
       guard case .inUse = error else { throw Failure(error) }
-      throw Failure(NT_BUSY, "\(name) is \(options.conflict): close it in this or the other process first")
+      throw Failure(NT_BUSY, "\(name) \(SharingReport.conflict(at: name, options))")
     }
   }
 }
 
 extension DatabaseOptions {
-  /// What can keep an open with these options from succeeding.
-  fileprivate var conflict: String {
-    let lostSharedFile = "its -shm file was deleted, belongs to another name"
-    if immutable { return "open for writing, which excludes immutable opens" }
-    if readOnly { return "open for writing without sharing, or \(lostSharedFile) or is not writable" }
-    return shared ? "already open for writing or without sharing, or \(lostSharedFile) or is corrupt" : "already open"
-  }
-
   fileprivate init(_ options: UnsafePointer<nt_options>?) throws(Failure) {
     self.init()
     guard let options else { return }

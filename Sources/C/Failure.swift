@@ -34,7 +34,10 @@ struct Failure: Error {
       self.init(NT_IO, error.description)
       systemCode = code
     case .noSpace(let bytes):
-      self.init(NT_NO_SPACE, "no space left for \(bytes) bytes: free disk space, or raise max_bytes or `ulimit -v`")
+      self.init(
+        NT_NO_SPACE,
+        "no space left for \(bytes) bytes: free disk space, end long read transactions, or raise max_bytes or `ulimit -v`"
+      )
     case .treesFull: self.init(NT_NO_SPACE, error.description)
     case .corrupt, .noValidMeta, .notADatabase: self.init(NT_CORRUPT, error.description)
     case .unsupportedVersion: self.init(NT_VERSION, error.description)

@@ -116,7 +116,7 @@ struct ErrorInjectionTests {
 
   /// A failed sync may lose the file's new size while the page cache still shows it to the next process.
   @Test(arguments: [false, true]) func aSizeThatAFailedSyncLost(atCreation: Bool) throws {
-    var random = SeededGenerator(seed: 1)
+    var random = SeededGenerator(1)
     // Which changes a failed sync loses depends on its number.
     for padding in 0...1 {
       let store = SimulatedPageStore()

@@ -375,13 +375,8 @@ extension Database {
   ) throws(DatabaseError) -> Recovered {
     let (meta, slot, pageSize) = try chooseMeta(store, path: path)
     let geometry = try PageGeometry(pageSize: pageSize)
-    var firstWide = meta.firstWide
-    // Beyond the checkpoint's end, another layout would put bitmap pages into values that those readers see.
-    if let exported,
-      [meta.firstWide, exported.firstWide].allSatisfy({ meta.endsBefore(group: $0, pageSize: pageSize) })
-    {
-      firstWide = exported.firstWide
-    }
+    let firstWide =
+      exported.map { $0.firstWide(after: meta, pageSize: pageSize, fileSize: store.size) } ?? meta.firstWide
     var free = FreeSpace(geometry: geometry, pages: Int(meta.pages), firstWide: firstWide)
     try loadBitmap(&free, meta, area: slot, store: store)
     let isDoubtful = try isDoubtful(meta, slot: slot, store: store, free: free, path: path)

@@ -83,8 +83,9 @@ extension DatabaseError: CustomStringConvertible {
   /// A one-line message that describes the error.
   public var description: String {
     switch self {
+    case Self.replaced: "another file has replaced the database: close it and open it again"
     case .io(let operation, ESTALE, _) where operation.hasPrefix(Self.sharingPrefix):
-      "\(operation): the file was replaced while it was open; close it in every process and open it again"
+      "\(operation): its contents were overwritten while it was shared; close it in every process"
     case .io(let operation, EAGAIN, _) where operation.hasPrefix(Self.sharingPrefix):
       "\(operation): another process has been opening or closing it for 5 seconds, and may be stopped; try again"
     case .io(let operation, ENOTSUP, _) where operation.hasPrefix(Self.sharingPrefix):
@@ -109,9 +110,11 @@ extension DatabaseError: CustomStringConvertible {
     case .keyLength(let length, let maximum): "invalid key length \(length): expected 1 to \(maximum) bytes"
     case .valueLength(let length, let maximum): "invalid value length \(length): expected at most \(maximum) bytes"
     case .unsorted: "cannot append a key that is not greater than the tree's last key: sort the input, or use `put`"
+    case .readersFull(SharedMemory.slotsMax):
+      "too many readers: a shared file admits \(SharedMemory.blocks) reader processes with "
+        + "\(SharedMemory.slotsMax) readers in all; see needletail db readers"
     case .readersFull(let maximum):
       "too many readers (the limit is \(maximum)): release unused readers, or raise `DatabaseOptions.readersMax`"
-        + (maximum == SharedMemory.slotsMax ? "; a shared file admits \(SharedMemory.blocks) reader processes" : "")
     case .treesFull(let maximum): "too many trees (the limit is \(maximum))"
     case .treeName(let name): "invalid tree name length \(name.utf8.count): expected 1 to \(treeNameMax) bytes"
     case .noSuchTree(let name): "there is no tree named \"\(name)\""

@@ -1,6 +1,7 @@
 // Deciding whether an open participates in sharing, and what it starts from if it does.
 
 import Glibc
+import Synchronization
 
 extension Database {
   /// A participant is returned with the attach lock held.
@@ -39,6 +40,7 @@ extension Database {
       let store = try FilePageStore.open(
         path, create: options.create && !options.mustExist, readOnly: options.readOnly,
         reservation: options.reservation, hugePages: options.hugePages, locking: participates ? attach : nil)
+      if !participates { SharedFile.noteReplacement(of: path) }
       return (store, participant)
     } catch {
       participant?.abandon()
@@ -46,11 +48,11 @@ extension Database {
     }
   }
 
-  /// Whether the file has the shared format, or a writer that is about to convert it.
+  /// Whether the file has the shared format, or participants that have not converted it.
   private static func isShared(_ path: String) -> Bool {
     guard !path.utf8.contains(0), let probe = try? FileLock.open(path, access: O_RDONLY) else { return false }
     defer { probe.release() }
-    return Meta.isShared(start: probe.read(count: 16)) || probe.isLocked(0..<1, against: .shared)
+    return Meta.isShared(start: probe.read(count: 16)) || probe.isLocked(Participant.bytes)
   }
 
   /// The state to open at. A reader that joins others parses no meta or bitmap page, because the writer may be writing it.
@@ -81,12 +83,24 @@ extension Database {
 
   /// Completes the blank shared memory of the first participant.
   func exportCheckpoint(to participant: Participant) {
-    participant.memory[.storeID].relaxed = storeID
     participant.memory[.pageSize].relaxed = UInt64(geometry.pageSize)
     // Nothing records which pages the snapshot of an earlier release's reader uses.
     if writer.heldForEarlierReleases != nil { writer.free.raiseUsedEnd(to: writer.free.pages) }
     let exporter = Exporter(participant)
     exporter.export(readers.current, of: &writer)
     exporter.report(livePages: writer.free.livePages, writer.reclaimer)
+    // Last, because it shows that the rest is complete.
+    participant.memory[.storeID].pointee.store(storeID, ordering: .releasing)
+  }
+}
+
+extension Descriptor.Summary {
+  /// The layout for a writer that restarts at `checkpoint`. Beyond the checkpoint's end it must be the exported one, or
+  /// bitmap pages would overwrite values that readers see.
+  func firstWide(after checkpoint: Meta, pageSize: Int, fileSize: UInt64) -> Int? {
+    let starts = [checkpoint.firstWide, firstWide].map { $0.map { $0 * FileLayout.groupPages(pageSize: pageSize) } }
+    let keepsCheckpoint = starts.allSatisfy { Int(checkpoint.pages) <= $0 ?? .max }
+    let isInFile = starts[1] ?? 0 < Int(fileSize) / pageSize
+    return keepsCheckpoint && isInFile ? firstWide : checkpoint.firstWide
   }
 }

@@ -40,9 +40,12 @@ extension Database {
 
   /// Before an update.
   @inline(never) func tendReaders(_ exporter: Exporter) throws(DatabaseError) {
+    if exporter.isSweepDue() {
+      exporter.participant.checkPath()
+      _ = reclaimFromDeparted(&writer)
+    }
     // Updates would go to a file that nobody can open any more.
     if exporter.participant.isReplaced { throw .replaced }
-    if exporter.isSweepDue() { _ = reclaimFromDeparted(&writer) }
   }
 
   /// Frees what dead readers and departed programs of earlier releases held. False if they held nothing.

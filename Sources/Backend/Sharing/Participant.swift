@@ -29,20 +29,27 @@ final class Participant: @unchecked Sendable {
   /// Whether this holds the `flock` exclusively, which proves that no program of an earlier release has the file open.
   private(set) var isExclusive: Bool
 
-  /// Joins the participants of the file that `lock` has open, and returns with the attach lock held. Nil if that file no
-  /// longer has this path.
+  /// Joins the participants of the file that `lock` has open, and returns with the attach lock held. Nil if the caller
+  /// should open the file again.
   static func attach(
     _ path: String, descriptor: Int32, lock: FileLock, isWriter: Bool
   ) throws(DatabaseError) -> Participant? {
     var status = stat()
     guard fstat(descriptor, &status) == 0, status.st_mode & S_IFMT == S_IFREG else { throw .notADatabase(path: path) }
     guard nt_is_on_network(descriptor) == 0 else { throw .sharing(path, ENOTSUP) }
+    // A writer that has just created the file is about to take the attach lock.
+    for _ in 0..<flockPatience_ms where !isWriter && nt_file_size(descriptor) == 0 { usleep(1_000) }
+    // SQLite, for one, has its own use for the name PATH-shm.
+    guard Meta.mayBeOurs(start: lock.read(count: Meta.startBytes)) else { throw .notADatabase(path: path) }
     // A file that another user creates might not be writable for the writer.
     let creates = isWriter || faccessat(AT_FDCWD, path, W_OK, AT_EACCESS) == 0
     var file = try SharedFile(attaching: try SharedFile.path(forDatabase: path), creates: creates, database: status)
     do throws(DatabaseError) {
-      if lock.covers(path: path) { return try Participant(path, status, lock, &file, isWriter: isWriter) }
+      // A first participant that fails or dies may release the attach lock before its other locks.
+      let isLeaving = file.isUnused && lock.isLocked(bytes)
+      if lock.covers(path: path), !isLeaving { return try Participant(path, status, lock, &file, isWriter: isWriter) }
       file.abandon()
+      usleep(5_000)
       return nil
     } catch {
       file.abandon()
@@ -53,15 +60,18 @@ final class Participant: @unchecked Sendable {
   private init(
     _ path: String, _ status: stat, _ lock: FileLock, _ file: inout SharedFile, isWriter: Bool
   ) throws(DatabaseError) {
-    isFirst = !lock.isLocked(Self.bytes)
+    // Other participants hold the `flock`, so waiting for it is useless then.
+    let patience_ms = lock.isLocked(Self.bytes) ? 0 : Self.flockPatience_ms
     do throws(FileLock.Failure) {
       if isWriter { try lock.lock(byte: 0, .exclusive) }
       isExclusive =
-        isWriter && (try? lock.takeFlock(.exclusive, patience_ms: isFirst ? Self.flockPatience_ms : 0)) != nil
+        isWriter && (try? lock.takeFlock(.exclusive, patience_ms: patience_ms)) != nil
       if !isExclusive { try lock.takeFlock(.shared, patience_ms: Self.flockPatience_ms) }
     } catch {
       throw DatabaseError(error, path: path)
     }
+    // Only now: without the `flock`, the last participant could leave and an unshared writer change the file.
+    isFirst = !lock.isLocked(Self.bytes)
     guard let memory = try isFirst ? file.initialize(for: status) : file.join() else { throw .inUse(path: path) }
     (self.memory, databaseLock, self.file) = (memory, lock, file)
     // Another nonce means that PATH-shm was deleted, or that the database has another name. Locking precedes looking, so
@@ -69,6 +79,8 @@ final class Participant: @unchecked Sendable {
     let byte = 1 + memory[.nonce].relaxed % Self.noncesEnd
     do { try lock.lock(byte: byte, .shared) } catch { throw DatabaseError(error, path: path) }
     guard !lock.isLocked(1..<byte), !lock.isLocked(byte + 1..<Self.bytes.upperBound) else { throw .inUse(path: path) }
+    // The file may have got its path back.
+    memory[.replaced].relaxed = 0
   }
 
   deinit {
@@ -78,6 +90,14 @@ final class Participant: @unchecked Sendable {
   }
 
   var isReplaced: Bool { memory[.replaced].relaxed != 0 }
+
+  /// Tells all participants if another file has the database's path, even if nobody has opened that file yet.
+  func checkPath() {
+    if !databaseLock.covers(path: file.databasePath), access(file.databasePath, F_OK) == 0 {
+      memory[.replaced].relaxed = 1
+    }
+  }
+
   var isAlone: Bool { !databaseLock.isLocked(Self.bytes) }
 
   /// Takes the attach lock and the exclusive `flock`, until `admitOthers`. `ifAlone`: only if there is no other

@@ -11,11 +11,14 @@ struct SharedFile {
   let path: String
   let lock: FileLock
 
+  private static var suffix: String { "-shm" }
+  var databasePath: String { String(decoding: path.utf8.dropLast(Self.suffix.utf8.count), as: UTF8.self) }
+
   /// Symbolic links are resolved, so that all of them lead to the same file.
   static func path(forDatabase path: String) throws(DatabaseError) -> String {
     guard let resolved = realpath(path, nil) else { throw .io(operation: "resolve \(path)", errno: errno, offset: 0) }
     defer { free(resolved) }
-    return String(cString: resolved) + "-shm"
+    return String(cString: resolved) + suffix
   }
 
   /// Opens the file and waits for the attach lock. `database` has the owner and the permissions for a new file.
@@ -89,18 +92,21 @@ struct SharedFile {
     let identity: [(SharedMemory.Word, UInt64)] = [
       (.layout, SharedMemory.layout), (.device, UInt64(database.st_dev)), (.inode, UInt64(database.st_ino)),
     ]
+    guard !Meta.hasMagic(start: lock.read(count: Meta.startBytes)) else {
+      throw .io(operation: "create \(path), which is another database,", errno: EEXIST, offset: 0)
+    }
+    var old = stat()
+    guard stat(path, &old) == 0 else { throw .io(operation: "stat \(path)", errno: errno, offset: 0) }
     if let header = try readHeader(), identity.contains(where: { header($0) != $1 }) {
-      try replace(notifies: header(.layout) == SharedMemory.layout, database: database)
+      if header(.layout) == SharedMemory.layout { try markReplaced() }
+      try replace(database: database)
     }
     let memory = try withDescriptor { (descriptor) throws(DatabaseError) in
-      var status = stat()
       // A hard link could lead to any file of the file system.
-      guard fstat(descriptor, &status) == 0, status.st_nlink == 1 || status.st_uid == database.st_uid else {
+      guard old.st_nlink == 1 || old.st_uid == database.st_uid else {
         throw .io(operation: "open \(path)", errno: EMLINK, offset: 0)
       }
-      // Only root can give a file away, and only the owner can change its permissions.
-      if fchown(descriptor, database.st_uid, database.st_gid) != 0 { _ = fchown(descriptor, .max, database.st_gid) }
-      fchmod(descriptor, Self.permissions(database))
+      Self.setAccess(descriptor, database: database, old: old.st_size == 0 ? nil : old)
       // With its blocks allocated, a store into the mapping cannot find the disk full.
       let code = posix_fallocate(descriptor, 0, off_t(SharedMemory.byteCount))
       if code == ENOSPC || code == EDQUOT { throw .noSpace(bytes: UInt64(SharedMemory.byteCount)) }
@@ -108,21 +114,47 @@ struct SharedFile {
       return try map(descriptor)
     }
     memset(memory.address, 0, SharedMemory.headerBytes)
-    for (name, value) in identity + [(.magic, SharedMemory.magic), (.nonce, .random(in: 0..<Participant.noncesEnd))] {
+    for (name, value) in identity + [(.nonce, .random(in: 0..<Participant.noncesEnd)), (.magic, SharedMemory.magic)] {
       memory[name].relaxed = value
     }
     return memory
   }
 
-  private mutating func replace(notifies: Bool, database: stat) throws(DatabaseError) {
-    if notifies {
-      try withDescriptor { (descriptor) throws(DatabaseError) in
-        var one: UInt64 = 1
-        guard pwrite(descriptor, &one, 8, off_t(8 * SharedMemory.Word.replaced.rawValue)) == 8 else {
-          throw .io(operation: "write \(path)", errno: errno, offset: 0)
-        }
+  /// Gives the file the database's owner and permissions. An administrator may have let those who can only read the
+  /// database write to the `old` file, so that they can participate. That is kept.
+  private static func setAccess(_ descriptor: Int32, database: stat, old: stat?) {
+    // Only root can give a file away, and only the owner can change its permissions.
+    if fchown(descriptor, database.st_uid, database.st_gid) != 0 { _ = fchown(descriptor, .max, database.st_gid) }
+    fchmod(descriptor, permissions(database) | (old?.st_mode ?? 0) & ((database.st_mode & 0o444) >> 1))
+  }
+
+  /// For an open that does not participate: tells the participants of an earlier file at `databasePath` that it is gone.
+  /// It needs no lock, because a PATH-shm never changes its database.
+  static func noteReplacement(of databasePath: String) {
+    guard let path = try? path(forDatabase: databasePath),
+      let lock = try? FileLock.open(path, access: O_RDWR | O_NOFOLLOW)
+    else { return }
+    defer { lock.release() }
+    let file = SharedFile(path: path, lock: lock)
+    var database = stat()
+    // Device numbers can differ between the mounts of one file system, so only the inode is compared.
+    guard let header = try? file.readHeader(), header(.layout) == SharedMemory.layout,
+      stat(databasePath, &database) == 0,
+      header(.inode) != UInt64(database.st_ino)
+    else { return }
+    try? file.markReplaced()
+  }
+
+  private func markReplaced() throws(DatabaseError) {
+    try withDescriptor { (descriptor) throws(DatabaseError) in
+      var one: UInt64 = 1
+      guard pwrite(descriptor, &one, 8, off_t(8 * SharedMemory.Word.replaced.rawValue)) == 8 else {
+        throw .io(operation: "write \(path)", errno: errno, offset: 0)
       }
     }
+  }
+
+  private mutating func replace(database: stat) throws(DatabaseError) {
     // The attach lock protects the temporary name too.
     let temporary = path + ".new"
     unlink(temporary)
@@ -144,10 +176,14 @@ struct SharedFile {
     return SharedMemory(address: address)
   }
 
-  /// Releases the lock after a failed attempt, and removes the file if it never served a database.
+  /// Whether the file is empty, or its first participant has not exported a snapshot.
+  var isUnused: Bool {
+    (try? readHeader().map { $0(.storeID) == 0 } ?? withDescriptor { nt_file_size($0) == 0 }) == true
+  }
+
+  /// Releases the lock after a failed attempt, and removes the file if it is unused.
   func abandon() {
-    let isUnused = try? readHeader().map { $0(.storeID) == 0 } ?? withDescriptor { nt_file_size($0) == 0 }
-    if isUnused == true { unlink(path) }
+    if isUnused { unlink(path) }
     lock.release()
   }
 }

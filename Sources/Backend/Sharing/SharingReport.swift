@@ -25,6 +25,8 @@ package struct SharingReport {
   package let writer: Process?
   /// The newest exported transaction.
   package let transaction: UInt64
+  /// Whether the writer keeps a snapshot until the readers that came before it have begun a transaction.
+  package let awaitsEarlyReaders: Bool
   package private(set) var readers: [Reader] = []
 
   /// Nil if no process shares the file.
@@ -49,6 +51,7 @@ package struct SharingReport {
     guard database.isLocked(nonceByte..<nonceByte + 1) else { throw .inUse(path: path) }
     writer = database.isLocked(0..<1, against: .shared) ? Process(memory.writerProcess) : nil
     transaction = memory[.current].relaxed >> 1
+    awaitsEarlyReaders = memory[.releasesFlock].relaxed != 0
     readers = Self.readers(memory, file)
   }
 

@@ -51,6 +51,13 @@ package final class FileLock: @unchecked Sendable {
     return probe.isLocked(0..<Participant.bytes.upperBound)
   }
 
+  /// Whether processes share the database.
+  package static func isShared(_ path: String) -> Bool {
+    guard let probe = try? open(path, access: O_RDONLY) else { return false }
+    defer { probe.release() }
+    return probe.isLocked(Participant.bytes)
+  }
+
   /// Whether a database is open for writing on the file.
   package static func hasWriter(_ path: String) -> Bool {
     guard let probe = try? open(path, access: O_RDONLY) else { return false }

@@ -72,11 +72,6 @@ struct Meta: Equatable {
 
   func layout(pageSize: Int) -> FileLayout { FileLayout(pageSize: pageSize, firstWide: firstWide) }
 
-  /// Whether the checkpoint has no page in that group or a later one. True for nil.
-  func endsBefore(group: Int?, pageSize: Int) -> Bool {
-    group.map { Int(pages) <= $0 * FileLayout.groupPages(pageSize: pageSize) } ?? true
-  }
-
   func encode(into page: UnsafeMutableRawPointer, pageSize: Int) {
     memset(page, 0, metaSize)
     page.setU64(0, magic)
@@ -128,6 +123,19 @@ struct Meta: Equatable {
     guard FormatVersion.first...FormatVersion.newest ~= page.u32(8) else { throw .version(page.u32(8)) }
     return Int(page.u32(12))
   }
+
+  /// The bytes that cover the magic number of the second meta page at any page size.
+  static let startBytes = 65536 + 8
+
+  /// Whether a file that begins with these bytes has the magic number of a meta page.
+  static func hasMagic(start: [UInt8]) -> Bool {
+    start.withUnsafeBytes { bytes in
+      [0, 4096, 8192, 16384, 32768, 65536].contains { $0 + 8 <= bytes.count && bytes.baseAddress?.u64($0) == magic }
+    }
+  }
+
+  /// False for a file that is neither a database nor an unfinished one.
+  static func mayBeOurs(start: [UInt8]) -> Bool { hasMagic(start: start) || start.prefix(8).allSatisfy { $0 == 0 } }
 
   /// Whether a file that begins with these bytes has the shared format. They are the same in every checkpoint, so a
   /// concurrent write cannot tear them.

@@ -7,7 +7,7 @@ import NeedletailSnapshot
 
 extension DatabaseCommand {
   static let backup = DatabaseCommand(
-    name: "backup", usage: "PATH FILE [--skip-damaged]", summary: "Writes a snapshot file of a stopped server's data",
+    name: "backup", usage: "PATH FILE [--skip-damaged]", summary: "Writes a snapshot file of a database",
     details: """
       FILE is compressed and checksummed (docs/internals/format-snapshot.md). It is written atomically and replaces an
       existing file. Inspect it with needletailctl snapshot status. Restore it with needletailctl snapshot restore for

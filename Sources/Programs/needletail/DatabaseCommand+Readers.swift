@@ -21,8 +21,8 @@ extension DatabaseCommand {
     let file = file(in: line.arguments[0])
     let found: SharingReport?
     do throws(DatabaseError) { found = try SharingReport(path: file) } catch {
-      guard case .inUse = error else { throw .failed("\(error)") }
-      throw .failed("\(file) is shared under another name, or its -shm file was replaced while in use")
+      throw .failed(
+        FileLock.isShared(file) ? "\(file) \(SharingReport.conflict(at: file, DatabaseOptions()))" : "\(error)")
     }
     guard let report = found else {
       return print("\(file): \(FileLock.isInUse(file) ? "in use, but not shared" : "not in use")")
@@ -30,6 +30,9 @@ extension DatabaseCommand {
     print("writer       " + (report.writer.map { "PID \($0.pid), \($0.command)\(note($0))" } ?? "none"))
     print("transaction  \(report.transaction)")
     print("readers      \(report.readers.count(where: \.isAlive))")
+    if report.awaitsEarlyReaders {
+      print("note         the writer keeps an old snapshot until the readers that came before it begin a transaction")
+    }
     guard !report.readers.isEmpty else { return }
     let readers = report.readers.sorted { $0.transactions.min() ?? .max < $1.transactions.min() ?? .max }
     print("")

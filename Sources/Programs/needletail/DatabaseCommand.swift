@@ -31,7 +31,7 @@ struct DatabaseCommand: Sendable {
     static let database = Group(
       word: "db", title: "Inspect, copy, restore, import and export database files.",
       notes: """
-            PATH is a database file, or a data directory, in which case member/db is used. PATH is never modified.
+            PATH is a database file, or a directory with member/db or data.ntdb in it. PATH is never modified.
             A running server locks its database, and only dump-page can read a locked file. For a running server, use
             needletailctl snapshot save for a copy and /metrics for statistics. Its background scrub verifies the file.
             If programs share the file, every command except check and import can run beside them.
@@ -168,8 +168,12 @@ extension DatabaseCommand {
 
   static let pageSizeFlag = Flag("page-size", "page size of the new file in bytes, 512 to 65536 (default: unchanged)")
 
-  /// A data directory's database file, or the file itself.
-  static func file(in path: String) -> String { isDirectory(path) ? path + "/member/db" : path }
+  /// The database file in a server's or a Python environment's directory, or the file itself.
+  static func file(in path: String) -> String {
+    guard isDirectory(path) else { return path }
+    return path
+      + (access(path + "/data.ntdb", F_OK) == 0 && !isDirectory(path + "/member") ? "/data.ntdb" : "/member/db")
+  }
 
   static func isDirectory(_ path: String) -> Bool {
     var status = stat()
@@ -181,13 +185,16 @@ extension DatabaseCommand {
     var options = DatabaseOptions()
     (options.readOnly, options.immutable) = (true, immutable)
     options.create = false
-    do { return try Database.open(file(in: path), options) } catch {
-      if case .inUse = error {
-        throw .failed(
-          "\(file(in: path)) is in use by another process. Stop it first. For a running server, use "
-            + "needletailctl snapshot save for a copy and /metrics for statistics.")
-      }
-      throw .failed("\(error)")
+    return try open(file: file(in: path), options)
+  }
+
+  static func open(file: String, _ options: DatabaseOptions) throws(Failure) -> Database {
+    do { return try Database.open(file, options) } catch {
+      guard case .inUse = error else { throw .failed("\(error)") }
+      guard !FileLock.isShared(file) else { throw .failed("\(file) \(SharingReport.conflict(at: file, options))") }
+      throw .failed(
+        "\(file) is in use by another process. Stop it first. For a running server, use "
+          + "needletailctl snapshot save for a copy and /metrics for statistics.")
     }
   }
 }

@@ -29,7 +29,7 @@ struct SharedOpeningTests {
     let reader = try fixture.open { $0.readOnly = true }
     #expect(throws: inUse) { try fixture.writer() }
     reader.close()
-    try withExtendedLifetime(fixture.open()) { #expect(throws: inUse) { try fixture.reader() } }
+    _ = try withExtendedLifetime(fixture.open()) { #expect(throws: inUse) { try fixture.reader() } }
     #expect(access(fixture.path + "-shm", F_OK) != 0)
   }
 
@@ -103,7 +103,7 @@ struct SharedOpeningTests {
   }
 
   @Test func anEarlierReaderAloneExcludesAWriter() throws {
-    try withExtendedLifetime(earlierReader()) { #expect(throws: inUse) { try fixture.writer() } }
+    _ = try withExtendedLifetime(earlierReader()) { #expect(throws: inUse) { try fixture.writer() } }
     #expect(try fixture.formats == [1, 1])
   }
 
@@ -118,6 +118,67 @@ struct SharedOpeningTests {
     #expect(throws: DatabaseError.replaced) { try reader.treeStatistics() }
     #expect(throws: DatabaseError.replaced) { try writer.generation }
     #expect(throws: DatabaseError.replaced) { try writer.write(generations: 2...2) }
+  }
+
+  @Test(arguments: [false, true]) func anUnsharedOpenReportsAReplacement(readOnly: Bool) throws {
+    let reader = try fixture.reader()
+    try Database.open(fixture.path + ".next").write(generations: 7...7)
+    #expect(rename(fixture.path, fixture.path + ".old") == 0 && rename(fixture.path + ".next", fixture.path) == 0)
+    #expect(try fixture.open { $0.readOnly = readOnly }.generation == 7)
+    #expect(throws: DatabaseError.replaced) { try reader.generation }
+    #expect(rename(fixture.path + ".old", fixture.path) == 0)
+    #expect(try fixture.reader().generation == 1)
+  }
+
+  @Test func aWriterNoticesItsReplacement() throws {
+    let writer = try fixture.writer()
+    try Database.open(fixture.path + ".next").close()
+    #expect(rename(fixture.path + ".next", fixture.path) == 0)
+    #expect(throws: DatabaseError.replaced) { try writer.write(generations: 2...2) }
+  }
+
+  /// The last participant leaves while the opener waits for the `flock`. An unshared writer could have come in between.
+  @Test func anOpenerDoesNotJoinParticipantsThatHaveLeft() throws {
+    let leaving = try fixture.reader()
+    let lock = try #require(leaving.readers.participant?.databaseLock)
+    try lock.takeFlock(.exclusive)
+    let nonce = leaving.readers.participant?.memory[.nonce].relaxed
+    let thread = TestThread {
+      usleep(20_000)
+      leaving.close()
+    }
+    var joined = try? fixture.reader()
+    thread.join()
+    joined = try joined ?? fixture.reader()
+    #expect(joined?.readers.participant?.memory[.nonce].relaxed != nonce)
+  }
+
+  @Test func aReadOnlyOpenJoinsReaders() throws {
+    let readers = try [fixture.reader(), fixture.open { $0.readOnly = true }]
+    try fixture.writer().write(generations: 2...2)
+    #expect(try readers.map { try $0.generation } == [2, 2])
+  }
+
+  @Test func otherFilesAreLeftAlone() throws {
+    try Database.open(fixture.path + "-shm").write(generations: 5...5)
+    #expect(throws: DatabaseError.self) { try fixture.writer() }
+    #expect(try Database.open(fixture.path + "-shm").generation == 5)
+
+    for name in [fixture.path, fixture.path + "-shm"] {
+      let descriptor = Glibc.open(name, O_WRONLY | O_TRUNC)
+      #expect(write(descriptor, "SQLite format 3", 15) == 15 && close(descriptor) == 0)
+    }
+    #expect(throws: DatabaseError.notADatabase(path: fixture.path)) { try fixture.reader() }
+    var status = stat()
+    #expect(stat(fixture.path + "-shm", &status) == 0 && status.st_size == 15)
+  }
+
+  @Test func anImpossibleLayoutIsNotAdopted() throws {
+    let reader = try fixture.reader()
+    let memory = try #require(reader.readers.participant?.memory)
+    (memory.descriptor(of: memory[.current].relaxed).words + 3).relaxed = 1000
+    #expect(memory.exported.firstWide == 1000)
+    #expect(try fixture.writer().hasFirstFormat)
   }
 
   @Test func otherNames() throws {
@@ -148,5 +209,9 @@ struct SharedOpeningTests {
     #expect(chmod(fixture.path, 0o664) == 0)
     try fixture.writer().close()
     #expect(stat(fixture.path + "-shm", &status) == 0 && status.st_mode & 0o777 == 0o664)
+    // Write access for those who may read the database is kept, but only for them.
+    #expect(chmod(fixture.path, 0o640) == 0 && chmod(fixture.path + "-shm", 0o666) == 0)
+    try fixture.writer().close()
+    #expect(stat(fixture.path + "-shm", &status) == 0 && status.st_mode & 0o777 == 0o660)
   }
 }

@@ -47,7 +47,8 @@ struct SharedReadingTests {
     let writer = try fixture.writer()
     try writer.write(generations: 1...1)
     let reader = try fixture.reader()
-    let (isDone, torn) = (Atomic(false), Atomic(0))
+    let isDone = Atomic(false)
+    let torn = Atomic(0)
     let threads = (0..<3).map { _ in
       TestThread {
         repeat {
@@ -176,7 +177,7 @@ struct SharedReadingTests {
   }
 
   @Test(arguments: seeds(3)) func aCorruptDescriptorIsAnErrorOrASnapshot(seed: UInt64) throws {
-    var random = SeededGenerator(seed: seed)
+    var random = SeededGenerator(seed)
     let writer = try fixture.writer()
     try writer.write(generations: 1...1)
     let reader = try fixture.reader()
@@ -186,7 +187,7 @@ struct SharedReadingTests {
     for _ in 0..<300 {
       let word = descriptor.words + [0, 1, 5, 16, 17, 128].randomElement(using: &random).unsafelyUnwrapped
       let old = word.relaxed
-      word.relaxed = .random(in: 0...UInt64.max, using: &random) >> UInt64.random(in: 0..<64, using: &random)
+      word.relaxed = UInt64.random(in: 0...UInt64.max, using: &random) >> UInt64.random(in: 0..<64, using: &random)
       do {
         let pinned = try Pinned(reader)
         _ = (pinned.view.treeNames, try pinned.view.tree(TreeID(0)).value(Array("key 1".utf8)))

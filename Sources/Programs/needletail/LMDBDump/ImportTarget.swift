@@ -17,7 +17,7 @@ enum ImportTarget {
     try rejectServerDatabase(path)
     var options = DatabaseOptions()
     options.create = false
-    let database = try Database.open(path, options)
+    let database = try DatabaseCommand.open(file: path, options)
     defer { database.close() }
     try body(database)
   }
