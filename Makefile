@@ -24,6 +24,8 @@ THREADED  = (ServerTests|ClientTests|TransportTests|WALTests|SnapshotTests|MVCCT
 SOAK_CYCLES ?= 200
 # Members killed and cut off, of three and of five.
 SOAK_CLUSTER_CYCLES ?= 300
+# Readers and writers of a shared file.
+SOAK_KILLS ?= 10000
 # Python with the packages of Tests/EndToEnd/requirements.txt.
 PYTHON    = .venv-test/bin/python
 # pytest workers. Cluster tests mostly wait, so there are more workers than two cores could keep busy.
@@ -165,7 +167,8 @@ test-released: build build-tests ## Test compatibility with the data, interfaces
 	.ci/api .build-consumer/debug
 
 # The previous release takes minutes to build, and only these tests run it.
-test-end-to-end: $(if $(SCRIPTS),$(if $(filter safety test_mixed_versions test_old_directories,$(SCRIPTS)),build-released),build-released)
+test-end-to-end: $(if $(SCRIPTS),$(if $(filter safety test_mixed_versions test_old_directories test_shared_files,$(SCRIPTS)),build-released),build-released)
+test-end-to-end: $(if $(SCRIPTS),$(if $(filter safety test_shared_files,$(SCRIPTS)),lib),lib)
 test-end-to-end: build build-tests ## Run the end-to-end tests with pytest (SCRIPTS="names": only those tests; JOBS=n: workers)
 	$(PYTHON) -m pytest Tests/EndToEnd -v --numprocesses=$(JOBS) --programs=$(PRODUCTS) --tools=.build-test/release \
 	  --scripts='$(SCRIPTS)'
@@ -226,12 +229,13 @@ sanitize: deps-test ## Run the Swift tests under the address sanitizer, and the 
 # More seeds and operations for the tests that take them, then the real programs. A failing line names its own seed, which repeats
 # that one test.
 soak: export NEEDLETAIL_SEED = $(FRESH)
-soak: deps-kubernetes build build-tests ## Run the long randomized tests (NEEDLETAIL_SEED=n repeats a run; sizes: SOAK_IMAGES, SOAK_CYCLES, SOAK_CLUSTER_CYCLES; SOAK_TALLY=file counts kills)
+soak: deps-kubernetes build build-tests lib ## Run the long randomized tests (NEEDLETAIL_SEED=n repeats a run; sizes: SOAK_IMAGES, SOAK_CYCLES, SOAK_CLUSTER_CYCLES, SOAK_KILLS; SOAK_TALLY=file counts kills)
 	@echo "soak: NEEDLETAIL_SEED=$(FRESH) make soak repeats this"
 	@bash .ci/dependencies cross
 	Tests/Shims/run.sh
 	NEEDLETAIL_SEEDS=10 NEEDLETAIL_OPS=100000 NEEDLETAIL_SECONDS=60 \
 	  bash .ci/unit-tests $(SWIFT) test $(TESTBUILD) --skip-build --no-parallel
+	NEEDLETAIL_KILLS=$(SOAK_KILLS) NEEDLETAIL_EVERY_STEP=1 Tests/C/run $(LIB)
 	Tests/Embedding/package.sh $(PRODUCTS)
 	$(PYTHON) -m pytest --noconftest -m soak python/tests/test_installation.py
 	$(MAKE) static

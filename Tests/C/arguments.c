@@ -93,8 +93,9 @@ static void options(void) {
   INVALID(nt_open("db", &(nt_options){0, NT_CREATE, 0}, &db));
   INVALID(nt_open("db", &(nt_options){UINT32_MAX, NT_CREATE, 0}, &db));
   INVALID(try_open("db", NT_CREATE | NT_WRITE, &db));
-  GIVES(NT_VERSION, try_open("db", NT_CREATE | NT_SHARED, &db));
-  CHECK(strstr(nt_last_error(), "NT_SHARED"));
+  GIVES(NT_NOT_FOUND, try_open("db", NT_SHARED, &db));
+  GIVES(NT_NOT_FOUND, try_open("db", NT_CREATE | NT_SHARED | NT_READ_ONLY, &db));
+  CHECK(access("db-shm", F_OK) != 0);
   GIVES(NT_NOT_FOUND, try_open("db", 0, &db));
   GIVES(NT_NOT_FOUND, try_open("db", NT_CREATE | NT_READ_ONLY, &db));
   GIVES(NT_IO, nt_open(".", NULL, &db));

@@ -14,11 +14,14 @@ typedef struct {
 
 #define TEST(name) {#name, name}
 
-/* Each list ends with a NULL name. */
-extern const test basic_tests[], argument_tests[], process_tests[], model_tests[];
+/* The tests of one program. Each list ends with a NULL name, and the last list is NULL. */
+extern const test *const test_lists[];
 extern unsigned long long seed;
 
 void fail(const char *file, int line, const char *what, const char *detail);
+
+/* Ends a test that the kernel or the container does not allow. */
+void skip(const char *reason);
 
 #define CHECK(condition) ((condition) ? (void)0 : fail(__FILE__, __LINE__, #condition, ""))
 #define GIVES(code, call)                                                   \

@@ -1,9 +1,11 @@
-/* Runs every test in the current directory, and prints a line for each. usage: tests SEED */
+/* Runs every test in the current directory, and prints a line for each. usage: tests SEED [NAME...] */
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "check.h"
+
+enum { SKIPPED = 77 };
 
 unsigned long long seed;
 
@@ -12,7 +14,12 @@ void fail(const char *file, int line, const char *what, const char *detail) {
   _exit(1);
 }
 
-static int passes(const test *test) {
+void skip(const char *reason) {
+  fprintf(stderr, "%s\n", reason);
+  _exit(SKIPPED);
+}
+
+static const char *outcome(const test *test) {
   fflush(stdout);
   pid_t child = fork();
   CHECK(child >= 0);
@@ -23,15 +30,24 @@ static int passes(const test *test) {
     exit(0);
   }
   int status;
-  return waitpid(child, &status, 0) == child && status == 0;
+  CHECK(waitpid(child, &status, 0) == child);
+  return status == 0 ? "ok" : WIFEXITED(status) && WEXITSTATUS(status) == SKIPPED ? "SKIPPED" : "FAILED";
+}
+
+static int is_selected(const test *test, char **names) {
+  for (char **name = names; *name; name++) {
+    if (strcmp(*name, test->name) == 0) return 1;
+  }
+  return !*names;
 }
 
 int main(int argc, char **argv) {
-  CHECK(argc == 2);
+  CHECK(argc >= 2);
   seed = strtoull(argv[1], NULL, 10);
-  const test *lists[] = {basic_tests, argument_tests, process_tests, model_tests};
-  for (size_t i = 0; i < sizeof lists / sizeof *lists; i++) {
-    for (const test *test = lists[i]; test->name; test++) printf("%s %s\n", passes(test) ? "ok" : "FAILED", test->name);
+  for (const test *const *list = test_lists; *list; list++) {
+    for (const test *test = *list; test->name; test++) {
+      if (is_selected(test, argv + 2)) printf("%s %s\n", outcome(test), test->name);
+    }
   }
   return 0;
 }

@@ -1,0 +1,5 @@
+#include "check.h"
+
+extern const test basic_tests[], argument_tests[], process_tests[], model_tests[];
+
+const test *const test_lists[] = {basic_tests, argument_tests, process_tests, model_tests, NULL};

@@ -1,0 +1,132 @@
+/* A reader is stopped or killed before each instruction of nt_begin, while the test's process writes. */
+#include "generations.h"
+#include "trace.h"
+
+typedef enum { CACHED_DESCRIPTOR, NEW_DESCRIPTOR } descriptor;
+
+static nt_db *writer;
+
+static void read_between_marks(void) {
+  nt_db *db = open_as("db", READER);
+  for (;;) {
+    mark();
+    verify_latest(db); /* caches the descriptor */
+    mark();
+    nt_txn *txn = begin(db, 0);
+    mark();
+    uint64_t generation = verify(txn);
+    CHECK(generation == nt_txn_id(txn));
+    mark();
+    release((snapshot){txn, generation});
+  }
+}
+
+/* No commit is durable, because a checkpoint would protect its pages even from a broken protocol. */
+static void commit(int generations) {
+  for (int i = 0; i < generations; i++) commit_generation(writer, NT_NO_SYNC, ALL_TREES);
+}
+
+static void run_to_begin(child reader, descriptor descriptor) {
+  commit(1);
+  run_to_mark(reader);
+  if (descriptor == NEW_DESCRIPTOR) commit(1);
+}
+
+/* A snapshot can be whole without being pinned, so the reader verifies it again after more commits. */
+static void verify_twice(child reader) {
+  run_to_mark(reader);
+  commit(3);
+  run_to_mark(reader);
+}
+
+/* The first transaction of a process takes a longer path than the others. */
+static child start_reader(void) {
+  child reader = spawn_traced(read_between_marks);
+  for (int marks = 0; marks < 4; marks++) run_to_mark(reader);
+  return reader;
+}
+
+static path record_begin(descriptor descriptor) {
+  create_file("db");
+  writer = open_as("db", WRITER);
+  commit(1);
+  child reader = start_reader();
+  path path = {0};
+  run_to_begin(reader, descriptor);
+  while (step_instruction(reader, &path)) {
+  }
+  kill_child(reader);
+  return path;
+}
+
+static void report(const char *verb, size_t reached, size_t tried, const path *path) {
+  printf("  %s a reader at %zu of the %zu instructions of nt_begin\n", verb, reached, path->count);
+  CHECK(reached > tried / 2);
+}
+
+static void stop_at_each_instruction(descriptor descriptor) {
+  path path = record_begin(descriptor);
+  child reader = start_reader();
+  size_t stride = stride_for(path.count, 600), reached = 0;
+  uint64_t state = seed;
+  for (size_t index = seed % stride; index < path.count; index += stride) {
+    alarm(120);
+    run_to_begin(reader, descriptor);
+    int inside = run_to_instruction(reader, &path, index);
+    commit(3 + random_below(&state, 2)); /* either descriptor may end as the current one */
+    if (inside) run_to_mark(reader);
+    verify_twice(reader);
+    reached += inside;
+  }
+  kill_child(reader);
+  report("stopped", reached, path.count / stride, &path);
+}
+
+/* More readers die than there are blocks, so a leaked block would fail an open. */
+static void kill_at_each_instruction(descriptor descriptor) {
+  path path = record_begin(descriptor);
+  nt_db *survivor = open_as("db", READER);
+  size_t stride = stride_for(path.count, 600), reached = 0;
+  for (size_t index = seed % stride; index < path.count; index += stride) {
+    alarm(120);
+    child reader = start_reader();
+    run_to_begin(reader, descriptor);
+    snapshot held = pin(survivor);
+    reached += run_to_instruction(reader, &path, index);
+    kill_child(reader);
+    commit(3);
+    release(held);
+  }
+  report("killed", reached, path.count / stride, &path);
+}
+
+static void reader_stops_with_cached_descriptor(void) { stop_at_each_instruction(CACHED_DESCRIPTOR); }
+static void reader_stops_with_new_descriptor(void) { stop_at_each_instruction(NEW_DESCRIPTOR); }
+static void reader_dies_with_cached_descriptor(void) { kill_at_each_instruction(CACHED_DESCRIPTOR); }
+static void reader_dies_with_new_descriptor(void) { kill_at_each_instruction(NEW_DESCRIPTOR); }
+
+static void read_in_batches(void) {
+  nt_db *db = open_as("db", READER);
+  for (;;) {
+    mark();
+    for (int i = 0; i < 10; i++) verify_latest(db);
+  }
+}
+
+static void transactions_make_no_system_call(void) {
+  create_file("db");
+  writer = open_as("db", WRITER);
+  child reader = spawn_traced(read_in_batches);
+  for (int batch = 0; batch < 120; batch++) {
+    int stops = 0;
+    commit(1);
+    while (step_system_call(reader)) stops++;
+    /* The first batches grow the heap. */
+    CHECK(batch < 20 || stops == MARK_STOPS);
+  }
+  kill_child(reader);
+}
+
+const test reader_step_tests[] = {TEST(reader_stops_with_cached_descriptor), TEST(reader_stops_with_new_descriptor),
+                                  TEST(reader_dies_with_cached_descriptor),  TEST(reader_dies_with_new_descriptor),
+                                  TEST(transactions_make_no_system_call),    {0}};
