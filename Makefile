@@ -150,7 +150,7 @@ test: test-unit test-lib test-released test-python test-end-to-end test-speed ##
 test-unit: build-tests ## Run the Swift tests, optimised and with assertions (FILTER=regex: only matching tests)
 	bash .ci/unit-tests $(SWIFT) test $(TESTBUILD) --skip-build --no-parallel $(if $(FILTER),--filter '$(FILTER)')
 
-test-lib: deps-test lib ## Test the C library under the address and undefined behaviour sanitizers
+test-lib: deps-test lib ## Test the C library under sanitizers, and with reader and writer processes that are stopped and killed
 	Tests/C/run $(LIB)
 
 # All four programs in one folder, and a user's program, which is built unoptimised as users do while they write it.
