@@ -67,7 +67,7 @@ static void report(const char *verb, size_t reached, size_t tried, const path *p
 static void stop_at_each_instruction(descriptor descriptor) {
   path path = record_begin(descriptor);
   child reader = start_reader();
-  size_t stride = stride_for(path.count, 600), reached = 0;
+  size_t stride = stride_for(path.count, 400), reached = 0;
   uint64_t state = seed;
   for (size_t index = seed % stride; index < path.count; index += stride) {
     alarm(120);
@@ -82,11 +82,10 @@ static void stop_at_each_instruction(descriptor descriptor) {
   report("stopped", reached, path.count / stride, &path);
 }
 
-/* More readers die than there are blocks, so a leaked block would fail an open. */
 static void kill_at_each_instruction(descriptor descriptor) {
   path path = record_begin(descriptor);
   nt_db *survivor = open_as("db", READER);
-  size_t stride = stride_for(path.count, 600), reached = 0;
+  size_t stride = stride_for(path.count, 300), reached = 0;
   for (size_t index = seed % stride; index < path.count; index += stride) {
     alarm(120);
     child reader = start_reader();

@@ -61,10 +61,23 @@ static unsigned long peek(child child, int request, unsigned long address) {
   return word;
 }
 
+/* A string instruction stops after each repetition, but meets a breakpoint only once. It counts as one instruction. */
+static int step(child child) {
+  unsigned long address = peek(child, PTRACE_PEEKUSER, program_counter);
+  while (advance(child, PTRACE_SINGLESTEP, SIGTRAP)) {
+    if (peek(child, PTRACE_PEEKUSER, program_counter) != address) return 1;
+  }
+  return 0;
+}
+
 int step_instruction(child child, path *path) {
-  if (path->count % 4096 == 0) CHECK((path->addresses = realloc(path->addresses, (path->count + 4096) * sizeof(long))));
-  path->addresses[path->count++] = peek(child, PTRACE_PEEKUSER, program_counter);
-  return advance(child, PTRACE_SINGLESTEP, SIGTRAP);
+  instruction next = {peek(child, PTRACE_PEEKUSER, program_counter), 0};
+  for (size_t i = path->count; i > 0 && !next.earlier_visits; i--) {
+    if (path->instructions[i - 1].address == next.address) next.earlier_visits = path->instructions[i - 1].earlier_visits + 1;
+  }
+  if (path->count % 4096 == 0) CHECK((path->instructions = realloc(path->instructions, (path->count + 4096) * sizeof next)));
+  path->instructions[path->count++] = next;
+  return step(child);
 }
 
 static int run_to_address(child child, unsigned long address) {
@@ -76,18 +89,20 @@ static int run_to_address(child child, unsigned long address) {
   return reached;
 }
 
-static int is_first_visit(const path *path, size_t index) {
-  size_t first = 0;
-  while (path->addresses[first] != path->addresses[index]) first++;
-  return first == index;
+static size_t stops_by_way_of(const path *path, size_t start, size_t index) {
+  return 2 * path->instructions[start].earlier_visits + index - start;
 }
 
 /* Stepping from the mark every time would take quadratic time, so a breakpoint covers most of the way. */
 int run_to_instruction(child child, const path *path, size_t index) {
-  size_t start = index;
-  while (!is_first_visit(path, start)) start--;
-  int reached = run_to_address(child, path->addresses[start]);
-  for (; reached && start < index; start++) reached = advance(child, PTRACE_SINGLESTEP, SIGTRAP);
+  size_t start = 0;
+  for (size_t i = 1; i <= index; i++) {
+    if (stops_by_way_of(path, i, index) < stops_by_way_of(path, start, index)) start = i;
+  }
+  instruction breakpoint = path->instructions[start];
+  int reached = run_to_address(child, breakpoint.address);
+  for (size_t i = 0; reached && i < breakpoint.earlier_visits; i++) reached = step(child) && run_to_address(child, breakpoint.address);
+  for (; reached && start < index; start++) reached = step(child);
   return reached;
 }
 

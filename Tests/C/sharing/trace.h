@@ -6,9 +6,14 @@
 
 #include "children.h"
 
-/* The addresses of the instructions that a child executed between two marks. */
 typedef struct {
-  unsigned long *addresses;
+  unsigned long address;
+  size_t earlier_visits;
+} instruction;
+
+/* The instructions that a child executed between two marks. */
+typedef struct {
+  instruction *instructions;
   size_t count;
 } path;
 
@@ -27,7 +32,7 @@ void finish_traced(child child);
 int step_system_call(child child);
 enum { MARK_STOPS = 2 };
 
-/* Executes one instruction and appends its address to path. Returns 0 at a mark. */
+/* Executes one instruction and appends it to path. Returns 0 at a mark. */
 int step_instruction(child child, path *path);
 
 /* Runs a child from the mark where path began until just before the instruction of that index. Returns 0 if the child took

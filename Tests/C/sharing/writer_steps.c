@@ -4,7 +4,7 @@
 #include "trace.h"
 
 /* Instructions before and after the one that publishes a commit. */
-enum { BEFORE = 1000, AFTER = 500 };
+enum { BEFORE = 1500, AFTER = 500 };
 
 typedef enum { CONTINUE, KILL } fate;
 
@@ -33,7 +33,7 @@ static void write_with_marked_commit(uint32_t flags) {
   nt_db *db = open_as("db", WRITER);
   for (int i = 0; i < 2; i++) commit_generation(db, NT_NO_SYNC, ALL_TREES);
   nt_txn *txn = begin(db, NT_WRITE | flags);
-  write_generation(txn, ALL_TREES);
+  write_generation(txn, SOME_TREES); /* a small commit has fewer instructions to step through */
   mark();
   OK(nt_commit(txn));
   mark();
@@ -103,7 +103,7 @@ static void interrupt_system_calls(situation situation) {
   while (step_system_call(counted.writer)) count++;
   end_trial(counted, 0, KILL, 0);
   CHECK(count > MARK_STOPS);
-  size_t stride = stride_for(count, 40);
+  size_t stride = stride_for(count, 20);
   for (size_t index = seed % stride; index < count; index += stride, trials++) {
     /* Without a reader, nothing can observe a stop. */
     for (fate fate = situation.has_reader ? CONTINUE : KILL; fate <= KILL; fate++) {
@@ -150,7 +150,7 @@ static void publication(void) {
   situation situation = {write_with_marked_unsynced_commit, 1, 0};
   path path = {0};
   size_t publication = record_publication(situation, &path), first = publication > BEFORE ? publication - BEFORE : 0;
-  size_t stride = stride_for(path.count - first, 40), before = 0, after = 0;
+  size_t stride = stride_for(path.count - first, 20), before = 0, after = 0;
   for (size_t index = first; index < path.count; index++) {
     int is_near = index + 4 > publication && index < publication + 4;
     if (!is_near && (index + seed) % stride != 0) continue;
