@@ -2,6 +2,9 @@
 #include "generations.h"
 #include "trace.h"
 
+/* The path through nt_begin depends on which trees exist, so a reader can miss an instruction. */
+enum { ATTEMPTS = 10 };
+
 typedef enum { CACHED_DESCRIPTOR, NEW_DESCRIPTOR } descriptor;
 
 static nt_db *writer;
@@ -64,18 +67,35 @@ static void report(const char *verb, size_t reached, size_t tried, const path *p
   CHECK(reached > tried / 2);
 }
 
+static int stop_at(child reader, descriptor descriptor, const path *path, size_t index) {
+  static uint64_t state;
+  run_to_begin(reader, descriptor);
+  int inside = run_to_instruction(reader, path, index);
+  commit(3 + random_below(&state, 2)); /* either descriptor may end as the current one */
+  if (inside) run_to_mark(reader);
+  verify_twice(reader);
+  return inside;
+}
+
+static int kill_at(nt_db *survivor, descriptor descriptor, const path *path, size_t index) {
+  child reader = start_reader();
+  run_to_begin(reader, descriptor);
+  snapshot held = pin(survivor);
+  int inside = run_to_instruction(reader, path, index);
+  kill_child(reader);
+  commit(3);
+  release(held);
+  return inside;
+}
+
 static void stop_at_each_instruction(descriptor descriptor) {
   path path = record_begin(descriptor);
   child reader = start_reader();
   size_t stride = stride_for(path.count, 400), reached = 0;
-  uint64_t state = seed;
   for (size_t index = seed % stride; index < path.count; index += stride) {
     alarm(120);
-    run_to_begin(reader, descriptor);
-    int inside = run_to_instruction(reader, &path, index);
-    commit(3 + random_below(&state, 2)); /* either descriptor may end as the current one */
-    if (inside) run_to_mark(reader);
-    verify_twice(reader);
+    int inside = 0;
+    for (int i = 0; !inside && i < ATTEMPTS; i++) inside = stop_at(reader, descriptor, &path, index);
     reached += inside;
   }
   kill_child(reader);
@@ -88,13 +108,9 @@ static void kill_at_each_instruction(descriptor descriptor) {
   size_t stride = stride_for(path.count, 300), reached = 0;
   for (size_t index = seed % stride; index < path.count; index += stride) {
     alarm(120);
-    child reader = start_reader();
-    run_to_begin(reader, descriptor);
-    snapshot held = pin(survivor);
-    reached += run_to_instruction(reader, &path, index);
-    kill_child(reader);
-    commit(3);
-    release(held);
+    int inside = 0;
+    for (int i = 0; !inside && i < ATTEMPTS; i++) inside = kill_at(survivor, descriptor, &path, index);
+    reached += inside;
   }
   report("killed", reached, path.count / stride, &path);
 }

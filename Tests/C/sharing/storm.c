@@ -25,7 +25,7 @@ static struct {
 
 static child children[PROCESSES];
 static int stopped_for[PROCESSES], own_number;
-static uint64_t state, kills, stops, kills_in[2][PHASES + 1];
+static uint64_t state, committed_before_open, kills, stops, kills_in[2][PHASES + 1];
 
 static uint64_t below(uint64_t limit) { return random_below(&state, limit); }
 
@@ -62,7 +62,9 @@ static void write_forever(void) {
 static snapshot pin_and_count(nt_db *db) {
   uint64_t committed = LOAD(committed), durable = LOAD(durable);
   snapshot latest = pin(db);
-  CHECK(nt_txn_id(latest.txn) >= committed && latest.generation >= durable);
+  CHECK(latest.generation >= durable);
+  /* An earlier commit is rolled back if its writer died while no reader had the file open. */
+  CHECK(committed == committed_before_open || nt_txn_id(latest.txn) >= committed);
   COUNT(verified);
   uint64_t newest = LOAD(newest_verified);
   if (latest.generation > newest && __sync_bool_compare_and_swap(&board->newest_verified, newest, latest.generation)) COUNT(distinct);
@@ -82,6 +84,7 @@ static void hold_across_writer_deaths(nt_db *db) {
 static void read_forever(void) {
   for (;;) {
     nt_db *db = open_in_phase(READER);
+    committed_before_open = LOAD(committed);
     if (own_number == 1 && below(2)) hold_across_writer_deaths(db);
     for (uint64_t count = 1 + below(8); count > 0; count--) {
       snapshot latest = pin_and_count(db);
@@ -155,7 +158,6 @@ static void run_round(void) {
   nt_db *db = open_as("db", below(2) ? NT_IMMUTABLE : 0);
   CHECK(verify_latest(db) >= LOAD(durable));
   OK(nt_close(db));
-  STORE(committed, 0); /* the next readers may start from the checkpoint */
 }
 
 static void report(long largest) {
