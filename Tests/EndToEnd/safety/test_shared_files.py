@@ -147,3 +147,35 @@ def test_reader_of_previous_release_keeps_its_data(tmp_path: Path, previous_rele
         backup.kill()
         backup.wait()
     assert restored_digest(previous_release, snapshot) == contents
+
+
+def test_db_readers(tmp_path: Path, programs: Path) -> None:
+    path, count = tmp_path / "db", 100
+
+    def report() -> tuple[str, dict[int, list[str]]]:
+        """The lines before the table, and each PID's OPEN, OLDEST, BEHIND, HELD and COMMAND."""
+        summary, _, table = succeeds(programs / "needletail", "readers", path).partition("\n\n")
+        return summary, {int(line.split()[0]): line.split(maxsplit=5)[1:] for line in table.splitlines()[1:]}
+
+    with opened(path, WRITER | CREATE) as writer, opened(path, READER) as busy, opened(path, READER) as idle:
+        writer.run("fill", "old", count)
+        oldest = busy.run("pin")
+        for commit in range(3):
+            writer.run("fill", commit, count)
+        busy.run("pin")
+        idle.run("digest")
+        summary, rows = report()
+        command = Path(f"/proc/{busy.process.pid}/comm").read_text().strip()
+        assert re.search(rf"^writer +PID {writer.process.pid}, {re.escape(command)}\n.*\nreaders +2$", summary), summary
+        assert list(rows) == [busy.process.pid, idle.process.pid]
+        assert rows[idle.process.pid] == ["0", "-", "-", "0", command]
+        assert rows[busy.process.pid][:3] == ["2", oldest, "3"]
+        assert count * VALUE_BYTES <= int(rows[busy.process.pid][3]) < 2 * count * VALUE_BYTES
+
+        for killed in (busy, writer):
+            killed.process.kill()
+            killed.process.wait()
+        summary, rows = report()
+        assert re.search(r"^writer +none\n.*\nreaders +1$", summary), summary
+        assert rows[busy.process.pid][4] == f"{command} (dead)"
+    assert report() == (f"{path}: not in use\n", {})
