@@ -92,6 +92,18 @@ static void two_restarts_under_one_pin(void) {
   release(first);
 }
 
+/* A restart under a pin cannot reuse pages that were ever written, but can use the rest of the last growth. */
+static void restarts_cost_only_what_they_write(void) {
+  create_file("db");
+  nt_db *reader = open_as("db", READER);
+  for (int i = 0; i < 40; i++) {
+    snapshot held = pin(reader);
+    crash_a_writer();
+    release(held);
+  }
+  CHECK(file_size() < 40 * MIB);
+}
+
 static void write_huge_value(void) {
   commit_ballast(open_as("db", WRITER), 1, HUGE_VALUE);
   pause_for_parent();
@@ -254,6 +266,7 @@ const test pin_tests[] = {TEST(sixty_killed_readers),
                           TEST(sixty_readers_killed_together),
                           TEST(stopped_reader),
                           TEST(two_restarts_under_one_pin),
+                          TEST(restarts_cost_only_what_they_write),
                           TEST(huge_value_outlives_its_writer),
                           TEST(growth_beyond_the_readers_limit),
                           TEST(equal_pids),

@@ -64,7 +64,7 @@ static path record_begin(descriptor descriptor) {
 
 static void report(const char *verb, size_t reached, size_t tried, const path *path) {
   printf("  %s a reader at %zu of the %zu instructions of nt_begin\n", verb, reached, path->count);
-  CHECK(reached > tried / 2);
+  CHECK(reached > tried * 3 / 4);
 }
 
 static int stop_at(child reader, descriptor descriptor, const path *path, size_t index) {
