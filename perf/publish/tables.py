@@ -145,6 +145,28 @@ def c_api() -> str:
         for line, group in grouped(rows, test_title).items()))
 
 
+def engine_processes() -> str:
+    """A table of rates, and one of the time that a transaction takes."""
+    rows = load("engine-processes")
+    readers = {"": "thread, unshared", "+processes": "process, idle writer", "+processes+writer": "process, busy writer"}
+
+    def line(test: str, suffix: str) -> list[str]:
+        group = where(rows, test=test + suffix)
+        return [f"{TESTS[test]}: {readers[suffix]}", *across(rows, group, rate), ratio(where(group, label="backend"), where(group, label="lmdb"))]
+
+    def time(own: list[Row]) -> str:
+        nanoseconds, unshared = 1e9 / speed(own), 1e9 / speed(where(rows, test="getsame", label=own[0]["label"]))
+        return f"{nanoseconds:.0f} ns" + f" ({nanoseconds - unshared:+.0f})" * ("processes" in own[0])
+
+    busy = [row for row in rows if "commit_rate" in row]
+    commits = across(rows, busy, lambda own: digits(min(row["commits_per_s"] for row in own)))
+    rates = markdown(["per second", *systems(rows).values(), "Needletail ÷ LMDB (range)"], [
+        *(line(test, suffix) for test in ("get", "getfresh") for suffix in readers),
+        [f"commits of the busy writer: lowest, of {busy[0]['commit_rate']:,} due", *commits, "–"]])
+    return rates + "\n\n" + table(rows, ["a transaction with one cached get", *systems(rows).values()], (
+        [name, *across(rows, where(rows, test="getsame" + suffix), time)] for suffix, name in readers.items()))
+
+
 def churn() -> str:
     return pivot(load("engine-churn"), "records/s (written to disk)", test_title,
                  lambda own: f"{rate(own)} ({scaled(middle(own, 'device_bytes') / 1e6, 'MB', 'GB')})")
@@ -288,6 +310,7 @@ FIGURES: dict[str, Callable[[], str]] = {
     "headline-engine": headline_engine, "headline-server": headline_server, "headline-picture": partial(picture, "docs/"),
     **{name: partial(engines, name) for name in ("engine", "engine-10m", "engine-writes", "engine-commits", "ycsb")},
     "engine-sizes": partial(engines, "engine-sizes", size_title), "engine-churn": churn, "c-api": c_api, "larger-than-memory": larger_than_memory,
+    "engine-processes": engine_processes,
     **{name: partial(servers, name) for name in ("server-1m", "puts", "reactors", "cluster")},
     "tls": partial(variants, "tls", security), "cluster-reads": partial(variants, "cluster-reads", lambda row: row["reads"], ", {endpoint}"),
     **{name: partial(open_loops, name) for name in ("read-path", "cluster-rates")},
