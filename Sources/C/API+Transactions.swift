@@ -27,13 +27,15 @@ import Synchronization
   transaction.pointee.snapshot = snapshot
   transaction.pointee.id = snapshot.transaction
   transaction.pointee.phase.store(.reading, ordering: .relaxed)
-  do { try snapshot.checkOpen() } catch { throw abandonRead(transaction, error) }
+  if _slowPath(transaction.pointee.id == 0) { try abandonRead(transaction) }
   return transaction
 }
 
-@inline(never) private func abandonRead(_ transaction: TransactionPointer, _ error: DatabaseError) -> Failure {
-  endRead(transaction)
-  return Failure(error)
+@inline(never) private func abandonRead(_ transaction: TransactionPointer) throws(Failure) {
+  do throws(DatabaseError) { try transaction.pointee.snapshot?.checkOpen() } catch {
+    endRead(transaction)
+    throw Failure(error)
+  }
 }
 
 @inline(never)

@@ -190,8 +190,15 @@ package struct ReaderHandle {
   }
 
   /// Pins the published snapshot. Not nested: one pin at a time per handle.
-  package func pin() -> SnapshotView {
-    if _slowPath(shared != nil), let snapshot = shared?.pointee.pin() { return view(of: snapshot) }
+  package func pin() -> SnapshotView { _fastPath(shared == nil) ? pinPublished() : pinShared() }
+
+  /// Out of line, so that an unshared pin saves no registers for a call.
+  @inline(never) private func pinShared() -> SnapshotView {
+    guard let snapshot = shared?.pointee.pin() else { return pinPublished() }
+    return view(of: snapshot)
+  }
+
+  @inline(__always) private func pinPublished() -> SnapshotView {
     while true {
       let bits = published.pointee.load(ordering: .acquiring)
       let snapshot = SnapshotPointer(bitPattern: bits).unsafelyUnwrapped

@@ -94,6 +94,7 @@ package struct SnapshotView {
   let verified: VerifiedPages?
   let hints: RecordHints?
 
+  /// 0 if the pin of a shared database has failed: `checkOpen` has the error.
   package var transaction: UInt64 { snapshot.pointee.transaction.load(ordering: .relaxed) }
   package func word(_ i: Int) -> UInt64 { snapshot.pointee.words[i] }
 
