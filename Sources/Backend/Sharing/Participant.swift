@@ -64,8 +64,7 @@ final class Participant: @unchecked Sendable {
     let patience_ms = lock.isLocked(Self.bytes) ? 0 : Self.flockPatience_ms
     do throws(FileLock.Failure) {
       if isWriter { try lock.lock(byte: 0, .exclusive) }
-      isExclusive =
-        isWriter && (try? lock.takeFlock(.exclusive, patience_ms: patience_ms)) != nil
+      isExclusive = isWriter && (try? lock.takeFlock(.exclusive, patience_ms: patience_ms)) != nil
       if !isExclusive { try lock.takeFlock(.shared, patience_ms: Self.flockPatience_ms) }
     } catch {
       throw DatabaseError(error, path: path)
