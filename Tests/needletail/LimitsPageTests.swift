@@ -192,6 +192,7 @@ private func constant(_ name: String, in file: String) throws -> UInt64 {
       "Tree name": size(treeNameMax),
       "Database file": size(options.reservation),
       "Readers": count(options.readersMax),
+      "[Reader processes](../develop/sharing.md)": count(UInt64(SharedMemory.blocks)),
     ]
   }
 }
