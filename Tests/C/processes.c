@@ -62,6 +62,8 @@ static void read_only_processes(void) {
   store(db, "k", "v");
   OK(nt_close(db));
   OK(try_open("db", NT_READ_ONLY, &db));
+  GIVES(NT_BUSY, try_open("db", NT_SHARED, &other));
+  CHECK(strstr(nt_last_error(), "open read-only"));
   pid_t child = fork();
   if (child == 0) {
     OK(try_open("db", NT_IMMUTABLE, &other));

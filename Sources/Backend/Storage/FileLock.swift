@@ -62,7 +62,7 @@ package final class FileLock: @unchecked Sendable {
   package static func hasWriter(_ path: String) -> Bool {
     guard let probe = try? open(path, access: O_RDONLY) else { return false }
     defer { probe.release() }
-    return (try? probe.takeFlock(.shared)) == nil || probe.isLocked(0..<Participant.bytes.upperBound)
+    return (try? probe.takeFlock(.shared)) == nil || probe.isLocked(0..<1, against: .shared)
   }
 
   /// Takes or converts the `flock`. After a failed conversion, none is held.
