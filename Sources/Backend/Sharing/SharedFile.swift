@@ -43,7 +43,7 @@ struct SharedFile {
   private init(path: String, lock: FileLock) { (self.path, self.lock) = (path, lock) }
 
   private static func open(_ path: String, flags: Int32, database: stat) throws(DatabaseError) -> FileLock {
-    // Following a link would let whoever can write to the directory choose a file to overwrite.
+    // Following a link would let any user with write access to the directory choose a file to overwrite.
     do { return try FileLock.open(path, access: O_RDWR | O_NOFOLLOW | flags, mode: permissions(database)) } catch {
       // A reader that may not create the file is treated as one that may not write to it.
       if flags == 0, case .system(_, ENOENT) = error {

@@ -34,7 +34,7 @@ struct DatabaseCommand: Sendable {
             PATH is a database file, or a directory with member/db or data.ntdb in it. PATH is never modified.
             A running server locks its database, and only dump-page can read a locked file. For a running server, use
             needletailctl snapshot save for a copy and /metrics for statistics. Its background scrub verifies the file.
-            If programs share the file, every command except check and import can run beside them.
+            If programs share the file, check, import and backup --skip-damaged cannot run beside their writer.
         """,
       commands: [check, stats, readers, dumpPage, backup, compact, restore, importDump, exportDump])
 
