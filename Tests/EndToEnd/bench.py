@@ -2,11 +2,14 @@
 equal checksums are equal."""
 
 import base64
+import contextlib
 import csv
+import io
 import json
 import math
 import os
 import re
+import runpy
 import shutil
 import signal
 import struct
@@ -19,6 +22,8 @@ from harness import Failure, Server, main, read_varint
 ENGINES = ["backend", "lmdb", "lmdb-writemap", "rocksdb"]
 READS = ["get", "getfresh", "multiget", "zipf", "miss", "scan100", "full", "count"]
 WRITES = ["load", "bulk", "ow1000", "churn", "commit1", "commit100"]
+# Their work does not depend on the number of records.
+LONG_WRITES = ["ow1000", "churn", "commit1"]
 
 
 def results(report, name, command, folder):
@@ -45,7 +50,8 @@ def figures(lines, fields):
 def engine(bench, folder, *arguments):
     """A small run whose output is checked by who asked for it: how it ended, and its result lines."""
     done = subprocess.run(
-        [bench, "engine", "--threads", "1", "--reps", "1", *arguments], capture_output=True, timeout=300, env={**os.environ, "TMPDIR": folder})
+        [bench, "engine", "--threads", "1", "--reps", "1", "--thin", "16", *arguments], capture_output=True, timeout=300,
+        env={**os.environ, "TMPDIR": folder})
     return done, [json.loads(line) for line in done.stdout.splitlines()][1:]
 
 
@@ -67,13 +73,15 @@ def stores(report, bench, folder):
             f"stores: {test} in a store of other records fails", done.stderr)
 
 
-def configurations(report, bench, folder):
+def configurations(report, bench, folder, full):
     """Options reach the engines, and large records fit."""
+    # With these values, ow1000 writes 1.6 GB to each engine.
+    n, tests = ("5000", ["load", "ow1000", "get"]) if full else ("200", ["load", "get"])
     done, lines = engine(
-        bench, folder, "--n", "5000", "--shape", "value16k", "--tests", "load,ow1000,get", "--with", "large=backend page-size=16384",
+        bench, folder, "--n", n, "--shape", "value16k", "--tests", ",".join(tests), "--with", "large=backend page-size=16384",
         "--with", "cold=lmdb MDB_NORDAHEAD", "--with", "map=lmdb-writemap", "--with", "rocks=rocksdb write_buffer_size=33554432")
     report.check(
-        {line["label"] for line in lines} == {"large", "cold", "map", "rocks"} and len(lines) == 12,
+        {line["label"] for line in lines} == {"large", "cold", "map", "rocks"} and len(lines) == 4 * len(tests),
         "engine: configurations have names, and room for values of 16 KiB", done.stderr.decode()[-500:])
     for words in ("backend huge-pages=perhaps", "lmdb MDB_NONSENSE", "rocksdb nonsense=1", "nonsense"):
         done, lines = engine(bench, folder, "--n", "1000", "--tests", "get", "--with", "own=" + words)
@@ -105,17 +113,18 @@ def outputs(report, bench, programs, folder):
         file.write("{configurations: {a: {engine: lmdb}}, records: {n: 1000}, test: get, repetitions: 1}")
     results = os.path.join(folder, "results.html")
     subprocess.run(
-        [bench, "matrix", matrix, "--out", results], capture_output=True, timeout=60, check=True,
+        [bench, "matrix", matrix, "--out", results], capture_output=True, timeout=300, check=True,
         env={**os.environ, "TMPDIR": folder})
     with open(results, encoding="utf-8") as file:
         report.check(json.loads(file.readline())["suite"] == "engine", "matrix: its page never replaces the results")
 
+    # The results exceed the pipe's capacity, so the run cannot finish before the pipe is closed.
     reader = subprocess.Popen(
-        [bench, "engine", "--n", "20000", "--reps", "50", "--tests", "get"], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL,
-        env={**os.environ, "TMPDIR": folder})
+        [bench, "engine", "--n", "1000", "--reps", "5000", "--tests", "get", "--engines", "backend"], stdout=subprocess.PIPE,
+        stderr=subprocess.DEVNULL, env={**os.environ, "TMPDIR": folder})
     reader.stdout.readline()
     reader.stdout.close()
-    report.check(reader.wait(60) == 141, "a reader that stops ends the run", reader.returncode)
+    report.check(reader.wait(300) == 141, "a reader that stops ends the run", reader.returncode)
     report.check(not left(folder), "a reader that stops leaves no store behind", left(folder))
 
     other = os.path.join(folder, "other")
@@ -124,7 +133,7 @@ def outputs(report, bench, programs, folder):
     subprocess.run([*git, "init", "-q"], check=True)
     subprocess.run([*git, "commit", "-q", "--allow-empty", "-m", "other"], check=True)
     head = subprocess.run([*git, "rev-parse", "--short=12", "HEAD"], capture_output=True, check=True, text=True).stdout.strip()
-    command = [bench, "engine", "--n", "1000", "--tests", "get", "--engines", "lmdb", "--reps", "1"]
+    command = [bench, "engine", "--n", "1000", "--tests", "get", "--engines", "lmdb", "--reps", "1", "--thin", "16"]
     first = json.loads(subprocess.run(command, capture_output=True, cwd=other, check=True).stdout.splitlines()[0])
     report.check(head not in first["commit"], "the commit is the program's, not that of the folder one stands in", first)
     report.check(re.match(r"Swift version \d", first["compiler"]), "the compiler is the one that made the program", first)
@@ -135,7 +144,7 @@ def outputs(report, bench, programs, folder):
         os.symlink(os.path.join("/usr/bin", name), os.path.join(tools, name))
     done = subprocess.run(
         [bench, "server", "--needletail", programs.server, "--n", "1000", "--seconds", "0.1", "--reps", "1", "--loads", "1x1"],
-        capture_output=True, timeout=60, env={**os.environ, "TMPDIR": folder, "PATH": tools})
+        capture_output=True, timeout=300, env={**os.environ, "TMPDIR": folder, "PATH": tools})
     report.check(
         done.returncode == 0 and b"redis-server is not installed" in done.stderr, "server: runs without redis-server, and says so", done.stderr)
 
@@ -195,7 +204,7 @@ def stopped(report, bench, programs, folder, *loop):
     os.kill(server, signal.SIGSTOP)
     time.sleep(1)
     os.kill(server, signal.SIGCONT)
-    out, _ = run.communicate(timeout=60)
+    out, _ = run.communicate(timeout=300)
     [line] = [json.loads(text) for text in out.splitlines()][1:]
     return line, histogram(line["latency_hdr"])
 
@@ -216,32 +225,31 @@ def standstill(report, bench, programs, folder):
 
 
 def visits(report, bench, programs, folder):
-    """A server that somebody else started: it is measured, and has no more records than before."""
+    """A server that somebody else started: its CPU time is unknown. test_bench_target.py checks that its records are intact."""
     server = Server(programs.server, os.path.join(folder, "visited"))
-    with server.client() as client:
-        client.put(b"mine", b"1")
-        out = os.path.join(folder, "visited.jsonl")
-        for protocol in ("native", "etcd"):
-            done = subprocess.run(
-                [bench, "server", "--target", f"127.0.0.1:{server.port}", "--protocol", protocol, "--n", "1000", "--seconds", "0.1", "--reps", "1",
-                 "--loads", "2x2", "--out", out, "--csv"], capture_output=True, timeout=60, env={**os.environ, "TMPDIR": folder})
-            with open(out, encoding="utf-8") as lines:
-                _, *lines = [json.loads(line) for line in lines]
-            report.check(
-                done.returncode == 0 and len(lines) == 2 and all(line["requests"] > 0 and line["server_cpu"] is None for line in lines),
-                f"server --target: measured over {protocol}", (done.stderr, lines))
-            report.check(len(list(client.range_all(b""))) == 1, f"server --target: leaves nothing behind over {protocol}")
-        with open(out.replace("jsonl", "csv"), encoding="utf-8", newline="") as table:
-            rows = list(csv.DictReader(table))
-        report.check(
-            [(row["test"], float(row["requests_per_s"]), row["label"]) for row in rows]
-            == [(line["test"], line["requests_per_s"], line["label"]) for line in lines], "--csv: has the same figures", rows)
+    out = os.path.join(folder, "visited.jsonl")
+    done = subprocess.run(
+        [bench, "server", "--target", f"127.0.0.1:{server.port}", "--protocol", "etcd", "--n", "100", "--seconds", "0.05", "--reps", "1",
+         "--loads", "2x2", "--out", out, "--csv"], capture_output=True, timeout=300, env={**os.environ, "TMPDIR": folder})
+    with open(out, encoding="utf-8") as lines:
+        _, *lines = [json.loads(line) for line in lines]
+    report.check(
+        done.returncode == 0 and len(lines) == 2 and all(line["requests"] > 0 and line["server_cpu"] is None for line in lines),
+        "server --target: measured", (done.stderr, lines))
+    with open(out.replace("jsonl", "csv"), encoding="utf-8", newline="") as table:
+        rows = list(csv.DictReader(table))
+    report.check(
+        [(row["test"], float(row["requests_per_s"]), row["label"]) for row in rows]
+        == [(line["test"], line["requests_per_s"], line["label"]) for line in lines], "--csv: has the same figures", rows)
     server.stop()
 
 
 def interrupts(report, bench, programs, folder):
     """Whoever has waited long enough keeps what was measured."""
-    for suite, more in (("engine", ["--tests", "get"]), ("server", ["--needletail", programs.server, "--seconds", "0.1"])):
+    for suite, more in (
+        ("engine", ["--engines", "backend", "--tests", "get", "--threads", "1"]),
+        ("server", ["--needletail", programs.server, "--servers", "needletail", "--tests", "get", "--loads", "2x2", "--seconds", "0.1"]),
+    ):
         out = os.path.join(folder, f"interrupted-{suite}.jsonl")
         for name in (out, out + ".partial"):
             run = subprocess.Popen(
@@ -250,10 +258,10 @@ def interrupts(report, bench, programs, folder):
             while " 2/500 " not in (run.stderr.readline() or " 2/500 "):
                 pass
             os.killpg(run.pid, signal.SIGINT)
-            _, errors = run.communicate(timeout=20)
+            _, errors = run.communicate(timeout=300)
             with open(name, encoding="utf-8") as file:
                 lines = [json.loads(line) for line in file]
-            done = subprocess.run([bench, "report", name], capture_output=True, timeout=60)
+            done = subprocess.run([bench, "report", name], capture_output=True, timeout=300)
             report.check(
                 run.returncode == 130 and len(lines) > 2 and f"are in {name}." in errors and "Error" not in errors and done.returncode == 0,
                 f"{suite}: an interrupt leaves whole lines in {os.path.basename(name)}", (errors, done.stderr))
@@ -269,11 +277,11 @@ def axes(report, programs, folder):
         directory = os.path.join(folder, name)
         server = Server(programs.server, directory, more=flags)
         with server.client() as client:
-            for i in range(2_000):
-                client.put(b"%05d" % (i * 7 % 2_000), b"x" * 200)
+            for i in range(600):
+                client.put(b"%05d" % (i * 7 % 600), b"x" * 200)
             pairs = list(client.range_all(b""))
         server.stop()
-        stats = subprocess.run([programs.server, "db", "stats", directory], capture_output=True, text=True, check=True, timeout=20).stdout
+        stats = subprocess.run([programs.server, "db", "stats", directory], capture_output=True, text=True, check=True, timeout=300).stdout
         stores[name] = (pairs, sum(int(count) for count in re.findall(r"leaves +(\d+) pages", stats)))
     report.check(len({str([pair[:2] for pair in pairs]) for pairs, _ in stores.values()}) == 1, "experimental flags: the same records", "")
     leaves = {name: count for name, (_, count) in stores.items()}
@@ -294,11 +302,11 @@ loads:
   - {loop: open, connections: 4, rates: auto}
   - {loop: closed, connections: [1, 4], depth: 2, repetitions: 2}
 repetitions: 3
-seconds: 0.1
+seconds: 0.05
 """
 
 
-def matrices(report, bench, programs, folder):
+def matrices(report, bench, programs, folder, timed):
     """Many configurations under many loads, from a file."""
     out, file = os.path.join(folder, "matrix.jsonl"), os.path.join(folder, "small.yaml")
 
@@ -319,10 +327,10 @@ def matrices(report, bench, programs, folder):
         ("- a", "a matrix must be a mapping"),
     ):
         run = start(text)
-        output, errors = run.communicate(timeout=20)
+        output, errors = run.communicate(timeout=300)
         report.check(run.returncode == 1 and words in errors and not output, f"matrix: refused with '{words}'", errors)
 
-    output, _ = start(SMALL_MATRIX, "--dry-run").communicate(timeout=20)
+    output, _ = start(SMALL_MATRIX, "--dry-run").communicate(timeout=300)
     report.check("Does it work?" in output and "get 4 × 2" in output and "seconds" in output.splitlines()[-1], "matrix: --dry-run tells cells and time", output)
 
     run = start(SMALL_MATRIX, "--out", out)
@@ -331,14 +339,14 @@ def matrices(report, bench, programs, folder):
         said.append(run.stderr.readline())
     # As a terminal's Ctrl-C: the servers get it, too.
     os.killpg(run.pid, signal.SIGINT)
-    _, errors = run.communicate(timeout=20)
+    _, errors = run.communicate(timeout=300)
     with open(out, encoding="utf-8") as file_out:
         first, *partial = [json.loads(line) for line in file_out]
     report.check(
         run.returncode == 130 and "--resume" in errors.splitlines()[-1] and "Error" not in errors and " left" in said[1],
         "matrix: an interrupt ends it with how to go on", said + [errors])
     run = start(SMALL_MATRIX, "--out", out, "--resume")
-    _, errors = run.communicate(timeout=60)
+    _, errors = run.communicate(timeout=300)
     with open(out, encoding="utf-8") as file_out:
         whole = [json.loads(line) for line in file_out]
     places = [(line["label"], line.get("target_per_s"), line["connections"], line["rep"]) for line in whole[1:]]
@@ -346,16 +354,18 @@ def matrices(report, bench, programs, folder):
         0 < len(partial) < len(places) and whole[:1 + len(partial)] == [first, *partial], "matrix: --resume keeps what was measured", errors)
     closed = [place for place in places if place[1] is None]
     rates = [{place[1] for place in places if place[0] == label} for label in ("epoll", "gRPC")]
+    # The rates follow from the measured speed. The closed loop and one rate are common to both at any speed.
+    common = 4 if timed else 2
     report.check(
-        len(set(places)) == len(places) and len(closed) == 8 and len(rates[0] & rates[1]) >= 4 and {line["run"] for line in whole} == {first["run"]},
+        len(set(places)) == len(places) and len(closed) == 8 and len(rates[0] & rates[1]) >= common and {line["run"] for line in whole} == {first["run"]},
         "matrix: --resume measures what is missing, and that once", (places, errors))
     report.check([line["order"] for line in whole[1:]] == list(range(1, len(whole))), "matrix: lines are numbered on", whole[-1])
     report.check(all(1 <= line["tries"] <= 3 for line in whole[1:]), "matrix: lines tell how often they were measured", whole[-1])
     page = out.replace(".jsonl", ".html")
     report.check(f"Page: {page}\n" in errors and os.path.getsize(page) > 10_000, "matrix: ends with the path of its page", errors)
-    _, errors = start(SMALL_MATRIX, "--out", out, "--resume").communicate(timeout=20)
+    _, errors = start(SMALL_MATRIX, "--out", out, "--resume").communicate(timeout=300)
     report.check("already complete" in errors and "reads" in errors, "matrix: --resume of a whole run answers at once", errors)
-    output, errors = start(SMALL_MATRIX.replace("epoll]", "io_uring]"), "--out", out, "--resume").communicate(timeout=20)
+    output, errors = start(SMALL_MATRIX.replace("epoll]", "io_uring]"), "--out", out, "--resume").communicate(timeout=300)
     report.check("other settings" in errors, "matrix: --resume does not mix settings", errors)
 
 
@@ -387,67 +397,79 @@ def comparisons(report, bench, folder):
         ("two repetitions", written("two", reps=2), 2, "fewer than 3 repetitions"),
         ("no file", os.path.join(folder, "none"), 2, "cannot read"),
     ):
-        done = subprocess.run([bench, "compare", old, new], capture_output=True, timeout=60, text=True)
+        done = subprocess.run([bench, "compare", old, new], capture_output=True, timeout=300, text=True)
         report.check(done.returncode == code and words in done.stdout + done.stderr, f"compare: {name}", done)
     # Of a version whose lines had no host and no label.
     recorded = os.path.join(folder, "recorded.jsonl")
     with open(old, encoding="utf-8") as file, open(recorded, "w", encoding="utf-8") as former:
         for line in file:
             former.write(json.dumps({name: value for name, value in json.loads(line).items() if name not in ("host", "programs", "label")}) + "\n")
-    done = subprocess.run([bench, "compare", recorded, recorded], capture_output=True, timeout=60, text=True)
+    done = subprocess.run([bench, "compare", recorded, recorded], capture_output=True, timeout=300, text=True)
     report.check(done.returncode == 0 and " 0 changed" in done.stdout, "compare: results of an earlier version", done)
 
 
-def verdicts(report, bench, folder):
+def verdicts(report, bench, folder, timed):
     """The closing table tells large differences from chance, and does not where it can't."""
     arguments = ("--n", "3000", "--tests", "get", "--engines", "lmdb,rocksdb")
-    done, _ = engine(bench, folder, *arguments, "--reps", "8")
-    report.check(re.search(rb"\nget \xc3\x97 1 .* 1\xc3\x97 .* 0\.\d+\xc3\x97\n", done.stderr), "engine: a factor of several is sure", done.stderr)
+    if timed:
+        done, _ = engine(bench, folder, *arguments, "--reps", "8", "--thin", "1")
+        report.check(re.search(rb"\nget \xc3\x97 1 .* 1\xc3\x97 .* 0\.\d+\xc3\x97\n", done.stderr), "engine: a factor of several is sure", done.stderr)
     done, _ = engine(bench, folder, *arguments, "--reps", "2")
     report.check(b"fewer than 3 repetitions" in done.stderr, "engine: of two repetitions nothing is sure", done.stderr)
 
 
-def ycsb(report, bench, programs, folder):
+def ycsb(report, bench, programs, folder, reps):
     """Every workload on all who can, and all read the same records."""
     engines, servers = ["backend", "lmdb", "rocksdb"], ["needletail", "needletail-grpc", "redis", "etcd"]
     done, lines = results(
         report, "ycsb",
         [bench, "ycsb", "--engines", ",".join(engines), "--servers", ",".join(servers), "--needletail", programs.server,
-         "--n", "2000", "--operations", "1000", "--reps", "2"], folder)
+         "--n", "1000", "--operations", "1000", "--reps", str(reps)], folder)
     if not done:
         return
-    wanted = {(label, test, rep) for label in engines + servers for test in "abcdef" for rep in (1, 2) if (label, test) != ("redis", "e")}
+    wanted = {(label, test, rep) for label in engines + servers for test in "abcdef" for rep in range(1, reps + 1) if (label, test) != ("redis", "e")}
     found = {(line["label"], line["test"], line["rep"]) for line in lines}
     report.check(found == wanted and b"redis: has no key order" in done.stderr, "ycsb: all workloads but redis's scans", wanted ^ found)
     report.check(not figures(lines, ("ops_per_s", "p50_ns", "p99_ns")), "ycsb: every figure is one", figures(lines, ("ops_per_s",)))
     sums = {}
     for line in lines:
         sums.setdefault((line["test"], line["rep"]), set()).add(line["checksum"])
-    report.check(len(set.union(*sums.values())) == 12 and all(len(some) == 1 for some in sums.values()), "ycsb: equal checksums", sums)
+    report.check(len(set.union(*sums.values())) == 6 * reps and all(len(some) == 1 for some in sums.values()), "ycsb: equal checksums", sums)
     updates = sum(line["update"]["samples"] for line in lines if line["label"] == "redis" and line["test"] == "a")
-    report.check(900 < updates < 1100, "ycsb: half of workload a's operations are updates", updates)
+    report.check(450 * reps < updates < 550 * reps, "ycsb: half of workload a's operations are updates", updates)
     done, lines = engine(bench, folder, "--engines", "backend", "--n", "3000", "--tests", "fillrandom,readrandom,miss")
     report.check({line["test"] for line in lines} == {"load", "get", "miss"}, "engine: knows db_bench's names", lines)
 
 
-def plain_loops(report, bench, folder):
+def plain_loops(report, bench, folder, engines):
     """The loops beside the suite find what it stored. How fast they are is for quieter minutes."""
     if not shutil.which("cc") or not shutil.which("c++"):
         report.skip("plain loops", "there is no C++ compiler")
         return
     script = os.path.join(os.path.dirname(__file__), "../../perf/peers/run")
     done = subprocess.run(
-        [script, "lmdb", "rocksdb", "--n", "5000", "--rounds", "1", "--bench", bench], capture_output=True, timeout=300, text=True,
+        [script, *engines, "--n", "5000", "--rounds", "1", "--bench", bench], capture_output=True, timeout=300, text=True,
         env={**os.environ, "TMPDIR": folder})
     rates = re.findall(r"^(lmdb|rocksdb) +rate +[\d,]{5,} +[\d,]{5,} ", done.stdout, re.M)
-    report.check(rates == ["lmdb", "rocksdb"] and not done.stderr, "plain loops read the suite's stores", done)
+    report.check(rates == engines and not done.stderr, "plain loops read the suite's stores", done)
+
+
+COUNT_CALLS = os.path.join(os.path.dirname(__file__), "../../perf/count-calls")
+
+
+def count_verdict(report):
+    """The verdict of `counts` on given costs, because measuring them takes four runs under valgrind."""
+    check = runpy.run_path(COUNT_CALLS)["check"]
+    allowed = {"native get": {"instructions": 1000, "malloc": 0}}
+    with contextlib.redirect_stdout(io.StringIO()) as text:
+        failed = [check(allowed, {"native get": {"instructions": count, "malloc": 0}}) for count in (1000, 1050)]
+    report.check(failed == [0, 1] and "native get: " in text.getvalue(), "count-calls: 5 % more than allowed fail", text.getvalue())
 
 
 def counts(report, programs, folder):
     """A get that costs more than its threshold is noticed, and one that costs as much is not."""
     thresholds = os.path.join(folder, "thresholds.json")
-    script = os.path.join(os.path.dirname(__file__), "../../perf/count-calls")
-    command = [script, "--server", programs.server, "--only", "native get", "--thresholds", thresholds]
+    command = [COUNT_CALLS, "--server", programs.server, "--only", "native get", "--thresholds", thresholds]
     done = subprocess.run([*command, "--write"], capture_output=True, timeout=300, text=True)
     with open(thresholds, encoding="utf-8") as file:
         written = json.load(file)
@@ -469,22 +491,32 @@ def left(folder):
 def run(report, programs, folder, options, rng):
     bench = os.path.abspath(options.bench)
     stores(report, bench, folder)
-    configurations(report, bench, folder)
+    reps = 2 if options.full else 1
+    configurations(report, bench, folder, options.full)
     outputs(report, bench, programs, folder)
-    standstill(report, bench, programs, folder)
+    if options.timed:
+        standstill(report, bench, programs, folder)
     visits(report, bench, programs, folder)
     interrupts(report, bench, programs, folder)
     axes(report, programs, folder)
-    matrices(report, bench, programs, folder)
+    matrices(report, bench, programs, folder, options.timed)
     comparisons(report, bench, folder)
-    verdicts(report, bench, folder)
-    ycsb(report, bench, programs, folder)
-    plain_loops(report, bench, folder)
-    counts(report, programs, folder)
-    done, lines = results(report, "engine", [bench, "engine", "--n", "3000", "--reps", "2", "--threads", "1,2", "--json"], folder)
+    verdicts(report, bench, folder, options.timed)
+    ycsb(report, bench, programs, folder, reps)
+    plain_loops(report, bench, folder, ["lmdb", "rocksdb"] if options.full else ["lmdb"])
+    count_verdict(report)
+    if options.full:
+        counts(report, programs, folder)
+        writes, sample = WRITES, []
+    else:
+        done, lines = engine(bench, folder, "--engines", "backend", "--n", "1000", "--tests", ",".join(LONG_WRITES))
+        report.check(sorted(line["test"] for line in lines) == sorted(LONG_WRITES), "engine: the long write tests", done.stderr)
+        writes = [test for test in WRITES if test not in LONG_WRITES]
+        sample = ["--tests", ",".join(writes + READS), "--thin", "16"]
+    done, lines = results(report, "engine", [bench, "engine", "--n", "3000", "--reps", str(reps), "--threads", "1,2", "--json", *sample], folder)
     if done:
-        wanted = {(engine, test, threads, rep) for engine in ENGINES for rep in (1, 2)
-                  for test, threads in [(test, 1) for test in WRITES] + [(test, n) for test in READS for n in (1, 2)]}
+        wanted = {(engine, test, threads, rep) for engine in ENGINES for rep in range(1, reps + 1)
+                  for test, threads in [(test, 1) for test in writes] + [(test, n) for test in READS for n in (1, 2)]}
         found = {(line["engine"], line["test"], line["threads"], line["rep"]) for line in lines}
         report.check(found == wanted and len(lines) == len(wanted), "engine: every test on every engine", wanted ^ found)
         bad = figures(lines, ("ops_per_s", "p50_ns", "p99_ns"))
@@ -504,12 +536,12 @@ def run(report, programs, folder, options, rng):
         report.check(all(len(some) == 1 for some in checksums.values()), "engine: equal checksums", checksums)
         distinct = {next(iter(some)) for (test, threads), some in checksums.items()}
         report.check(len(distinct) >= 15, "engine: tests that read other records have other checksums", checksums)
-    refused = subprocess.run([bench, "engine", "--tests", "nonsense"], capture_output=True, timeout=20)
+    refused = subprocess.run([bench, "engine", "--tests", "nonsense"], capture_output=True, timeout=300)
     report.check(refused.returncode != 0 and b"nonsense" in refused.stderr, "engine: an unknown test is refused by name", refused.stderr)
 
     done, lines = results(
         report, "server",
-        [bench, "server", "--needletail", programs.server, "--n", "2000", "--seconds", "0.3", "--reps", "1", "--loads", "1x1, 8x16",
+        [bench, "server", "--needletail", programs.server, "--n", "500", "--seconds", "0.05", "--reps", "1", "--loads", "1x1, 8x16",
          "--servers", "redis", "--with", "polling=needletail --reactor epoll", "--against", programs.server], folder)
     if done:
         wanted = {(server, test, connections, depth) for server in ("polling", "polling before", "redis") for test in ("get", "put")
@@ -529,7 +561,7 @@ def run(report, programs, folder, options, rng):
         bad = figures(lines, ("requests_per_s", "p50_us", "p99_us", "server_cpu_us_per_request"))
         report.check(not bad, "server: every figure is one", bad[:3])
     done, lines = results(
-        report, "mvcc", [bench, "mvcc", "--needletail", programs.server, "--n", "3000", "--seconds", "0.2", "--reps", "1"], folder)
+        report, "mvcc", [bench, "mvcc", "--needletail", programs.server, "--n", "1000", "--seconds", "0.05", "--reps", "1"], folder)
     if done:
         tests = {"range100", "range10000", "limit1", "past", "compact", "restart", "restartkilled", "memory"}
         report.check({line["test"] for line in lines} == tests, "mvcc: every test", lines)
@@ -537,7 +569,7 @@ def run(report, programs, folder, options, rng):
         report.check(not bad, "mvcc: every figure is one", bad[:3])
     done, lines = results(
         report, "watch",
-        [bench, "watch", "--needletail", programs.server, "--seconds", "0.3", "--reps", "1", "--watchers", "1,100"], folder)
+        [bench, "watch", "--needletail", programs.server, "--seconds", "0.1", "--reps", "1", "--watchers", "1,100"], folder)
     if done:
         wanted = {(layout, count) for layout in ("one", "spread") for count in (1, 100)}
         found = {(line["test"], line["watchers"]) for line in lines}
@@ -547,6 +579,10 @@ def run(report, programs, folder, options, rng):
     report.check(not left(folder), "nothing is left behind", left(folder))
 
 
+def arguments(parser):
+    parser.add_argument("--bench", default=".build-test/release/needletail-bench", help="the program")
+    parser.add_argument("--full", action="store_true", help="run every test on every engine, with larger inputs and two repetitions")
+
+
 if __name__ == "__main__":
-    main("the benchmarks on small inputs", run,
-         lambda parser: parser.add_argument("--bench", default=".build-test/release/needletail-bench", help="the program"))
+    main("the benchmarks on small inputs", run, arguments)

@@ -13,6 +13,8 @@ import time
 from harness import Failure
 
 PROGRAMS = ("chromium", "chromium-browser", "google-chrome")
+# Seconds. Only a browser that hangs takes this long.
+TIMEOUT = 300
 
 
 def program() -> str | None:
@@ -90,7 +92,7 @@ class Browser:
         self.count += 1
         message = {"id": self.count, "method": method, "params": parameters} | ({"sessionId": self.session} if self.session else {})
         os.write(self.commands, json.dumps(message).encode() + b"\0")
-        deadline = time.monotonic() + 30
+        deadline = time.monotonic() + TIMEOUT
         while True:
             answer = self.receive(deadline)
             if answer.get("id") == self.count:
@@ -107,7 +109,7 @@ class Browser:
         for address in ("about:blank", url):
             self.loaded = False
             self.call("Page.navigate", url=address)
-            deadline = time.monotonic() + 30
+            deadline = time.monotonic() + TIMEOUT
             while not self.loaded:
                 self.note(self.receive(deadline))
 

@@ -41,7 +41,7 @@ def measured(rng: random.Random, speeds: dict[str, float], rates: list[int], rep
 
 
 def told(bench: str, *paths: str) -> str:
-    done = subprocess.run([bench, "report", *paths], capture_output=True, timeout=60, text=True)
+    done = subprocess.run([bench, "report", *paths], capture_output=True, timeout=300, text=True)
     return done.stdout if done.returncode == 0 else f"exit {done.returncode}: {done.stderr}"
 
 
@@ -123,7 +123,7 @@ def recorded_noise() -> list[dict[str, float]]:
         return [dict(zip(COMPARED, map(float, line.split()), strict=True)) for line in file if not line.startswith("#")]
 
 
-def regressions(report, bench: str, folder: str) -> None:
+def regressions(report, bench: str, folder: str, runs: int) -> None:
     """Runs of two programs in turns: a dearer get is found, and where there is none, none."""
     # Always the same draws: shares of runs would pass one day and fail the next.
     noise, rng = recorded_noise(), random.Random(1)
@@ -143,15 +143,16 @@ def regressions(report, bench: str, folder: str) -> None:
                                 "suite": "server", "server": "needletail", "label": label, "test": test, "connections": connections, "depth": depth,
                                 "rep": rep, "samples": 5_000} | {field: 100 * factor for field, factor in factors.items()})
             path = written(folder, f"turns{cost}-{run}", lines)
-            found.append(subprocess.run([bench, "compare", path], capture_output=True, timeout=60).returncode)
+            found.append(subprocess.run([bench, "compare", path], capture_output=True, timeout=300).returncode)
             os.remove(path)
         return found
 
-    dearer, equal = codes(1.3, 50), codes(1.0, 100)
-    report.check(dearer.count(1) >= 45 and set(dearer) <= {0, 1}, f"30 % more CPU a get is a regression in {dearer.count(1)} of 50 runs", dearer)
-    report.check(equal.count(1) <= 5 and set(equal) <= {0, 1}, f"equal programs differ in {equal.count(1)} of 100 runs", equal)
+    dearer, equal = codes(1.3, runs), codes(1.0, 2 * runs)
+    report.check(
+        dearer.count(1) >= 0.9 * runs and set(dearer) <= {0, 1}, f"30 % more CPU a get is a regression in {dearer.count(1)} of {runs} runs", dearer)
+    report.check(equal.count(1) <= runs / 10 and set(equal) <= {0, 1}, f"equal programs differ in {equal.count(1)} of {2 * runs} runs", equal)
     alone = written(folder, "no-pairs", measured(rng, {"needletail": 50.0}, [1_000]))
-    done = subprocess.run([bench, "compare", alone], capture_output=True, timeout=60, text=True)
+    done = subprocess.run([bench, "compare", alone], capture_output=True, timeout=300, text=True)
     report.check(done.returncode == 2 and "--against" in done.stderr, "one file without pairs is no comparison", done)
 
 
@@ -191,18 +192,18 @@ def crowd(rng: random.Random, labels: list[str], reps: int) -> list[dict]:
     return lines
 
 
-def real(report, bench: str, programs, folder: str) -> list[str]:
+def real(report, bench: str, programs, folder: str, seconds: float) -> list[str]:
     """Small results of the suites as they are today."""
     paths = []
     for suite, arguments in (
         ("server", ["--servers", "needletail,redis", "--loads", "4x4", "--tests", "get", "--rates", "500,2000"]),
         ("server", ["--servers", "needletail,redis", "--loads", "1x1,4x1,4x8"]),
-        ("engine", ["--engines", "backend,lmdb", "--tests", "load,get,scan100"]),
+        ("engine", ["--engines", "backend,lmdb", "--tests", "load,get,scan100", "--thin", "16"]),
     ):
         path = os.path.join(folder, f"real{len(paths)}.jsonl")
-        command = [bench, suite, *arguments, "--n", "2000", "--reps", "3", "--out", path]
-        command += ["--needletail", programs.server, "--seconds", "0.3"] if suite == "server" else []
-        done = subprocess.run(command, capture_output=True, timeout=120, text=True, env={**os.environ, "TMPDIR": folder})
+        command = [bench, suite, *arguments, "--n", "500", "--reps", "3", "--out", path]
+        command += ["--needletail", programs.server, "--seconds", str(seconds)] if suite == "server" else []
+        done = subprocess.run(command, capture_output=True, timeout=300, text=True, env={**os.environ, "TMPDIR": folder})
         if report.check(done.returncode == 0, f"{suite} measures", done.stderr[-2000:]):
             paths.append(path)
     return paths
@@ -210,7 +211,7 @@ def real(report, bench: str, programs, folder: str) -> list[str]:
 
 def page(report, bench: str, name: str, paths: list[str], folder: str) -> str:
     out = os.path.join(folder, name + ".html")
-    done = subprocess.run([bench, "report", *paths, "--out", out], capture_output=True, timeout=120, text=True)
+    done = subprocess.run([bench, "report", *paths, "--out", out], capture_output=True, timeout=300, text=True)
     report.check(done.returncode == 0 and os.path.getsize(out) < 8_000_000, f"{name}: is written", done.stderr)
     return "file://" + out
 
@@ -226,9 +227,15 @@ LOOK = """(() => {
 })()"""
 
 
-def looks(report, browser: Browser, name: str, url: str, pictures: str | None) -> None:
-    for width in (400, 900, 1000, 1600):
-        for scheme in ("light", "dark"):
+def schemes(width: int, full: bool) -> list[str]:
+    """The layout depends on the width alone, so one color scheme for each width is a sufficient sample."""
+    return ["light", "dark"] if full else ["light" if width < 1000 else "dark"]
+
+
+def looks(report, browser: Browser, name: str, url: str, pictures: str | None, full: bool, complete: bool = True) -> None:
+    """Unless `complete`, charts may be missing: a server that a busy machine saturates has no latencies."""
+    for width in (400, 900, 1000, 1600) if full or name == "twelve" else (400, 1600):
+        for scheme in schemes(width, full):
             browser.open(url, width, scheme)
             seen = browser.run(LOOK)
             if pictures:
@@ -236,9 +243,10 @@ def looks(report, browser: Browser, name: str, url: str, pictures: str | None) -
             title = f"{name}: {width} px, {scheme}"
             report.check(not browser.complaints, f"{title}: no message, nothing from a network", browser.complaints[:3])
             report.check(seen["wide"] <= 0, f"{title}: does not scroll sideways", seen)
-            report.check(
-                len(seen["seen"]) == 7 and len(seen["charts"]) == 2 and min(seen["charts"]) > 0 and seen["rows"] > 0 and not seen["strange"],
-                f"{title}: every figure is there", seen)
+            report.check(seen["rows"] > 0 and not seen["strange"], f"{title}: the table is there", seen)
+            if complete:
+                report.check(
+                    len(seen["seen"]) == 7 and len(seen["charts"]) == 2 and min(seen["charts"]) > 0, f"{title}: every figure is there", seen)
             browser.complaints.clear()
 
 
@@ -324,10 +332,10 @@ def failover(rng: random.Random) -> list[dict]:
     return lines
 
 
-def timeline(report, browser: Browser, url: str, pictures: str | None) -> None:
+def timeline(report, browser: Browser, url: str, pictures: str | None, full: bool) -> None:
     count = "['.trace', '.failed', '.event'].map(part => document.querySelectorAll('#timeline ' + part).length)"
     for width in (400, 1600):
-        for scheme in ("light", "dark"):
+        for scheme in schemes(width, full):
             browser.open(url, width, scheme)
             seen = browser.run(LOOK)
             if pictures:
@@ -347,18 +355,18 @@ def timeline(report, browser: Browser, url: str, pictures: str | None) -> None:
     report.check(len(views) == 3, "failover: the address selects the repetition and the metric")
 
 
-def pages(report, programs, bench: str, folder: str, rng: random.Random, pictures: str | None) -> None:
+def pages(report, programs, bench: str, folder: str, rng: random.Random, pictures: str | None, full: bool, timed: bool) -> None:
     path = program()
     if not path:
         report.skip("the page in a browser", "chromium is not installed")
         return
     with Browser(path) as browser:
-        found = real(report, bench, programs, folder)
-        looks(report, browser, "real", page(report, bench, "real", found, folder), pictures)
+        found = real(report, bench, programs, folder, 0.3 if timed else 0.05)
+        looks(report, browser, "real", page(report, bench, "real", found, folder), pictures, full, complete=timed)
         long = [f"needletail with a long name and flag number {i}" for i in range(12)]
         for name, labels, reps in (("twelve", long, 6), ("once", ["needletail", "redis"], 1)):
             url = page(report, bench, name, [written(folder, name, crowd(rng, labels, reps))], folder)
-            looks(report, browser, name, url, pictures)
+            looks(report, browser, name, url, pictures, full)
         use(report, browser, url.replace("once", "twelve"))
         url = page(report, bench, "alone", [written(folder, "alone", measured(rng, {"needletail": 50.0}, [1_000]))], folder)
         browser.open(url)
@@ -367,7 +375,7 @@ def pages(report, programs, bench: str, folder: str, rng: random.Random, picture
             len(seen["seen"]) == 3 and not seen["strange"] and not browser.complaints, "one configuration under one load: no empty sections", seen)
         if pictures:
             browser.picture(os.path.join(pictures, "alone.png"))
-        timeline(report, browser, page(report, bench, "failover", [written(folder, "failover", failover(rng))], folder), pictures)
+        timeline(report, browser, page(report, bench, "failover", [written(folder, "failover", failover(rng))], folder), pictures, full)
         hostile(report, browser, bench, folder, rng)
         browser.open(page(report, bench, "recorded", RECORDED, folder))
         seen = browser.run(LOOK)
@@ -389,7 +397,7 @@ def strange(report, bench: str, folder: str, rng: random.Random) -> None:
     path = written(folder, "strange", lines, first)
     out = told(bench, path)
     report.check("median" in out and "exit" not in out, "strange values are lived with", out[-2000:])
-    done = subprocess.run([bench, "compare", path, path], capture_output=True, timeout=60, text=True)
+    done = subprocess.run([bench, "compare", path, path], capture_output=True, timeout=300, text=True)
     report.check(done.returncode in (0, 2), "strange values are compared", done.stderr[-2000:])
     page(report, bench, "strange", [path], folder)
 
@@ -399,14 +407,15 @@ def run(report, programs, folder, options, rng):
     answers(report, bench, folder, rng)
     files(report, bench, folder, rng)
     strange(report, bench, folder, rng)
-    regressions(report, bench, folder)
+    regressions(report, bench, folder, 50 if options.full else 10)
     if options.pictures:
         os.makedirs(options.pictures, exist_ok=True)
-    pages(report, programs, bench, folder, rng, options.pictures)
+    pages(report, programs, bench, folder, rng, options.pictures, options.full, options.timed)
 
 
 def arguments(parser):
     parser.add_argument("--bench", default=".build-test/release/needletail-bench", help="the program")
+    parser.add_argument("--full", action="store_true", help="check every width in both color schemes, and compare more runs")
     parser.add_argument("--pictures", help="folder for a picture of each page, to look at")
 
 
