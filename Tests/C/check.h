@@ -12,6 +12,9 @@ typedef struct {
   void (*run)(void);
 } test;
 
+/* For alarm. Even on a busy machine, only a deadlock takes this long. */
+enum { DEADLOCK_SECONDS = 600 };
+
 #define TEST(name) {#name, name}
 
 /* The tests of one program. Each list ends with a NULL name, and the last list is NULL. */

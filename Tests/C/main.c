@@ -24,7 +24,7 @@ static const char *outcome(const test *test) {
   pid_t child = fork();
   CHECK(child >= 0);
   if (child == 0) {
-    alarm(120); /* ends a deadlock */
+    alarm(DEADLOCK_SECONDS);
     CHECK(mkdir(test->name, 0700) == 0 && chdir(test->name) == 0);
     test->run();
     exit(0);

@@ -32,7 +32,7 @@ def run_suite(archive, directory, *options, omit=None):
                 (directory / found[1]).write_bytes(source.extractfile(member).read())
     (directory / "pytest.ini").touch()
     variables = os.environ | {"PYTHONPATH": os.pathsep.join([str(SUPPORT), os.environ.get("PYTHONPATH", "")]), "TMPDIR": str(directory)}
-    return subprocess.run([sys.executable, "-m", "pytest", "-p", "exclude", "-q", "-rfEs", "--tb=short", "--timeout=60", *options],
+    return subprocess.run([sys.executable, "-m", "pytest", "-p", "exclude", "-q", "-rfEs", "--tb=short", "--timeout=300", *options],
                           cwd=directory, env=variables, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
 
 

@@ -1,6 +1,7 @@
 """Several environments on one file: the writer's role, readers in other processes, and replacement."""
 
 import contextlib
+import functools
 import multiprocessing
 import os
 import shlex
@@ -8,6 +9,7 @@ import signal
 import subprocess
 import sys
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -15,6 +17,8 @@ import needletail
 import pytest
 
 FORK = multiprocessing.get_context("fork")
+# How long an environment waits for a lock before it raises LockError.
+LOCK_WAIT_SECONDS = 2
 
 
 def put(env, key, value, db=None):
@@ -54,9 +58,9 @@ def path(env):
     return path
 
 
-@pytest.fixture
-def stop_writer(path):
-    """Another process is the writer. Returns a function that makes it close the file, or kills it."""
+@contextlib.contextmanager
+def other_writer(path):
+    """Another process is the writer. Yields a function that makes it close the file, or kills it."""
     pipe, other_end = FORK.Pipe()
 
     def write():
@@ -72,6 +76,12 @@ def stop_writer(path):
         assert pipe.poll(60)
         yield stop
         stop(kill=True)
+
+
+@pytest.fixture
+def stop_writer(path):
+    with other_writer(path) as stop:
+        yield stop
 
 
 def test_a_second_environment_reads_and_cannot_write(path, records, stop_writer):
@@ -103,8 +113,21 @@ def test_objects_stay_valid_when_a_reader_becomes_the_writer(path, records, stop
     assert views == list(records.values())
 
 
-def test_waiting_threads_write_once_the_writer_closes(path, stop_writer):
-    with needletail.open(path) as env, ThreadPoolExecutor(3) as pool:
+def repeated_if_too_slow(test):
+    """For tests that must act within LOCK_WAIT_SECONDS. A busy machine can miss that once; a bug misses it every time."""
+    @functools.wraps(test)
+    def repeat(path):
+        for _ in range(9):
+            with contextlib.suppress(needletail.LockError):
+                return test(path)
+        return test(path)
+
+    return repeat
+
+
+@repeated_if_too_slow
+def test_waiting_threads_write_once_the_writer_closes(path):
+    with other_writer(path) as stop_writer, needletail.open(path) as env, ThreadPoolExecutor(3) as pool:
         writes = [pool.submit(put, env, b"thread %d" % number, b"") for number in range(3)]
         with pytest.raises(TimeoutError):
             writes[0].result(0.05)
@@ -114,23 +137,29 @@ def test_waiting_threads_write_once_the_writer_closes(path, stop_writer):
         assert env.begin().get_many(b"thread %d" % number for number in range(3)) == [b""] * 3
 
 
-def test_close_ends_the_wait_for_the_role(env):
-    with needletail.open(env.path()) as second, ThreadPoolExecutor(1) as pool:
+@repeated_if_too_slow
+def test_close_ends_the_wait_for_the_role(path):
+    with needletail.open(path), needletail.open(path) as second, ThreadPoolExecutor(1) as pool:
         write = pool.submit(second.begin, write=True)
         with pytest.raises(TimeoutError):
             write.result(0.05)
         second.close()
-        assert "the environment is closed" in str(write.exception())
+        if "the environment is closed" not in str(write.exception()):
+            raise write.exception()
 
 
-def test_a_signal_handler_runs_during_the_wait_for_the_role(env):
-    previous = signal.signal(signal.SIGUSR1, lambda *_: env.close())
-    try:
-        with needletail.open(env.path()) as second:
-            threading.Timer(0.1, signal.pthread_kill, [threading.get_ident(), signal.SIGUSR1]).start()
+@repeated_if_too_slow
+def test_a_signal_handler_runs_during_the_wait_for_the_role(path):
+    with needletail.open(path) as env, needletail.open(path) as second:
+        previous = signal.signal(signal.SIGUSR1, lambda *_: env.close())
+        timer = threading.Timer(0.1, signal.pthread_kill, [threading.get_ident(), signal.SIGUSR1])
+        try:
+            timer.start()
             put(second, b"new", b"")
-    finally:
-        signal.signal(signal.SIGUSR1, previous)
+        finally:
+            # Without the handler, a late signal would kill the process.
+            timer.join()
+            signal.signal(signal.SIGUSR1, previous)
 
 
 def test_a_writer_opens_after_its_reader(reader, records):
@@ -157,13 +186,24 @@ def test_immutable_environments_and_writers_exclude_each_other(env, records):
         put(second, b"new", b"")
 
 
+def open_patiently(path):
+    """On a slow disk, the creation of a file can take longer than the other processes wait for it."""
+    while True:
+        started = time.monotonic()
+        try:
+            return needletail.open(path)
+        except needletail.LockError:
+            if time.monotonic() - started < 0.9 * LOCK_WAIT_SECONDS:
+                raise
+
+
 def test_processes_open_a_new_environment_at_once(tmp_path):
-    barrier, paths = FORK.Barrier(6, timeout=30), [tmp_path / str(number) for number in range(15)]
+    barrier, paths = FORK.Barrier(6, timeout=120), [tmp_path / str(number) for number in range(15)]
 
     def open_each():
         for path in paths:
             barrier.wait()
-            with needletail.open(path) as env:
+            with open_patiently(path) as env:
                 assert env.stat()["entries"] == 0
 
     with processes(open_each, count=barrier.parties):

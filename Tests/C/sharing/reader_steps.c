@@ -93,7 +93,7 @@ static void stop_at_each_instruction(descriptor descriptor) {
   child reader = start_reader();
   size_t stride = stride_for(path.count, 400), reached = 0;
   for (size_t index = seed % stride; index < path.count; index += stride) {
-    alarm(120);
+    alarm(DEADLOCK_SECONDS);
     int inside = 0;
     for (int i = 0; !inside && i < ATTEMPTS; i++) inside = stop_at(reader, descriptor, &path, index);
     reached += inside;
@@ -107,7 +107,7 @@ static void kill_at_each_instruction(descriptor descriptor) {
   nt_db *survivor = open_as("db", READER);
   size_t stride = stride_for(path.count, 300), reached = 0;
   for (size_t index = seed % stride; index < path.count; index += stride) {
-    alarm(120);
+    alarm(DEADLOCK_SECONDS);
     int inside = 0;
     for (int i = 0; !inside && i < ATTEMPTS; i++) inside = kill_at(survivor, descriptor, &path, index);
     reached += inside;

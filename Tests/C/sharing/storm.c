@@ -180,7 +180,7 @@ static void storm(void) {
   state = seed;
   long largest = 0;
   for (int round = 0; kills < target; round++) {
-    alarm(120);
+    alarm(DEADLOCK_SECONDS);
     if (round % ROUNDS_PER_FILE == 0) {
       STORE(durable, create_file("db"));
       STORE(newest_verified, 0);

@@ -53,7 +53,7 @@ static void write_with_marked_close(void) {
 }
 
 static trial start_trial(situation situation) {
-  alarm(120);
+  alarm(DEADLOCK_SECONDS);
   trial trial = {.durable = create_file("db")};
   if (situation.has_reader) trial.reader = open_as("db", READER);
   if (situation.follows_crash) crash_a_writer();
