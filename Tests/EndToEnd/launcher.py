@@ -13,6 +13,7 @@ from typing import Any
 from harness import Process, eventually
 from harness.ports import Ports
 from harness.servers import ROOT, debian_etcd, environment
+from harness.testbed import TIMEOUT
 
 FAST_ELECTIONS = ("--heartbeat-interval=50", "--election-timeout=500")
 
@@ -82,8 +83,8 @@ class Node:
 
     def request(self, path: str, body: Mapping[str, Any] | None = None) -> int:
         """The HTTP status, or 0 if there was no response. Bytes in the body are sent as base64."""
-        connection = (http.client.HTTPSConnection("127.0.0.1", self.port, timeout=10, context=self.tls) if self.tls
-                      else http.client.HTTPConnection("127.0.0.1", self.port, timeout=10))
+        connection = (http.client.HTTPSConnection("127.0.0.1", self.port, timeout=60, context=self.tls) if self.tls
+                      else http.client.HTTPConnection("127.0.0.1", self.port, timeout=60))
         text = None if body is None else json.dumps(body, default=lambda data: base64.b64encode(data).decode())
         try:
             connection.request("GET" if text is None else "POST", path, text)
@@ -95,7 +96,7 @@ class Node:
 
     def exit_status(self) -> int | None:
         """Waits until the member has exited or is healthy. None: it is healthy."""
-        assert eventually(lambda: not self.process.alive() or self.request("/health") == 200), self.output()
+        assert eventually(lambda: not self.process.alive() or self.request("/health") == 200, TIMEOUT), self.output()
         return None if self.process.alive() else self.process.wait()
 
     def ready(self) -> "Node":
@@ -103,7 +104,8 @@ class Node:
         return self
 
     def ctl(self, *arguments: str) -> str:
-        done = self.launcher.ctl(f"--endpoints={self.url}", *arguments)
+        # A busy machine can exceed the default timeouts of 2 s and 5 s.
+        done = self.launcher.ctl(f"--endpoints={self.url}", "--dial-timeout=60s", "--command-timeout=60s", *arguments)
         assert done.returncode == 0, done.stderr
         return done.stdout
 
@@ -136,7 +138,7 @@ class Launcher:
 
     def ctl(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         return subprocess.run([self.programs / "needletailctl", *arguments], cwd=self.directory, env=environment(),
-                              capture_output=True, text=True, timeout=60)
+                              capture_output=True, text=True, timeout=TIMEOUT)
 
 
 @contextmanager

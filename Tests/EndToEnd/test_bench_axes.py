@@ -84,7 +84,7 @@ def test_engine_runs_in_a_cgroup(bench: Bench) -> None:
             return bool(seen)
 
         try:
-            assert eventually(lambda: observe() or process.poll() is not None, 60, 0.001)
+            assert eventually(lambda: observe() or process.poll() is not None, 300, 0.001)
         finally:
             process.terminate()
     assert list(seen.values()) == [LIMIT] and not any(group.exists() for group in seen)
@@ -96,6 +96,7 @@ def test_memory_is_an_axis_of_engines(bench: Bench) -> None:
     assert run.values("label", "memory") == [("backend 192 MiB", LIMIT), ("backend 256 MiB", 256 << 20)]
 
 
+@pytest.mark.smoke
 def test_datasets_of_engines_resume(bench: Bench) -> None:
     write_matrix(bench, "n: [10, 20], value-size: [16, 32]", "test: full\nloads: [{thin: 16}]")
     expected = [(label, n, size) for label in ("backend", "lmdb") for n in (10, 20) for size in (16, 32)]
@@ -119,6 +120,7 @@ def test_header_has_library_versions(bench: Bench) -> None:
     assert all(re.fullmatch(r"\d+\.\d+\.\d+", program["version"]) for program in programs.values())
 
 
+@pytest.mark.smoke
 def test_version_names_the_commit(bench: Bench) -> None:
     bench.measure(f"{ENGINE} --n 10 --engines backend")
     assert bench.call("--version") == f"Git SHA: {json.loads(bench.out.read_text().splitlines()[0])['commit']}\n"

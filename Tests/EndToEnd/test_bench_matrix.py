@@ -185,7 +185,7 @@ def test_repetitions_of_a_load_and_resume(bench: Bench) -> None:
 def test_latency_by_tls_cluster_size_and_value_size(bench: Bench) -> None:
     run = measure(bench, """\
 configurations:
-  grpc: {server: needletail-grpc, members: [1, 3], tls: [no, yes]}
+  grpc: {server: needletail-grpc, members: [1, 3], tls: [no, yes], flags: [--election-timeout=2000]}
 records: {n: 1k, value-size: [256, 64KiB]}
 test: get
 loads: [{loop: open, rates: 2k}]
@@ -229,8 +229,8 @@ loads: [{{loop: open, rates: 200}}]
 def test_failover(bench: Bench) -> None:
     run = measure(bench, """\
 configurations:
-  needletail: {server: needletail-grpc, members: 3, endpoint: all, flags: &fast [--heartbeat-interval=30, --election-timeout=300]}
-  etcd: {server: etcd, members: 3, endpoint: all, flags: *fast}
+  needletail: {server: needletail-grpc, members: 3, endpoint: all, flags: &timeout [--election-timeout=1000]}
+  etcd: {server: etcd, members: 3, endpoint: all, flags: *timeout}
 workload-file: workloadb
 loads: [{loop: open, rates: 1k, interval: 100ms, events: [kill-leader@10s]}]
 seconds: 30s

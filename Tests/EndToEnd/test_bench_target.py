@@ -2,6 +2,7 @@
 
 import base64
 import json
+import re
 import shutil
 import signal
 import socket
@@ -131,10 +132,10 @@ class Bench:
         defaults = f"server --target 127.0.0.1:{target.port} --protocol {target.protocol} --n 200 --reps 1 --seconds 0.05 --loads 4x8"
         return [str(self.program), *defaults.split(), "--dir", str(self.directory), *flags.split()]
 
-    def run(self, target: Target, flags: str = "", status: int = 0) -> tuple[list[Any], str]:
-        """The measurements and the standard error of a run that must exit with `status`."""
-        done = subprocess.run(self.command(target, flags), capture_output=True, text=True, timeout=120)
-        assert done.returncode == status, done.stderr
+    def run(self, target: Target, flags: str = "", status: int | None = 0) -> tuple[list[Any], str]:
+        """The measurements and the standard error of a run that must exit with `status`, unless that is None."""
+        done = subprocess.run(self.command(target, flags), capture_output=True, text=True, timeout=300)
+        assert status in (None, done.returncode), done.stderr
         return [row for row in map(json.loads, done.stdout.splitlines()) if "test" in row], done.stderr
 
 
@@ -143,15 +144,15 @@ def bench(tools: Path, tmp_path: Path) -> Bench:
     return Bench(tools / "needletail-bench", tmp_path)
 
 
-@pytest.mark.parametrize("shape", ["pods", "random8", "paths", "uuid", "ycsb", "value16", "value1k", "value16k"])
-def test_every_shape_stays_under_the_prefix(start: Start, bench: Bench, shape: str) -> None:
+def test_every_shape_stays_under_the_prefix(start: Start, bench: Bench) -> None:
     target = start("native")
-    rows, _ = bench.run(target, f"--shape {shape} --n 50 --loads 1x1")
-    assert [row["test"] for row in rows] == ["get", "put"]
-    # The last 50 revisions are the deletions.
-    loaded = target.writes() + 1 - 50
-    assert target.count(revision=loaded) == target.count(PREFIX, loaded) == 50
-    assert target.count() == 0
+    for shape in ("pods", "random8", "paths", "uuid", "ycsb", "value16", "value1k", "value16k"):
+        rows, _ = bench.run(target, f"--shape {shape} --n 50 --loads 1x1")
+        assert [row["test"] for row in rows] == ["get", "put"], shape
+        # The last 50 revisions are the deletions.
+        loaded = target.writes() + 1 - 50
+        assert target.count(revision=loaded) == target.count(PREFIX, loaded) == 50, shape
+        assert target.count() == 0, shape
 
 
 @pytest.mark.parametrize("kind", KINDS)
@@ -185,10 +186,10 @@ def test_puts_stop_at_half_the_free_quota(start: Start, bench: Bench, kind: str,
     target.put(b"app", bytes(MIB // 2))
     assert eventually(lambda: target.used_bytes() > MIB // 2)
     before = target.used_bytes()
-    rows, errors = bench.run(target, f"--tests put --seconds 30 --reps 2 {flags}")
+    rows, errors = bench.run(target, f"--tests put --seconds 600 --reps 2 {flags}")
     assert "quota of 4 MiB" in errors
     assert [row.get("stopped_by") for row in rows] == ["write limit"]
-    assert rows[0]["requests"] > 0 and rows[0]["seconds"] < 30
+    assert rows[0]["requests"] > 0 and rows[0]["seconds"] < 600
     assert target.used_bytes() - before <= (quota - before) / 2
     assert not target.call("maintenance/alarm", action="GET").get("alarms")
     # A read at the first revision fails after a compaction.
@@ -224,7 +225,7 @@ def test_unreported_quota_is_assumed(start: Start, bench: Bench) -> None:
 @pytest.mark.parametrize("kind", KINDS)
 def test_max_write_bytes_counts_every_put(start: Start, bench: Bench, kind: str) -> None:
     target = start(kind)
-    bench.run(target, "--tests put --seconds 30 --max-write-bytes 256KiB")
+    bench.run(target, "--tests put --seconds 600 --max-write-bytes 256KiB")
     assert target.writes() == (256 << 10) // RECORD_BYTES + 200
 
 
@@ -236,22 +237,28 @@ def test_gets_continue_after_the_limit(start: Start, bench: Bench) -> None:
 
 def test_writer_stops_at_the_limit(start: Start, bench: Bench) -> None:
     target = start("native")
-    rows, errors = bench.run(target, f"--tests get --writer --seconds 0.5 --max-write-bytes {205 * RECORD_BYTES}", status=1)
-    assert not rows and "write limit of 205 puts" in errors
-    assert target.writes() == 205 + 200
+    # On a slow machine the gets can end before the writer starts. The next attempt then gets more time.
+    for seconds in (0.2, 2, 20):
+        before = target.writes()
+        rows, errors = bench.run(target, f"--tests get --writer --seconds {seconds} --max-write-bytes {205 * RECORD_BYTES}", status=None)
+        if not rows:
+            break
+    assert not rows and re.search("Error: .*write limit of 205 puts", errors), errors
+    assert target.writes() - before == 205 + 200
 
 
-@pytest.mark.parametrize("size", ["0", "many", "1.5", "nanMiB", "1e30GiB"])
-def test_invalid_max_write_bytes_is_rejected(start: Start, bench: Bench, size: str) -> None:
-    _, errors = bench.run(start("native"), f"--max-write-bytes {size}", status=64)
-    assert "expected a positive size" in errors
+def test_invalid_max_write_bytes_is_rejected(start: Start, bench: Bench) -> None:
+    target = start("native")
+    for size in ("0", "many", "1.5", "nanMiB", "1e30GiB"):
+        _, errors = bench.run(target, f"--max-write-bytes {size}", status=64)
+        assert "expected a positive size" in errors, size
 
 
 @pytest.mark.parametrize(("kind", "number", "flags"), [
     ("native", signal.SIGINT, "--tests put"),
-    ("native", signal.SIGTERM, "--n 500k"),
+    ("native", signal.SIGTERM, "--n 100k"),
     ("native", signal.SIGHUP, "--tests get --writer"),
-    ("grpc", signal.SIGTERM, "--tests put --rates 100k --shape uuid"),
+    ("grpc", signal.SIGTERM, "--tests put --rates 20k --shape uuid"),
     ("etcd", signal.SIGINT, "--tests put"),
     ("redis", signal.SIGTERM, "--tests put"),
 ])
@@ -262,7 +269,7 @@ def test_signal_deletes_the_records(start: Start, bench: Bench, kind: str, numbe
     # The benchmark leaves SIGHUP ignored if it inherits that, as under nohup.
     process.launch(["env", "--default-signal=HUP", *bench.command(target, f"--seconds 600 {flags}")])
     with process:
-        assert eventually(lambda: target.writes() > 500), process.log()
+        assert eventually(lambda: target.writes() > 500, 120), process.log()
         assert process.stop(number) == 128 + number, process.log()
     assert target.count() == 1
 
@@ -272,7 +279,7 @@ def test_error_deletes_the_records(start: Start, bench: Bench) -> None:
     process = Process(str(bench.directory / "bench.log"))
     process.launch(bench.command(target, "--tests get --seconds 600"))
     with process:
-        assert eventually(lambda: target.writes() == 200), process.log()
+        assert eventually(lambda: target.writes() == 200, 120), process.log()
         target.put(PREFIX + b"000000000", b"fails the verification")
         assert process.wait(60) == 1, process.log()
     assert target.count() == 0

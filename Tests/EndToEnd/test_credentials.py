@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 from harness import eventually
 from harness.servers import environment
+from harness.testbed import STABLE_ELECTIONS, TIMEOUT
 from harness.users import DENIED, WRONG_PASSWORD, Caller, enable_users
 from launcher import Launcher, Node, etcd, launching, make_certificates
 
@@ -46,7 +47,7 @@ def save_duplicates(launcher: Launcher) -> Path:
     assert len(caller.do("auth/role/get", role="app")["perm"]) == 4
     caller.do("auth/enable")
     file = launcher.directory / "etcd.db"
-    subprocess.run(["etcdctl", "--endpoints", node.url, "--user=root:password", "snapshot", "save", file],
+    subprocess.run(["etcdctl", "--endpoints", node.url, "--user=root:password", "--dial-timeout=60s", "snapshot", "save", file],
                    env=environment() | {"ETCDCTL_API": "3"}, check=True, timeout=60)
     return file
 
@@ -72,6 +73,7 @@ def test_import_merges_duplicates(launcher: Launcher) -> None:
     assert access(node) == []
 
 
+@pytest.mark.smoke
 @pytest.mark.parametrize("tokens", ["simple", "jwt,sign-method=HS256,priv-key=secret"])
 def test_revoke_removes_stored_duplicates(launcher: Launcher, tokens: str) -> None:
     (launcher.directory / "secret").write_text("s" * 32)
@@ -87,7 +89,7 @@ def test_revoke_removes_stored_duplicates(launcher: Launcher, tokens: str) -> No
 
 
 def test_revoke_of_stored_duplicates_through_a_follower(launcher: Launcher) -> None:
-    nodes = [node.restore(IMPORTED_BY_0_2_0).start() for node in launcher.cluster()]
+    nodes = [node.restore(IMPORTED_BY_0_2_0).start(STABLE_ELECTIONS) for node in launcher.cluster()]
     roots = [Caller(node.ready().port).log_in("root") for node in nodes]
     statuses = [root.do("maintenance/status") for root in roots]
     follower = next(root for root, status in zip(roots, statuses, strict=True) if status["leader"] != status["header"]["member_id"])
@@ -175,7 +177,7 @@ def tls_node(launcher: Launcher, certificates: Path) -> Node:
 def test_key_type_mismatch_at_start(launcher: Launcher, certificates: Path, prefix: str, certificate: str, key: str) -> None:
     node = tls_node(launcher, certificates)
     node.start(f"--{prefix}cert-file={certificates}/{certificate}.pem", f"--{prefix}key-file={certificates}/{key}.key")
-    assert node.process.wait(10) == 1
+    assert node.process.wait(TIMEOUT) == 1
     assert f"--{prefix}key-file" in node.output() and MISMATCH in node.output()
 
 
@@ -183,9 +185,9 @@ def test_key_type_mismatch_on_reload_keeps_the_old_pair(launcher: Launcher, cert
     node = tls_node(launcher, certificates).start().ready()
     for flag in ("key-file", "peer-key-file", "peer-client-key-file"):
         shutil.copy(certificates / "rsa.key", node.settings[flag])
-    assert eventually(lambda: node.output().count(MISMATCH) == 3, 15), node.output()
+    assert eventually(lambda: node.output().count(MISMATCH) == 3, TIMEOUT), node.output()
     assert node.request("/health") == 200
-    assert "BEGIN CERTIFICATE" in ssl.get_server_certificate(("127.0.0.1", node.peer_port), timeout=10)
+    assert "BEGIN CERTIFICATE" in ssl.get_server_certificate(("127.0.0.1", node.peer_port), timeout=TIMEOUT)
 
 
 def test_key_type_mismatch_in_needletailctl(launcher: Launcher, certificates: Path) -> None:

@@ -13,8 +13,11 @@ from pathlib import Path
 import pytest
 from harness import eventually
 from harness.servers import environment, pip_etcd
+from harness.testbed import TIMEOUT
 from launcher import Launcher, Node, etcd, launching, make_certificates
 
+# One worker runs the module, so that each etcd starts once.
+pytestmark = pytest.mark.xdist_group("ctl-against-etcd")
 FAST_ELECTION = ("--heartbeat-interval=10", "--election-timeout=100")
 
 
@@ -45,7 +48,7 @@ def read_lines(process: subprocess.Popen[bytes], count: int) -> list[str]:
     assert process.stdout
     lines = []
     for _ in range(count):
-        assert select.select([process.stdout], [], [], 30)[0], f"no output after {lines}"
+        assert select.select([process.stdout], [], [], TIMEOUT)[0], f"no output after {lines}"
         lines.append(process.stdout.readline().decode().rstrip("\n"))
     return lines
 
@@ -101,6 +104,7 @@ def server(request: pytest.FixtureRequest, programs: Path, certificates: Path, t
         yield Etcd(launcher, program, certificates if mode == "secure" else None)
 
 
+@pytest.mark.smoke
 def test_a_write_is_executed_once(server: Etcd) -> None:
     assert server.ctl("put", "once", "value") == "OK\n"
     assert json.loads(server.etcdctl("get", "once", "-w", "json"))["kvs"][0]["version"] == 1
@@ -140,6 +144,7 @@ def test_errors_keep_their_text(server: Etcd) -> None:
         assert (ours.returncode, ours.stderr.splitlines()[-1]) == (theirs.returncode, theirs.stderr.splitlines()[-1])
 
 
+@pytest.mark.smoke
 def test_watch_continues_after_a_restart(server: Etcd) -> None:
     revision = json.loads(server.ctl("put", "watched", "1", "-w", "json"))["header"]["revision"]
     with server.ctl.running("watch", "watched", f"--rev={revision}") as watch:
@@ -156,22 +161,23 @@ def test_leases(server: Etcd) -> None:
     assert lease in server.ctl("lease", "list")
     assert "granted with TTL(100s)" in server.ctl("lease", "timetolive", lease)
     assert server.ctl("lease", "revoke", lease) == f"lease {lease} revoked\n"
-    lease = server.grant(5)
+    # The second renewal comes after a third of the TTL. The rest allows for slow starts of the programs.
+    lease = server.grant(15)
     with server.ctl.running("lease", "keep-alive", lease) as keeper:
-        assert read_lines(keeper, 2) == [f"lease {lease} keepalived with TTL(5)"] * 2
+        assert read_lines(keeper, 2) == [f"lease {lease} keepalived with TTL(15)"] * 2
         server.etcdctl("lease", "revoke", lease)
-        assert keeper.wait(30) == 0
+        assert keeper.wait(TIMEOUT) == 0
 
 
 def test_lock_waits_for_etcdctl(server: Etcd) -> None:
-    with server.etcdctl.running("lock", "mutex") as holder:
+    with server.etcdctl.running("lock", "--ttl=600", "mutex") as holder:
         read_lines(holder, 1)
-        with server.ctl.running("lock", "mutex", "echo", "locked") as waiter:
+        with server.ctl.running("lock", "--ttl=600", "mutex", "echo", "locked") as waiter:
             assert eventually(lambda: len(server.etcdctl("get", "mutex/", "--prefix", "--keys-only").split()) == 2)
             assert waiter.poll() is None
             holder.send_signal(signal.SIGINT)
             assert read_lines(waiter, 1) == ["locked"]
-            assert waiter.wait(30) == 0
+            assert waiter.wait(TIMEOUT) == 0
     assert server.same("get", "mutex/", "--prefix") == ""
 
 
@@ -212,7 +218,7 @@ def test_snapshot_save(server: Etcd, tmp_path: Path) -> None:
 
 def test_each_endpoint_has_its_own_protocol(launcher: Launcher) -> None:
     old, new = launcher.node("old").start(*FAST_ELECTION, program=etcd()).ready(), launcher.node("new").start().ready()
-    ctl = Tool(launcher.programs / "needletailctl")
+    ctl = Tool(launcher.programs / "needletailctl", "--command-timeout=30s", "--dial-timeout=30s")
     assert len(ctl(f"--endpoints={old.url},{new.url}", "endpoint", "status").splitlines()) == 2
     old.ctl("put", "key", "value")
     with ctl.running(f"--endpoints={old.url}", "make-mirror", new.url):

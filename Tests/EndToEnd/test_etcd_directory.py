@@ -91,7 +91,7 @@ def test_printed_commands_migrate_a_killed_etcd(launcher: Launcher) -> None:
     fill_etcd(node, NO_COMMITS, kill=True)
     commands = re.findall(r"^  (\S.*)$", rejection(node), re.M)
     node.start(program=etcd()).ready()
-    variables = environment() | {"PATH": f"{launcher.programs}:{os.environ['PATH']}", "ETCDCTL_API": "3"}
+    variables = environment() | {"PATH": f"{launcher.programs}:{os.environ['PATH']}", "ETCDCTL_API": "3", "ETCDCTL_DIAL_TIMEOUT": "60s"}
     subprocess.run(["sh", "-ec", "\n".join(commands)], cwd=launcher.directory, env=variables, check=True, timeout=60)
     node.process.stop()
     assert node.start("--data-dir=etcd's data.needletail").ready().ctl("get", "key") == "key\nvalue\n"
@@ -117,7 +117,7 @@ def test_restore_of_the_database_file_warns(launcher: Launcher) -> None:
     assert forced.returncode == 0 and "Acknowledged writes may be missing" in forced.stderr
 
     node.start(program=etcd()).ready()
-    subprocess.run(["etcdctl", "--endpoints", node.url, "snapshot", "save", launcher.directory / "saved.db"],
+    subprocess.run(["etcdctl", "--endpoints", node.url, "--dial-timeout=60s", "snapshot", "save", launcher.directory / "saved.db"],
                    env=environment() | {"ETCDCTL_API": "3"}, check=True, timeout=60)
     saved = launcher.ctl("snapshot", "restore", "saved.db", "--skip-hash-check", "--data-dir=saved")
     assert saved.returncode == 0 and "Warning" not in saved.stderr

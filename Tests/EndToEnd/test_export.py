@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 from harness.disks import run_tool
 from harness.servers import ROOT, environment, pip_etcd
-from launcher import Launcher, Node, etcd
+from launcher import Launcher, Node, etcd, launching
 
 EVERYTHING = {"key": b"\0", "range_end": b"\0"}
 RELEASED = Path(ROOT, "Tests/Released")
@@ -111,7 +111,7 @@ def etcd_program(request: pytest.FixtureRequest) -> str:
 
 
 def start_etcd(node: Node, program: str) -> Node:
-    return node.start("--heartbeat-interval=10", "--election-timeout=100", program=program).ready()
+    return node.start("--heartbeat-interval=10", "--election-timeout=100", "--bcrypt-cost=4", program=program).ready()
 
 
 def etcd_tool(program: str, *arguments: str | Path) -> str:
@@ -191,7 +191,7 @@ def fill(client: Client) -> int:
 def test_from_etcd_and_back(launcher: Launcher, etcd_program: str) -> None:
     origin = start_etcd(launcher.node("origin"), etcd_program)
     compacted = fill(Client(origin))
-    subprocess.run(["etcdctl", "--endpoints", origin.url, "--user=root:root-example", "snapshot", "save", "origin.db"],
+    subprocess.run(["etcdctl", "--endpoints", origin.url, "--user=root:root-example", "--dial-timeout=60s", "snapshot", "save", "origin.db"],
                    cwd=launcher.directory, env=environment() | {"ETCDCTL_API": "3"}, check=True, timeout=60)
     middle = launcher.node().restore(launcher.directory / "origin.db").start().ready()
     for node in (origin, middle):
@@ -202,7 +202,7 @@ def test_from_etcd_and_back(launcher: Launcher, etcd_program: str) -> None:
 
 
 def test_from_needletail(launcher: Launcher, etcd_program: str) -> None:
-    node = launcher.node().start().ready()
+    node = launcher.node().start("--bcrypt-cost=4").ready()
     compacted = fill(Client(node))
     back = back_to_etcd(launcher, save(node, "root"), etcd_program)
     assert_same(Client(back, "root"), Client(node, "root"), compacted)
@@ -340,11 +340,12 @@ def test_full_disk_leaves_no_file(launcher: Launcher, volume: Path) -> None:
 # Restoring into a directory that exists
 
 
-@pytest.fixture
-def snapshot(launcher: Launcher) -> Path:
-    node = launcher.node("source").start().ready()
-    node.ctl("put", "key", "value")
-    return save(node)
+@pytest.fixture(scope="module")
+def snapshot(programs: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    with launching(programs, tmp_path_factory.mktemp("snapshot")) as launcher:
+        node = launcher.node("source").start().ready()
+        node.ctl("put", "key", "value")
+        return save(node)
 
 
 def assert_restores(launcher: Launcher, snapshot: Path, target: Path, *flags: str) -> None:

@@ -73,8 +73,14 @@ def published(checkout: Path, name: str) -> str:
 
 
 @pytest.fixture
-def checkout(tmp_path: Path) -> Path:
+def checkout(template: Path, tmp_path: Path) -> Path:
+    return shutil.copytree(template, tmp_path, dirs_exist_ok=True)
+
+
+@pytest.fixture(scope="module")
+def template(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Has committed results and figures of puts, server-1m and read-path."""
+    tmp_path = tmp_path_factory.mktemp("checkout")
     shutil.copytree(ROOT / "perf", tmp_path / "perf", ignore=shutil.ignore_patterns("results"))
     shutil.copy(ROOT / ".gitignore", tmp_path)
     for directory in ("perf/results", "docs", ".build-stub"):

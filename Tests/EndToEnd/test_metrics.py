@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 from harness.ports import Ports
 from harness.servers import pip_etcd
-from harness.testbed import HOST, NO_RECONFIG_CHECK, Node, Testbed, wait_for
+from harness.testbed import HOST, NO_RECONFIG_CHECK, STABLE_ELECTION_TIMEOUT, Node, Testbed, wait_for
 
 Samples = dict[str, float]
 Request = tuple[str, dict[str, Any]]
@@ -24,8 +24,6 @@ COMPARED = re.compile(
     r"|etcd_debugging_mvcc_(current_revision|compact_revision|total_put_size_in_bytes)"
     r'|etcd_server_apply_duration_seconds_count\{op="(Put|DeleteRange|Txn|Compaction|Lease(Grant|Revoke)|AuthRoleAdd)".*'
 )
-# For tests whose counts an election would change.
-STABLE_ELECTION_TIMEOUT = 3.0
 
 
 def put(key: bytes, **more: Any) -> dict[str, Any]:
@@ -110,8 +108,8 @@ def changes(nodes: list[Node], through: Node, request: Request) -> list[Samples]
     """How one request changes the compared series of each member."""
     before = [scrape(node) for node in nodes]
     assert through.call(*request).status != 0
-    # A linearizable read would count as a range.
-    applied = scrape(through)["etcd_server_proposals_committed_total"]
+    # A linearizable read would count as a range, and etcd can respond before it updates its gauge of committed entries.
+    applied = int(through.retry("maintenance/status").body["raftIndex"])
     for node in nodes:
         wait_for_metric(node, "etcd_server_proposals_applied_total", lambda index: index >= applied)
     return [

@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 from harness import eventually
 from harness.servers import environment
-from launcher import FAST_ELECTIONS, Launcher, Node, launching, make_certificates, setting
+from harness.testbed import STABLE_ELECTIONS, TIMEOUT
+from launcher import Launcher, Node, launching, make_certificates, setting
 
 
 @pytest.fixture
@@ -41,7 +42,7 @@ def diverged_cluster(launcher: Launcher, snapshots: list[Path]) -> list[Node]:
 
 def test_initial_corrupt_check_gate(launcher: Launcher, snapshots: list[Path]) -> None:
     *intact, diverged = diverged_cluster(launcher, snapshots)
-    for node in [node.start(*FAST_ELECTIONS) for node in intact]:
+    for node in [node.start(STABLE_ELECTIONS) for node in intact]:
         node.ready()
     starts = [setting(source, "feature-gates", "InitialCorruptCheck=true") for source in ("flag", "variable", "file")]
     starts += [
@@ -59,12 +60,12 @@ def test_initial_corrupt_check_gate(launcher: Launcher, snapshots: list[Path]) -
 def test_compact_hash_check_gate(launcher: Launcher, snapshots: list[Path]) -> None:
     nodes = diverged_cluster(launcher, snapshots)
     for node in nodes:
-        node.start("--feature-gates=CompactHashCheck=true", "--compact-hash-check-time=100ms", *FAST_ELECTIONS)
+        node.start("--feature-gates=CompactHashCheck=true", "--compact-hash-check-time=100ms", STABLE_ELECTIONS)
     for node in nodes:
         node.ready()
     nodes[0].ctl("put", "other", "value")
     nodes[0].ctl("compaction", "3")
-    assert eventually(lambda: "CORRUPT" in nodes[0].ctl("alarm", "list"), 15, 0.1)
+    assert eventually(lambda: "CORRUPT" in nodes[0].ctl("alarm", "list"), TIMEOUT, 0.1)
 
 
 @pytest.mark.parametrize("source", ["flag", "variable", "file"])
@@ -113,7 +114,7 @@ def test_gateway_off(launcher: Launcher, source: str, name: str) -> None:
         assert node.request(path, {"key": b"gateway"}) == 404
     for path in ("/health", "/readyz", "/metrics", "/version"):
         assert node.request(path) == 200
-    subprocess.run(["etcdctl", "--endpoints", node.url, "put", "grpc", "value"],
+    subprocess.run(["etcdctl", "--endpoints", node.url, "--dial-timeout=60s", "--command-timeout=60s", "put", "grpc", "value"],
                    env=environment() | {"ETCDCTL_API": "3"}, check=True, timeout=60)
     assert node.ctl("get", "", "--prefix") == "grpc\nvalue\n"
 

@@ -117,7 +117,7 @@ def test_sigterm_during_moves(launcher: Launcher, reactor: str) -> None:
     threads = [threading.Thread(target=load, args=(index,), daemon=True) for index in range(len(rounds))]
     for thread in threads:
         thread.start()
-    assert eventually(lambda: min(rounds) >= 10)
+    assert eventually(lambda: min(rounds) >= 10, 120)
     assert node.process.stop(signal.SIGTERM) == 0, node.output()
     for thread in threads:
         thread.join()
@@ -173,7 +173,7 @@ def test_polling_server_sleeps_when_idle(launcher: Launcher, reactor: str) -> No
             return node.process.cpu_seconds() - before
 
         # Background work, such as a checkpoint, can fall into one interval.
-        assert eventually(lambda: idle_cpu_seconds() < 0.1, seconds=10)
+        assert eventually(lambda: idle_cpu_seconds() < 0.1, seconds=60)
         assert client.get(b"key") == b"value"
 
 

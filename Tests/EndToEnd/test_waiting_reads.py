@@ -6,6 +6,7 @@ from contextlib import closing
 import pytest
 from harness import StatusError, message
 from harness.native import CREDENTIAL
+from harness.testbed import STABLE_ELECTIONS
 from harness.users import DENIED, Caller, enable_users
 from launcher import Launcher, Node
 from reading import GRPC, KIB, MIB, Model, Native, get, metric, random_values, successful
@@ -47,7 +48,7 @@ def check_unread_responses_are_bounded(node: Node, model: Model, keys: list[byte
 @pytest.fixture
 def follower(launcher: Launcher) -> Node:
     """Every linearizable get on it waits for the leader."""
-    nodes = [node.start("--reactors=1", "--bcrypt-cost=4") for node in launcher.cluster()]
+    nodes = [node.start("--reactors=1", "--bcrypt-cost=4", STABLE_ELECTIONS) for node in launcher.cluster()]
     for node in nodes:
         node.ready()
     return next(node for node in nodes if not metric(node, "etcd_server_is_leader"))

@@ -64,6 +64,7 @@ def test_unusual_peer_certificate(launcher: Launcher, ca: CA, kind: str) -> None
         node.ready()
 
 
+@pytest.mark.smoke
 def test_client_certificate_of_a_renewed_ca(launcher: Launcher, ca: CA) -> None:
     client = ca.issue("client", NAMES_ISSUER_SERIAL)
     ca.renew()

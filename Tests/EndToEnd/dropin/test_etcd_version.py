@@ -25,6 +25,7 @@ def node(module_launcher: Launcher) -> Node:
     return module_launcher.node().start().ready()
 
 
+@pytest.mark.smoke
 def test_same_version_everywhere(node: Node) -> None:
     printed = subprocess.check_output([node.launcher.programs / "needletail", "--version"], text=True, timeout=60)
     with Connection(node.port) as connection:

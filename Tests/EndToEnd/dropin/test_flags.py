@@ -50,18 +50,23 @@ def test_accepted(launcher: Launcher, flags: list[str]) -> None:
     assert_serves(launcher.node().start(*flags))
 
 
+def start_with(launcher: Launcher, source: str, names: list[str], value: str) -> Node:
+    """Passes the value for all these settings in one start."""
+    flags, options = zip(*(setting(source, name, value) for name in names), strict=True)
+    return launcher.node().start(
+        *(flag for some in flags for flag in some), yaml="".join(some.get("yaml", "") for some in options),
+        variables={name: text for some in options for name, text in some.get("variables", {}).items()})
+
+
+@pytest.mark.smoke
 @pytest.mark.parametrize("source", ["flag", "variable", "file"])
-@pytest.mark.parametrize("name", ZERO_IS_DEFAULT)
-def test_zero_means_the_default(launcher: Launcher, source: str, name: str) -> None:
-    flags, options = setting(source, name, "0")
-    assert_serves(launcher.node().start(*flags, **options))
+def test_zero_means_the_default(launcher: Launcher, source: str) -> None:
+    assert_serves(start_with(launcher, source, ZERO_IS_DEFAULT, "0"))
 
 
 @pytest.mark.parametrize("source", ["flag", "file"])
-@pytest.mark.parametrize("name", EMPTY_IS_DEFAULT)
-def test_empty_means_the_default(launcher: Launcher, source: str, name: str) -> None:
-    flags, options = setting(source, name, '""' if source == "file" else "")
-    assert_serves(launcher.node().start(*flags, **options))
+def test_empty_means_the_default(launcher: Launcher, source: str) -> None:
+    assert_serves(start_with(launcher, source, EMPTY_IS_DEFAULT, '""' if source == "file" else ""))
 
 
 def test_empty_data_directory_means_the_default(launcher: Launcher) -> None:

@@ -60,6 +60,7 @@ def test_alpn(node: Node, module_ca: CA, offered: list[str], selected: str) -> N
         assert secure.selected_alpn_protocol() == selected
 
 
+@pytest.mark.smoke
 def test_grpc_client_that_offers_both_protocols(node: Node, module_ca: CA) -> None:
     with Connection(node.port, context=module_ca.client(), protocols=["h2", "http/1.1"]) as connection:
         assert call(connection, "KV.Put", key=b"grpc")["header"]["revision"] > 1
@@ -129,6 +130,7 @@ def test_gateway_put_and_range(curl: Curl, count: int, size: int) -> None:
     assert [base64.b64decode(pair["value"]) == value for pair, value in zip(pairs, values, strict=True)] == [True] * count
 
 
+@pytest.mark.smoke
 def test_gateway_watch(curl: Curl) -> None:
     key = f"watched/{curl.version}".encode()
     options = ["--no-buffer", "--include", "--data", to_json({"create_request": {"key": key}}), curl.url + "/v3/watch"]

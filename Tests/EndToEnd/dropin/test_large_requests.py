@@ -26,7 +26,7 @@ def stored_digest(node: Node, key: bytes) -> bytes:
 
 
 def test_30_mib_value_is_replicated_and_recovered(launcher: Launcher) -> None:
-    flags, value = (LIMIT, "--election-timeout=2000"), random.Random(1).randbytes(30 * MIB)
+    flags, value = (LIMIT, "--election-timeout=5000"), random.Random(1).randbytes(30 * MIB)
     nodes = [node.start(*flags) for node in launcher.cluster("ab")]
     statuses = [Caller(node.ready().port).do("maintenance/status") for node in nodes]
     # The follower forwards the request, so the value crosses the peer link in both directions.

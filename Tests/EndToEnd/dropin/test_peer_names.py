@@ -31,14 +31,14 @@ def start(network: Network, node: Node, *flags: str) -> Node:
     return node.start(*FAST_ELECTIONS, *flags)
 
 
-def is_healthy(node: Node) -> bool:
+def is_healthy(node: Node, seconds: int = 1) -> bool:
     assert node.process.alive(), node.output()
-    command = [*node.wrapper, "curl", "--silent", "--fail", "--noproxy", "*", "--max-time", "1", f"{node.url}/health"]
+    command = [*node.wrapper, "curl", "--silent", "--fail", "--noproxy", "*", "--max-time", str(seconds), f"{node.url}/health"]
     return subprocess.run(command, capture_output=True).returncode == 0
 
 
 def assert_quorum(node: Node) -> None:
-    assert eventually(lambda: is_healthy(node), QUORUM_SECONDS, 0.2), node.output()
+    assert eventually(lambda: is_healthy(node, 10), QUORUM_SECONDS, 0.2), node.output()
 
 
 def start_tls_pair(launcher: Launcher, network: Network, ca: CA, host: str, certified: str) -> Node:
@@ -104,8 +104,8 @@ def test_joiner_compares_peer_urls_by_address(launcher: Launcher, network: Netwo
     founder, joiner = launcher.cluster("ab", "http://m.svc.test:{port}")
     address = f"http://127.0.0.1:{founder.peer_port}"
     assert_quorum(start(network, founder, f"--initial-cluster=a={address}", f"--initial-advertise-peer-urls={address}"))
-    add = ["member", "add", "b", f"--peer-urls=http://127.0.0.1:{joiner.peer_port}"]
-    subprocess.run([*network.wrapper, launcher.programs / "needletailctl", f"--endpoints={founder.url}", *add], check=True, timeout=60)
+    add = ["member", "add", "b", f"--peer-urls=http://127.0.0.1:{joiner.peer_port}", "--dial-timeout=60s", "--command-timeout=60s"]
+    subprocess.run([*network.wrapper, launcher.programs / "needletailctl", f"--endpoints={founder.url}", *add], check=True, timeout=120)
     assert_quorum(start(network, joiner, "--initial-cluster-state=existing"))
 
 

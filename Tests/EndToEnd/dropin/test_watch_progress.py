@@ -89,6 +89,7 @@ def write_round(number: int, live: list[Watch]) -> None:
         watch.read()
 
 
+@pytest.mark.smoke
 def test_progress_never_overtakes_an_event(connections: list[Connection]) -> None:
     first = call(connections[0], "KV.Range", key=b"any")["header"]["revision"] + 1
     request = WATCHED | {"start_revision": first, "progress_notify": True}

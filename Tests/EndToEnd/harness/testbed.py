@@ -28,9 +28,12 @@ T = TypeVar("T")
 HOST = "127.0.0.1"
 PASSWORD = "password"
 # Upper bound in seconds for anything that must happen. Only a failing test waits this long.
-TIMEOUT = 60.0
+TIMEOUT = 120.0
 # The default check rejects membership changes until the members have been connected for 5 s.
 NO_RECONFIG_CHECK = "--strict-reconfig-check=false"
+# In seconds, and as a flag: for tests that an election would fail. A busy machine does not stall a member this long.
+STABLE_ELECTION_TIMEOUT = 3.0
+STABLE_ELECTIONS = f"--election-timeout={STABLE_ELECTION_TIMEOUT * 1000:.0f}"
 
 
 def wait_for(what: str, probe: Callable[[], T | None], seconds: float = TIMEOUT) -> T:

@@ -4,7 +4,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from harness.testbed import HOST, NO_RECONFIG_CHECK, TIMEOUT, Node, Testbed, during, initial_cluster, wait_for
+from harness.testbed import HOST, NO_RECONFIG_CHECK, STABLE_ELECTION_TIMEOUT, TIMEOUT, Node, Testbed, during, initial_cluster, wait_for
 
 STALE_PEER = "but this member's log begins after entry"
 
@@ -58,7 +58,7 @@ def test_member_restored_from_other_snapshot_exits(testbed: Testbed, tools: Path
     (source,) = testbed.bootstrap(1)
     for value in ("old", "new"):
         source.write(b"key", value.encode())
-        snapshot("save", testbed.folder / value, f"--endpoints=http://{HOST}:{source.port}")
+        snapshot("save", testbed.folder / value, f"--endpoints=http://{HOST}:{source.port}", "--dial-timeout=60s")
     source.kill()
     first, second, odd = nodes = testbed.plan(3)
     for node in nodes:
@@ -113,7 +113,7 @@ def test_force_new_cluster_drops_learners(testbed: Testbed, voters: int) -> None
 
 def test_force_new_cluster_rejects_removed_member(testbed: Testbed) -> None:
     # Only a leader is sure to apply its own removal, so it has to stay the leader.
-    testbed.election_timeout = 2
+    testbed.election_timeout = STABLE_ELECTION_TIMEOUT
     testbed.flags.append(NO_RECONFIG_CHECK)
     removed, other = testbed.bootstrap(2)
     wait_for("the removal", lambda: removed.call("cluster/member/remove", {"ID": removed.id}) or not removed.alive())

@@ -2,6 +2,7 @@
 
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
 from harness.testbed import NO_RECONFIG_CHECK, TIMEOUT, Node, Testbed, initial_cluster, wait_for
 
 
@@ -15,7 +16,7 @@ def test_remove_leader_of_two(testbed: Testbed) -> None:
     leader, survivor = testbed.bootstrap(2)
     wait_for("the removal", lambda: leader.call("cluster/member/remove", {"ID": leader.id}) or not leader.alive())
 
-    wait_for("the remaining member to lead", survivor.is_leader, 30)
+    wait_for("the remaining member to lead", survivor.is_leader)
     survivor.write(b"key")
     assert [int(member["ID"]) for member in survivor.members()] == [survivor.id]
     wait_for("a healthy member", lambda: '"health":"true"' in survivor.page("/health"))
@@ -75,6 +76,7 @@ def test_joiner_of_restarted_single_member_gets_snapshot(testbed: Testbed) -> No
     assert len(joiner.members()) == 2
 
 
+@pytest.mark.smoke
 def test_removed_member_exits(testbed: Testbed) -> None:
     """The member never receives its removal from the log, and the connections that it opened stay up."""
     testbed.flags.append(NO_RECONFIG_CHECK)
@@ -84,7 +86,7 @@ def test_removed_member_exits(testbed: Testbed) -> None:
     leader.retry("cluster/member/remove", {"ID": removed.id}, done="member not found")
     other.write(b"after")
     testbed.heal()
-    assert removed.wait(30) == 0, "the removed member keeps serving stale data"
+    assert removed.wait(TIMEOUT) == 0, "the removed member keeps serving stale data"
 
     removed.start()
     assert removed.wait(TIMEOUT) == 0, "the removed member came back"
@@ -108,6 +110,7 @@ def test_removed_member_responds_to_its_pending_writes(testbed: Testbed) -> None
     assert removed.wait(TIMEOUT) == 0
 
 
+@pytest.mark.smoke
 def test_learner_is_live_but_not_ready(testbed: Testbed) -> None:
     (leader,) = testbed.bootstrap(1)
     learner = testbed.add(leader, learner=True)

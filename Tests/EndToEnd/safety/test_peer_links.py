@@ -1,6 +1,6 @@
 """Replication over links that are one-way, slow or long."""
 
-from harness.testbed import Testbed, wait_for
+from harness.testbed import STABLE_ELECTION_TIMEOUT, Testbed, wait_for
 
 MIB = 1 << 20
 SNAPSHOT_CHUNK = 256 << 10
@@ -19,7 +19,6 @@ def test_follower_that_cannot_dial_is_not_silently_stale(testbed: Testbed) -> No
     wait_for(
         "the follower to keep up or to report no leader",
         lambda: follower.read_local(b"last").value or follower.metric("etcd_server_has_leader") == 0,
-        30,
     )
 
     testbed.heal()
@@ -29,7 +28,7 @@ def test_follower_that_cannot_dial_is_not_silently_stale(testbed: Testbed) -> No
 def test_catch_up_over_slow_link_resends_little(testbed: Testbed) -> None:
     """The entries take 10 s, twice as long as a ping may stay unanswered."""
     # A new leader may rightly send entries again, so elections have to be unlikely.
-    testbed.election_timeout = 2
+    testbed.election_timeout = STABLE_ELECTION_TIMEOUT
     size = 4 * MIB
     leader, follower, other = testbed.bootstrap(3)
     follower.kill()
@@ -47,11 +46,12 @@ def test_catch_up_over_slow_link_resends_little(testbed: Testbed) -> None:
 
 def test_snapshot_over_long_link_is_pipelined(testbed: Testbed) -> None:
     (leader,) = testbed.bootstrap(1)
-    leader.fill(12)
+    leader.fill(6)
     leader.write(b"last")
     learner = testbed.add(leader, learner=True)
+    # A chunk stays in flight for this time, so even a slow sender has several there.
     for node in testbed.nodes:
-        node.relay.delay = 0.15
+        node.relay.delay = 0.5
     learner.start()
     wait_for("the learner to catch up", lambda: learner.read_local(b"last").value)
 

@@ -10,7 +10,7 @@ from http.client import HTTPResponse
 
 import pytest
 from harness.native import OK, Client, message
-from harness.testbed import TIMEOUT, Node, Testbed, during, leader_first, wait_for
+from harness.testbed import STABLE_ELECTION_TIMEOUT, TIMEOUT, Node, Testbed, during, leader_first, wait_for
 from harness.users import Caller
 
 TXN, END_OF_STREAM = 4, 2
@@ -51,12 +51,12 @@ def test_expired_reads_release_memory(testbed: Testbed) -> None:
 
     testbed.heal()
     follower.write(b"key")
-    assert wait_for("a linearizable read", lambda: follower.call("kv/range", {"key": b"key"}), 30).value == b"1"
+    assert wait_for("a linearizable read", lambda: follower.call("kv/range", {"key": b"key"})).value == b"1"
 
 
 def test_renewed_lease_survives_quorum_loss(testbed: Testbed) -> None:
     """The lease runs out while its renewals wait for a quorum and the leader has not stepped down yet."""
-    testbed.election_timeout = 2
+    testbed.election_timeout = STABLE_ELECTION_TIMEOUT
     ttl = 6
     nodes = testbed.bootstrap(3)
     for lease in range(1, 6):
@@ -65,16 +65,19 @@ def test_renewed_lease_survives_quorum_loss(testbed: Testbed) -> None:
         leader.retry("lease/grant", {"ID": lease, "TTL": ttl}, done="already exists")
         is_attached = leader.call("kv/put", {"key": b"lock", "value": b"1", "lease": lease})
         # The leader keeps its role for at least one election timeout. The lease must run out within that time.
-        time.sleep(max(0, granted + ttl - 1.2 - time.monotonic()))
+        time.sleep(max(0, granted + ttl - 2 - time.monotonic()))
         signal_all(followers, signal.SIGSTOP)
+        # The leader's only reactor reads this renewal before the later request for its role.
+        first_renewal = Caller(leader.port).send("lease/keepalive", {"ID": lease})
         if is_attached and leader.is_leader() and time.monotonic() < granted + ttl - 0.5:
             break
+        first_renewal.close()
         # The machine was too slow: the lease may have expired with a quorum, which is correct.
         signal_all(followers, signal.SIGCONT)
     else:
         pytest.fail("could not pause the followers before the lease expired")
 
-    with ThreadPoolExecutor(64) as pool:
+    with contextlib.closing(first_renewal), ThreadPoolExecutor(64) as pool:
         is_over = False
 
         def renew() -> None:
@@ -108,7 +111,7 @@ def test_gateway_rejects_requests_that_require_a_leader(testbed: Testbed) -> Non
 
     testbed.isolate(follower)
     for path in requests:
-        wait_for(f"{path} to be rejected", lambda path=path: error(path) == NO_LEADER, 20)
+        wait_for(f"{path} to be rejected", lambda path=path: error(path) == NO_LEADER)
     assert follower.call("watch", WATCH), "a watch without the header needs no leader"
 
     testbed.heal()
