@@ -16,8 +16,6 @@ from harness.servers import environment, pip_etcd
 from harness.testbed import TIMEOUT
 from launcher import Launcher, Node, etcd, launching, make_certificates
 
-# One worker runs the module, so that each etcd starts once.
-pytestmark = pytest.mark.xdist_group("ctl-against-etcd")
 FAST_ELECTION = ("--heartbeat-interval=10", "--election-timeout=100")
 
 

@@ -21,8 +21,6 @@ from launcher import Launcher, Node, launching
 from reading import GRPC, MIB, Connection, Model, Native, each_protocol, get, metric, pages, random_values, start, successful
 from test_waiting_reads import LARGE_VALUE, UNREAD_GETS, check_earlier_credential_applies, check_unread_responses_are_bounded
 
-# One worker runs the module, so that the store is written once.
-pytestmark = pytest.mark.xdist_group("disk-reads")
 MEMORY = 96 * MIB
 
 

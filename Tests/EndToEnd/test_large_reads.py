@@ -17,8 +17,6 @@ from reading import (
     GRPC, KIB, MIB, OUT_OF_RANGE, REACTORS, Connection, Model, Native, Request, each_protocol, each_reactor, get, metric,
     random_values, start, successful)
 
-# One worker runs the module, so that each store is written once.
-pytestmark = pytest.mark.xdist_group("large-reads")
 FRAME = 16_384
 LARGEST = 3 * MIB // 2
 # The limits apply to the record and to the message, which are some bytes longer than the value. So every size below a limit is tried.
