@@ -1,0 +1,106 @@
+// The input of `needletail db import`. Parsing does not depend on how the text is split into chunks. A failed import
+// changes nothing. A successful one stores what was parsed, and its export imports to the same contents.
+
+@testable import NeedletailBackend
+@testable import NeedletailSimulator
+@testable import needletail
+
+private let unnamed = Array(DumpFormat.unnamedTree.utf8)
+
+func fuzzDump(_ bytes: UnsafeRawBufferPointer) {
+  var input = Input(bytes)
+  let (chunkSize, mutations) = (1 + Int(input.byte()), input.byte())
+  let before: Contents = input.pick([[:], [[0x61]: [[1]: [2]]], [unnamed: [[0x61]: [3]]]])
+  let encoding: DumpEncoding = input.bool() ? .print : .bytevalue
+  do {
+    let sections = DumpText.sections(&input)
+    var text = try DumpText.encode(sections, &input)
+    precondition(parse(text, chunkSize) == .success(sections), "a valid dump is misread")
+    for _ in 0..<mutations & 3 { DumpText.mutate(&text, &input) }
+    if mutations > 250 { text = input.rest() }
+    let parsed = parse(text, chunkSize)
+    precondition(parsed == parse(text, .max), "the result depends on the chunk size")
+
+    let database = try emptyDatabase()
+    defer { database.close() }
+    try database.add(before)
+    let expected = (try? parsed.get()).flatMap { importing($0, into: before) }
+    let error = try load(text, into: database)
+    precondition(
+      (error == nil) == (expected != nil), "unexpected result of the import: \(error?.description ?? "success")")
+    let after = try database.allContents()
+    precondition(after == expected ?? before, "the import has stored other contents")
+    try checkRoundTrip(database, after, encoding)
+  } catch {
+    fatalError("unexpected error: \(error)")
+  }
+}
+
+private func emptyDatabase() throws -> Database {
+  try Database(store: SimulatedPageStore(capacity: 4 << 20), path: "fuzz", options: Moments.options)
+}
+
+private func reader(_ text: [UInt8], _ chunkSize: Int) -> DumpReader {
+  var rest = text[...]
+  return DumpReader {
+    defer { rest = rest.dropFirst(min(chunkSize, rest.count)) }
+    return Array(rest.prefix(chunkSize))
+  }
+}
+
+private func parse(_ text: [UInt8], _ chunkSize: Int) -> Result<[DumpSection], DumpError> {
+  var reader = reader(text, chunkSize)
+  var sections: [DumpSection] = []
+  do {
+    while let header = try reader.nextSection() {
+      var section = DumpSection(name: header.name.map { Array($0.utf8) })
+      while try reader.nextEntry() { section.entries.append(.init(key: reader.key, value: reader.value)) }
+      sections.append(section)
+    }
+  } catch {
+    precondition(error.description.hasPrefix("line "), "the error names no line: \(error)")
+    return .failure(error)
+  }
+  return .success(sections)
+}
+
+/// The model of an import. Nil if it must be rejected.
+private func importing(_ sections: [DumpSection], into before: Contents) -> Contents? {
+  let names = sections.compactMap(\.name)
+  let hasUnnamed = names.count < sections.count
+  guard !sections.isEmpty, !(hasUnnamed && names.contains(unnamed)) else { return nil }
+  var contents = before
+  for section in sections {
+    contents[section.name ?? unnamed, default: [:]].merge(section.entries.map { ($0.key, $0.value) }) { $1 }
+  }
+  guard hasUnnamed || before[unnamed] != nil else { return contents }
+  for name in names where contents[unnamed]?[name].map(DumpFormat.isDatabaseRecord) == true {
+    contents[unnamed]?[name] = nil
+  }
+  return contents
+}
+
+/// Returns the error for which the dump was rejected, and throws any other.
+private func load(_ text: [UInt8], into database: Database) throws -> DumpError? {
+  var job = DumpImport(reader(text, .max)) { _ in }
+  do { try job.run(into: database) } catch let error as DumpError { return error }
+  return nil
+}
+
+private func checkRoundTrip(_ database: Database, _ contents: Contents, _ encoding: DumpEncoding) throws {
+  // The export of a database without trees has an empty unnamed section, which becomes a tree.
+  guard !contents.isEmpty else { return }
+  var text: [UInt8] = []
+  var reader = try database.reader()
+  let snapshot = reader.begin()
+  let job: DumpExport
+  // LMDB cannot store every name and key.
+  do { job = try DumpExport(snapshot, only: nil) { _ in } } catch is DumpError { return }
+  var writer = DumpWriter(encoding: encoding, mapSize: job.mapSize) { text += $0 }
+  try job.write(snapshot, to: &writer) { _ in }
+  let copy = try emptyDatabase()
+  defer { copy.close() }
+  if let error = try load(text, into: copy) { throw error }
+  let copied = try copy.allContents()
+  precondition(copied == contents, "export and import have changed the contents")
+}

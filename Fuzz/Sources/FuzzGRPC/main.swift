@@ -1,6 +1,0 @@
-import FuzzInput
-
-runFuzzer { data, size in
-  attack(UnsafeRawBufferPointer(start: data, count: size))
-  return 0
-}
