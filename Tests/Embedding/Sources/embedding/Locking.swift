@@ -134,7 +134,7 @@ private func isLocked(_ path: String) throws -> Bool {
 
 /// A child drops its reference to the lock when it first runs, which may be after its parent's death.
 private func becomesUnlocked(_ path: String) throws -> Bool {
-  for _ in 0..<500 {
+  for _ in 0..<6000 {
     if try !isLocked(path) { return true }
     usleep(10_000)
   }
