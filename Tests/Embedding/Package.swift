@@ -15,7 +15,8 @@ let package = Package(
   name: "embedding",
   dependencies: [
     needletail.contains("://")
-      ? .package(url: needletail, branch: "main", traits: []) : .package(name: "needletail", path: needletail)
+      ? .package(url: needletail, branch: "main", traits: [])
+      : .package(name: "needletail", path: needletail, traits: [])
   ],
   targets: [
     program("embedding", "NeedletailBackend", "NeedletailSnapshot"),

@@ -1,27 +1,23 @@
 # What run.sh and package.sh share. Sets `here`, `checkout`, `work` (a folder that goes with the script) and `pages`.
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 checkout=$(cd "$here/../.." && pwd)
-work=$(mktemp -d)
-server=
-trap '[ -z "$server" ] || kill "$server" 2>/dev/null || true; wait; rm -rf "$work"' EXIT
+. "$checkout/Tests/Released/consumer/common.sh"
 pages=(embedding-page client-page)
 
-# The programs, away from the checkout as users have them; -L because some files are links.
+# Copies the package to the directory $1; -L because some files are links. Preserved timestamps avoid a recompilation.
 lay_out() {
-  cp -rL "$here/Package.swift" "$here/Sources" "$work"
-  write_page embedding-page docs/develop/embedding.md
-  write_page client-page docs/develop/client.md
+  cp -rL --preserve=timestamps "$here/Package.swift" "$here/Sources" "$1"
+  page_program docs/develop/embedding.md > "$1/Sources/embedding-page/main.swift"
+  page_program docs/develop/client.md > "$1/Sources/client-page/main.swift"
 }
 
-write_page() {
-  "$here/program-of-page" "$checkout/$2" | sed "s|127.0.0.1:2379|unix:$work/socket|" > "$work/Sources/$1/main.swift"
+page_program() {
+  "$here/program-of-page" "$checkout/$1" | sed "s|127.0.0.1:2379|unix:$work/socket|"
 }
 
 # Runs the pages' programs, which lie in the folder $1, beside the server $2.
 run_pages() {
-  "$2" --data-dir "$work/data" --listen-client-urls "unix://$work/socket" 2> "$work/log" &
-  server=$!
-  for _ in $(seq 100); do [ ! -S "$work/socket" ] || break; sleep 0.1; done
+  start_server "$2"
   mkdir "$work/pages"
   for program in "${pages[@]}"; do
     echo "$program:"

@@ -7,7 +7,7 @@ set -euo pipefail
 [ $# -eq 1 ] || { sed -n '2,5s/^# //p' "$0"; exit 2; }
 server_program=$(cd "$1" && pwd)/needletail
 . "$(dirname "$0")/common.sh"
-lay_out
+lay_out "$work"
 git init -q --bare "$work/needletail.git"
 git -C "$checkout" push -q --no-verify "$work/needletail.git" HEAD:refs/heads/main
 export NEEDLETAIL=file://$work/needletail.git

@@ -1,19 +1,16 @@
 #!/bin/bash
-# Builds these programs against the checkout that they lie in and runs them:
-#     run.sh [BUILD_FOLDER [NAME]]
-# A BUILD_FOLDER that is kept makes the next build short; Tests/Released/consumer can have the same one. With a NAME only the
-# checks run that have it in theirs, and no page's code.
+# Builds these programs against the libraries of this checkout, and runs them with the server binary SERVER:
+#     run.sh SERVER [BUILD_DIR [NAME]]
+# A BUILD_DIR that is kept makes the next build short. Tests/Released/consumer/run.sh can use the same one, but not concurrently.
+# With a NAME, only the checks whose name contains it run, and no page's code.
 set -euo pipefail
+[ $# -ge 1 ] && [ -f "$1" ] && [ -x "$1" ] || { sed -n '2,5s/^# //p' "$0"; exit 2; }
 . "$(dirname "$0")/common.sh"
-build=${1:-$work/build}
-mkdir -p "$build" "$work/files"
-build=$(cd "$build" && pwd)
-lay_out
 export NEEDLETAIL=$checkout
-swift=(swift build --package-path "$work" --scratch-path "$build")
-"${swift[@]}" --product embedding
-programs=$("${swift[@]}" --show-bin-path)
-"$programs/embedding" "$work/files" "${2:-}"
-[ -z "${2:-}" ] || exit 0
-for product in "${pages[@]}" needletail; do "${swift[@]}" --product "$product"; done
-run_pages "$programs" "$programs/needletail"
+prepare_package "${2:-$work}"
+lay_out "$package"
+build_package
+
+mkdir "$work/files"
+"$programs/embedding" "$work/files" "${3:-}"
+[ -n "${3:-}" ] || run_pages "$programs" "$1"
