@@ -1,14 +1,15 @@
 """Fixtures of the safety tests.
 
 Environment variables:
-  NEEDLETAIL_PREVIOUS_RELEASE  the server binary of release 0.2.0 (default: .build-released/needletail)
-  NEEDLETAIL_KILL_STRIDE       kill at every n-th durable step only (default: 1)
+  NEEDLETAIL_PREVIOUS_RELEASE  the server binary of release 0.3.0 (default: that of `.ci/previous-release 0.3.0`)
+  NEEDLETAIL_RELEASE_0_2_0     the server binary of release 0.2.0 (default: that of `.ci/previous-release 0.2.0`)
+  NEEDLETAIL_KILL_STRIDE       kill at the first, the last and every n-th durable step (default: 7; 1 is every step)
 """
 
 import contextlib
 import itertools
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
 import pytest
@@ -16,7 +17,12 @@ from harness.ports import Ports
 from harness.servers import ROOT
 from harness.testbed import Node, Testbed
 
-# Each loop over the durable steps is split into this many tests, which can run in parallel.
+PREVIOUS = "0.3.0"
+# Each release's commit, and the environment variable that overrides its binary.
+RELEASES = {"0.2.0": ("406a44b", "NEEDLETAIL_RELEASE_0_2_0"), PREVIOUS: ("d045a74", "NEEDLETAIL_PREVIOUS_RELEASE")}
+# Odd, so that a sample does not always hit the same call of a repeated write and sync.
+STRIDE = int(os.environ.get("NEEDLETAIL_KILL_STRIDE") or 7)
+# A loop over every step is split into this many tests, which can run in parallel.
 SHARDS = 3
 
 
@@ -44,16 +50,63 @@ def server(testbed: Testbed) -> Node:
     return testbed.node()
 
 
-@pytest.fixture(scope="session")
-def previous_release() -> Path:
-    program = Path(os.environ.get("NEEDLETAIL_PREVIOUS_RELEASE") or Path(ROOT, ".build-released", "needletail"))
+def released_server(version: str) -> Path:
+    commit, variable = RELEASES[version]
+    program = Path(os.environ.get(variable) or Path(ROOT, ".build-released", commit, "needletail"))
     if not os.access(program, os.X_OK):
-        pytest.fail(f"{program} is missing: run `.ci/previous-release .build-released`, or set NEEDLETAIL_PREVIOUS_RELEASE")
+        pytest.fail(f"{program} is missing: run `.ci/previous-release {version}`, or set {variable}")
     return program.absolute()
 
 
-@pytest.fixture(params=range(SHARDS), ids=lambda shard: f"shard{shard}")
-def steps(request: pytest.FixtureRequest) -> Iterator[int]:
-    """The numbers of the durable steps for one test. They have no end: the test stops at the first that is not reached."""
-    stride = int(os.environ.get("NEEDLETAIL_KILL_STRIDE") or 1)
-    return itertools.count(1 + request.param * stride, SHARDS * stride)
+@pytest.fixture(scope="session")
+def previous_release() -> Path:
+    return released_server(PREVIOUS)
+
+
+@pytest.fixture(scope="session")
+def release_0_2_0() -> Path:
+    """A test that uses this needs the marker `release`."""
+    return released_server("0.2.0")
+
+
+@pytest.fixture(scope="session", params=[PREVIOUS, pytest.param("0.2.0", marks=pytest.mark.release)])
+def old_version(request: pytest.FixtureRequest) -> str:
+    return str(request.param)
+
+
+@pytest.fixture(scope="session")
+def old_release(old_version: str) -> Path:
+    """The server of each release that can form a cluster with this one."""
+    return released_server(old_version)
+
+
+class Steps:
+    """The numbers of the durable steps for one test. How many exist is unknown until the test reports one as not reached."""
+
+    def __init__(self, ascending: Iterable[int], finds_last: bool) -> None:
+        self._ascending, self._finds_last = ascending, finds_last
+        self._unreached = 0
+
+    def not_reached(self, step: int) -> None:
+        self._unreached = step
+
+    def __iter__(self) -> Iterator[int]:
+        reached = 0
+        for step in self._ascending:
+            yield step
+            if step == self._unreached:
+                break
+            reached = step
+        # The bisection kills at the last step and at some just before it.
+        while self._finds_last and self._unreached - reached > 1:
+            step = (reached + self._unreached) // 2
+            yield step
+            if step != self._unreached:
+                reached = step
+
+
+@pytest.fixture(params=range(SHARDS if STRIDE == 1 else 1), ids=lambda shard: f"shard{shard}" if STRIDE == 1 else "sample")
+def steps(request: pytest.FixtureRequest) -> Steps:
+    if STRIDE == 1:
+        return Steps(itertools.count(1 + request.param, SHARDS), finds_last=False)
+    return Steps(itertools.chain([1, 2], itertools.count(3, STRIDE)), finds_last=True)

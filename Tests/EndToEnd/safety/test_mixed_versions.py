@@ -1,4 +1,4 @@
-"""A rolling upgrade from release 0.2.0, the rollback to it, and clusters that run both releases."""
+"""A rolling upgrade from an earlier release, the rollback to it, and clusters that run both releases."""
 
 import base64
 import contextlib
@@ -15,7 +15,7 @@ import pytest
 from harness.testbed import HOST, NO_RECONFIG_CHECK, TIMEOUT, Node, Testbed, leader_first, wait_for
 from harness.users import DENIED, NOBODY
 
-# Release 0.2.0 rejects a limit above 10 MiB.
+# Only new members get this flag, because release 0.2.0 rejects a limit above 10 MiB.
 LARGE_REQUESTS = "--max-request-bytes=33554432"
 
 
@@ -89,13 +89,13 @@ def assert_nothing_lost(nodes: list[Node], acknowledged: list[bytes], token: str
     assert len(hashes) == 1
 
 
-def test_rolling_upgrade_and_rollback(testbed: Testbed, previous_release: Path) -> None:
+def test_rolling_upgrade_and_rollback(testbed: Testbed, old_release: Path) -> None:
     testbed.flags.append(NO_RECONFIG_CHECK)
-    first, second, third = nodes = testbed.bootstrap(3, previous_release)
+    first, second, third = nodes = testbed.bootstrap(3, old_release)
 
     with writing(testbed) as acknowledged:
         serve_under(first, nodes, acknowledged)
-        # A killed member leaves a directory without a checkpoint, and so without a member table.
+        # A killed member leaves a directory without a checkpoint, which in 0.2.0 also means without a member table.
         restart_as(testbed.program, second, is_killed=True)
         serve_under(second, nodes, acknowledged)
         serve_under(third, nodes, acknowledged)
@@ -115,25 +115,25 @@ def test_rolling_upgrade_and_rollback(testbed: Testbed, previous_release: Path) 
         assert_nothing_lost(nodes, list(acknowledged))
 
         # The old release has never seen the joiner's directory, and has to replay the log of the killed leader.
-        restart_as(previous_release, third, is_killed=True)
+        restart_as(old_release, third, is_killed=True)
         serve_under(third, nodes, acknowledged)
-        restart_as(previous_release, joiner)
+        restart_as(old_release, joiner)
         serve_under(first, nodes, acknowledged)
         for node in (first, second):
-            restart_as(previous_release, node)
+            restart_as(old_release, node)
         serve_under(joiner, nodes, acknowledged)
 
     assert_nothing_lost(nodes, acknowledged)
 
 
 @pytest.mark.parametrize("leading", ["old", "new"])
-def test_leader_serves_other_release(testbed: Testbed, previous_release: Path, leading: str) -> None:
-    """Only the new release sends the caller with a forwarded request, and only it pipelines a snapshot."""
+def test_leader_serves_other_release(testbed: Testbed, old_release: Path, leading: str) -> None:
+    """Release 0.2.0 neither sends the caller with a forwarded request nor pipelines a snapshot."""
     # A member that joins by snapshot does not know earlier simple tokens.
     signing_key = testbed.folder / "jwt.key"
     signing_key.write_text(secrets.token_hex(32))
     testbed.flags += [NO_RECONFIG_CHECK, f"--auth-token=jwt,sign-method=HS256,priv-key={signing_key},ttl=1h"]
-    programs = (previous_release, testbed.program)
+    programs = (old_release, testbed.program)
     own, other = programs if leading == "old" else reversed(programs)
     leader, _, follower = nodes = testbed.plan(3, own)
     follower.program = other
@@ -203,10 +203,10 @@ def assert_stores(node: Node, pairs: dict[bytes, bytes]) -> None:
 
 
 @pytest.mark.parametrize("role", ["leader", "follower", "down"])
-def test_30_mib_write_with_an_old_member(testbed: Testbed, previous_release: Path, role: str) -> None:
+def test_30_mib_write_with_an_old_member(testbed: Testbed, old_release: Path, role: str) -> None:
     testbed.election_timeout = 2
     old, *new = nodes = testbed.plan(3)
-    old.program = previous_release
+    old.program = old_release
     for node in new:
         node.flags.append(LARGE_REQUESTS)
     testbed.start(nodes)
@@ -218,13 +218,13 @@ def test_30_mib_write_with_an_old_member(testbed: Testbed, previous_release: Pat
         old.start()
     old.write(b"through-old", b"3")
     acknowledged[b"through-old"] = b"3"
-    restart_as(previous_release, old, is_killed=True)
+    restart_as(old_release, old, is_killed=True)
     for node in nodes:
         assert_stores(node, acknowledged)
 
 
 @pytest.mark.parametrize("is_killed", [False, True], ids=["stopped", "killed"])
-def test_rollback_after_a_30_mib_write(testbed: Testbed, previous_release: Path, is_killed: bool) -> None:
+def test_rollback_after_a_30_mib_write(testbed: Testbed, old_release: Path, is_killed: bool) -> None:
     """A killed member leaves the write in its WAL for the old release to replay."""
     testbed.election_timeout = 2
     nodes = testbed.plan(3)
@@ -234,7 +234,7 @@ def test_rollback_after_a_30_mib_write(testbed: Testbed, previous_release: Path,
     acknowledged = write_30_mib(leader_first(nodes)[0])
     for node in nodes:
         node.flags.remove(LARGE_REQUESTS)
-        restart_as(previous_release, node, is_killed)
+        restart_as(old_release, node, is_killed)
     for node in nodes:
         node.write(b"after", b"2")
         assert_stores(node, acknowledged)

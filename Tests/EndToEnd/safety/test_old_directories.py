@@ -21,6 +21,8 @@ from harness.servers import ROOT
 from harness.steps import kill_at_step
 from harness.testbed import Node, Testbed, copy_directory
 
+from .conftest import Steps
+
 RELEASED = Path(ROOT, "Tests", "Released")
 # An archive and the directory in it.
 STORED = {
@@ -29,7 +31,8 @@ STORED = {
     "0.1.0-history": ("data/history.tar.zst", "history"),
     "0.2.0-stopped": ("0.2.0/data/stored.tar.zst", "single"),
 }
-BEFORE_CHECKPOINT = "0.2.0-before-checkpoint"
+# The old release writes this directory during the test.
+BEFORE_CHECKPOINT = "before-checkpoint"
 ALL = [BEFORE_CHECKPOINT, *STORED]
 NEW_KEY = b"written-after-the-upgrade"
 
@@ -52,15 +55,15 @@ def contents(node: Node) -> dict[str, Any]:
 
 @pytest.fixture(scope="session")
 def old_directories(
-    previous_release: Path, tmp_path_factory: pytest.TempPathFactory
+    old_release: Path, old_version: str, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Callable[[str], OldDirectory]]:
-    """Prepares each directory once. Its expected contents are those that release 0.2.0 serves."""
+    """Prepares each directory once. Its expected contents are those that the old release serves."""
     folder = tmp_path_factory.mktemp("old")
 
     @functools.cache
     def prepare(name: str) -> OldDirectory:
         path = folder / name
-        with contextlib.closing(Ports()) as ports, Testbed(previous_release, folder / "testbed", ports) as testbed:
+        with contextlib.closing(Ports()) as ports, Testbed(old_release, folder / "testbed", ports) as testbed:
             node = testbed.node()
             if name in STORED:
                 archive, inner = STORED[name]
@@ -69,14 +72,14 @@ def old_directories(
                 (testbed.folder / inner).rename(node.directory)
                 node.start()
                 return OldDirectory(path, contents(node))
-            # The first checkpoint would come after 30 s. Until then the member table is in memory only.
+            # The first checkpoint would come after 30 s. Until then 0.2.0 has the member table in memory only.
             node.start()
             node.retry("lease/grant", {"ID": 7, "TTL": 3600})
             for number in range(20):
                 node.write(b"key/%d" % number, os.urandom(100), lease=7 * (number % 2))
             expected = contents(node)
             node.kill()
-            assert not Path(node.directory, "member", "wal", "term").exists()
+            assert old_version != "0.2.0" or not Path(node.directory, "member", "wal", "term").exists()
             copy_directory(Path(node.directory), path)
             return OldDirectory(path, expected)
 
@@ -107,10 +110,10 @@ def test_opens(server: Node, old_directories: Callable[[str], OldDirectory], nam
     assert_opens(server, old)
 
 
-# These have no member table, so their first start writes the most.
+# These have no checkpoint, so their first start writes the most.
 @pytest.mark.parametrize("name", [BEFORE_CHECKPOINT, "0.1.0-killed"])
 def test_first_start_killed_at_every_step(
-    new_testbed: Callable[[str], Testbed], old_directories: Callable[[str], OldDirectory], steps: Iterator[int], name: str
+    new_testbed: Callable[[str], Testbed], old_directories: Callable[[str], OldDirectory], steps: Steps, name: str
 ) -> None:
     old = old_directories(name)
     for step in steps:
@@ -122,7 +125,7 @@ def test_first_start_killed_at_every_step(
             assert_opens(node, old)
             node.write(NEW_KEY)
             if call is None:
-                return
+                steps.not_reached(step)
 
 
 # With a few free blocks, small files such as the term file can be created while the database cannot grow.

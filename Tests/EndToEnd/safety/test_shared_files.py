@@ -1,4 +1,4 @@
-"""Shared database files beside release 0.2.0, which knows nothing of sharing, and beside `needletail db`."""
+"""Shared database files beside earlier releases and beside `needletail db`. Release 0.2.0 knows nothing of sharing."""
 
 import os
 import re
@@ -29,8 +29,8 @@ def succeeds(program: Path, *arguments: object) -> str:
     return result.stdout
 
 
-def assert_rejected(previous_release: Path, path: Path) -> None:
-    result = db(previous_release, "check", path)
+def assert_rejected(release_0_2_0: Path, path: Path) -> None:
+    result = db(release_0_2_0, "check", path)
     assert result.returncode == 1 and re.search(r"(format|version) 3", result.stdout), result.stdout
 
 
@@ -52,57 +52,75 @@ def stored(request: pytest.FixtureRequest, tmp_path: Path) -> Path:
     return path
 
 
-def test_read_only_opens_change_nothing(stored: Path, previous_release: Path, programs: Path) -> None:
+def test_read_only_opens_change_nothing(stored: Path, old_release: Path, programs: Path) -> None:
     before, contents = stored.read_bytes(), digest(stored)
     assert not contents.startswith("0 ")
     with opened(stored, READER) as first, opened(stored, READER) as second:
         assert first.run("digest") == second.run("digest") == contents
         succeeds(programs / "needletail", "stats", stored)
-        succeeds(previous_release, "check", stored)
+        succeeds(old_release, "check", stored)
         first.run("close")
         second.run("close")
     assert stored.read_bytes() == before
 
 
-def test_previous_release_opens_the_file_after_the_last_writer(stored: Path, previous_release: Path) -> None:
+def test_previous_release_shares_the_file(stored: Path, previous_release: Path) -> None:
+    """Both releases use the same `-shm` file."""
+    during, after = stored.with_name("during"), stored.with_name("after")
     with opened(stored, WRITER) as writer:
-        assert_rejected(previous_release, stored)
         writer.run("fill", "new", 10)
-        assert_rejected(previous_release, stored)
+        assert re.search(rf"^writer +PID {writer.process.pid},", succeeds(previous_release, "readers", stored))
+        succeeds(previous_release, "backup", stored, during)
+        assert restored_digest(previous_release, during) == writer.run("digest")
+        writer.run("fill", "newer", 10)
         contents = writer.run("digest")
         writer.run("close")
     succeeds(previous_release, "check", stored)
-    succeeds(previous_release, "backup", stored, stored.with_name("snapshot"))
-    assert restored_digest(previous_release, stored.with_name("snapshot")) == contents
+    succeeds(previous_release, "backup", stored, after)
+    assert restored_digest(previous_release, after) == contents
 
 
+@pytest.mark.release
+def test_release_0_2_0_opens_the_file_after_the_last_writer(stored: Path, release_0_2_0: Path) -> None:
+    with opened(stored, WRITER) as writer:
+        assert_rejected(release_0_2_0, stored)
+        writer.run("fill", "new", 10)
+        assert_rejected(release_0_2_0, stored)
+        contents = writer.run("digest")
+        writer.run("close")
+    succeeds(release_0_2_0, "check", stored)
+    succeeds(release_0_2_0, "backup", stored, stored.with_name("snapshot"))
+    assert restored_digest(release_0_2_0, stored.with_name("snapshot")) == contents
+
+
+@pytest.mark.release
 @pytest.mark.parametrize("next_writer", [WRITER, 0], ids=["shared", "unshared"])
 @pytest.mark.parametrize("ending", ["crash", "reader-outlives-writer"])
-def test_next_writer_converts_the_file_back(tmp_path: Path, previous_release: Path, ending: str, next_writer: int) -> None:
+def test_next_writer_converts_the_file_back(tmp_path: Path, release_0_2_0: Path, ending: str, next_writer: int) -> None:
     path = tmp_path / "db"
     with opened(path, WRITER | CREATE) as writer, opened(path, READER) as reader:
         writer.run("fill", "old", 10)
         contents = reader.run("digest")
         if ending != "crash":
             writer.run("close")
-            assert_rejected(previous_release, path)
+            assert_rejected(release_0_2_0, path)
         reader.run("close")
     assert digest(path) == contents
-    assert_rejected(previous_release, path)
+    assert_rejected(release_0_2_0, path)
     with opened(path, next_writer) as writer:
         writer.run("close")
-    succeeds(previous_release, "check", path)
+    succeeds(release_0_2_0, "check", path)
     assert digest(path) == contents
 
 
-def test_previous_release_reads_copies_of_a_shared_file(stored: Path, previous_release: Path, programs: Path) -> None:
+def test_old_release_reads_copies_of_a_shared_file(stored: Path, old_release: Path, programs: Path) -> None:
     snapshot, copy = stored.with_name("snapshot"), stored.with_name("copy")
     with opened(stored, WRITER) as writer:
         writer.run("fill", "new", 10)
         succeeds(programs / "needletail", "backup", stored, snapshot)
         succeeds(programs / "needletail", "compact", stored, copy)
-        succeeds(previous_release, "check", copy)
-        assert restored_digest(previous_release, snapshot) == digest(copy) == writer.run("digest")
+        succeeds(old_release, "check", copy)
+        assert restored_digest(old_release, snapshot) == digest(copy) == writer.run("digest")
 
 
 def bytes_written(process: subprocess.Popen[bytes]) -> int:
@@ -123,13 +141,14 @@ def stopped_backup(program: Path, path: Path, snapshot: Path, size: int) -> subp
     pytest.fail("the backup was never stopped early enough")
 
 
-def test_reader_of_previous_release_keeps_its_data(tmp_path: Path, previous_release: Path) -> None:
+@pytest.mark.release
+def test_reader_of_release_0_2_0_keeps_its_data(tmp_path: Path, release_0_2_0: Path) -> None:
     path, snapshot, count = tmp_path / "db", tmp_path / "snapshot", 5000
     with opened(path, CREATE) as writer:
         writer.run("fill", "old", count)
         contents = writer.run("digest")
         writer.run("close")
-    backup = stopped_backup(previous_release, path, snapshot, count * VALUE_BYTES)
+    backup = stopped_backup(release_0_2_0, path, snapshot, count * VALUE_BYTES)
     try:
         with pytest.raises(AssertionError, match="ended with status 1"), opened(path, WRITER):
             pass
@@ -146,7 +165,7 @@ def test_reader_of_previous_release_keeps_its_data(tmp_path: Path, previous_rele
     finally:
         backup.kill()
         backup.wait()
-    assert restored_digest(previous_release, snapshot) == contents
+    assert restored_digest(release_0_2_0, snapshot) == contents
 
 
 def test_db_readers(tmp_path: Path, programs: Path) -> None:
