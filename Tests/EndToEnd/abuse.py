@@ -10,7 +10,7 @@ memory before and after. `--server debian` runs the same against etcd, to see wh
 import threading
 import time
 
-from harness import add_server, main_beside_etcd, optional_packages
+from harness import add_server, eventually, main_beside_etcd, optional_packages
 
 with optional_packages():
     from harness import grpc
@@ -23,7 +23,7 @@ with optional_packages():
 PUT, RANGE, WATCH = "/etcdserverpb.KV/Put", "/etcdserverpb.KV/Range", "/etcdserverpb.Watch/Watch"
 MEMORY = 64 << 20  # most that an attack may add to what it may rightly have the server keep
 KEPT = {"slow_watcher": (32 + 20) << 20}  # the ring of recent events, and a megabyte a stream
-SLOWEST = 2.0  # seconds that the other client may wait on a busy machine
+SLOWEST = 2.0  # seconds that the other client may wait, with --timed
 SCHEMA = Schema()
 CALM = {"ENHANCE_YOUR_CALM"}
 ENDED = CALM | {"PROTOCOL_ERROR", "NO_ERROR", "closed"}
@@ -41,7 +41,7 @@ class Bystander(threading.Thread):
         put = SCHEMA.encode("PutRequest", {"key": b"bystander", "value": b"well"})
         get = SCHEMA.encode("RangeRequest", {"key": b"bystander"})
         try:
-            with grpc.Connection(self.port, timeout=30) as connection:
+            with grpc.Connection(self.port, timeout=60) as connection:
                 while not self.stopping.is_set():
                     for path, body in ((PUT, put), (RANGE, get)):
                         begun = time.monotonic()
@@ -56,7 +56,7 @@ class Bystander(threading.Thread):
 
     def end(self):
         self.stopping.set()
-        self.join(40)
+        self.join(90)
 
 
 class Suite:
@@ -74,6 +74,7 @@ class Suite:
         except (grpc.Broken, OSError, RuntimeError) as error:
             seen, right = f"the attacker fell over: {error!r}", False
         time.sleep(max(0.0, 0.3 - (time.monotonic() - begun)))
+        eventually(lambda: bystander.count or bystander.fault)
         bystander.end()
         grown = store.memory("RssAnon") - before
         faults = [] if right else ["not what was expected"]
@@ -81,7 +82,7 @@ class Suite:
             faults.append(f"the server has ended:\n{store.log()[-1500:]}")
         if bystander.fault or not bystander.count:
             faults.append(f"the other client: {bystander.fault or 'no answer'}")
-        if bystander.slowest > SLOWEST:
+        if not self.report.in_time(bystander.slowest <= SLOWEST):
             faults.append(f"the other client waited {bystander.slowest:.1f} s")
         if grown > MEMORY + KEPT.get(function.__name__, 0):
             faults.append(f"memory grew by {grown >> 20} MiB")
@@ -94,10 +95,15 @@ class Suite:
 # Floods
 
 
-def flood(suite, attacker, piece):
+def flood_seconds(suite):
+    """For a flood that the server must end. A slow machine needs longer to reach the server's limit."""
+    return suite.options.seconds if suite.options.timed else 60
+
+
+def flood(suite, attacker, piece, may_stay_open=False):
     """Sends the piece until time is up or the server has enough; how often."""
-    deadline, count = time.monotonic() + suite.options.seconds, 0
-    while time.monotonic() < deadline and attacker.send(piece(count), 2):
+    deadline, count = time.monotonic() + (suite.options.seconds if may_stay_open else flood_seconds(suite)), 0
+    while time.monotonic() < deadline and not attacker.goaway and attacker.send(piece(count), 2):
         count += 1
         attacker.read(0.0005)
     return count
@@ -111,7 +117,7 @@ def cve_2023_44487_rapid_reset(suite, store):
             headers = request_headers(RANGE)
             return b"".join(frame(HEADERS, END_HEADERS, n, headers) + frame(RST_STREAM, 0, n, b"\0\0\0\x08") for n in numbers)
         count = flood(suite, attacker, piece) * 100
-        outcome = attacker.outcome(3)
+        outcome = attacker.outcome()
         return f"{count} resets, {outcome}", outcome in CALM
 
 
@@ -123,7 +129,7 @@ def reset_by_fault(suite, store):
             headers = request_headers(RANGE)
             return b"".join(frame(HEADERS, END_HEADERS, n, headers) + window_update(n, 0) for n in numbers)
         count = flood(suite, attacker, piece) * 100
-        outcome = attacker.outcome(3)
+        outcome = attacker.outcome()
         return f"{count} faults, {outcome}", outcome in ENDED
 
 
@@ -133,7 +139,7 @@ def cve_2023_45288_continuation_flood(suite, store):
         attacker.send(frame(HEADERS, 0, 1, request_headers(RANGE)))
         junk = b"".join(literal(b"x-%d" % n, b"y" * 100) for n in range(100))
         count = flood(suite, attacker, lambda _: frame(CONTINUATION, 0, 1, junk))
-        outcome = attacker.outcome(3)
+        outcome = attacker.outcome()
         return f"{count} continuations, {outcome}", outcome in ENDED | {"COMPRESSION_ERROR"}
 
 
@@ -142,24 +148,24 @@ def empty_continuations(suite, store):
     with Attacker(store.port) as attacker:
         attacker.send(frame(HEADERS, 0, 1, request_headers(RANGE)))
         count = flood(suite, attacker, lambda _: frame(CONTINUATION, 0, 1) * 500) * 500
-        outcome = attacker.outcome(3)
+        outcome = attacker.outcome()
         return f"{count} continuations, {outcome}", outcome in ENDED
 
 
 def settings_flood(suite, store):
     with Attacker(store.port) as attacker:
         count = flood(suite, attacker, lambda n: frame(SETTINGS, 0, 0, setting(4, 65535 + n)) * 100) * 100
-        outcome = attacker.outcome(3)
+        outcome = attacker.outcome()
         return f"{count} settings, {outcome}", outcome in ENDED
 
 
 def ping_flood(suite, store):
     """Pings whose answers are not read."""
     with Attacker(store.port, receive_buffer=4096) as attacker:
-        deadline, count = time.monotonic() + suite.options.seconds, 0
+        deadline, count = time.monotonic() + flood_seconds(suite), 0
         while time.monotonic() < deadline and attacker.send(frame(PING, 0, 0, b"pingpong") * 1000, 1):
             count += 1000
-        outcome = attacker.outcome(3)
+        outcome = attacker.outcome()
         return f"{count} pings, {attacker.pongs} answered, {outcome}", outcome in ENDED
 
 
@@ -167,8 +173,8 @@ def empty_data_flood(suite, store):
     """DATA frames without data on an open call."""
     with Attacker(store.port) as attacker:
         attacker.send(frame(HEADERS, END_HEADERS, 1, request_headers(RANGE)))
-        count = flood(suite, attacker, lambda _: frame(DATA, 0, 1) * 1000) * 1000
-        outcome = attacker.outcome(3)
+        count = flood(suite, attacker, lambda _: frame(DATA, 0, 1) * 1000, may_stay_open=True) * 1000
+        outcome = attacker.outcome(0.5)
         return f"{count} frames, {outcome}", outcome in ENDED | {"open"}
 
 
@@ -177,8 +183,8 @@ def priority_flood(suite, store):
     with Attacker(store.port) as attacker:
         def piece(count):
             return b"".join(frame(2, 0, 1 + 2 * (count * 500 + n), b"\0\0\0\0\x10") for n in range(500))
-        count = flood(suite, attacker, piece) * 500
-        outcome = attacker.outcome(2)
+        count = flood(suite, attacker, piece, may_stay_open=True) * 500
+        outcome = attacker.outcome(0.5)
         return f"{count} frames, {outcome}", outcome in ENDED | {"open"}
 
 
@@ -186,7 +192,7 @@ def window_flood(suite, store):
     """A window beyond what a window may be."""
     with Attacker(store.port) as attacker:
         attacker.send(window_update(0, WINDOW) * 2)
-        outcome = attacker.outcome(3)
+        outcome = attacker.outcome()
         return outcome, outcome == "FLOW_CONTROL_ERROR"
 
 
@@ -202,10 +208,14 @@ def header_bomb(suite, store):
             if not attacker.send(frame(HEADERS, END_HEADERS | END_STREAM, stream, block)):
                 break
             attacker.read(0.001)
-        outcome = attacker.outcome(2)
-        refused = outcome != "open" or bool(attacker.resets) or any(
-            status.get(":status") == "431" or status.get("grpc-status", "0") != "0" for status in attacker.statuses.values()
-        )
+
+        def is_rejected():
+            return bool(attacker.resets) or any(
+                status.get(":status") == "431" or status.get("grpc-status", "0") != "0" for status in attacker.statuses.values()
+            )
+
+        outcome = attacker.outcome(until=is_rejected)
+        refused = outcome != "open" or is_rejected()
         return f"{outcome}, resets {sorted(set(attacker.resets.values()))}, {len(attacker.statuses)} answers", refused
 
 
@@ -217,7 +227,7 @@ def large_headers(suite, store):
         pieces = [block[at : at + 16000] for at in range(0, len(block), 16000)]
         data = frame(HEADERS, 0, 1, pieces[0]) + b"".join(frame(CONTINUATION, 0, 1, piece) for piece in pieces[1:-1])
         attacker.send(data + frame(CONTINUATION, END_HEADERS, 1, pieces[-1]))
-        outcome = attacker.outcome(3)
+        outcome = attacker.outcome(until=lambda: attacker.resets or attacker.statuses.get(1))
         refused = outcome != "open" or attacker.resets or attacker.statuses.get(1)
         return f"{outcome}, {attacker.resets.get(1)}, {attacker.statuses.get(1)}", bool(refused)
 
@@ -228,7 +238,7 @@ def bad_headers(suite, store):
     for block in (b"\xff\xff\xff\xff\xff\xff", b"\xbf\xbf", b"\x40\x85\xff\xff\xff\xff\xff\x00", b"\x00\x7f\xff\xff\xff\xff\xff\x07x", b"\x3f\xff\xff\xff\xff\x0f"):
         with Attacker(store.port) as attacker:
             attacker.send(frame(HEADERS, END_HEADERS | END_STREAM, 1, block))
-            seen.add(attacker.outcome(3))
+            seen.add(attacker.outcome())
     return sorted(seen), seen <= {"COMPRESSION_ERROR", "PROTOCOL_ERROR", "INTERNAL_ERROR"}
 
 
@@ -255,7 +265,7 @@ def truncated_messages(suite, store):
         codes = []
         for at, body in enumerate(bodies):
             attacker.send(attacker.call(1 + 2 * at, body))
-            codes.append(attacker.answered(1 + 2 * at, 3) or attacker.resets.get(1 + 2 * at))
+            codes.append(attacker.answered(1 + 2 * at) or attacker.resets.get(1 + 2 * at))
         outcome = "closed" if not attacker.read(0.1) else "open"
         return f"codes {codes}, {outcome}", outcome == "open" and None not in codes and "0" not in codes[:-1]
 
@@ -308,7 +318,7 @@ def wrong_frames(suite, store):
     for name, (data, right) in wrong.items():
         with Attacker(store.port) as attacker:
             attacker.send(data)
-            outcome = attacker.outcome(3)
+            outcome = attacker.outcome(0.5 if "open" in right else 60)
             if outcome not in right:
                 bad.append(f"{name}: {outcome}")
     return bad or f"{len(wrong)} kinds", not bad

@@ -223,4 +223,4 @@ def run(report: Report, programs: Programs, folder: str, *_: object) -> None:
 
 
 if __name__ == "__main__":
-    main("the classes of etcd's advisories", run)
+    main("the classes of etcd's advisories", run, in_memory=True)

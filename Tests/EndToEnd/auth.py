@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Users, roles and tokens: Debian's etcdctl, curl's requests and certificates get from Needletail what they get from etcd.
 
-usage: auth.py [--programs .build/release]
+usage: auth.py [--programs .build/release] [--parts commands,restart] [--all]
 
 Each command runs against both with the same arguments; exit code, output and error are compared. Then what etcd 3.4 has not, or
 does otherwise on purpose: calls that it lets everybody make, restarts, and a cluster's members that know each other's tokens.
@@ -15,9 +15,12 @@ import subprocess
 
 from harness import main
 from harness.clusters import Cluster
-from harness.servers import debian_etcd, environment
+from harness.servers import ctl_timeouts, debian_etcd, environment
 from tls import Certificates, Started
 
+PARTS = ["commands", "gateway", "certificates", "jwt", "restart", "cluster"]
+# Every command of a user logs in. `restart` covers the default cost.
+CHEAP_HASHES = "--bcrypt-cost=4"
 # Whom the commands are run as, what they are, and what is typed. {} is a word of its own.
 NOBODY, ROOT_USER, ANNA, BERT = None, "root:root", "anna:secret", "bert:bert"
 SETUP = [
@@ -117,15 +120,21 @@ GUARDED = [
     (NOBODY, "get x"),
     (NOBODY, "user list"),
 ]
+SHORT = [
+    *((NOBODY, words) for words in (
+        "user add root:root", "user add anna:secret", "role add m", "role grant-permission m readwrite m/ --prefix",
+        "user grant-role anna m", "auth enable")),
+    (ROOT_USER, "put x hidden"), (ANNA, "put m/1 one"), (ANNA, "get m/1"), (ANNA, "get x"), (NOBODY, "get m/1"), ("anna:wrong", "get m/1"),
+]
 
 
 def etcdctl(port, user, words, data=None, more=(), program="etcdctl"):
     """Exit code, output, and the error without the client's own log."""
     words = ["" if word == "{}" else word for word in words.split()]
     done = subprocess.run(
-        [program, "--endpoints", f"127.0.0.1:{port}", "--dial-timeout=3s", "--command-timeout=5s", *more,
+        [program, "--endpoints", f"127.0.0.1:{port}", *ctl_timeouts(), *more,
          *([f"--user={user}"] if user else []), *words],
-        input=data, capture_output=True, text=True, timeout=30, env=environment() | {"ETCDCTL_API": "3"})
+        input=data, capture_output=True, text=True, timeout=90, env=environment() | {"ETCDCTL_API": "3"})
     errors = [line for line in done.stderr.splitlines() if not line.startswith("{")]
     return done.returncode, done.stdout, "\n".join(errors)
 
@@ -137,7 +146,7 @@ def compare(report, servers, steps, more=(), program="etcdctl"):
 
 
 def post(port, path, body, token=None):
-    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=20)
+    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=60)
     try:
         connection.request("POST", f"/v3/{path}", json.dumps(body), {"Authorization": token} if token else {})
         answer = connection.getresponse()
@@ -169,7 +178,7 @@ def gateway(report, servers):
 def certificates(report, programs, etcd, folder):
     """A certificate's common name is its user."""
     files = Certificates(folder)
-    words = [*files.server(), "--client-cert-auth", "--trusted-ca-file", files["ca.pem"]]
+    words = [*files.server(), "--client-cert-auth", "--trusted-ca-file", files["ca.pem"], CHEAP_HASHES]
     with Started(programs.server, folder, *words) as ours, Started(etcd, folder, *words) as theirs:
         keys = ["--cacert", files["ca.pem"], "--cert", files["alice.pem"], "--key", files["alice.key"]]
         compare(report, (ours, theirs), [
@@ -180,19 +189,20 @@ def certificates(report, programs, etcd, folder):
         ], keys)
 
 
-def jwt(report, programs, etcd, folder):
+def jwt(report, programs, etcd, folder, steps):
     """Tokens that are signed, by keys of each kind that etcd 3.4 takes."""
     for method, words in (("RS256", ["-algorithm", "RSA", "-pkeyopt", "rsa_keygen_bits:2048"]), ("PS384", ["-algorithm", "RSA", "-pkeyopt", "rsa_keygen_bits:2048"]),
                           ("ES256", ["-algorithm", "EC", "-pkeyopt", "ec_paramgen_curve:P-256"])):
-        private, public = (os.path.join(folder, f"{method}.{kind}") for kind in ("key", "pub"))
-        subprocess.run(["openssl", "genpkey", *words, "-out", private], check=True, capture_output=True, timeout=60)
+        private, public = (os.path.join(folder, f"{words[1]}.{kind}") for kind in ("key", "pub"))
+        if not os.path.exists(private):
+            subprocess.run(["openssl", "genpkey", *words, "-out", private], check=True, capture_output=True, timeout=60)
         subprocess.run(["openssl", "pkey", "-in", private, "-pubout", "-out", public], check=True, capture_output=True, timeout=60)
         if method == "ES256":  # Go's reader of such keys takes the older form alone.
             subprocess.run(["openssl", "ec", "-in", private, "-out", private], check=True, capture_output=True, timeout=60)
-        token = f"--auth-token=jwt,pub-key={public},priv-key={private},sign-method={method},ttl=2m"
-        with Started(programs.server, folder, token, scheme="http") as ours, Started(etcd, folder, token, scheme="http") as theirs:
+        flags = [f"--auth-token=jwt,pub-key={public},priv-key={private},sign-method={method},ttl=10m", CHEAP_HASHES]
+        with Started(programs.server, folder, *flags, scheme="http") as ours, Started(etcd, folder, *flags, scheme="http") as theirs:
             with report.part(f"JWT signed by {method}"):
-                compare(report, (ours, theirs), [*SETUP, *GUARDED[:40]])
+                compare(report, (ours, theirs), steps)
             tokens = []
             for server in (ours, theirs):
                 post(server.port, "auth/enable", {})
@@ -247,7 +257,7 @@ def restart(report, programs, folder):
 
 def cluster(report, programs, folder):
     """A token is good at once on members that did not give it, and so is a change of rights."""
-    members = Cluster(programs.server, os.path.join(folder, "cluster"), 3)
+    members = Cluster(programs.server, os.path.join(folder, "cluster"), 3, more=[CHEAP_HASHES])
     try:
         first, *others = members.members
         for user, words, *data in SETUP:
@@ -269,18 +279,34 @@ def cluster(report, programs, folder):
 
 def run(report, programs, folder, options, rng):
     etcd = debian_etcd()
+    parts = options.parts.split(",")
+
+    def start(program):
+        return Started(program, folder, CHEAP_HASHES, scheme="http")
+
     if etcd:
-        with Started(programs.server, folder, scheme="http") as ours, Started(etcd, folder, scheme="http") as theirs:
-            compare(report, (ours, theirs), [*SETUP, *GUARDED])
-        with Started(programs.server, folder, scheme="http") as ours, Started(etcd, folder, scheme="http") as theirs:
-            gateway(report, (ours, theirs))
-        certificates(report, programs, etcd, folder)
-        jwt(report, programs, etcd, folder)
+        if "commands" in parts:
+            with start(programs.server) as ours, start(etcd) as theirs:
+                compare(report, (ours, theirs), [*SETUP, *GUARDED])
+        if "gateway" in parts:
+            with start(programs.server) as ours, start(etcd) as theirs:
+                gateway(report, (ours, theirs))
+        if "certificates" in parts:
+            certificates(report, programs, etcd, folder)
+        if "jwt" in parts:
+            jwt(report, programs, etcd, folder, [*SETUP, *GUARDED[:40]] if options.all else SHORT)
     else:
         report.skip("beside etcd", "etcd is not installed")
-    restart(report, programs, folder)
-    cluster(report, programs, folder)
+    if "restart" in parts:
+        restart(report, programs, folder)
+    if "cluster" in parts:
+        cluster(report, programs, folder)
+
+
+def arguments(parser):
+    parser.add_argument("--parts", default=",".join(PARTS), help="comma-separated (%(default)s)")
+    parser.add_argument("--all", action="store_true", help="the long list of commands with each JWT signing method")
 
 
 if __name__ == "__main__":
-    main("users, roles and tokens", run)
+    main("users, roles and tokens", run, arguments, in_memory=True)

@@ -18,7 +18,7 @@ PAGE = 4096
 def lives(report, server, name):
     """Whether the server still serves a new connection."""
     try:
-        with server.client(timeout=10) as client:
+        with server.client(timeout=60) as client:
             client.health()
         return report.check(server.alive(), name)
     except (OSError, StatusError) as error:
@@ -57,12 +57,12 @@ def frames(report, programs, folder, rng):
         "a request on stream 0": (HEADER.pack(0, HEALTH, 0, 0, 0), INVALID_ARGUMENT),
     }
     for name, (data, status) in cases.items():
-        with server.client(timeout=5) as client:
+        with server.client(timeout=60) as client:
             client.socket.sendall(data)
             fine, detail = refused(client, status)
             report.check(fine, f"{name}: status {status} on stream 0, then closed", detail)
 
-    with server.client(timeout=5) as client:
+    with server.client(timeout=60) as client:
         stream = client.send(999)
         frame = client.receive()
         report.check(
@@ -80,7 +80,7 @@ def frames(report, programs, folder, rng):
         "a put without a key": (PUT, message(f2=b"value")),
         "a range without a key": (RANGE, b""),
     }
-    with server.client(timeout=5) as client:
+    with server.client(timeout=60) as client:
         for name, (method, body) in bodies.items():
             try:
                 client.call(method, body)
@@ -115,7 +115,7 @@ def frames(report, programs, folder, rng):
         report.check(frame is not None and frame[3] == OK, "a frame sent byte by byte is answered", frame)
     lives(report, server, "frames cut anywhere leave the server serving")
 
-    with server.client(preface=b"NEEDLE\0\x63", timeout=5) as client:
+    with server.client(preface=b"NEEDLE\0\x63", timeout=60) as client:
         fine, detail = refused(client)
         report.check(fine, "another version of the protocol: an error on stream 0, then closed", detail)
     for i in range(300):
@@ -126,13 +126,13 @@ def frames(report, programs, folder, rng):
             while client.socket.recv(65536):
                 pass
     lives(report, server, "300 connections of random bytes leave the server serving")
-    with contextlib.suppress(OSError), server.client(preface=b"", timeout=5) as client:
+    with contextlib.suppress(OSError), server.client(preface=b"", timeout=60) as client:
         client.socket.sendall(b"GET /health HTTP/1.1\r\nX: " + b"x" * (1 << 20))
         answer = client.socket.recv(4096)
         report.check(answer == b"" or answer.startswith(b"HTTP/1.1 4"), "an endless HTTP header is refused", answer[:200])
     lives(report, server, "an endless HTTP header leaves the server serving")
     for path, status in (("/health", b" 200 "), ("/version", b" 200 "), ("/metrics", b" 200 "), ("/nothing", b" 404 ")):
-        with server.client(preface=b"", timeout=5) as client:
+        with server.client(preface=b"", timeout=60) as client:
             client.socket.sendall(f"GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n".encode())
             answer = b""
             with contextlib.suppress(socket.timeout):
@@ -153,7 +153,7 @@ def frames(report, programs, folder, rng):
 def starts_with_error(report, programs, directory, name, words, **options):
     """A start that must fail: exit 1 and a line that has the words."""
     server = Server(programs.server, directory, wait=False, **options)
-    code = server.wait(15)
+    code = server.wait(60)
     said = server.log()
     server.kill()
     report.check(
@@ -168,7 +168,7 @@ def directories(report, programs, folder, rng):
     with first.client() as client:
         client.put(b"mine", b"1")
     second = Server(programs.server, directory, wait=False)
-    code = second.wait(15)
+    code = second.wait(60)
     said = second.log()
     second.kill()
     report.check(
@@ -177,7 +177,7 @@ def directories(report, programs, folder, rng):
         report.check(client.get(b"mine") == b"1", "the first server goes on")
 
     taken = Server(programs.server, os.path.join(folder, "port"), wait=False, more=["--listen-client-urls", f"http://127.0.0.1:{first.port}"])
-    code = taken.wait(15)
+    code = taken.wait(60)
     report.check(
         code == 1 and str(first.port) in taken.log(), "a port in use: exit 1 and names it", f"{code}\n{taken.log()[-1000:]}")
     taken.kill()
@@ -339,7 +339,7 @@ def unreadable_pages(report, programs, folder, rng):
     directory = copy_tree(source, os.path.join(folder, "unreadable-copy"))
     server = Server(programs.server, directory)
     os.truncate(os.path.join(directory, database), 16 * PAGE)
-    with contextlib.suppress(StatusError, OSError), server.client(timeout=10) as client:
+    with contextlib.suppress(StatusError, OSError), server.client(timeout=60) as client:
         for key in records:
             client.get(key)
     code, said = server.wait(), server.log()

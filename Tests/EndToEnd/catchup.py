@@ -83,7 +83,7 @@ def in_place(report: Report, cluster: Cluster) -> None:
             client.call(DELETE_RANGE, message(f1=b"gone"))
             client.call(LEASE_GRANT, message(f1=600, f2=77))
         report.check(is_level(cluster) and "applied snapshot" in behind.log(), "who is further behind installs a snapshot")
-        is_let_go = eventually(lambda: any("snapshot taken" in member.log() for member in cluster.members), 10)
+        is_let_go = eventually(lambda: any("snapshot taken" in member.log() for member in cluster.members), 60)
         report.check(is_let_go, "and tells the leader, which keeps no pages for it any more")
         report.check((reader.get(b"seen"), reader.get(b"gone")) == (b"2", None), "its clients stay, and read the new data")
         reader.put(b"seen", b"3")
@@ -148,7 +148,7 @@ def waits_rather_than_forgets(report: Report, cluster: Cluster) -> None:
         cluster.start(member)
     time.sleep(3)
     # The victim may have lost changes to the users, so it holds back Status like any other request.
-    with urllib.request.urlopen(f"http://127.0.0.1:{victim.port}/metrics", timeout=10) as page:
+    with urllib.request.urlopen(f"http://127.0.0.1:{victim.port}/metrics", timeout=60) as page:
         is_leaderless = b"etcd_server_has_leader 0" in page.read()
     report.check(is_leaderless and ignorant.status()[1] == 0, "those who lack acknowledged writes elect nobody")
     ignorant.kill()
@@ -194,16 +194,16 @@ def never_alone_by_accident(report: Report, programs: Programs, folder: str) -> 
         with open(f"{founder.directory}/member/wal/term", "rb") as file:
             return any(file.read(24)[16:])
 
-    eventually(has_term, 10)
+    eventually(has_term, 60)
     founder.kill()
     shutil.copy(f"{folder}/alone.db", f"{founder.directory}/member/db")
     damage(founder, "corrupt")
     subprocess.run([programs.server, "wal", "repair", founder.directory, "--lose-entries"], check=True, capture_output=True)
     cluster.start(founder)
-    report.check(founder.wait(10) == 1 and "has been in a cluster" in founder.log(), "who may have lost others does not lead alone")
+    report.check(founder.wait(60) == 1 and "has been in a cluster" in founder.log(), "who may have lost others does not lead alone")
     damage(founder, "gone")
     founder.start(cluster.founders, more=["--force-new-cluster"])
-    report.check(eventually(founder.answers, 10), "unless it is told to, with a log or without", founder.log()[-1500:])
+    report.check(eventually(founder.answers, 60), "unless it is told to, with a log or without", founder.log()[-1500:])
     founder.stop()
 
 
@@ -263,4 +263,4 @@ def arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--joiner", type=int, metavar="MIB", help="only this: a learner joins a cluster that has so much")
 
 
-main("members that are behind", run, arguments)
+main("members that are behind", run, arguments, in_memory=True)

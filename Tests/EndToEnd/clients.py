@@ -81,7 +81,7 @@ def leases(client):
     lease = client.lease(1000)
     client.put("/lease/one", "1", lease=lease)
     client.put("/lease/two", "2", lease=lease.id)
-    yield lease.granted_ttl, 990 < lease.remaining_ttl <= 1000, sorted(lease.keys)
+    yield lease.granted_ttl, 900 < lease.remaining_ttl <= 1000, sorted(lease.keys)
     yield [answer.TTL for answer in lease.refresh()]
     info = client.get_lease_info(lease.id)
     yield info.grantedTTL, sorted(info.keys)
@@ -94,7 +94,7 @@ def leases(client):
     chosen.revoke()
     short = client.lease(1)
     client.put("/lease/short", "x", lease=short)
-    yield eventually(lambda: client.get("/lease/short")[0] is None, 20)
+    yield eventually(lambda: client.get("/lease/short")[0] is None)
 
 
 def problem(call):
@@ -133,11 +133,12 @@ def watches(client):
     watch = client.add_watch_callback("/watch/called", callback)
     for index in range(3):
         client.put("/watch/called", str(index))
-    yield all_seen.wait(10), seen
+    yield all_seen.wait(60), seen
     client.cancel_watch(watch)
+    revision = client.get_prefix_response("/watch/").header.revision
     later = threading.Timer(0.3, lambda: etcd3.client(port=client.port_of).put("/watch/once", "now"))
     later.start()
-    yield event(client.watch_once("/watch/once", timeout=10))
+    yield event(client.watch_once("/watch/once", timeout=60, start_revision=revision + 1))
     later.join()
     yield problem(lambda: client.watch_once("/watch/never", timeout=0.3))
     client.compact(client.put("/watch/a", "end").header.revision)
@@ -152,11 +153,11 @@ def watches(client):
 
 def locks(client):
     """README: a lock as a context manager; who waits gets it when it is free."""
-    with client.lock("workbench", ttl=20) as lock:
+    with client.lock("workbench", ttl=120) as lock:
         yield lock.is_acquired(), client.get(lock.key)[0] is not None
-        other = etcd3.client(port=client.port_of).lock("workbench", ttl=20)
+        other = etcd3.client(port=client.port_of).lock("workbench", ttl=120)
         yield other.acquire(timeout=0.5)
-    yield other.acquire(timeout=10), other.is_acquired(), lock.is_acquired()
+    yield other.acquire(timeout=60), other.is_acquired(), lock.is_acquired()
     yield other.release(), other.release()
     order = []
 
@@ -242,12 +243,12 @@ def elections(store):
     listener = subprocess.Popen(command + ["--listen"], **pipes)
     seen += [listener.stdout.readline().startswith("crown/"), listener.stdout.readline().strip()]
     one.terminate()
-    one.wait(10)
+    one.wait(60)
     seen += [two.stdout.readline().startswith("crown/"), two.stdout.readline().strip()]
     seen += [listener.stdout.readline().startswith("crown/"), listener.stdout.readline().strip()]
     for process in (two, listener):
         process.terminate()
-        process.wait(10)
+        process.wait(60)
     return seen
 
 

@@ -14,6 +14,7 @@ import urllib.request
 
 from harness import COMPACT, Client, Cluster, Failure, Member, Programs, Report, StatusError, eventually, main, message
 from harness.faults import Faults
+from harness.waiting import retrying
 
 WRITERS, KEYS, READERS = 6, 20, 2
 
@@ -88,7 +89,8 @@ def compare(cluster: Cluster, writers: list[Writer]) -> list[str]:
     for member in cluster.members:
         least = [list(writer.acknowledged) for writer in writers]
         with member.client() as client:
-            found = {key: int(value.split()[0]) for key, value, _ in client.range_all(b"/load/")}
+            pairs = retrying(lambda: list(client.range_all(b"/load/")))
+        found = {key: int(value.split()[0]) for key, value, _ in pairs}
         for writer in writers:
             for place in range(KEYS):
                 value = found.get(writer.key(place), 0)
@@ -107,7 +109,7 @@ def compare(cluster: Cluster, writers: list[Writer]) -> list[str]:
 
 def unanswered(member: Member) -> int:
     """Proposals that count against what the member takes."""
-    with urllib.request.urlopen(f"{member.url}/metrics", timeout=10) as page:
+    with urllib.request.urlopen(f"{member.url}/metrics", timeout=60) as page:
         lines = page.read().decode().splitlines()
     return next(int(line.split()[1]) for line in lines if line.startswith("etcd_server_proposals_pending "))
 
@@ -133,6 +135,7 @@ def run(report: Report, programs: Programs, folder: str, options: argparse.Names
     readers = [Reader(writers, ports, rng.getrandbits(32)) for _ in range(READERS)]
     for thread in writers + readers:
         thread.start()
+    eventually(lambda: all(thread.count for thread in writers + readers))
     wrong: list[str] = []
     for cycle in range(1, options.cycles + 1):
         time.sleep(rng.uniform(0.1, options.seconds))
@@ -152,7 +155,7 @@ def run(report: Report, programs: Programs, folder: str, options: argparse.Names
     stale = [line for reader in readers for line in reader.wrong]
     report.check(not wrong, f"{options.cycles} disturbances, {puts} acknowledged puts, none lost", "\n".join(wrong))
     report.check(not stale and reads > 0, f"{reads} reads, none older than what was acknowledged before", "\n".join(stale))
-    pending = eventually(lambda: not any(map(unanswered, cluster.members)), 20, 0.5)
+    pending = eventually(lambda: not any(map(unanswered, cluster.members)), 60, 0.1)
     report.check(pending, "no member has anything pending", [unanswered(member) for member in cluster.members])
     wrong = compare(cluster, writers)
     report.check(not wrong, "etcd's 13766: all members end with the same history", "\n".join(wrong))

@@ -76,7 +76,7 @@ def different(report: Report, programs: Programs, folder: str) -> None:
         eventually(members[2].answers, 30) and "no corruption" in members[2].log(),
         "without its database it starts with that of another", members[2].log()[-1500:])
     programs.run_ctl(members[0].port, "alarm", "disarm")
-    report.check(eventually(lambda: refusal(members[0]) == "taken", 10), "and writes go on")
+    report.check(eventually(lambda: refusal(members[0]) == "taken", 60), "and writes go on")
     with members[2].client() as client:
         report.check(client.get(b"a") == b"right", "all have the right value")
     report.check([member.stop() for member in members] == [0, 0, 0], "all stop when they are told to")
@@ -94,8 +94,8 @@ def same(report: Report, programs: Programs, folder: str) -> None:
     def said(text: str) -> bool:
         return any(text in member.log() for member in cluster.members)
 
-    report.check(eventually(lambda: said("finished compaction hash check"), 20), "members are compared behind a compaction")
-    report.check(eventually(lambda: said("finished peer corruption check"), 20), "and now and then")
+    report.check(eventually(lambda: said("finished compaction hash check"), 60), "members are compared behind a compaction")
+    report.check(eventually(lambda: said("finished peer corruption check"), 60), "and now and then")
     report.check(not said("inconsistency"), "nobody is accused of the same data")
     for member in cluster.members:
         member.kill()
@@ -113,4 +113,4 @@ def run(report: Report, programs: Programs, folder: str, options: argparse.Names
     different(report, programs, folder)
 
 
-main("members that are compared", run)
+main("members that are compared", run, in_memory=True)

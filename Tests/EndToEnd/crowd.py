@@ -2,7 +2,7 @@
 """One ordinary client beside many that are greedy, slow or broken: it keeps its leases and hears all of its events,
 memory stays within its sum, and the store is whole at the end.
 
-usage: crowd.py [--programs .build/release] [--seconds 25] [--scale 0.2] [--judge]
+usage: crowd.py [--programs .build/release] [--seconds 10] [--scale 0.2] [--judge]
 
 The greedy ones are processes of their own, each with one way to hold others up, all at once. `--judge` has latencies
 judged and not only told; `make soak-crowd` does so for ten minutes, at full scale.
@@ -21,6 +21,7 @@ from typing import NoReturn
 from harness import (
     ALARM, DELETE_RANGE, HASH_KV, LEASE_GRANT, PUT, RANGE, WATCH, Client, Failure, Programs, Report, Server,
     StatusError, eventually, fields, main, message, put_request)
+from harness.servers import LONG_REQUEST_TIMEOUT
 
 try:
     from harness import grpc
@@ -33,7 +34,8 @@ EVERYTHING = {"f1": b"\0", "f2": b"\0"}
 LARGE = {"f1": b"large/", "f2": b"large0"}
 CLIENT_BUFFERS, WATCH_BUFFERS = 128 * MIB, 64 * MIB
 GET_P99, PUT_P99 = 0.010, 0.100
-LEASE_SECONDS = 5
+# Keeping a short lease alive is a matter of latency.
+LEASE_SECONDS, UNTIMED_LEASE_SECONDS = 5, 600
 
 
 # The greedy ones: each is given a port, a scale and a time to end
@@ -190,11 +192,11 @@ def run_greedy(function: Callable[[int, float, float], None], port: int, scale: 
 class Ordinary:
     """Gets, puts, leases and a watch, one thing after the other."""
 
-    def __init__(self, port: int) -> None:
+    def __init__(self, port: int, lease_seconds: int) -> None:
         self.client, self.watcher = Client(port), Client(port)
         self.watcher.send(WATCH, message(f1=message(f1=b"mine/", f2=b"mine0")))
         self.watcher.receive()
-        self.leases = [dict(fields(self.client.call(LEASE_GRANT, message(f1=LEASE_SECONDS))))[2] for _ in range(4)]
+        self.leases = [dict(fields(self.client.call(LEASE_GRANT, message(f1=lease_seconds))))[2] for _ in range(4)]
         self.gets: list[float] = []
         self.puts: list[float] = []
         self.lost: set[int] = set()
@@ -209,7 +211,7 @@ class Ordinary:
 
     def live(self, until: float, each_second: Callable[[], None]) -> None:
         next_second = time.monotonic()
-        while time.monotonic() < until:
+        while time.monotonic() < until or len(self.puts) < 10:
             if time.monotonic() >= next_second:
                 next_second += 1
                 each_second()
@@ -245,7 +247,7 @@ class Ordinary:
                 self.seen.append(dict(fields(dict(fields(event))[2]))[3])
 
     def hear_out(self) -> None:
-        deadline = time.monotonic() + 30
+        deadline = time.monotonic() + 120
         while len(self.seen) < len(self.written) and time.monotonic() < deadline:
             self.listen(0.1)
 
@@ -280,6 +282,8 @@ def crowd(report: Report, programs: Programs, folder: str, options: argparse.Nam
     more = [f"--max-client-buffer-bytes={CLIENT_BUFFERS}", f"--max-watch-buffer-bytes={WATCH_BUFFERS}",
             # What is deleted over and over stays in the history for some time.
             "--quota-backend-bytes=17179869184", "--auto-compaction-mode=periodic", "--auto-compaction-retention=1m"]
+    options.judge |= options.timed
+    more += [] if options.judge else LONG_REQUEST_TIMEOUT
     started, (everybody, own) = time.monotonic(), processor_seconds()
     with Server(programs.server, os.path.join(folder, "data"), more=more) as server:
         with server.client() as client:
@@ -297,7 +301,7 @@ def crowd(report: Report, programs: Programs, folder: str, options: argparse.Nam
             nonlocal peak
             peak = max(peak, server.memory("RssAnon"))
 
-        ordinary = Ordinary(server.port)
+        ordinary = Ordinary(server.port, LEASE_SECONDS if options.judge else UNTIMED_LEASE_SECONDS)
         try:
             ordinary.live(until, look)
             ordinary.hear_out()
@@ -311,7 +315,7 @@ def crowd(report: Report, programs: Programs, folder: str, options: argparse.Nam
         print(f"        memory: {begun // MIB} MiB before, {peak // MIB} at most, {bound // MIB} allowed", flush=True)
         report.check(peak - begun <= bound, "memory stays within its sum")
         kept = begun + 96 * MIB
-        left = eventually(lambda: server.memory("RssAnon") <= kept, 30, 0.5)
+        left = eventually(lambda: server.memory("RssAnon") <= kept, 120, 0.5)
         report.check(left, "memory comes back", f"{server.memory('RssAnon') // MIB} MiB")
         report.check(server.stop() == 0, "it stops in order", server.log()[-2_000:])
         # Latencies that they spoil say nothing of the server.
@@ -338,9 +342,9 @@ def judge(report: Report, ordinary: Ordinary, options: argparse.Namespace) -> No
 
 
 def arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--seconds", type=float, default=25, help="how long it is crowded (25)")
+    parser.add_argument("--seconds", type=float, default=10, help="how long it is crowded (10)")
     parser.add_argument("--scale", type=float, default=0.2, help="part of the full crowd (0.2)")
-    parser.add_argument("--judge", action="store_true", help="latencies count")
+    parser.add_argument("--judge", action="store_true", help="latencies count, as with --timed")
 
 
 def run() -> NoReturn:

@@ -2,16 +2,16 @@
 restart."""
 
 import base64
+import fcntl
 import json
 import os
 import subprocess
 
 from harness import Failure, Server, main
+from harness.servers import LONG_REQUEST_TIMEOUT
 
 
-def stanzas():
-    """{key: stanza} of the package index; of the installed packages where there is no index."""
-    source = "apt-cache dumpavail"
+def package_index():
     text = b""
     for attempt in range(2):
         try:
@@ -22,6 +22,17 @@ def stanzas():
             break
         print("  the index is empty: apt-get update", flush=True)
         subprocess.run(["apt-get", "update", "-qq"], capture_output=True, timeout=300)
+    return text
+
+
+def stanzas(installed=False):
+    """{key: stanza} of the package index; of the installed packages on request, or where there is no index."""
+    source, text = "apt-cache dumpavail", b""
+    if not installed:
+        # A concurrent script may be updating the index.
+        with open(__file__) as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            text = package_index()
     if text.count(b"\nPackage: ") < 1_000:
         source = "/var/lib/dpkg/status"
         with open(source, "rb") as status:
@@ -69,7 +80,7 @@ def run(report, programs, folder, options, rng):
             lines.write(json_line(key, value) + "\n")
 
     directory = os.path.join(folder, "data")
-    server = Server(programs.server, directory)
+    server = Server(programs.server, directory, more=LONG_REQUEST_TIMEOUT)
     done = programs.run_ctl(server.port, "load", path)
     last = done.stdout.decode().strip().splitlines()[-1:]
     report.check(
@@ -80,7 +91,7 @@ def run(report, programs, folder, options, rng):
     report.check(server.stop() == 0, "SIGTERM ends the server with exit 0", server.log()[-2000:])
     clean, said = programs.check(directory)
     report.check(clean, "db check is clean after the stop", said)
-    server = Server(programs.server, directory)
+    server = Server(programs.server, directory, more=LONG_REQUEST_TIMEOUT)
     compare(report, programs, server, wanted, rng, "restarted")
     report.check(server.stop() == 0, "a second SIGTERM ends the server with exit 0", server.log()[-2000:])
 

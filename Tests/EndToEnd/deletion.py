@@ -10,6 +10,7 @@ import time
 
 from harness import (
     ANSWER, DELETE_RANGE, WATCH, Client, Server, fields, main, message, prefix_end)
+from harness.servers import LONG_REQUEST_TIMEOUT
 
 TXN = 4
 VALUE = 1024
@@ -88,7 +89,7 @@ def read_events(client, count):
 
 def run(report, programs, folder, options, rng):
     count = options.keys
-    server = Server(programs.server, os.path.join(folder, "large"), more=["--quota-backend-bytes=64000000000"])
+    server = Server(programs.server, os.path.join(folder, "large"), more=["--quota-backend-bytes=64000000000", *LONG_REQUEST_TIMEOUT])
     load(server.port, count)
     watcher = watch(server.port)
     before = server.memory("RssAnon")

@@ -27,7 +27,7 @@ with optional_packages():
     from harness import grpc
     from harness.protobuf import Schema
     from harness.stores import Store
-    from peers.executor import Difference, Executor
+    from peers.executor import Difference, Executor, Near
     from peers.generator import PROFILES, Generator, Rev
     from peers.minimise import minimise
     from peers.users import UserExecutor, UserGenerator
@@ -208,6 +208,9 @@ def replay(report, options):
 
 
 def run_all(report, options, folder, rng):
+    if not options.timed:
+        # The two stores may grant a lease seconds apart.
+        Near.seconds = 30
     if options.replay:
         return replay(report, options)
     print(f"  {options.server} against etcd {'.'.join(map(str, etcd_version(options.peer)))}", flush=True)

@@ -10,6 +10,7 @@ import threading
 import time
 import urllib.error
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 
 from harness import Cluster, Failure, Member, Programs, Report, StatusError, eventually, main, optional_packages
 
@@ -25,7 +26,7 @@ NO_LEADER = "etcdserver: no leader"
 class Caller(grpc.Connection):
     """Calls of one member by their names: `caller("KV.Put", key=b"a", value=b"b")`."""
 
-    def __init__(self, member: Member, timeout: float = 20) -> None:
+    def __init__(self, member: Member, timeout: float = 60) -> None:
         super().__init__(member.port, timeout)
 
     def __call__(self, method: str, headers: tuple = (), **fields) -> dict:
@@ -43,14 +44,14 @@ class Caller(grpc.Connection):
         self.flush()
         return stream
 
-    def hear(self, stream: grpc.Stream, kind: str, seconds: float = 10) -> dict | None:
+    def hear(self, stream: grpc.Stream, kind: str, seconds: float = 60) -> dict | None:
         body = self.wait_message(stream, seconds)
         return None if body is None else SCHEMA.decode(kind, body)
 
     def renew(self, lease: int) -> int:
         """The seconds that a keep-alive gave the lease; 0 where there is none."""
         stream = self.open("Lease.LeaseKeepAlive", ID=lease)
-        answer = self.hear(stream, "LeaseKeepAliveResponse")
+        answer = self.hear(stream, "LeaseKeepAliveResponse", self.socket.gettimeout())
         self.reset(stream)
         if answer is None:
             raise StatusError(stream.code or 4, stream.message or "no answer to a keep-alive")
@@ -100,7 +101,7 @@ def leases(report: Report, cluster: Cluster, rng: random.Random) -> None:
     with Caller(cluster.members[0]) as caller:
         caller("Lease.LeaseGrant", TTL=2, ID=1001)
         caller("KV.Put", key=b"brief", value=b"1", lease=1001)
-    gone = eventually(lambda: not any(has(member, b"brief") for member in cluster.members), 8)
+    gone = eventually(lambda: not any(has(member, b"brief") for member in cluster.members))
     report.check(gone, "a lease that nobody renews ends, and its keys on all members", gone)
 
 
@@ -148,7 +149,7 @@ def new_leaders(report: Report, cluster: Cluster) -> None:
             time.sleep(6)
             leader.process.send_signal(signal.SIGCONT)
             time.sleep(1)
-        left = eventually(lambda other=other: not has(other, b"left"), 10)
+        left = eventually(lambda other=other: not has(other, b"left"))
         time.sleep(2)
         report.check(has(other, b"kept") and keeper.end() == 0, f"with the leader {what} a lease that is renewed lives on", keeper.lost)
         report.check(left, "and one that is not ends")
@@ -163,13 +164,13 @@ def new_leaders(report: Report, cluster: Cluster) -> None:
 def queues(report: Report, cluster: Cluster) -> None:
     first, second, third = (Caller(member) for member in cluster.members)
     for lease in (11, 12):
-        first("Lease.LeaseGrant", TTL=60, ID=5000 + lease)
+        first("Lease.LeaseGrant", TTL=600, ID=5000 + lease)
     held = first("Lock.Lock", name=b"door", lease=5011)["key"]
     path, request, _, _ = SCHEMA.methods["Lock.Lock"]
     waiting = second.start(path, SCHEMA.encode(request, {"name": b"door", "lease": 5012}))
     report.check(second.wait_message(waiting, 0.5) is None and not waiting.done, "a lock that another member has given is waited for")
     third("Lock.Unlock", key=held)
-    report.check(second.wait_message(waiting, 5) is not None, "and is had when a third has heard that it is free", waiting.message)
+    report.check(second.wait_message(waiting) is not None, "and is had when a third has heard that it is free", waiting.message)
     observer = third.open("Election.Observe", name=b"chair")
     led = first("Election.Campaign", name=b"chair", lease=5011, value=b"one")["leader"]
     seen = third.hear(observer, "LeaderResponse") or {}
@@ -215,17 +216,16 @@ def stops(report: Report, cluster: Cluster) -> None:
     for _ in range(3):
         leader, others = cluster.leader(), cluster.followers()
         with Caller(others[0]) as caller:
-            stamps, is_over = [time.monotonic()], threading.Event()
+            stamps, puts_after_exit = [time.monotonic()], 0
             stopping = threading.Timer(0.3, leader.process.send_signal, (signal.SIGTERM,))
             stopping.start()
-            ending = threading.Timer(2.5, is_over.set)
-            ending.start()
-            while not is_over.is_set():
+            while puts_after_exit < 20 and stamps[-1] < stamps[0] + 60:
+                puts_after_exit += not leader.alive()
                 caller("KV.Put", key=b"pulse", value=b"1")
                 stamps.append(time.monotonic())
         pause = max(later - earlier for earlier, later in zip(stamps, stamps[1:]))
-        code = leader.wait(10)
-        report.check(code == 0 and pause <= 0.3, f"a leader that is stopped hands over: writes pause for {pause:.3f} s")
+        code = leader.wait()
+        report.check(code == 0 and report.in_time(pause <= 0.3), f"a leader that is stopped hands over: writes pause for {pause:.3f} s")
         cluster.start(leader)
         cluster.wait()
 
@@ -268,7 +268,7 @@ def watches(report: Report, cluster: Cluster) -> None:
 
 def page(member: Member, path: str) -> tuple[int, str]:
     try:
-        with urllib.request.urlopen(member.url + path, timeout=15) as answer:
+        with urllib.request.urlopen(member.url + path, timeout=60) as answer:
             return answer.status, answer.read().decode()
     except urllib.error.HTTPError as error:
         return error.code, error.read().decode()
@@ -290,11 +290,11 @@ def alone(report: Report, cluster: Cluster) -> None:
         report.check(
             early[0] == 503 and json.loads(early[1])["health"] == "false", "it is unhealthy at once, though it still takes itself for the leader",
             early)
-        lost = eventually(lambda: not ask(rest, "Maintenance.Status").get("leader"), 10)
+        lost = eventually(lambda: not ask(rest, "Maintenance.Status").get("leader"))
         report.check(lost, "it knows that nobody leads")
         status = ask(rest, "Maintenance.Status")
         report.check(NO_LEADER in status.get("errors", []), "and says so in its status", status)
-        while caller.receive(5) and not bound.done:
+        while not bound.done and caller.receive(60):
             pass
         report.check(
             (bound.code, bound.message) == (14, NO_LEADER) and not free.done, "the watch that wants a leader ends, the other stays",
@@ -306,9 +306,9 @@ def alone(report: Report, cluster: Cluster) -> None:
         ("a serializable read", "KV.Range", {"key": b"a", "serializable": True}),
     ):
         code, text, took = refusal(rest, method, HAS_LEADER, **fields)
-        report.check((code, text) == (14, NO_LEADER) and took < 1, f"{what} that wants a leader is refused at once", (code, text, took))
+        report.check((code, text) == (14, NO_LEADER) and report.in_time(took < 1), f"{what} that wants a leader is refused at once", (code, text, took))
     code, text, took = refusal(rest, "Maintenance.MoveLeader", targetID=number(rest))
-    report.check((code, text) == (9, "etcdserver: not leader") and took < 1, "nobody moves a leader that there is not", (code, text, took))
+    report.check((code, text) == (9, "etcdserver: not leader") and report.in_time(took < 1), "nobody moves a leader that there is not", (code, text, took))
     results: dict[str, tuple] = {}
 
     def wait(method: str, **fields) -> None:
@@ -325,7 +325,9 @@ def alone(report: Report, cluster: Cluster) -> None:
         thread.join()
     # etcd's, too: who waits for a leader to ask is told that there is none.
     texts = ("etcdserver: request timed out", NO_LEADER)
-    wrong = {what: told for what, told in results.items() if told[0] != 14 or not told[1].startswith(texts) or not 5 < told[2] < 9}
+    wrong = {
+        what: told for what, told in results.items()
+        if told[0] != 14 or not told[1].startswith(texts) or told[2] <= 5 or not report.in_time(told[2] < 9)}
     report.check(not wrong, "calls that only a leader can serve time out after 7 s", results)
     for path, wanted in (
         ("/health", 503), ("/readyz", 503), ("/readyz/linearizable_read", 503), ("/health?serializable=true", 200), ("/livez", 200),
@@ -338,10 +340,10 @@ def alone(report: Report, cluster: Cluster) -> None:
     time.sleep(0.3)
     begun = time.monotonic()
     rest.process.send_signal(signal.SIGTERM)
-    code, took = rest.wait(10), time.monotonic() - begun
+    code, took = rest.wait(), time.monotonic() - begun
     waiting.join()
     report.check(
-        code == 0 and took < 2.5 and results["KV.Range"][0] == 14, f"a read that waits for a leader holds up no stop: {took:.1f} s",
+        code == 0 and report.in_time(took < 2.5) and results["KV.Range"][0] == 14, f"a read that waits for a leader holds up no stop: {took:.1f} s",
         (code, results["KV.Range"]))
     for member in cluster.members:
         cluster.start(member)
@@ -359,6 +361,7 @@ def upkeep(report: Report, programs: Programs, folder: str) -> None:
         for turn in range(30):
             caller("KV.Put", key=b"again", value=b"%d" % turn)
             time.sleep(0.1)
+    eventually(lambda: "compacting" in leader.log())
     compacting = {member.name: member.log().count('compacting') for member in cluster.members}
     report.check(
         compacting[leader.name] > 0 and sum(compacting.values()) == compacting[leader.name], "the leader alone compacts by its schedule",
@@ -383,28 +386,37 @@ def upkeep(report: Report, programs: Programs, folder: str) -> None:
     refusal(others[1], "KV.Compact", revision=revision, physical=True)
     for alarm in alarms[0] or []:
         ask(others[1], "Maintenance.Alarm", action=2, memberID=alarm["memberID"], alarm=alarm["alarm"])
-    free = eventually(lambda: not any(refusal(member, "KV.Put", key=b"a", value=b"b")[0] for member in cluster.members), 10, 0.2)
+    free = eventually(lambda: not any(refusal(member, "KV.Put", key=b"a", value=b"b")[0] for member in cluster.members), 60, 0.2)
     report.check(free, "with room and the alarm taken back they take them again")
     report.check(cluster.stop() == [0, 0, 0], "all stop when they are told to")
 
 
-def run(report: Report, programs: Programs, folder: str, options: argparse.Namespace, rng: random.Random) -> None:
-    cluster = Cluster(programs.server, f"{folder}/cluster", 3, relayed=True)
+# Each group has its own cluster. They mostly wait for timeouts, so they run concurrently.
+GROUPS = [["leases", "queues", "moves", "stops", "watches", "upkeep"], ["leaders"], ["alone"]]
+
+
+def run_group(report: Report, programs: Programs, folder: str, names: list[str], rng: random.Random) -> None:
+    cluster = Cluster(programs.server, f"{folder}/{names[0]}-cluster", 3, relayed=True)
     parts = {
         "leases": lambda: leases(report, cluster, rng), "leaders": lambda: new_leaders(report, cluster),
         "queues": lambda: queues(report, cluster), "moves": lambda: moves(report, programs, cluster),
         "stops": lambda: stops(report, cluster), "watches": lambda: watches(report, cluster),
         "alone": lambda: alone(report, cluster), "upkeep": lambda: upkeep(report, programs, folder),
     }
-    for name, part in parts.items():
-        if name in options.parts.split(",") or options.parts == "all":
-            part()
+    for name in names:
+        parts[name]()
     report.check(len(set(cluster.hashes())) == 1, "all members end with the same history")
     report.check(cluster.stop() == [0, 0, 0], "all stop when they are told to")
+
+
+def run(report: Report, programs: Programs, folder: str, options: argparse.Namespace, rng: random.Random) -> None:
+    groups = [[name for name in group if name in options.parts.split(",") or options.parts == "all"] for group in GROUPS]
+    with ThreadPoolExecutor(1 if options.timed else len(groups)) as pool:
+        list(pool.map(lambda names: run_group(report, programs, folder, names, rng), filter(None, groups)))
 
 
 def arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--parts", default="all", help="of: leases,leaders,queues,moves,stops,watches,alone,upkeep")
 
 
-main("what a cluster does for its clients", run, arguments)
+main("what a cluster does for its clients", run, arguments, in_memory=True)

@@ -42,7 +42,7 @@ def post(member: Member, path: str, body: bytes = b"{}") -> dict[str, Any]:
 
 
 def require(condition: Callable[[], object], what: str) -> None:
-    if not eventually(condition, 40, 0.1):
+    if not eventually(condition, 90, 0.1):
         raise Failure(f"waited in vain for {what}")
 
 
@@ -158,7 +158,7 @@ def across_the_kill(side: Side) -> Outputs:
     yield "watch", [watcher.log() for watcher in watchers]
     side.start(side.members[0])
     side.wait()
-    yield "the killed member has caught up", post(side.members[0], "kv/range", b'{"key":"ay8z"}')["kvs"]
+    yield "the killed member has caught up", eventually(lambda: post(side.members[0], "kv/range", b'{"key":"ay8z"}'))["kvs"]
 
 
 def in_trouble(report: Report, side: Side) -> None:
@@ -180,7 +180,10 @@ def in_trouble(report: Report, side: Side) -> None:
     other.kill()
     listed = side.run("member list --consistency=s")
     report.check(listed.count("started") == 3, "it lists the members without a majority", listed)
-    done = subprocess.run(side.command("endpoint status --cluster --dial-timeout=500ms"), capture_output=True, text=True, timeout=60)
+    for timeout in ("500ms", "10s"):
+        done = subprocess.run(side.command(f"endpoint status --cluster --dial-timeout={timeout}"), capture_output=True, text=True, timeout=120)
+        if done.stdout:
+            break
     report.check(done.stdout.startswith(last.url), "and shows the status of the one that is left", done)
 
 
@@ -211,4 +214,4 @@ def run(report: Report, programs: Programs, folder: str, options: argparse.Names
 
 
 if __name__ == "__main__":
-    main("clients with three endpoints, beside a cluster of etcd", run)
+    main("clients with three endpoints, beside a cluster of etcd", run, in_memory=True)

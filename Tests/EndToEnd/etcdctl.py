@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
 """Debian's etcdctl does everything it can to etcd and to Needletail: the outputs are the same.
 
-usage: etcdctl.py [--server .build/release/needletail] [--peer debian] [--no-perf] [--seed N]
+usage: etcdctl.py [--server .build/release/needletail] [--peer debian] [--parts put,get] [--all] [--timed] [--seed N]
 
 Each command runs against both servers with the same arguments; standard output, standard error and exit code are compared but
 for what must differ: ids, ports, times, sizes, versions, terms and hashes. Lines that differ are printed with the command.
+`check perf` takes a minute and asserts a rate, so it runs only with --timed.
 """
 
 import shutil
@@ -15,6 +16,7 @@ with optional_packages():
     from peers.ctl import Both
 
 FORMATS = ["simple", "json", "fields", "table", "protobuf"]
+PARTS = ["put", "get", "del", "txn", "watch", "lease", "lock", "maintenance"]
 TRANSACTIONS = [
     'mod("a1") > "0"\n\nput result yes\nget a1\ndel b1\n\nput result no\n\n',
     'val("a1") = "nothing"\n\nput result yes\n\nput result no\nget a --prefix\nget c --from-key --limit=2 --keys-only\n\n',
@@ -55,12 +57,12 @@ def puts(both):
     both(["put", "far-too-large"], data=b"x" * 2_500_000)
 
 
-def gets(both, choose):
+def gets(both, choose, is_complete):
     last = both.revision()
     spans = [["a1"], ["a1", "b3"], ["a", "--prefix"], ["b2", "--from-key"], ["", "--prefix"], ["", "--from-key"], ["missing"]]
     spans += [["b3", "a1"], ["a1", "a1"], ["with space"], ["a1", "--prefix", "--from-key"], ["a1", "b1", "--prefix"], []]
-    for span in spans:
-        for form in FORMATS:
+    for number, span in enumerate(spans):
+        for form in FORMATS if is_complete or number < 3 else [FORMATS[number % len(FORMATS)]]:
             both(["get", *span, "-w", form])
         both(["get", *span, "--hex"])
     both(["get", "", "nothing"])
@@ -78,7 +80,7 @@ def gets(both, choose):
     for group in flags:
         for flag in group:
             both(["get", "a", "--prefix", *flag])
-    for _ in range(90):
+    for _ in range(90 if is_complete else 20):
         both(["get", *choose.choice(spans[:10]), *(flag for group in flags for flag in choose.choice(group))])
     # VALUE and VERSION have ties, whose order is nobody's business: keys of values of their own.
     for index in range(6):
@@ -133,7 +135,7 @@ def watches(both):
             both.watch(["watch", "watched/", "--prefix", f"--rev={start}", "-w", form, *flags])
     both.watch(["watch", "watched/1", f"--rev={start}"])
     both.watch(["watch", "watched/1", "watched/9", f"--rev={start + 1}", "--prev-kv"])
-    both.watch(["watch", "watched/", "--prefix", f"--rev={start}", "-i"], data=b"")
+    both.watch(["watch", "watched/", "--prefix", f"--rev={start}", "-i"], data=b"", least=0)
     both.watch(["watch", "-i"], data=f"watch watched/ --prefix --rev={start}\n".encode())
     both.watch(["watch", "-i"], data=b"watch nothing\nprogress\n")
     echo = "echo $ETCD_WATCH_REVISION $ETCD_WATCH_EVENT_TYPE $ETCD_WATCH_KEY $ETCD_WATCH_VALUE"
@@ -178,8 +180,8 @@ def leases(both):
     both(["lease", "revoke", "nothing"])
     both(["lease", "grant"])
     # A lease of the least TTL takes its key along.
-    both(["lease", "grant", "1"], lease="short")
-    both(["put", "leased/short", "v", "--lease={short}"])
+    both(["lease", "grant", "1"], lease="one")
+    both.put_with_short_lease(b"leased/short", "short")
     eventually(lambda: not any(both.quiet(["get", "leased/short"])), pause=0.2)
     both(["get", "leased/short"])
     both(["lease", "timetolive", "{short}"])
@@ -263,15 +265,16 @@ def run(report, options, folder, rng):
     if not shutil.which("etcdctl"):
         skip_script("etcdctl is not installed; `make deps-test` installs it")
     programs = [options.server, options.peer]
-    perf = None if options.no_perf else Both(report, programs)
+    perf = Both(report, programs) if options.timed else None
     with Both(report, programs) as both:
         running = perf.begin(["check", "perf", "--load=s"]) if perf else None
-        parts = [puts, lambda both: gets(both, rng), deletes, transactions, watches, leases, locks]
-        for part, name in zip(parts, ["put", "get", "del", "txn", "watch", "lease", "lock and elect"]):
-            with report.part(name):
-                part(both)
-        with report.part("endpoint, member, alarm, defrag, snapshot, compaction, check"):
-            upkeep(both, folder)
+        parts = [
+            puts, lambda both: gets(both, rng, options.all), deletes, transactions, watches, leases, locks,
+            lambda both: upkeep(both, folder)]
+        for part, name in zip(parts, PARTS, strict=True):
+            if name in options.parts.split(","):
+                with report.part(name):
+                    part(both)
     if perf:
         perf.throughput(running)
         perf.close()
@@ -280,7 +283,8 @@ def run(report, options, folder, rng):
 def arguments(parser):
     add_server(parser)
     add_peer(parser)
-    parser.add_argument("--no-perf", action="store_true", help="without `check perf`, which takes a minute")
+    parser.add_argument("--parts", default=",".join(PARTS), help="comma-separated; get and maintenance need put (%(default)s)")
+    parser.add_argument("--all", action="store_true", help="every range in every format, and more random combinations of flags")
 
 
 if __name__ == "__main__":

@@ -108,4 +108,4 @@ def run(report: Report, programs: Programs, folder: str, _: argparse.Namespace, 
     users(report, cluster)
 
 
-main("faults that etcd has had", run)
+main("faults that etcd has had", run, in_memory=True)

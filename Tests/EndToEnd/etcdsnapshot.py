@@ -262,4 +262,4 @@ def run(report, programs, folder, options, rng):
 
 
 if __name__ == "__main__":
-    main("snapshots of etcd", run)
+    main("snapshots of etcd", run, in_memory=True)

@@ -20,7 +20,7 @@ BALLAST_MIB = 150
 def put_until_refused(server, acknowledged, puts):
     """The error that ended the puts, or None."""
     try:
-        with server.client(timeout=30) as client:
+        with server.client() as client:
             for key, value in puts:
                 client.put(key, value)
                 acknowledged[key] = value
@@ -30,14 +30,14 @@ def put_until_refused(server, acknowledged, puts):
 
 
 def lost(server, acknowledged):
-    with server.client(timeout=20) as client:
+    with server.client() as client:
         return [key for key, value in acknowledged.items() if not is_it(client.get(key), value)]
 
 
 def goes_on(report, name, programs, server, directory, acknowledged, error):
     """On the full disk: reads at once, and after a kill and a start. A put may find room that a checkpoint gave back, or is
     refused."""
-    code = server.wait(3)
+    code = server.wait(1)
     said = server.log()
     report.check(
         code is None and re.search("no space left", f"{said} {error}", re.I),
@@ -52,7 +52,7 @@ def goes_on(report, name, programs, server, directory, acknowledged, error):
         server.wait_until_ready()
     gone = lost(server, acknowledged)
     report.check(not gone, f"{name}: killed, it starts on the full disk with all {len(acknowledged)} acknowledged puts", gone[:5])
-    with server.client(timeout=20) as client:
+    with server.client() as client:
         answer = None
         try:
             client.put(b"on the full disk", b"1")
@@ -64,9 +64,9 @@ def goes_on(report, name, programs, server, directory, acknowledged, error):
 
 def with_room_again(report, name, programs, server, directory, acknowledged):
     """Puts go on by themselves, and all is there after another kill. A put whose answer was an error may be there or not."""
-    with server.client(timeout=20) as client:
+    with server.client() as client:
         # It tries the disk again now and then, and refuses puts until it has seen the room.
-        deadline = time.monotonic() + 20
+        deadline = time.monotonic() + 60
         while True:
             try:
                 client.put(b"after", b"1")
@@ -169,11 +169,15 @@ def shared_blocks(report, kind, programs, folder, rng):
 def too_small(report, kind, programs, folder):
     with small_disk(kind, folder, 1) as disk:
         server = Server(programs.server, os.path.join(disk, "data"), wait=False)
-        code = server.wait(10)
+        code = server.wait()
         said = server.log()
         report.check(
             code == 1 and "no space left" in said.lower() and "Fatal error" not in said,
             f"{kind} without room for the log: an error and exit 1", f"exit {code}\n{said[-2000:]}")
+
+
+# Every file system and every scenario at least once.
+SAMPLE = {"tmpfs": filled_by_server, "ext4": filled_by_server, "xfs": shared_blocks, "btrfs": filled_by_another}
 
 
 def run(report, programs, folder, options, rng):
@@ -181,16 +185,19 @@ def run(report, programs, folder, options, rng):
         try:
             if kind == "tmpfs":
                 too_small(report, kind, programs, folder)
-            filled_by_server(report, kind, programs, folder, rng)
-            filled_by_another(report, kind, programs, folder, rng)
-            if kind in ("xfs", "btrfs"):
-                shared_blocks(report, kind, programs, folder, rng)
+            scenarios = [filled_by_server, filled_by_another] + ([shared_blocks] if kind in ("xfs", "btrfs") else [])
+            for scenario in [SAMPLE[kind]] if kind in SAMPLE and not options.all else scenarios:
+                scenario(report, kind, programs, folder, rng)
         except PermissionError as reason:
             report.skip(f"a full {kind}", f"cannot be mounted here: {reason}")
     # Of machines that can mount nothing at all: main wants something that passed.
     report.check(not Server.running, "no server is left")
 
 
+def arguments(parser):
+    parser.add_argument("--kinds", default="tmpfs,ext4,xfs,btrfs", help="file systems, comma-separated (tmpfs,ext4,xfs,btrfs)")
+    parser.add_argument("--all", action="store_true", help="every scenario on every file system")
+
+
 if __name__ == "__main__":
-    main("full disks", run, lambda parser: parser.add_argument(
-        "--kinds", default="tmpfs,ext4,xfs,btrfs", help="file systems, comma-separated (tmpfs,ext4,xfs,btrfs)"))
+    main("full disks", run, arguments, in_memory=True)

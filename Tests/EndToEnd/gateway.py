@@ -31,7 +31,7 @@ def ask(port, method, path, body=None, headers=None, timeout=20):
         connection.close()
 
 
-def stream(port, path, body, wanted, timeout=5):
+def stream(port, path, body, wanted, timeout=60):
     """The first so many lines of a streamed answer."""
     with socket.create_connection(("127.0.0.1", port), timeout=timeout) as connection:
         data = body.encode()
@@ -332,9 +332,9 @@ assert client.get_all() and client.create('new', 'x') and not client.create('new
 assert client.replace('new', 'x', 'z') and client.get('new') == [b'z'] and not client.replace('new', 'x', 'q')
 lease = client.lease(ttl=100)
 client.put('leased', 'v', lease)
-assert lease.ttl() > 90 and lease.refresh() == 100 and lease.keys() == [b'leased']
+assert lease.ttl() > 40 and lease.refresh() == 100 and lease.keys() == [b'leased']
 assert lease.revoke() and client.get('leased') == []
-with client.lock('door', ttl=20) as lock:
+with client.lock('door', ttl=120) as lock:
     assert lock.is_acquired()
 assert client.delete('foo') and client.get('foo') == []
 events, cancel = client.watch('seen')
@@ -342,8 +342,12 @@ threading.Timer(0.2, lambda: client.put('seen', '1')).start()
 first = next(events)
 assert first['kv']['key'] == b'seen' and first['kv']['value'] == b'1', first
 cancel()
-threading.Timer(0.2, lambda: client.put('once', '1')).start()
-assert client.watch_once('once', timeout=10)['kv']['value'] == b'1'
+def put_repeatedly():  # Nothing signals that the watch exists.
+    while True:
+        time.sleep(0.2)
+        client.put('once', '1')
+threading.Thread(target=put_repeatedly, daemon=True).start()
+assert client.watch_once('once', timeout=60)['kv']['value'] == b'1'
 result = client.transaction({
     'compare': [{'key': 'bmV3', 'result': 'EQUAL', 'target': 'VERSION', 'version': '2'}],
     'success': [{'request_put': {'key': 'bmV3', 'value': 'YQ=='}}], 'failure': []})
@@ -388,4 +392,4 @@ def run(report, programs, folder, options, rng):
 
 
 if __name__ == "__main__":
-    main("the JSON gateway beside Debian's etcd", run)
+    main("the JSON gateway beside Debian's etcd", run, in_memory=True)

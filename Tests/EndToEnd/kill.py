@@ -27,7 +27,8 @@ import time
 from debian import stanzas
 from harness import (
     ALARM, COMPACT, HASH_KV, WATCH, LEASE_GRANT, LEASE_REVOKE, LEASE_TIME_TO_LIVE, OK, PUT, RANGE, UNAVAILABLE, Client, Failure, Server, StatusError, fields, main,
-    message, put_request, revision_of)
+    eventually, message, put_request, revision_of)
+from harness.servers import LONG_REQUEST_TIMEOUT
 
 CONNECTIONS = 3
 DEPTH = 48
@@ -101,7 +102,7 @@ class Watcher:
         self.changed = threading.Condition()
 
     def connect(self, server):
-        self.client = Client(server.port)
+        self.client = Client(server.port, timeout=600)
         create = message(f1=b"/debian/", f2=b"/debian0", f3=self.next)
         self.stream = self.client.send(WATCH, message(f1=create))
         self.thread = threading.Thread(target=self.read)
@@ -141,7 +142,7 @@ class Watcher:
 
     def wait_until_told(self, revision):
         """Until the server says that everything up to the revision was sent."""
-        deadline = time.time() + 30
+        deadline = time.time() + 120
         while True:
             self.client.socket.sendall(Client.frame(WATCH, self.stream, message(f3=b"")))
             with self.changed:
@@ -277,9 +278,9 @@ def load_until_dead(server, ledger):
     for i in range(CONNECTIONS):
         fill(i)
     while open_clients:
-        ready, _, _ = select.select([clients[i].socket for i in open_clients], [], [], 20)
+        ready, _, _ = select.select([clients[i].socket for i in open_clients], [], [], 90)
         if not ready:
-            raise Failure("no answer for 20 s")
+            raise Failure("no answer for 90 s")
         for i in [i for i in open_clients if clients[i].socket in ready]:
             try:
                 data = clients[i].socket.recv(1 << 18)
@@ -301,7 +302,7 @@ class Killer:
 
     def __init__(self, report, programs, folder, options, rng):
         self.report, self.programs, self.options, self.rng = report, programs, options, rng
-        _, records = stanzas()
+        _, records = stanzas(options.installed)
         if 0 < options.records < len(records):
             records = dict(rng.sample(sorted(records.items()), options.records))
         self.ledger = Ledger(records, rng)
@@ -321,8 +322,8 @@ class Killer:
             starting.kill()
             starting.forget_log()
             self.tally.add(kills_in_recovery=1)
-        self.server = Server(self.programs.server, self.directory, wait=False)
-        self.slowest = max(self.slowest, self.server.wait_until_ready(max(20, self.options.healthy)))
+        self.server = Server(self.programs.server, self.directory, wait=False, more=LONG_REQUEST_TIMEOUT)
+        self.slowest = max(self.slowest, self.server.wait_until_ready(max(90, self.options.healthy)))
         self.watcher.connect(self.server)
         with self.server.client() as client:
             self.watcher.wait_until_told(revision_of(client.call(RANGE, message(f1=b"x"))))
@@ -344,6 +345,7 @@ class Killer:
 
     def end_load(self, server, pause):
         """Kills the server; some are stopped in their tracks for a while before that, and go on for a moment."""
+        eventually(lambda: self.ledger.acknowledgements > 0)
         if pause:
             server.process.send_signal(signal.SIGSTOP)
             time.sleep(pause)
@@ -425,7 +427,7 @@ def run(report, programs, folder, options, rng):
     report.check(killer.ledger.acknowledgements > 0, f"{killer.ledger.acknowledgements} puts acknowledged in all")
     if not report.failed:
         alarms(report, programs, folder, options.cycles if options.alarms is None else options.alarms, rng, killer.tally)
-    report.check(killer.slowest < options.healthy, f"healthy within {options.healthy} s of every start (slowest {killer.slowest:.2f} s)")
+    report.check(report.in_time(killer.slowest < options.healthy), f"healthy after every start (slowest {killer.slowest:.2f} s)")
     print(f"  {killer.tally}", flush=True)
 
 
@@ -448,7 +450,7 @@ def alarms(report, programs, folder, cycles, rng, tally):
     found, acknowledged, hashed = set(), 0, None
     for cycle in range(1, cycles + 1):
         failed = report.failed
-        server = Server(programs.server, directory)
+        server = Server(programs.server, directory, more=LONG_REQUEST_TIMEOUT)
         with server.client() as client:
             member = member_of(client)
             report.check(alarms_of(client) == found, f"alarms, cycle {cycle}: the same after a restart in peace", found)
@@ -463,7 +465,6 @@ def alarms(report, programs, folder, cycles, rng, tally):
             hashed = hash_of(client)
         timer = threading.Timer(rng.uniform(0.01, 0.5), server.process.kill)
         client = server.client()
-        timer.start()
         states, answers = [set(found)], 0
         try:
             while True:
@@ -480,6 +481,8 @@ def alarms(report, programs, folder, cycles, rng, tally):
                 if frame[3] != OK:
                     raise Failure(f"an alarm was refused: {frame}")
                 answers += 1
+                if answers == 1:
+                    timer.start()
         except OSError:
             pass
         while (frame := client.parse()) is not None:
@@ -488,7 +491,7 @@ def alarms(report, programs, folder, cycles, rng, tally):
         client.close()
         server.wait()
         acknowledged += answers
-        server = Server(programs.server, directory)
+        server = Server(programs.server, directory, more=LONG_REQUEST_TIMEOUT)
         with server.client() as client:
             found = alarms_of(client)
             report.check(
@@ -509,8 +512,9 @@ def arguments(parser):
     parser.add_argument("--seconds", type=float, default=2.0, help="longest load before a kill (2)")
     parser.add_argument("--alarms", type=int, default=None, help="kills under a load of alarms (as --cycles)")
     parser.add_argument("--records", type=int, default=0, help="packages to put (0: all)")
+    parser.add_argument("--installed", action="store_true", help="put the installed packages instead of the package index")
     parser.add_argument("--minutes", type=float, default=0, help="begin no cycle after so many (0: as long as it takes)")
-    parser.add_argument("--healthy", type=float, default=5, help="seconds that a start may take (5)")
+    parser.add_argument("--healthy", type=float, default=5, help="seconds that a start may take with --timed (5)")
     parser.add_argument("--tally", default=None, help="file to count in, over many runs")
     parser.add_argument("--quiet", action="store_true", help="say only what fails, and every 50 cycles how far it is")
 

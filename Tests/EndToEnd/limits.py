@@ -3,6 +3,8 @@
 Clients that take all connections there are end neither the server nor its log, and cost no processor time; the server's pages are
 still to be had. A kernel that makes a ring and then refuses its use is found out at the start."""
 
+import contextlib
+import glob
 import os
 import resource
 import shutil
@@ -12,6 +14,7 @@ import time
 import urllib.request
 
 from harness import PREFACE, Client, Failure, Server, StatusError, eventually, main
+from harness.servers import LONG_REQUEST_TIMEOUT
 
 LIMIT = 200
 
@@ -27,10 +30,19 @@ def small_files(mib):
     return lambda: resource.setrlimit(resource.RLIMIT_FSIZE, (mib << 20, hard))
 
 
-def processor_seconds(pid):
-    with open(f"/proc/{pid}/stat") as file:
-        fields = file.read().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+def runnable_seconds(pid):
+    """Time on a CPU or waiting for one, so that a thread that spins is also noticed on a busy machine."""
+    total = 0
+    for path in glob.glob(f"/proc/{pid}/task/*/schedstat"):
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError), open(path) as file:
+            total += sum(map(int, file.read().split()[:2]))
+    return total / 1e9
+
+
+def is_idle(server):
+    before = runnable_seconds(server.pid)
+    time.sleep(1)
+    return runnable_seconds(server.pid) - before < 0.25
 
 
 def page(port, path):
@@ -40,6 +52,10 @@ def page(port, path):
             return answer.read().decode()
     except OSError:
         return ""
+
+
+def connections(port):
+    return float((page(port, "/metrics").partition("\nneedletail_connections ")[2].split() or ["0"])[0])
 
 
 def says(report, server, name, *words):
@@ -67,19 +83,16 @@ def write_segments(client, mib):
 
 def run_crowded(report, programs, folder, kind):
     name = f"{kind}: "
-    server = Server(programs.server, os.path.join(folder, f"crowd-{kind}"), more=["--reactor", kind], preexec_fn=limited(LIMIT))
+    server = Server(programs.server, os.path.join(folder, f"crowd-{kind}"), more=["--reactor", kind, *LONG_REQUEST_TIMEOUT],
+                    preexec_fn=limited(LIMIT))
     says(report, server, name + "says its limit", "connections-max=", f"transport={kind}")
     client = server.client()
     sockets = crowd(server.port, 2 * LIMIT)
     # The crowd's last ones are being told that there are too many.
-    metrics = eventually(lambda: page(server.port, "/metrics"))
-    served = float((metrics.partition("\nneedletail_connections ")[2].split() or ["0"])[0])
+    served = eventually(lambda: (count := connections(server.port)) > LIMIT / 2 and count)
     report.check(LIMIT / 2 < served < LIMIT, name + f"{len(sockets)} connections under a limit of {LIMIT} files", served)
     report.check("true" in eventually(lambda: page(server.port, "/health")), name + "its pages are served beside them")
-    before = processor_seconds(server.pid)
-    time.sleep(2)
-    used = processor_seconds(server.pid) - before
-    report.check(used < 0.5, name + "waits without using the processor", f"{used} s in 2 s")
+    report.check(eventually(lambda: is_idle(server)), name + "waits without using the processor")
     write_segments(client, 150)
     report.check(server.alive() and client.get(b"large-1") == bytes(1 << 20), name + "the log goes on", server.log())
     for one in sockets:
@@ -109,10 +122,7 @@ def run_without_descriptors(report, programs, folder, kind):
     resource.prlimit(server.pid, resource.RLIMIT_NOFILE, (10, old[1]))
     waiting = [socket.create_connection(("127.0.0.1", server.port), timeout=30) for _ in range(10)]
     says(report, server, name + "says so", "failed to accept connections")
-    before = processor_seconds(server.pid)
-    time.sleep(2)
-    used = processor_seconds(server.pid) - before
-    report.check(used < 0.5, name + "waits without using the processor", f"{used} s in 2 s")
+    report.check(eventually(lambda: is_idle(server)), name + "waits without using the processor")
     report.check(client.get(b"before") == b"1", name + "serves those who are there")
     resource.prlimit(server.pid, resource.RLIMIT_NOFILE, old)
     report.check(eventually(lambda: answers(server.port)), name + "accepts again when there are some", server.log())

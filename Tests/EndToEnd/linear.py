@@ -16,14 +16,17 @@ import time
 
 from harness import (
     COMPACT, DELETE_RANGE, LEASE_GRANT, LEASE_REVOKE, LEASE_TIME_TO_LIVE, PUT, RANGE, Cluster, Failure, Server,
-    StatusError, fields, main, message, revision_of)
+    StatusError, eventually, fields, main, message, revision_of)
 from harness.disks import small_disk
 from harness.faults import Faults
 from harness.hosts import make_hosts
+from harness.waiting import retrying
 
 TXN, LEASE_KEEP_ALIVE = 4, 10
 KEYS = [b"/k/%02d" % number for number in range(12)]
 LEASES = range(1, 7)
+# The final checks need a history of some length, however slow the machine is.
+LIVES_MIN, OPERATIONS_MIN, OPERATIONS_PER_LIFE = 2, 1500, 100
 REFUSALS = {
     "etcdserver: mvcc: required revision has been compacted": "compacted",
     "etcdserver: mvcc: required revision is a future revision": "future-revision",
@@ -302,7 +305,7 @@ class Gate:
 
     def wait_until_empty(self):
         with self.condition:
-            if not self.condition.wait_for(lambda: self.outside == self.count, timeout=60):
+            if not self.condition.wait_for(lambda: self.outside == self.count, timeout=120):
                 raise Failure("a client hangs although the server is gone")
 
     def end(self):
@@ -372,13 +375,22 @@ def record(report, store, options, rng, path):
     gate.wait_until_empty()
     deadline = time.monotonic() + options.seconds
     kills = 0
-    while time.monotonic() < deadline:
+
+    def operations():
+        return sum(worker.done for worker in workers)
+
+    def is_too_short():
+        return kills < LIVES_MIN or not recorder.unknown
+
+    while time.monotonic() < deadline or (is_too_short() and kills < 20):
         servers = store.start()
         if kills and rng.random() < 0.8:
             # The dead server's successor has recovered all there was: what was given up is over.
             recorder.note(":type :barrier")
         gate.open(servers)
         store.live(deadline - time.monotonic())
+        wanted = max(OPERATIONS_MIN, OPERATIONS_PER_LIFE * (kills + 1))
+        eventually(lambda wanted=wanted: operations() > wanted or any(worker.failure for worker in workers), 120)
         end_life(servers)
         gate.close()
         gate.wait_until_empty()
@@ -388,7 +400,7 @@ def record(report, store, options, rng, path):
     with servers[0].client() as client:
         workers[0].one(client)
         recorder.note(':type :invoke, :f :range, :key "", :end "\\x00"', options.clients)
-        answer = client.call(RANGE, message(f1=b"\0", f2=b"\0"))
+        answer = retrying(lambda: client.call(RANGE, message(f1=b"\0", f2=b"\0")))
         recorder.note(":type :ok, " + range_answer(answer), options.clients)
     end_life(servers)
     recorder.close()
@@ -396,16 +408,16 @@ def record(report, store, options, rng, path):
         worker.join(10)
         if worker.failure:
             raise Failure(f"client {worker.number}: {worker.failure!r}")
-    done = sum(worker.done for worker in workers)
+    done = operations()
     report.check(
-        done > 100 * kills and recorder.unknown > 0,
+        done > OPERATIONS_PER_LIFE * kills and recorder.unknown > 0,
         f"{done} operations of {options.clients} clients over {kills} kills, {recorder.unknown} never answered")
 
 
 def judge(options, path):
     started = time.monotonic()
     done = subprocess.run(
-        [options.sim, "check-history", "--explain", path], capture_output=True, text=True, timeout=300)
+        [options.sim, "check-history", "--explain", path], capture_output=True, text=True, timeout=900)
     words = done.stdout.split()
     word = words[-1] if words else f"nothing, exit {done.returncode}"
     return word, time.monotonic() - started, done.stderr.strip()
@@ -463,7 +475,7 @@ def run(report, programs, folder, options, rng):
         record(report, store, options, rng, path)
     word, seconds, said = judge(options, path)
     report.check(word == "linearizable", f"the history is linearizable ({seconds:.1f} s)", f"{word}: {said}\n{path}")
-    report.check(seconds < 60, f"judged in seconds ({seconds:.1f} s)")
+    report.check(report.in_time(seconds < 60), f"judged in seconds ({seconds:.1f} s)")
     with open(path) as file:
         # The beginning of a history is one, too. To refuse takes longer than to find an order: all that was never answered
         # has to be tried everywhere.

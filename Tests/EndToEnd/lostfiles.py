@@ -7,9 +7,10 @@ import signal
 import subprocess
 import time
 from collections.abc import Callable
+from pathlib import Path
 from random import Random
 
-from harness import Failure, Programs, Report, Server, free_port, main
+from harness import Failure, Programs, Report, Server, eventually, free_port, main
 
 RELEASED = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "Released", "data")
 # What changes files. Between two of these a killed process leaves the same.
@@ -18,10 +19,11 @@ STEPS = "mkdir,symlink,rename,fallocate,ftruncate,write,pwrite64,pwritev,pwritev
 
 def traced(programs: Programs, directory: str, trace: str, *strace: str) -> subprocess.Popen:
     url = f"http://127.0.0.1:{free_port()}"
-    return subprocess.Popen(
-        ["strace", "-f", "-qq", "-o", trace, "-e", f"trace={STEPS}", *strace, programs.server, "--data-dir", directory,
-         "--listen-client-urls", url, "--advertise-client-urls", url],
-        stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, start_new_session=True)
+    with open(f"{directory}.log", "wb") as log:
+        return subprocess.Popen(
+            ["strace", "-f", "-qq", "-o", trace, "-e", f"trace={STEPS}", *strace, programs.server, "--data-dir", directory,
+             "--listen-client-urls", url, "--advertise-client-urls", url],
+            stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=log, start_new_session=True)
 
 
 def end(process: subprocess.Popen) -> None:
@@ -30,14 +32,19 @@ def end(process: subprocess.Popen) -> None:
     process.wait()
 
 
-def steps_of_a_first_start(programs: Programs, folder: str) -> range | None:
-    """Numbers of the first thread's steps from the first directory that is made to the mark that all is complete; None where
-    nothing can be traced."""
+def is_complete(steps: list[str]) -> bool:
+    marks = [at for at, step in enumerate(steps) if "identity.tmp" in step]
+    return len(marks) >= 2 and len(steps) > marks[1] + 1
+
+
+def steps_of_a_first_start(programs: Programs, folder: str) -> list[tuple[str, int]] | None:
+    """The first thread's steps from the first directory that is made to the mark that all is complete; None where nothing can
+    be traced. A step is a system call and its ordinal, because strace counts each system call separately."""
     trace = f"{folder}/trace"
     process = traced(programs, f"{folder}/traced", trace)
     steps: list[str] = []
-    deadline = time.monotonic() + 30
-    while process.poll() is None and time.monotonic() < deadline and sum("identity.tmp" in step for step in steps) < 2:
+    deadline = time.monotonic() + 120
+    while process.poll() is None and time.monotonic() < deadline and not is_complete(steps):
         time.sleep(0.02)
         if not os.path.exists(trace):
             continue
@@ -50,7 +57,8 @@ def steps_of_a_first_start(programs: Programs, folder: str) -> range | None:
     begins = next(at for at, step in enumerate(steps) if step.startswith("mkdir"))
     marks = [at for at, step in enumerate(steps) if "identity.tmp" in step]
     # The directory is synced behind the mark.
-    return range(begins + 1, marks[1] + 3)
+    names = [step.partition("(")[0] for step in steps[: marks[1] + 2]]
+    return [(name, names[: at + 1].count(name)) for at, name in enumerate(names) if at >= begins and name in STEPS.split(",")]
 
 
 def killed_first_starts(report: Report, programs: Programs, folder: str, stride: int) -> None:
@@ -59,14 +67,15 @@ def killed_first_starts(report: Report, programs: Programs, folder: str, stride:
         report.skip("first starts killed at every step", "strace is not there, or may not trace")
         return
     steps = steps[::stride]
-    faults = []
-    for step in steps:
+    faults, kills = [], 0
+    for call, ordinal in steps:
+        step = f"{call}-{ordinal}"
         directory = f"{folder}/killed-{step}"
-        process = traced(programs, directory, "/dev/null", "-e", f"inject={STEPS}:signal=KILL:when={step}")
-        try:
-            process.wait(30)
-        except subprocess.TimeoutExpired:
-            faults.append(f"step {step}: it was not killed")
+        process = traced(programs, directory, "/dev/null", "-e", f"inject={call}:signal=KILL:when={ordinal}")
+        # The number of writes that wake other threads varies, so a start may lack this step.
+        log = Path(f"{directory}.log")
+        eventually(lambda process=process, log=log: process.poll() is not None or b"ready to serve" in log.read_bytes(), 120)
+        kills += process.poll() is not None
         end(process)
         try:
             server = Server(programs.server, directory)
@@ -78,7 +87,7 @@ def killed_first_starts(report: Report, programs: Programs, folder: str, stride:
         except Failure as failure:
             faults.append(f"step {step}: {failure}")
         shutil.rmtree(directory, ignore_errors=True)
-    report.check(not faults, f"a first start begins again, killed at any of {len(steps)} steps", "\n".join(faults))
+    report.check(not faults and kills > len(steps) // 2, f"a first start begins again, killed at {kills} of {len(steps)} steps", "\n".join(faults))
 
 
 def used(programs: Programs, directory: str, kill: bool = False) -> None:
@@ -119,14 +128,14 @@ LOSSES: list[tuple[str, Callable[[str], None], str]] = [
 ]
 
 
-def losses(report: Report, programs: Programs, name: str, directory: str, folder: str) -> None:
-    for what, lose, words in LOSSES:
+def losses(report: Report, programs: Programs, name: str, directory: str, folder: str, chosen: slice) -> None:
+    for what, lose, words in LOSSES[chosen]:
         copy = f"{folder}/copy"
         shutil.copytree(directory, copy)
         lose(f"{copy}/member")
         for attempt in ("at once", "again"):
             server = Server(programs.server, copy, wait=False)
-            code = server.wait(30)
+            code = server.wait()
             said = server.log()
             report.check(
                 code == 1 and words in said and "restore" in said, f"{name} without {what} is refused {attempt}", f"{code}: {said}")
@@ -135,11 +144,13 @@ def losses(report: Report, programs: Programs, name: str, directory: str, folder
 
 
 def run(report: Report, programs: Programs, folder: str, options: argparse.Namespace, rng: Random) -> None:
-    killed_first_starts(report, programs, folder, options.stride)
+    killed_first_starts(report, programs, folder, options.stride or (1 if options.all else 3))
+    # By default, the current release and release 0.1.0 each meet every loss once.
+    samples = iter([slice(None)] * 5 if options.all else [slice(0, None, 2), slice(1, None, 2), *(slice(n, None, 3) for n in range(3))])
     for name, kill in (("a stopped store", False), ("a killed store", True)):
         directory = f"{folder}/{name.split()[1]}"
         used(programs, directory, kill)
-        losses(report, programs, name, directory, folder)
+        losses(report, programs, name, directory, folder, next(samples))
         server = Server(programs.server, directory)
         with server.client() as client:
             report.check(client.get(b"a") == b"1", f"{name} with all its files starts")
@@ -148,13 +159,14 @@ def run(report: Report, programs: Programs, folder: str, options: argparse.Names
         released = f"{folder}/released"
         os.mkdir(released)
         subprocess.run(["tar", "--zstd", "-xf", f"{RELEASED}/{name}.tar.zst", "-C", released], check=True)
-        losses(report, programs, f"release 0.1.0's `{name}`", f"{released}/{name}", folder)
+        losses(report, programs, f"release 0.1.0's `{name}`", f"{released}/{name}", folder, next(samples))
         shutil.rmtree(released)
 
 
 def arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--stride", type=int, default=3, help="kill a first start at every so many steps")
+    parser.add_argument("--stride", type=int, help="kill a first start at every so many steps (3, or 1 with --all)")
+    parser.add_argument("--all", action="store_true", help="every step, and every loss in every data directory")
 
 
 if __name__ == "__main__":
-    main("files of a data directory that are missing", run, arguments)
+    main("files of a data directory that are missing", run, arguments, in_memory=True)

@@ -11,20 +11,19 @@ import os
 import re
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import time
 import urllib.request
 
 from harness import Failure, Server, free_port, main
-from harness.servers import ROOT, environment
+from harness.servers import ROOT, environment, reserve_port
 
 PAGES = sorted(
     ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"] + glob.glob("docs/**/*.md", root_dir=ROOT, recursive=True))
 FLAGS_PAGE = "docs/reference/server-flags.md"
 # A page should take less than a minute. The rest is a margin for a busy machine.
-TIME_LIMIT_SECONDS = 120
+TIME_LIMIT_SECONDS = 600
 # The ports of three members of `needletail cluster`. Each page gets a free range instead.
 PORTS = range(2379, 2401)
 # Text that a page's commands must print, and how many times at least.
@@ -87,7 +86,11 @@ make() {
 }
 sudo() { if [ "$1" = make ]; then "$@"; fi; }
 systemctl() { :; }
-kill() { needletailctl endpoint health > /dev/null 2>&1 || true; builtin kill "$@"; }
+kill() {
+  # A page with several endpoints waits by itself, and some of its members are down.
+  [[ $ETCDCTL_ENDPOINTS = *,* ]] || needletailctl endpoint health > /dev/null 2>&1 || true
+  builtin kill "$@"
+}
 end() {
   status=$?
   trap - ERR
@@ -137,9 +140,7 @@ def free_range():
     """The first of as many consecutive free ports as PORTS has."""
     while True:
         first = free_port()
-        with contextlib.suppress(OSError), contextlib.ExitStack() as probes:
-            for port in range(first, first + len(PORTS)):
-                probes.enter_context(socket.socket()).bind(("127.0.0.1", port))
+        if all(reserve_port(port) for port in range(first + 1, first + len(PORTS))):
             return first
 
 
@@ -175,6 +176,9 @@ def run_page(report, binaries, folder, page):
         # For commands that rely on the default port.
         "ETCD_LISTEN_CLIENT_URLS": f"http://127.0.0.1:{port}",
         "ETCDCTL_ENDPOINTS": f"127.0.0.1:{port}",
+        # A command may directly follow the start of its server.
+        "ETCDCTL_DIAL_TIMEOUT": "30s",
+        "ETCDCTL_COMMAND_TIMEOUT": "30s",
     }
     started = time.monotonic()
     # A pipe would stay open as long as any leaked server runs.
@@ -257,7 +261,7 @@ def check_flags_page(report, programs):
 
 def check_metrics(report, programs, folder):
     with Server(programs.server, os.path.join(folder, "data"), more=["--metrics=extensive"]) as server:
-        with urllib.request.urlopen(f"{server.url}/metrics", timeout=10) as response:
+        with urllib.request.urlopen(f"{server.url}/metrics", timeout=60) as response:
             text = response.read().decode()
     known = set(re.findall(r"^(?:# TYPE )?(\w+)", text, re.M))
 

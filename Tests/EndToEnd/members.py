@@ -10,6 +10,7 @@ import threading
 import time
 
 from harness import Cluster, Failure, Member, Programs, Report, eventually, main
+from harness.servers import ctl_timeouts
 
 
 class Ctl:
@@ -19,7 +20,7 @@ class Ctl:
         self.program, self.cluster = program, cluster
 
     def __call__(self, *words: str, timeout: float = 60) -> str:
-        command = [self.program, f"--endpoints={self.cluster.endpoints}", *words]
+        command = [self.program, f"--endpoints={self.cluster.endpoints}", *ctl_timeouts(), *words]
         environment = {**os.environ, "ETCDCTL_API": "3"}
         done = subprocess.run(command, capture_output=True, text=True, timeout=timeout, env=environment)
         if done.returncode != 0:
@@ -179,7 +180,7 @@ def other_cluster(report: Report, cluster: Cluster, folder: str) -> None:
     said = ended(lost)
     report.check(lost.wait(0) == 1 and "member add" in said, "whoever was not added is told so", said[-1500:])
     lost.start(f"m1={other.members[0].peer_url},m9={lost.peer_url}")
-    is_told = eventually(lambda: "cluster ID mismatch" in lost.log(), 20)
+    is_told = eventually(lambda: "cluster ID mismatch" in lost.log(), 60)
     report.check(is_told and other.members[0].answers(), "a member of another cluster is refused", lost.log()[-1500:])
     lost.kill()
     other.stop()
@@ -189,10 +190,10 @@ def words(report: Report, ctl: Ctl, cluster: Cluster) -> None:
     """The daily commands, with one member killed among them."""
     report.check(ctl("put", "greeting", "hello") == "OK", "put")
     report.check(ctl("get", "greeting").split() == ["greeting", "hello"], "get")
-    lease = ctl("lease", "grant", "60").split()[1]
+    lease = ctl("lease", "grant", "600").split()[1]
     report.check(ctl("put", "leased", "x", f"--lease={lease}") == "OK", "a lease granted and used")
     cluster.members[0].kill()
-    report.check(eventually(lambda: "OK" in ctl.refusal("put", "greeting", "again"), 20), "put with a member killed")
+    report.check(eventually(lambda: "OK" in ctl.refusal("put", "greeting", "again"), 60), "put with a member killed")
     report.check("again" in ctl("get", "greeting"), "get with a member killed")
     report.check("remaining" in ctl("lease", "timetolive", lease), "the lease lives on")
     kept = ctl("lease", "keep-alive", "--once", lease)
@@ -229,4 +230,4 @@ def arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--megabytes", type=int, default=40, help="what a member that joins has to fetch")
 
 
-main("members that come and go", run, arguments)
+main("members that come and go", run, arguments, in_memory=True)

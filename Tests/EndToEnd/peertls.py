@@ -80,7 +80,7 @@ def exchange(report: Report, cluster: Cluster, certificates: Certificates, folde
     before = [common_name(member, certificates) for member in cluster.members]
     for member in cluster.members:
         files(f"{folder}/{member.name}", certificates, "second-member")
-    after = eventually(lambda: {common_name(member, certificates) for member in cluster.members} == {"second"}, 20, 0.3)
+    after = eventually(lambda: {common_name(member, certificates) for member in cluster.members} == {"second"}, 60, 0.3)
     writer.is_over = True
     writer.join(30)
     report.check(
@@ -101,9 +101,9 @@ def strangers(report: Report, cluster: Cluster, certificates: Certificates) -> N
     ]:
         found = refusal(member, certificates, name)
         report.check(
-            why in found.upper() and "let in: b'HTTP" not in found and eventually(lambda said=said: said in member.log(), 10),
+            why in found.upper() and "let in: b'HTTP" not in found and eventually(lambda said=said: said in member.log(), 60),
             f"refused: {said}", f"{found}\n{member.log()[-1000:]}")
-    with socket.create_connection(("127.0.0.1", member.peer_port), timeout=10) as plain:
+    with socket.create_connection(("127.0.0.1", member.peer_port), timeout=60) as plain:
         report.check(b"HTTP request to an HTTPS server" in ask(plain), "http to https is told so")
 
 
@@ -120,7 +120,7 @@ def join(report: Report, programs: Programs, cluster: Cluster, certificates: Cer
     added = eventually(is_added, 30, 0.5)
     more = words(f"{folder}/m4", certificates)
     new.start(f"{cluster.founders},m4={new.peer_url}", "existing", more=[*more, "--peer-cert-allowed-cn", "nobody"])
-    code = new.wait(20)
+    code = new.wait(60)
     report.check(added and code == 1 and "client certificate authentication failed" in new.log(), "names that are not allowed are refused",
                  new.log()[-1500:])
     new.start(f"{cluster.founders},m4={new.peer_url}", "existing", more=more)
@@ -139,7 +139,7 @@ def others(report: Report, programs: Programs, certificates: Certificates, folde
     report.check(all(eventually(member.answers, 30) for member in members[:2]), "members with the right name go on")
     texts = ("remote error: tls: bad certificate", "client certificate authentication failed")
     report.check(
-        eventually(lambda: all(text in members[2].log() for text in texts), 20), "the one with another name says why it is out",
+        eventually(lambda: all(text in members[2].log() for text in texts), 60), "the one with another name says why it is out",
         members[2].log()[-1500:])
     for member in members:
         member.stop()
@@ -213,4 +213,4 @@ def run(report: Report, programs: Programs, folder: str, options: argparse.Names
 
 
 if __name__ == "__main__":
-    main("TLS between members", run)
+    main("TLS between members", run, in_memory=True)

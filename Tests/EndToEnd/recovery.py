@@ -25,11 +25,11 @@ def leader_of(cluster: Cluster) -> Member | None:
 
 def recover(cluster: Cluster, rng: random.Random) -> float:
     """Seconds until a put is acknowledged that was sent when the leader was gone, or an instant before."""
-    leader = eventually(lambda: leader_of(cluster), 20)
+    leader = eventually(lambda: leader_of(cluster), 60)
     if leader is None:
-        raise Failure("no leader within 20 s")
+        raise Failure("no leader within 60 s")
     other = rng.choice([member for member in cluster.members if member is not leader])
-    with other.client(timeout=20) as client:
+    with other.client() as client:
         client.put(b"before", b"1")
         client.send(PUT, put_request(b"during", b"1"))
         leader.kill()
@@ -55,7 +55,7 @@ def run(report: Report, programs: Programs, folder: str, options: argparse.Names
     report.check(not failures, f"{options.kills} leaders killed, and every put acknowledged", failures)
     said = f"median {statistics.median(times):.2f} s, longest {max(times):.2f} s" if times else ""
     # An election's time is drawn between one timeout and two, and votes may be split.
-    report.check(times and statistics.median(times) <= 2.2 and max(times) <= 4.5, f"writes are taken again soon: {said}")
+    report.check(times and report.in_time(statistics.median(times) <= 2.2 and max(times) <= 4.5), f"writes resume: {said}")
     report.check(cluster.stop() == [0] * options.members, "all stop when they are told to")
 
 
@@ -64,4 +64,4 @@ def arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--kills", type=int, default=10, help="how many leaders are killed")
 
 
-main("how long a cluster is without a leader", run, arguments)
+main("how long a cluster is without a leader", run, arguments, in_memory=True)

@@ -5,13 +5,16 @@ import base64
 import json
 import os
 import resource
+import shutil
 import signal
 import socket
 import subprocess
 import threading
 import time
 
-from harness import Failure, Server, main
+from harness import Failure, Server, eventually, main
+from harness.clusters import Relay
+from harness.servers import LONG_REQUEST_TIMEOUT
 
 
 def load(programs, server, rng, count):
@@ -44,6 +47,16 @@ class Writer(threading.Thread):
     def stop(self):
         self.over.set()
         self.join()
+
+
+class StallingRelay(Relay):
+    """Forwards only the first 8 MiB, so that a save cannot finish before it is killed."""
+
+    def forward(self, one):
+        if self.bytes_carried < 8 << 20:
+            super().forward(one)
+        else:
+            time.sleep(0.01)
 
 
 def dump(programs, server, *arguments):
@@ -85,14 +98,15 @@ def save_under_load(report, programs, folder, server):
     file = os.path.join(folder, "busy.snapshot")
     writer = Writer(server)
     writer.start()
-    time.sleep(0.3)
+    eventually(lambda: writer.done >= 20)
     before = writer.done
     done = programs.run_ctl(server.port, "snapshot", "save", file)
     during = writer.done - before
+    went_on = eventually(lambda: writer.done > before)
     writer.stop()
     report.check(done.returncode == 0 and b"Snapshot saved at" in done.stdout, "snapshot save beside a writer",
                  done.stderr.decode())
-    report.check(during > 0, f"the writer went on: {during} puts meanwhile")
+    report.check(report.in_time(during > 0) and went_on, f"the writer went on: {during} puts meanwhile")
     report.check(not os.path.exists(file + ".part"), "no part is left")
     code, text, error = status(programs, file, "json")
     fields = json.loads(text) if code == 0 else {}
@@ -112,13 +126,14 @@ def kill_and_resume(report, programs, folder, server):
     part = file + ".part"
     sizes = []
     for attempt in range(2):
-        saving = subprocess.Popen([programs.ctl, f"--endpoints=127.0.0.1:{server.port}", "snapshot", "save", file],
+        relay = StallingRelay(server.port)
+        saving = subprocess.Popen([programs.ctl, f"--endpoints=127.0.0.1:{relay.port}", "--dial-timeout=30s", "snapshot", "save", file],
                                   stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         floor = (sizes[-1] if sizes else 0) + (3 << 20)
-        while saving.poll() is None and not (os.path.exists(part) and os.path.getsize(part) > floor):
-            time.sleep(0.0005)
+        eventually(lambda s=saving, floor=floor: s.poll() is not None or (os.path.exists(part) and os.path.getsize(part) > floor), pause=0.002)
         saving.send_signal(signal.SIGKILL)
         saving.wait()
+        relay.close()
         if not os.path.exists(part):
             return report.check(False, "saving is killed midway", "it was done before")
         sizes.append(os.path.getsize(part))
@@ -144,20 +159,26 @@ def kill_and_resume(report, programs, folder, server):
     # A port that is taken and never listens.
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
-        lost = programs.run_ctl(closed.getsockname()[1], "snapshot", "save", os.path.join(folder, "unreachable"), timeout=30)
+        lost = programs.run_ctl(closed.getsockname()[1], "--dial-timeout=1s", "snapshot", "save", os.path.join(folder, "unreachable"))
     report.check(lost.returncode == 2 and not os.path.exists(os.path.join(folder, "unreachable")),
                  "without a server nothing is saved", lost.stderr.decode())
 
 
 def kill_restore(report, programs, folder, file):
     directory = os.path.join(folder, "cut-short")
-    restoring = subprocess.Popen([programs.ctl, "snapshot", "restore", file, "--data-dir", directory],
-                                 stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-    halves = []
-    while restoring.poll() is None and not halves:
-        halves = [name for name in os.listdir(folder) if name.startswith("cut-short.restoring-")]
-    restoring.kill()
-    restoring.wait()
+    # On a busy machine the restore can finish before the kill.
+    for _ in range(10):
+        shutil.rmtree(directory, ignore_errors=True)
+        restoring = subprocess.Popen([programs.ctl, "snapshot", "restore", file, "--data-dir", directory],
+                                     stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        halves = []
+        while restoring.poll() is None and not halves:
+            time.sleep(0.001)
+            halves = [name for name in os.listdir(folder) if name.startswith("cut-short.restoring-")]
+        restoring.kill()
+        restoring.wait()
+        if not os.path.exists(directory):
+            break
     report.check(halves and not os.path.exists(directory), "a restore that is killed leaves no directory of that name")
     done = programs.run_ctl(1, "snapshot", "restore", file, "--data-dir", directory)
     report.check(done.returncode == 0 and programs.check(directory)[0], "and can be run again", done.stderr.decode())
@@ -166,7 +187,7 @@ def kill_restore(report, programs, folder, file):
 def in_little_memory(report, programs, folder, rng):
     """A snapshot, and a store, that are larger than what the process may have for itself."""
     file = os.path.join(folder, "large.snapshot")
-    with Server(programs.server, os.path.join(folder, "large")) as server, server.client() as client:
+    with Server(programs.server, os.path.join(folder, "large"), more=LONG_REQUEST_TIMEOUT) as server, server.client() as client:
         client.put_all({b"/large/%d" % n: rng.randbytes(1 << 20) for n in range(200)})
         done = programs.run_ctl(server.port, "snapshot", "save", file)
     report.check(done.returncode == 0 and os.path.getsize(file) > 200 << 20, "a snapshot of 200 MiB", done.stderr.decode())
@@ -243,9 +264,11 @@ def database_commands(report, programs, folder, server):
 
 
 def run(report, programs, folder, options, rng):
-    server = Server(programs.server, os.path.join(folder, "data"))
-    load(programs, server, rng, 40_000)
+    server = Server(programs.server, os.path.join(folder, "data"), more=LONG_REQUEST_TIMEOUT)
+    load(programs, server, rng, 2_000 if options.short else 40_000)
     file = save_under_load(report, programs, folder, server)
+    if options.short:
+        return
     kill_and_resume(report, programs, folder, server)
     kill_restore(report, programs, folder, file)
     damaged(report, programs, folder, file, rng)
@@ -254,4 +277,5 @@ def run(report, programs, folder, options, rng):
 
 
 if __name__ == "__main__":
-    main("snapshots saved, resumed, restored", run)
+    main("snapshots saved, resumed, restored", run,
+         lambda parser: parser.add_argument("--short", action="store_true", help="only save and restore a small store"))

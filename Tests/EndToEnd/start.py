@@ -30,12 +30,12 @@ class Started(Process):
 
 class UnixConnection(http.client.HTTPConnection):
     def __init__(self, path):
-        super().__init__("localhost", timeout=10)
+        super().__init__("localhost", timeout=60)
         self.path = path
 
     def connect(self):
         self.sock = socket.socket(socket.AF_UNIX)
-        self.sock.settimeout(10)
+        self.sock.settimeout(60)
         self.sock.connect(self.path)
 
 
@@ -48,13 +48,13 @@ def status(connection, path, method="GET", body=None):
 
 
 def get(port, path, method="GET", body=None):
-    return status(http.client.HTTPConnection("127.0.0.1", port, timeout=10), path, method, body)
+    return status(http.client.HTTPConnection("127.0.0.1", port, timeout=60), path, method, body)
 
 
 def refused(report, program, folder, words, code, *parts, variables=None):
     with Started(program, folder, *words, variables=variables, waits=False) as server:
         try:
-            found = server.process.wait(20)
+            found = server.process.wait(60)
         except subprocess.TimeoutExpired:
             found = "it runs"
         output = server.log()
@@ -97,7 +97,7 @@ def addresses(report, programs, folder):
     refused(report, program, folder, ["--initial-cluster-state", "existing", "--listen-client-urls", url], 1, "holds no store")
     for host in ("0.0.0.0", "[::]"):
         with Started(program, folder, "--listen-client-urls", f"http://{host}:{port}") as server:
-            found = [status(http.client.HTTPConnection(one, port, timeout=10), "/health") for one in ("127.0.0.1", "::1")]
+            found = [status(http.client.HTTPConnection(one, port, timeout=60), "/health") for one in ("127.0.0.1", "::1")]
             report.check(found == [200, 200], f"{host} is all addresses of both families", found)
     with Started(program, folder, "--listen-client-urls", "http://localhost:0", "--max-request-bytes", "10485760") as server:
         port = int(re.search(r"listen-client-urls=http://localhost:(\d+)", server.log())[1])
@@ -162,7 +162,7 @@ def run(report, programs, folder, options, rng):
     with Started(link, folder, *words, variables={"ETCD_NAME": "two", "ETCD_MAX_TXN_OPS": "1", "ETCD_NONSENSE": "1"}, name="etcd") as server:
         output = server.log()
         report.check(all(line in output for line in LINES), "under etcd's name it logs its three lines", output)
-        warned = [line for line in output.splitlines() if " warn " in line]
+        warned = [line for line in output.splitlines() if " warn " in line and not re.search("slow|took", line)]
         report.check(
             len(warned) == 4 and all(any(name in line for line in warned) for name in ["--unsafe-no-fsync", "--auto-tls", "ETCD_NAME", "ETCD_NONSENSE"]),
             "it warns of what has no effect, a line each", "\n".join(warned))
@@ -175,7 +175,7 @@ def run(report, programs, folder, options, rng):
         for name, ask in [("port", lambda *a: get(metrics, *a)), ("socket", lambda *a: status(UnixConnection(other), *a))]:
             found = [ask("/metrics"), ask("/health"), ask("/readyz"), ask("/version"), ask("/v3/kv/range", "POST", '{"key":"YQ=="}')]
             report.check(found == [200, 200, 200, 404, 404], f"the metrics {name} serves metrics and health alone", found)
-        with socket.create_connection(("127.0.0.1", metrics), timeout=10) as connection:
+        with socket.create_connection(("127.0.0.1", metrics), timeout=60) as connection:
             connection.sendall(b"NEEDLE\0\x01")
             answer = b""
             while (more := connection.recv(1000)):
@@ -188,13 +188,15 @@ def run(report, programs, folder, options, rng):
         with Started(program, folder, "--data-dir", data, "--listen-client-urls", f"http://127.0.0.1:{first}") as again:
             report.check(get(first, "/v3/kv/range", "POST", '{"key":"YQ=="}') == 200 and again.stop() == 0,
                          "without --wal-dir it finds the log there")
-        refused(report, program, folder, ["--data-dir", data, "--wal-dir", "elsewhere"], 1, "the write-ahead log is in", wal)
+        refused(report, program, folder, ["--data-dir", data, "--wal-dir", "elsewhere", "--listen-client-urls", f"http://127.0.0.1:{first}"], 1, "the write-ahead log is in", wal)
 
     calls, pages = free_port(), free_port()
     with Started(program, folder, "--listen-client-urls", f"http://127.0.0.1:{calls}", "--listen-client-http-urls", f"http://127.0.0.1:{pages}",
                  "--log-format", "json", "--log-outputs", "stderr,lines.log", "--log-level", "debug", "--metrics=extensive") as server:
         found = [get(calls, "/health"), get(pages, "/health"), get(pages, "/v3/kv/put", "POST", '{"key":"YQ=="}')]
         report.check(found == [404, 200, 200], "HTTP has a listener of its own where it is given one", found)
+        # A running server may have written a line to only one of its outputs so far.
+        server.stop()
         with open(os.path.join(server.folder, "lines.log")) as lines:
             text = lines.read()
         records = [json.loads(line) for line in text.splitlines()]

@@ -78,4 +78,4 @@ def run(report: Report, programs: Programs, folder: str, *_: object) -> None:
 
 
 if __name__ == "__main__":
-    main("limits by address", run)
+    main("limits by address", run, in_memory=True)

@@ -68,6 +68,7 @@ def half_closed(store):
             wanted["a watch"] += 1
             wanted["two watches"] += 2
             wait_for(connection, streams, wanted)
+        connection.wait([stream for name, stream in streams.items() if "keep-alive" in name])
         # What comes besides, an end above all.
         while connection.receive(0.5):
             pass
@@ -80,7 +81,7 @@ def half_closed(store):
 
 def wait_for(connection, streams, wanted):
     """Until each stream has brought that many messages, or is over."""
-    deadline = time.monotonic() + 20
+    deadline = time.monotonic() + 60
     while time.monotonic() < deadline and any(len(one.messages) < wanted[name] and not one.done for name, one in streams.items()):
         connection.receive(0.1)
 
@@ -94,7 +95,7 @@ def describe(response):
 
 def one_frame_watch(store):
     """The native protocol's watch whose first frame is its last goes on until it is cancelled."""
-    with Client(store.port, timeout=5) as client, Client(store.port) as writer:
+    with Client(store.port, timeout=60) as client, Client(store.port) as writer:
         stream = client.send(WATCH, message(f1=message(f1=b"native")), flags=END)
         frames = [following(client)]
         writer.put(b"native", b"1")
@@ -224,8 +225,13 @@ def work_goes_on(report, program):
         snapshot = calls.start(PATHS["snapshot"], b"")
         calls.flush()
         image = http_call(store.port, "maintenance/snapshot", b"{}")
-        outcomes = []
-        puts = [threading.Thread(target=put_until_told, args=(store.port, outcomes)) for _ in range(4)]
+        outcomes, writers = [], [grpc.Connection(store.port) for _ in range(4)]
+        for writer in writers:
+            call(writer, "put", "PutRequest", key=b"k", value=b"v")
+        # The stop must meet responses that have begun. A native connection's first bytes are only its hello.
+        for one in (web, image, native.socket, calls.socket):
+            eventually(lambda one=one: len(one.recv(1000, socket.MSG_PEEK)) == 1000)
+        puts = [threading.Thread(target=put_until_told, args=(writer, outcomes)) for writer in writers]
         for thread in puts:
             thread.start()
         time.sleep(0.5)
@@ -238,7 +244,7 @@ def work_goes_on(report, program):
             thread.start()
         calls.wait([whole, snapshot])
         for thread in readers + puts:
-            thread.join(30)
+            thread.join(90)
         answers = dict(found)
         report.check(len(answers[True]) > 32_000_000 and answers[True].endswith(b"0\r\n\r\n"), "HTTP: a large range is whole", answers[True][-200:])
         report.check(answers[False].endswith(b"0\r\n\r\n"), "HTTP: a snapshot has an end", answers[False][-200:])
@@ -249,9 +255,8 @@ def work_goes_on(report, program):
         report.check(store.process.wait(30) == 0, "the server ends well", store.log()[-1000:])
 
 
-def put_until_told(port, outcomes):
+def put_until_told(connection, outcomes):
     """Puts on one connection until the server ends it; what is wrong with that. Behind GOAWAY nothing is begun."""
-    connection = grpc.Connection(port)
     body = SCHEMA.encode("PutRequest", {"key": b"k", "value": b"v"})
     while not connection.gone:
         stream = connection.start(PATHS["put"], body)

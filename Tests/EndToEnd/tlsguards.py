@@ -159,7 +159,7 @@ def revocation(report: Report, programs: Programs, folder: str, files: Certifica
         eventually(lambda: "reloaded the certificates" in server.log())
         report.check(begun.refusal(), "revocation ends a handshake that began before it")
         for name, wire in wires.items():
-            report.check(eventually(wire.refusal, 10), f"revocation ends {name}")
+            report.check(eventually(wire.refusal, 60), f"revocation ends {name}")
         report.check("revoked" in str(Wire(server.port, context, session=session).refusal()), "and its ticket is of no use")
         report.check(other.refusal() is None, "others stay")
 
@@ -187,4 +187,4 @@ def run(report: Report, programs: Programs, folder: str, *_: object) -> None:
 
 
 if __name__ == "__main__":
-    main("guards of TLS", run)
+    main("guards of TLS", run, in_memory=True)

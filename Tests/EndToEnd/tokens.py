@@ -104,4 +104,4 @@ def run(report: Report, programs: Programs, folder: str, *_: object) -> None:
 
 
 if __name__ == "__main__":
-    main("tokens of every sign method", run)
+    main("tokens of every sign method", run, in_memory=True)

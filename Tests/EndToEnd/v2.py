@@ -13,8 +13,8 @@ import os
 import re
 import signal
 import subprocess
-import time
 import urllib.parse
+import urllib.request
 
 from harness import Server, add_peer, add_server, eventually, main_beside_etcd
 
@@ -86,7 +86,7 @@ class Side:
             lambda found: f"[{self.shift(int(found[1]))}{found[2]}{self.shift(int(found[3]))}]", text)
 
     def watchers(self):
-        connection = http.client.HTTPConnection("127.0.0.1", self.server.port, timeout=10)
+        connection = http.client.HTTPConnection("127.0.0.1", self.server.port, timeout=60)
         connection.request("GET", "/v2/stats/store")
         return json.loads(connection.getresponse().read())["watchers"]
 
@@ -97,7 +97,7 @@ def both(sides, *request, **options):
 
 def align(sides):
     """etcd writes records of its own for a moment after its start."""
-    time.sleep(1)
+    eventually(lambda: b"not_decided" not in urllib.request.urlopen(f"{sides[1].server.url}/version", timeout=60).read())
     ours, theirs = [int(side.ask("PUT", "/aligned", [("value", "1")])[1]) for side in sides]
     sides[1].ahead = theirs - ours
 
@@ -200,7 +200,7 @@ def watched(side, line, wanted, environment):
 
 
 def expiries(report, sides):
-    for path, fields in (("/soon", [("value", "1"), ("ttl", "1")]), ("/folder", [("dir", "true"), ("ttl", "2")])):
+    for path, fields in (("/soon", [("value", "1"), ("ttl", "3")]), ("/folder", [("dir", "true"), ("ttl", "4")])):
         both(sides, "PUT", path, fields)
     both(sides, "PUT", "/folder/key", [("value", "1")])
     last = sides[0].ask("GET", "/")[1]

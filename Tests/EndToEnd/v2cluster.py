@@ -124,4 +124,4 @@ def run(report: Report, programs: Programs, folder: str, options: argparse.Names
 
 
 if __name__ == "__main__":
-    main("the v2 API on three members", run)
+    main("the v2 API on three members", run, in_memory=True)

@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from .hosts import Host
 from .native import HASH_KV, STATUS, Client, Failure, StatusError, fields, message, revision_of
 from .servers import Process, Server, free_port
-from .waiting import eventually
+from .waiting import eventually, retrying
 
 
 class Relay:
@@ -75,7 +75,7 @@ class Relay:
         try:
             if self.is_cut:
                 raise OSError("cut")
-            inner = socket.create_connection(("127.0.0.1", self.target), timeout=2)
+            inner = socket.create_connection(("127.0.0.1", self.target), timeout=10)
         except OSError:
             outer.close()
             return
@@ -208,7 +208,7 @@ class Cluster:
     def start(self, member: Member, state: str = "new") -> None:
         member.start(self.founders, state, more=self.more(member) if callable(self.more) else self.more)
 
-    def wait(self, seconds: float = 40) -> None:
+    def wait(self, seconds: float = 90) -> None:
         for member in self.members:
             if not eventually(member.answers, seconds, 0.05):
                 raise Failure(f"{member.name} did not answer within {seconds} s:\n{member.log()[-2000:]}")
@@ -221,9 +221,9 @@ class Cluster:
             leaders = {leader for _, leader in told.values()}
             return next((member for member, (own, _) in told.items() if leaders == {own}), None)
 
-        found = eventually(find, 20)
+        found = eventually(find, 60)
         if found is None:
-            raise Failure("no leader within 20 s")
+            raise Failure("no leader within 60 s")
         return found
 
     def followers(self) -> list[Member]:
@@ -236,6 +236,9 @@ class Cluster:
 
     def hashes(self) -> list[tuple[int, ...]]:
         """What HashKV says of each member at one revision."""
+        return retrying(self.read_hashes)
+
+    def read_hashes(self) -> list[tuple[int, ...]]:
         with self.members[0].client() as client:
             revision = revision_of(client.call(1, message(f1=b"x")))
         found = []

@@ -101,7 +101,7 @@ class Faults:
                 return done in error.text
             return True
 
-        if not eventually(attempt, 40, 0.3):
+        if not eventually(attempt, 90, 0.3):
             raise Failure(f"the membership was not changed by method {method}")
 
     # For members that have a host each.
@@ -119,7 +119,7 @@ class Faults:
         leader = self.cluster.leader()
         number, others = leader.status()[0], self.others(leader)
         with losing([(leader.host, other.host) for other in others]):
-            if not eventually(lambda: all(other.status()[1] not in (0, number) for other in others), 30):
+            if not eventually(lambda: all(other.status()[1] not in (0, number) for other in others), 60):
                 raise Failure(f"nobody took the place of {leader.name}, whose packets were lost")
             self.last()
         return f"{leader.name} led, and lost all its packets"

@@ -175,7 +175,7 @@ class Connection:
             while not stream.done:
                 self.receive()
 
-    def wait_message(self, stream, timeout=10):
+    def wait_message(self, stream, timeout=60):
         """The stream's next message; None when it has ended, or when none comes."""
         self.flush()
         deadline = time.monotonic() + timeout

@@ -89,7 +89,7 @@ def prefix_end(prefix: bytes) -> bytes:
 class Client:
     """One connection. `send` and `receive` for what tests want to see raw, `call` for one request at a time."""
 
-    def __init__(self, port, preface=PREFACE, timeout=30, address="127.0.0.1"):
+    def __init__(self, port, preface=PREFACE, timeout=90, address="127.0.0.1"):
         self.socket = socket.create_connection((address, port), timeout=timeout)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.input = bytearray()

@@ -4,7 +4,7 @@ import contextlib
 import random
 import socket
 
-# Below the ephemeral range and below the ports of `free_port` and Tests/Released, which do not see these reservations.
+# Below the ephemeral range and below the ports of `free_port` and of Tests/Released, which does not see reservations.
 RESERVABLE = range(15_000, 20_000)
 
 

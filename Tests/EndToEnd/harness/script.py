@@ -25,6 +25,11 @@ class Report:
         self.passed = self.failed = self.skipped = 0
         # Of what passes nothing is said.
         self.quiet = False
+        self.is_timed = False
+
+    def in_time(self, condition: bool) -> bool:
+        """A condition on speed. It counts only with --timed, because scripts otherwise share the machine."""
+        return condition or not self.is_timed
 
     def check(self, condition: object, name: str, detail: object = "") -> bool:
         if condition:
@@ -124,10 +129,21 @@ def find_programs(options: argparse.Namespace, is_peer_needed: bool = True) -> N
 # The run
 
 
-def execute(title: str, options: argparse.Namespace, run: Callable[[Report, str], None]) -> NoReturn:
+def spacious_memory_directory() -> str | None:
+    """A tmpfs with space for the WALs of several concurrent scripts, if there is one."""
+    if not os.access("/dev/shm", os.W_OK):
+        return None
+    with open("/proc/meminfo", encoding="ascii") as file:
+        available = next(int(line.split()[1]) << 10 for line in file if line.startswith("MemAvailable:"))
+    return "/dev/shm" if min(available, shutil.disk_usage("/dev/shm").free) >= 8 << 30 else None
+
+
+def execute(title: str, options: argparse.Namespace, run: Callable[[Report, str], None], in_memory: bool = False) -> NoReturn:
     """Runs the checks in a temporary folder, ends what still runs, prints the closing line and exits."""
     report = Report()
-    folder = tempfile.mkdtemp(prefix="needletail-test-")
+    report.is_timed = options.timed
+    parent = spacious_memory_directory() if in_memory and not options.timed else None
+    folder = tempfile.mkdtemp(prefix="needletail-test-", dir=parent)
     Server.log_folder = os.path.join(folder, "logs")
     os.mkdir(Server.log_folder)
     print(f"{NAME}: {title} (seed {options.seed})", flush=True)
@@ -152,11 +168,16 @@ def parse(title: str, arguments: Arguments) -> argparse.Namespace:
     arguments(parser)
     add_seed(parser)
     parser.add_argument("--keep", action="store_true", help="keep the temporary folder")
+    parser.add_argument("--timed", action="store_true", help="also check durations and rates, on disk; needs an idle machine")
     return parser.parse_args()
 
 
-def main(title: str, run: Callable, arguments: Arguments = lambda parser: None) -> NoReturn:
-    """A script on Needletail's programs: `run(report, programs, folder, options, rng)`."""
+def main(title: str, run: Callable, arguments: Arguments = lambda parser: None, in_memory: bool = False) -> NoReturn:
+    """A script on Needletail's programs: `run(report, programs, folder, options, rng)`.
+
+    `in_memory` prefers a tmpfs. Every new server writes its WAL segments in full, and a disk that other scripts saturate
+    delays WAL writes enough to depose leaders.
+    """
 
     def all_arguments(parser: argparse.ArgumentParser) -> None:
         parser.add_argument("--programs", default=".build/release", help="folder of needletail and needletailctl")
@@ -167,6 +188,7 @@ def main(title: str, run: Callable, arguments: Arguments = lambda parser: None) 
         title,
         options,
         lambda report, folder: run(report, Programs(options.programs), folder, options, random.Random(options.seed)),
+        in_memory,
     )
 
 

@@ -1,6 +1,8 @@
 """The programs as running processes: Needletail and etcd on free ports of this machine. None outlives its script."""
 
 import atexit
+import collections
+import errno
 import glob
 import http.client
 import os
@@ -19,6 +21,28 @@ ROOT = os.path.normpath(os.path.join(os.path.dirname(os.path.abspath(__file__)),
 VENV = os.path.join(ROOT, ".venv-test")
 # Below those that the system gives to connections: one of them could take a port before its server does.
 PORTS = range(22_000, 32_000)
+# A long run draws ports without end, so only the latest stay reserved.
+RESERVATIONS_MAX = 200
+# The request timeout is 5 s plus two election timeouts, and a single member holds no election. The minimum lease TTL becomes 45 s.
+LONG_REQUEST_TIMEOUT = ["--election-timeout=30000"]
+
+reservations: collections.deque[int] = collections.deque()
+
+
+def reserve_port(port: int) -> bool:
+    """Keeps concurrent tests from drawing the port while its server is down. ports.py describes the mechanism."""
+    with socket.socket(socket.AF_UNIX) as lock, socket.socket() as probe:
+        try:
+            lock.bind(f"\0needletail-test-port-{port}")
+            probe.bind(("127.0.0.1", port))
+        except OSError as error:
+            if error.errno != errno.EADDRINUSE:
+                raise
+            return False
+        reservations.append(lock.detach())
+    if len(reservations) > RESERVATIONS_MAX:
+        os.close(reservations.popleft())
+    return True
 
 
 def free_port() -> int:
@@ -26,12 +50,14 @@ def free_port() -> int:
     draw = random.SystemRandom()
     while True:
         port = draw.choice(PORTS)
-        with socket.socket() as probe:
-            try:
-                probe.bind(("127.0.0.1", port))
-                return port
-            except OSError:
-                continue
+        if reserve_port(port):
+            return port
+
+
+def ctl_timeouts(arguments: Sequence[str] = ()) -> list[str]:
+    """Flags that replace the client's timeouts of 2 s and 5 s, except those that `arguments` set."""
+    flags = ("--dial-timeout", "--command-timeout")
+    return [f"{flag}=30s" for flag in flags if not any(str(word).startswith(flag) for word in arguments)]
 
 
 # Programs
@@ -51,7 +77,8 @@ class Programs:
         self, port: int, *arguments: str, data: bytes | None = None, timeout: float = 600
     ) -> subprocess.CompletedProcess[bytes]:
         return subprocess.run(
-            [self.ctl, f"--endpoints=127.0.0.1:{port}", *arguments], input=data, capture_output=True, timeout=timeout
+            [self.ctl, f"--endpoints=127.0.0.1:{port}", *ctl_timeouts(arguments), *arguments],
+            input=data, capture_output=True, timeout=timeout,
         )
 
     def check(self, directory: str) -> tuple[bool, str]:
@@ -149,7 +176,7 @@ class Process:
     def alive(self) -> bool:
         return self.process.poll() is None
 
-    def wait(self, timeout: float = 20) -> int | None:
+    def wait(self, timeout: float = 60) -> int | None:
         """The exit code, negative for a signal; None when it goes on running."""
         try:
             code = self.process.wait(timeout)
@@ -165,7 +192,7 @@ class Process:
     def stop(self, kind: int = signal.SIGTERM) -> int | None:
         """Gracefully; the exit code, None when it had to be killed."""
         self.process.send_signal(kind)
-        code = self.wait(30)
+        code = self.wait(60)
         if code is None:
             self.kill()
         return code
@@ -226,7 +253,7 @@ class Server(Process):
         finally:
             connection.close()
 
-    def wait_until_ready(self, timeout: float = 30, pause: float = 0.01) -> float:
+    def wait_until_ready(self, timeout: float = 90, pause: float = 0.01) -> float:
         """Seconds from the start to the first answer. A port that was free when it was drawn may not be any more."""
         deadline, starts = time.monotonic() + timeout, 1
         while time.monotonic() < deadline:

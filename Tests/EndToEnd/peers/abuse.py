@@ -25,7 +25,7 @@ class Attacker:
         self.socket = socket.socket()
         if receive_buffer:
             self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, receive_buffer)
-        self.socket.settimeout(10)
+        self.socket.settimeout(60)
         self.socket.connect(("127.0.0.1", port))
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.input, self.closed, self.goaway = bytearray(), False, None
@@ -41,7 +41,7 @@ class Attacker:
     def __exit__(self, *_):
         self.socket.close()
 
-    def send(self, data, timeout=10):
+    def send(self, data, timeout=60):
         """Whether all of it went out; a server that takes no more is given that time."""
         if self.closed:
             return False
@@ -52,6 +52,8 @@ class Attacker:
         except TimeoutError:
             return False
         except OSError:
+            # The GOAWAY may still be unread.
+            self.read(10)
             self.closed = True
             return False
 
@@ -98,18 +100,18 @@ class Attacker:
                         if name in ("grpc-status", ":status", "grpc-message"):
                             self.statuses.setdefault(stream, {})[name] = value
 
-    def outcome(self, seconds=5):
-        """How the server ended it: the GOAWAY's code, `closed` without one, or `open`."""
+    def outcome(self, seconds=60, until=lambda: False):
+        """How the server ended it: the GOAWAY's code, `closed` without one, or `open`. `until` ends the wait early."""
         deadline = time.monotonic() + seconds
-        while time.monotonic() < deadline and not self.closed:
-            self.read(min(0.2, deadline - time.monotonic()))
+        while time.monotonic() < deadline and not (self.closed or self.goaway or until()):
+            self.read(min(0.05, deadline - time.monotonic()))
         return self.goaway or ("closed" if self.closed else "open")
 
-    def answered(self, stream, seconds=5):
+    def answered(self, stream, seconds=60):
         """The grpc-status of a call; None when none comes."""
         deadline = time.monotonic() + seconds
         while time.monotonic() < deadline and "grpc-status" not in self.statuses.get(stream, {}):
-            if not self.read(0.1):
+            if stream in self.resets or not self.read(0.02):
                 break
         return self.statuses.get(stream, {}).get("grpc-status")
 

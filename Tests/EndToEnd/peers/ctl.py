@@ -8,9 +8,11 @@ import signal
 import subprocess
 import tempfile
 import time
+import urllib.request
 
 from harness import eventually, grpc
 from harness.protobuf import Malformed, Schema
+from harness.servers import ctl_timeouts
 from harness.stores import Store
 
 ANSWERS = {"put": "PutResponse", "get": "RangeResponse", "del": "DeleteRangeResponse", "txn": "TxnResponse"}
@@ -70,7 +72,7 @@ class Running:
         if not self.ended():
             self.process.send_signal(signal.SIGINT)
         try:
-            self.process.wait(10)
+            self.process.wait(60)
         except subprocess.TimeoutExpired:
             self.process.kill()
             self.process.wait()
@@ -86,7 +88,7 @@ class Side:
     """One server, and what is its own: ids and ports, which stand under common names in what is compared."""
 
     def __init__(self, program, tool):
-        self.store, self.tool = Store(program), tool
+        self.store, self.tool = Store(program, ["--bcrypt-cost=4"]), tool
 
     def ready(self, schema):
         self.store.wait_until_ready()
@@ -104,7 +106,17 @@ class Side:
         self.names += [(one, f"LEASE-{name}") for one in (f"{identity:016x}", f"{identity:x}", str(identity))]
 
     def command(self, args):
-        return [self.tool, f"--endpoints=127.0.0.1:{self.store.port}"] + [self.filled(arg) for arg in args]
+        return [self.tool, f"--endpoints=127.0.0.1:{self.store.port}", *ctl_timeouts(args)] + [self.filled(arg) for arg in args]
+
+    def gauge(self, name):
+        with urllib.request.urlopen(f"{self.store.url}/metrics", timeout=60) as response:
+            found = re.search(rf"^etcd_debugging_mvcc_{name} (\S+)", response.read().decode(), re.M)
+        return float(found[1]) if found else 0
+
+    def watchers_when_idle(self):
+        """The gauge of watchers once all earlier watch streams have ended. etcd's can drop below zero."""
+        eventually(lambda: self.gauge("watch_stream_total") <= 0 and self.gauge("watcher_total") <= 0)
+        return self.gauge("watcher_total")
 
     def filled(self, arg):
         return re.sub(r"\{([\w]+)\}", lambda found: self.leases.get(found[1], "7f7f7f"), arg)
@@ -160,8 +172,12 @@ class Both:
     def __call__(self, args, data=None, lease=None, unordered=False):
         found = self.run(args, data)
         if lease:
-            for side in self.sides:
-                self.name_lease(side, lease)
+            for side, (_, out, _) in zip(self.sides, found):
+                # A short lease may have expired by now.
+                if shown := re.match(rb"lease ([0-9a-f]+) granted", out):
+                    side.lease(lease, int(shown[1], 16))
+                else:
+                    self.name_lease(side, lease)
         self.compare(args, found, unordered)
 
     def name_lease(self, side, name):
@@ -178,14 +194,14 @@ class Both:
         args, running = begun
         self.compare(args, [one.stop() for one in running])
 
-    def until(self, begun, lines, timeout=15):
+    def until(self, begun, lines, timeout=60):
         """Waits for so many lines on both."""
         args, running = begun
         if not eventually(lambda: all(one.out().count(b"\n") >= lines or one.ended() for one in running), timeout):
             shown = [one.out() for one in running]
             self.report.check(False, f"{' '.join(args)}: {lines} lines within {timeout} s", shown)
 
-    def until_keys(self, prefix, count, timeout=15):
+    def until_keys(self, prefix, count, timeout=60):
         request = self.schema.encode("RangeRequest", {"key": prefix.encode(), "range_end": prefix[:-1].encode() + b"0", "count_only": True})
 
         def counts():
@@ -195,12 +211,13 @@ class Both:
         if not eventually(lambda: min(counts()) >= count, timeout):
             self.report.check(False, f"{count} keys under {prefix}", f"found {counts()}")
 
-    def watch(self, args, data=None, change=None, least=1, timeout=6):
-        """A watch, until nothing more has come for a while on both."""
+    def watch(self, args, data=None, change=None, least=1, timeout=60):
+        """A watch, until both have shown the same and nothing more has come for a while."""
+        idle = [side.watchers_when_idle() for side in self.sides] if change else []
         begun = self.begin(args, data)
         _, running = begun
         if change:
-            time.sleep(0 if any("--rev=" in arg and arg != "--rev=0" for arg in args) else 1.5)
+            eventually(lambda: all(side.gauge("watcher_total") > count for side, count in zip(self.sides, idle)))
             change()
         began = last = time.monotonic()
         sizes = None
@@ -209,8 +226,14 @@ class Both:
             if now != sizes:
                 sizes, last = now, time.monotonic()
             quiet = time.monotonic() - last
-            if quiet > 0.35 and all(size > 0 for size in now) or quiet > 1 and least == 0:
-                break
+            if quiet > 0.2 and all(size > 0 for size in now) or quiet > 1 and least == 0:
+                found = [(one.process.poll(), one.out(), one.err()) for one in running]
+                first, second = (self.plain(args, side, *one, False) for side, one in zip(self.sides, found))
+                if first == second:
+                    # Whatever arrives between now and the signal may reach only one of them.
+                    for one in running:
+                        one.stop()
+                    return self.compare(args, found)
             time.sleep(0.03)
         self.end(begun)
 
@@ -221,6 +244,16 @@ class Both:
         revisions = [self.schema.decode("RangeResponse", answer)["header"].get("revision", 0) for answer in answers]
         self.report.check(revisions[0] == revisions[1], "the stores' revisions", f"    {revisions}")
         return revisions[1]
+
+    def put_with_short_lease(self, key, name):
+        """Without etcdctl, whose start could outlast the lease."""
+        for side in self.sides:
+            answer = side.connection.call("/etcdserverpb.Lease/LeaseGrant", self.schema.encode("LeaseGrantRequest", {"TTL": 1}))[2]
+            identity = self.schema.decode("LeaseGrantResponse", answer)["ID"]
+            request = self.schema.encode("PutRequest", {"key": key, "value": b"v", "lease": identity})
+            code, message, _ = side.connection.call("/etcdserverpb.KV/Put", request)
+            self.report.check(code == 0, "a put with a short lease", f"    {code} {message}")
+            side.lease(name, identity)
 
     def raise_alarm(self, kind):
         for side in self.sides:
@@ -265,7 +298,7 @@ class Both:
         """`check datascale` on the tested server alone: it takes a while, and its figures are its own."""
         side = self.sides[0]
         command = side.command(["check", "datascale", "--load=s"])
-        done = subprocess.run(command, env=self.environment, capture_output=True, timeout=180)
+        done = subprocess.run(command, env=self.environment, capture_output=True, timeout=600)
         last = done.stdout.decode("utf-8", "replace").splitlines()[-1:]
         self.report.check(done.returncode == 0 and "PASS" in str(last), "check datascale", f"    {last} {done.stderr}")
 

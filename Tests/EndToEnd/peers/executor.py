@@ -232,10 +232,12 @@ def without_ids(value):
 
 
 class Near(int):
-    """A number that passes time: equal to others within two seconds' reach."""
+    """A number that passes time: equal to others within `seconds`."""
+
+    seconds = 2
 
     def __eq__(self, other):
-        return abs(int(self) - int(other)) <= 2
+        return abs(int(self) - int(other)) <= self.seconds
 
     def __ne__(self, other):
         return not self == other

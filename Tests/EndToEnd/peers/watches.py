@@ -198,7 +198,20 @@ class WatchStreams:
             self.until(index, operation, waited, lambda side: side.progress > 0 or side.stream.done)
             while waited is not sides and sides[0].take(0.3):
                 pass
-            self.compare(index, operation, name, sides)
+            # These sides gave no signal that they have sent everything.
+            unsettled = ([sides[0]] if waited is not sides else []) + ([sides[1]] if executor.revision == before else [])
+            self.compare_when_complete(index, operation, name, sides, unsettled)
+
+    def compare_when_complete(self, index, operation, name, sides, unsettled):
+        """A difference counts only once the unsettled sides have stopped sending."""
+        from .executor import Difference  # That module imports this one.
+
+        while True:
+            try:
+                return self.compare(index, operation, name, sides)
+            except Difference:
+                if not any(side.take(10) for side in unsettled):
+                    raise
 
     def compare(self, index, operation, name, sides):
         server, peer = self.pictures(name)
