@@ -14,6 +14,8 @@ from harness import main, varint
 RESULTS = os.path.join(os.path.dirname(__file__), "../../perf/results")
 # peers.jsonl is written by perf/peers/run, in a format of its own.
 RECORDED = [os.path.join(RESULTS, name) for name in sorted(os.listdir(RESULTS)) if name.endswith(".jsonl") and name != "peers.jsonl"]
+# One small result of each kind. A report of a large one takes seconds in an unoptimised build.
+RECORDED_SAMPLE = [os.path.join(RESULTS, f"{name}.jsonl") for name in ("engine-churn", "grpc", "mvcc", "restart", "watch")]
 
 
 def written(folder: str, name: str, lines: list[dict], first: dict | None = None) -> str:
@@ -85,9 +87,9 @@ def answers(report, bench: str, folder: str, rng: random.Random) -> None:
         "\x1b" not in out and "\u202e" not in out and "[31mred x" in out, "names can't steer the terminal", out)
 
 
-def files(report, bench: str, folder: str, rng: random.Random) -> None:
+def files(report, bench: str, folder: str, rng: random.Random, full: bool) -> None:
     """Every earlier result tells something; what is no result is refused by name."""
-    for path in RECORDED:
+    for path in RECORDED if full else RECORDED_SAMPLE:
         out = told(bench, path)
         report.check(": " in out and "exit" not in out, f"{os.path.basename(path)} is understood", out)
 
@@ -364,7 +366,7 @@ def pages(report, programs, bench: str, folder: str, rng: random.Random, picture
         found = real(report, bench, programs, folder, 0.3 if timed else 0.05)
         looks(report, browser, "real", page(report, bench, "real", found, folder), pictures, full, complete=timed)
         long = [f"needletail with a long name and flag number {i}" for i in range(12)]
-        for name, labels, reps in (("twelve", long, 6), ("once", ["needletail", "redis"], 1)):
+        for name, labels, reps in (("twelve", long, 6 if full else 3), ("once", ["needletail", "redis"], 1)):
             url = page(report, bench, name, [written(folder, name, crowd(rng, labels, reps))], folder)
             looks(report, browser, name, url, pictures, full)
         use(report, browser, url.replace("once", "twelve"))
@@ -377,21 +379,22 @@ def pages(report, programs, bench: str, folder: str, rng: random.Random, picture
             browser.picture(os.path.join(pictures, "alone.png"))
         timeline(report, browser, page(report, bench, "failover", [written(folder, "failover", failover(rng))], folder), pictures, full)
         hostile(report, browser, bench, folder, rng)
-        browser.open(page(report, bench, "recorded", RECORDED, folder))
+        browser.open(page(report, bench, "recorded", RECORDED if full else RECORDED_SAMPLE, folder))
         seen = browser.run(LOOK)
-        report.check(seen["rows"] > 0 and not seen["strange"] and not browser.complaints, "all published results on one page", seen)
+        report.check(seen["rows"] > 0 and not seen["strange"] and not browser.complaints, "published results on one page", seen)
         if pictures:
             browser.picture(os.path.join(pictures, "recorded.png"))
 
 
-def strange(report, bench: str, folder: str, rng: random.Random) -> None:
+def strange(report, bench: str, folder: str, rng: random.Random, full: bool) -> None:
     """No number and no type that a field may have ends in anything but an answer or an error."""
     [line] = crowd(rng, ["one"], 1)[:1]
     line |= {"saturated": False, "errors": 1, "max_ns": 1e9, "members": 3, "memory": 1e9, "intervals": [{}], "events": [{}]}
     first = {"cores": [], "memory_bytes": 1e300, "programs": {"one": 5}, "matrix": 5, "ask": [], "args": {}}
     lines = []
-    for field in line:
-        for value in (0, -1, 1e300, 5e-324, None, True, "", "x", [], {}):
+    values = (0, -1, 1e300, 5e-324, None, True, "", "x", [], {})
+    for number, field in enumerate(line):
+        for value in values if full else [values[number % len(values)]]:
             if field != "suite" or value == "x":
                 lines += [line | {"label": f"{field} {value}", "rep": rep, field: value} for rep in (1, 2, 3)]
     path = written(folder, "strange", lines, first)
@@ -405,9 +408,9 @@ def strange(report, bench: str, folder: str, rng: random.Random) -> None:
 def run(report, programs, folder, options, rng):
     bench = os.path.abspath(options.bench)
     answers(report, bench, folder, rng)
-    files(report, bench, folder, rng)
-    strange(report, bench, folder, rng)
-    regressions(report, bench, folder, 50 if options.full else 10)
+    files(report, bench, folder, rng, options.full)
+    strange(report, bench, folder, rng, options.full)
+    regressions(report, bench, folder, 50 if options.full else 1)
     if options.pictures:
         os.makedirs(options.pictures, exist_ok=True)
     pages(report, programs, bench, folder, rng, options.pictures, options.full, options.timed)
@@ -415,7 +418,7 @@ def run(report, programs, folder, options, rng):
 
 def arguments(parser):
     parser.add_argument("--bench", default=".build-test/release/needletail-bench", help="the program")
-    parser.add_argument("--full", action="store_true", help="check every width in both color schemes, and compare more runs")
+    parser.add_argument("--full", action="store_true", help="check all inputs, widths and color schemes instead of a sample")
     parser.add_argument("--pictures", help="folder for a picture of each page, to look at")
 
 
