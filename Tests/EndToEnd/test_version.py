@@ -3,9 +3,12 @@
 import subprocess
 from pathlib import Path
 
-VERSION = "0.3.0"
+import pytest
+
+VERSION = "0.4.0"
 
 
+@pytest.mark.smoke
 def test_version(programs: Path) -> None:
     server = subprocess.check_output([programs / "needletail", "--version"], text=True, timeout=60)
     client = subprocess.check_output([programs / "needletailctl", "version"], text=True, timeout=60)

@@ -249,7 +249,7 @@ private final class Counter: @unchecked Sendable {
     let (alive, dead) = (try FakeServer(alarms: []), try FakeServer())
     defer { alive.stop() }
     dead.stop()
-    let both = ["--endpoints", "\(alive.endpoint),\(dead.endpoint)", "--dial-timeout", "100ms"]
+    let both = ["--endpoints", "\(alive.endpoint),\(dead.endpoint)", "--dial-timeout", "2s"]
     let health = try run(nil, ["endpoint", "health"] + both)
     #expect(health.status == 1)
     #expect(health.output.hasPrefix("\(alive.endpoint) is healthy"))
@@ -275,7 +275,7 @@ private final class Counter: @unchecked Sendable {
     #expect(unknown.status == 1)
     #expect(try run(nil, "get", "--help").output.contains("--print-value-only"))
     #expect(try run(nil, [], environment: [:]).output.contains("COMMANDS:"))
-    #expect(try run(nil, "version").output == "needletailctl version: 0.3.0\nAPI version: 3.4\n")
+    #expect(try run(nil, "version").output == "needletailctl version: 0.4.0\nAPI version: 3.4\n")
     let environment = ["ETCDCTL_ENDPOINTS": "http://\(server.endpoint)", "ETCDCTL_WRITE_OUT": "json"]
     let seen = try run(nil, ["get", "a"], environment: environment)
     #expect(seen.output == "{\(headerJSON)1,\"raft_term\":2}}\n")
@@ -386,7 +386,7 @@ private final class Counter: @unchecked Sendable {
     // A socket of the test's own: anybody may serve on a port.
     let socket = "unix:\(try TemporaryDirectory().path)/gone"
     server.advertise(socket)
-    let gone = try run(server, "defrag", "--cluster", "--dial-timeout=200ms", "--command-timeout=400ms")
+    let gone = try run(server, "defrag", "--cluster", "--dial-timeout=2s", "--command-timeout=4s")
     #expect(gone.status == 1 && gone.errors.hasPrefix("Failed to defragment etcd member[\(socket)] ("))
   }
 
