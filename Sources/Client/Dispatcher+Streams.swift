@@ -100,6 +100,10 @@ extension Dispatcher {
     return true
   }
 
+  func usesGRPC(_ call: StreamCall) -> Bool {
+    call.place.flatMap { slots[$0.slot].connection }?.isTranslated ?? false
+  }
+
   /// Ends a stream where it is, as if its connection were lost.
   func move(_ call: StreamCall, because why: String, _ now: Instant) {
     guard let place = call.place else { return }

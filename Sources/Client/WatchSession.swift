@@ -218,13 +218,19 @@ package final class WatchSession {
 
   /// The server ends a watch. If that is for its token, all watches go on after a login: they share the stream.
   private func refuse(_ watch: Watch, _ response: WatchResponse) {
-    if StatusError.wantsLogin(response.cancelReason), !watch.hasRenewedLogin, let call, dispatcher.renewLogin(of: call)
+    if !watch.hasRenewedLogin, let call, mayBeForItsToken(response.cancelReason, call), dispatcher.renewLogin(of: call)
     {
       watch.hasRenewedLogin = true
       return
     }
     watch.received(response)
     end(watch, .server(StatusError(.cancelled, response.cancelReason)))
+  }
+
+  /// etcd 3.4 and early releases of 3.5 report an invalid token as a denied permission when they cancel a watch.
+  private func mayBeForItsToken(_ reason: String, _ call: StreamCall) -> Bool {
+    StatusError.wantsLogin(reason)
+      || dispatcher.usesGRPC(call) && reason.hasSuffix(StatusError.permissionDenied.message)
   }
 
   private func takeProgress(_ response: WatchResponse, _ watch: Watch) {

@@ -147,6 +147,9 @@ def test_watch_continues_after_a_restart(server: Etcd) -> None:
     revision = json.loads(server.ctl("put", "watched", "1", "-w", "json"))["header"]["revision"]
     with server.ctl.running("watch", "watched", f"--rev={revision}") as watch:
         assert read_lines(watch, 3) == ["PUT", "watched", "1"]
+        # etcd restores a token only by replaying its login from the WAL. After a commit of the backend, the token is certainly lost.
+        server.etcdctl("put", "after the login", "1")
+        server.etcdctl("defrag")
         server.node.process.kill()
         server.start()
         server.etcdctl("put", "watched", "2")
