@@ -190,7 +190,10 @@ struct ReclaimTests {
     @Sendable func run(_ role: Int) {
       do {
         switch role {
-        case 0: try Self.churn(database, tree, until: deadline)
+        case 0:
+          try Self.churn(database, tree) {
+            Date() < deadline || snapshots.load(ordering: .relaxed) <= 10 && failures.withLock { $0.isEmpty }
+          }
         case 1: while !stop.load(ordering: .relaxed) { try database.checkpoint() }
         default:
           let reader = try database.makeReader()
@@ -221,18 +224,17 @@ struct ReclaimTests {
     }
     for done in threads { done.wait() }
     #expect(failures.withLock { $0 } == [])
-    #expect(snapshots.load(ordering: .relaxed) > 10)
     #expect(try database.check().isClean)
     // Long churn in little space: pages are used again.
     #expect(database.statistics.fileBytes < 64 << 20)
     database.close()
   }
 
-  private static func churn(_ database: Database, _ tree: TreeID, until deadline: Date) throws {
+  private static func churn(_ database: Database, _ tree: TreeID, while isNeeded: () -> Bool) throws {
     var random = SeededGenerator(99)
     var balances = [UInt64](repeating: 1000, count: accounts)
     var number: UInt64 = 1
-    while Date() < deadline {
+    while isNeeded() {
       number += 1
       try database.write { batch in
         for _ in 0..<5 {

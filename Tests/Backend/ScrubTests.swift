@@ -178,7 +178,7 @@ struct ScrubTests {
     let scrubber = try Scrubber(database)
     let deadline = Date().addingTimeInterval(Double(setting("NEEDLETAIL_SECONDS") ?? 4))
     var passes = 0
-    while Date() < deadline {
+    while Date() < deadline || passes <= 3 || batches.load(ordering: .relaxed) <= 5 {
       let (_, damage) = pass(scrubber)
       #expect(damage == [], "seed \(seed)")
       if !damage.isEmpty { break }
@@ -186,7 +186,6 @@ struct ScrubTests {
     }
     isOver.store(true, ordering: .relaxed)
     while !thread.isFinished { usleep(1000) }
-    #expect(passes > 3 && batches.load(ordering: .relaxed) > 5, "\(passes) passes")
     // The same file with damage behind the engine's back: seen on disk although the page cache has been read before.
     let page = try database.withSnapshot { Int($0.snapshot.pointee.roots[1].page) }
     let file = open(directory.file("db"), O_RDWR)

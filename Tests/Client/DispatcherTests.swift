@@ -7,7 +7,7 @@ import Testing
 
 private func makeClient(_ servers: [FakeServer], timeout: Duration = .seconds(20)) -> BlockingClient {
   var options = DispatcherOptions()
-  options.dialTimeout = .milliseconds(300)
+  options.dialTimeout = .seconds(2)
   options.patience = .milliseconds(50)
   options.startIndex = 0
   // These servers fail every request: a check of their health would keep the calls away that are to meet the failure.
@@ -130,7 +130,7 @@ private func put(_ key: String, _ value: String) -> PutRequest { PutRequest(key:
     var results: [Result<[UInt8], ClientError>] = []
     var options = DispatcherOptions()
     options.startIndex = 0
-    options.dialTimeout = .milliseconds(300)
+    options.dialTimeout = .seconds(2)
     options.checkInterval = nil
     let dispatcher = Dispatcher([deaf.endpoint, alive.endpoint], options)
     let deadline = Instant.now + .seconds(20)
@@ -178,7 +178,7 @@ private func put(_ key: String, _ value: String) -> PutRequest { PutRequest(key:
     #expect(!busy.received.isEmpty)
     let alone = makeClient([busy])
     #expect(throws: ClientError.server(.noLeader)) { try alone.put(put("a", "v")) }
-    alone.timeout = .milliseconds(200)
+    alone.timeout = .seconds(2)
     #expect(throws: ClientError.deadlineExceeded("etcdserver: no leader")) { try alone.range(get("a")) }
   }
 

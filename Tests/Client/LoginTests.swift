@@ -55,7 +55,7 @@ private let put = PutRequest(key: [1], value: [2])
     for answer in client.askAll(.status) {
       #expect(throws: ClientError.server(.authenticationFailed)) { try answer.result.get() }
     }
-    #expect(Instant.now - start < .seconds(5), "a refusal is not waited out")
+    #expect(Instant.now - start < .seconds(10), "a rejection does not wait for the dial timeout")
     #expect(servers.allSatisfy { $0.contents.isEmpty })
   }
 

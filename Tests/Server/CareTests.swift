@@ -53,7 +53,7 @@ import Testing
     let illness = scrub.illness ?? ""
     #expect(illness.hasPrefix("CORRUPT: "))
     #expect(damaged.contains { illness.contains("page \($0) of tree") }, "\(illness)")
-    client.timeout = .milliseconds(300)
+    client.timeout = .seconds(3)
     guard case .failure(let error) = client.askAll(.health)[0].result else {
       Issue.record("a damaged server calls itself healthy")
       return

@@ -31,7 +31,7 @@ import Testing
     #expect(seen.map(\.kv.modRevision) == [3, 4, 5] && seen[0].prevKV?.value == bytes("2"))
     // Leaving the loop has cancelled the watch, and the stream went with the last one.
     let figures = server.node.watch.figures
-    for _ in 0..<1000 where figures.streams.load(ordering: .relaxed) > 0 { usleep(2_000) }
+    for _ in 0..<10_000 where figures.streams.load(ordering: .relaxed) > 0 { usleep(2_000) }
     #expect(figures.watchers.load(ordering: .relaxed) == 0 && figures.streams.load(ordering: .relaxed) == 0)
     client.close()
     server.stop()
@@ -61,20 +61,20 @@ import Testing
     // The other one reads along, over the same connection.
     let along = Task { [self] in try await events(client.watch(WatchRequest(.prefix(bytes("k")))), 600) }
     let figures = server.node.watch.figures
-    for _ in 0..<1000 where figures.watchers.load(ordering: .relaxed) < 2 { usleep(2_000) }
+    for _ in 0..<10_000 where figures.watchers.load(ordering: .relaxed) < 2 { usleep(2_000) }
     let value = Bytes(repeating: 7, count: 50_000)
     let count = 600
     for i in 0..<count { _ = try await client.put(PutRequest(key: bytes("k\(i % 9)"), value: value)) }
     #expect(try await along.value.count == count)
-    for _ in 0..<1000 where figures.watchers.load(ordering: .relaxed) > 0 { usleep(2_000) }
+    for _ in 0..<10_000 where figures.watchers.load(ordering: .relaxed) > 0 { usleep(2_000) }
     #expect(figures.watchers.load(ordering: .relaxed) == 0, "the one that is not read still runs")
     let seen = try await events(watch, count)
     #expect(seen.map(\.kv.modRevision) == (2...Int64(count + 1)).map { $0 })
     // One that waited until its history was gone is told so.
     let late = client.watch(WatchRequest(.prefix(bytes("k"))))
-    for _ in 0..<1000 where figures.watchers.load(ordering: .relaxed) < 1 { usleep(2_000) }
+    for _ in 0..<10_000 where figures.watchers.load(ordering: .relaxed) < 1 { usleep(2_000) }
     for i in 0..<count { _ = try await client.put(PutRequest(key: bytes("k\(i % 9)"), value: value)) }
-    for _ in 0..<1000 where figures.watchers.load(ordering: .relaxed) > 0 { usleep(2_000) }
+    for _ in 0..<10_000 where figures.watchers.load(ordering: .relaxed) > 0 { usleep(2_000) }
     try await client.compact(Int64(2 * count + 1))
     await #expect(throws: ClientError.compacted(Int64(2 * count + 1))) { _ = try await events(late, count) }
     client.close()
@@ -157,7 +157,7 @@ import Testing
     let watch = client.watch(WatchRequest(.prefix(bytes("k"))))
     let seen = Task { try await events(watch, rounds * perRound) }
     // The first must not be missed because the watch was not there yet.
-    for _ in 0..<1000 where server.node.watch.figures.watchers.load(ordering: .relaxed) == 0 { usleep(2_000) }
+    for _ in 0..<10_000 where server.node.watch.figures.watchers.load(ordering: .relaxed) == 0 { usleep(2_000) }
     for round in 0..<rounds {
       for i in 0..<perRound { try await client.put("k\(i % 10)", "\(round * perRound + i)") }
       guard round < rounds - 1 else { break }

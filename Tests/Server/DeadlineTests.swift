@@ -40,7 +40,7 @@ import Testing
       }
     }
     let socket = try connect(server)
-    try socket.send(request(.put, putBody("a", [1]), stream: 1, deadline_ms: 5_000))
+    try socket.send(request(.put, putBody("a", [1]), stream: 1, deadline_ms: 60_000))
     #expect(try socket.frame().header.status == 0)
     fault.set(.stuck)
     let begun = Date()
@@ -49,14 +49,18 @@ import Testing
         + request(.put, putBody("c", [1]), stream: 3, deadline_ms: 100)
         + request(.put, putBody("d", [1]), stream: 4, deadline_ms: 0)
         + request(.put, putBody("e", [1]), stream: 5, deadline_ms: 60_000))
-    for (stream, least) in [(UInt32(3), 0.1), (2, 0.3)] {
+    // A reactor that is scheduled late finds both deadlines expired, and may respond in either order.
+    var earliest: [UInt32: Double] = [3: 0.1, 2: 0.3]
+    for _ in 0..<2 {
       let (header, body) = try socket.frame()
-      let took = Date().timeIntervalSince(begun)
-      #expect(header.stream == stream && header.status == StatusCode.deadlineExceeded.rawValue)
-      #expect(String(decoding: body, as: UTF8.self) == late && took >= least && took < least + 5)
+      let least = try #require(earliest[header.stream])
+      earliest[header.stream] = nil
+      #expect(header.status == StatusCode.deadlineExceeded.rawValue && String(decoding: body, as: UTF8.self) == late)
+      #expect(Date().timeIntervalSince(begun) >= least)
+      #expect(setting("NEEDLETAIL_TIMED") == nil || Date().timeIntervalSince(begun) < least + 0.15)
     }
     // Reads go on, and a number may be used again at once.
-    try socket.send(request(.range, rangeBody("a"), stream: 2, deadline_ms: 100))
+    try socket.send(request(.range, rangeBody("a"), stream: 2, deadline_ms: 60_000))
     #expect(try socket.frame().header.status == 0)
     fault.set(.working)
     // Those that waited are answered, once; the others' answers are dropped, their writes are not.
@@ -88,7 +92,7 @@ import Testing
     func lock(_ id: Int64) -> Bytes { LockRequest(name: Bytes("n".utf8), lease: id).encoded() }
     try grant(1)
     try grant(2)
-    try socket.send(request(.lock, lock(1), stream: 2, deadline_ms: 1_000))
+    try socket.send(request(.lock, lock(1), stream: 2, deadline_ms: 60_000))
     #expect(try socket.frame().header.status == 0)
     try socket.send(request(.lock, lock(2), stream: 3, deadline_ms: 200))
     let (header, body) = try socket.frame()

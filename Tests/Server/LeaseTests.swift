@@ -115,13 +115,13 @@ extension RunningNode {
   @Test func expiryGoesThroughTheLog() throws {
     let directory = try TemporaryDirectory()
     var running = try RunningNode(directory.path, LeaseTests.quick)
-    _ = try running.grant(1, id: 5)
-    _ = try running.grant(1, id: 6)
+    // The renewed lease is granted first, so it would expire first.
+    _ = try running.grant(3, id: 6)
+    _ = try running.grant(4, id: 5)
     #expect(try running.put([1], lease: 5).status == 0 && running.put([2], lease: 6).status == 0)
-    let deadline = Date().addingTimeInterval(2.5)
-    while Date() < deadline {
-      #expect(try running.keepAlive(6).ttl == 1)
-      usleep(100_000)
+    _ = try eventually {
+      #expect(try running.keepAlive(6).ttl == 3)
+      return try running.everything().count < 2
     }
     #expect(try running.everything().keys.sorted { $0[0] < $1[0] } == [[2]])
     #expect(try running.range([1]).header.revision == 4)

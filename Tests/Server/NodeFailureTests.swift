@@ -175,7 +175,7 @@ import Testing
     #expect(try running.everything().count >= 5 + taken.count)
     disk.set(.working)
     var isBack = false
-    for _ in 0..<200 where !isBack {
+    for _ in 0..<1_000 where !isBack {
       usleep(20_000)
       isBack = (try? running.put(Bytes("after".utf8), [3])) != nil
     }

@@ -76,13 +76,13 @@ private func guardedServer(_ adjust: @escaping (inout NodeOptions) -> Void = { _
   }
 
   @Test func unusedTokensEnd() throws {
-    let (server, root) = try guardedServer { $0.users.tokenTTL = 2 }
+    let (server, root) = try guardedServer { $0.users.tokenTTL = 3 }
     defer { server.stop() }
-    for _ in 0..<6 {
-      usleep(500_000)
+    for _ in 0..<20 {
+      usleep(200_000)
       #expect(try root.ask(.range, rangeBody("x")).status == 0)
     }
-    usleep(2_200_000)
+    usleep(3_200_000)
     #expect(try root.ask(.range, rangeBody("x")) == refusal(.invalidAuthToken))
   }
 

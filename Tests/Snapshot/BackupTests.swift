@@ -94,7 +94,7 @@ struct BackupTests {
     thread.start()
     defer { isOver.store(true, ordering: .relaxed) }
     var seen: Set<UInt64> = []
-    for round in 0..<15 {
+    for round in 0..<1_000 where round < 15 || seen.count <= 5 {
       usleep(20_000)
       let path = directory.file("snapshot\(round)")
       try database.backup(to: path)

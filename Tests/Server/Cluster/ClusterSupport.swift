@@ -24,7 +24,8 @@ final class RunningCluster {
         options.peerListeners = listeners[number].map { PeerListener($0, isSecure: false) }
         options.reactors = 2
         options.consensus.heartbeat_ms = 20
-        options.consensus.election_ms = 300
+        // Long enough that a busy machine causes no election.
+        options.consensus.election_ms = 2_000
         adjust(&options)
       }
     }
