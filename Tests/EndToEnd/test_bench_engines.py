@@ -96,8 +96,7 @@ def test_reader_processes(tools: Path) -> None:
         (test + name, label, *fields) for test in ("get", "getsame") for name, fields in arrangements.items() for label in ("backend", "lmdb")]
     # Threads and processes read the same values, and time the same number of gets.
     assert len({(row["test"].split("+")[0], row["checksum"], row["samples"]) for row in found}) == 2
-    # A busy machine may not schedule the writer during one short measurement.
-    assert any(row["commits_per_s"] > 0 for row in found if "commit_rate" in row)
+    assert all(row["commits_per_s"] > 0 for row in found if "commit_rate" in row)
     assert "ns per transaction" in result.stderr
 
 

@@ -40,14 +40,15 @@ final class BackgroundWriter: @unchecked Sendable {
     var commits: UInt64 = 0
     var rng = Rng(seed: 0x5EED)
     do {
-      while !isStopping.load(ordering: .relaxed) {
+      // At least one commit, even if this thread is first scheduled after the reads have ended.
+      repeat {
         records.removeAll()
         for _ in 0..<batch { records.append(id: rng.below(n)) }
         try write(records)
         commits += 1
         // The schedule is fixed, so a writer that was late catches up.
         if let rate { Self.sleep(until: start + commits * 1_000_000_000 / UInt64(rate)) }
-      }
+      } while !isStopping.load(ordering: .relaxed)
       let seconds = Double(nanoseconds() - start) / 1e9
       work = Work(records: commits * UInt64(batch), commitsPerSecond: Double(commits) / seconds)
     } catch {

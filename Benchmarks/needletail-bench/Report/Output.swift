@@ -153,7 +153,10 @@ func beside(_ results: String, _ ending: String) -> String {
 
 /// Rows with their cells under each other, the first to the left and the others to the right.
 func aligned(_ rows: [[String]]) -> [String] {
-  let widths = (0..<(rows.map(\.count).max() ?? 0)).map { i in rows.map { i < $0.count ? $0[i].count : 0 }.max() ?? 0 }
+  var widths = [Int](repeating: 0, count: rows.map(\.count).max() ?? 0)
+  for row in rows {
+    for (i, cell) in row.enumerated() { widths[i] = max(widths[i], cell.count) }
+  }
   return rows.map { row in
     row.enumerated().map { i, cell in i == 0 ? padded(cell, -widths[0]) : padded(cell, widths[i] + 3) }.joined()
   }
