@@ -14,8 +14,6 @@ from launcher import Launcher, launching
 
 ROOT = DIRECTORY.parents[1]
 SCRIPT_MODULE = DIRECTORY / "test_scripts.py"
-# Scripts use much CPU and their deadlines assume this limit. Further workers run only the other tests, which mostly wait.
-CONCURRENT_SCRIPTS = 2
 RUN_LOCK = pytest.StashKey[int]()
 
 
@@ -24,7 +22,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     group.addoption("--programs", metavar="DIR", default=str(ROOT / ".build/release"),
                     help="shipping build: needletail and needletailctl (default: .build/release)")
     group.addoption("--tools", metavar="DIR", default=str(ROOT / ".build-test/release"),
-                    help="optimised build with assertions: all four binaries (default: .build-test/release)")
+                    help="build with assertions: all four binaries (default: .build-test/release)")
     group.addoption("--scripts", metavar="NAMES", default="",
                     help="run only these scripts, test modules or test directories, separated by spaces")
     group.addoption("--list", action="store_true", help="list the names that --scripts accepts, and run nothing")
@@ -48,7 +46,7 @@ def pytest_cmdline_main(config: pytest.Config) -> int | None:
         return None
     for script in SCRIPTS:
         arguments = script.arguments.format(programs=".build/release", tools=".build-test/release")
-        print(f"{script.name:18} {script.description}{' (runs alone)' if script.alone else ''}")
+        print(f"{script.name:18} {script.description}{' (in `make test`)' if script.smoke else ''}")
         print(f"{'':18} needs: {script.needs}")
         print(f"{'':18} {script.path.relative_to(ROOT)} {arguments}")
     print("\nTest modules and directories:", *sorted(all_module_names()), sep="\n  ")
@@ -103,6 +101,11 @@ def runs_alone(item: pytest.Item) -> bool:
     return item.get_closest_marker("alone") is not None
 
 
+def uses_module_fixture(item: pytest.Item) -> bool:
+    definitions = item._fixtureinfo.name2fixturedefs.values() if isinstance(item, pytest.Function) else ()
+    return any(definition[-1].scope == "module" for definition in definitions)
+
+
 def script_name(item: pytest.Item) -> str | None:
     if isinstance(item, pytest.Function) and item.path == SCRIPT_MODULE:
         return item.callspec.id
@@ -122,10 +125,11 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     if names := selected_names(config):
         items[:] = [item for item in items if script_name(item) in names or names & module_names(item.path)]
-    for index, item in enumerate(item for item in items if script_name(item) and not runs_alone(item)):
-        item.add_marker(pytest.mark.xdist_group(f"lane{index % CONCURRENT_SCRIPTS}"))
-    # A worker that waits for the exclusive lock is idle, so all parallel tests come first.
-    items.sort(key=runs_alone)
+    # Every worker would otherwise start the servers of a module's fixtures again.
+    for item in filter(uses_module_fixture, items):
+        item.add_marker(pytest.mark.xdist_group(item.path.stem))
+    # The long tests start first, so that no worker is idle at the end. A worker that waits for the exclusive lock is idle too.
+    items.sort(key=lambda item: (runs_alone(item), not script_name(item), not uses_module_fixture(item)))
 
 
 # This is the outermost wrapper, so waiting for the lock does not count towards a test's time limit.

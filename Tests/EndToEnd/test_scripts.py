@@ -49,7 +49,7 @@ def arguments(script, request):
 
 @pytest.mark.timeout(TIME_LIMIT_SECONDS + 60)
 @pytest.mark.parametrize(
-    "script", [pytest.param(script, id=script.name, marks=[pytest.mark.alone] if script.alone else []) for script in SCRIPTS]
+    "script", [pytest.param(script, id=script.name, marks=[pytest.mark.smoke] if script.smoke else []) for script in SCRIPTS]
 )
 def test_script(script, request):
     started = time.monotonic()

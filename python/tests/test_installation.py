@@ -39,7 +39,7 @@ def venv(tmp_path):
 
 
 def test_the_wheel_works_without_swift(venv):
-    [wheel] = ROOT.glob("dist/*.whl")
+    [wheel] = Path(os.environ.get("NEEDLETAIL_DIST", ROOT / "dist")).glob("*.whl")
     assert re.fullmatch(r"needletail-[\d.]+-cp311-abi3-manylinux.+\.whl", wheel.name)
     done = venv.install(wheel)
     assert done.returncode == 0, done.stdout

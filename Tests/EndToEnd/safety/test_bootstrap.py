@@ -1,12 +1,14 @@
 """A member that is killed while it bootstraps or joins never forms a cluster of its own."""
 
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 from harness.steps import kill_at_step
 from harness.testbed import NO_RECONFIG_CHECK, Node, Testbed, copy_directory, during, wait_for
+
+from .conftest import Steps
 
 ADVICE = re.compile(r"--initial-cluster|member add|add it again|empty (data )?directory")
 # A joiner that does not know its ID yet exits if no member responds. A service manager restarts it.
@@ -91,7 +93,7 @@ def third_joiner(testbed: Testbed) -> tuple[Node, Node]:
 
 @pytest.mark.parametrize("prepare", [third_founder, third_joiner], ids=["founder", "joiner"])
 def test_killed_at_every_step(
-    new_testbed: Callable[[str], Testbed], steps: Iterator[int], prepare: Callable[[Testbed], tuple[Node, Node]]
+    new_testbed: Callable[[str], Testbed], steps: Steps, prepare: Callable[[Testbed], tuple[Node, Node]]
 ) -> None:
     for count, step in enumerate(steps):
         # The cluster remembers a member's data directory, so each step needs a new cluster.
@@ -101,7 +103,7 @@ def test_killed_at_every_step(
             victim, other = prepare(testbed)
             other.write(b"before")
             if not kill_and_restart(testbed, victim, other, step, rejoins_with_flags=count % 2 == 0):
-                return
+                steps.not_reached(step)
 
 
 def kill_and_restart(testbed: Testbed, victim: Node, other: Node, step: int, rejoins_with_flags: bool) -> bool:

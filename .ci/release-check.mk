@@ -1,0 +1,137 @@
+# The long checks, included by the Makefile. Each part is a target of its own and takes at most 45 minutes on two cores.
+
+SOAK_PARTS = soak-unit soak-engine soak-kills soak-cluster soak-linear soak-simulator soak-etcd soak-end-to-end soak-crowd
+PARTS ?= mutants sanitize-address fuzz sanitize-thread test-old-releases test-packages $(SOAK_PARTS)
+
+MUTANTS      ?=
+FUZZ_SECONDS ?= 60
+FUZZED       ?=
+SOAK_CYCLES  ?= 200
+# Members killed and partitioned, of three and of five.
+SOAK_CLUSTER_CYCLES ?= 300
+# Readers and writers of a shared file.
+SOAK_KILLS   ?= 10000
+SOAK_IMAGES  ?= 100000
+SOAK_TALLY   ?=
+
+# Without a given seed, the soak tests take a fresh one. All other tests take the same seeds each time.
+FRESH := $(or $(NEEDLETAIL_SEED),$(shell od -An -N4 -tu4 /dev/urandom | tr -d ' '))
+CPUS  := $(shell nproc)
+# Only the engine's tests of corruption and errors look for leaks. Tests that crash logs and servers drop them without closing them.
+LEAKFREE = BackendTests\.(Embedding|Corruption|ErrorInjection|Scrub|VerifiedRead|Folio|Shrink)Tests
+LEAKS    = ASAN_OPTIONS=detect_leaks=1 LSAN_OPTIONS=suppressions=$(CURDIR)/.ci/lsan-suppressions
+TSAN     = TSAN_OPTIONS=suppressions=$(CURDIR)/.ci/tsan-suppressions
+# The other tests have one thread, and some of them would take an hour.
+THREADED = (ServerTests|ClientTests|TransportTests|WALTests|SnapshotTests|MVCCTests)\.|ReclaimTests|ScrubTests|CursorTests|ReadAheadTests|SharedCheckpointTests|ManyReadersTests
+SIM      = $(TESTED)/needletail-sim
+# These run Tests/EndToEnd/NAME.py on the shipping build, with its assertions on time.
+script       = $(PYTHON) Tests/EndToEnd/$(1).py --programs $(PRODUCTS) --timed
+against-etcd = $(PYTHON) Tests/EndToEnd/$(1).py --server $(PRODUCTS)/needletail --timed
+
+.PHONY: release-check build-asan sanitize soak $(PARTS) $(SOAK_PARTS)
+
+release-check: deps-test ## Run the long checks before a release, for hours (PARTS="names": only those; each is also a target)
+	@bash .ci/dependencies cross && bash .ci/dependencies image
+	@echo "make release-check: NEEDLETAIL_SEED=$(FRESH) repeats the soak tests. Logs: .build-logs"
+	@MAKEFLAGS="$$MAKEFLAGS FRESH=$(FRESH)" .ci/stages $@ $(PARTS)
+
+mutants: build-tests ## Run the tests and the simulator against each seeded bug (MUTANTS="names": only those; MUTANTS=--all: full table)
+	.ci/mutants .build-test $(MUTANTS)
+
+# One build serves the address sanitizer and the fuzzers, which need its coverage counters.
+build-asan: deps .build-toolchain
+	$(BUILD_TESTS) --scratch-path .build-asan --sanitize=address \
+	  -Xswiftc -sanitize-coverage=edge,trace-cmp,inline-8bit-counters,pc-table
+
+sanitize: sanitize-address sanitize-thread ## Run both of the next two targets
+
+sanitize-address: deps-basic build-asan ## Run the Swift tests under the address sanitizer
+	ASAN_OPTIONS=detect_leaks=0 .ci/unit-tests .build-asan/release --jobs $(CPUS) --skip '$(LEAKFREE)'
+	$(LEAKS) .ci/unit-tests .build-asan/release --jobs $(CPUS) --filter '$(LEAKFREE)'
+
+sanitize-thread: deps-basic .build-toolchain ## Run the concurrent Swift tests under the thread sanitizer
+	$(BUILD_TESTS) --scratch-path .build-tsan --sanitize=thread
+	$(TSAN) .ci/unit-tests .build-tsan/release --jobs $(CPUS) --filter '$(THREADED)'
+	NEEDLETAIL_SECONDS=60 $(TSAN) .ci/unit-tests .build-tsan/release --filter 'readersBesideAWriter|besideAWriter'
+
+fuzz: build-asan ## Run each libFuzzer target for FUZZ_SECONDS; findings are kept in .build-fuzz (FUZZED="names": only those targets)
+	Fuzz/build .build-asan/release .build-fuzz/needletail-fuzz -O -sanitize=address -use-ld=lld
+	Fuzz/run .build-fuzz/needletail-fuzz .build-fuzz --seconds $(FUZZ_SECONDS) --jobs $(CPUS) $(FUZZED)
+
+test-old-releases: deps-test build build-tests build-released lib ## Test upgrades from 0.2.0, rollbacks to it, and clusters with its members
+	.ci/previous-release 0.2.0
+	$(END_TO_END) -m release --numprocesses=$(JOBS) --programs=$(PRODUCTS) --tools=$(TESTED)
+
+test-packages: deps-test build install-test-wheel static ## Build, install and run the Debian package, the image, the wheel and the Swift package
+	@bash .ci/dependencies cross
+	Tests/Shims/run.sh
+	$(call test-wheel,dist,.build-python/site)
+	Tests/Embedding/package.sh $(PRODUCTS)
+	$(PYTHON) -m pytest --noconftest -m soak python/tests/test_installation.py
+	packaging/check .build-static/release
+	$(MAKE) image PROGRAMS=.build-static/release
+
+soak: ## Run the long randomized tests, which are the soak- parts (NEEDLETAIL_SEED=n repeats a run)
+	@$(MAKE) --no-print-directory release-check PARTS='$(SOAK_PARTS)'
+
+# A failing line names its own seed, which repeats that one test.
+$(SOAK_PARTS): export NEEDLETAIL_SEED = $(FRESH)
+$(SOAK_PARTS): deps-test build build-tests
+
+soak-unit: ## Run the Swift tests with ten times the seeds, and with their assertions on time
+	NEEDLETAIL_SEEDS=10 NEEDLETAIL_OPS=100000 NEEDLETAIL_SECONDS=60 $(UNIT_TESTS) --jobs $(CPUS) --seconds 2700
+	NEEDLETAIL_TIMED=1 $(UNIT_TESTS) --jobs 1 --filter 'DeadlineTests|DutyTests|CheckerTests.VectorTests'
+
+soak-engine: lib ## Test SOAK_IMAGES crash images, the MVCC model, and SOAK_KILLS kills of processes that share a file
+	NEEDLETAIL_KILLS=$(SOAK_KILLS) NEEDLETAIL_EVERY_STEP=1 Tests/C/run $(LIB)
+	NEEDLETAIL_OPS=2000000 NEEDLETAIL_IMAGES=$(SOAK_IMAGES) $(UNIT_TESTS) --seconds 2700 --filter 'MVCCTests.ModelTests|CrashTests/soak'
+
+soak-kills: build-released ## Kill a single member SOAK_CYCLES times, and at every durable step (SOAK_TALLY=file counts the kills)
+	$(call script,kill) --cycles 20
+	$(call script,kill) --cycles $(SOAK_CYCLES) --alarms 20 --records 2000 --seconds 0.25 --quiet $(if $(SOAK_TALLY),--tally $(SOAK_TALLY))
+	.ci/previous-release 0.2.0
+	NEEDLETAIL_KILL_STRIDE=1 $(END_TO_END) -k killed_at_every_step -m 'not soak' --numprocesses=$(JOBS) --programs=$(PRODUCTS) \
+	  --tools=$(TESTED)
+	$(call script,lostfiles) --all
+	$(call script,fulldisk) --all
+	for round in 1 2 3 4 5; do NEEDLETAIL_SEED=$$(($(FRESH) + round)) $(call script,badinput) || exit 1; done
+
+soak-cluster: ## Kill and partition members SOAK_CLUSTER_CYCLES times
+	$(call script,cluster) --cycles $(SOAK_CLUSTER_CYCLES) --every 10
+	$(call script,cluster) --cycles $(SOAK_CLUSTER_CYCLES) --every 10 --members 5
+	$(call script,cluster) --cycles 1000 --kills --election 0.2 --seconds 0.3
+	$(call script,catchup) --joiner 2048
+	$(call script,recovery) --kills 100
+
+soak-linear: ## Check long histories of real members for linearizability
+	for more in "" --leases --hosts "--hosts --leases"; do \
+	  $(call script,linear) --sim $(SIM) --seconds 300 --members 3 --disks $$more || exit 1; done
+	for clients in 4 8 16; do NEEDLETAIL_SEED=$$(($(FRESH) + clients)) \
+	  $(call script,linear) --sim $(SIM) --seconds 100 --life 12 --clients $$clients || exit 1; done
+
+soak-simulator: ## Run the simulator and Raft's random clusters with fresh seeds
+	NEEDLETAIL_SEEDS=50 $(UNIT_TESTS) --seconds 2700 --filter randomClusters
+	$(SIM) run --seeds 10000 --from $(FRESH)
+	$(SIM) run --seeds 50000 --from $(FRESH) --seconds 1
+	$(SIM) run --seeds 300 --from $(FRESH) --seconds 10
+	$(SIM) run --seeds 10 --from $(FRESH) --seconds 180
+
+soak-etcd: ## Compare more than a million random requests with etcd
+	$(call against-etcd,quota) --all
+	$(call against-etcd,etcdctl) --all
+	$(call script,auth) --all
+	$(call against-etcd,differential) --requests 1000000
+	$(call against-etcd,differential) --requests 300000 --peer pip
+	$(call against-etcd,differential) --requests 100000 --profile users
+	$(call against-etcd,kubernetes) --objects 100000 --operations 20000 --disk
+
+soak-end-to-end: export PATH := $(PATH):$(KUBERNETES)/bin
+soak-end-to-end: deps-kubernetes build-bench ## Run the end-to-end tests that are long or measure time, one at a time, and kube-apiserver
+	$(call against-etcd,abuse) --seconds 10
+	for name in tls duties snapshot; do $(call script,$$name) || exit 1; done
+	for name in bench report; do $(call script,$$name) --bench $(PRODUCTS)/needletail-bench --full || exit 1; done
+	$(END_TO_END) -m soak --capture=no --programs=$(PRODUCTS) --tools=$(PRODUCTS)
+
+soak-crowd: ## Check a normal client's latency during ten minutes of greedy, slow and broken clients
+	$(call script,crowd) --seconds 25
+	$(call script,crowd) --seconds 600 --scale 1 --judge
