@@ -123,17 +123,18 @@ quick: ## Build in debug mode and run the fast unit tests; installs nothing (FIL
 
 # Packages are installed before the stages start, because sudo may need the terminal.
 test: ## Run the tests for every commit: unit tests, C, Python, released data and one end-to-end test of each feature
-	@echo "make test: about 12 minutes on two cores from a clean clone, half of them for the build. Logs: .build-logs"
+	@echo "make test: about 15 minutes on two cores from a clean clone, half of them for the build. Logs: .build-logs"
 	@$(MAKE) --no-print-directory deps-basic
 	@SKIP='$(LONG_TESTS)' .ci/stages --jobs 2 $@ build-tests build-test-lib:build-tests test-unit:build-tests test-smoke:build-tests \
 	  test-lib:build-test-lib test-python:build-test-lib test-released-data:build-test-lib
 
+# test-speed runs alone: on a busy machine, work that timers trigger adds to each request's count.
 test-full: ## Run the tests that CI adds to `make test`: the other end-to-end tests, interfaces, mixed versions and instruction counts
-	@echo "make test-full: about 25 minutes on two cores after \`make test\`. Logs: .build-logs"
+	@echo "make test-full: about 30 minutes on two cores after \`make test\`. Logs: .build-logs"
 	@$(MAKE) --no-print-directory deps-test
 	@MARKS='not smoke' FILTER='$(LONG_TESTS)' .ci/stages --jobs 2 $@ build-tests build build-released lib:build test-unit:build-tests \
-	  test-swift-api:build-tests test-fuzzers:build-tests test-interfaces:build,build-tests test-speed:build test-shipped-lib:lib \
-	  test-end-to-end:build-tests,build-released,lib,test-unit,test-shipped-lib,test-swift-api,test-fuzzers,test-interfaces,test-speed
+	  test-swift-api:build-tests test-fuzzers:build-tests test-interfaces:build,build-tests test-shipped-lib:lib \
+	  test-end-to-end:build-released,test-unit,test-shipped-lib,test-swift-api,test-fuzzers,test-interfaces test-speed:test-end-to-end
 
 # Builds the unit tests and all four binaries. Building a single product in this directory would recompile every module.
 # The mutants are compiled in, and are off unless NEEDLETAIL_MUTANT names one.

@@ -1,4 +1,4 @@
-# The long checks, included by the Makefile. Each part is a target of its own and takes at most 45 minutes on two cores.
+# The long checks, included by the Makefile. Each part is a target of its own. Split one that exceeds 45 minutes on two cores.
 
 SOAK_PARTS = soak-unit soak-engine soak-kills soak-cluster soak-linear soak-simulator soak-etcd soak-end-to-end soak-crowd
 PARTS ?= mutants sanitize-address fuzz sanitize-thread test-old-releases test-packages $(SOAK_PARTS)
