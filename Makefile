@@ -200,6 +200,7 @@ test-fuzzers: deps-basic build-tests ## Compile the fuzz targets, and run each o
 test-end-to-end: $(if $(SCRIPTS),$(if $(filter safety test_mixed_versions test_old_directories test_shared_files,$(SCRIPTS)),build-released),build-released)
 test-end-to-end: $(if $(SCRIPTS),$(if $(filter safety test_shared_files,$(SCRIPTS)),lib),lib)
 test-end-to-end: deps-test build build-tests ## Run the end-to-end tests with pytest (SCRIPTS="names": only those tests; JOBS=n: workers)
+	$(SWIFT) build -c release --product swift-client-bench
 	$(END_TO_END) -m 'not soak and not release$(if $(MARKS), and $(MARKS))' --numprocesses=$(JOBS) --programs=$(PRODUCTS) \
 	  --tools=$(TESTED) --scripts='$(SCRIPTS)'
 

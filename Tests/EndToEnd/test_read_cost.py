@@ -44,12 +44,13 @@ def test_reactors_retain_no_common_object(launcher: Launcher, tmp_path: Path, co
     assert not authenticated or {"reactor-0", "reactor-1"} <= names
 
 
-def test_lone_get_in_the_swift_client(launcher: Launcher, tools: Path, tmp_path: Path) -> None:
+def test_lone_get_in_the_swift_client(launcher: Launcher, programs: Path, tmp_path: Path) -> None:
     node = start(launcher)
     variables = os.environ | {"LD_PRELOAD": str(build_library("count-costs", tmp_path))}
 
     def count(gets: int) -> dict[str, int]:
-        command = [tools / "swift-client-bench", f"127.0.0.1:{node.port}", "1", str(gets)]
+        # From the shipping build, because an unoptimised client allocates more.
+        command = [programs / "swift-client-bench", f"127.0.0.1:{node.port}", "1", str(gets)]
         done = subprocess.run(command, env=variables, capture_output=True, text=True, timeout=120)
         assert done.returncode == 0, done.stderr
         return json.loads(done.stderr.splitlines()[-1])
