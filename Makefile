@@ -8,8 +8,7 @@ PRODUCTS  = .build/release
 STATIC    = --scratch-path .build-static -c release --static-swift-stdlib
 # The tests have a build directory of their own, because these flags change every object. .ci/swiftc selects the modules to optimise.
 # An optimised build omits `assert` unless -assert-config says otherwise.
-TEST_COMPILER ?= $(CURDIR)/.build-toolchain/bin/swiftc
-BUILD_TESTS = SWIFT_EXEC=$(TEST_COMPILER) $(SWIFT) build --build-tests -c release \
+BUILD_TESTS = SWIFT_EXEC=$(CURDIR)/.build-toolchain/bin/swiftc $(SWIFT) build --build-tests -c release \
               -debug-info-format none -Xswiftc -gline-tables-only -Xswiftc -enable-testing -Xswiftc -assert-config -Xswiftc Debug
 TESTED    = .build-test/release
 UNIT_TESTS = .ci/unit-tests $(TESTED)
@@ -141,9 +140,10 @@ test-full: ## Run the tests that CI adds to `make test`: the other end-to-end te
 build-tests: deps .build-toolchain
 	$(BUILD_TESTS) --scratch-path .build-test --traits default,Mutants
 
-# SwiftPM expects the toolchain's libraries beside the compiler. The links are renewed each time, in case the toolchain has changed.
+# SwiftPM expects the toolchain's libraries beside the compiler, and would resolve a link to it.
+# Both are renewed each time, in case the toolchain has changed.
 .build-toolchain:
-	@mkdir -p $@/bin && ln -sf ../../.ci/swiftc $@/bin/swiftc
+	@install -Dp .ci/swiftc $@/bin/swiftc
 	@ln -sfn "$$($(SWIFT) -print-target-info | sed -n 's|.*"runtimeResourcePath": "\(.*\)/swift".*|\1|p')" $@/lib
 
 # The C library and the wheel, with assertions.
