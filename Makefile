@@ -122,7 +122,7 @@ quick: ## Build in debug mode and run the fast unit tests; installs nothing (FIL
 
 # Packages are installed before the stages start, because sudo may need the terminal.
 test: ## Run the tests for every commit: unit tests, C, Python, released data and one end-to-end test of each feature
-	@echo "make test: about 15 minutes on two cores from a clean clone, half of them for the build. Logs: .build-logs"
+	@echo "make test: about 17 minutes on two slow cores from a clean clone, half of them for the build. Logs: .build-logs"
 	@$(MAKE) --no-print-directory deps-basic
 	@SKIP='$(LONG_TESTS)' .ci/stages --jobs 2 $@ build-tests build-test-lib:build-tests test-unit:build-tests test-smoke:build-tests \
 	  test-lib:build-test-lib test-python:build-test-lib test-released-data:build-test-lib
