@@ -120,12 +120,13 @@ quick: ## Build in debug mode and run the fast unit tests; installs nothing (FIL
 	$(SWIFT) build --scratch-path .build-quick --build-tests
 	.ci/unit-tests .build-quick/debug --filter '$(or $(FILTER),$(QUICK))'
 
-# Packages are installed before the stages start, because sudo may need the terminal.
+# Debian packages are installed before the stages start, because sudo may need the terminal.
 test: ## Run the tests for every commit: unit tests, C, Python, released data and one end-to-end test of each feature
 	@echo "make test: about 17 minutes on two slow cores from a clean clone, half of them for the build. Logs: .build-logs"
-	@$(MAKE) --no-print-directory deps-basic
-	@SKIP='$(LONG_TESTS)' .ci/stages --jobs 2 $@ build-tests build-test-lib:build-tests test-unit:build-tests test-smoke:build-tests \
-	  test-lib:build-test-lib test-python:build-test-lib test-released-data:build-test-lib
+	@bash .ci/dependencies build && bash .ci/dependencies basic
+	@SKIP='$(LONG_TESTS)' .ci/stages --jobs 2 $@ build-tests deps-basic build-test-lib:build-tests,deps-basic \
+	  test-unit:build-tests,deps-basic test-smoke:build-test-lib test-lib:build-test-lib test-python:build-test-lib \
+	  test-released-data:build-test-lib
 
 # test-speed runs alone: on a busy machine, work that timers trigger adds to each request's count.
 test-full: ## Run the tests that CI adds to `make test`: the other end-to-end tests, interfaces, mixed versions and instruction counts

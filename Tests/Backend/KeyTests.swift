@@ -93,7 +93,9 @@ struct KeyTests {
         var near = [key + [0], Array(key.dropLast()), key]
         near[2][key.count - 1] &+= 1
         for probe in near where !probe.isEmpty && entries[probe] == nil {
-          let below = sorted.firstIndex { !lexicographic($0, probe) } ?? sorted.count
+          var below = rank
+          while below > 0, !lexicographic(sorted[below - 1], probe) { below -= 1 }
+          while below < sorted.count, lexicographic(sorted[below], probe) { below += 1 }
           guard try view.value(probe) == nil, try view.rank(probe) == UInt64(below) else {
             throw Difference("get or rank of \(probe), which is not there")
           }

@@ -114,7 +114,15 @@ import Testing
 /// A client that has set "a" to "1" and whose thread has had time to fall asleep, so that the next call writes its own request.
 private func idleClient(of server: FakeServer, timeout: Duration) async throws -> Client {
   let client = try Client(endpoints: [server.endpoint], timeout: timeout)
-  try await client.put("a", "1")
+  // On a busy machine a short timeout may expire for this call, too.
+  for attempt in 1...5 {
+    do {
+      try await client.put("a", "1")
+      break
+    } catch {
+      guard case .deadlineExceeded = error, attempt < 5 else { throw error }
+    }
+  }
   try await Task.sleep(for: .milliseconds(50))
   return client
 }

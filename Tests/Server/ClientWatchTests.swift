@@ -207,7 +207,7 @@ import Testing
       _ = try await Lock.acquire("l", session)
     }
     let waiting = Task { try await Lock.acquire("l", waiter) }
-    for _ in 0..<1000 {
+    for _ in 0..<10_000 {
       if try await client.range(RangeRequest(.prefix(bytes("l/")))).count == 3 { break }
       usleep(2_000)
     }

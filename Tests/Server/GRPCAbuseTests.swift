@@ -209,7 +209,7 @@ import Testing
     }
     #expect(try GRPCSocket(server).call(GRPCPath.put, putBody("k", [1])).status == 0, "seed \(seed)")
     #expect(server.hasReaders(0))
-    #expect(server.node.watch.figures.watchers.load(ordering: .relaxed) == 0)
+    #expect(eventually { server.node.watch.figures.watchers.load(ordering: .relaxed) == 0 })
   }
 
   private func fuzzed(_ client: GRPCSocket, _ id: UInt32, _ random: inout SeededGenerator) -> [UInt8] {

@@ -230,8 +230,11 @@ import Testing
     defer { server.stop() }
     let client = try GRPCSocket(server)
     let create = SeenWatch(key: Bytes("w".utf8), end: Bytes(), start: 0).request
-    let watch = try client.open(GRPCPath.watch, create, [("grpc-timeout", "300m")], isEnd: false)
-    let answer = try client.answer(watch)
+    var answer = GRPCAnswer()
+    // On a busy machine the short deadline may expire before the watch is created.
+    for timeout in ["300m", "5S"] where answer.messages.isEmpty {
+      answer = try client.answer(client.open(GRPCPath.watch, create, [("grpc-timeout", timeout)], isEnd: false))
+    }
     #expect(answer.status == 4 && answer.text == "context deadline exceeded" && answer.messages.count == 1)
     #expect(try client.call(GRPCPath.range, rangeBody("k"), [("grpc-timeout", "1n")]).status == 4)
     for timeout in ["9S", "2562048H", "5124095H", "5124096H", "99999999H", "99999999M", "99999999S"] {

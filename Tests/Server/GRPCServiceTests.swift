@@ -168,17 +168,20 @@ import Testing
     let server = try RunningServer(kind, http2: limits)
     defer { server.stop() }
     let silent = try GRPCSocket(server)
-    #expect(try silent.call(GRPCPath.put, putBody("k", [1])).status == 0)
+    // A ping may come before a slow response, and `call` would drop it.
+    let put = try silent.open(GRPCPath.put, putBody("k", [1]))
     var pings = 0
     while let frame = try silent.step() { if frame.kind == HTTP2Frame.Kind.ping { pings += 1 } }
-    #expect(pings == 1)
+    #expect(pings == 1 && silent.answers[put]?.status == 0)
     let honest = try GRPCSocket(server)
-    #expect(try honest.call(GRPCPath.range, rangeBody("k")).status == 0)
+    let get = try honest.open(GRPCPath.range, rangeBody("k"))
     for _ in 0..<3 {
-      let frame = try #require(try honest.step())
-      #expect(frame.kind == HTTP2Frame.Kind.ping && frame.flags == 0)
+      var frame = try #require(try honest.step())
+      while frame.kind != HTTP2Frame.Kind.ping { frame = try #require(try honest.step()) }
+      #expect(frame.flags == 0)
       try honest.send(HTTP2Frame(kind: HTTP2Frame.Kind.ping, flags: 1, payload: frame.payload))
     }
+    #expect(try honest.answer(get).status == 0)
     #expect(try honest.call(GRPCPath.range, rangeBody("k")).status == 0)
   }
 

@@ -53,8 +53,9 @@ import Testing
     defer { server.stop() }
     let socket = try greeted(server)
     for (method, body) in [(NeedletailTransport.Method.range, sorted), (.txn, longTransaction)] {
-      try socket.send(frame(method, body, stream: 3) + frame(.range, rangeBody("k"), stream: 5))
-      try socket.send(frame(.cancel, [], stream: 3))
+      let requests = frame(method, body, stream: 3) + frame(.range, rangeBody("k"), stream: 5)
+      // One send: the range could finish while this thread is delayed between two.
+      try socket.send(requests + frame(.cancel, [], stream: 3))
       let answers = try [socket.frame().header, socket.frame().header].sorted { $0.stream < $1.stream }
       #expect(answers.map(\.stream) == [3, 5] && answers.map(\.status) == [1, 0])
     }

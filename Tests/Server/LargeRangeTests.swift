@@ -204,6 +204,8 @@ import Testing
     try socket.send(frame(6, create, stream: 9))
     _ = try socket.frame()
     try socket.send(frame(.range, RangeRequest(.all).encoded(), stream: 1))
+    // The puts go through another reactor: their events must not come before the range has begun.
+    #expect(eventually { socket.hasNews })
     // Nobody takes the answer, which is larger than what sockets hold, while these happen: 3 MB, more than a stream's budget.
     for _ in 0..<30 {
       _ = try client.put(PutRequest(key: Array("watched".utf8), value: [UInt8](repeating: 3, count: 100_000)))

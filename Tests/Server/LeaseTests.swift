@@ -72,11 +72,14 @@ extension RunningNode {
 
   @Test func grantsRenewalsAndRevocations() throws {
     let directory = try TemporaryDirectory()
-    let running = try RunningNode(directory.path)
+    #expect(RunningNode.options(directory.path).consensus.leases.ttlMin == 2)
+    // Leases with the default minimum could expire during the test.
+    let running = try RunningNode(directory.path) { $0.consensus.leases.ttlMin = 50 }
+    let begun = Date()
     let granted = try running.read(try running.grant(100))
     #expect(granted.id > 0 && granted.ttl == 100 && granted.header.revision == 1 && granted.header.raftTerm == 1)
-    #expect(try running.read(try running.grant(0, id: 5)).ttl == 2, "the least TTL there is")
-    #expect(try running.read(try running.grant(-7, id: -5)).ttl == 2)
+    #expect(try running.read(try running.grant(0, id: 5)).ttl == 50, "the least TTL there is")
+    #expect(try running.read(try running.grant(-7, id: -5)).ttl == 50)
     #expect(
       try running.grant(10, id: 5)
         == NodeAnswer(
@@ -92,7 +95,8 @@ extension RunningNode {
     #expect(try running.put([2], lease: granted.id).status == 0)
     #expect(try running.put([1], lease: granted.id).status == 0)
     let left = try running.timeToLive(granted.id, keys: true)
-    #expect(left.id == granted.id && left.grantedTTL == 100 && (97...100).contains(left.ttl))
+    let least = 98 - Int64(Date().timeIntervalSince(begun))
+    #expect(left.id == granted.id && left.grantedTTL == 100 && left.ttl >= least && left.ttl <= 100)
     #expect(left.keys == [[1], [2]] && left.header.revision == 3)
     #expect(try running.timeToLive(granted.id).keys.isEmpty)
     #expect(try running.timeToLive(99).ttl == -1)
@@ -244,10 +248,11 @@ extension RunningNode {
   /// Any number may come from a client.
   @Test func everyIDAndTimeIsAnswered() throws {
     let directory = try TemporaryDirectory()
-    let running = try RunningNode(directory.path)
+    // Leases with the default minimum could expire before they are renewed.
+    let running = try RunningNode(directory.path) { $0.consensus.leases.ttlMin = 50 }
     let tooLarge = NodeAnswer(status: 11, body: Bytes("etcdserver: too large lease TTL".utf8))
     for ttl in [Int64.max, 18_446_744_073, 9_000_000_001] { #expect(try running.grant(ttl) == tooLarge) }
-    for (id, ttl, granted) in [(Int64.max, Int64(9_000_000_000), Int64(9_000_000_000)), (.min, .min, 2), (-1, 0, 2)] {
+    for (id, ttl, granted) in [(Int64.max, Int64(9_000_000_000), Int64(9_000_000_000)), (.min, .min, 50), (-1, 0, 50)] {
       let answer = try running.read(running.grant(ttl, id: id))
       #expect(answer.id == id && answer.ttl == granted)
       #expect(try running.keepAlive(id).ttl == granted)

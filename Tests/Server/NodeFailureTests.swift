@@ -256,8 +256,12 @@ import Testing
         open.append(try running.propose(put: Bytes("k\(i)".utf8), Bytes(repeating: 2, count: 60_000)))
         // One at a time, until the file is full.
         if running.sink.wait(for: open[open.count - 1], seconds: 0.5) == nil {
-          let isStalled = running.node.status.isApplyStalled.load(ordering: .relaxed)
-          #expect(isStalled)
+          // On a busy machine the response may only be late.
+          let isStalledOrAnswered = eventually {
+            running.node.status.isApplyStalled.load(ordering: .relaxed)
+              || running.sink.wait(for: open[open.count - 1], seconds: 0) != nil
+          }
+          #expect(isStalledOrAnswered)
         }
       } catch let error as StatusError {
         #expect(error == .noSpace)

@@ -167,11 +167,15 @@ import Testing
       $0.log.groupSize = 64 << 10
       $0.checkpoint.bytes = 300_000
     }
-    for i in 0..<1500 { _ = try running.put(Bytes("k\(i % 10)".utf8), Bytes(repeating: UInt8(i % 251), count: 4000)) }
+    func checkpoints() -> UInt64 { running.node.status.checkpoints.load(ordering: .relaxed) }
+    for _ in 0..<5 {
+      let before = checkpoints()
+      for i in 0..<300 { _ = try running.put(Bytes("k\(i % 10)".utf8), Bytes(repeating: UInt8(i % 251), count: 4000)) }
+      #expect(eventually { checkpoints() > before })
+    }
     // 6 MB went through a log of 256 KiB segments.
-    let files = try FileManager.default.contentsOfDirectory(atPath: directory.path + "/member/wal")
-    #expect(files.count < 14, "\(files)")
-    #expect(running.node.status.checkpoints.load(ordering: .relaxed) > 3)
+    #expect(
+      try eventually { try FileManager.default.contentsOfDirectory(atPath: directory.path + "/member/wal").count < 14 })
     let all = try running.everything()
     running.node.stop()
     let again = try RunningNode(directory.path)
@@ -195,6 +199,9 @@ import Testing
         Issue.record("line \(line): \(error)")
       }
     }
+    // The election commits an entry too, at a time of its own. A put waits for it.
+    _ = try running.put([2], [2])
+    let committed = running.node.status.committed.load(ordering: .relaxed)
     expectRefusal(.emptyKey) { _ = try running.propose(put: [], [1]) }
     expectRefusal(.requestTooLarge) { _ = try running.propose(put: [1], Bytes(repeating: 0, count: 10_000)) }
     expectRefusal(.emptyKey) { _ = try running.delete([]) }
@@ -225,7 +232,8 @@ import Testing
         #expect(error.code == .invalidArgument)
       }
     }
-    #expect(running.node.status.committed.load(ordering: .relaxed) == 0 && running.sink.count == 0)
+    _ = try running.put([2], [2])
+    #expect(running.node.status.committed.load(ordering: .relaxed) == committed + 1 && running.sink.count == 2)
     running.node.stop()
     expectRefusal(.stopped) { _ = try running.propose(put: [1], [1]) }
   }

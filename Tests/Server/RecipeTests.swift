@@ -118,7 +118,7 @@ private func unknown(_ text: String) -> NodeAnswer {
     // A key that is not there, and another name, are nobody's business.
     #expect(try callers[0].unlock(Bytes("nothing".utf8)).header?.revision == 8)
     #expect(try callers[0].lock("", leases[0]).key == hex("", leases[0]))
-    #expect(server.node.watch.figures.watchers.load(ordering: .relaxed) == 0)
+    #expect(eventually { server.node.watch.figures.watchers.load(ordering: .relaxed) == 0 })
     server.stop()
   }
 
@@ -181,6 +181,8 @@ private func unknown(_ text: String) -> NodeAnswer {
     let first = try caller.campaign("e", leases[0], "v")
     #expect(first.leader == LeaderKey(name: Bytes("e".utf8), key: hex("e", leases[0]), revision: 2, lease: leases[0]))
     #expect(first.header.revision == 2)
+    // The observer is on another connection. If it began later, it would miss the first value.
+    var seen = [try watcher.read(watcher.answer(observing)) { try LeaderResponse($0) }]
     // The same session with another value shows that; the header is the transaction's that found the place.
     #expect(try caller.campaign("e", leases[0], "v2").header.revision == 2)
     #expect(try caller.campaign("e", leases[0], "v2").header.revision == 3)
@@ -201,7 +203,6 @@ private func unknown(_ text: String) -> NodeAnswer {
     #expect(second.leader.key == hex("e", leases[1]) && second.header.revision == 4 && second.leader.revision == 4)
     #expect(try candidate.call(.resign, LeaderKeyRequest(second.leader).encoded()).status == 0)
     _ = try caller.campaign("e", leases[0], "again")
-    var seen: [LeaderResponse] = []
     while seen.last?.kv.value != Bytes("again".utf8) {
       seen.append(try watcher.read(watcher.answer(observing)) { try LeaderResponse($0) })
     }
@@ -288,11 +289,21 @@ private func unknown(_ text: String) -> NodeAnswer {
     let (owner, second, third) = (try Caller(server), try Caller(server), try Caller(server))
     let lease = try owner.grant()
     let held = try owner.lock("n", lease)
-    let short = try owner.grant(1)
-    let waiting = try second.send(.lock, lockBody("n", short))
-    #expect(try eventually { try owner.keys("n/").count == 2 })
-    let behind = try third.send(.lock, lockBody("n", try owner.grant()))
-    #expect(try eventually { try owner.keys("n/").count == 3 })
+    let long = try owner.grant()
+    var (waiting, behind): (UInt32, UInt32) = (0, 0)
+    // On a busy machine the short lease may expire before both calls are queued. Then a longer one is used.
+    for ttl in [Int64(1), 6] {
+      waiting = try second.send(.lock, lockBody("n", try owner.grant(ttl)))
+      #expect(try eventually { try owner.keys("n/").count == 2 || second.socket.hasNews })
+      behind = try third.send(.lock, lockBody("n", long))
+      #expect(try eventually { try owner.keys("n/").contains { $0.lease == long } })
+      if try owner.keys("n/").count == 3 { break }
+      try #require(ttl == 1, "the lease expired before both calls were queued")
+      _ = try second.answer(waiting)
+      try third.cancel(behind)
+      _ = try third.answer(behind)
+      #expect(try eventually { try owner.keys("n/").count == 1 })
+    }
     #expect(try second.answer(waiting) == unknown("mutex: session is expired"))
     #expect(try owner.keys("n/").count == 2)
     _ = try owner.unlock(held.key)

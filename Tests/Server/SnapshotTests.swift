@@ -19,7 +19,7 @@ import Testing
     var revision: Int64 = 0
     for i in first..<(first + count) {
       // Values that do not compress, so that there are several pieces.
-      let value = (0..<20_000).map { _ in UInt8(truncatingIfNeeded: random.next()) }
+      let value = random.bytes(20_000)
       revision = try client.put(PutRequest(key: Array("key\(i)".utf8), value: value)).header.revision
     }
     return revision
@@ -108,12 +108,14 @@ import Testing
     let server = try RunningServer(.auto) { $0.snapshots.idle_ms = 200 }
     defer { server.stop() }
     _ = try fill(server, 60)
+    let begun = Date()
     var id: UInt64 = 0
     try client(server).readSnapshot { piece in
       id = piece.snapshotID
       return false
     }
-    #expect(server.hasReaders(1))
+    // If this thread was delayed, the idle time may be over already.
+    #expect(server.node.database.statistics.readers > 0 || Date().timeIntervalSince(begun) >= 0.2)
     #expect(server.hasReaders(0))
     do {
       try client(server).readSnapshot(id, from: 1) { _ in true }

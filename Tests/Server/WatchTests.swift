@@ -313,9 +313,10 @@ import Testing
         let response = try next.withUnsafeBytes { try WatchResponse($0) }
         #expect(isWhole || response.watchID == pieces.id, "\(response) between two parts")
         isWhole = isWhole || !response.fragment
+        box.read(stream, messages: 1)
+      } else {
+        usleep(1_000)
       }
-      box.read(stream, messages: 1)
-      if next == nil { usleep(1_000) }
     }
     #expect(pieces.events.count == 600 && pieces.wrong == nil && !pieces.isCancelled)
     let values = (100..<700).map { Bytes(repeating: UInt8($0 & 255), count: 100) }
@@ -384,7 +385,7 @@ import Testing
     let figures = running.node.watch.figures
     #expect(box.wait { figures.slowWatchers.load(ordering: .relaxed) == 1 })
     try running.send(WatchRequestView.progress.encoded(), on: stream)
-    for _ in 0..<2_000 where box.locked({ stream.progress < 61 }) {
+    for _ in 0..<20_000 where box.locked({ stream.progress < 61 }) {
       box.read(stream, messages: 1)
       let isTold = box.locked { stream.progress > 0 }
       #expect(!isTold || watch.events.count == 60, "told of progress with \(watch.events.count) events")

@@ -108,35 +108,35 @@ struct FormatTests {
     defer { database.close() }
     var random = SeededGenerator(3)
     for i in 0..<40 {
-      try database.put("t", Array("key\(i)".utf8), (0..<100_000).map { _ in UInt8(truncatingIfNeeded: random.next()) })
+      try database.put("t", Array("key\(i)".utf8), random.bytes(100_000))
     }
     let stream = try SnapshotStream(database)
     var pieces: [[UInt8]] = []
     while let piece = try stream.next() { pieces.append([UInt8](piece)) }
     #expect(pieces.count >= 5)
     let path = directory.file("damaged")
-    #expect(try verify(Array(pieces.joined()), path) == nil)
+    #expect(try verify(pieces.reduce([], +), path) == nil)
 
     var swapped = pieces
     swapped.swapAt(1, 2)
-    #expect(try verify(Array(swapped.joined()), path) == .damaged(.frameHeader, offset: UInt64(pieces[0].count)))
+    #expect(try verify(swapped.reduce([], +), path) == .damaged(.frameHeader, offset: UInt64(pieces[0].count)))
     var missing = pieces
     missing.remove(at: 2)
-    #expect(isDamage(try verify(Array(missing.joined()), path)))
+    #expect(isDamage(try verify(missing.reduce([], +), path)))
     var twice = pieces
     twice.insert(pieces[1], at: 2)
-    #expect(isDamage(try verify(Array(twice.joined()), path)))
+    #expect(isDamage(try verify(twice.reduce([], +), path)))
     // A frame of another snapshot of the same data, in its right place.
     let other = try SnapshotStream(database)
     var others: [[UInt8]] = []
     while let piece = try other.next() { others.append([UInt8](piece)) }
     var mixed = pieces
     mixed[2] = others[2]
-    #expect(isDamage(try verify(Array(mixed.joined()), path)))
+    #expect(isDamage(try verify(mixed.reduce([], +), path)))
     mixed = pieces
     mixed[pieces.count - 1] = others[pieces.count - 1]
     #expect(
-      try verify(Array(mixed.joined()), path)
+      try verify(mixed.reduce([], +), path)
         == .damaged(.digest, offset: UInt64(pieces.dropLast().reduce(0) { $0 + $1.count })))
   }
 

@@ -12,6 +12,8 @@ struct Contents: Equatable {
   struct Pair: Equatable {
     var key: [UInt8]
     var value: [UInt8]
+
+    static func == (a: Pair, b: Pair) -> Bool { a.key.equals(b.key) && a.value.equals(b.value) }
   }
   var words = [UInt64](repeating: 0, count: 8)
   var names: [String] = []

@@ -105,7 +105,7 @@ private final class NghttpClient {
 
 @Suite struct HTTP2ClientTests {
   /// An answer's bytes, by what the request's say: how many, or what error.
-  private static func answer(_ size: Int) -> [UInt8] { (0..<size).map { UInt8(truncatingIfNeeded: $0 &* 7 &+ size) } }
+  private static func answer(_ size: Int) -> [UInt8] { [UInt8](count: size) { $0 &* 7 &+ size } }
 
   private static func serve(_ session: HTTP2Session, _ stream: HTTP2StreamPointer) {
     guard stream.pointee.flags.contains(.clientEnded), !stream.pointee.flags.contains(.ending) else { return }

@@ -16,7 +16,7 @@ struct MoveTests {
     var rests = sockets.map { _ in [UInt8]() }
     for round in 0..<300 {
       let (i, size) = (round % 3, [0, 100, 20_000, 300_000][round % 4])
-      let payload = (0..<size).map { UInt8(truncatingIfNeeded: $0 &* 31 &+ round) }
+      let payload = [UInt8](count: size) { $0 &* 31 &+ round }
       let whole = request(round % 7 == 0 ? "D" : "E", payload)
       let next = request("E", "cut")
       let cut = round % next.count

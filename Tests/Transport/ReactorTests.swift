@@ -33,7 +33,7 @@ struct ReactorTests {
     let server = try EchoServer(kind)
     defer { server.stop() }
     let socket = try PlainSocket(server)
-    let payload = (0..<(1 << 20) - 1).map { UInt8(truncatingIfNeeded: $0 &* 2_654_435_761 >> 13) }
+    let payload = [UInt8](count: (1 << 20) - 1) { $0 &* 2_654_435_761 >> 13 }
     let message = request("E", payload)
     let sender = Thread { try? socket.send(message + message) }
     sender.start()
@@ -169,6 +169,8 @@ struct ReactorTests {
     var limits = ReactorLimits()
     limits.connections = 2
     limits.refusals = 1
+    // The six connections are silent, and must stay open until the end.
+    (limits.greeting_ms, limits.linger_ms) = (60_000, 60_000)
     let server = try EchoServer(kind, reactors: 2, limits: limits)
     defer { server.stop() }
     let served = try (0..<6).map { _ in try PlainSocket(server) }

@@ -105,9 +105,7 @@ import Testing
       var cuts = FrameCuts(start: buffer.count)
       var expected: [UInt8] = []
       for _ in 0..<random(40) {
-        let piece = (0..<random(round % 3 == 0 ? 60_000 : 900)).map {
-          UInt8(truncatingIfNeeded: expected.count &+ $0 &* 7)
-        }
+        let piece = [UInt8](count: random(round % 3 == 0 ? 60_000 : 900)) { expected.count &+ $0 &* 7 }
         piece.withUnsafeBytes { buffer.append($0) }
         expected += piece
         if round % 2 == 0 { cuts.cut(&buffer) }

@@ -191,7 +191,7 @@ struct SecureReactorTests {
     let server = try SecureServer(kind, reactors: 2)
     defer { server.stop() }
     let sockets = try (0..<10).map { _ in try SecureSocket(server) }
-    let payload = (0..<(1 << 20) - 1).map { UInt8(truncatingIfNeeded: $0 &* 2_654_435_761 >> 13) }
+    let payload = [UInt8](count: (1 << 20) - 1) { $0 &* 2_654_435_761 >> 13 }
     let message = request("E", payload)
     for socket in sockets {
       // The server answers while more comes.

@@ -85,7 +85,7 @@ package final class SimulatedPageStore: PageStore, @unchecked Sendable {
     self.pending = pending
   }
 
-  package var base: UnsafeRawPointer { UnsafeRawPointer(visible.memory) }
+  package var base: UnsafeRawPointer { visible.memory }
 
   // MARK: Operations
 

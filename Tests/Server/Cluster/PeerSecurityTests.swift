@@ -183,7 +183,7 @@ private func meet(_ dialler: PeerSecurity, _ listener: PeerSecurity) throws -> (
     let (one, other) = (PeerSocket(id: 1, dialled, isDialed: true), PeerSocket(id: 2, accepted, isDialed: false))
     let room = UnsafeMutableRawBufferPointer.allocate(byteCount: 256 << 10, alignment: 16)
     defer { room.deallocate() }
-    let body = (0..<3_000_000).map { UInt8(truncatingIfNeeded: $0 &* 31 >> 3) }
+    let body = [UInt8](count: 3_000_000) { $0 &* 31 >> 3 }
     (one.phase, other.phase) = (.open, .open)
     let message = PeerMessage.response(PeerResponse(number: 1, status: 0, body: body))
     one.send(message)
