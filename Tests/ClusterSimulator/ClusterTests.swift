@@ -33,6 +33,13 @@ import Testing
     #expect(coverage.missingSteps == [])
   }
 
+  /// For `make test`, which leaves `seedsHold` to `make test-full`.
+  @Test func fiftySeedsHold() {
+    for seed in 1...50 as ClosedRange<UInt64> {
+      #expect(SimulationReport.run(seed: seed).failure == nil, "needletail-sim shrink \(seed)")
+    }
+  }
+
   /// For `make quick`.
   @Test(arguments: [1, 2] as [UInt64]) func twoSeedsHold(seed: UInt64) {
     #expect(SimulationReport.run(seed: seed).failure == nil)
