@@ -119,7 +119,11 @@ struct ForeignPagesTests {
     var refused = 0
     try database.withSnapshot { view in
       for key in patient.entries.keys {
-        do { _ = try view.tree(tree).value(key) } catch let error as DatabaseError {
+        // The value is compared: the optimiser frees an unused array before it has filled it.
+        do {
+          let value = try view.tree(tree).value(key)
+          #expect(value == patient.entries[key])
+        } catch let error as DatabaseError {
           #expect(error == newer)
           refused += 1
         }
