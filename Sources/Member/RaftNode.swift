@@ -5,6 +5,17 @@ import NeedletailRaft
 import NeedletailWAL
 
 package final class RaftNode {
+  private struct Unwritten {
+    let write: LogWrite
+    let responseCount: Int
+  }
+
+  private struct Storing {
+    let group: UInt64
+    let receipt: WriteReceipt
+    let responseCount: Int
+  }
+
   // One thread has it all, and no call comes back in before another has ended: nobody need look for that at each access, which was a
   // fifth of what a write cost here.
   @exclusivity(unchecked) package private(set) var raft: Raft
@@ -16,10 +27,12 @@ package final class RaftNode {
   @exclusivity(unchecked) var output = RaftNodeOutput()
 
   /// What Raft wants written, oldest first; of the first, entries before `taken` are in the log.
-  @exclusivity(unchecked) private var unwritten: [Message] = []
+  @exclusivity(unchecked) private var unwritten: [Unwritten] = []
   @exclusivity(unchecked) private var taken = 0
   /// What is to be released when a group of the log is durable.
-  @exclusivity(unchecked) private var storing: [(group: UInt64, responses: [Message])] = []
+  @exclusivity(unchecked) private var storing: [Storing] = []
+  /// Of `storing`, then of `unwritten`.
+  @exclusivity(unchecked) private var responses: [Message] = []
   /// The last group with anything that answers rest on.
   @exclusivity(unchecked) private var group: UInt64 = 0
   @exclusivity(unchecked) private var hasToSubmit = false
@@ -31,7 +44,7 @@ package final class RaftNode {
   /// The term in which the last proposal was made.
   @exclusivity(unchecked) private var proposedTerm: UInt64 = 0
   /// Handed out for applying, and not reported yet.
-  @exclusivity(unchecked) private var applying: [Message] = []
+  @exclusivity(unchecked) private var applying: [ApplyReceipt] = []
   /// The last entry that was reported as applied.
   @exclusivity(unchecked) private var reported: UInt64
   private let logs = RaftLogs()
@@ -72,10 +85,13 @@ package final class RaftNode {
     }
   }
 
-  func takeOutput() -> RaftNodeOutput {
+  /// Nil if there is none.
+  func takeOutput() -> RaftNodeOutput? {
     if !logs.records.isEmpty { swap(&output.logs, &logs.records) }
-    defer { output = RaftNodeOutput() }
-    return output
+    guard !output.isEmpty else { return nil }
+    var taken = RaftNodeOutput()
+    swap(&taken, &output)
+    return taken
   }
 
   private func look() { standing = raft.standing() }
@@ -107,11 +123,11 @@ package final class RaftNode {
   /// logs of later terms begin with what was committed then.
   static func isLost(proposedIn term: UInt64, committed: UInt64) -> Bool { committed > term }
 
-  func propose(_ entries: [Entry]) throws(RaftError) {
+  func propose(_ entries: consuming [Entry]) throws(RaftError) {
     defer { look() }
     guard !isInstalling else { throw .proposalDropped }
     proposedTerm = standing.term
-    try raft.propose(entries: entries)
+    try raft.propose(entries: consume entries)
   }
 
   func propose(_ change: ConfigChange) throws(RaftError) {
@@ -147,14 +163,11 @@ package final class RaftNode {
       _ = try raft.apply(change)
       hasOthers = true
     }
-    while let first = applying.first, let last = first.entries.last, last.index <= index {
-      applying.removeFirst()
-      for response in first.responses { try raft.step(fromStorage: response) }
-    }
+    while let first = applying.first, first.lastIndex <= index { raft.didApply(applying.takeFirst()) }
   }
 
   /// The last entry that was handed out for applying.
-  package var lastHanded: UInt64 { applying.last?.entries.last?.index ?? standing.applied }
+  package var lastHanded: UInt64 { applying.last?.lastIndex ?? standing.applied }
 
   /// The first entry that a follower can be sent, and how many were read from disk for followers.
   package var firstIndex: UInt64 { retained.firstIndex }
@@ -183,7 +196,7 @@ package final class RaftNode {
   ///
   /// What was proposed before may be in the snapshot: nobody will know, and it must not be proposed again.
   func endInstall(applied: EntryID, members: ConfigState) throws(RaftNodeError) -> Bool {
-    guard !isWriting, !raft.hasReady else { return false }
+    guard !isWriting, !raft.hasWork() else { return false }
     if (try? entries.term(at: applied.index)) != applied.term {
       // Acknowledgements wait for it: a tree whose newest checkpoint rots goes back to the one before, and only the log can tell.
       do { group = try log.append(snapshot: LogMark(applied)) } catch { throw .log(error) }
@@ -212,41 +225,43 @@ package final class RaftNode {
   func work() throws(RaftNodeError) {
     defer { look() }
     retained.readsLeft = RetainedLog.readsMax
-    while true {
+    try write()
+    while raft.hasWork() {
+      try takeWork()
       try write()
-      let next: Ready?
-      do { next = try raft.nextReady() } catch { throw .raft(error) }
-      guard let next else { return }
-      take(next)
     }
   }
 
-  private func take(_ ready: Ready) {
-    for message in ready.messages {
-      switch message.to {
-      case Node.appendThread: unwritten.append(message)
-      case Node.applyThread where isInstalling: break
-      case Node.applyThread:
-        applying.append(message)
-        output.committed.append(message.entries)
-      case _ where message.type == .propose:
-        var bound = message
-        bound.logTerm = proposedTerm
-        output.send(bound)
-      default: output.send(message)
-      }
+  private func takeWork() throws(RaftNodeError) {
+    if let messages = raft.takeMessages() { send(messages) }
+    if let reads = raft.takeReadStates() { output.reads += reads }
+    let before = responses.count
+    if let write = raft.takeWrite(responses: &responses) {
+      unwritten.append(Unwritten(write: write, responseCount: responses.count - before))
     }
-    output.reads += ready.readStates
+    let committed: [Entry]?
+    do { committed = try raft.takeCommitted() } catch { throw .raft(error) }
+    guard let committed, !isInstalling, let receipt = ApplyReceipt(committed) else { return }
+    applying.append(receipt)
+    if output.committed.isEmpty { output.committed = committed } else { output.committed += committed }
+  }
+
+  private func send(_ messages: [Message]) {
+    for var message in messages {
+      if message.type == .propose { message.logTerm = proposedTerm }
+      output.send(message)
+    }
   }
 
   /// Has the log take what waits, begins the write, and releases what is durable already.
   private func write() throws(RaftNodeError) {
     do throws(WALError) {
-      while let message = unwritten.first, log.canSubmit {
+      while !unwritten.isEmpty, log.canSubmit {
         // The term file is waited for: not on a disk that has yet to show that it answers.
-        if hasOthers, message.term > termFile.term, log.groupsInFlight > 0 { break }
-        try append(message)
-        unwritten.removeFirst()
+        if hasOthers, unwritten[0].write.hardState.term > termFile.term, log.groupsInFlight > 0 { break }
+        try append(unwritten[0].write.entries, unwritten[0].write.hardState)
+        let written = unwritten.takeFirst()
+        storing.append(Storing(group: group, receipt: written.write.receipt, responseCount: written.responseCount))
         taken = 0
       }
       if hasToSubmit, log.canSubmit {
@@ -261,16 +276,15 @@ package final class RaftNode {
     try releaseDurable()
   }
 
-  private func append(_ message: Message) throws(WALError) {
-    let state = NeedletailRaft.HardState(term: message.term, vote: message.vote, commit: message.commit)
+  private func append(_ new: [Entry], _ state: NeedletailRaft.HardState) throws(WALError) {
     // Before the entries: of a log that says nothing of terms, as release 0.1.0 wrote them, all counts as committed.
     if !state.isEmpty, state.term != stored.term || state.vote != stored.vote {
       if recordsTerms { try keepTerm(state.term) }
       group = try store(NeedletailRaft.HardState(term: state.term, vote: state.vote, commit: stored.commit))
       hasToSubmit = true
     }
-    while taken < message.entries.count {
-      let entry = message.entries[taken]
+    while taken < new.count {
+      let entry = new[taken]
       group = try entry.withBytes { bytes throws(WALError) in
         try log.append(index: entry.index, term: entry.term, payload: bytes)
       }
@@ -281,7 +295,6 @@ package final class RaftNode {
     // Behind them: when the word of a commit is read again, the entries that it means have been. Alone it goes with the next
     // group, whenever that is.
     if !state.isEmpty, state != stored { _ = try store(state) }
-    storing.append((group, message.responses))
   }
 
   private var recordsTerms: Bool { hasOthers || termFile.hasHadPeers }
@@ -289,8 +302,12 @@ package final class RaftNode {
   /// Has the term file say what a damaged log could not: before the log has the term, and so before anything is promised in it. It waits
   /// for the disk, once an election and once a segment.
   private func keepTerm(_ term: UInt64) throws(WALError) {
+    let generation = log.durableEnd.generation
+    if generation == termFile.generation, case .none = termFile.promised, term <= termFile.term || !recordsTerms {
+      return
+    }
     var new = termFile
-    new.generation = log.durableEnd.generation
+    new.generation = generation
     if recordsTerms, !mutant(.termFileNotWritten) || !new.exists { new.term = max(new.term, term) }
     if let promised = new.promised, log.durable.group > 0 {
       let durable = EntryID(term: log.durable.term, index: log.durable.index)
@@ -311,18 +328,19 @@ package final class RaftNode {
 
   /// The log's writes have come on. `log.reap` was called.
   private func releaseDurable() throws(RaftNodeError) {
+    guard !storing.isEmpty else { return }
     let durable = log.durable.group
-    while let group = storing.first?.group, group <= durable {
-      let responses = storing.removeFirst().responses
-      for response in responses {
-        guard response.to == raft.id else {
-          output.send(response)
-          continue
-        }
-        // Whoever was removed meanwhile counts for nothing.
-        do { try raft.step(fromStorage: response) } catch .unknownPeer {} catch { throw .raft(error) }
-      }
+    while !storing.isEmpty, storing[0].group <= durable {
+      let stored = storing.takeFirst()
+      for _ in 0..<stored.responseCount { try release(responses.takeFirst()) }
+      raft.didStore(stored.receipt)
     }
+  }
+
+  private func release(_ response: Message) throws(RaftNodeError) {
+    guard response.to == raft.id else { return output.send(response) }
+    // A member that was removed meanwhile does not count.
+    do { try raft.step(fromStorage: response) } catch .unknownPeer {} catch { throw .raft(error) }
   }
 
   /// Forgets entries that nobody will ask for: of a member that decides alone all that are applied, else the last few stay.
@@ -371,4 +389,9 @@ package enum RaftNodeError: Error, CustomStringConvertible {
     case .raft(let error): "consensus: \(error)"
     }
   }
+}
+
+// These queues mostly hold one element, and `removeFirst` is several times as expensive as `removeLast`.
+extension Array {
+  fileprivate mutating func takeFirst() -> Element { count == 1 ? removeLast() : removeFirst() }
 }

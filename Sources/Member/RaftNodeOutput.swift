@@ -5,10 +5,12 @@ struct RaftNodeOutput {
   /// For other members.
   var messages: [Message] = []
   /// To apply, in order. `RaftNode.applied` is told of each.
-  var committed: [[Entry]] = []
+  var committed: [Entry] = []
   /// Reads that may be answered when their index is applied.
   var reads: [ReadState] = []
   var logs: [LogRecord] = []
+
+  var isEmpty: Bool { messages.isEmpty && committed.isEmpty && reads.isEmpty && logs.isEmpty }
 
   /// Takes the place of the last message to that member, where that says nothing else.
   mutating func send(_ message: consuming Message) {

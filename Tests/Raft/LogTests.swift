@@ -123,7 +123,7 @@ import Testing
           model = model[..<previous] + new
         }
       case 3:
-        let next = Array(log.unstable.nextEntries)
+        let next = log.unstable.nextEntries
         log.acceptUnstable()
         if !log.unstable.entries.isEmpty { writes.append((next, log.lastID, term)) }
       default:

@@ -36,7 +36,7 @@ struct LogHealth {
 
   /// Runs `work`, which writes the log. True if the log has just become full.
   mutating func write(
-    _ node: RaftNode, now_ns: UInt64, _ effects: inout Effects, _ work: () throws(RaftNodeError) -> Void
+    _ node: RaftNode, now_ns: UInt64, _ effects: inout Effects, _ work: (RaftNode) throws(RaftNodeError) -> Void
   ) throws(RaftNodeError) -> Bool {
     defer {
       if node.submittedGroup > lastSubmitted { submissions.append((node.submittedGroup, now_ns)) }
@@ -45,7 +45,7 @@ struct LogHealth {
     do throws(RaftNodeError) {
       // Writes that found no space are begun again.
       if isFull { do throws(WALError) { try node.log.submit() } catch { throw .log(error) } }
-      try work()
+      try work(node)
     } catch {
       guard case .log(.noSpace(let operation, let file, let code)) = error else { throw error }
       return try becomeFull(node, "\(operation) of \(file)", code, now_ns, &effects)

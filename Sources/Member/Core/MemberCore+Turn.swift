@@ -22,13 +22,17 @@ extension MemberCore {
     submit(&effects)
     try runRaft(&effects)
     let output = node.takeOutput()
-    for record in output.logs { effects.append(.log(record)) }
-    for read in output.reads { reads.confirm(read) }
+    if let output {
+      for record in output.logs { effects.append(.log(record)) }
+      for read in output.reads { reads.confirm(read) }
+    }
     let grantedTicket = updateState(&effects)
     // Before anything leaves. A message can tell of a commit or start an election, and a response's header has the term.
     publish(&effects)
-    for entries in output.committed { try apply(entries, &effects) }
-    if !output.messages.isEmpty { send(output.messages, &effects) }
+    if let output {
+      if !output.committed.isEmpty { try apply(output.committed, &effects) }
+      if !output.messages.isEmpty { send(output.messages, &effects) }
+    }
     if let grantedTicket { effects.append(.grantReads(ticket: grantedTicket)) }
     maintainLeases(&effects)
     try maintain(&effects)
@@ -70,18 +74,27 @@ extension MemberCore {
   }
 
   private mutating func runRaft(_ effects: inout Effects) throws(RaftNodeError) {
+    try write(&effects) { (node) throws(RaftNodeError) in try node.work() }
+    if case .some = installed { try restartAfterInstall(&effects) }
+  }
+
+  private mutating func restartAfterInstall(_ effects: inout Effects) throws(RaftNodeError) {
+    guard !log.isFull, let summary = installed else { return }
     var hasRestarted = false
-    let hasBecomeFull = try log.write(node, now_ns: now_ns, &effects) { [node, installed] () throws(RaftNodeError) in
-      try node.work()
-      guard let installed else { return }
-      hasRestarted = try node.endInstall(applied: installed.applied, members: installed.members.config)
+    try write(&effects) { (node) throws(RaftNodeError) in
+      hasRestarted = try node.endInstall(applied: summary.applied, members: summary.members.config)
     }
-    if hasBecomeFull {
-      proposals.timeOut(after: node.log.isFull ? node.log.durable.index : node.submittedIndex, &effects)
-    }
-    guard hasRestarted, let summary = installed.take() else { return }
+    guard hasRestarted else { return }
+    installed = nil
     adopt(summary, &effects)
     needsTurn = true
+  }
+
+  private mutating func write(_ effects: inout Effects, _ work: (RaftNode) throws(RaftNodeError) -> Void)
+    throws(RaftNodeError)
+  {
+    guard try log.write(node, now_ns: now_ns, &effects, work) else { return }
+    proposals.timeOut(after: node.log.isFull ? node.log.durable.index : node.submittedIndex, &effects)
   }
 
   /// Follows Raft's role and the applied index. Returns the ticket up to which reads may be served now, if that has advanced.

@@ -81,14 +81,8 @@ struct Proposals {
       var batch = nextBatch(leading: node.leads(node.standing.term) ? node.standing.term : nil, now_ns, &effects)
       guard !batch.isEmpty else { break }
       bytesLeft -= batch.byteCount
-      var entries: [Entry] = []
-      entries.reserveCapacity(batch.count)
-      for proposal in batch {
-        proposal.setName(ProposalName(origin: incarnation, sequence: waiting.next + UInt64(entries.count)))
-        entries.append(Entry(data: [UInt8](proposal.bytes)))
-      }
       var index = node.standing.lastIndex
-      do { try node.propose(entries) } catch {
+      do { try node.propose(Self.entries(of: batch, from: nextName)) } catch {
         batch.append(held)
         held = batch
         break
@@ -101,6 +95,21 @@ struct Proposals {
       }
     }
     return false
+  }
+
+  /// Gives the proposals consecutive names.
+  private static func entries(of batch: ProposalList, from first: ProposalName) -> [Entry] {
+    var sequence = first.sequence
+    func entry(_ proposal: UnsafeMutablePointer<Proposal>) -> Entry {
+      proposal.setName(ProposalName(origin: first.origin, sequence: sequence))
+      sequence += 1
+      return Entry(data: [UInt8](proposal.bytes))
+    }
+    if batch.count == 1, let only = batch.first { return [entry(only)] }
+    var entries: [Entry] = []
+    entries.reserveCapacity(batch.count)
+    for proposal in batch { entries.append(entry(proposal)) }
+    return entries
   }
 
   /// An expired write is never proposed: it could overwrite its client's later writes.

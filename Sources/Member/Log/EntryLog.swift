@@ -35,6 +35,7 @@ package final class EntryLog: LogStorage {
   package func entries(_ range: Range<UInt64>, encodedSizeMax bytes: UInt64) throws(StorageError) -> [Entry] {
     if range.lowerBound < firstIndex { throw .compacted }
     if range.upperBound > lastIndex + 1 { throw .unavailable }
+    if range.count == 1 { return [entries[place(of: range.lowerBound)]] }
     return Array(entries[place(of: range.lowerBound)..<place(of: range.upperBound)].prefix(encodedSizeMax: bytes))
   }
 

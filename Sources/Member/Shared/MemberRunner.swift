@@ -27,6 +27,7 @@ package final class MemberRunner {
   private let quota: Quota
   private let sink: any ResponseSink
   private var authorizer: Authorizer
+  @exclusivity(unchecked) private var responses: [(address: ReplyAddress, status: UInt32, body: [UInt8])] = []
   /// Events that the runner itself has for the next turn.
   @exclusivity(unchecked) private var completions: [MemberEvent] = [.start]
   @exclusivity(unchecked) private var checkpointed: UInt64 = 0
@@ -50,7 +51,7 @@ package final class MemberRunner {
   /// `peerEvents` have been received already. The clock is read after all input is collected, so a read lease that holds at that
   /// time holds for every read of the turn.
   package func turn(_ peerEvents: [PeerEvent], clock: () -> Instant) {
-    effects.list.removeAll(keepingCapacity: true)
+    if !effects.list.isEmpty { effects.list.removeAll(keepingCapacity: true) }
     // Mail first: an install is posted after the reports of all earlier commits, and a notice after its proposal.
     let mail = inbox.takeMail()
     let report = inbox.reports.take(after: core.store.applied)
@@ -90,18 +91,25 @@ package final class MemberRunner {
     inbox.reports.await(core.awaitedIndex()) || !completions.isEmpty ? 0 : deadline_ns
   }
 
+  /// Empties `effects`. Each is moved out of the list, because copying one costs more than most of them do.
   package func performEffects(on host: some MemberHost) {
-    var hasResponses = false
-    for i in effects.list.indices {
-      if case .respond = effects.list[i] { hasResponses = true } else { perform(effects.list[i], on: host) }
+    effects.list.withUnsafeMutableBufferPointer { $0.reverse() }
+    while let effect = effects.list.popLast() {
+      switch consume effect {
+      case .respond(let address, let status, let body): responses.append((address, status, body))
+      case .record(let measurement): status.record(measurement)
+      case .storage(let effect): perform(effect, on: host)
+      case let other: perform(other, on: host)
+      }
     }
-    if hasResponses { respondTogether() }
+    if !responses.isEmpty { respondTogether() }
   }
 
   /// One wake-up for each response would cost more than a keep-alive does.
   private func respondTogether() {
+    defer { responses.removeAll(keepingCapacity: true) }
     var (bodies, heads) = ([UInt8](), [(address: ReplyAddress, status: UInt32, place: Range<Int>)]())
-    for case .respond(let address, let status, let body) in effects.list {
+    for (address, status, body) in responses {
       heads.append((address, status, bodies.count..<bodies.count + body.count))
       bodies += body
     }
@@ -109,6 +117,14 @@ package final class MemberRunner {
       sink.reply(
         heads.map { Applier.Answer(address: $0.address, status: $0.status, body: .init(rebasing: bytes[$0.place])) })
     }
+  }
+
+  private func perform(_ effect: StorageEffect, on host: some MemberHost) {
+    if case .apply(let list, _) = effect {
+      status.logBytes.wrappingAdd(UInt64(list.byteCount), ordering: .relaxed)
+      status.committed.store(list.lastIndex, ordering: .releasing)
+    }
+    host.perform(effect)
   }
 
   package func perform(_ effect: MemberEffect, on host: some MemberHost) {
@@ -127,12 +143,7 @@ package final class MemberRunner {
       completions.append(.authorized(request, rejection))
     case .serve(let work): host.serve(work)
     case .peer(let effect): host.perform(effect)
-    case .storage(let effect):
-      if case .apply(let list, _) = effect {
-        status.logBytes.wrappingAdd(UInt64(list.byteCount), ordering: .relaxed)
-        status.committed.store(list.lastIndex, ordering: .releasing)
-      }
-      host.perform(effect)
+    case .storage(let effect): perform(effect, on: host)
     case .record(let measurement): status.record(measurement)
     case .log(let record): host.log(record)
     case .resigned: host.resigned()

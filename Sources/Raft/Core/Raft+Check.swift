@@ -74,7 +74,7 @@ extension Raft {
 
   /// Answers that our own storage threads give, or release. Wrong ones would be the program's mistake, which is no reason
   /// to trap either.
-  func check(fromStorage m: Message) throws(RaftError) {
+  @inline(__always) func check(fromStorage m: Message) throws(RaftError) {
     guard options.asyncStorageWrites else { throw .misuse("storage answers without asynchronous storage writes") }
     // A pre-vote is for the next term.
     let termMax = m.type == .preVoteResponse ? term + 1 : term

@@ -43,8 +43,10 @@ extension Raft {
   }
 
   /// Several at once, which saves messages. All are dropped or none.
-  package mutating func propose(entries: [Entry]) throws(RaftError) {
+  package mutating func propose(entries: consuming [Entry]) throws(RaftError) {
     if entries.isEmpty { throw .malformed("no proposal") }
+    // Without a message, the leader can number the entries in place.
+    if role == .leader { return try takeProposal(consume entries) }
     try handle(Message(.propose, from: id, entries: entries))
   }
 

@@ -5,7 +5,7 @@ extension Raft {
     switch m.type {
     case .beat: return broadcastHeartbeat()
     case .checkQuorum: return checkQuorum()
-    case .propose: return try takeProposal(m)
+    case .propose: return try takeProposal(m.entries)
     case .readIndex: return takeRead(m)
     case .forgetLeader: return
     default: break
@@ -41,7 +41,7 @@ extension Raft {
 
   // MARK: Proposals
 
-  private mutating func takeProposal(_ m: Message) throws(RaftError) {
+  mutating func takeProposal(_ entries: consuming [Entry]) throws(RaftError) {
     // Removed while leading: what is proposed now might never be acknowledged to anyone.
     if !tracker.progress.contains(id) { throw .proposalDropped }
     if transferee != Node.none {
@@ -49,8 +49,7 @@ extension Raft {
         "\(hex(id)) [term \(term)] transfer leadership to \(hex(transferee)) is in progress; dropping proposal")
       throw .proposalDropped
     }
-    var entries = m.entries
-    for i in entries.indices {
+    for i in entries.indices where entries[i].isConfigChange {
       guard let change = try ConfigChange.decode(entries[i]) else { continue }
       if let objection = objection(to: change), !options.disableConfigChangeValidation {
         info("\(hex(id)) ignoring conf change \(change.protobufText) at config \(tracker.config): \(objection)")
@@ -59,7 +58,7 @@ extension Raft {
         pendingConfigIndex = log.lastIndex + UInt64(i) + 1
       }
     }
-    if !append(entries) { throw .proposalDropped }
+    if !append(consume entries) { throw .proposalDropped }
     broadcastAppend()
   }
 
@@ -80,8 +79,7 @@ extension Raft {
   }
 
   /// False: too much is uncommitted already, and nothing was appended.
-  mutating func append(_ new: [Entry]) -> Bool {
-    var entries = new
+  mutating func append(_ entries: consuming [Entry]) -> Bool {
     var index = log.lastIndex
     for i in entries.indices {
       index += 1
@@ -98,7 +96,7 @@ extension Raft {
       if !mutant(.droppedProposalCommits) { return false }
     }
     uncommittedSize += size
-    log.append(entries[...])
+    log.appendAtEnd(consume entries)
     // Counts for the quorum when it is durable here, as everyone's.
     send(Message(.appendResponse, to: id, index: log.lastIndex))
     return !isTooMuch
@@ -148,10 +146,11 @@ extension Raft {
   }
 
   private mutating func leaveProbeOrSnapshot(_ m: Message) {
-    guard let progress = tracker.progress[m.from] else { return }
-    switch progress.state {
+    guard let state = tracker.progress.update(m.from, { $0.state }) else { return }
+    switch state {
     case .probe: tracker.progress.update(m.from) { $0.becomeReplicate() }
     case .snapshot:
+      guard let progress = tracker.progress[m.from] else { return }
       // Whatever snapshot it was that the follower has, and wherever from: our log goes on after it.
       if progress.match + 1 < log.firstIndex || mutant(.snapshotPeerNeverResumed) { return }
       debug(
@@ -167,7 +166,7 @@ extension Raft {
 
   /// True: more is committed than was.
   mutating func maybeCommit() -> Bool {
-    var quorum = tracker.committed
+    var quorum = tracker.committedIndex()
     if mutant(.removedLeaderCountsItself), !tracker.progress.contains(id) {
       var counted = tracker.config.voters.incoming
       counted.insert(id)

@@ -13,10 +13,7 @@ extension Raft {
     case .storageAppendResponse:
       if m.index != 0 { log.stable(to: EntryID(term: m.logTerm, index: m.index)) }
       if let snapshot = m.snapshot { appliedSnapshot(snapshot) }
-    case .storageApplyResponse:
-      guard let last = m.entries.last else { return }
-      applied(to: last.index, size: m.entries.encodedSize)
-      uncommittedSize -= min(uncommittedSize, m.entries.payloadSize)
+    case .storageApplyResponse: if let receipt = ApplyReceipt(m.entries) { didApply(receipt) }
     case .vote, .preVote: handleVoteRequest(m)
     default:
       switch role {

@@ -153,6 +153,12 @@ struct RaftLog {
     unstable.truncateAndAppend(entries) { level, text in listener?(level, text()) }
   }
 
+  /// For a leader's entries, which replace none.
+  mutating func appendAtEnd(_ entries: consuming [Entry]) {
+    assert(entries.first?.index == lastIndex + 1 && unstable.offset + UInt64(unstable.entries.count) == lastIndex + 1)
+    unstable.append(entries)
+  }
+
   /// The log begins anew after a snapshot.
   mutating func restore(_ snapshot: Snapshot) {
     log(

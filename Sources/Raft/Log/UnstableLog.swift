@@ -35,7 +35,9 @@ struct UnstableLog {
 
   // MARK: Handing over
 
-  var nextEntries: ArraySlice<Entry> { entries[Int(offsetInProgress - offset)...] }
+  var nextEntries: [Entry] { offsetInProgress == offset ? entries : Array(entries[Int(offsetInProgress - offset)...]) }
+
+  var hasNext: Bool { offsetInProgress < offset + UInt64(entries.count) || (snapshot != nil && !isSnapshotInProgress) }
 
   var nextSnapshot: Snapshot? { isSnapshotInProgress ? nil : snapshot }
 
@@ -63,7 +65,8 @@ struct UnstableLog {
           + " ignoring")
       return
     }
-    entries.removeFirst(Int(id.index + 1 - offset))
+    let count = Int(id.index + 1 - offset)
+    if count == entries.count { entries = [] } else { entries.removeFirst(count) }
     offset = id.index + 1
     offsetInProgress = max(offsetInProgress, offset)
   }
@@ -83,6 +86,9 @@ struct UnstableLog {
     offset = new.index + 1
     offsetInProgress = offset
   }
+
+  /// `new` follows the last entry. An empty log adopts its memory.
+  mutating func append(_ new: consuming [Entry]) { if entries.isEmpty { entries = new } else { entries += new } }
 
   /// The first of `new` follows, or replaces, an entry that is here or in storage.
   mutating func truncateAndAppend(

@@ -10,6 +10,8 @@ package struct ProgressMap: Equatable, Sendable {
 
   package func contains(_ id: NodeID) -> Bool { position(of: id) != nil }
 
+  func match(of id: NodeID) -> UInt64? { position(of: id).map { values[$0].match } }
+
   package subscript(id: NodeID) -> Progress? {
     get {
       guard let at = position(of: id) else { return nil }

@@ -37,12 +37,13 @@ package struct Tracker: Equatable, Sendable {
       learnersNext: config.learnersNext.ids, autoLeave: config.autoLeave)
   }
 
-  /// The largest index that the voters' logs share, by what they acknowledged.
-  var committed: UInt64 {
+  /// The largest index that the voters' logs share, by what they acknowledged. Mutating, so that the compiler
+  /// does not copy the tracker for the closure.
+  mutating func committedIndex() -> UInt64 {
     if mutant(.learnersCounted) {
       return config.voters.incoming.union(config.learners).committedIndex { progress[$0]?.match }
     }
-    return config.voters.committedIndex { progress[$0]?.match }
+    return config.voters.committedIndex { progress.match(of: $0) }
   }
 
   /// A quorum of voters was heard of lately.
