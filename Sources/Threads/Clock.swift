@@ -10,3 +10,6 @@ package func bootNanoseconds() -> UInt64 {
   clock_gettime(CLOCK_BOOTTIME, &time)
   return UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec)
 }
+
+/// Sleeps for as long as a step of background work took, up to 100 ms. Others then have the disk or the CPU half of the time.
+package func pauseThread(after_ns step_ns: UInt64) { usleep(UInt32(min(step_ns / 1_000, 100_000))) }

@@ -23,8 +23,11 @@ package final class Monitor: Sendable {
   /// The same, for so long at most: 30 years, if that is more.
   package func wait(atMost_ms: Int) {
     let limit_ms = UInt64(min(max(0, atMost_ms), 1 << 40))
-    _ = condition.wait(mutex, until_ns: monotonicNanoseconds() + limit_ms * 1_000_000)
+    wait(until_ns: monotonicNanoseconds() + limit_ms * 1_000_000)
   }
+
+  /// The same, until `monotonicNanoseconds` is there at most.
+  package func wait(until_ns: UInt64) { _ = condition.wait(mutex, until_ns: until_ns) }
 
   /// Wakes all who wait.
   package func signal() { condition.signalAll() }

@@ -103,6 +103,11 @@ struct CrashTests {
     try explore(seed: seed &+ 2000, steps: 7, pageSize: 512, largeValues: seed % 4 == 0, spills: true)
   }
 
+  /// Checkpoints that sync in steps, with batches between the steps.
+  @Test(arguments: seeds(4)) func pacedCheckpoints(seed: UInt64) throws {
+    try explore(seed: seed &+ 3000, steps: 14, pageSize: 512, largeValues: false, spills: seed % 4 == 0, isPaced: true)
+  }
+
   /// A disk that copies on write, full now and then: what finds no room is as if it had not been tried.
   @Test(arguments: seeds(8)) func fullNowAndThen(seed: UInt64) throws {
     let explorer = CrashExplorer(seed: seed, pageSize: 512)
@@ -184,7 +189,7 @@ struct CrashTests {
       let grows = seed % 4 == 3
       let explorer = try explore(
         seed: seed, steps: grows ? 10 : 14, pageSize: grows && seed % 8 == 3 ? 4096 : seed % 5 == 0 ? 1024 : 512,
-        largeValues: grows)
+        largeValues: grows, isPaced: seed % 3 == 0 && !grows)
       if (images + explorer.images) / 5000 > images / 5000 {
         print("crash images: \(images + explorer.images), seed \(seed)")
       }
@@ -199,13 +204,14 @@ struct CrashTests {
   }
 
   @discardableResult private func explore(
-    seed: UInt64, steps: Int, pageSize: Int, largeValues: Bool, spills: Bool = false
+    seed: UInt64, steps: Int, pageSize: Int, largeValues: Bool, spills: Bool = false, isPaced: Bool = false
   ) throws -> CrashExplorer {
     let explorer = CrashExplorer(seed: seed, pageSize: pageSize)
     let store = SimulatedPageStore()
     explorer.watch(store) { [ModelState()] }
     let database = try Database(
       store: store, path: "simulated", options: options(pageSize: pageSize, spills: spills))
+    if isPaced { database.paceCheckpoints { _ in true } }
     let workload = Workload(
       seed: seed, store: store, database: database, state: ModelState(), largeValues: largeValues)
     store.observer = { [unowned store, unowned workload] operation in
@@ -223,6 +229,11 @@ struct CrashTests {
       } catch {
         explorer.fail("after step \(step): \(error)")
       }
+    }
+    if isPaced, explorer.failure == nil {
+      // Enough pages for a paced checkpoint, whatever the steps were.
+      for _ in 0..<4 { try workload.batch() }
+      try workload.checkpoint()
     }
     if explorer.failure == nil { explorer.explore(store, level: 1, nil, workload.legal) }
     #expect(workload.spills > 0 || !spills, "seed \(seed)")

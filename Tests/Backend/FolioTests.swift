@@ -11,49 +11,69 @@ struct FolioTests {
   private let pageSize = 4096
   private let folio: UInt64 = 2 << 20
 
-  @Test func aFolioIsDenseFromAQuarterOnUntilTheNextSync() {
-    var folios = DirtyFolios()
-    folios.add(UInt64(DirtyFolios.quarter) - 4096, to: 3)
-    #expect(!folios.isDense(3))
-    folios.add(4096, to: 3)
-    #expect(folios.isDense(3) && !folios.isDense(2) && !folios.isDense(4) && !folios.isDense(1 << 40))
-    folios.fill(9)
-    folios.noteSyncs(0)
-    #expect(folios.isDense(3) && folios.isDense(9))
-    folios.noteSyncs(1)
-    #expect(!folios.isDense(3) && !folios.isDense(9))
+  /// One batch that writes these blocks of folio 3.
+  private func write(_ blocks: Range<Int>, _ folios: inout DirtyFolios, syncs: UInt64 = 0, isDirty: Bool? = true) {
+    folios.beginBatch(syncs: syncs)
+    folios.add(offset: 3 * folio + UInt64(blocks.lowerBound * 4096), count: blocks.count * 4096) { _ in isDirty }
   }
 
-  /// Who wrote densely needs less the next time, until it was a mistake.
-  @Test func aThirtySecondIsEnoughAfterDenseWriting() {
-    var folios = DirtyFolios()
-    func publish(_ bytes: UInt32, _ number: Int = 0) { folios.add(UInt64(bytes), to: number) }
-    #expect(folios.threshold == DirtyFolios.quarter)
-    // Half of it.
-    publish(DirtyFolios.size / 2)
-    folios.noteSyncs(1)
-    #expect(folios.threshold == DirtyFolios.thirtySecond)
-    publish(DirtyFolios.thirtySecond)
-    #expect(folios.isDense(0))
-    publish(DirtyFolios.size, 1)
-    // One is full, one hardly written: half all in all.
-    folios.noteSyncs(2)
-    #expect(folios.threshold == DirtyFolios.thirtySecond)
-    // What was never dense cost nothing, and teaches nothing.
-    publish(4096)
-    folios.noteSyncs(3)
-    #expect(folios.threshold == DirtyFolios.thirtySecond)
-    publish(DirtyFolios.thirtySecond)
-    folios.noteSyncs(4)
-    #expect(folios.threshold == DirtyFolios.quarter)
-    // A file that only grew tells nothing about pages here and there; one with more in each of its new folios does.
-    folios.fill(0)
-    folios.noteSyncs(5)
-    #expect(folios.threshold == DirtyFolios.quarter)
-    folios.fill(0)
-    for _ in 0..<256 { publish(8192) }
-    folios.noteSyncs(6)
-    #expect(folios.threshold == DirtyFolios.thirtySecond)
+  @Test func aFolioIsDenseWhileHalfOfItIsDirty() {
+    var folios = DirtyFolios(canConfirm: true)
+    // The same blocks again make nothing dirty.
+    for _ in 0..<4 { write(0..<255, &folios) }
+    #expect(!folios.isDense(3) && folios.dirtiedBytes == 255 * 4096)
+    write(255..<256, &folios)
+    #expect(folios.isDense(3))
+    folios.fill(3)
+    #expect(folios.dirtiedBytes == folio)
+    write(0..<1, &folios, isDirty: false)
+    #expect(!folios.isDense(3) && folios.dirtiedBytes == folio + 4096)
+    write(0..<256, &folios)
+    #expect(folios.isDense(3))
+    write(0..<1, &folios, syncs: 1)
+    #expect(!folios.isDense(3))
+  }
+
+  @Test func withoutConfirmationOneBatchMustFillHalf() {
+    var folios = DirtyFolios(canConfirm: true)
+    write(0..<300, &folios)
+    #expect(folios.isDense(3))
+    write(300..<301, &folios, isDirty: nil)
+    #expect(!folios.isDense(3))
+    write(0..<256, &folios)
+    #expect(folios.isDense(3))
+  }
+
+  /// A store would make the disk write 2 MiB for each page. Without `cachestat` or stores, this passes trivially.
+  @Test func noStoreFollowsOutsideWriteback() throws {
+    try withStore { store in
+      try store.grow(to: 4 * folio)
+      let other = open("/proc/self/fd/\(store.descriptor)", O_RDONLY)
+      defer { close(other) }
+      let half = [UInt8](repeating: 7, count: Int(folio) / 2)
+      try half.withUnsafeBytes { half in
+        try store.publish([PageRun(offset: 0, bytes: half)])
+        for page in 0..<20 {
+          #expect(fdatasync(other) == 0)
+          let run = PageRun(offset: UInt64(page * pageSize), bytes: .init(rebasing: half[..<pageSize]))
+          try store.publish([run])
+        }
+      }
+      #expect(store.storedBytes == 0)
+    }
+  }
+
+  @Test func aRangeSyncWritesItsRangeBack() throws {
+    try withStore { store in
+      try store.grow(to: 2 * folio)
+      try [UInt8](repeating: 7, count: 2 * Int(folio)).withUnsafeBytes {
+        try store.write([PageRun(offset: 0, bytes: $0)])
+      }
+      try store.sync(range: folio..<2 * folio)
+      // Only ext4 is known to write back, and the kernel may be too old to tell.
+      guard nt_overwrites_in_place(store.descriptor) != 0, nt_is_dirty(store.descriptor, 0) >= 0 else { return }
+      #expect(nt_is_dirty(store.descriptor, folio) == 0 && nt_is_dirty(store.descriptor, 2 * folio - 1) == 0)
+    }
   }
 
   /// Random runs of random lengths, syncs and growth, against the same bytes in memory.
@@ -84,7 +104,7 @@ struct FolioTests {
           #expect(same, "seed \(seed) round \(round)")
         }
       }
-      if nt_overwrites_in_place(store.descriptor) != 0 {
+      if nt_overwrites_in_place(store.descriptor) != 0, nt_is_dirty(store.descriptor, 0) >= 0 {
         #expect(store.storedBytes > 0, "seed \(seed): the mapping was never used")
       }
       // What came through the mapping must reach the file, not only this process's view of it.

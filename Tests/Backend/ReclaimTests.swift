@@ -87,7 +87,7 @@ struct ReclaimTests {
           FreedPage(
             first: PageID(now) * 10 + PageID(i), count: 1, born: 1 + UInt64(random.below(Int(now) - 1)), freed: now)
         }
-        freed.formUnion(reclaimer.add(new, epochs: pinned).map { $0.first })
+        for page in new where reclaimer.add(page, epochs: pinned) { freed.insert(page.first) }
         waiting += new
         let free = waiting.filter { page in !pinned.contains { page.born <= $0 && $0 < page.freed } }
         #expect(Set(free.map { $0.first }) == freed)

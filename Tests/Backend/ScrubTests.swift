@@ -142,6 +142,46 @@ struct ScrubTests {
     #expect(pass(scrubber).damage == [])
   }
 
+  /// Everything that the scrub can compare with the disk now.
+  private func deferred(_ scrubber: Scrubber) -> [Scrubber.Damage] {
+    var damage: [Scrubber.Damage] = []
+    while let step = scrubber.nextDeferred() { damage += step.damage }
+    return damage
+  }
+
+  @Test func unsyncedPagesAreComparedAfterTheirCheckpoint() throws {
+    var random = SeededGenerator(7)
+    let store = SimulatedPageStore()
+    let database = try Database(store: store, path: "deferred", options: options(pageSize: 512))
+    defer { database.close() }
+    try fill(database, &random, entries: 300, large: 1500)
+    try database.write { try $0.put(try $0.openTree("many"), [1], [UInt8](repeating: 2, count: 3000)) }
+    let scrubber = try Scrubber(database)
+    #expect(pass(scrubber).damage == [] && deferred(scrubber) == [])
+    #expect(scrubber.hasDeferred && store.readWritebacks == 0)
+    try database.checkpoint()
+    let tree = try #require(database.tree(named: "many"))
+    let root = try database.withSnapshot { Int($0.snapshot.pointee.roots[Int(tree.raw)].page) }
+    store.damageDisk([~(store.base + root * 512).byte(100)], at: root * 512 + 100)
+    #expect(deferred(scrubber).map(\.page) == [UInt32(root)])
+    #expect(!scrubber.hasDeferred && store.readWritebacks == 0)
+  }
+
+  /// A small database under steady writes has no synced region when the scrub looks.
+  @Test func aRegionThatIsNeverSyncedIsComparedAnyway() throws {
+    var options = options(pageSize: 512)
+    options.regionBytes = 2 << 20
+    let database = try Database(store: SimulatedPageStore(), path: "busy", options: options)
+    defer { database.close() }
+    let scrubber = try Scrubber(database)
+    for round: UInt8 in 0..<3 {
+      try database.checkpoint()
+      try database.write { try $0.put(try $0.openTree("t"), [1], [round]) }
+      if round == 0 { #expect(pass(scrubber).damage == []) }
+      #expect(deferred(scrubber) == [] && scrubber.hasDeferred == (round < 2))
+    }
+  }
+
   /// A whole meta page, but not the one that was written last.
   @Test func lostWriteOfAMetaPage() throws {
     var random = SeededGenerator(5)
@@ -179,7 +219,7 @@ struct ScrubTests {
     let deadline = Date().addingTimeInterval(Double(setting("NEEDLETAIL_SECONDS") ?? 4))
     var passes = 0
     while Date() < deadline || passes <= 3 || batches.load(ordering: .relaxed) <= 5 {
-      let (_, damage) = pass(scrubber)
+      let damage = pass(scrubber).damage + deferred(scrubber)
       #expect(damage == [], "seed \(seed)")
       if !damage.isEmpty { break }
       passes += 1

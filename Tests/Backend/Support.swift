@@ -85,3 +85,10 @@ extension Database {
 func lexicographic(_ a: [UInt8], _ b: [UInt8]) -> Bool {
   a.lexicographicallyPrecedes(b)
 }
+
+extension FreeSpace {
+  mutating func allocate(_ count: Int) -> [PageID]? {
+    var ids: [PageID] = []
+    return allocate(count, into: &ids) ? ids : nil
+  }
+}

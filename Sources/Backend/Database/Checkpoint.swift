@@ -2,7 +2,7 @@
 //
 // A checkpoint pins the published snapshot S, and then:
 //   1. writes the changed bitmap pages of the meta slot it will use — the slot that the durable checkpoint does not use
-//   2. fdatasync: pages of S (published with plain writes) and the bitmap are on disk
+//   2. syncs the pages of S (published with plain writes) and the bitmap, at once or in steps (`Checkpoint+Pacing`)
 //   3. writes that slot's meta page
 //   4. syncs that page: from here on, S is what a crash leaves
 // Until 4 returns, the old meta page names an old checkpoint none of whose pages were touched: its pages are kept
@@ -14,7 +14,7 @@ import NeedletailThreads
 import Synchronization
 
 extension Database {
-  /// Makes everything published so far durable. Costs the dirty pages and two fdatasyncs, which all who wait for them at once
+  /// Makes everything published so far durable. Costs the dirty pages and two syncs or more, which all who wait for them at once
   /// share; nothing if nothing changed.
   ///
   /// Throws `noSpace` (the last one stands, try again), `io` (and the database takes no more writes: what the disk holds is
@@ -105,6 +105,7 @@ extension Database {
     meta.words = snapshot.pointee.wordList
     meta.trees = Array(zip(writer.names.list, snapshot.pointee.rootList)).map { (name: $0.0, root: $0.1) }
     writer.inFlight = transaction
+    unsynced.withLock { $0.beginCheckpoint() }
     defer { writer.bytesSinceCheckpoint = 0 }
     return Work(
       meta: meta, slot: slot, groups: writer.free.takeChangedGroups(area: slot), bytes: writer.bytesSinceCheckpoint)
@@ -116,14 +117,14 @@ extension Database {
     do throws(DatabaseError) {
       meta.bitmap = try writeBitmap(work)
       let begun_ns = monotonicNanoseconds()
-      if !mutant(.metaBeforeData) { try store.sync() }
+      let isPaced = mutant(.metaBeforeData) ? false : try syncPages(of: meta)
       let pagesSynced_ns = monotonicNanoseconds()
       try Self.writeMeta(meta, slot: work.slot, store: store, pageSize: geometry.pageSize) {
         (page) throws(DatabaseError) in
         guard !mutant(.lastSyncMissing) else { return }
         // What a writer has published meanwhile is the next checkpoint's: much of it will be written over before that.
         let isOvertaken = readers.current.pointee.transaction.load(ordering: .relaxed) != work.meta.transaction
-        if isOvertaken { try store.sync(page) } else { try store.sync() }
+        if isOvertaken || isPaced { try store.sync(page) } else { try store.sync() }
       }
       syncObserver?(pagesSynced_ns - begun_ns, monotonicNanoseconds() - pagesSynced_ns)
     } catch {
@@ -133,6 +134,7 @@ extension Database {
       }
       throw error
     }
+    unsynced.withLock { $0.endCheckpoint() }
     withWriter { writer in
       writer.hasOldFormat = writer.durableVersion < work.meta.version
       writer.durableVersion = work.meta.version
@@ -183,6 +185,9 @@ extension Database {
       header.seal(pageSize: pageSize)
       bitmapChecksums[work.slot][group.group] = PageHeader(page).crc
       runs.append(PageRun(offset: UInt64(id) << geometry.shift, bytes: .init(start: page, count: pageSize)))
+    }
+    if !mutant(.pacedBitmapNotSynced) {
+      unsynced.withLock { for run in runs { $0.noteForCheckpoint(offset: run.offset, count: pageSize) } }
     }
     try store.write(runs)
     return Meta.bitmapChecksum(bitmapChecksums[work.slot].prefix(groups))

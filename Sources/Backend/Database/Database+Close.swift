@@ -45,7 +45,7 @@ extension Database {
     readers.participant?.admitOthers()
     writer.isClosed = true
     let last = writer.snapshots.take()
-    Snapshot.fill(last, transaction: publishedTransaction + 1, limit: 0, roots: [], words: [], names: TreeNames([]))
+    Snapshot.fill(last, transaction: publishedTransaction + 1, limit: 0, roots: [], names: TreeNames([]))
     show(last, &writer)
     readers.isClosing = true
     noteStatistics(&writer)

@@ -98,7 +98,7 @@ extension Database {
     let snapshot = writer.snapshots.take()
     Snapshot.fill(
       snapshot, transaction: transaction, limit: PageID(writer.free.pages), roots: current.pointee.rootList,
-      words: current.pointee.wordList, names: writer.names)
+      words: current.pointee.words, names: writer.names)
     show(snapshot, &writer)
   }
 

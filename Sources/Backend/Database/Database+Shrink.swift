@@ -99,7 +99,7 @@ extension Database {
     }
     try checkpoint()
     if !mutant(.cutAfterOneCheckpoint) { try checkpoint(force: true) }
-    return try cut(goal) ? .shrunk : .needed
+    return try cut(goal, goesOn)
   }
 
   /// Step 1: the first page beyond the file to be, `floor` at least; nil when the file would hardly be shorter.
@@ -162,11 +162,10 @@ extension Database {
   }
 
   /// Half of the time is the other writers'.
-  private func pausing<R>(_ body: () throws -> R) rethrows -> R {
+  private func pausing<R, E: Error>(_ body: () throws(E) -> R) throws(E) -> R {
     let begun = monotonicNanoseconds()
     let result = try body()
-    let took_us = (monotonicNanoseconds() - begun) / 1_000
-    usleep(UInt32(min(took_us, 100_000)))
+    pauseThread(after_ns: monotonicNanoseconds() - begun)
     return result
   }
 
@@ -180,16 +179,30 @@ extension Database {
     }
   }
 
-  /// Step 5; false where the file has grown again.
-  private func cut(_ goal: Int) throws(DatabaseError) -> Bool {
-    try withWriter { (writer) throws(DatabaseError) in
-      guard writer.latch == nil, !writer.isClosed, writer.free.pages == goal else { return false }
-      do throws(DatabaseError) { try store.truncate(to: UInt64(goal) << geometry.shift) } catch {
+  /// Step 5.
+  private func cut(_ goal: Int, _ goesOn: () -> Bool) throws(DatabaseError) -> ShrinkReport.Outcome {
+    while let excess = try pausing({ () throws(DatabaseError) in try cutSome(goal) }) {
+      if excess == 0 { return .shrunk }
+      guard goesOn() else { return .stopped }
+    }
+    return .needed
+  }
+
+  /// Writers wait while the kernel frees the cached pages and the blocks of a truncated end.
+  private static let cutBytesMax: UInt64 = 32 << 20
+
+  /// The bytes that are still to be cut; nil where the file has grown again.
+  private func cutSome(_ goal: Int) throws(DatabaseError) -> UInt64? {
+    try withWriter { (writer) throws(DatabaseError) -> UInt64? in
+      guard writer.latch == nil, !writer.isClosed, writer.free.pages == goal else { return nil }
+      let end = UInt64(goal) << geometry.shift
+      let size = max(end, store.size - min(store.size, Self.cutBytesMax))
+      do throws(DatabaseError) { try store.truncate(to: size) } catch {
         writer.latch = writer.latch ?? error.description
         throw error
       }
       noteStatistics(&writer)
-      return true
+      return size - end
     }
   }
 }

@@ -16,6 +16,8 @@ public final class Database: @unchecked Sendable {
     var free: FreeSpace
     var reclaimer = Reclaimer()
     var snapshots = SnapshotPool()
+    /// As of the last `findPinnedEpochs`, ascending.
+    var epochs: [UInt64] = []
     var names: TreeNames
     /// The durable checkpoint's epoch and meta slot, and the epoch of the one being written.
     var durable: UInt64
@@ -72,6 +74,12 @@ public final class Database: @unchecked Sendable {
   var bitmapChecksums: [[UInt32]] = [[], []]
   /// See `observeSyncs`. Under the checkpoint lock.
   var syncObserver: SyncObserver?
+  /// See `paceCheckpoints`. Under the checkpoint lock.
+  var checkpointPause: CheckpointPause?
+  /// Taken after all others.
+  let unsynced: Guarded<UnsyncedRegions>
+  /// What `sealPages` has prepared. Kept between batches, so that a small one allocates nothing. Under the writer lock.
+  @exclusivity(unchecked) var sealed = (numbers: [PageID](), runs: [PageRun]())
   /// Taken before all others.
   let shrinkLock = Lock()
   /// What `statistics` tells, apart from the readers.
@@ -117,6 +125,7 @@ public final class Database: @unchecked Sendable {
     self.path = path
     closeFailed = options.closeFailed
     slack = options.slack
+    unsynced = Guarded(UnsyncedRegions(regionBytes: options.regionBytes))
     let opened = try Self.createOrRecover(store, participant, path: path, options: options)
     geometry = opened.geometry
     storeID = opened.meta.storeID
@@ -234,7 +243,7 @@ public final class Database: @unchecked Sendable {
   @inline(__always) func beginBatch() throws(DatabaseError) {
     try checkOutside()
     writerLock.lock()
-    while writer.unsettled != nil {
+    while case .some = writer.unsettled {
       writerLock.unlock()
       try settle()
       writerLock.lock()
@@ -244,12 +253,8 @@ public final class Database: @unchecked Sendable {
       writerLock.unlock()
       throw error
     }
-    reclaim(&writer)
-    let current = readers.current
-    let transaction = current.pointee.transaction.load(ordering: .relaxed) + 1
-    batch.open(
-      transaction: transaction, limit: current.pointee.limit, base: store.base, roots: current.pointee.rootList,
-      names: writer.names.list, words: current.pointee.wordList)
+    if mayReclaim(&writer) { reclaim(&writer) }
+    batch.open(after: readers.current, base: store.base, names: writer.names.list)
   }
 
   /// Publishes the batch. If it throws, `abortBatch` must follow.
@@ -271,7 +276,7 @@ public final class Database: @unchecked Sendable {
   }
 
   @inline(__always) func endBatch() {
-    batch.close()
+    batch.close(isPublished: readers.current.pointee.transaction.load(ordering: .relaxed) == batch.transaction)
     noteStatistics(&writer)
     writerLock.unlock()
   }
@@ -281,7 +286,7 @@ public final class Database: @unchecked Sendable {
     guard home.isHere, !writerLock.isMine else { throw .inUse(path: path) }
   }
 
-  private func checkHome() throws(DatabaseError) {
+  func checkHome() throws(DatabaseError) {
     guard home.isHere else { throw .inUse(path: path) }
   }
 
@@ -291,138 +296,13 @@ public final class Database: @unchecked Sendable {
     if let exporter = writer.exporter { try tendReaders(exporter) }
   }
 
-  /// Frees what no pinned epoch holds any more.
-  func reclaim(_ writer: inout Writer) {
-    let epochs = pinnedEpochs(&writer)
-    release(writer.reclaimer.reclaim(epochs: mutant(.reclaimsWithoutAsking) ? [] : epochs), &writer)
-    writer.snapshots.recycle(epochs: epochs)
-    if store.hasMoved, !isOldPlaceNeeded(writer) || mutant(.oldPlacesForgottenEarly) { store.forgetOldPlaces() }
-  }
-
-  /// Whether a snapshot that is published or pinned says that the store is mapped where it no longer is.
-  private func isOldPlaceNeeded(_ writer: borrowing Writer) -> Bool {
-    readers.current.pointee.base != store.base || readers.pinned().contains { $0 <= writer.lastElsewhere }
-  }
-
-  func release(_ pages: [FreedPage], _ writer: inout Writer) {
-    for page in pages { release(page.first, count: Int(page.count), &writer) }
-  }
-
-  private func release(_ first: PageID, count: Int, _ writer: inout Writer) {
-    writer.free.release(first, count: count)
-    store.release(offset: offset(of: first), count: UInt64(count) << geometry.shift)
-  }
-
-  func pinnedEpochs(_ writer: inout Writer) -> [UInt64] {
-    var epochs = readers.pinned()
-    if !mutant(.durableNotPinned) { epochs.append(writer.durable) }
-    if let inFlight = writer.inFlight, !mutant(.checkpointInFlightNotPinned) { epochs.append(inFlight) }
-    epochs.append(readers.current.pointee.transaction.load(ordering: .relaxed))
-    if let exporter = writer.exporter {
-      exporter.scan()
-      for pin in exporter.pins { epochs.append(pin.transaction) }
-      if let held = writer.heldForEarlierReleases { epochs.append(held) }
-    }
-    epochs.sort()
-    return epochs
-  }
-
-  /// Writes the batch's pages, and makes the new snapshot the published one.
-  private func publish() throws(DatabaseError) {
-    try land()
-    if batch.hasSpilled { release(batch.takeFreedOwn(), &writer) }
-    let (numbers, runs) = try sealPages()
-    do throws(DatabaseError) { try store.publish(runs) } catch {
-      // No snapshot names these pages: where the disk had no room for them, nothing happened.
-      if case .noSpace = error { for id in numbers { release(id, count: 1, &writer) } } else { latch(error) }
-      throw error
-    }
-    publishSnapshot()
-    for id in numbers { writer.free.becameLive(id, count: 1) }
-    for (first, run) in batch.scratch.overflows { writer.free.becameLive(first, count: run.pages) }
-    for id in writer.free.letGoOfAll() { writer.free.becameLive(id, count: 1) }
-    let epochs = pinnedEpochs(&writer)
-    release(writer.reclaimer.add(batch.freed, epochs: epochs), &writer)
-    writer.statistics.batches += 1
-  }
-
-  /// Returns when what a spill writes is in the file.
-  private func land() throws(DatabaseError) {
-    guard let flight = batch.scratch.flight, !mutant(.spillsNotAwaited) else { return }
-    do throws(DatabaseError) { try flight.land() } catch {
-      if case .noSpace = error {} else { latch(error) }
-      throw error
-    }
-  }
-
-  /// Gives the pages that the batch has in memory their places in the file. Returns the numbers of tree pages, and what is to be
-  /// written.
-  private func sealPages() throws(DatabaseError) -> ([PageID], [PageRun]) {
-    let grows = batch.scratch.pages + writer.free.heldPages > batch.freedPages
-    let numbers = try allocatePages(batch.scratch.liveCount, leaving: grows ? spare : 0)
-    var runs: [PageRun] = []
-    runs.reserveCapacity(numbers.count + batch.scratch.overflows.count)
-    batch.scratch.seal(numbers: numbers) { id, page in
-      runs.append(PageRun(offset: offset(of: id), bytes: .init(start: page, count: geometry.pageSize)))
-    }
-    for (first, run) in batch.scratch.overflows {
-      runs.append(
-        PageRun(offset: offset(of: first), bytes: .init(start: run.memory, count: run.pages * geometry.pageSize)))
-    }
-    runs.sort { $0.offset < $1.offset }
-    // What we write needs no second look.
-    if let verified {
-      for id in numbers { verified.insert(id) }
-      for (first, run) in batch.scratch.overflows {
-        verified.insert(first)
-        if run.pages > 1 { verified.remove(first + 1, count: run.pages - 1) }
-      }
-    }
-    let bytes = runs.reduce(0) { $0 + UInt64($1.bytes.count) }
-    writer.bytesSinceCheckpoint += bytes
-    writer.statistics.bytesWritten += bytes
-    return (numbers, runs)
-  }
-
-  private func publishSnapshot() {
-    let new = writer.snapshots.take()
-    let roots = batch.roots.map {
-      TreeRoot(page: batch.scratch.numberAfterSeal($0.page), level: $0.level, live: $0.live)
-    }
-    if batch.hasNewNames { writer.names.update(batch.names) }
-    writer.version = max(writer.version, batch.version)
-    Snapshot.fill(
-      new, transaction: batch.transaction, limit: PageID(writer.free.pages), roots: roots, words: batch.words,
-      names: writer.names)
-    show(new, &writer)
-  }
-
-  /// Makes a filled snapshot the published one.
-  func show(_ snapshot: SnapshotPointer, _ writer: inout Writer) {
-    let old = readers.current
-    if old.pointee.base != store.base {
-      writer.lastElsewhere = old.pointee.transaction.load(ordering: .relaxed)
-    }
-    snapshot.pointee.base = store.base
-    readers.publish(snapshot)
-    writer.snapshots.retire(old)
-    // Other processes keep reading the last state after this one has closed.
-    if let exporter = writer.exporter, !writer.isClosed {
-      exporter.export(snapshot, of: &writer)
-    }
-  }
-
-  private func offset(of id: PageID) -> UInt64 { UInt64(id) << geometry.shift }
-
-  /// Stops all further writing. What an error left on disk is unknown; only opening anew finds out.
-  private func latch(_ error: DatabaseError) { writer.latch = writer.latch ?? error.description }
-
   // MARK: Space
 
-  private func allocatePages(_ count: Int, leaving spare: Int) throws(DatabaseError) -> [PageID] {
+  /// Into `sealed.numbers`.
+  func allocatePages(_ count: Int, leaving spare: Int) throws(DatabaseError) {
     try addSlack(for: count)
     while true {
-      if count + spare <= writer.free.available, let numbers = writer.free.allocate(count) { return numbers }
+      if count + spare <= writer.free.available, writer.free.allocate(count, into: &sealed.numbers) { return }
       if writer.free.allowAll() { continue }
       try grow(by: count + spare - writer.free.reusablePages)
     }
@@ -507,37 +387,9 @@ extension Database {
     try checkHome()
     try land()
     release(batch.takeFreedOwn(), &writer)
-    let (numbers, runs) = try sealPages()
-    for id in numbers { writer.free.hold(id, count: 1) }
+    try sealPages()
+    for id in sealed.numbers { writer.free.hold(id, count: 1) }
     for (first, run) in batch.scratch.overflows { writer.free.hold(first, count: run.pages) }
-    batch.depart(PageFlight(runs, to: store), limit: PageID(writer.free.pages), base: store.base)
+    batch.depart(PageFlight(sealed.runs, to: store), limit: PageID(writer.free.pages), base: store.base)
   }
-}
-
-extension Snapshot {
-  /// Field by field: a reader that comes late may look at the transaction of a recycled snapshot meanwhile (see
-  /// `ReaderTable`), so nobody may claim the whole of it.
-  static func fill(
-    _ snapshot: SnapshotPointer, transaction: UInt64, limit: PageID, roots: [TreeRoot], words: [UInt64],
-    names: TreeNames
-  ) {
-    snapshot.pointee.limit = limit
-    snapshot.pointee.treeCount = roots.count
-    for i in 0..<treesMax { snapshot.pointee.roots[i] = i < roots.count ? roots[i] : .empty }
-    for i in 0..<wordsMax { snapshot.pointee.words[i] = i < words.count ? words[i] : 0 }
-    if snapshot.pointee.naming != names.naming {
-      for (i, name) in names.list.enumerated() { snapshot.pointee.labels[i] = TreeLabel(name) ?? .none }
-      snapshot.pointee.naming = names.naming
-    }
-    snapshot.pointee.transaction.store(transaction, ordering: .relaxed)
-  }
-
-  static func fill(_ snapshot: SnapshotPointer, from meta: Meta, limit: PageID, names: TreeNames) {
-    fill(
-      snapshot, transaction: meta.transaction, limit: limit, roots: meta.trees.map { $0.root }, words: meta.words,
-      names: names)
-  }
-
-  var rootList: [TreeRoot] { (0..<treeCount).map { roots[$0] } }
-  var wordList: [UInt64] { (0..<wordsMax).map { words[$0] } }
 }

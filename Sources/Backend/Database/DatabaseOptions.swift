@@ -51,6 +51,8 @@ public struct DatabaseOptions: Sendable {
   }
   /// Changed pages that a batch keeps in memory: the rest of a large one goes to the file before it is published.
   package var batchBytes = 32 << 20
+  /// A step of a paced checkpoint. The kernel writes back whole folios, so a smaller one is of use only in tests.
+  package var regionBytes = 2 << 20
   /// Off for owners that have a log of their own, and must not write after an error of it.
   package var savesAtClose = true
 

@@ -47,6 +47,9 @@ extension Database {
   /// The page size of this file, in bytes.
   public var pageSize: Int { geometry.pageSize }
 
+  /// See `PageStore.dirtiedBytes`.
+  package var dirtiedBytes: UInt64 { store.dirtiedBytes }
+
   /// The statistics as of the last completed update or checkpoint. Does not wait for one in progress.
   public var statistics: DatabaseStatistics {
     var figures = noted.withLock { $0 }

@@ -43,7 +43,13 @@ enum Mutant: String, CaseIterable, Sendable {
   case stalePlaceUsed
   case cutAfterOneCheckpoint
   case endForgottenUnderReaders
-  case folioDirtyAfterSync
+  case outsideWritebackIgnored
+  case stepErrorIgnored
+  case abandonedPagesReused
+  case pacedSizeNotSynced
+  case pacedBitmapNotSynced
+  case failedCheckpointsRegionsForgotten
+  case scrubsUnsyncedRegions
   case scrubsOneCheckpoint
   case scrubsStaleMeta
   case scrubsBesideCheckpoints

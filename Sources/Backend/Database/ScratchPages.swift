@@ -25,11 +25,15 @@ final class ScratchPages {
   @exclusivity(unchecked) private var inUse: [Bool] = []
   @exclusivity(unchecked) private var unused: [Int] = []
   @exclusivity(unchecked) private var used = 0
+  /// The first pages hold what the latest published batch wrote, as far as `used` has not reached them. See `number`.
+  @exclusivity(unchecked) private var publishedCount = 0
   /// Values in runs of pages, which do have their numbers already: a leaf refers to them by number.
   @exclusivity(unchecked) private(set) var overflows: [PageID: OverflowRun] = [:]
   @exclusivity(unchecked) private var overflowPages = 0
 
   private static let slabPages = 64
+  /// Every batch uses the first pages, so they need no prefetch.
+  private static let cachedPages = 8
   /// Memory kept between batches.
   private static let keptBytes = 64 << 20
 
@@ -52,13 +56,21 @@ final class ScratchPages {
       return PageID(index) | dirtyBit
     }
     if used == capacity { addSlab() }
-    inUse.append(true)
+    if used < inUse.count { inUse[used] = true } else { inUse.append(true) }
     used += 1
     return PageID(used - 1) | dirtyBit
   }
 
+  /// The next page, if its memory still holds the published page `id` from the previous batch. Small batches mostly edit the
+  /// same pages in the same order, and such a page needs no copy and no checksum.
+  @inline(__always) func upcomingCopy(of id: PageID) -> UnsafeRawPointer? {
+    used < publishedCount && number[used] == id && unused.isEmpty ? UnsafeRawPointer(table[used]) : nil
+  }
+
   /// Where the page after the next one is likely to be.
-  var upcoming: UnsafeRawPointer? { used + 1 < capacity ? UnsafeRawPointer(table[used + 1]) : nil }
+  var upcoming: UnsafeRawPointer? {
+    used > Self.cachedPages && used + 1 < capacity ? UnsafeRawPointer(table[used + 1]) : nil
+  }
 
   private func addSlab() {
     add(slab: .allocate(byteCount: pageSize * Self.slabPages, alignment: 4096))
@@ -120,22 +132,25 @@ final class ScratchPages {
   /// `body` is called with each page in ascending order of number.
   func seal(numbers: [PageID], body: (PageID, UnsafeMutableRawPointer) -> Void) {
     assert(numbers.count == liveCount)
-    var assigned = [PageID](repeating: 0, count: used)
-    var next = 0
-    for index in 0..<used where inUse[index] {
-      assigned[index] = numbers[next]
-      next += 1
-    }
-    for index in 0..<used where inUse[index] {
-      let page = table[index]
-      MutablePageHeader(page).setID(assigned[index])
-      if PageHeader(page).level > 0 {
-        BranchEditor(page, pageSize: pageSize).renumberScratchChildren { assigned[Int($0 & ~dirtyBit)] }
+    publishedCount = 0
+    if number.count < used { number += repeatElement(0, count: used - number.count) }
+    number.withUnsafeMutableBufferPointer { [used, table, pageSize] number in
+      var next = 0
+      for index in 0..<used {
+        number[index] = inUse[index] ? numbers[next] : 0
+        if number[index] != 0 { next += 1 }
       }
-      MutablePageHeader(page).seal(pageSize: pageSize, fetching: index + 1 < used ? table[index + 1] : nil)
-      body(assigned[index], page)
+      for index in 0..<used where number[index] != 0 {
+        let page = table[index]
+        MutablePageHeader(page).setID(number[index])
+        if PageHeader(page).level > 0 {
+          BranchEditor(page, pageSize: pageSize).renumberScratchChildren { number[Int($0 & ~dirtyBit)] }
+        }
+        let next = used > Self.cachedPages && index + 1 < used ? table[index + 1] : nil
+        MutablePageHeader(page).seal(pageSize: pageSize, fetching: next)
+        body(number[index], page)
+      }
     }
-    number = assigned
   }
   /// Numbers given by the last `seal`, by index.
   @exclusivity(unchecked) private var number: [PageID] = []
@@ -169,10 +184,15 @@ final class ScratchPages {
     flight = nil
   }
 
-  /// Forgets all pages; keeps some of the memory for the next batch.
-  func reset() {
-    for run in overflows.values { run.memory.deallocate() }
-    overflows.removeAll(keepingCapacity: true)
+  /// Forgets all pages; keeps some of the memory for the next batch. `isPublished`: they are in the published snapshot.
+  func reset(isPublished: Bool) {
+    if used > 0 {
+      publishedCount = isPublished || mutant(.abandonedPagesReused) ? min(used, number.count, Self.slabPages) : 0
+    }
+    if !overflows.isEmpty {
+      for run in overflows.values { run.memory.deallocate() }
+      overflows.removeAll(keepingCapacity: true)
+    }
     if flight != nil { forgetFlight() }
     forgetPages()
     let kept = max(1, Self.keptBytes / (pageSize * Self.slabPages))
@@ -184,9 +204,7 @@ final class ScratchPages {
 
   private func forgetPages() {
     overflowPages = 0
-    inUse.removeAll(keepingCapacity: true)
-    unused.removeAll(keepingCapacity: true)
-    number = []
+    if !unused.isEmpty { unused.removeAll(keepingCapacity: true) }
     used = 0
   }
 }

@@ -4,6 +4,7 @@ import Synchronization
 
 /// Words of a database that its user sets in the same commit as data (applied index, revision, …).
 let wordsMax = 8
+typealias UserWords = InlineArray<8, UInt64>
 
 /// Snapshots live in a pool and are recycled, never unmapped: a reader may look at one that has just been recycled
 /// before it notices that the published pointer moved on (see `ReaderTable`). `transaction` is atomic for that one
@@ -15,7 +16,7 @@ struct Snapshot: ~Copyable {
   /// Pages in the file; 0 in a snapshot that only says that the database is closed, or that carries `failure`.
   var limit: PageID = 0
   var treeCount = 0
-  var words: InlineArray<8, UInt64>
+  var words: UserWords
   var roots: InlineArray<49, TreeRoot>
   var labels: InlineArray<49, TreeLabel>
   /// Which `TreeNames` the labels are of: they rarely change, and are copied only then.
@@ -66,11 +67,10 @@ struct SnapshotPool {
 
   /// Makes retired snapshots idle that no epoch in `epochs` (ascending) holds.
   mutating func recycle(epochs: [UInt64]) {
-    retired.removeAll { snapshot in
-      let transaction = snapshot.pointee.transaction.load(ordering: .relaxed)
-      if epochs.contains(transaction) { return false }
-      idle.append(snapshot)
-      return true
+    for i in retired.indices.reversed() where !epochs.contains(retired[i].pointee.transaction.load(ordering: .relaxed))
+    {
+      retired.swapAt(i, retired.count - 1)
+      idle.append(retired.removeLast())
     }
   }
 
@@ -127,4 +127,35 @@ package struct SnapshotView {
         scratch: nil, hints: hints),
       root: Int(id.raw) < treesMax ? snapshot.pointee.roots[Int(id.raw)] : .empty)
   }
+}
+
+extension Snapshot {
+  /// Field by field: a reader that comes late may look at the transaction of a recycled snapshot meanwhile (see
+  /// `ReaderTable`), so nobody may claim the whole of it.
+  static func fill(
+    _ snapshot: SnapshotPointer, transaction: UInt64, limit: PageID, roots: [TreeRoot],
+    words: UserWords = UserWords(repeating: 0), names: TreeNames
+  ) {
+    snapshot.pointee.limit = limit
+    // The roots after `treeCount` are always empty.
+    for i in 0..<max(roots.count, snapshot.pointee.treeCount) {
+      snapshot.pointee.roots[i] = i < roots.count ? roots[i] : .empty
+    }
+    snapshot.pointee.treeCount = roots.count
+    snapshot.pointee.words = words
+    if snapshot.pointee.naming != names.naming {
+      for (i, name) in names.list.enumerated() { snapshot.pointee.labels[i] = TreeLabel(name) ?? .none }
+      snapshot.pointee.naming = names.naming
+    }
+    snapshot.pointee.transaction.store(transaction, ordering: .relaxed)
+  }
+
+  static func fill(_ snapshot: SnapshotPointer, from meta: Meta, limit: PageID, names: TreeNames) {
+    fill(
+      snapshot, transaction: meta.transaction, limit: limit, roots: meta.trees.map { $0.root },
+      words: UserWords { $0 < meta.words.count ? meta.words[$0] : 0 }, names: names)
+  }
+
+  var rootList: [TreeRoot] { (0..<treeCount).map { roots[$0] } }
+  var wordList: [UInt64] { (0..<wordsMax).map { words[$0] } }
 }

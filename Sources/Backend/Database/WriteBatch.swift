@@ -3,6 +3,7 @@
 
 import CNeedletail
 import Glibc
+import Synchronization
 
 /// The edits of one `Database.write` call. Used by one thread, and only inside that call: kept longer, its methods
 /// throw `batchClosed`. Every method either does the whole edit or throws and changes nothing a reader of the batch
@@ -29,7 +30,7 @@ package final class WriteBatch {
   @exclusivity(unchecked) private(set) var names: [String] = []
   /// Whether `names` is not what the batch began with.
   @exclusivity(unchecked) private(set) var hasNewNames = false
-  @exclusivity(unchecked) private(set) var words = [UInt64](repeating: 0, count: wordsMax)
+  @exclusivity(unchecked) private(set) var words = UserWords(repeating: 0)
   /// Published pages that the batch replaced; `freed` is this batch's transaction.
   @exclusivity(unchecked) private(set) var freed: [FreedPage] = []
   @exclusivity(unchecked) private(set) var freedPages = 0
@@ -109,16 +110,13 @@ package final class WriteBatch {
 
   // MARK: Life of a batch
 
-  func open(
-    transaction: UInt64, limit: PageID, base: UnsafeRawPointer, roots: [TreeRoot], names: [String], words: [UInt64]
-  ) {
-    self.transaction = transaction
-    self.limit = limit
-    scratch.fileLimit = limit
-    self.base = base
-    self.roots = roots
+  func open(after snapshot: SnapshotPointer, base: UnsafeRawPointer, names: [String]) {
+    transaction = snapshot.pointee.transaction.load(ordering: .relaxed) + 1
+    raiseLimit(to: snapshot.pointee.limit, base: base)
+    if roots.count != snapshot.pointee.treeCount { roots = snapshot.pointee.rootList }
+    roots.withUnsafeMutableBufferPointer { roots in for i in roots.indices { roots[i] = snapshot.pointee.roots[i] } }
     self.names = names
-    self.words = words
+    words = snapshot.pointee.words
     hasNewNames = false
     givesPlaces = false
     isOpen = true
@@ -141,7 +139,7 @@ package final class WriteBatch {
     if givesPlaces, !mutant(.placesKeptByAbandoned) { placesGiven &+= 1 }
   }
 
-  func close() {
+  func close(isPublished: Bool) {
     isOpen = false
     forgetPositions()
     freed.removeAll(keepingCapacity: freed.count <= Self.keptFreedMax)
@@ -149,7 +147,7 @@ package final class WriteBatch {
     foreignFreed = 0
     hasSpilled = false
     unplacedPages = 0
-    scratch.reset()
+    scratch.reset(isPublished: isPublished)
   }
 
   /// Places of `freed` that memory is kept for between batches.
@@ -226,10 +224,17 @@ package final class WriteBatch {
     return own
   }
 
+  /// After the scratch pages were sealed.
+  func numberRoots() {
+    for i in roots.indices where roots[i].page & dirtyBit != 0 {
+      roots[i].page = scratch.numberAfterSeal(roots[i].page)
+    }
+  }
+
   /// All that was in memory is on its way to the file, which has `limit` pages. From the first of those on, pages are
   /// looked for in memory.
   func depart(_ flight: PageFlight, limit: PageID, base: UnsafeRawPointer) {
-    for i in roots.indices { roots[i].page = scratch.numberAfterSeal(roots[i].page) }
+    numberRoots()
     hasSpilled = true
     scratch.depart(flight)
     // What is in the file must become live, or free.
@@ -372,10 +377,11 @@ package final class WriteBatch {
   }
 
   /// Pages of the published snapshot that the batch replaces; false, and nothing is done, where one of them is not in use.
-  func retire(_ first: PageID, count: Int) -> Bool {
+  /// `born`: the transaction in the first page's header, if the caller has that at hand.
+  func retire(_ first: PageID, count: Int, born: UInt64? = nil) -> Bool {
     let isOwn = hasSpilled && allocator.isHeld(first)
     guard allocator.retire(first, count: count) else { return false }
-    let born = isOwn ? transaction : min(PageHeader(source.address(first)).transaction, transaction - 1)
+    let born = isOwn ? transaction : min(born ?? PageHeader(source.address(first)).transaction, transaction - 1)
     freed.append(FreedPage(first: first, count: UInt32(count), born: born, freed: transaction))
     freedPages += count
     return true

@@ -22,14 +22,19 @@ struct BranchEditor {
   @inline(__always) func renumberScratchChildren(_ number: (PageID) -> PageID) {
     let children = page + BranchPage.childrenOffset(view.count)
     let count = view.count + 1
-    // Most are not: eight are looked at in one go.
-    for first in stride(from: 0, to: count, by: 8) {
-      let some = UnsafeRawPointer(children + 4 &* first)
+    var i = 0
+    while i < count {
+      let some = UnsafeRawPointer(children + 4 &* i)
+      // Most are not: eight are looked at in one go, or else two.
       let both = UInt64(dirtyBit) << 32 | UInt64(dirtyBit)
-      if first &+ 8 <= count, (some.u64(0) | some.u64(8) | some.u64(16) | some.u64(24)) & both == 0 { continue }
-      for i in first..<min(first &+ 8, count) {
-        let child = UnsafeRawPointer(children).u32(4 &* i)
-        if child & dirtyBit != 0 { children.setU32(4 &* i, number(child)) }
+      if i & 7 == 0, i &+ 8 <= count, (some.u64(0) | some.u64(8) | some.u64(16) | some.u64(24)) & both == 0 {
+        i &+= 8
+      } else if i &+ 2 <= count, some.u64(0) & both == 0 {
+        i &+= 2
+      } else {
+        if some.u32(0) & dirtyBit != 0 { children.setU32(4 &* i, number(some.u32(0))) }
+        if i &+ 1 < count, some.u32(4) & dirtyBit != 0 { children.setU32(4 &* i &+ 4, number(some.u32(4))) }
+        i &+= 2
       }
     }
   }

@@ -21,8 +21,8 @@ extension Database {
   /// reclaimer gets them as if this writer's first transaction had replaced them, and releases them with the last such pin.
   private func protectOlderSnapshots(below limit: Int, _ memory: SharedMemory, _ writer: inout Writer) {
     let first = readers.current.pointee.transaction.load(ordering: .relaxed)
-    let epochs = pinnedEpochs(&writer)
-    guard let oldest = epochs.first(where: { $0 < first && $0 != writer.recovered }) else { return }
+    findPinnedEpochs(&writer)
+    guard let oldest = writer.epochs.first(where: { $0 < first && $0 != writer.recovered }) else { return }
     // The oldest pin keeps only the pages that had been used at the first restart after it. Otherwise each restart under one
     // long transaction would grow the file.
     if oldest >= memory[.protectedBefore].relaxed {
@@ -34,7 +34,7 @@ extension Database {
       let freed = writer.free.takeAll(in: pages).map {
         FreedPage(first: PageID($0.lowerBound), count: UInt32($0.count), born: born, freed: first)
       }
-      release(writer.reclaimer.add(freed, epochs: epochs), &writer)
+      reclaim(replaced: freed, &writer)
     }
   }
 

@@ -82,7 +82,7 @@ struct SharedPin: ~Copyable {
   @discardableResult @inline(never) private mutating func fail(_ error: DatabaseError) -> SnapshotPointer {
     slot.pointee.store(ReaderTable.idle, ordering: .releasing)
     cached = 0
-    Snapshot.fill(snapshot, transaction: 0, limit: 0, roots: [], words: [], names: TreeNames([]))
+    Snapshot.fill(snapshot, transaction: 0, limit: 0, roots: [], names: TreeNames([]))
     (snapshot.pointee.naming, snapshot.pointee.failure) = (0, error)
     // An empty tree's view needs an address, but reads nothing.
     snapshot.pointee.base = UnsafeRawPointer(snapshot)

@@ -2,57 +2,76 @@
 // word of level k−1 is not zero. 100 GiB of 4 KiB pages take 3.3 MiB.
 
 struct Bitmap {
-  private var levels: [[UInt64]]
-  private(set) var count: Int
+  /// Level 0. It is apart from the others because most changes touch no other level.
+  private var bits: [UInt64] = []
+  private var summaries: [[UInt64]] = []
+  private(set) var count = 0
 
-  init(count: Int = 0) {
-    self.count = 0
-    levels = [[]]
-    grow(to: count)
-  }
+  init(count: Int = 0) { grow(to: count) }
 
   /// Makes room for `count` bits; new ones are clear.
   mutating func grow(to newCount: Int) {
     guard newCount > count else { return }
     count = newCount
     var words = (newCount + 63) / 64
+    bits += repeatElement(0, count: words - bits.count)
     var level = 0
-    while true {
-      if level == levels.count { levels.append(summary(of: level - 1)) }
-      if levels[level].count < words {
-        levels[level].append(contentsOf: repeatElement(0, count: words - levels[level].count))
-      }
-      if words <= 1 { break }
+    while words > 1 {
       words = (words + 63) / 64
+      if level == summaries.count { summaries.append(Self.summary(of: summaries.last ?? bits)) }
+      summaries[level] += repeatElement(0, count: words - summaries[level].count)
       level += 1
     }
   }
 
-  private func summary(of level: Int) -> [UInt64] {
-    var bits = [UInt64](repeating: 0, count: (levels[level].count + 63) / 64)
-    for (i, word) in levels[level].enumerated() where word != 0 { bits[i >> 6] |= 1 << UInt64(i & 63) }
+  private static func summary(of words: [UInt64]) -> [UInt64] {
+    var bits = [UInt64](repeating: 0, count: (words.count + 63) / 64)
+    for (i, word) in words.enumerated() where word != 0 { bits[i >> 6] |= 1 << UInt64(i & 63) }
     return bits
   }
 
-  @inline(__always) func contains(_ bit: Int) -> Bool { levels[0][bit >> 6] >> UInt64(bit & 63) & 1 == 1 }
+  @inline(__always) func contains(_ bit: Int) -> Bool { bits[bit >> 6] >> UInt64(bit & 63) & 1 == 1 }
 
-  mutating func insert(_ bit: Int) {
-    var bit = bit
-    for level in levels.indices {
-      let old = levels[level][bit >> 6]
-      levels[level][bit >> 6] = old | 1 << UInt64(bit & 63)
-      if old != 0 { return }
+  @inline(__always) mutating func insert(_ bit: Int) {
+    if Self.set(bit, in: &bits[bit >> 6]) { summarize(nonzeroWord: bit >> 6) }
+  }
+
+  @inline(__always) mutating func remove(_ bit: Int) {
+    if Self.clear(bit, in: &bits[bit >> 6]) { summarize(zeroWord: bit >> 6) }
+  }
+
+  /// True if the word was zero.
+  private static func set(_ bit: Int, in word: inout UInt64) -> Bool {
+    defer { word |= 1 << UInt64(bit & 63) }
+    return word == 0
+  }
+
+  /// True if the word is zero now.
+  private static func clear(_ bit: Int, in word: inout UInt64) -> Bool {
+    word &= ~(1 << UInt64(bit & 63))
+    return word == 0
+  }
+
+  private mutating func summarize(nonzeroWord index: Int) {
+    var bit = index
+    for level in summaries.indices {
+      guard Self.set(bit, in: &summaries[level][bit >> 6]) else { return }
       bit >>= 6
     }
   }
 
-  mutating func remove(_ bit: Int) {
-    var bit = bit
-    for level in levels.indices {
-      levels[level][bit >> 6] &= ~(1 << UInt64(bit & 63))
-      if levels[level][bit >> 6] != 0 { return }
+  private mutating func summarize(zeroWord index: Int) {
+    var bit = index
+    for level in summaries.indices {
+      guard Self.clear(bit, in: &summaries[level][bit >> 6]) else { return }
       bit >>= 6
     }
+  }
+
+  /// Nil beyond the end of the level.
+  @inline(__always) private func word(_ index: Int, level: Int) -> UInt64? {
+    if level == 0 { return index < bits.count ? bits[index] : nil }
+    return level <= summaries.count && index < summaries[level - 1].count ? summaries[level - 1][index] : nil
   }
 
   /// Smallest member ≥ `start`. O(log64 n).
@@ -62,20 +81,19 @@ struct Bitmap {
     // Up until a word holds a member at or behind the position …
     while true {
       let index = position >> 6
-      guard index < levels[level].count else { return nil }
-      let word = levels[level][index] & (~0 << UInt64(position & 63))
+      guard let whole = word(index, level: level) else { return nil }
+      let word = whole & (~0 << UInt64(position & 63))
       if word != 0 {
         position = index << 6 | word.trailingZeroBitCount
         break
       }
       level += 1
-      guard level < levels.count else { return nil }
       position = index + 1
     }
     // … and down again along first set bits.
     while level > 0 {
       level -= 1
-      position = position << 6 | levels[level][position].trailingZeroBitCount
+      position = position << 6 | (word(position, level: level) ?? 0).trailingZeroBitCount
     }
     return position
   }
@@ -84,18 +102,18 @@ struct Bitmap {
   func runLength(from start: Int, limit: Int) -> Int {
     var position = start
     while position < count, position - start < limit {
-      let ones = (~(levels[0][position >> 6] >> UInt64(position & 63))).trailingZeroBitCount
+      let ones = (~(bits[position >> 6] >> UInt64(position & 63))).trailingZeroBitCount
       position += min(ones, 64 - position & 63)
       if position & 63 != 0 || ones == 0 { break }
     }
     return min(position - start, limit)
   }
 
-  var members: Int { levels[0].reduce(0) { $0 + $1.nonzeroBitCount } }
+  var members: Int { bits.reduce(0) { $0 + $1.nonzeroBitCount } }
 
   /// Bits [64·index, 64·index + 64), which are clear beyond `count`.
-  func word(_ index: Int) -> UInt64 { index < levels[0].count ? levels[0][index] : 0 }
+  func word(_ index: Int) -> UInt64 { index < bits.count ? bits[index] : 0 }
 
   /// The words of bits [64·from, 64·to).
-  func words(_ range: Range<Int>) -> ArraySlice<UInt64> { levels[0][range] }
+  func words(_ range: Range<Int>) -> ArraySlice<UInt64> { bits[range] }
 }

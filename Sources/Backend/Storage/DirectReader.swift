@@ -12,6 +12,7 @@ final class DirectReader {
 
   /// False where the file system refuses O_DIRECT: then the page cache answers.
   let isDirect: Bool
+  private let bypassesCache: Bool
   private let store: any PageStore
   private let descriptor: Int32
   private let buffer: UnsafeMutableRawPointer
@@ -20,7 +21,7 @@ final class DirectReader {
 
   /// `bypassesCache`: else what is in memory will do, and what is read stays there.
   init(_ store: any PageStore, bypassesCache: Bool = true) throws(DatabaseError) {
-    self.store = store
+    (self.store, self.bypassesCache) = (store, bypassesCache)
     buffer = .allocate(byteCount: Self.readMax + 2 * Self.alignment, alignment: Self.alignment)
     guard let file = store as? FilePageStore else {
       descriptor = -1
@@ -45,7 +46,10 @@ final class DirectReader {
   /// `count` bytes, `readMax` at most, valid until the next call. The store holds them.
   func read(offset: UInt64, count: Int) throws(DatabaseError) -> UnsafeRawBufferPointer {
     precondition(count <= Self.readMax)
-    guard descriptor >= 0 else { return UnsafeRawBufferPointer(start: store.base + Int(offset), count: count) }
+    guard descriptor >= 0 else {
+      let start = bypassesCache ? store.diskBytes(offset: offset, count: count) : store.base + Int(offset)
+      return UnsafeRawBufferPointer(start: start, count: count)
+    }
     if offset >= loaded.lowerBound, offset + UInt64(count) <= loaded.upperBound {
       return UnsafeRawBufferPointer(start: buffer + Int(offset - loaded.lowerBound), count: count)
     }

@@ -1,74 +1,92 @@
-// Which of the page cache's large folios are dirty all but wholly, so that pages may be stored into them through a mapping.
+// Which blocks of the page cache's large folios are dirty. That decides whether pages may be stored through a mapping.
 //
-// ext4 visits each of a folio's 512 buffer heads twice in every write call into it, however few pages the call writes:
-// several times the cost of copying a page. A store through a mapping costs a copy. But the kernel cannot tell which of the
-// folio's pages it changed, and writes all 2 MiB back: for a page here and there 512 times the bytes. Hence a rule for each
-// folio by itself: pages go there by calls until a quarter of it was written since the last sync, and through the mapping
-// from then on. So a sync writes at most four times what was published, and as a rule far less, because what
-// filled a quarter fills the rest soon (what the kernel writes back by itself between two syncs is not counted). A folio
-// that the file has just grown by is dirty as a whole to begin with.
+// On ext4, a write call visits all 512 buffer heads of its folio, which costs several times as much as copying a page. A store
+// through a mapping costs only the copy, but the kernel then writes back the whole folio. So a store is allowed only where
+// half of the folio is dirty anyway, which at most doubles the bytes that reach the disk.
 //
-// The visits until a quarter was written took a sixth of the benchmark's 100 batches of random overwrites. So where the
-// last sync found the folios that took pages at least half written, a thirty-second part is enough until the next one: what
-// was written densely is likely to be written so again. Where it is not, one sync may write 32 times what was published,
-// and the next needs a quarter again.
+// The kernel or another process can write a folio back at any time. Blocks of earlier batches therefore count only while
+// the kernel confirms that the folio is still dirty. Without such a confirmation, one batch must fill half of the folio.
 
 /// Used by the writer only.
 struct DirtyFolios {
+  static let size: UInt64 = 2 << 20
+  private static let blockSize: UInt64 = 4096
+  private static let blocks = Int(size / blockSize)
+
   private struct Folio {
-    /// Written since the last sync, in calls and stores.
-    var bytes: UInt32 = 0
-    /// The file has grown by it since then.
-    var isNew = false
+    var blocks = InlineArray<8, UInt64>(repeating: 0)
+    var count = 0
+    /// Of the blocks, those of the latest batch.
+    var batchCount = 0
+    /// The last batch that wrote to the folio, and its last block there.
+    var batch: UInt64 = 0
+    var lastOffset: UInt64 = 0
   }
 
   private var folios: [Folio] = []
+  private var batch: UInt64 = 0
   private var syncs: UInt64 = 0
-  /// Bytes from which on a folio is dense.
-  private(set) var threshold = Self.quarter
+  private var firstBatchAfterSync: UInt64 = 0
+  /// Whether the kernel can be asked about a block.
+  private var canConfirm: Bool
+  /// The bytes that have become dirty, counted again after each known writeback.
+  private(set) var dirtiedBytes: UInt64 = 0
 
-  static let size: UInt32 = 2 << 20
-  static let quarter = size / 4
-  static let thirtySecond = size / 32
+  init(canConfirm: Bool) { self.canConfirm = canConfirm }
 
-  /// There were `syncs` of them so far; one more than before leaves all folios clean.
-  mutating func noteSyncs(_ syncs: UInt64) {
-    guard syncs != self.syncs, !mutant(.folioDirtyAfterSync) else { return }
-    self.syncs = syncs
-    threshold = nextThreshold()
-    folios.removeAll(keepingCapacity: true)
+  /// `syncs`: how often the engine has synced the file.
+  mutating func beginBatch(syncs: UInt64) {
+    batch += 1
+    if syncs != self.syncs { (self.syncs, firstBatchAfterSync) = (syncs, batch) }
   }
 
-  private func nextThreshold() -> UInt32 {
-    var count: UInt64 = 0
-    var bytes: UInt64 = 0
-    for folio in folios where folio.bytes > 0 && (folio.isNew || folio.bytes >= threshold) {
-      count += 1
-      bytes += UInt64(min(folio.bytes, Self.size))
+  /// The batch writes these bytes. `isDirty` asks the kernel about the block at an offset; nil if it cannot tell.
+  mutating func add(offset: UInt64, count: Int, isDirty: (UInt64) -> Bool?) {
+    guard count > 0 else { return }
+    for block in Int(offset / Self.blockSize)...Int((offset + UInt64(count) - 1) / Self.blockSize) {
+      let number = block / Self.blocks
+      if number >= folios.count || folios[number].batch != batch { enter(number, isDirty) }
+      let (word, bit) = (block % Self.blocks / 64, UInt64(1) << UInt64(block % 64))
+      if Self.mark(&folios[number], word: word, bit: bit, offset: UInt64(block) &* Self.blockSize) {
+        dirtiedBytes &+= Self.blockSize
+      }
     }
-    // Without any there is nothing to learn: nothing was written in vain.
-    if count == 0 { return threshold }
-    return 2 * bytes >= count * UInt64(Self.size) ? Self.thirtySecond : Self.quarter
   }
 
-  func isDense(_ folio: Int) -> Bool {
-    folio < folios.count && (folios[folio].isNew || folios[folio].bytes >= threshold)
+  /// True if the block was clean.
+  @inline(__always) private static func mark(_ folio: inout Folio, word: Int, bit: UInt64, offset: UInt64) -> Bool {
+    // Pages smaller than a block share it.
+    if folio.batchCount == 0 || folio.lastOffset != offset { folio.batchCount += 1 }
+    folio.lastOffset = offset
+    guard folio.blocks[word] & bit == 0 else { return false }
+    folio.blocks[word] |= bit
+    folio.count += 1
+    return true
   }
 
-  /// `bytes` bytes of the folio were published.
-  mutating func add(_ bytes: UInt64, to folio: Int) {
-    reserve(folio)
-    folios[folio].bytes = UInt32(clamping: UInt64(folios[folio].bytes) + bytes)
+  /// Before the batch's first write to a folio, which would hide a writeback.
+  private mutating func enter(_ number: Int, _ isDirty: (UInt64) -> Bool?) {
+    if number >= folios.count {
+      folios += repeatElement(Folio(), count: max(number + 1 - folios.count, folios.count / 2))
+    }
+    var isClean = folios[number].count == 0 || folios[number].batch < firstBatchAfterSync
+    if !isClean, canConfirm, !mutant(.outsideWritebackIgnored) {
+      let found = isDirty(folios[number].lastOffset)
+      (isClean, canConfirm) = (found == false, found != nil)
+    }
+    if isClean { folios[number] = Folio() }
+    (folios[number].batch, folios[number].batchCount) = (batch, 0)
   }
 
-  /// All of the folio was written, and the file ended before it.
-  mutating func fill(_ folio: Int) {
-    reserve(folio)
-    folios[folio].isNew = true
+  /// Whether the batch may store into a folio that it has added to.
+  func isDense(_ number: Int) -> Bool {
+    (canConfirm ? folios[number].count : folios[number].batchCount) >= Self.blocks / 2
   }
 
-  private mutating func reserve(_ folio: Int) {
-    guard folio >= folios.count else { return }
-    folios.append(contentsOf: repeatElement(Folio(), count: max(folio + 1 - folios.count, folios.count / 2)))
+  /// The batch has made all of a folio dirty that it has added to.
+  mutating func fill(_ number: Int) {
+    guard folios[number].count < Self.blocks else { return }
+    dirtiedBytes += UInt64(Self.blocks - folios[number].count) * Self.blockSize
+    (folios[number].blocks, folios[number].count) = (InlineArray(repeating: .max), Self.blocks)
   }
 }

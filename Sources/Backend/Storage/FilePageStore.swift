@@ -18,16 +18,18 @@ import Synchronization
 final class FilePageStore: PageStore, @unchecked Sendable {
   var base: UnsafeRawPointer { UnsafeRawPointer(mapping.address) }
   let capacity: UInt64
-  private(set) var size: UInt64
+  @exclusivity(unchecked) private(set) var size: UInt64
   let descriptor: Int32
   private let lock: FileLock
-  private var mapping: FileMapping
+  @exclusivity(unchecked) private var mapping: FileMapping
   /// The same bytes, to be written; nil where only calls write.
   @exclusivity(unchecked) private var stores: FileMapping?
   /// Where readers may still look at what the file held when it was smaller.
-  private var outgrown: [FileMapping] = []
+  @exclusivity(unchecked) private var outgrown: [FileMapping] = []
   var hasMoved: Bool { !outgrown.isEmpty }
-  @exclusivity(unchecked) private var dirty = DirtyFolios()
+  @exclusivity(unchecked) private var dirty: DirtyFolios
+  private let dirtied = Atomic<UInt64>(0)
+  var dirtiedBytes: UInt64 { dirtied.load(ordering: .relaxed) }
   private let syncs = Atomic<UInt64>(0)
   private let foundNoRoom = Atomic<Bool>(false)
   var refusesOverwrites: Bool { foundNoRoom.load(ordering: .relaxed) }
@@ -135,6 +137,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     folio = hugePages ? FileMapping.alignment : 64 << 10
     let stores =
       hugePages && !readOnly && FileMapping.addressSpaceLimit == nil && Self.hasItsBlocks(descriptor, size)
+    dirty = DirtyFolios(canConfirm: stores)
     let wanted = max(reservation, size * 2)
     let share = FileMapping.share(of: wanted, size: size)
     (mapping, self.stores) = try FileMapping.reserve(descriptor, size: size, wanted: share, writable: stores)
@@ -177,39 +180,58 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   func write(_ runs: [PageRun]) throws(DatabaseError) {
     try forEachFolio(runs) { (_, group, end) throws(DatabaseError) in
       let offset = group[0].offset
+      dirtied.wrappingAdd(end - offset, ordering: .relaxed)
       if try !writeFresh(group, offset, end) { try writeAll(group, at: offset) }
     }
   }
 
   func publish(_ runs: [PageRun]) throws(DatabaseError) {
-    dirty.noteSyncs(syncs.load(ordering: .relaxed))
-    let isSmall = size <= MemoryLimit.bytes / 4
-    // All first: what this batch alone makes dense needs no call.
-    for run in runs { dirty.add(UInt64(run.bytes.count), to: Int(run.offset >> folio.trailingZeroBitCount)) }
+    let dirtiedBefore = dirty.dirtiedBytes
+    defer { dirtied.wrappingAdd(dirty.dirtiedBytes - dirtiedBefore, ordering: .relaxed) }
+    dirty.beginBatch(syncs: syncs.load(ordering: .relaxed))
+    // All runs are added first: a folio that this batch alone makes dense needs no call.
+    for run in runs {
+      dirty.add(offset: run.offset, count: run.bytes.count) { [descriptor] in
+        let found = nt_is_dirty(descriptor, $0)
+        return found < 0 ? nil : found > 0
+      }
+    }
+    let stores = size <= MemoryLimit.bytes / 4 ? stores : nil
     // Once: a lock between two stores would wait for the first to reach the memory.
     var filled = extent.withLock { $0.filled }
     try forEachFolio(runs) { (number, group, end) throws(DatabaseError) in
       let offset = group[0].offset
       if end > filled {
         defer { filled = extent.withLock { $0.filled } }
-        if try writeFresh(group, offset, end) { return dirty.fill(number) }
+        if try writeFresh(group, offset, end) { return folio == DirtyFolios.size ? dirty.fill(number) : () }
       }
-      if let stores, isSmall, end - offset < Self.callBytes, dirty.isDense(number) {
-        for run in group {
-          guard let bytes = run.bytes.baseAddress else { continue }
-          nt_store_page(stores.address + Int(run.offset), bytes, run.bytes.count)
-        }
-        storedBytes += end - offset
-      } else {
-        try writeAll(group, at: offset)
-      }
+      guard let stores, end - offset < Self.callBytes, end <= UInt64(number + 1) * DirtyFolios.size,
+        dirty.isDense(number)
+      else { return try writeAll(group, at: offset) }
+      store(group, through: stores, bypassesCaches: runs.count > Self.cachedRunsMax)
+      dirty.fill(number)
     }
     // What was stored past the caches must be seen before the snapshot that names it.
     nt_store_fence()
   }
 
+  private func store(_ runs: UnsafeBufferPointer<PageRun>, through mapping: FileMapping, bypassesCaches: Bool) {
+    for run in runs {
+      guard let bytes = run.bytes.baseAddress else { continue }
+      let place = mapping.address + Int(run.offset)
+      if bypassesCaches {
+        nt_store_page(place, bytes, run.bytes.count)
+      } else {
+        place.copyMemory(from: bytes, byteCount: run.bytes.count)
+      }
+      storedBytes += UInt64(run.bytes.count)
+    }
+  }
+
   /// One call for so many bytes costs less than faults and stores.
   private static let callBytes: UInt64 = 256 << 10
+  /// A small batch is mostly pages near the roots, which the next batch reads again.
+  private static let cachedRunsMax = 16
 
   /// Calls `body` with the contiguous runs that begin in one large folio, so that a call can fill one.
   private func forEachFolio(
@@ -219,7 +241,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
       var i = 0
       while i < runs.count {
         let first = i
-        let number = runs[i].offset / UInt64(folio)
+        let number = runs[i].offset >> folio.trailingZeroBitCount
         let folioEnd = (number + 1) * UInt64(folio)
         var end = runs[i].offset
         while i < runs.count, runs[i].offset == end, end < folioEnd, i - first < Self.vectorsMax - 2 {
@@ -267,18 +289,29 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   }
 
   private func writeAll(_ runs: UnsafeBufferPointer<PageRun>, at offset: UInt64) throws(DatabaseError) {
-    try write(runs.map { iovec($0.bytes) }, at: offset)
+    if runs.count == 1 {
+      var vector = iovec(runs[0].bytes)
+      return try withUnsafeMutablePointer(to: &vector) { (one) throws(DatabaseError) in
+        try write(UnsafeMutableBufferPointer(start: one, count: 1), at: offset)
+      }
+    }
+    try withUnsafeTemporaryAllocation(of: iovec.self, capacity: runs.count) { (space) throws(DatabaseError) in
+      for i in runs.indices { space.initializeElement(at: i, to: iovec(runs[i].bytes)) }
+      try write(UnsafeMutableBufferPointer(rebasing: space[..<runs.count]), at: offset)
+    }
+  }
+
+  private func write(_ pieces: consuming [iovec], at start: UInt64) throws(DatabaseError) {
+    try pieces.withUnsafeMutableBufferPointer { (vectors) throws(DatabaseError) in try write(vectors, at: start) }
   }
 
   /// pwritev until everything is written: a short write is no error for a file, the next call tells why.
-  private func write(_ pieces: [iovec], at start: UInt64) throws(DatabaseError) {
-    var vectors = pieces
+  private func write(_ vectors: UnsafeMutableBufferPointer<iovec>, at start: UInt64) throws(DatabaseError) {
     var offset = start
     var first = 0
     while first < vectors.count {
-      let written = vectors.withUnsafeBufferPointer {
-        pwritev(descriptor, $0.baseAddress.unsafelyUnwrapped + first, Int32($0.count - first), off_t(offset))
-      }
+      let rest = vectors.baseAddress.unsafelyUnwrapped + first
+      let written = pwritev(descriptor, rest, Int32(vectors.count - first), off_t(offset))
       if written < 0 {
         if errno == EINTR { continue }
         // Where blocks are shared or copied on write, an overwrite needs new ones.
@@ -314,13 +347,26 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     syncs.wrappingAdd(1, ordering: .relaxed)
   }
 
-  /// Linux syncs a range only with a write. Any error may be that of other pages, and is told only once: none is `noSpace`.
+  /// `msync` is Linux's `fdatasync` for a range. The mapping is a new one, because the writer may move the others.
+  func sync(range: Range<UInt64>) throws(DatabaseError) {
+    let start = range.lowerBound - range.lowerBound % UInt64(FileMapping.alignment)
+    let length = Int(range.upperBound - start)
+    guard let address = mmap(nil, length, PROT_NONE, MAP_SHARED, descriptor, off_t(start)), address != MAP_FAILED else {
+      return try sync()
+    }
+    defer { munmap(address, length) }
+    guard msync(address, length, MS_SYNC) == 0 else { throw .io(operation: "msync", errno: errno, offset: start) }
+  }
+
+  /// One call writes and syncs. Any error may be that of other pages, and is reported only once: none is `noSpace`.
   func sync(_ run: PageRun) throws(DatabaseError) {
     guard let bytes = run.bytes.baseAddress else { return }
     let written = nt_pwrite_dsync(descriptor, bytes, run.bytes.count, Int64(run.offset))
     guard written == run.bytes.count else {
       throw .io(operation: "pwritev2", errno: written < 0 ? Int32(-written) : EIO, offset: run.offset)
     }
+    // This ends a checkpoint, which has cleaned most folios.
+    syncs.wrappingAdd(1, ordering: .relaxed)
   }
 
   /// `ftruncate` marks the inode as dirty even if the size is unchanged, but only `fsync` then has to write it.

@@ -19,6 +19,8 @@ struct FreeSpace {
   private var held = Bitmap()
   /// Groups whose `live` bits changed since each area was last written.
   private(set) var changedGroups: [[Bool]] = [[], []]
+  /// The pages of a group that is marked as changed for both areas. Most changes fall into the group of the last one.
+  private var changedPages = 0..<0
   private(set) var livePages = 0
   private(set) var reusablePages = 0
   private(set) var heldPages = 0
@@ -95,19 +97,18 @@ struct FreeSpace {
 
   // MARK: Allocation
 
-  /// Takes `count` pages where `regions` says. Nil: there are not enough, and nothing was taken.
-  mutating func allocate(_ count: Int) -> [PageID]? {
-    guard count <= available else { return nil }
-    var ids: [PageID] = []
-    ids.reserveCapacity(count)
+  /// Takes `count` pages where `regions` says. False: there are not enough, and nothing was taken.
+  mutating func allocate(_ count: Int, into ids: inout [PageID]) -> Bool {
+    guard count <= available else { return false }
+    ids.removeAll(keepingCapacity: true)
     while ids.count < count, let region = regions.next(before: allowed, of: pages) {
       take(count - ids.count, of: region, &ids)
     }
     // Of the region that the file is to end in.
-    take(count - ids.count, of: 0..<allowed, &ids)
+    if ids.count < count { take(count - ids.count, of: 0..<allowed, &ids) }
     regions.leaveFull()
     reusablePages -= count
-    return ids
+    return true
   }
 
   func hasRoomTogether(for count: Int) -> Bool { regions.hasRoom(for: count) }
@@ -157,7 +158,7 @@ struct FreeSpace {
   }
 
   /// Gives back pages that no snapshot has ever shown, or none shows any more.
-  mutating func release(_ first: PageID, count: Int) {
+  @inline(__always) mutating func release(_ first: PageID, count: Int) {
     for page in Int(first)..<Int(first) + count {
       assert(!reusable.contains(page) && !live.contains(page) && !layout.isReserved(page))
       reusable.insert(page)
@@ -219,6 +220,7 @@ struct FreeSpace {
     forbiddenPages = 0
     pages = end
     usedEnd = min(usedEnd, end)
+    changedPages = 0..<0
     for area in 0...1 { changedGroups[area].removeLast(changedGroups[area].count - groups) }
     return true
   }
@@ -258,7 +260,7 @@ struct FreeSpace {
 
   // MARK: What the published snapshot reaches
 
-  mutating func becameLive(_ first: PageID, count: Int) {
+  @inline(__always) mutating func becameLive(_ first: PageID, count: Int) {
     for page in Int(first)..<Int(first) + count {
       assert(!live.contains(page) && !reusable.contains(page))
       live.insert(page)
@@ -269,7 +271,7 @@ struct FreeSpace {
 
   /// A batch replaces these pages: from its publication on they are pending. False, and nothing is done, where one of them
   /// does not live.
-  mutating func retire(_ first: PageID, count: Int) -> Bool {
+  @inline(__always) mutating func retire(_ first: PageID, count: Int) -> Bool {
     let range = Int(first)..<Int(first) + count
     guard range.upperBound <= pages, range.allSatisfy({ live.contains($0) }) else { return false }
     for page in range {
@@ -280,9 +282,14 @@ struct FreeSpace {
     return true
   }
 
-  private mutating func touch(_ page: Int) {
+  @inline(__always) private mutating func touch(_ page: Int) {
+    if !changedPages.contains(page) { touchGroup(of: page) }
+  }
+
+  @inline(never) private mutating func touchGroup(of page: Int) {
     let group = page / groupPages
     for area in 0...1 where !changedGroups[area][group] { changedGroups[area][group] = true }
+    changedPages = group * groupPages..<(group + 1) * groupPages
   }
 
   // MARK: Persisting
@@ -292,6 +299,7 @@ struct FreeSpace {
   /// the file, so none leaks.
   mutating func takeChangedGroups(area: Int) -> [(group: Int, words: [UInt64])] {
     regions.forgetTouched()
+    changedPages = 0..<0
     var taken: [(group: Int, words: [UInt64])] = []
     for group in 0..<groups where changedGroups[area][group] {
       taken.append((group, words(of: group)))

@@ -30,11 +30,17 @@ package protocol PageStore: AnyObject, Sendable {
   var refusesOverwrites: Bool { get }
   /// Whether another thread than the writer's may `publish`, while that does none of this.
   var isWrittenAside: Bool { get }
+  /// An estimate of the bytes that writes have given the disk to write: a page counts once between two writebacks. Any thread.
+  var dirtiedBytes: UInt64 { get }
+  /// The bytes as the disk has them, for a store that is no file. Like a direct read, it first writes them back.
+  func diskBytes(offset: UInt64, count: Int) -> UnsafeRawPointer
   /// Writes runs in ascending order of offset.
   func write(_ runs: [PageRun]) throws(DatabaseError)
   /// `write` for the writer's batches of pages, in whatever way is cheapest for them.
   func publish(_ runs: [PageRun]) throws(DatabaseError)
   func sync() throws(DatabaseError)
+  /// The same of the bytes in `range` alone, which the store holds. The size becomes durable as far as the range reaches.
+  func sync(range: Range<UInt64>) throws(DatabaseError)
   /// The same of one run alone, which was written before and is within one page.
   func sync(_ run: PageRun) throws(DatabaseError)
   /// Makes the size durable with the next `sync`, even if an earlier process's failed sync has lost it.
@@ -56,6 +62,9 @@ extension PageStore {
   package func restateSize() throws(DatabaseError) {}
   package var refusesOverwrites: Bool { false }
   package var isWrittenAside: Bool { false }
+  package var dirtiedBytes: UInt64 { 0 }
+  package func diskBytes(offset: UInt64, count: Int) -> UnsafeRawPointer { base + Int(offset) }
+  package func sync(range: Range<UInt64>) throws(DatabaseError) { try sync() }
   package func publish(_ runs: [PageRun]) throws(DatabaseError) { try write(runs) }
   package func sync(_ run: PageRun) throws(DatabaseError) { try sync() }
 

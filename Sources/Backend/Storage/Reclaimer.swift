@@ -29,11 +29,21 @@ struct Reclaimer {
   private var waiting: [UInt64: Held] = [:]
   private(set) var pendingPages = 0
 
-  /// Files freed pages; returns those that are reusable at once. `epochs` is ascending.
-  mutating func add(_ pages: [FreedPage], epochs: [UInt64]) -> [FreedPage] {
-    pendingPages += pages.reduce(0) { $0 + Int($1.count) }
-    return file(pages, epochs: epochs)
+  /// Keeps the page if an epoch holds it. True if it is reusable at once. `epochs` is ascending.
+  @inline(__always) mutating func add(_ page: FreedPage, epochs: [UInt64]) -> Bool {
+    // The newest pinned epoch below `freed` is the only one to ask: if it is below `born`, so are all others.
+    let index = Self.lowerBound(epochs, page.freed)
+    guard index > 0, epochs[index - 1] >= page.born else { return true }
+    keep(page, for: epochs[index - 1])
+    return false
   }
+
+  @inline(never) private mutating func keep(_ page: FreedPage, for epoch: UInt64) {
+    waiting[epoch, default: Held()].append(page)
+    pendingPages += Int(page.count)
+  }
+
+  func waitsOnly(for epoch: UInt64, _ other: UInt64?) -> Bool { waiting.keys.allSatisfy { $0 == epoch || $0 == other } }
 
   /// Looks again at pages whose holder is no longer pinned; returns those that are reusable now.
   mutating func reclaim(epochs: [UInt64]) -> [FreedPage] {
@@ -41,22 +51,9 @@ struct Reclaimer {
     let gone = waiting.keys.filter { !Self.contains(epochs, $0) }
     var reusable: [FreedPage] = []
     for epoch in gone {
-      if let held = waiting.removeValue(forKey: epoch) { reusable += file(held.runs, epochs: epochs) }
-    }
-    return reusable
-  }
-
-  private mutating func file(_ pages: [FreedPage], epochs: [UInt64]) -> [FreedPage] {
-    var reusable: [FreedPage] = []
-    for page in pages {
-      // The newest pinned epoch below `freed` is the only one to ask: if it is below `born`, so are all others.
-      let index = Self.lowerBound(epochs, page.freed)
-      if index > 0, epochs[index - 1] >= page.born {
-        waiting[epochs[index - 1], default: Held()].append(page)
-      } else {
-        pendingPages -= Int(page.count)
-        reusable.append(page)
-      }
+      guard let held = waiting.removeValue(forKey: epoch) else { continue }
+      pendingPages -= held.pages
+      for page in held.runs where add(page, epochs: epochs) { reusable.append(page) }
     }
     return reusable
   }

@@ -13,6 +13,7 @@ extension Scrubber {
     if isAlone { database.checkpointLock.lock() }
     defer { if isAlone { database.checkpointLock.unlock() } }
     guard let state = database.checkpointState else { return false }
+    source.forget()
     let first = group
     group += groupsMax
     var hasMore = false
@@ -71,7 +72,7 @@ extension Scrubber {
   }
 
   private func read(offset: UInt64, count: Int) throws(DatabaseError) -> UnsafeRawPointer {
-    let bytes = try direct.read(offset: offset, count: count)
+    let bytes = try source.read(offset: offset, count: count)
     step.pages += 1
     step.bytes += UInt64(count)
     return bytes.baseAddress.unsafelyUnwrapped
@@ -80,7 +81,7 @@ extension Scrubber {
   /// As for pages of trees, what is wrong twice is damage.
   private func check(_ id: PageID, _ place: String, _ problem: () -> Problem?) {
     guard let first = problem() else { return }
-    direct.forget()
+    source.forget()
     guard let again = problem() else { return }
     step.damage.append(
       Damage(page: id, reason: again.reason ?? first.reason ?? .checksum, place: place, error: again.error))

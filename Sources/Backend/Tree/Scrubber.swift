@@ -2,9 +2,11 @@
 //
 // Why there is never a false alarm: each step pins a snapshot, and looks only at pages that this snapshot reaches. A page
 // that a pinned snapshot reaches is neither written nor reused (see `Reclaimer`), and it was written whole before the
-// snapshot was published; a direct read writes back what the page cache still holds of it first. So what is read must be
-// right, whatever writers do meanwhile. Between steps nothing is pinned: the next one goes on behind the last key in
-// whatever snapshot is then the newest. A page born behind the scrub is seen by the next pass.
+// snapshot was published. So what is read must be right, whatever writers do meanwhile. A page that may not be on disk yet is
+// checked in the page cache, and compared with the disk later (`ScrubReader`).
+//
+// Between steps nothing is pinned: the next one continues after the last key, in the snapshot that is then the newest. A page
+// that is written behind the scrub is checked by the next pass.
 //
 // A step takes the leaves under one branch, 64 at most, in the order they have in the file, and their values in pages of
 // their own. Behind the last tree come the meta and bitmap pages, which no tree reaches: see `Scrubber+Checkpoints`.
@@ -17,7 +19,7 @@ package final class Scrubber {
   package struct Damage: Sendable, Equatable {
     package var page: UInt32
     package var reason: CorruptionReason
-    /// What it belongs to: "tree pods", "meta" or "bitmap".
+    /// What it belongs to: "tree pods", "meta", "bitmap" or "recent writes".
     package var place: String
     /// Where the disk would not even be read: why.
     package var error: String?
@@ -34,10 +36,11 @@ package final class Scrubber {
 
   /// Leaves of a step, and bytes after which it ends at the next leaf: what is pinned is pinned for that long.
   private static let leavesMax = 64
+  private static let leavesBetweenPauses = 4
   private static let stepBytes: UInt64 = 4 << 20
 
   let database: Database
-  let direct: DirectReader
+  let source: ScrubReader
   let geometry: PageGeometry
   private let reader: ReaderHandle
   private var view: SnapshotView
@@ -48,13 +51,15 @@ package final class Scrubber {
   var group = 0
   var groupsMax = 16
   var step = Step()
+  /// Called several times in a step, so that the caller can give up the CPU.
+  package var pause: () -> Void = {}
   /// A page is read twice before it counts as damaged.
   private let page: UnsafeMutableRawPointer
 
   package init(_ database: Database) throws(DatabaseError) {
     self.database = database
     geometry = database.geometry
-    direct = try DirectReader(database.store)
+    source = try ScrubReader(database)
     reader = try database.makeReader()
     view = reader.pin()
     reader.unpin()
@@ -67,13 +72,11 @@ package final class Scrubber {
   }
 
   /// False where the file system refuses to read past the page cache.
-  package var isDirect: Bool { direct.isDirect }
+  package var isDirect: Bool { source.isDirect }
 
   /// Looks at some pages: about 256 KiB, more where values are long.
   package func next() -> Step {
     step = Step()
-    // What was read under another pin counts for nothing.
-    direct.forget()
     if !nextOfTrees() {
       step.endsPass = !nextOfCheckpoints()
       if step.endsPass { (tree, key, group) = (0, [], 0) }
@@ -81,11 +84,40 @@ package final class Scrubber {
     return step
   }
 
+  /// Whether pages have been checked in the page cache only.
+  package var hasDeferred: Bool { source.hasDeferred }
+
+  /// Compares some of those pages with the disk. Nil if none is left, or all wait for a checkpoint.
+  package func nextDeferred() -> Step? {
+    let taken = source.takeDeferred(checkpoints: database.noted.withLock { $0.checkpoints })
+    guard let first = taken.first else { return nil }
+    step = Step()
+    view = reader.pin()
+    defer { reader.unpin() }
+    // The file may have shrunk.
+    let pages = taken.filter { $0 < view.snapshot.pointee.limit }
+    guard let last = pages.last else { return step }
+    step.bytes = UInt64(last - first + 1) << geometry.shift
+    for page in pages where problem(ofDeferred: page, in: first...last) != nil {
+      guard let problem = problem(ofDeferred: page, in: page...page), database.isInUse(page) else { continue }
+      step.damage.append(Damage(page: UInt32(page), reason: .checksum, place: "recent writes", error: problem.error))
+    }
+    return step
+  }
+
+  private func problem(ofDeferred page: Int, in window: ClosedRange<Int>) -> Problem? {
+    do { return try source.differs(page, in: window) ? (.checksum, nil) : nil } catch {
+      return (nil, error.description)
+    }
+  }
+
   /// False, and nothing is done, where there is no tree left.
   private func nextOfTrees() -> Bool {
     view = reader.pin()
     defer { reader.unpin() }
     if mutant(.scrubsWithoutPin) { reader.unpin() }
+    // What was read under another pin counts for nothing.
+    source.forget()
     guard tree < view.treeCount else { return false }
     let root = view.snapshot.pointee.roots[tree]
     if root.page == 0 {
@@ -166,6 +198,7 @@ package final class Scrubber {
     var leaves: [PageID: [UInt8]] = [:]
     let inOrder = children.map(\.id).sorted()
     for (i, id) in inOrder.enumerated() {
+      if i % Self.leavesBetweenPauses == 0, i > 0 { pause() }
       readAhead(inOrder[i...])
       guard let leaf = fetch(id, level: 0, parent: parent) else { continue }
       // Most leaves have no values to follow.
@@ -191,7 +224,7 @@ package final class Scrubber {
       last = id
     }
     guard first != 0, last > first, last < view.snapshot.pointee.limit else { return }
-    _ = try? direct.read(offset: UInt64(first) << geometry.shift, count: Int(last - first + 1) << Int(geometry.shift))
+    source.readAhead(offset: UInt64(first) << geometry.shift, count: Int(last - first + 1) << Int(geometry.shift))
   }
 
   private func hasOverflow(_ leaf: LeafPage) -> Bool {
@@ -205,7 +238,7 @@ package final class Scrubber {
       guard leaf.isOverflow(record) else { continue }
       let run = OverflowReference(leaf.page + record + 4 + leaf.tailLength(record))
       guard let problem = problem(of: run) else { continue }
-      direct.forget()
+      source.forget()
       if let again = self.problem(of: run) {
         report(run.first, again.reason ?? problem.reason ?? .checksum, again.error)
       }
@@ -226,7 +259,7 @@ package final class Scrubber {
   private func fetch(_ id: PageID, level: Int, parent: UInt64) -> UnsafeRawPointer? {
     guard let problem = problem(of: id, level: level, parent: parent) else { return UnsafeRawPointer(page) }
     // Once more: what counts is what is on disk, not a read that failed on its way.
-    direct.forget()
+    source.forget()
     guard let again = self.problem(of: id, level: level, parent: parent) else { return UnsafeRawPointer(page) }
     report(id, again.reason ?? problem.reason ?? .checksum, again.error)
     return nil
@@ -235,7 +268,7 @@ package final class Scrubber {
   private func problem(of id: PageID, level: Int, parent: UInt64) -> Problem? {
     guard id != 0, id < view.snapshot.pointee.limit else { return (.pageOutOfFile, nil) }
     do throws(DatabaseError) {
-      let bytes = try direct.read(offset: UInt64(id) << geometry.shift, count: geometry.pageSize)
+      let bytes = try source.read(offset: UInt64(id) << geometry.shift, count: geometry.pageSize)
       page.copyMemory(from: bytes.baseAddress.unsafelyUnwrapped, byteCount: geometry.pageSize)
     } catch {
       return (nil, error.description)
@@ -263,7 +296,7 @@ package final class Scrubber {
     while position < end {
       let count = Int(min(end - position, UInt64(DirectReader.readMax)))
       do throws(DatabaseError) {
-        var bytes = try direct.read(offset: start + position, count: count)
+        var bytes = try source.read(offset: start + position, count: count)
         step.bytes += UInt64(count)
         if position == 0 {
           let header = PageHeader(bytes.baseAddress.unsafelyUnwrapped)
@@ -280,5 +313,11 @@ package final class Scrubber {
     }
     step.pages += pages
     return crc == run.crc ? nil : (.checksum, nil)
+  }
+}
+
+extension Database {
+  fileprivate func isInUse(_ page: Int) -> Bool {
+    withWriter { page < $0.free.pages && ($0.free.isLive(PageID(page)) || $0.free.layout.isReserved(page)) }
   }
 }

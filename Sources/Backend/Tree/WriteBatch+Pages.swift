@@ -16,8 +16,13 @@ extension WriteBatch {
     if appendPosition?.tree == tree, !mutant(.appendPositionKept) { appendPosition = nil }
     let root = roots[Int(tree.raw)]
     if root.page & dirtyBit != 0 { return (root.page, scratch[root.page]) }
-    let published = try source.page(root.page, level: Int(root.level))
-    try check(published, rootOf: tree)
+    let published: UnsafeRawPointer
+    if let own = scratch.upcomingCopy(of: root.page) {
+      published = own
+    } else {
+      published = try source.page(root.page, level: Int(root.level))
+      try check(published, rootOf: tree)
+    }
     let copy = try copied(published)
     roots[Int(tree.raw)].page = copy.id
     return copy
@@ -35,8 +40,15 @@ extension WriteBatch {
   private func takeUp(
     _ child: PageID, of branch: BranchEditor, _ step: Int
   ) throws(DatabaseError) -> (id: PageID, page: UnsafeMutableRawPointer) {
-    let published = try source.page(child, level: branch.view.level - 1)
-    try check(published, childOf: step)
+    let published: UnsafeRawPointer
+    if let own = scratch.upcomingCopy(of: child), PageHeader(own).level == branch.view.level - 1 {
+      // The page is intact, but a corrupt branch may refer to it from the wrong place.
+      try checkPlace(of: own, childOf: step)
+      published = own
+    } else {
+      published = try source.page(child, level: branch.view.level - 1)
+      try check(published, childOf: step)
+    }
     let copy = try copied(published)
     branch.setChild(path[step].index, copy.id)
     return copy
@@ -68,10 +80,13 @@ extension WriteBatch {
   private func copied(
     _ published: UnsafeRawPointer
   ) throws(DatabaseError) -> (id: PageID, page: UnsafeMutableRawPointer) {
-    try free(PageHeader(published).id, count: 1)
+    let original = PageHeader(published)
+    guard retire(original.id, count: 1, born: original.transaction) else {
+      throw .corrupt(page: original.id, reason: .freePage)
+    }
     let id = scratch.allocate()
     let page = scratch[id]
-    memcpy(page, published, geometry.pageSize)
+    if UnsafeRawPointer(page) != published { memcpy(page, published, geometry.pageSize) }
     let header = MutablePageHeader(page)
     header.setID(id)
     header.setTransaction(transaction)
@@ -112,8 +127,12 @@ extension WriteBatch {
 
   /// The child that `path[step]` says, with all branches above it in `path`.
   private func check(_ page: UnsafeRawPointer, childOf step: Int) throws(DatabaseError) {
+    try check(page, level: PageHeader(UnsafeRawPointer(path[step].page)).level - 1)
+    try checkPlace(of: page, childOf: step)
+  }
+
+  private func checkPlace(of page: UnsafeRawPointer, childOf step: Int) throws(DatabaseError) {
     let parent = BranchPage(UnsafeRawPointer(path[step].page))
-    try check(page, level: parent.level - 1)
     let low = fence(step, lower: true, to: lowBuffer)
     let high = fence(step, lower: false, to: highBuffer)
     let root = BranchPage(UnsafeRawPointer(path[0].page))

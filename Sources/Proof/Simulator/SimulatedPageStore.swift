@@ -63,6 +63,9 @@ package final class SimulatedPageStore: PageStore, @unchecked Sendable {
   package var observer: ((Operation) -> Void)?
   /// Released bytes are overwritten, as if at once reused and written out.
   package var poisonsReleased = false
+  package private(set) var rangeSyncs: [Range<UInt64>] = []
+  /// Direct reads that had to write their bytes back first.
+  package private(set) var readWritebacks = 0
   /// What the engine must never do.
   package private(set) var violations: [String] = []
 
@@ -140,6 +143,70 @@ package final class SimulatedPageStore: PageStore, @unchecked Sendable {
     func isOfRun(_ change: Change) -> Bool { if case .write(Int(run.offset), _) = change { true } else { false } }
     for change in pending.filter(isOfRun) { persist(change) }
     pending.removeAll(where: isOfRun)
+  }
+
+  package func sync(range: Range<UInt64>) throws(DatabaseError) {
+    if range.upperBound > size { violations.append("sync of \(range), beyond the end \(size)") }
+    let fault = begin()
+    rangeSyncs.append(range)
+    observer?(.sync)
+    // A failed writeback leaves the pages clean, as in `sync()`.
+    if fault == .lost { _ = takeWrites(in: range) }
+    if fault != nil { throw .io(operation: "msync", errno: fault == .noSpace ? ENOSPC : EIO, offset: range.lowerBound) }
+    writeBack(range)
+  }
+
+  package func diskBytes(offset: UInt64, count: Int) -> UnsafeRawPointer {
+    let range = offset..<offset + UInt64(count)
+    let writes = takeWrites(in: range)
+    if !writes.isEmpty { readWritebacks += 1 }
+    writes.forEach(persist)
+    return durable.memory + Int(offset)
+  }
+
+  /// A file system persists a truncation before it reuses the blocks. It persists growth only as far as the range needs it.
+  private func writeBack(_ range: Range<UInt64>) {
+    let isTruncated = pending.contains { if case .truncate = $0 { true } else { false } }
+    let changes = pending
+    pending = []
+    for change in changes {
+      switch change {
+      case .write(let offset, let bytes):
+        let (inside, outside) = Self.split(bytes, at: offset, by: range)
+        if let inside { persist(inside) }
+        pending += outside
+      case .grow(let to):
+        persist(.grow(to: isTruncated ? to : min(to, range.upperBound)))
+        if to > durableSize { pending.append(change) }
+      case .truncate(let to):
+        persist(change)
+        // Earlier writes beyond the new end are gone.
+        _ = takeWrites(in: to..<capacity)
+      }
+    }
+  }
+
+  /// Removes the parts of pending writes that are in `range`.
+  private func takeWrites(in range: Range<UInt64>) -> [Change] {
+    var taken: [Change] = []
+    pending = pending.flatMap { change -> [Change] in
+      guard case .write(let offset, let bytes) = change else { return [change] }
+      let (inside, outside) = Self.split(bytes, at: offset, by: range)
+      if let inside { taken.append(inside) }
+      return outside
+    }
+    return taken
+  }
+
+  private static func split(_ bytes: [UInt8], at offset: Int, by range: Range<UInt64>) -> (Change?, [Change]) {
+    let whole = offset..<offset + bytes.count
+    let inside = (Int(range.lowerBound)..<Int(range.upperBound)).clamped(to: whole)
+    guard !inside.isEmpty else { return (nil, [.write(offset: offset, bytes: bytes)]) }
+    func part(_ part: Range<Int>) -> Change {
+      .write(offset: part.lowerBound, bytes: Array(bytes[part.lowerBound - offset..<part.upperBound - offset]))
+    }
+    let outside = [whole.lowerBound..<inside.lowerBound, inside.upperBound..<whole.upperBound]
+    return (part(inside), outside.filter { !$0.isEmpty }.map(part))
   }
 
   package func grow(to newSize: UInt64) throws(DatabaseError) {
@@ -285,4 +352,7 @@ package final class SimulatedPageStore: PageStore, @unchecked Sendable {
       durable.write($0, at: offset)
     }
   }
+
+  /// The same on disk only: the cache keeps the right bytes.
+  package func damageDisk(_ bytes: [UInt8], at offset: Int) { bytes.withUnsafeBytes { durable.write($0, at: offset) } }
 }

@@ -1,5 +1,6 @@
 // The scrub: reads the database file from disk at a set rate and compares what it finds (see `Scrubber`). Damage is
 // logged by page, counted, and makes the server call itself unhealthy until it is restored.
+import Glibc
 import Logging
 import NeedletailBackend
 import NeedletailMember
@@ -26,6 +27,7 @@ package final class ScrubThread: WorkerService, @unchecked Sendable {
   private var known: Set<UInt32> = []
   /// Pages that are remembered, so that each is logged once: a disk full of damage needs no more.
   private static let knownMax = 10_000
+  private static let retry_ns: UInt64 = 500_000_000
 
   package init(_ database: Database, figures: ScrubFigures, options: ScrubOptions, logger: Logger) {
     self.database = database
@@ -40,6 +42,8 @@ package final class ScrubThread: WorkerService, @unchecked Sendable {
 
   func run() {
     guard let scrubber = open() else { return }
+    // Reads from memory never block, and a reactor on the same CPU would wait for the whole step.
+    scrubber.pause = { usleep(1) }
     if !scrubber.isDirect {
       logger.notice("the file system does not support O_DIRECT: the scrub may read cached pages instead of the disk")
     }
@@ -63,19 +67,34 @@ package final class ScrubThread: WorkerService, @unchecked Sendable {
     while true {
       let stepBegun = monotonicNanoseconds()
       let step = scrubber.next()
-      figures.pages.wrappingAdd(step.pages, ordering: .relaxed)
-      figures.bytes.wrappingAdd(step.bytes, ordering: .relaxed)
-      for damage in step.damage { report(damage) }
+      guard finish(step, begun_ns: stepBegun) else { return false }
       if step.endsPass { break }
-      let due = step.bytes * 1_000_000_000 / (UInt64(options.rate_mib) << 20)
-      let took = monotonicNanoseconds() - stepBegun
-      guard worker.pause(ns: due > took ? due - took : 0) else { return false }
     }
-    let took = monotonicNanoseconds() - begun
-    figures.lastPass_ms.store(took / 1_000_000, ordering: .relaxed)
+    figures.lastPass_ms.store((monotonicNanoseconds() - begun) / 1_000_000, ordering: .relaxed)
     figures.passes.wrappingAdd(1, ordering: .relaxed)
-    let interval = UInt64(options.interval_ms) * 1_000_000
-    return worker.pause(ns: interval > took ? interval - took : 0)
+    return compareDeferred(scrubber, until_ns: begun + UInt64(options.interval_ms) * 1_000_000)
+  }
+
+  /// Fills the time until the next pass. Pages that still wait for a checkpoint then are left for after that pass.
+  private func compareDeferred(_ scrubber: Scrubber, until_ns: UInt64) -> Bool {
+    while true {
+      let now_ns = monotonicNanoseconds()
+      if let step = scrubber.nextDeferred() {
+        guard finish(step, begun_ns: now_ns) else { return false }
+        continue
+      }
+      guard now_ns < until_ns else { return !worker.isStopping }
+      guard worker.pause(ns: min(until_ns - now_ns, scrubber.hasDeferred ? Self.retry_ns : .max)) else { return false }
+    }
+  }
+
+  /// Reports the step, and pauses for as long as the rate requires. False when the server stops.
+  private func finish(_ step: Scrubber.Step, begun_ns: UInt64) -> Bool {
+    figures.pages.wrappingAdd(step.pages, ordering: .relaxed)
+    figures.bytes.wrappingAdd(step.bytes, ordering: .relaxed)
+    for damage in step.damage { report(damage) }
+    let due_ns = step.bytes * 1_000_000_000 / (UInt64(options.rate_mib) << 20)
+    return worker.pause(ns: due_ns - min(due_ns, monotonicNanoseconds() - begun_ns))
   }
 
   private func report(_ damage: Scrubber.Damage) {

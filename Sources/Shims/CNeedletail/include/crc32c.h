@@ -46,7 +46,9 @@ __attribute__((target("sse4.2,pclmul"))) static inline uint32_t nt_crc32c_hw(
   uint64_t c = ~crc;
   // A page of 4 KiB is three lanes of 1,360 bytes and 12 bytes more.
   for (; n >= 3 * 1360; n -= 3 * 1360, b += 3 * 1360) {
-    c = nt_crc32c_lanes(c, b, 1360, 80, 0x3f70cc6f, 0x5aa1f3cf, one, other);
+    // Constant arguments remove the tests for prefetches from the loop.
+    c = one || other ? nt_crc32c_lanes(c, b, 1360, 80, 0x3f70cc6f, 0x5aa1f3cf, one, other)
+                     : nt_crc32c_lanes(c, b, 1360, 272, 0x3f70cc6f, 0x5aa1f3cf, NULL, NULL);
     if (one) one += 3 * 1360;
     if (other) other += 3 * 1360;
   }

@@ -23,6 +23,7 @@
 #define NT_IOC_GETFLAGS _IOR('f', 1, long)
 #define NT_IOC_SETFLAGS _IOW('f', 2, long)
 #define NT_NOCOW_FL 0x00800000
+#define NT_SYS_CACHESTAT 451
 #if defined(__aarch64__)
 #define NT_O_DIRECT 0200000
 #else
@@ -183,4 +184,16 @@ static inline int nt_is_on_network(int fd) {
 static inline int nt_overwrites_in_place(int fd) {
   struct statfs status;
   return fstatfs(fd, &status) == 0 && status.f_type == 0xEF53;
+}
+
+/// Whether the page cache holds the byte at `offset` in a dirty folio: 1 or 0. -1 if the kernel cannot tell, as before Linux 6.5.
+static inline int nt_is_dirty(int fd, uint64_t offset) {
+  uint64_t range[2] = {offset, 1};
+  struct { uint64_t cached, dirty, writeback, evicted, recently_evicted; } pages;
+  return syscall(NT_SYS_CACHESTAT, fd, range, &pages, 0) == 0 ? pages.dirty > 0 : -1;
+}
+
+static inline int nt_is_tmpfs(int fd) {
+  struct statfs status;
+  return fstatfs(fd, &status) == 0 && status.f_type == 0x01021994;
 }
