@@ -60,10 +60,12 @@ package struct Router: Handler {
   }
 
   package var wakeBy_ns: UInt64 {
-    guard deliveries.isEmpty, calls.changed.isEmpty, grpc.dueForHTTP.isEmpty else { return 0 }
-    return min(
-      calls.deadlines.lookBy_ns, http.queue.lookBy_ns, calls.disk.waiting.wakeBy_ns(calls.now_ns),
-      min(calls.waiting.wakeBy_ns(calls.now_ns), calls.pacing.wakeBy_ns))
+    mutating get {
+      guard deliveries.isEmpty, calls.changed.isEmpty, grpc.dueForHTTP.isEmpty else { return 0 }
+      return min(
+        calls.deadlines.lookBy_ns, http.queue.lookBy_ns, calls.disk.waiting.wakeBy_ns(calls.now_ns),
+        min(calls.waiting.wakeBy_ns(calls.now_ns), calls.pacing.wakeBy_ns))
+    }
   }
 
   package mutating func turn(_ table: inout ConnectionTable) {

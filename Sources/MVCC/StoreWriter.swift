@@ -70,6 +70,8 @@ package final class StoreWriter {
   @exclusivity(unchecked) package var roundBytes = 1 << 20
   /// The batch's changes for watchers; nil while nobody watches.
   @exclusivity(unchecked) package var capture: EventCapture?
+  package var isCapturing: Bool { if case .some = capture { true } else { false } }
+  package var hasV2Events: Bool { !v2Events.isEmpty }
   /// What the batch did to the v2 API's keys.
   @exclusivity(unchecked) package internal(set) var v2Events: [V2Event] = []
   /// The batch's operations.
@@ -99,12 +101,18 @@ package final class StoreWriter {
     revision = batch.word(StoreWord.revision)
     compacted = batch.word(StoreWord.compactedRevision)
     sub = 0
-    v2Events.removeAll(keepingCapacity: true)
+    if hasV2Events { v2Events.removeAll(keepingCapacity: true) }
     counts = OperationCounts()
     // One deletion may have needed a thousand times of what all others need.
     if previous.capacity > StoreWriter.keptBytes { previous.free() }
     try loadAlarms(batch)
   }
+
+  // These are not inlined: another module would check each access to the fields at run time.
+
+  @inline(never) package func setNextCommand(rules: CommandRules) { self.rules = rules }
+  @inline(never) package func setNextCommand(isAnswered: Bool) { self.isAnswered = isAnswered }
+  @inline(never) package func totals() -> (revision: UInt64, counts: OperationCounts) { (revision, counts) }
 
   /// Stores the revision reached and the log position that led to it. Last call of every batch.
   package func finish(_ batch: WriteBatch, appliedIndex: UInt64, appliedTerm: UInt64) {

@@ -101,9 +101,12 @@ struct HeadBuilder {
     at.storeBytes(of: sub.littleEndian, as: UInt32.self)
     at.storeBytes(of: depth.littleEndian, toByteOffset: 4, as: UInt32.self)
     at += 8
+    // Through a pointer: the compiler would otherwise copy the whole array for each element.
+    var links = links
     for k in 0..<linkCount {
-      at.storeBytes(of: links[k].main.littleEndian, as: UInt64.self)
-      at.storeBytes(of: links[k].sub.littleEndian, toByteOffset: 8, as: UInt32.self)
+      let link = withUnsafeMutablePointer(to: &links[k]) { $0.pointee }
+      at.storeBytes(of: link.main.littleEndian, as: UInt64.self)
+      at.storeBytes(of: link.sub.littleEndian, toByteOffset: 8, as: UInt32.self)
       at += VersionHead.linkSize
     }
     return at

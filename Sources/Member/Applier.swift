@@ -47,6 +47,8 @@ package final class Applier {
   @exclusivity(unchecked) package private(set) var hasChangedAlarms = false
   /// The members as of the last commit.
   @exclusivity(unchecked) package private(set) var members: MemberTable
+  /// As they were before the commit under way, if that has a command about them.
+  @exclusivity(unchecked) private var membersBefore: MemberTable?
   @exclusivity(unchecked) package private(set) var hasChangedMembers = false
   /// What the last commit changed of them, for Raft: entries in their order, without a change where none was made.
   @exclusivity(unchecked) package private(set) var memberChanges: [(index: UInt64, change: ConfigChange?)] = []
@@ -74,6 +76,13 @@ package final class Applier {
     _modify { yield &writer.capture }
   }
 
+  package var isCapturing: Bool { writer.isCapturing }
+
+  /// What the last commit has changed besides keys. Not inlined: another module would check each access at run time.
+  @inline(never) package func changes() -> (compaction: Bool, members: Bool, users: Bool, v2: Bool) {
+    (hasCompacted, !memberChanges.isEmpty, hasChangedUsers, writer.hasV2Events)
+  }
+
   /// Takes another table of members than the log has made, which the tree has already.
   package func replace(_ table: MemberTable) { members = table }
 
@@ -99,19 +108,18 @@ package final class Applier {
     outcomes.removeAll(keepingCapacity: true)
     hasCompacted = false
     hasChangedAlarms = false
-    leaseEvents.removeAll(keepingCapacity: true)
+    if !leaseEvents.isEmpty { leaseEvents.removeAll(keepingCapacity: true) }
     if !logins.isEmpty { logins = [] }
     if !memberChanges.isEmpty { memberChanges = [] }
     failedIndex = 0
     var (count, byteCount) = (0, 0)
-    let membersBefore = members
-    if knownUsers == nil { _ = try users() }
+    if case .none = knownUsers { _ = try users() }
     var isPublished = false
-    defer { endCommit(isPublished: isPublished, membersBefore) }
+    defer { endCommit(isPublished: isPublished) }
     do {
       try store.database.write { batch in
         try writer.begin(batch)
-        revisions.after = writer.revision
+        revisions.after = batch.word(StoreWord.revision)
         var next = list.first
         var last: (index: UInt64, term: UInt64) = (0, 0)
         (count, byteCount) = (0, 0)
@@ -124,10 +132,13 @@ package final class Applier {
           byteCount += entry.pointee.byteCount
           next = entry.pointee.next
         }
-        hasChangedMembers = members != membersBefore
-        if hasChangedMembers { try members.save(batch, replacing: membersBefore) }
+        hasChangedMembers = false
+        if let membersBefore, members != membersBefore {
+          hasChangedMembers = true
+          try members.save(batch, replacing: membersBefore)
+        }
         try also?(batch)
-        if let knownUsers, usersBefore != nil { showUsers(knownUsers) }
+        if case .some = usersBefore, let knownUsers { showUsers(knownUsers) }
         if list.count > 0 { writer.finish(batch, appliedIndex: last.index, appliedTerm: last.term) }
       }
     } catch let error as MVCCError {
@@ -138,7 +149,7 @@ package final class Applier {
       throw .corrupt("applying: \(error)")
     }
     isPublished = true
-    revisions.through = writer.revision
+    revisions.through = writer.totals().revision
     appliedBytes += byteCount
     return count
   }
@@ -146,7 +157,7 @@ package final class Applier {
   /// Adds the last commit to the metrics. Its commands are not timed one by one: each gets an equal share of `took_ns`.
   package func recordCommit(took_ns: UInt64, in status: NodeStatus) {
     status.commits.record(took_ns, times: 1)
-    status.appliedOperations.add(writer.counts)
+    status.appliedOperations.add(writer.totals().counts)
     let share_ns = took_ns / UInt64(max(outcomes.count, 1))
     for i in outcomes.indices {
       guard let operation = outcomes[i].operation else { continue }
@@ -171,8 +182,8 @@ package final class Applier {
     }
   }
 
-  private func endCommit(isPublished: Bool, _ membersBefore: MemberTable) {
-    if !isPublished { members = membersBefore }
+  private func endCommit(isPublished: Bool) {
+    if case .some = membersBefore, let before = membersBefore.take(), !isPublished { members = before }
     hasChangedUsers = isPublished && usersBefore != nil
     guard let usersBefore else { return }
     if !isPublished { know(usersBefore) }
@@ -271,7 +282,7 @@ package final class Applier {
     do throws(MVCCError) {
       let command = try Command(entry.bytes)
       outcomes.append((AppliedOperation(command), true))
-      writer.isAnswered = entry.pointee.reply != nil
+      writer.setNextCommand(isAnswered: entry.pointee.reply != nil)
       if mutant(.quotaWhenApplied), command.tag == .put, bytesInUse > 20_000 { throw .noSpace }
       if rights != nil { try judge(command, batch) }
       if command.tag.concernsMembers { return changeMembers(command, entry) }
@@ -309,6 +320,7 @@ package final class Applier {
   /// The table's rows are saved with the commit: they change seldom.
   private func changeMembers(_ command: Command, _ entry: UnsafeMutablePointer<Proposal>) {
     let mark = answers.count
+    membersBefore = membersBefore ?? members
     guard command.tag != .memberAttributes else {
       if let record = MemberRecord(bytes: command.request) { members.publish(record) }
       return reply(to: entry, 0, from: mark)

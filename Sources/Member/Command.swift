@@ -150,7 +150,7 @@ package struct Command {
   package func apply(
     _ writer: StoreWriter, _ batch: WriteBatch, term: UInt64, into out: inout OutBuffer
   ) throws(MVCCError) {
-    writer.rules = rules
+    writer.setNextCommand(rules: rules)
     switch tag {
     case .put:
       guard let request = try? PutRequestView(request) else { throw .corrupt("malformed put command") }

@@ -13,9 +13,6 @@ package struct ApplyOptions: Sendable {
   package var slow_ms: UInt64 = 100
   /// Rows of a part of a removal at most.
   package var removalRows = 1000
-  /// About how long a part may take. Where reactors share the processor with this thread, one part is what a read may
-  /// have to wait for it.
-  package var removalPart_ns: UInt64 = 1_000_000
 
   package init() {}
 }
@@ -46,7 +43,7 @@ final class ApplyThread: Service, @unchecked Sendable {
   let logger: Logger
   private let monitor = Monitor()
   private let consensusThread = ThreadOwner()
-  private var inbox = ProposalList()
+  @exclusivity(unchecked) private var inbox = ProposalList()
   /// A snapshot file to install after all that is in the inbox.
   private var installPath: String?
   /// What it has taken out of the inbox and not begun.
@@ -62,14 +59,12 @@ final class ApplyThread: Service, @unchecked Sendable {
   }
   /// Whether anything was removed that no checkpoint was asked for yet.
   private var hasRemoved = false
-  private var removalDue_ns: UInt64 = 0
+  @exclusivity(unchecked) private var removal: RemovalPace
   /// When the compaction was applied whose removal is in progress.
   private var compactionBegun_ns: UInt64?
   /// Earliest time to say again that the disk is full.
   private var stallNoticeDue_ns: UInt64 = 0
   private var hasToldOfStall = false
-  /// Rows of the next part: as many as the last ones could remove in the time for one.
-  private var removalRows = 64
 
   /// It begins with the entries that the replay has left.
   init(
@@ -79,6 +74,7 @@ final class ApplyThread: Service, @unchecked Sendable {
     (applier, inbox) = (recovered.applier, recovered.rest)
     (status, sink, quota, latch, logger) = (context.status, context.sink, context.quota, context.latch, context.logger)
     (self.checkpoints, self.feed, self.v2, self.options) = (checkpoints, feed, v2, options)
+    removal = RemovalPace(rowsMax: options.removalRows)
     timeout = RequestTimeout(status, sink: sink)
     publisher = CommitPublisher(applier, context.inbox, quota) { context.logger.log($0) }
   }
@@ -188,9 +184,8 @@ final class ApplyThread: Service, @unchecked Sendable {
           isResting = false
           continue
         }
-        let now = monotonicNanoseconds()
-        guard now < removalDue_ns else { return ProposalList() }
-        monitor.wait(atMost_ms: Int(clamping: (removalDue_ns - now) / 1_000_000 + 1))
+        guard monotonicNanoseconds() < removal.due_ns else { return ProposalList() }
+        monitor.wait(until_ns: removal.due_ns)
       }
       let list = inbox
       inbox = ProposalList()
@@ -198,14 +193,12 @@ final class ApplyThread: Service, @unchecked Sendable {
     }
   }
 
-  /// A part of what compactions gave up, when it is due: removal takes at most half of the thread's time, and writes
-  /// wait for one part at most. False when the store failed.
+  /// A part of what compactions gave up, when it is due. Writes wait for one part at most. False when the store failed.
   private func removeCompacted() -> Bool {
     let begun = monotonicNanoseconds()
-    guard isRemoving, begun >= removalDue_ns else { return true }
+    guard isRemoving, begun >= removal.due_ns else { return true }
     do {
-      let rows = min(removalRows, options.removalRows)
-      isRemoving = try applier.removeCompacted(rowsMax: rows)
+      isRemoving = try applier.removeCompacted(rowsMax: removal.rows)
       hasRemoved = hasRemoved || isRemoving
       recordRemoval(begun_ns: begun)
       quota.settle(0, used: applier.bytesInUse)
@@ -215,14 +208,11 @@ final class ApplyThread: Service, @unchecked Sendable {
         hasRemoved = false
         checkpoints.ask()
       }
-      let ended = monotonicNanoseconds()
-      let fitting = UInt64(rows) * options.removalPart_ns / max(ended - begun, 1)
-      removalRows = min(max(Int(fitting), rows / 2, 16), rows * 2)
-      removalDue_ns = ended + max(ended - begun, 1_000_000)
+      removal.notePart(begun_ns: begun, ended_ns: monotonicNanoseconds())
       return true
     } catch .storage(.noSpace) {
       // Removal needs pages before it gives any back.
-      removalDue_ns = begun + UInt64(ApplyThread.stall_ms) * 1_000_000
+      removal.postpone(until_ns: begun + UInt64(ApplyThread.stall_ms) * 1_000_000)
       return true
     } catch {
       latch.fail("removing compacted revisions: \(error)")
@@ -287,6 +277,7 @@ final class ApplyThread: Service, @unchecked Sendable {
     }
     let took_ns = monotonicNanoseconds() - begun
     applier.recordCommit(took_ns: took_ns, in: status)
+    removal.noteCommit(took_ns: took_ns)
     let took_ms = took_ns / 1_000_000
     if took_ms > options.slow_ms {
       status.slowApplies.wrappingAdd(1, ordering: .relaxed)
@@ -309,14 +300,15 @@ final class ApplyThread: Service, @unchecked Sendable {
 
   private func finish(_ part: inout ProposalList) {
     do { try publisher.publish(part) } catch { latch.fail("reading alarms: \(error)") }
-    if applier.hasCompacted, compactionBegun_ns == nil { compactionBegun_ns = monotonicNanoseconds() }
+    let changed = applier.changes()
+    if changed.compaction, compactionBegun_ns == nil { compactionBegun_ns = monotonicNanoseconds() }
     // Should the log be damaged, the tree has to know who else has its entries.
-    if !applier.memberChanges.isEmpty { checkpoints.ask() }
+    if changed.members { checkpoints.ask() }
     // Watchers are checked again before they get the events that came with the change.
-    if applier.hasChangedUsers { feed.rightsChanged() }
+    if changed.users { feed.rightsChanged() }
     // Before the responses: a client that has one finds its change on the way to watchers.
     feed.published(applier)
-    if let v2, !applier.v2Events.isEmpty { v2.applied(applier.v2Events) }
+    if let v2, changed.v2 { v2.applied(applier.v2Events) }
     respond()
     let count = part.count
     part.freeAll()

@@ -7,83 +7,60 @@ import NeedletailMember
 import NeedletailServices
 import NeedletailThreads
 
-package struct CheckpointOptions: Sendable {
-  /// A checkpoint begins when commands of so many bytes were applied since the last.
-  package var bytes = 64 << 20
-  /// A checkpoint begins when so many commands were applied since the last; 0: their number does not matter.
-  package var entries = 0
-  /// A checkpoint begins when so much time has passed since the last and anything was applied.
-  package var interval_ms = 30_000
-  /// Whether one begins right after a start that replayed entries, so that they are not replayed again.
-  package var afterReplay = true
-
-  package init() {}
-}
-
 /// How the apply thread tells the checkpoint thread what it did.
-/// Sendable: the counters are guarded by the monitor.
+/// Sendable: all state is guarded by the monitor.
 package final class CheckpointTrigger: @unchecked Sendable {
-  enum Reason {
-    case due
-    case stop
-  }
-
-  private let options: CheckpointOptions
   private let monitor = Monitor()
-  private var bytes = 0
-  private var entries = 0
-  private var isAsked = false
+  @exclusivity(unchecked) private var schedule: CheckpointSchedule
+  private var isHurried = false
   private var isStopping = false
 
   package init(_ options: CheckpointOptions) {
-    self.options = options
+    schedule = CheckpointSchedule(options, now_ns: monotonicNanoseconds())
   }
 
   func applied(entries count: Int, bytes size: Int) {
     monitor.locked {
-      bytes += size
-      entries += count
-      if isFull { monitor.signal() }
+      schedule.applied(entries: count, bytes: size)
+      if schedule.isFull { monitor.signal() }
     }
   }
-
-  /// Under the monitor.
-  private var isFull: Bool { bytes >= options.bytes || (options.entries > 0 && entries >= options.entries) }
 
   /// One checkpoint soon, whatever the counters say.
-  package func ask() {
+  package func ask() { change { schedule.ask() } }
+
+  /// No checkpoint is paced any more.
+  func hurry() { change { isHurried = true } }
+
+  func stop() { change { isStopping = true } }
+
+  private func change(_ body: () -> Void) {
     monitor.locked {
-      isAsked = true
+      body()
       monitor.signal()
     }
   }
 
-  func stop() {
+  /// Blocks until a checkpoint is due. False when the server stops.
+  func awaitCheckpoint() -> Bool {
     monitor.locked {
-      isStopping = true
-      monitor.signal()
-    }
-  }
-
-  /// Blocks until a checkpoint is due.
-  func wait() -> Reason {
-    let deadline = monotonicNanoseconds() + UInt64(options.interval_ms) * 1_000_000
-    return monitor.locked {
       while !isStopping {
-        let now = monotonicNanoseconds()
-        let isTime = now >= deadline
-        if isAsked || isFull || isTime {
-          let isDue = isAsked || bytes > 0
-          isAsked = false
-          bytes = 0
-          entries = 0
-          if isDue { return .due }
-          monitor.wait(atMost_ms: options.interval_ms)
-          continue
-        }
-        monitor.wait(atMost_ms: Int((deadline - now) / 1_000_000) + 1)
+        if schedule.begin(now_ns: monotonicNanoseconds()) { return true }
+        monitor.wait(until_ns: schedule.deadline_ns)
       }
-      return .stop
+      return false
+    }
+  }
+
+  func endCheckpoint() { monitor.locked { schedule.end(now_ns: monotonicNanoseconds()) } }
+
+  /// Between two steps of a checkpoint, on any thread that runs one. False after `hurry`.
+  func pause(afterStep_ns step_ns: UInt64) -> Bool {
+    monitor.locked {
+      let now_ns = monotonicNanoseconds()
+      let end_ns = now_ns + schedule.pause_ns(afterStep_ns: step_ns, now_ns: now_ns)
+      while !isHurried, monotonicNanoseconds() < end_ns { monitor.wait(until_ns: end_ns) }
+      return !isHurried
     }
   }
 }
@@ -116,6 +93,11 @@ package final class CheckpointThread: Service, @unchecked Sendable {
       storage.pageSyncs.record(pages_ns, times: 1)
       storage.finalSyncs.record(final_ns, times: 1)
     }
+    database.paceCheckpoints { step_ns in
+      // On a full disk, writes wait for the checkpoint and not for the device.
+      let isFull = status.isLogFull.load(ordering: .relaxed) || status.isApplyStalled.load(ordering: .relaxed)
+      return !isFull && trigger.pause(afterStep_ns: step_ns)
+    }
   }
 
   package func start() throws(ThreadError) {
@@ -126,11 +108,14 @@ package final class CheckpointThread: Service, @unchecked Sendable {
   package func stop() {
     trigger.stop()
     thread?.join()
+    // No write waits for the disk any more.
+    database.paceCheckpoints(nil)
   }
 
   private func run() {
-    while trigger.wait() == .due {
+    while trigger.awaitCheckpoint() {
       guard checkpoint() else { return }
+      trigger.endCheckpoint()
       recycle()
     }
   }

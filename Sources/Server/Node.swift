@@ -155,6 +155,7 @@ package final class Node: @unchecked Sendable {
   /// Call when no reactor proposes or reads any more. What was proposed is made durable, applied and answered; then the
   /// tree is checkpointed, so that the next start replays nothing.
   package func stop() {
+    checkpoints.hurry()
     for thread in threads.reversed() { thread.stop() }
     if latch.failure == nil, !status.isApplyStalled.load(ordering: .relaxed) { _ = checkpointThread.checkpoint() }
     database.close()

@@ -12,6 +12,7 @@ package final class FileLogDevice: LogDevice, @unchecked Sendable {
   private let signal: Int32
   private let direct: Bool
   package let summary: String
+  package let written: WrittenBytes? = WrittenBytes()
 
   /// Opens the directory, making it (not its parents) when missing, and chooses the path of the group writes.
   package init(directory: String, options: WALOptions) throws(WALError) {
@@ -35,6 +36,7 @@ package final class FileLogDevice: LogDevice, @unchecked Sendable {
     Glibc.close(directoryDescriptor)
   }
 
+  package var isInMemory: Bool { nt_is_tmpfs(directoryDescriptor) != 0 }
   package var completionDescriptor: Int32 { signal }
   package var maximumInFlight: Int { writer.maximumInFlight }
 
@@ -180,6 +182,7 @@ package final class FileLogDevice: LogDevice, @unchecked Sendable {
 
   package func write(_ file: LogFile, _ bytes: UnsafeRawBufferPointer, at offset: UInt64) throws(WALError) {
     guard let base = bytes.baseAddress else { return }
+    self.written?.add(bytes.count)
     var done = 0
     // A short write tells nothing; the next one says why.
     while done < bytes.count {
@@ -191,6 +194,7 @@ package final class FileLogDevice: LogDevice, @unchecked Sendable {
 
   package func writeDurable(_ file: LogFile, _ bytes: UnsafeRawBufferPointer, at offset: UInt64) throws(WALError) {
     guard let base = bytes.baseAddress else { return }
+    self.written?.add(bytes.count)
     let written = nt_pwrite_dsync(file.descriptor, base, bytes.count, Int64(clamping: offset))
     try checkWrite(file, offset, bytes.count, written)
   }
@@ -222,6 +226,7 @@ package final class FileLogDevice: LogDevice, @unchecked Sendable {
   package func beginWrite(
     _ file: LogFile, _ bytes: UnsafeRawBufferPointer, at offset: UInt64, slot: Int
   ) throws(WALError) {
+    written?.add(bytes.count)
     try writer.begin(file, bytes, at: offset, slot: slot)
   }
 

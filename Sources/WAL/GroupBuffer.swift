@@ -9,9 +9,11 @@ final class GroupBuffer {
   let slot: Int
   let memory: UnsafeMutableRawBufferPointer
   /// Memory of a group with one record too large for `memory`.
-  private var large: UnsafeMutableRawBufferPointer?
-  private(set) var used = GroupHeader.size
-  private(set) var records = 0
+  @exclusivity(unchecked) private var large: UnsafeMutableRawBufferPointer?
+  @exclusivity(unchecked) private(set) var used = GroupHeader.size
+  @exclusivity(unchecked) private(set) var records = 0
+  /// From here on `memory` is zeros, so that a small group need not clear a whole block of padding.
+  @exclusivity(unchecked) private var zerosStart = 0
 
   init(slot: Int, capacity: Int) {
     self.slot = slot
@@ -47,6 +49,7 @@ final class GroupBuffer {
     let written = RecordHeader.size + payload.count
     memset(p + written, 0, size - written)
     used += size
+    if large == nil { zerosStart = max(zerosStart, used) }
     records += 1
   }
 
@@ -63,7 +66,8 @@ final class GroupBuffer {
     }
     GroupHeader(position: position, length: used, records: records, durable: durable, last: last, chain: chain)
       .put(base, salt: salt)
-    memset(base + used, 0, span - used)
+    memset(base + used, 0, (large == nil ? max(used, zerosStart) : span) - used)
+    if large == nil { zerosStart = used }
     return (UnsafeRawBufferPointer(start: base, count: span), link)
   }
 

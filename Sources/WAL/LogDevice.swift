@@ -1,3 +1,5 @@
+import Synchronization
+
 /// The seam between the log and the disk: real files (FileLogDevice) or a simulated disk that crashes, tears and
 /// reorders (SimulatedLogDevice).
 ///
@@ -11,6 +13,11 @@ package protocol LogDevice: AnyObject, Sendable {
   var completionDescriptor: Int32 { get }
   /// Group writes that may be in flight at once at most.
   var maximumInFlight: Int { get }
+
+  /// Whether the files are on tmpfs.
+  var isInMemory: Bool { get }
+  /// Nil if the device does not count.
+  var written: WrittenBytes? { get }
 
   /// Names of the files in the directory.
   func list() throws(WALError) -> [String]
@@ -52,7 +59,18 @@ package protocol LogDevice: AnyObject, Sendable {
 }
 
 extension LogDevice {
+  package var isInMemory: Bool { false }
+  package var written: WrittenBytes? { nil }
   package func bypassCache(_ file: LogFile) {}
+}
+
+/// The bytes of all writes to a device, with padding and the zeros of new segments. Any thread reads it.
+package final class WrittenBytes: Sendable {
+  private let count = Atomic<UInt64>(0)
+
+  package var total: UInt64 { count.load(ordering: .relaxed) }
+
+  func add(_ bytes: Int) { count.wrappingAdd(UInt64(bytes), ordering: .relaxed) }
 }
 
 /// An open file of a device.

@@ -106,7 +106,7 @@ extension ActiveSegment {
     }
     record(.segmentHeader, LogMark(), header.bytes())
     if !state.metadata.isEmpty { record(.metadata, LogMark(), state.metadata) }
-    if let hardState = state.hardState { record(.hardState, LogMark(), hardState.bytes()) }
+    if let hardState = state.hardState { record(.hardState, LogMark(), hardState.withBytes { [UInt8]($0) }) }
     if let snapshot = state.snapshot { record(.snapshot, snapshot, []) }
   }
 }

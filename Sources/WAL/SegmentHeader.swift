@@ -68,15 +68,8 @@ struct SegmentHeader {
 extension HardState {
   static let size = 24
 
-  func bytes() -> [UInt8] {
-    var bytes = [UInt8](repeating: 0, count: Self.size)
-    bytes.withUnsafeMutableBytes { buffer in
-      guard let p = buffer.baseAddress else { return }
-      p.put(term, 0)
-      p.put(vote, 8)
-      p.put(commit, 16)
-    }
-    return bytes
+  func withBytes<R, E: Error>(_ body: (UnsafeRawBufferPointer) throws(E) -> R) throws(E) -> R {
+    try withUnsafeBytes(of: (term.littleEndian, vote.littleEndian, commit.littleEndian), body)
   }
 
   init?(_ payload: UnsafeRawBufferPointer) {

@@ -207,7 +207,8 @@ final class SegmentPool: @unchecked Sendable {
     let file = try device.create(temporary)
     do {
       defer { device.close(file) }
-      try device.reserve(file, segmentSize)
+      // In memory, a reservation allocates every page in one long call. The fill does that in steps.
+      if !filled || !device.isInMemory { try device.reserve(file, segmentSize) }
       if filled { try fill(file) }
       try device.sync(file)
       guard filled else { return temporary }
@@ -220,19 +221,23 @@ final class SegmentPool: @unchecked Sendable {
     return spareName(number)
   }
 
-  /// Zeros in pieces, each synced: one large flush at the end would hold up the log's own writes.
+  /// Writes zeros in small pieces. The helper thread pauses after each for as long as it took, so that the log's own writes and
+  /// a reactor on the same CPU do not wait for long.
   private func fill(_ file: LogFile) throws(WALError) {
-    let piece = Int(min(segmentSize, 1 << 20))
+    let piece = Int(min(segmentSize, 128 << 10))
     let zeros = UnsafeMutableRawBufferPointer.allocate(byteCount: piece, alignment: blockSize)
     defer { zeros.deallocate() }
     zeros.initializeMemory(as: UInt8.self, repeating: 0)
     device.bypassCache(file)
     var at: UInt64 = 0
     while at < segmentSize && !(background && isStopping()) {
+      let begun_ns = monotonicNanoseconds()
       let count = Int(min(UInt64(piece), segmentSize - at))
       try device.write(file, UnsafeRawBufferPointer(rebasing: zeros.prefix(count)), at: at)
       at += UInt64(count)
-      if at % (8 << 20) == 0 { try device.sync(file) }
+      // Without O_DIRECT, only the syncs reach the disk.
+      if at % (2 << 20) == 0 { try device.sync(file) }
+      if background { pauseThread(after_ns: monotonicNanoseconds() - begun_ns) }
     }
     if at < segmentSize { throw .closed }
   }

@@ -79,7 +79,7 @@ extension WAL {
     owner.assertHere()
     try check()
     let before = durableGroup
-    try takeCompletions(wait: false)
+    if !inFlight.isEmpty { try takeCompletions(wait: false) }
     while wait, durableGroup == before, !inFlight.isEmpty { try takeCompletions(wait: true) }
     return durable
   }

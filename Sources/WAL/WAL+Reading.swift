@@ -28,7 +28,7 @@ extension WAL {
 
   func forgetStretches(through generation: UInt64) {
     let gone = stretches.prefix { $0.start.generation <= generation }
-    readableAfter = gone.reduce(readableAfter) { max($0, $1.maximumIndex) }
+    lastUnreadable = gone.reduce(readableAfter) { max($0, $1.maximumIndex) }
     stretches.removeFirst(gone.count)
   }
 
@@ -53,6 +53,6 @@ extension WAL {
         break
       }
     }
-    if next == first { readableAfter = max(readableAfter, last.index) }
+    if next == first { lastUnreadable = max(readableAfter, last.index) }
   }
 }

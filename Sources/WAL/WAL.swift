@@ -41,7 +41,9 @@ package final class WAL: @unchecked Sendable {
   @exclusivity(unchecked) var durableGroup: UInt64 = 0
   /// Where this life's groups lie, oldest first, and the entry behind which they hold all.
   @exclusivity(unchecked) var stretches: [Stretch] = []
-  @exclusivity(unchecked) package internal(set) var readableAfter: UInt64
+  @exclusivity(unchecked) var lastUnreadable: UInt64
+  /// Not inlined: another module would check each access at run time.
+  @inline(never) package var readableAfter: UInt64 { lastUnreadable }
   /// Whether the last thing written is a closing mark.
   @exclusivity(unchecked) var isMarked = false
   @exclusivity(unchecked) var failure: WALError?
@@ -76,7 +78,7 @@ package final class WAL: @unchecked Sendable {
     submittedState = state
     durablePosition = LogPosition(generation: active.generation, offset: active.end)
     durableIndex = state.terms.lastIndex
-    readableAfter = state.terms.lastIndex
+    lastUnreadable = state.terms.lastIndex
     let buffers = (0...min(options.groupsInFlight, device.maximumInFlight)).map {
       GroupBuffer(slot: $0, capacity: options.groupSize)
     }
@@ -194,7 +196,7 @@ package final class WAL: @unchecked Sendable {
   @discardableResult
   package func append(_ hardState: HardState) throws(WALError) -> UInt64 {
     try check()
-    let group = try hardState.bytes().withBytes { payload throws(WALError) in
+    let group = try hardState.withBytes { payload throws(WALError) in
       try add(.hardState, LogMark(), payload)
     }
     state.hardState = hardState
@@ -209,7 +211,7 @@ package final class WAL: @unchecked Sendable {
     state.snapshot = mark
     if state.terms.snapshot(mark) {
       supersede(from: mark.index)
-      readableAfter = max(readableAfter, mark.index)
+      lastUnreadable = max(lastUnreadable, mark.index)
     }
     return group
   }

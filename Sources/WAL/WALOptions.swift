@@ -41,8 +41,8 @@ package struct WALOptions: Sendable {
   static let segmentSizeMax: UInt64 = 1 << 30
 
   /// Retired segments wait for another life, so that a log that is written all the time fills none: as many as one
-  /// checkpoint gives back.
-  var sparesMax: Int { spareSegments == 0 ? 0 : max(spareSegments, 4) }
+  /// checkpoint gives back, with those that the log needs while the next one runs.
+  var sparesMax: Int { spareSegments == 0 ? 0 : max(spareSegments, 8) }
 
   func validate() throws(WALError) {
     guard segmentSize % blockSize == 0, (16 << 10...Int(Self.segmentSizeMax)).contains(segmentSize) else {

@@ -41,7 +41,7 @@ package final class NodeStatus: Sendable {
   package let appliedOperations = OperationTotals()
   /// Operations of read-only transactions on the thread for long reads.
   package let longReadOperations = OperationTotals()
-  package let storage = StorageFigures()
+  package let storage: StorageFigures
   /// Bytes of entries that have become durable.
   package let logBytes = Atomic<UInt64>(0)
   /// Times that space was given back because a client asked; the shrink thread records.
@@ -81,6 +81,7 @@ package final class NodeStatus: Sendable {
   /// The tree's disk may be full, and then some entries of the log wait.
   package init(_ recovered: Recovered, _ options: ConsensusOptions) throws(RecoveryError) {
     requestTimeout_ns = options.requestTimeout_ns
+    storage = StorageFigures(logWritten: recovered.opened.log.device.written)
     committed = Atomic(recovered.opened.handed)
     applied = Atomic(recovered.applied)
     checkpointed = Atomic(recovered.store.database.durableWords[StoreWord.appliedIndex])

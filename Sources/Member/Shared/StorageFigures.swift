@@ -1,7 +1,11 @@
 // Metrics of checkpoints, compactions, defragmentation and snapshots from peers.
+import NeedletailWAL
 import Synchronization
 
 package final class StorageFigures: Sendable {
+  private let logWritten: WrittenBytes?
+  package var logWrittenBytes: UInt64 { logWritten?.total ?? 0 }
+
   /// The two syncs of each checkpoint.
   package let pageSyncs = LatencyHistogram(.diskSync)
   package let finalSyncs = LatencyHistogram(.diskSync)
@@ -22,6 +26,8 @@ package final class StorageFigures: Sendable {
   /// The checkpoint that makes such a snapshot durable, and the time from its first chunk until then; the apply thread records.
   package let installSyncs = LatencyHistogram(.diskSync)
   package let installs = LatencyHistogram(.snapshotSave)
+
+  init(logWritten: WrittenBytes?) { self.logWritten = logWritten }
 
   deinit {
     for histogram in [pageSyncs, finalSyncs, compactionPauses, compactions, installSyncs, installs] { histogram.free() }

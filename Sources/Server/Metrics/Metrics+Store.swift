@@ -33,10 +33,19 @@ extension Metric {
   static let disk: [Metric] = [
     latencies("etcd_disk_wal_fsync_duration_seconds", "Latency of durable WAL writes.") { $0.logWrites },
     Metric("etcd_disk_wal_write_bytes_total", .gauge, "Bytes of entries written to the WAL.") { $0.node.logBytes.now },
+    Metric("needletail_wal_written_bytes_total", .counter, "Bytes written to the WAL, with padding and preallocation.")
+    {
+      $0.node.storage.logWrittenBytes
+    },
+    Metric(
+      "needletail_backend_written_bytes_total", .counter, "Bytes of database pages queued for the disk, estimated."
+    ) {
+      $0.figures.databaseWrittenBytes.now
+    },
     latencies("etcd_disk_backend_commit_duration_seconds", "Latency of a checkpoint's final sync.") {
       $0.storage.finalSyncs
     },
-    latencies("etcd_snap_fsync_duration_seconds", "Latency of the sync of a checkpoint's pages.") {
+    latencies("etcd_snap_fsync_duration_seconds", "Time to sync a checkpoint's pages, with pauses.") {
       $0.storage.pageSyncs
     },
     latencies("etcd_disk_backend_defrag_duration_seconds", "Duration of requested defragmentations.") {

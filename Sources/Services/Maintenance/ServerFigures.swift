@@ -9,6 +9,7 @@ package final class ServerFigures: Sendable {
   package let sizes: DatabaseSizes
   package let databaseBatches = Atomic<UInt64>(0)
   package let databaseCheckpoints = Atomic<UInt64>(0)
+  package let databaseWrittenBytes = Atomic<UInt64>(0)
   package let readers: ReaderWatch
 
   package init(_ sizes: DatabaseSizes, readers: ReaderWatch = ReaderWatch()) {
@@ -20,6 +21,7 @@ package final class ServerFigures: Sendable {
     let now = database.statistics
     databaseBatches.store(now.batches, ordering: .relaxed)
     databaseCheckpoints.store(now.checkpoints, ordering: .relaxed)
+    databaseWrittenBytes.store(database.dirtiedBytes, ordering: .relaxed)
     readers.sample(database, now_ns: monotonicNanoseconds())
   }
 }

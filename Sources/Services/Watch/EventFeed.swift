@@ -38,11 +38,12 @@ package final class EventFeed: Sendable {
   /// Before a commit: has its changes captured, or not.
   package func prepare(_ applier: Applier) {
     guard isOn.load(ordering: .relaxed) else {
+      guard applier.isCapturing else { return }
       applier.capture?.free()
       applier.capture = nil
       return
     }
-    if applier.capture == nil {
+    if !applier.isCapturing {
       applier.capture = EventCapture(bytesMax: captureBytesMax)
     } else {
       applier.capture?.removeAll()
@@ -53,7 +54,7 @@ package final class EventFeed: Sendable {
   package func published(_ applier: Applier) {
     let (after, through) = applier.revisions
     guard through > after else { return }
-    guard applier.capture != nil else {
+    guard applier.isCapturing else {
       atomicMemoryFence(ordering: .sequentiallyConsistent)
       if isOn.load(ordering: .relaxed) { post(.gap(through: through)) }
       return

@@ -42,7 +42,8 @@ package protocol Handler {
   mutating func timeIsUp(_ connection: ConnectionPointer)
 
   /// The next turn shall come by then (monotonic nanoseconds).
-  var wakeBy_ns: UInt64 { get }
+  /// Mutating, so that the compiler does not copy the handler for it.
+  var wakeBy_ns: UInt64 { mutating get }
 
   /// The stream ended with an unfinished request in it, or a deadline passed: a last chance to append a word.
   mutating func abandoned(_ connection: ConnectionPointer, _ reason: AbandonReason)

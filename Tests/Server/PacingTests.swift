@@ -1,0 +1,64 @@
+// The schedules of checkpoints and of the removal of compacted revisions.
+
+import Testing
+
+@testable import NeedletailServer
+
+struct PacingTests {
+  private let second: UInt64 = 1_000_000_000
+
+  @Test func aCheckpointBeginsEarlyEnoughToEndWithinTheInterval() {
+    var schedule = CheckpointSchedule(CheckpointOptions(), now_ns: 0)
+    schedule.applied(entries: 1, bytes: 100)
+    let begun = [29, 30].map { schedule.begin(now_ns: $0 * second) }
+    #expect(begun == [false, true] && schedule.deadline_ns == 60 * second)
+    schedule.end(now_ns: 33 * second)
+    #expect(schedule.deadline_ns == 57 * second)
+    // Nothing was applied.
+    let idle = schedule.begin(now_ns: 57 * second)
+    #expect(!idle && schedule.deadline_ns == 87 * second)
+  }
+
+  @Test func aCheckpointBeginsEarlyEnoughToEndAtTheLimit() {
+    var schedule = CheckpointSchedule(CheckpointOptions(), now_ns: 0)
+    schedule.applied(entries: 1, bytes: 64 << 20)
+    let begun = schedule.begin(now_ns: 1)
+    schedule.applied(entries: 1, bytes: 10 << 20)
+    schedule.end(now_ns: 2)
+    schedule.applied(entries: 1, bytes: 43 << 20)
+    #expect(begun && !schedule.isFull)
+    schedule.applied(entries: 1, bytes: 1 << 20)
+    #expect(schedule.isFull)
+  }
+
+  @Test func pausesLimitTheRateBesideWritesUnlessTheCheckpointIsBehind() {
+    var schedule = CheckpointSchedule(CheckpointOptions(), now_ns: 0)
+    func pause_ms(after step_ms: UInt64, at now_s: UInt64) -> UInt64 {
+      schedule.pause_ns(afterStep_ns: step_ms * 1_000_000, now_ns: now_s * second) / 1_000_000
+    }
+    #expect(pause_ms(after: 1, at: 0) == 1)
+    schedule.applied(entries: 1, bytes: 100)
+    #expect([1, 15, 1000].map { pause_ms(after: $0, at: 1) } == [19, 15, 100])
+    #expect(pause_ms(after: 1, at: 2) == 1)
+    #expect(pause_ms(after: 1, at: 30) == 0)
+    schedule.applied(entries: 1, bytes: 4 << 20)
+    #expect(pause_ms(after: 1, at: 3) == 1)
+    schedule.applied(entries: 1, bytes: 12 << 20)
+    #expect(pause_ms(after: 1, at: 3) == 0)
+  }
+
+  /// A row takes 5 µs.
+  @Test func partsOfARemovalAreShortUnlessWritesAreHeavy() {
+    var pace = RemovalPace(rowsMax: 1000)
+    func settle(commit_ns: UInt64) {
+      for _ in 0..<10 {
+        pace.noteCommit(took_ns: commit_ns)
+        pace.notePart(begun_ns: 0, ended_ns: UInt64(pace.rows) * 5_000)
+      }
+    }
+    settle(commit_ns: 20_000)
+    #expect(pace.rows == 30 && pace.due_ns == 300_000)
+    settle(commit_ns: 5_000_000)
+    #expect(pace.rows == 200 && pace.due_ns == 2_000_000)
+  }
+}
