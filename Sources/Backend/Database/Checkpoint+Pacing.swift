@@ -18,7 +18,7 @@ extension Database {
     checkpointPause = pause
   }
 
-  /// A checkpoint of so few steps delays nobody for long, and one sync is cheaper than several.
+  /// A checkpoint of so few steps delays the log only briefly, and one sync is cheaper than several.
   private static var unpacedStepsMax: Int { 4 }
 
   /// Makes the pages of the checkpoint in flight durable. True if it has left newer pages unsynced on purpose.

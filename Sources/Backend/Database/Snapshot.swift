@@ -131,7 +131,7 @@ package struct SnapshotView {
 
 extension Snapshot {
   /// Field by field: a reader that comes late may look at the transaction of a recycled snapshot meanwhile (see
-  /// `ReaderTable`), so nobody may claim the whole of it.
+  /// `ReaderTable`), so the writer must not access the whole value.
   static func fill(
     _ snapshot: SnapshotPointer, transaction: UInt64, limit: PageID, roots: [TreeRoot],
     words: UserWords = UserWords(repeating: 0), names: TreeNames

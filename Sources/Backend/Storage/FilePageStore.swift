@@ -310,7 +310,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     var offset = start
     var first = 0
     while first < vectors.count {
-      let rest = vectors.baseAddress.unsafelyUnwrapped + first
+      let rest = vectors.baseAddress?.advanced(by: first)
       let written = pwritev(descriptor, rest, Int32(vectors.count - first), off_t(offset))
       if written < 0 {
         if errno == EINTR { continue }

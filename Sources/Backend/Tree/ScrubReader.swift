@@ -4,8 +4,6 @@
 // busiest folios many times a second. Pages in unsynced regions are therefore read from the page cache and deferred. After a
 // checkpoint has synced their region, they are read from disk and compared with the cached bytes.
 
-import Glibc
-
 /// Used by one thread.
 final class ScrubReader {
   private static let windowBytes: UInt64 = 128 << 10
@@ -88,22 +86,16 @@ final class ScrubReader {
   /// changed the page meanwhile. A page that was evicted since it was checked is left to the next pass.
   func differs(_ page: Int, in window: ClosedRange<Int>) throws(DatabaseError) -> Bool {
     let (offset, size) = (UInt64(window.lowerBound) << shift, 1 << Int(shift))
-    func bytes(_ reader: DirectReader) throws(DatabaseError) -> UnsafeRawBufferPointer {
-      let start = (page - window.lowerBound) * size
-      return UnsafeRawBufferPointer(
-        rebasing: try reader.read(offset: offset, count: window.count * size)[start..<start + size])
-    }
-    let before = try bytes(cached)
-    guard !Self.areEqual(before, try bytes(direct)) else { return false }
-    let copy = [UInt8](before)
+    guard let before = try cached.read(offset: offset, count: window.count * size).baseAddress,
+      let onDisk = try direct.read(offset: offset, count: window.count * size).baseAddress
+    else { return false }
+    let start = (page - window.lowerBound) * size
+    guard !equalBytes(before + start, onDisk + start, size) else { return false }
+    let copy = [UInt8](UnsafeRawBufferPointer(start: before + start, count: size))
     // The page is read again by itself, between two looks at the cache.
     forget()
-    let onDisk = try direct.read(offset: UInt64(page) << shift, count: size)
+    let again = try direct.read(offset: UInt64(page) << shift, count: size)
     let after = try cached.read(offset: UInt64(page) << shift, count: size)
-    return copy.withUnsafeBytes { Self.areEqual($0, after) } && !Self.areEqual(onDisk, after)
-  }
-
-  private static func areEqual(_ one: UnsafeRawBufferPointer, _ other: UnsafeRawBufferPointer) -> Bool {
-    memcmp(one.baseAddress.unsafelyUnwrapped, other.baseAddress.unsafelyUnwrapped, one.count) == 0
+    return after.elementsEqual(copy) && !again.elementsEqual(after)
   }
 }
