@@ -230,11 +230,12 @@ struct CrashTests {
         explorer.fail("after step \(step): \(error)")
       }
     }
-    if isPaced, explorer.failure == nil {
-      // Enough pages for a paced checkpoint, whatever the steps were.
+    // A checkpoint of few pages is not paced.
+    for _ in 0..<20 where isPaced && store.rangeSyncs.isEmpty && explorer.failure == nil {
       for _ in 0..<4 { try workload.batch() }
       try workload.checkpoint()
     }
+    #expect(store.rangeSyncs.isEmpty != isPaced, "seed \(seed)")
     if explorer.failure == nil { explorer.explore(store, level: 1, nil, workload.legal) }
     #expect(workload.spills > 0 || !spills, "seed \(seed)")
     store.observer = nil

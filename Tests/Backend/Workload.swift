@@ -20,8 +20,8 @@ struct Difference: Error, CustomStringConvertible {
 /// `spills`: all but the smallest batches go to the file in parts.
 func options(pageSize: Int, spills: Bool = false) -> DatabaseOptions {
   var options = DatabaseOptions()
-  // Small enough that paced checkpoints have many steps.
-  options.regionBytes = 4 * pageSize
+  // Small enough that a few batches make a paced checkpoint.
+  options.regionBytes = pageSize
   if spills { options.batchBytes = 2 * pageSize }
   options.pageSize = pageSize
   options.readersMax = 16

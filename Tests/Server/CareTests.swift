@@ -10,6 +10,20 @@ import Testing
 @testable import NeedletailServices
 
 @Suite(.serialized) struct CareTests {
+  @Test func writtenBytesAreCounted() throws {
+    let server = try RunningServer(.auto)
+    defer { server.stop() }
+    let client = BlockingClient([try Endpoint("127.0.0.1:\(server.port)")], timeout: .seconds(20))
+    let (storage, database) = (server.node.status.storage, server.node.database)
+    let before = (log: storage.logWrittenBytes, database: database.dirtiedBytes)
+    for i in 0..<30 {
+      _ = try client.put(PutRequest(key: Array("key\(i)".utf8), value: [UInt8](repeating: 7, count: 100_000)))
+    }
+    // The file's first 2 MiB may have been counted before.
+    #expect(storage.logWrittenBytes - before.log >= 3_000_000)
+    #expect(database.dirtiedBytes - before.database >= 3_000_000 - (2 << 20))
+  }
+
   @Test func damageMakesTheServerUnhealthy() throws {
     let server = try RunningServer(.auto) {
       $0.scrub.delay_ms = 0
