@@ -1,2 +1,2 @@
-// The engine: a copy-on-write B+tree in a file, with snapshots for any number of readers beside one writer. It knows
-// keys and values as bytes: no revision, no log, no network, and no package but this one.
+// The engine: a copy-on-write B+tree in one file, with snapshots for any number of readers and one writer. Keys and
+// values are plain bytes. It knows nothing of revisions, logs or the network, and depends on no other package.

@@ -1,9 +1,9 @@
-// The pairs of one bucket, in the order of their keys.
+// Iterates over the key-value pairs of one bucket in key order.
 import Glibc
 
 package struct BoltCursor {
   private let file: BoltFile
-  /// From the bucket's root down to the leaf under way, each with the element that comes next.
+  /// The pages from the bucket's root to the current leaf, each with the index of its next element.
   private var path: [(page: BoltPage, next: Int)]
   private var lastKey: [UInt8] = []
   private var isFirst = true
@@ -24,7 +24,7 @@ package struct BoltCursor {
       }
       path[path.count - 1].next = at + 1
       guard page.isLeaf else {
-        // No file of 2⁶⁴ bytes has more levels.
+        // A valid tree in a file of at most 2⁶⁴ bytes cannot be deeper.
         guard path.count < 64 else { throw page.damaged("its tree is too deep") }
         path.append((try file.page(page.child(at)), 0))
         continue
@@ -50,6 +50,6 @@ package struct BoltCursor {
     }
   }
 
-  /// Names the page under way.
+  /// A corruption error for the current page.
   package func damaged(_ why: String) -> BoltError { .damaged(page: path.last?.page.id ?? 0, why: why) }
 }

@@ -1,9 +1,9 @@
-// Why a bbolt file can't be read or written. A bad file ends here, never in a trap.
+// Errors in reading or writing a bbolt file. A malformed file throws; it never traps.
 import Glibc
 
 package enum BoltError: Error, Equatable, Sendable {
   case io(operation: String, code: Int32)
-  /// The file is something else.
+  /// The file is not a bbolt file.
   case notBolt
   case damaged(page: UInt64, why: String)
   /// The writer cannot store a bucket or pair.

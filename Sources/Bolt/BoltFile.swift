@@ -1,14 +1,15 @@
-// A bbolt file, opened to be read once from end to end. Whoever wrote it is not trusted: each page is read at most
-// once, so that no order of pages makes a reader go round, and memory is that of the pages on the way to one pair.
+// Reads a bbolt file in a single pass. The file is untrusted. Each page is read at most once, so a cycle cannot cause
+// an infinite loop. Only the pages on the path to the current key-value pair are in memory.
 import Glibc
 
-/// Used by one thread. Nobody may write to the file meanwhile.
+/// Not thread-safe. The file must not change while it is open.
 package final class BoltFile {
-  /// Enough for the largest values that etcd can be told to take.
+  /// The size limit of a page with its overflow pages. It fits the largest values that etcd can be configured to
+  /// accept.
   private static let pageRunMax: UInt64 = 1 << 30
 
   package let pageSize: Int
-  /// Bytes that its pages take: those of a snapshot without the digest behind them.
+  /// The total size of the pages. For a snapshot, this excludes the trailing digest.
   package let size: UInt64
   package let pages: UInt64
   package private(set) var pagesRead: UInt64 = 0
@@ -17,7 +18,7 @@ package final class BoltFile {
   /// A bit for each page that was read.
   private var visited: [UInt64] = []
 
-  /// Throws `notBolt` where neither meta page is one.
+  /// Throws `notBolt` if neither meta page is valid.
   package init(_ path: String) throws(BoltError) {
     let file = open(path, O_RDONLY | O_CLOEXEC)
     guard file >= 0 else { throw .io(operation: "open", code: errno) }
@@ -41,8 +42,8 @@ package final class BoltFile {
 
   deinit { close(descriptor) }
 
-  /// The one with the higher transaction of those that are whole. Where the first is damaged, the second lies behind
-  /// it, as far as a page is long.
+  /// The valid meta page with the higher transaction ID. If the first is corrupt, the page size is unknown, so the
+  /// second is searched for at every possible page size.
   private static func newestMeta(_ file: Int32) throws(BoltError) -> BoltMeta {
     let first = try meta(file, at: 0)
     if let first { return try newer(first, try meta(file, at: first.pageSize)) }
@@ -78,7 +79,7 @@ package final class BoltFile {
     return buckets
   }
 
-  /// Goes through a bucket, once.
+  /// Returns a cursor over a bucket. A bucket can be traversed only once.
   package func cursor(_ bucket: BoltBucket) throws(BoltError) -> BoltCursor {
     guard bucket.root == 0 else { return try BoltCursor(self, page: bucket.root) }
     let memory = UnsafeMutableRawBufferPointer.allocate(byteCount: bucket.page.count, alignment: 8)
@@ -86,7 +87,7 @@ package final class BoltFile {
     return BoltCursor(self, try BoltPage(memory, id: 0))
   }
 
-  /// Reads a page and those that continue it.
+  /// Reads a page and its overflow pages.
   func page(_ id: UInt64) throws(BoltError) -> BoltPage {
     guard id >= 2, id < pages else { throw .damaged(page: id, why: "it is referenced but does not exist") }
     let first = try read(id, pages: 1)
@@ -133,12 +134,12 @@ package final class BoltFile {
   }
 }
 
-/// Where a bucket's pairs are: in a page, or, where they are few, with its name.
+/// The location of a bucket's pairs: under a root page, or inline with its name if the bucket is small.
 package struct BoltBucket {
   static let headSize = 16
 
   package let name: [UInt8]
-  /// 0: they lie in `page`.
+  /// The root page, or 0 for an inline bucket, whose pairs are in `page`.
   let root: UInt64
   let page: [UInt8]
 

@@ -1,6 +1,6 @@
-// A meta page: where the newest state of the file begins. There are two, written in turn.
+// A meta page, which points to a committed state of the file. There are two, written alternately.
 //
-//   offset  size                       behind the page's head of 16 bytes, little-endian
+//   offset  size                       after the 16-byte page header, little-endian
 //   0       4     magic
 //   4       4     version, 2
 //   8       4     page size
@@ -20,7 +20,7 @@ struct BoltMeta {
   let pages: UInt64
   let transaction: UInt64
 
-  /// Nil where `bytes`, a whole page's beginning, are none.
+  /// Parses the start of a page. Returns nil if it is not a valid meta page.
   init?(_ bytes: UnsafeRawBufferPointer) {
     guard bytes.count >= BoltMeta.headSize + BoltMeta.size else { return nil }
     let meta = UnsafeRawBufferPointer(rebasing: bytes[BoltMeta.headSize..<(BoltMeta.headSize + BoltMeta.size)])
@@ -51,7 +51,7 @@ struct BoltMeta {
 }
 
 extension UnsafeRawBufferPointer {
-  /// A little-endian integer; the caller has checked that it lies inside.
+  /// Reads a little-endian integer. The caller must have checked the bounds.
   func number<T: FixedWidthInteger & BitwiseCopyable>(_ offset: Int, _ type: T.Type) -> T {
     T(littleEndian: loadUnaligned(fromByteOffset: offset, as: type))
   }

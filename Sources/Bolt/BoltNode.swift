@@ -6,7 +6,7 @@ struct BoltNode {
     let offset: Int
     let keySize: Int
     let valueSize: Int
-    /// Of a branch: the child's page. Of a leaf: the element's flags.
+    /// In a branch, the child's page. In a leaf, the element's flags.
     let reference: UInt64
   }
 

@@ -1,11 +1,11 @@
-// A page with the pages that continue it, or the page that lies in a small bucket's value: a table of elements, and
-// behind it their keys and values.
+// A page with its overflow pages, or the inline page of a small bucket: an array of elements, followed by their keys
+// and values.
 //
-//   head            id u64, flags u16, elements u16, further pages u32
-//   branch element  key's place u32, key size u32, child u64
-//   leaf element    flags u32 (1: a bucket), key's place u32, key size u32, value size u32
+//   header          id u64, flags u16, elements u16, overflow pages u32
+//   branch element  key offset u32, key size u32, child u64
+//   leaf element    flags u32 (1: a bucket), key offset u32, key size u32, value size u32
 //
-// Places count from the element's own beginning.
+// Offsets are relative to the start of the element.
 
 final class BoltPage {
   static let headSize = 16
@@ -17,7 +17,7 @@ final class BoltPage {
   private let memory: UnsafeMutableRawBufferPointer
   private var bytes: UnsafeRawBufferPointer { UnsafeRawBufferPointer(memory) }
 
-  /// Takes `memory` over, whatever becomes of it.
+  /// Takes ownership of `memory`, even if it throws.
   init(_ memory: UnsafeMutableRawBufferPointer, id: UInt64) throws(BoltError) {
     self.memory = memory
     self.id = id
@@ -53,7 +53,7 @@ final class BoltPage {
   func damaged(_ why: String) -> BoltError { .damaged(page: id, why: why) }
 }
 
-/// A pair of a bucket, or a bucket in it.
+/// A key-value pair of a bucket, or a nested bucket.
 package struct BoltItem {
   package let key: UnsafeRawBufferPointer
   package let value: UnsafeRawBufferPointer

@@ -86,7 +86,7 @@ package final class BoltWriter {
   private func link(_ key: [UInt8], _ child: UInt64, level: Int) throws(BoltError) {
     if level == branches.count { branches.append(BoltNode(isLeaf: false)) }
     if branches[level].count >= 3, !branches[level].hasRoom(for: key.count) {
-      // bbolt requires two children per branch. The next branch may get no child after this one, so it takes one over.
+      // bbolt requires two children per branch. This child may be the next branch's last, so move one more into it.
       var full = branches[level]
       branches[level] = full.splitOffLast()
       try link(full.firstKey, try store(full), level: level + 1)

@@ -1,2 +1,2 @@
-// The buffer that answers and requests are built in, and the cuts of what is longer than a frame. No message, no
-// storage and no socket: storage fills the buffer, the wire sends it.
+// The buffer in which responses and requests are built, and the splitting of long output into frames. This module knows
+// no messages, storage or sockets: storage fills the buffer, and the transport sends it.

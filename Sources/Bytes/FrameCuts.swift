@@ -1,26 +1,26 @@
-// Room for frames' heads within an answer that is longer than a frame, made while the answer is written: what has been written
-// is in its place when its frames are sent.
+// Leaves gaps for frame headers in a response that spans several frames. The gaps are made while the response is
+// written, so its bytes are already in place when the frames are sent.
 import Glibc
 
-/// Where the next head goes. Whoever writes much asks after each piece whether the end has passed that place, so that no more
-/// than a piece has to move; what is not asked for then is made room for when all is written, which moves each byte once more.
+/// The position of the next frame header. A writer of a large response calls `cut` after each piece, so that at most
+/// one piece has to move. Otherwise the gaps are made at the end, which moves every byte once more.
 @usableFromInline
 package struct FrameCuts {
-  /// Bytes between two heads: the most that every HTTP/2 client takes in a frame.
+  /// The payload between two headers: the largest frame that every HTTP/2 client accepts.
   @inlinable package static var frameSize: Int { 16_384 }
   @inlinable package static var headSize: Int { 9 }
 
   package private(set) var next: Int
 
-  /// The first frame's bytes begin at `start`, its head before it.
+  /// The first frame's payload begins at `start`, directly after its header.
   package init(start: Int) { next = start + FrameCuts.frameSize }
 
-  /// Bytes of heads among `count` bytes that begin with one.
+  /// The number of header bytes in `count` bytes that begin with a header.
   @inlinable package static func headBytes(in count: Int) -> Int {
     (count + frameSize + headSize - 1) / (frameSize + headSize) * headSize
   }
 
-  /// Appends bytes around the places of the frame headers, so that none has to move.
+  /// Appends bytes around the gaps for the frame headers, so that none has to move.
   package mutating func append(_ bytes: UnsafeRawBufferPointer, to out: inout OutBuffer) {
     var rest = bytes[...]
     while !rest.isEmpty {
@@ -32,13 +32,13 @@ package struct FrameCuts {
     }
   }
 
-  /// Makes room in what lies beyond the next head's place.
+  /// Inserts header gaps into the bytes written beyond `next`.
   package mutating func cut(_ out: inout OutBuffer) {
     let end = out.count
     guard end > next else { return }
     let heads = (end - next + FrameCuts.frameSize - 1) / FrameCuts.frameSize
     _ = out.reserve(heads * FrameCuts.headSize)
-    // The last first: nothing is written over that has not moved.
+    // Move the last frame first, so that no unmoved byte is overwritten.
     if let start = out.start {
       for i in (0..<heads).reversed() {
         let from = next + i * FrameCuts.frameSize

@@ -1,25 +1,28 @@
-// A raw growable byte buffer: the one place where answers and requests are gathered before they are sent.
+// A growable raw byte buffer, in which all responses and requests are built before they are sent.
 //
-// A trivial struct over malloc'd memory, so that it lives in connection records without reference counts. Whoever
-// holds it owns the memory and must call `free()` exactly once; a copy of the struct is an alias, never a second owner.
+// It is a trivial struct over malloc'd memory, so connection records hold it without reference counting. Its owner must
+// call `free()`. A copy of the struct is an alias, never a second owner.
 //
-// Memory may be refused. Then a buffer that was made `refusable` keeps what it has and goes on counting: what is appended from
-// there on goes nowhere, so that nobody who writes an answer needs to ask at every step. Whoever takes the answer asks once,
-// by `isRefused`, and cuts back to a place before it, which makes the buffer whole again; what lies behind that place was never
-// written and is never read. Any other buffer ends the process, as Swift's own allocations do.
+// If an allocation fails, a `fallible` buffer keeps its contents and discards all further bytes, but still counts
+// them. Writers therefore need no check at each step. The consumer checks `isRejected` once, and truncates to a position
+// before the failure, which makes the buffer usable again. The discarded bytes are never read. Any other buffer
+// terminates the process on allocation failure, as Swift's own allocations do.
 
 import Glibc
 import Synchronization
 
-/// Bytes [0, count) are written, [count, capacity) are room. Invariant: 0 ≤ count ≤ capacity, and `base` is nil
-/// only when capacity is 0. Refused: `allocated` is below 0, -1 less what was written before, which lies at `kept`; `base` is
-/// such that `base + end` is the memory that nobody reads.
+/// Bytes [0, count) are written, and [count, capacity) are free. Invariant: 0 ≤ count ≤ capacity, and `base` is nil
+/// only if the capacity is 0.
+///
+/// After an allocation failure, `allocated` is -1 minus the number of bytes written before it, and `kept` points to
+/// those bytes. `base` is set so that `base + end` is the scratch memory that is never read.
 @usableFromInline
 package struct OutBuffer {
   @usableFromInline var base: UnsafeMutableRawPointer?
   @usableFromInline var end: Int
   @usableFromInline var allocated: Int
-  /// Nil: the buffer is not refusable. `untouched`: it is, and has not been refused, or had no memory before.
+  /// Nil unless the buffer is `fallible`. After a failed allocation, the memory with the bytes written before it.
+  /// `untouched` if no allocation has failed, or if the buffer had no memory then.
   @usableFromInline var kept: UnsafeMutableRawPointer?
 
   /// An empty buffer that holds no memory yet.
@@ -30,8 +33,8 @@ package struct OutBuffer {
     kept = nil
   }
 
-  /// An empty buffer whose owner asks whether it `isRefused`.
-  @inlinable package static var refusable: OutBuffer {
+  /// An empty buffer that survives allocation failure. Its owner must check `isRejected`.
+  @inlinable package static var fallible: OutBuffer {
     var buffer = OutBuffer()
     buffer.kept = untouched
     return buffer
@@ -39,7 +42,7 @@ package struct OutBuffer {
 
   @usableFromInline static var untouched: UnsafeMutableRawPointer? { UnsafeMutableRawPointer(bitPattern: 1) }
 
-  /// An empty buffer with room for `capacity` bytes.
+  /// An empty buffer with capacity for at least `capacity` bytes.
   package init(capacity: Int) {
     self.init()
     if capacity > 0 { grow(capacity) }
@@ -51,25 +54,26 @@ package struct OutBuffer {
   /// Bytes allocated.
   @inlinable package var capacity: Int { max(0, allocated) }
 
-  /// Memory was refused, and what was appended since is lost. `truncate` to a place before that, or further, ends it.
+  /// Whether an allocation has failed, so that later appends were discarded. A `truncate` to the point of failure or
+  /// before it clears this state.
   @inlinable @inline(__always)
-  package var isRefused: Bool { allocated < 0 }
+  package var isRejected: Bool { allocated < 0 }
 
-  /// Bytes that were written before memory was refused.
+  /// The number of bytes written before the allocation failed.
   private var keptCount: Int { -1 - allocated }
 
   @inlinable package var isEmpty: Bool { end == 0 }
 
-  /// What is written so far; valid until the next mutation. Nothing of a refused one.
+  /// The written bytes, valid until the next mutation. Empty after an allocation failure.
   @inlinable package var bytes: UnsafeRawBufferPointer {
-    UnsafeRawBufferPointer(start: base, count: isRefused ? 0 : end)
+    UnsafeRawBufferPointer(start: base, count: isRejected ? 0 : end)
   }
 
-  /// Start of the memory, for patching what is already written; nil while nothing was ever reserved, or it was refused.
-  @inlinable package var start: UnsafeMutableRawPointer? { isRefused ? nil : base }
+  /// The start of the memory, for patching written bytes. Nil before the first allocation and after a failed one.
+  @inlinable package var start: UnsafeMutableRawPointer? { isRejected ? nil : base }
 
-  /// Room for at least `size` more bytes, at the returned pointer; valid until the next mutation. Follow it with
-  /// `advance` by what was really written. Amortised O(1): memory doubles.
+  /// Returns a pointer to at least `size` free bytes, valid until the next mutation. Then call `advance` with the
+  /// number of bytes written. Amortized O(1), because the capacity doubles.
   @inlinable @inline(__always)
   package mutating func reserve(_ size: Int) -> UnsafeMutableRawPointer {
     assert(size >= 0)
@@ -77,10 +81,10 @@ package struct OutBuffer {
     return base.unsafelyUnwrapped + end
   }
 
-  /// Takes `size` bytes of the reserved room as written.
+  /// Marks `size` reserved bytes as written.
   @inlinable @inline(__always)
   package mutating func advance(_ size: Int) {
-    assert(size >= 0 && (isRefused || size <= allocated &- end))
+    assert(size >= 0 && (isRejected || size <= allocated &- end))
     end = end &+ size
   }
 
@@ -92,11 +96,11 @@ package struct OutBuffer {
     end = end &+ size
   }
 
-  /// False where the bytes go nowhere: then they are counted.
+  /// False if the allocation failed. The bytes are then counted but must not be written.
   @usableFromInline @inline(never)
   mutating func makeRoom(_ size: Int) -> Bool {
-    if !isRefused { grow(size) }
-    guard isRefused else { return true }
+    if !isRejected { grow(size) }
+    guard isRejected else { return true }
     end += size
     return false
   }
@@ -120,10 +124,10 @@ package struct OutBuffer {
     end = end &+ 1
   }
 
-  /// Forgets the written bytes from `count` on; memory stays.
+  /// Discards the bytes from `count` on, and keeps the memory.
   @inlinable package mutating func truncate(to count: Int) {
     precondition(count >= 0 && count <= end, "truncate beyond the written bytes")
-    if _slowPath(isRefused) { return recover(count) }
+    if _slowPath(isRejected) { return recover(count) }
     end = count
   }
 
@@ -134,7 +138,7 @@ package struct OutBuffer {
       return
     }
     let memory = kept == OutBuffer.untouched ? nil : kept
-    // There is room for that much at least; growing asks for no more than was had.
+    // The old capacity is lost, but it was at least `keptCount`.
     allocated = memory == nil ? 0 : keptCount
     base = memory
     end = count
@@ -144,74 +148,74 @@ package struct OutBuffer {
   /// Drops the first `size` bytes and moves the rest to the front. O(count - size).
   package mutating func removeFirst(_ size: Int) {
     precondition(size >= 0 && size <= end, "remove beyond the written bytes")
-    if _slowPath(isRefused) { return truncate(to: end - size) }
+    if _slowPath(isRejected) { return truncate(to: end - size) }
     guard size > 0, let base else { return }
     memmove(base, base + size, end - size)
     end -= size
   }
 
-  /// Drops `size` bytes at `at` and moves what is behind them there.
+  /// Removes `size` bytes at offset `at`, and moves the following bytes forward.
   package mutating func remove(_ size: Int, at: Int) {
     precondition(at >= 0 && size >= 0 && at + size <= end, "remove beyond the written bytes")
     if let start { memmove(start + at, start + at + size, end - at - size) }
-    truncate(to: isRefused ? min(at, end - size) : end - size)
+    truncate(to: isRejected ? min(at, end - size) : end - size)
   }
 
-  /// Forgets everything written; memory stays.
+  /// Discards all bytes, and keeps the memory.
   @inlinable package mutating func removeAll() { truncate(to: 0) }
 
-  /// Gives the memory back and leaves an empty buffer. Safe to call again.
+  /// Frees the memory and leaves an empty buffer. Safe to call again.
   package mutating func free() {
     truncate(to: 0)
     if _slowPath(allocated >= 64 << 10) { OutBuffer.freedBytes.wrappingAdd(allocated, ordering: .relaxed) }
     Glibc.free(base)
-    self = kept == nil ? OutBuffer() : .refusable
+    self = kept == nil ? OutBuffer() : .fallible
   }
 
-  /// Sizes come from frames under a limit, so that doubling can't overflow.
+  /// Sizes are bounded by the frame limit, so doubling cannot overflow.
   @usableFromInline @inline(never)
   mutating func grow(_ size: Int) {
-    if isRefused { return losing(size) }
+    if isRejected { return losing(size) }
     let needed = end + size
     var wanted = max(allocated, 256)
     while wanted < needed { wanted *= 2 }
-    let mayRefuse = kept != nil
-    let limit = mayRefuse ? OutBuffer.refusedBeyond.load(ordering: .relaxed) : .max
-    // Where there is not twice as much, there may be enough.
+    let mayFail = kept != nil
+    let limit = mayFail ? OutBuffer.allocationLimit.load(ordering: .relaxed) : .max
+    // If the doubled size cannot be allocated, the exact size may still fit.
     for wanted in [wanted, needed] where wanted <= limit {
       guard let grown = realloc(base, wanted) else { continue }
       base = grown
       allocated = wanted
       return
     }
-    guard mayRefuse else { fatalError("out of memory: \(wanted) bytes for a buffer") }
+    guard mayFail else { fatalError("out of memory: \(wanted) bytes for a buffer") }
     if let base { kept = base }
     allocated = -1 - end
     losing(size)
   }
 
-  /// Bytes of large buffers that were given back to the allocator, ever.
+  /// The total bytes of large buffers that have been freed.
   package static let freedBytes = Atomic<Int>(0)
 
-  // MARK: Refusal
+  // MARK: Allocation failure
 
-  /// Where a test has memory refused: to refusable buffers that would be larger.
-  package static let refusedBeyond = Atomic<Int>(.max)
+  /// For tests: a `fallible` buffer's allocation fails beyond this size.
+  package static let allocationLimit = Atomic<Int>(.max)
 
-  /// The most that is reserved at a time of refused buffers: a pair, whose size a request's bounds.
-  private static let nowhereSize = 16 << 20
-  /// Memory that is written and never read, by any thread. None is used before that.
+  /// The largest single reservation after a failure. That is one key-value pair, which the request limit bounds.
+  private static let scratchSize = 16 << 20
+  /// Scratch memory that any thread may write and none reads. It uses no physical memory until it is written.
   private nonisolated(unsafe) static let nowhere: UnsafeMutableRawPointer? = {
     let flags = MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE
-    let memory = mmap(nil, nowhereSize, PROT_READ | PROT_WRITE, flags, -1, 0)
+    let memory = mmap(nil, scratchSize, PROT_READ | PROT_WRITE, flags, -1, 0)
     return memory == MAP_FAILED ? nil : memory
   }()
 
-  /// Once, while there is memory: whoever has refusable buffers.
-  package static func prepareForRefusal() { _ = nowhere }
+  /// Maps the scratch memory while memory is still available. Call once before using `fallible` buffers.
+  package static func prepareForAllocationFailure() { _ = nowhere }
 
   private mutating func losing(_ size: Int) {
-    guard let nowhere = OutBuffer.nowhere, size <= OutBuffer.nowhereSize else {
+    guard let nowhere = OutBuffer.nowhere, size <= OutBuffer.scratchSize else {
       fatalError("out of memory: \(size) bytes for a buffer")
     }
     base = nowhere - end

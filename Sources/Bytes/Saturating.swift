@@ -1,4 +1,4 @@
-// Sums and products of numbers that somebody else chose: what does not fit is the largest that does, or the smallest.
+// Saturating addition and multiplication, for untrusted numbers.
 
 extension FixedWidthInteger {
   @inlinable

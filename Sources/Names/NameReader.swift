@@ -5,7 +5,7 @@ enum RecordType: UInt16 {
   case service = 33
 }
 
-/// Reads a message of the domain name system; everything in it is checked.
+/// Reads a DNS message. Every access is bounds-checked.
 struct NameReader {
   private let message: [UInt8]
   private var at = 0
@@ -49,7 +49,7 @@ struct NameReader {
     return UInt16(message[at]) << 8 | UInt16(message[at + 1])
   }
 
-  /// Labels with dots between. A part may stand elsewhere, always before.
+  /// The name's labels, joined by dots. A compression pointer must point backwards.
   mutating func name() -> String? {
     var bytes: [UInt8] = []
     var place = at

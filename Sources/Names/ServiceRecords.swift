@@ -1,4 +1,4 @@
-// Records that name a service's servers (SRV), and the message that they come in.
+// DNS SRV records: queries, and the parsing of their responses.
 import CNames
 
 package struct ServiceRecord: Equatable, Sendable {
@@ -8,16 +8,16 @@ package struct ServiceRecord: Equatable, Sendable {
 }
 
 package enum ServiceRecords {
-  /// `port`: of a name server on this machine, in tests.
+  /// Queries the SRV records of `name`. In tests, `port` selects a name server on this machine.
   package static func ask(_ name: String, port: UInt16 = 0) -> [UInt8]? { ask(name, type: .service, port: port) }
 
   static func ask(_ name: String, type: RecordType, port: UInt16 = 0) -> [UInt8]? {
-    var answer = [UInt8](repeating: 0, count: 1 << 16)
-    let count = Int(nt_ask_for_records(name, type.rawValue, port, &answer, Int32(answer.count)))
-    return count < 0 ? nil : Array(answer[..<count])
+    var response = [UInt8](repeating: 0, count: 1 << 16)
+    let count = Int(nt_ask_for_records(name, type.rawValue, port, &response, Int32(response.count)))
+    return count < 0 ? nil : Array(response[..<count])
   }
 
-  /// What the message says, by priority. None of an empty one; nil where it is broken.
+  /// The response's records, sorted by priority. Empty for an empty message, and nil for a malformed one.
   package static func servers(in message: [UInt8]) -> [ServiceRecord]? {
     let records = NameReader.records(.service, in: message) { reader -> ServiceRecord? in
       guard let priority = reader.number(), reader.skip(2), let port = reader.number(), let host = reader.name() else {

@@ -1,2 +1,2 @@
-// Threads, locks, the clock, and the one lock-free way from many threads to one. Whoever needs a thread takes it from
-// here. Nothing here knows what the messages say, or what a server is.
+// Threads, locks, clocks and the lock-free MPSC queue. Other modules create their threads through this one. It knows
+// nothing about message contents or servers.

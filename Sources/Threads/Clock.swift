@@ -1,10 +1,10 @@
 import CNeedletail
 import Glibc
 
-/// Time that never goes back, from a beginning of its own.
+/// Monotonic time from an arbitrary origin.
 package func monotonicNanoseconds() -> UInt64 { nt_nanoseconds() }
 
-/// The same, but it goes on while the machine sleeps: for what other machines count on.
+/// Monotonic time that also advances while the machine is suspended. For deadlines that other machines rely on.
 package func bootNanoseconds() -> UInt64 {
   var time = timespec()
   clock_gettime(CLOCK_BOOTTIME, &time)

@@ -1,18 +1,18 @@
-// The control groups that this process is in: containers and services have their limits there.
+// The control groups (cgroups) of this process, which hold the limits of containers and services.
 
 import Glibc
 
 package struct ControlGroup: Equatable {
   package let folder: String
-  /// Of version 2, which has one hierarchy for all controllers and other names of files.
+  /// True for cgroup v2, which has one hierarchy for all controllers and different file names.
   package let isUnified: Bool
 
-  /// The process's group for a controller such as "memory", then those above it, whose limits hold for it too.
+  /// The process's group for a controller such as "memory", followed by its ancestors, whose limits also apply.
   package static func all(of controller: String) -> [ControlGroup] {
     text("/proc/self/cgroup").map { all(of: controller, in: $0) } ?? []
   }
 
-  /// `list`: what /proc/self/cgroup says, version 2 ("0::/path") or 1 ("4:memory:/path").
+  /// `list` is the content of /proc/self/cgroup, in version 2 ("0::/path") or version 1 ("4:memory:/path").
   package static func all(of controller: String, in list: String) -> [ControlGroup] {
     var found: [ControlGroup] = []
     for line in list.split(separator: "\n") {
@@ -30,7 +30,7 @@ package struct ControlGroup: Equatable {
     return found
   }
 
-  /// A short file, without the end of its last line.
+  /// The content of a short file, without its final newline.
   package static func text(_ path: String) -> String? {
     let descriptor = open(path, O_RDONLY | O_CLOEXEC)
     guard descriptor >= 0 else { return nil }

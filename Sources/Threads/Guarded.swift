@@ -1,4 +1,4 @@
-/// A value and the mutex that guards it, off the read path. The memory never moves. Sendable: the value is only reached
+/// A value at a fixed address and the mutex that guards it. Not for the read path. Sendable: the value is accessed only
 /// under the mutex.
 @usableFromInline
 package final class Guarded<Value>: @unchecked Sendable {
@@ -20,7 +20,7 @@ package final class Guarded<Value>: @unchecked Sendable {
 
   package func unlockAfterFork() { mutex.unlock() }
 
-  /// Not nested: the mutex is not recursive.
+  /// Calls must not nest: the mutex is not recursive.
   @inlinable
   package func withLock<R>(_ body: (inout Value) throws -> R) rethrows -> R {
     mutex.lock()

@@ -1,11 +1,11 @@
-// A thread's inbox: any thread posts messages, the owner takes all of them at once, in each poster's order. `MPSCQueue`
-// says why none is lost.
+// A thread's inbox. Any thread posts messages, and the owner takes all of them at once, in each sender's order.
+// `MPSCQueue` explains why none is lost.
 import Glibc
 
-/// Sendable: queue and parker are made for it, and messages are.
+/// Sendable: the queue and the parker are thread-safe, and messages are Sendable.
 @usableFromInline
 package final class Inbox<Message: Sendable>: @unchecked Sendable {
-  /// malloc'd: what it holds aligns to 16 bytes at most.
+  /// Allocated with malloc, so a message may need at most 16-byte alignment.
   @usableFromInline
   struct Node {
     /// The queue's link, which must come first.
@@ -27,13 +27,13 @@ package final class Inbox<Message: Sendable>: @unchecked Sendable {
     queue.free()
   }
 
-  /// Any thread; never waits.
+  /// Any thread; never blocks.
   @inlinable
   package func post(_ message: Message) {
     guard offer(message) else { fatalError("out of memory for a message") }
   }
 
-  /// The same; false where memory is refused.
+  /// Like `post`, but returns false if the allocation fails.
   @inlinable
   package func offer(_ message: Message) -> Bool {
     guard let memory = malloc(MemoryLayout<Node>.size) else { return false }
@@ -42,20 +42,20 @@ package final class Inbox<Message: Sendable>: @unchecked Sendable {
     return true
   }
 
-  /// Ends the owner's wait, messages or not.
+  /// Ends the owner's wait, even if there are no messages.
   @usableFromInline
   package func wake() { parker.wake() }
 
-  /// The owner only: returns when there are messages, after `wake`, and when `monotonicNanoseconds` is there.
+  /// Owner only. Returns when there are messages, after `wake`, or when `monotonicNanoseconds` reaches `until_ns`.
   package func wait(until_ns: UInt64 = .max) {
-    // The wake-up of what lies here may have ended a `sleep`.
+    // A `sleep` may already have consumed the wakeup for the queued messages.
     if queue.isEmpty { parker.sleep(until_ns: until_ns) }
   }
 
-  /// The owner only: the same, but only news count. What has lain here for a while goes on lying.
+  /// Owner only. Like `wait`, but only a new wakeup ends it early. Messages that are already queued stay queued.
   package func sleep(until_ns: UInt64) { parker.sleep(until_ns: until_ns) }
 
-  /// The owner only: everything posted so far, oldest first.
+  /// Owner only. All messages posted so far, oldest first.
   @inlinable
   package func takeAll() -> [Message] {
     var messages: [Message] = []

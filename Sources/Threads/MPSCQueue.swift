@@ -1,26 +1,24 @@
-// The way of messages from many threads to one: an intrusive, lock-free queue with many producers and a single
-// consumer.
+// An intrusive, lock-free queue with many producers and a single consumer.
 //
-// It is a stack whose head is swapped atomically. A message is memory of its producer's whose first word is the link,
-// so that a push allocates nothing and never waits. The consumer takes the whole stack by one exchange and turns it
-// over.
+// It is a stack whose head is swapped atomically. The producer provides a message's memory, whose first word is the
+// link, so a push never allocates or blocks. The consumer takes the whole stack with one exchange and reverses it.
 //
-// Why it is right:
-//   - Nothing is lost, and nothing comes twice. A push replaces just the head that its message links to; the exchange
-//     takes the head and all that hangs on it.
-//   - Each producer's messages come in its order: a later one lies above an earlier one, and the stack is turned over.
-//   - There is no ABA, because nothing is taken off singly. A push may find the head that it saw although the stack was
-//     taken meanwhile and the same memory pushed anew: then that is what lies on top, and the link is right.
-//   - The consumer sees what was written into a message before it was pushed. A push releases, the exchange acquires,
-//     and pushes between the two are read-modify-writes, which carry on what was released before them.
-//   - No wake-up is lost, and a burst of messages costs one. Only a push onto an empty stack wakes the consumer, after
-//     the push. A wake-up, of whatever kind, ends the wait that is under way, or the next one; and after each wait the
-//     consumer takes the stack. A push that this exchange misses finds the stack empty, and wakes the consumer again.
+// Why it is correct:
+// - No message is lost or duplicated. A push replaces only the head that its message links to, and the exchange takes
+//   the head with its whole chain.
+// - Each producer's messages arrive in order: later ones are higher on the stack, which is then reversed.
+// - There is no ABA problem, because messages are never popped singly. A push may see an unchanged head although the
+//   stack was taken and the same memory pushed again. That memory is then the top, so the link is still correct.
+// - The consumer sees everything written to a message before its push. A push releases and the exchange acquires.
+//   Pushes in between are read-modify-writes, which continue the release sequence.
+// - No wakeup is lost, and a burst of messages costs one. Only a push onto an empty stack wakes the consumer, and does
+//   so after the push. A wakeup ends the current wait or the next one, and the consumer takes the stack after every
+//   wait. A push that this exchange misses finds the stack empty and wakes the consumer again.
 //
-// The kinds of wake-up: `Parker`; an eventfd that is watched for edges and never read.
+// The wakeup is either a `Parker` or an edge-triggered eventfd that is never read.
 import Synchronization
 
-/// Trivial handle; copies name the same queue. Sendable: the only shared state is atomic.
+/// A trivial handle: copies refer to the same queue. Sendable: the only shared state is atomic.
 @usableFromInline
 package struct MPSCQueue: @unchecked Sendable {
   private struct State: ~Copyable {
@@ -35,7 +33,8 @@ package struct MPSCQueue: @unchecked Sendable {
     state.initialize(to: State())
   }
 
-  /// Any thread. The message is the queue's until it is taken, and its first word the link. True: wake the consumer.
+  /// Any thread. The queue owns the message until it is taken, and uses its first word as the link. If the result is
+  /// true, the caller must wake the consumer.
   @usableFromInline
   package func push(_ message: UnsafeMutableRawPointer) -> Bool {
     var seen = state.pointee.head.load(ordering: .relaxed)
@@ -53,7 +52,7 @@ package struct MPSCQueue: @unchecked Sendable {
   @usableFromInline
   package var isEmpty: Bool { state.pointee.head.load(ordering: .relaxed) == 0 }
 
-  /// The consumer only: everything pushed so far, oldest first; `next(after:)` gives the others.
+  /// Consumer only. Takes all messages and returns the oldest. `next(after:)` returns the others in order.
   @usableFromInline
   package func takeAll() -> UnsafeMutableRawPointer? {
     assertConsumer()
@@ -69,23 +68,23 @@ package struct MPSCQueue: @unchecked Sendable {
     return oldest
   }
 
-  /// Of messages that were taken. Nil after the last.
+  /// The successor of a taken message, or nil after the last.
   @inlinable
   package static func next(after message: UnsafeMutableRawPointer) -> UnsafeMutableRawPointer? {
     UnsafeMutableRawPointer(bitPattern: message.load(as: UInt.self))
   }
 
-  /// For whatever the consumer's thread alone may touch.
+  /// Asserts that the caller is the consumer's thread.
   @inlinable @inline(__always)
   package func assertConsumer() { assert(isConsumer) }
 
   @usableFromInline
   var isConsumer: Bool { state.pointee.consumer.isHere() }
 
-  /// The consumer's thread has ended: another takes what is left.
+  /// Call after the consumer's thread has exited, so that another thread may take the remaining messages.
   package func leave() { state.pointee.consumer.leave() }
 
-  /// Nobody pushes any more, and the consumer has taken what there was.
+  /// All producers must have stopped, and the queue must be empty.
   package func free() {
     state.deinitialize(count: 1)
     state.deallocate()

@@ -1,4 +1,4 @@
-/// Mutex and condition in one, for hand-overs off the read path. Sendable: that is its purpose.
+/// A mutex with a condition variable, for handoffs outside the read path.
 @usableFromInline
 package final class Monitor: Sendable {
   @usableFromInline let mutex = PlainMutex()
@@ -17,18 +17,18 @@ package final class Monitor: Sendable {
 
   package func unlock() { mutex.unlock() }
 
-  /// Gives the lock away until a signal; may return without one. Under the lock only, as the next.
+  /// Releases the lock until a signal. May wake spuriously. All `wait` methods require the lock.
   package func wait() { condition.wait(mutex) }
 
-  /// The same, for so long at most: 30 years, if that is more.
+  /// Waits with a timeout, which is capped at about 35 years.
   package func wait(atMost_ms: Int) {
     let limit_ms = UInt64(min(max(0, atMost_ms), 1 << 40))
     wait(until_ns: monotonicNanoseconds() + limit_ms * 1_000_000)
   }
 
-  /// The same, until `monotonicNanoseconds` is there at most.
+  /// Waits at most until `monotonicNanoseconds` reaches `until_ns`.
   package func wait(until_ns: UInt64) { _ = condition.wait(mutex, until_ns: until_ns) }
 
-  /// Wakes all who wait.
+  /// Wakes all waiters.
   package func signal() { condition.signalAll() }
 }

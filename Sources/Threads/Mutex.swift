@@ -1,11 +1,11 @@
-// pthread's mutex and condition as values of their own: what `Lock`, `Monitor` and `Guarded` are made of, and whoever
-// needs more than one condition.
+// Wrappers for pthread's mutex and condition variable. `Monitor` and `Guarded` are built on them. Use them directly
+// when one mutex needs several conditions.
 //
-// `Synchronization.Mutex` is a slower futex, and the thread sanitizer does not know it (its calls are in a library
-// built without): whatever one guards is reported as a race.
+// `Synchronization.Mutex` is a slower futex. The thread sanitizer also does not recognize it, because its library is
+// not instrumented, and reports races on everything that it guards.
 import Glibc
 
-/// A mutex at an address that stays. Not recursive. Sendable: to share it is its purpose.
+/// A non-recursive mutex at a fixed address. Sendable: it exists to be shared.
 @usableFromInline
 package struct PlainMutex: ~Copyable, @unchecked Sendable {
   fileprivate let mutex: UnsafeMutablePointer<pthread_mutex_t>
@@ -30,14 +30,14 @@ package struct PlainMutex: ~Copyable, @unchecked Sendable {
   package borrowing func unlock() { pthread_mutex_unlock(mutex) }
 }
 
-/// Where threads that hold a mutex wait for others to change what it guards. Sendable as the mutex is.
+/// A condition variable. Sendable: it exists to be shared.
 package struct Condition: ~Copyable, @unchecked Sendable {
   private let condition: UnsafeMutablePointer<pthread_cond_t>
 
   package init() {
     condition = .allocate(capacity: 1)
     condition.initialize(to: pthread_cond_t())
-    // Waiting with a time limit must not depend on the wall clock.
+    // Timeouts must not depend on the wall clock.
     var attributes = pthread_condattr_t()
     pthread_condattr_init(&attributes)
     pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC)
@@ -50,16 +50,16 @@ package struct Condition: ~Copyable, @unchecked Sendable {
     condition.deallocate()
   }
 
-  /// Gives the mutex away until a signal; may return without one.
+  /// Releases the mutex until a signal. May wake spuriously.
   package borrowing func wait(_ mutex: borrowing PlainMutex) { pthread_cond_wait(condition, mutex.mutex) }
 
-  /// The same, until `monotonicNanoseconds` is there at the latest: then it is false.
+  /// Waits at most until `monotonicNanoseconds` reaches `until_ns`. False on timeout.
   package borrowing func wait(_ mutex: borrowing PlainMutex, until_ns: UInt64) -> Bool {
     var end = timespec(tv_sec: Int(until_ns / 1_000_000_000), tv_nsec: Int(until_ns % 1_000_000_000))
     return pthread_cond_timedwait(condition, mutex.mutex, &end) == 0
   }
 
-  /// Wakes one of those who wait.
+  /// Wakes one waiter.
   package borrowing func signalOne() { pthread_cond_signal(condition) }
 
   package borrowing func signalAll() { pthread_cond_broadcast(condition) }

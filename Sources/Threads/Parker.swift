@@ -1,9 +1,11 @@
-// How a thread sleeps until another one wakes it, without a descriptor, a lock, or a system call where it is awake.
+// Parks a thread until another wakes it. It needs no descriptor or lock, and waking a running thread needs no system
+// call.
 //
-// A wake-up ends the sleep that is under way, or the next one; several may count as one. So whoever looks for work
-// after each sleep misses none. The word says whether the thread is awake, asleep, or has a wake-up that it does not
-// know of. Only its own thread puts it to sleep, and only where there is no such wake-up; the kernel looks at the word
-// once more before it stops the thread (a futex).
+// A wakeup ends the current sleep or the next one, and several may coalesce. A thread that checks for work after each
+// sleep therefore misses none.
+//
+// The futex word is `awake`, `asleep` or `woken` (a wakeup is pending). Only the owning thread sets `asleep`, and only
+// if no wakeup is pending. The kernel checks the word again before it blocks the thread.
 import CNeedletail
 import Synchronization
 
@@ -25,7 +27,7 @@ package struct Parker: ~Copyable, @unchecked Sendable {
     word.deallocate()
   }
 
-  /// For the kernel: an atomic is laid out as its value.
+  /// The futex address. An atomic has the same layout as its value.
   private var address: UnsafeMutablePointer<UInt32> {
     UnsafeMutableRawPointer(word).assumingMemoryBound(to: UInt32.self)
   }
@@ -35,7 +37,7 @@ package struct Parker: ~Copyable, @unchecked Sendable {
     if word.pointee.exchange(Parker.woken, ordering: .acquiringAndReleasing) == Parker.asleep { nt_futex_wake(address) }
   }
 
-  /// One thread only: sleeps until it is woken, or `monotonicNanoseconds` is there.
+  /// Owner only. Sleeps until a wakeup, or until `monotonicNanoseconds` reaches `until_ns`.
   package borrowing func sleep(until_ns: UInt64) {
     let (isAsleep, _) = word.pointee.compareExchange(
       expected: Parker.awake, desired: Parker.asleep, ordering: .acquiringAndReleasing)
@@ -45,7 +47,7 @@ package struct Parker: ~Copyable, @unchecked Sendable {
       guard now < until_ns else { break }
       nt_futex_wait(address, Parker.asleep, until_ns == .max ? -1 : Int64(clamping: until_ns - now))
     }
-    // A wake-up that comes only now is taken, too: what it tells of is there to be seen.
+    // This also consumes a wakeup that has just arrived. The exchange acquires, so the caller sees its work.
     _ = word.pointee.exchange(Parker.awake, ordering: .acquiringAndReleasing)
   }
 }

@@ -1,8 +1,9 @@
-// A plain thread. A process has few of them, started by hand, and each lives as long as what it serves.
+// A pthread wrapper. A process has few threads. Each is started explicitly and lives as long as the component it
+// serves.
 import CNeedletail
 import Glibc
 
-/// The system gave no thread.
+/// A thread could not be created.
 package struct ThreadError: Error, Equatable, Sendable, CustomStringConvertible {
   package let name: String
   package let code: Int32
@@ -31,14 +32,14 @@ package final class Thread: @unchecked Sendable {
 
     func run() {
       nt_name_thread(name)
-      // Of this thread alone: on Linux priorities are per thread.
+      // On Linux, this sets the priority of the calling thread only.
       if niceness > 0 { setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, niceness) }
       body()
     }
   }
 
-  /// Starts at once. `name` shows in /proc and debuggers; the kernel keeps 15 bytes of it. `niceness`: how far the
-  /// thread stands back behind others.
+  /// Starts the thread at once. `name` appears in /proc and debuggers, truncated to 15 bytes. A positive `niceness`
+  /// lowers the thread's priority.
   package init(
     _ name: String, niceness: Int32 = 0, _ body: @escaping @Sendable () -> Void
   ) throws(ThreadError) {
@@ -55,14 +56,14 @@ package final class Thread: @unchecked Sendable {
     }
   }
 
-  /// Waits until the body has returned. Again does nothing.
+  /// Waits until the body has returned. Further calls do nothing.
   package func join() {
     guard !isOver else { return }
     isOver = true
     pthread_join(handle, nil)
   }
 
-  /// Nobody will wait for the thread: it ends by itself.
+  /// Lets the thread exit without a `join`.
   package func detach() {
     guard !isOver else { return }
     isOver = true

@@ -1,11 +1,11 @@
 import Glibc
 import Synchronization
 
-/// The one thread that may touch something, where a rule says that: the first that comes, until it leaves. Asserted, so that
-/// a release build pays nothing.
+/// Asserts that state is accessed by only one thread. The first thread to check becomes the owner, until `leave`. Free
+/// in release builds.
 @usableFromInline
 package struct ThreadOwner: ~Copyable, Sendable {
-  /// 0: nobody's yet.
+  /// 0 while there is no owner.
   private let thread = Atomic<UInt>(0)
 
   package init() {}
@@ -20,6 +20,6 @@ package struct ThreadOwner: ~Copyable, Sendable {
     return exchanged || owner == mine
   }
 
-  /// The thread has ended, or hands over. Whoever knows that may come next.
+  /// Clears the owner after its thread has exited or handed over. The next owner must synchronize with that event.
   package borrowing func leave() { thread.store(0, ordering: .relaxed) }
 }

@@ -1,20 +1,19 @@
-// A thread with an inbox: what a part needs that works by itself. Any thread tells it things; it takes them in turns,
-// until it is stopped.
+// A thread with an inbox. Any thread posts messages, and the worker takes them in batches until it is stopped.
 import Synchronization
 
-/// Sendable: the inbox and the flag are made for it; the rest belongs to the thread, or to the one who starts and
-/// stops.
+/// Sendable: the inbox and the flag are thread-safe. The rest belongs to the thread, or to the caller of `start` and
+/// `stop`.
 @usableFromInline
 package final class Worker<Message: Sendable>: @unchecked Sendable {
   private let name: String
   private let niceness: Int32
   @usableFromInline let inbox = Inbox<Message>()
-  private let hasToEnd = Atomic<Bool>(false)
+  private let isStopRequested = Atomic<Bool>(false)
   private var thread: Thread?
-  /// Everything that came before the stop is taken. The thread's own.
+  /// The batch with the last messages posted before the stop has been taken. Belongs to the thread.
   private var isLast = false
 
-  /// `name` and `niceness`: as of a `Thread`.
+  /// For `name` and `niceness`, see `Thread`.
   package init(_ name: String, niceness: Int32 = 0) {
     self.name = name
     self.niceness = niceness
@@ -24,10 +23,11 @@ package final class Worker<Message: Sendable>: @unchecked Sendable {
     thread = try Thread(name, niceness: niceness, run)
   }
 
-  /// Has the thread end when it has taken what was posted before, and waits for that. Gives what came too late.
+  /// Stops the thread once it has taken the messages posted so far, and joins it. Returns the messages that arrived too
+  /// late.
   @discardableResult
   package func stop() -> [Message] {
-    hasToEnd.store(true, ordering: .releasing)
+    isStopRequested.store(true, ordering: .releasing)
     inbox.wake()
     thread?.join()
     inbox.queue.leave()
@@ -36,24 +36,24 @@ package final class Worker<Message: Sendable>: @unchecked Sendable {
 
   // MARK: Any thread
 
-  package var isStopping: Bool { hasToEnd.load(ordering: .acquiring) }
+  package var isStopping: Bool { isStopRequested.load(ordering: .acquiring) }
 
-  /// Never waits.
+  /// Never blocks.
   @inlinable
   package func post(_ message: Message) { inbox.post(message) }
 
-  /// The same; false where memory is refused.
+  /// Like `post`, but returns false if the allocation fails.
   @inlinable
   package func offer(_ message: Message) -> Bool { inbox.offer(message) }
 
   // MARK: The thread
 
-  /// What was posted, oldest first: waits for it, or until `monotonicNanoseconds` is there. Maybe nothing. Nil at the
-  /// end.
+  /// Waits for messages, at most until `monotonicNanoseconds` reaches `until_ns`, and returns them oldest first. The
+  /// result may be empty. Nil once the worker has stopped.
   @inlinable
   package func next(until_ns: UInt64 = .max) -> [Message]? { wait(until_ns: until_ns) ? inbox.takeAll() : nil }
 
-  /// What was posted, without waiting. For an owner that has not started the thread.
+  /// The posted messages, without waiting. For an owner that has not started the thread.
   package func takeWaiting() -> [Message] { inbox.takeAll() }
 
   @usableFromInline
@@ -61,12 +61,12 @@ package final class Worker<Message: Sendable>: @unchecked Sendable {
     assertOnThread()
     if isLast { return false }
     if !isStopping { inbox.wait(until_ns: until_ns) }
-    // Asked before the messages are taken: those that came before the stop are among them.
+    // Read the flag before taking the messages, so that the batch includes all that were posted before the stop.
     isLast = isStopping
     return true
   }
 
-  /// Sleeps so long; messages wait. False when the thread is to end, which ends the sleep.
+  /// Sleeps for `ns` and leaves messages queued. Returns false early if the worker is stopping.
   package func pause(ns: UInt64) -> Bool {
     assertOnThread()
     let deadline_ns = monotonicNanoseconds() + ns
@@ -77,7 +77,7 @@ package final class Worker<Message: Sendable>: @unchecked Sendable {
     return false
   }
 
-  /// For whatever the thread alone may touch. Nothing in release builds.
+  /// Asserts that the caller is the worker's thread. Free in release builds.
   @inlinable @inline(__always)
   package func assertOnThread() { inbox.queue.assertConsumer() }
 }

@@ -177,7 +177,7 @@ struct CorruptionTests {
     try database.checkpoint()
     #expect(throws: DatabaseError.inUse(path: path)) { try Database.open(path) }
     database.close()
-    for size in [1 << 20, 8192, 4096, 4095, 100, 1] {
+    for size in [32 << 10, 8192, 4096, 4095, 100, 1] {
       #expect(truncate(path, off_t(size)) == 0)
       #expect(throws: DatabaseError.self) { try Database.open(path) }
     }

@@ -21,7 +21,7 @@ struct LargeBatchTests {
       for round in 0..<40 {
         for key in keys {
           try batch.put(tree, key, [UInt8](repeating: UInt8(round), count: 100 + round))
-          try batch.relieve()
+          try batch.spillIfNeeded()
           most = max(most, batch.scratch.pages)
         }
       }
@@ -47,7 +47,7 @@ struct LargeBatchTests {
           let other = try batch.openTree("other")
           for i in 0..<20 {
             try batch.put(other, [UInt8(i)], [UInt8](repeating: 1, count: 100))
-            try batch.relieve()
+            try batch.spillIfNeeded()
           }
           #expect(batch.limit <= id)
           let tree = try #require(batch.tree(named: "t"))
@@ -79,7 +79,7 @@ struct LargeBatchTests {
       try database.write { batch in
         for i in 0..<200 {
           try batch.put(tree, [UInt8(i)], [UInt8](repeating: 1, count: i * 20))
-          try batch.relieve()
+          try batch.spillIfNeeded()
         }
         throw Abandoned()
       }

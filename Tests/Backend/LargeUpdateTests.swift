@@ -71,7 +71,7 @@ struct LargeUpdateTests {
       let found = try update.get(name, in: tree)
       try #require(found == new)
     }
-    let hasSpilled = update.batch.hasSpilled
+    let hasSpilled = update.batch.spillBudget.hasSpilled
     #expect(hasSpilled && dirtyMax <= Self.pagesMax)
   }
 

@@ -109,12 +109,12 @@ import Testing
         let view = snapshot.view.tree(tree)
         #expect(view.count == UInt64(2 * snapshot.count))
         for i in 0..<snapshot.count { #expect(try view.value([1, UInt8(i)]) == value(i)) }
-        #expect(database.store.hasMoved == (snapshot.view.base != database.store.base))
+        #expect(database.store.hasOldMappings == (snapshot.view.base != database.store.base))
         snapshot.reader.unpin()
         snapshot.reader.free()
         try database.write { try $0.put(tree, [2], [UInt8(snapshot.count)]) }
       }
-      #expect(!database.store.hasMoved)
+      #expect(!database.store.hasOldMappings)
       #expect(try database.check().isClean)
     }
   }
@@ -135,11 +135,11 @@ import Testing
             throw Abandoned()
           }
         }
-        #expect(database.store.hasMoved)
+        #expect(database.store.hasOldMappings)
         #expect(try database.withSnapshot { try $0.tree(tree).value([1]) } == value(1))
       }
       for i in 2..<4 { try database.write { try $0.put(tree, [UInt8(i)], value(i)) } }
-      #expect(!database.store.hasMoved)
+      #expect(!database.store.hasOldMappings)
       #expect(try database.check().isClean)
     }
   }

@@ -76,7 +76,8 @@ struct MetaTests {
     for i in 1...40 { lengths.append(i * 512) }
     for i in 1...20 { lengths.append(i * 4096) }
     for i in 1...4 { lengths.append(i * 65536) }
-    for length in Set(lengths).sorted(by: >) {
+    let size = Int(lseek(file, 0, SEEK_END))
+    for length in Set(lengths).sorted(by: >) where length < size {
       #expect(ftruncate(file, off_t(length)) == 0)
       #expect(throws: DatabaseError.self, "\(length) bytes") { try Database.open(path) }
       var meta = [UInt8](repeating: 0, count: metaSize)

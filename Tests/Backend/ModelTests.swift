@@ -57,7 +57,7 @@ struct ModelTests {
               try batch.put(tree, key, value)
               next.entries[key] = value
             }
-            try batch.relieve()
+            try batch.spillIfNeeded()
             if random.below(20) == 0 { #expect(try batch.value(tree, key) == next.entries[key], "seed \(seed)") }
           }
           if abandon { throw Abandoned() }

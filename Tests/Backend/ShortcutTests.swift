@@ -38,7 +38,7 @@ struct ShortcutTests {
         }
       }
       models[which][key] = kind == 5 ? nil : value
-      try batch.relieve()
+      try batch.spillIfNeeded()
     }
     for _ in 0..<20 { try database.write { batch in for _ in 0..<150 { try edit(batch) } } }
     #expect(try database.check().isClean, "seed \(seed)")
@@ -59,7 +59,7 @@ struct ShortcutTests {
     try database.write { batch in for key in keys { try batch.put(tree, key, key) } }
     try database.write { batch in
       try batch.put(tree, keys[0], keys[0])
-      #expect(batch.roots[0].level >= 2)
+      #expect(batch.catalog.roots[0].level >= 2)
       batch.prefetch(tree, [keys[1], keys[40], keys[80], keys[4_000]])
       let pages = batch.expected.pages
       try #require(pages.count == 3, "the first one's leaf is at hand")

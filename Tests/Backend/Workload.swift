@@ -144,7 +144,7 @@ final class Workload {
       try database.write { batch in
         for _ in 0..<1 + random.below(14) {
           try edit(batch, &next)
-          if try batch.relieve() { spills += 1 }
+          if try batch.spillIfNeeded() { spills += 1 }
         }
         batch.setWord(0, next.number)
         batch.setWord(7, next.number &* 3)

@@ -76,7 +76,7 @@ final class AsyncRequest: Sendable {
   }
 }
 
-/// Unchecked Sendable: all its state is under its mutex.
+/// Unchecked Sendable: `mutex` guards all state.
 final class AsyncQueue: @unchecked Sendable {
   private static let idleMax_ns: UInt64 = 1_000_000_000
 
@@ -92,10 +92,10 @@ final class AsyncQueue: @unchecked Sendable {
     return waiting.count
   }
 
-  /// Runs `work` on the queue's thread, and returns when the transaction that it names is durable.
+  /// Runs `work` on the queue's thread. Returns when the transaction that `work` returns, if any, is durable.
   func run(on database: Database, _ work: @escaping AsyncRequest.Work) async throws {
-    // A forked child lacks the thread, and may have inherited the mutex locked.
-    try database.checkOutside()
+    // Reject a forked child before locking: it lacks the queue's thread, and may have inherited the mutex locked.
+    try database.checkOutsideUpdate()
     let request = AsyncRequest()
     try await withTaskCancellationHandler {
       try await withCheckedThrowingContinuation { (continuation: AsyncRequest.Continuation) in

@@ -1,34 +1,32 @@
-// Making what is published durable.
+// Checkpoints make the published snapshot durable.
 //
 // A checkpoint pins the published snapshot S, and then:
-//   1. writes the changed bitmap pages of the meta slot it will use — the slot that the durable checkpoint does not use
-//   2. syncs the pages of S (published with plain writes) and the bitmap, at once or in steps (`Checkpoint+Pacing`)
+//   1. writes the changed bitmap pages of the meta slot that the durable checkpoint does not use
+//   2. syncs the pages of S and the bitmap, at once or in steps (`Checkpointer`)
 //   3. writes that slot's meta page
-//   4. syncs that page: from here on, S is what a crash leaves
-// Until 4 returns, the old meta page names an old checkpoint none of whose pages were touched: its pages are kept
-// by the reclamation rule (its epoch is pinned), its bitmap area is the other one. So steps 1 and 2 need no sync between
-// them, and a crash anywhere finds one complete checkpoint.
+//   4. syncs that page: from here on, recovery finds S
+// Until step 4 returns, the previous checkpoint is intact: its transaction is pinned, so its pages are not reused, and
+// its bitmap belongs to the other slot. Steps 1 and 2 therefore need no sync between them, and recovery always finds
+// one complete checkpoint.
 
-import Glibc
 import NeedletailThreads
 import Synchronization
 
 extension Database {
-  /// Makes everything published so far durable. Costs the dirty pages and two syncs or more, which all who wait for them at once
-  /// share; nothing if nothing changed.
+  /// Makes all published updates durable. This takes at least two syncs, which concurrent callers share, or none if
+  /// nothing has changed.
   ///
-  /// Throws `noSpace` (the last one stands, try again), `io` (and the database takes no more writes: what the disk holds is
-  /// unknown), `latched`, `closed`.
+  /// Throws `noSpace` (the previous checkpoint remains valid; try again), `io` (the disk's state is unknown, and later
+  /// writes are rejected), `latched` or `closed`.
   package func checkpoint() throws(DatabaseError) {
-    try checkOutside()
+    try checkOutsideUpdate()
     try makeDurable(transactionToSync())
   }
 
   /// The newest published transaction. Throws `closed` or `latched` if no checkpoint can follow.
   func transactionToSync() throws(DatabaseError) -> UInt64 {
     try withWriter { (writer) throws(DatabaseError) in
-      if writer.isClosed { throw .closed }
-      if let cause = writer.latch { throw .latched(cause: cause) }
+      try writer.checkWritable()
       return readers.current.pointee.transaction.load(ordering: .relaxed)
     }
   }
@@ -36,173 +34,121 @@ extension Database {
   /// Receives the durations of a checkpoint's two syncs: that of its pages, and the final one of its meta page.
   package typealias SyncObserver = @Sendable (_ pages_ns: UInt64, _ final_ns: UInt64) -> Void
 
-  /// Every later checkpoint calls `observer`, one at a time.
+  /// Sets the observer of later checkpoints. Its calls are serialized.
   package func observeSyncs(_ observer: @escaping SyncObserver) {
-    checkpointLock.lock()
-    defer { checkpointLock.unlock() }
-    syncObserver = observer
+    checkpointer.setObserver(observer)
   }
+
+  /// Called between two steps of a paced checkpoint, with the duration of the step that has just ended. It returns when
+  /// the next step may begin. If it returns false, all remaining pages are synced at once.
+  package typealias CheckpointPause = @Sendable (_ step_ns: UInt64) -> Bool
+
+  /// Sets the pacing of later checkpoints. Nil disables it.
+  package func paceCheckpoints(_ pause: CheckpointPause?) { checkpointer.setPause(pause) }
 
   /// Returns when `transaction`, which has been published, is durable. Throws as `checkpoint`.
   func makeDurable(_ transaction: UInt64) throws(DatabaseError) {
-    guard queue.leads(transaction) else { return }
-    defer { queue.end() }
+    guard checkpointer.queue.leads(transaction) else { return }
+    defer { checkpointer.queue.end() }
     do throws(DatabaseError) { try checkpoint(force: false) } catch {
-      // Who closed the database meanwhile has made it durable, or failed to.
-      guard error == .closed, queue.isDurable(transaction) else { throw error }
+      // A concurrent `close` may have made the transaction durable.
+      guard error == .closed, checkpointer.queue.isDurable(transaction) else { throw error }
     }
   }
 
-  /// One of the caller's own. `force`: also where nothing changed.
+  /// Runs a checkpoint on this thread, bypassing the queue. With `force`, it runs even if nothing has changed.
   func checkpoint(force: Bool) throws(DatabaseError) {
-    try checkOutside()
-    checkpointLock.lock()
-    defer { checkpointLock.unlock() }
+    try checkOutsideUpdate()
+    checkpointer.lock.lock()
+    defer { checkpointer.lock.unlock() }
+    defer { if let turns { withWriter { finishCheckpoint(turns, &$0) } } }
     try settleLocked()
     if let work = try begin(force: force) { try finish(work) }
     try replaceOldFormat()
   }
 
-  /// An earlier program takes the newest checkpoint whose format it knows: once the format is a later one, none may be left.
+  private func finishCheckpoint(_ turns: WriterTurns, _ writer: inout Writer) {
+    endTurnIfIdle(&writer)
+    // Schedule a retry if a full disk may have failed the checkpoint. The turn ends only when its updates are durable.
+    if store.rejectsOverwrites { scheduleSync(turns, &writer) }
+  }
+
+  /// An earlier release opens the newest checkpoint whose format it knows. After a format upgrade, the older meta page
+  /// is therefore overwritten too.
   func replaceOldFormat() throws(DatabaseError) {
-    guard withWriter({ $0.hasOldFormat }), !mutant(.oldFormatLeft), let work = try begin(force: true) else { return }
+    guard withWriter({ $0.checkpoints.hasOldFormat }), !mutant(.oldFormatLeft), let work = try begin(force: true) else {
+      return
+    }
     try finish(work)
   }
 
-  /// The part of a checkpoint that writers wait for. Under the checkpoint lock, as `finish` is.
-  func begin(force: Bool = false) throws(DatabaseError) -> Work? {
+  /// The part of a checkpoint that blocks writers. The caller holds the checkpoint lock, here and in `finish`.
+  func begin(force: Bool = false) throws(DatabaseError) -> PendingCheckpoint? {
     try withWriter { (writer) throws(DatabaseError) in try pin(&writer, force: force) }
   }
 
-  /// User words of the durable checkpoint: what a log may forget.
-  package var durableWords: [UInt64] { withWriter { $0.durableWords } }
-  /// Bytes published since the last checkpoint began.
-  package var bytesSinceCheckpoint: UInt64 { withWriter { $0.bytesSinceCheckpoint } }
+  /// The user words of the durable checkpoint. They determine how much of a write-ahead log can be discarded.
+  package var durableWords: [UInt64] { withWriter { $0.checkpoints.words } }
 
-  struct Work {
-    var meta: Meta
-    var slot: Int
-    var groups: [(group: Int, words: [UInt64])]
-    /// Published since the checkpoint before.
-    var bytes: UInt64
-  }
-
-  /// Step 0, under the writer lock, at a batch boundary: S and the bitmap as it is for S.
-  func pin(_ writer: inout Writer, force: Bool) throws(DatabaseError) -> Work? {
-    if writer.isClosed { throw .closed }
-    if let cause = writer.latch { throw .latched(cause: cause) }
+  /// Pins the published snapshot and copies its changed bitmap groups. Under the writer lock, between batches.
+  func pin(_ writer: inout Writer, force: Bool) throws(DatabaseError) -> PendingCheckpoint? {
+    try writer.checkWritable()
+    // Skip the checkpoint unless this process holds the turn or is starting one, because another process may be
+    // writing. A turn that has failed to start leaves no update to save.
+    guard turns == nil || writer.turn.isHeld || writer.unsettled != nil else { return nil }
     let snapshot = readers.current
     let transaction = snapshot.pointee.transaction.load(ordering: .relaxed)
-    guard force || transaction != writer.durable else { return nil }
-    let slot = 1 - writer.durableSlot
+    guard force || transaction != writer.checkpoints.durable else { return nil }
     var meta = Meta(
-      checkpoint: writer.checkpointNumber + 1, transaction: transaction, pages: UInt64(writer.free.pages),
+      checkpoint: writer.checkpoints.number + 1, transaction: transaction, pages: UInt64(writer.free.pages),
       storeID: storeID)
     meta.firstWide = writer.free.layout.firstWide
     if meta.firstWide != nil { writer.version = max(writer.version, FormatVersion.wideGroups) }
-    (meta.version, meta.isShared) = (writer.version, writer.isShared)
-    meta.heldForEarlierReleases = writer.heldForEarlierReleases
+    (meta.version, meta.isShared) = (writer.version, writer.sharedFormat.isShared)
+    meta.heldForEarlierReleases = writer.sharedFormat.heldForEarlierReleases
     meta.words = snapshot.pointee.wordList
     meta.trees = Array(zip(writer.names.list, snapshot.pointee.rootList)).map { (name: $0.0, root: $0.1) }
-    writer.inFlight = transaction
-    unsynced.withLock { $0.beginCheckpoint() }
-    defer { writer.bytesSinceCheckpoint = 0 }
-    return Work(
-      meta: meta, slot: slot, groups: writer.free.takeChangedGroups(area: slot), bytes: writer.bytesSinceCheckpoint)
+    checkpointer.unsynced.withLock { $0.beginCheckpoint() }
+    let groups = writer.free.takeChangedGroups(area: writer.checkpoints.nextSlot)
+    return writer.checkpoints.begin(meta, groups: groups)
   }
 
-  /// The part that goes on beside writers.
-  func finish(_ work: Work) throws(DatabaseError) {
-    var meta = work.meta
+  /// The part of a checkpoint that runs concurrently with writers.
+  func finish(_ work: PendingCheckpoint) throws(DatabaseError) {
+    var work = work
+    for i in work.groups.indices where mutant(.bitmapOfTheMoment) {
+      let group = work.groups[i].group
+      work.groups[i].words = withWriter { $0.free.words(of: group) }
+    }
+    let transaction = work.meta.transaction
+    let written: Meta
     do throws(DatabaseError) {
-      meta.bitmap = try writeBitmap(work)
-      let begun_ns = monotonicNanoseconds()
-      let isPaced = mutant(.metaBeforeData) ? false : try syncPages(of: meta)
-      let pagesSynced_ns = monotonicNanoseconds()
-      try Self.writeMeta(meta, slot: work.slot, store: store, pageSize: geometry.pageSize) {
-        (page) throws(DatabaseError) in
-        guard !mutant(.lastSyncMissing) else { return }
-        // What a writer has published meanwhile is the next checkpoint's: much of it will be written over before that.
-        let isOvertaken = readers.current.pointee.transaction.load(ordering: .relaxed) != work.meta.transaction
-        if isOvertaken || isPaced { try store.sync(page) } else { try store.sync() }
+      written = try checkpointer.write(work) {
+        readers.current.pointee.transaction.load(ordering: .relaxed) != transaction
       }
-      syncObserver?(pagesSynced_ns - begun_ns, monotonicNanoseconds() - pagesSynced_ns)
     } catch {
-      withWriter { writer in
-        if case .noSpace = error { return giveUp(work, &writer) }
-        if !mutant(.failedCheckpointForgotten) { writer.latch = writer.latch ?? error.description }
-      }
+      withWriter { abandon(work, after: error, &$0) }
       throw error
     }
-    unsynced.withLock { $0.endCheckpoint() }
     withWriter { writer in
-      writer.hasOldFormat = writer.durableVersion < work.meta.version
-      writer.durableVersion = work.meta.version
-      writer.durable = work.meta.transaction
-      writer.durableSlot = work.slot
-      writer.sharedSlots[work.slot] = meta.isShared
-      // If `settle` fails after this checkpoint, it must continue from this one.
-      if writer.unsettled != nil { writer.unsettled = meta }
-      writer.durableWords = work.meta.words
-      writer.checkpointNumber = work.meta.checkpoint
-      writer.inFlight = nil
+      writer.checkpoints.complete(work)
+      writer.sharedFormat.noteCheckpoint(slot: work.slot, isShared: work.meta.isShared)
+      // Record this checkpoint, so that a retry of a failed `settle` continues from it.
+      if writer.unsettled != nil { writer.unsettled = written }
       writer.statistics.checkpoints += 1
-      noteStatistics(&writer)
+      publishStatistics(&writer)
     }
-    queue.note(durable: work.meta.transaction)
+    checkpointer.queue.note(durable: transaction)
   }
 
-  /// The disk had no room for a write: the slot is as a crash would have left it, and the next checkpoint writes it whole.
-  private func giveUp(_ work: Work, _ writer: inout Writer) {
-    writer.free.noteChanged(work.groups.map(\.group), area: work.slot)
-    writer.bytesSinceCheckpoint += work.bytes
-    writer.inFlight = nil
-  }
-
-  /// Writes the groups that changed; returns the checksum of all.
-  private func writeBitmap(_ work: Work) throws(DatabaseError) -> UInt32 {
-    let pageSize = geometry.pageSize
-    let layout = work.meta.layout(pageSize: pageSize)
-    let groups = layout.groups(pages: Int(work.meta.pages))
-    // The first checkpoint of each slot after opening writes all of them.
-    bitmapChecksums[work.slot] += repeatElement(0, count: max(0, groups - bitmapChecksums[work.slot].count))
-    let memory = UnsafeMutableRawPointer.allocate(byteCount: max(1, work.groups.count) * pageSize, alignment: 64)
-    defer { memory.deallocate() }
-    var runs: [PageRun] = []
-    for (i, group) in work.groups.enumerated() {
-      let page = memory + i * pageSize
-      let id = layout.bitmapPage(group: group.group, area: work.slot)
-      let header = MutablePageHeader(page)
-      header.format(
-        id: PageID(id), transaction: work.meta.transaction, level: 0, tree: 0, pageSize: pageSize)
-      page.storeBytes(of: PageType.bitmap.rawValue, toByteOffset: 16, as: UInt8.self)
-      if group.group >= layout.firstWide ?? .max { header.setGarbage(group.group) }
-      let words = mutant(.bitmapOfTheMoment) ? withWriter { $0.free.words(of: group.group) } : group.words
-      words.withUnsafeBytes { words in
-        guard let source = words.baseAddress else { return }
-        memcpy(page + headerSize, source, min(words.count, pageSize - headerSize))
-      }
-      header.seal(pageSize: pageSize)
-      bitmapChecksums[work.slot][group.group] = PageHeader(page).crc
-      runs.append(PageRun(offset: UInt64(id) << geometry.shift, bytes: .init(start: page, count: pageSize)))
+  private func abandon(_ work: PendingCheckpoint, after error: DatabaseError, _ writer: inout Writer) {
+    if case .noSpace = error {
+      // The slot is in the state that a crash would leave, so the next checkpoint rewrites it.
+      writer.free.noteChanged(work.groups.map(\.group), area: work.slot)
+      return writer.checkpoints.abandon(work)
     }
-    if !mutant(.pacedBitmapNotSynced) {
-      unsynced.withLock { for run in runs { $0.noteForCheckpoint(offset: run.offset, count: pageSize) } }
-    }
-    try store.write(runs)
-    return Meta.bitmapChecksum(bitmapChecksums[work.slot].prefix(groups))
-  }
-
-  static func writeMeta(
-    _ meta: Meta, slot: Int, store: any PageStore, pageSize: Int,
-    then: (PageRun) throws(DatabaseError) -> Void = { _ in }
-  ) throws(DatabaseError) {
-    let page = UnsafeMutableRawPointer.allocate(byteCount: metaSize, alignment: 64)
-    defer { page.deallocate() }
-    meta.encode(into: page, pageSize: pageSize)
-    let offset = UInt64(slot * FileLayout.metaStride(pageSize: pageSize))
-    let run = PageRun(offset: offset, bytes: .init(start: page, count: metaSize))
-    try store.write([run])
-    try then(run)
+    if !mutant(.failedCheckpointForgotten) { writer.fail(error) }
+    // Unpin the checkpoint, so that the turn can end. That is safe, because a latched writer reuses no page.
+    if turns != nil { writer.checkpoints.forgetInFlight() }
   }
 }

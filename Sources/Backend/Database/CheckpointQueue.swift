@@ -1,25 +1,25 @@
-// Threads that need their updates on disk, and the one of them that runs a checkpoint for all: so the updates of many threads
-// share two syncs.
+// Group commit: one of the threads that wait for durability runs a checkpoint for all of them.
 //
-// A checkpoint covers what was published before it began. Who comes while one is at work waits for its end: where it covers
-// their update too, that is all; else one of them leads the next one, for everybody who has come by then.
+// A checkpoint covers the updates published before it began. A thread that arrives during a checkpoint waits for its
+// end. If that does not cover its update, one of the waiting threads leads the next checkpoint.
 //
-// Those that return mostly come again at once, with their next update; a leader that did not wait for them would leave
-// them behind by a moment, and each thread would get every other checkpoint only. So it waits until as many have come as there
-// were around the last one, for a fraction of what that took: alone a thread waits for nobody.
+// Threads usually return with their next update at once. A leader that started immediately would just miss them, and
+// each thread would join only every second checkpoint. So the leader waits for as many threads as the previous
+// checkpoint saw, for a fraction of its duration at most. A single thread never waits.
 
 import NeedletailThreads
 
-/// Unchecked Sendable: all its state is under its mutex.
+/// Unchecked Sendable: `mutex` guards all state.
 final class CheckpointQueue: @unchecked Sendable {
   private let mutex = PlainMutex()
-  /// A checkpoint has ended; and all that were expected have come.
+  /// `ended` is signalled when a checkpoint has ended, and `complete` when all expected threads have arrived.
   private let ended = Condition()
   private let complete = Condition()
   /// The newest durable transaction.
   private var durable: UInt64 = 0
-  private var isLed = false
-  /// Threads that came since the last checkpoint began, those that it began for, and how many the next leader waits for.
+  private var hasLeader = false
+  /// Thread counts. `arrived`: those that came since the last checkpoint began. `covered`: those that the last
+  /// checkpoint serves. `expected`: those that the next leader waits for.
   private var arrived = 0
   private var covered = 0
   private var expected = 0
@@ -27,42 +27,42 @@ final class CheckpointQueue: @unchecked Sendable {
   private var begun_ns: UInt64 = 0
   private var patience_ns: UInt64 = 0
 
-  /// Waits until `transaction` is durable: false. Or until it is for the caller to run a checkpoint and then to call `end`.
+  /// Returns false once `transaction` is durable, or true if the caller must run a checkpoint and then call `end`.
   func leads(_ transaction: UInt64) -> Bool {
     mutex.lock()
     defer { mutex.unlock() }
     if transaction <= durable { return false }
     arrived += 1
     if arrived == expected { complete.signalOne() }
-    while isLed {
+    while hasLeader {
       ended.wait(mutex)
       if transaction <= durable || mutant(.sharesAnyCheckpoint) { return false }
     }
-    isLed = true
-    waitForOthers()
+    hasLeader = true
+    awaitExpectedThreads()
     covered = arrived
     arrived = 0
     begun_ns = monotonicNanoseconds()
     return true
   }
 
-  private func waitForOthers() {
+  private func awaitExpectedThreads() {
     guard arrived < expected else { return }
     let end_ns = monotonicNanoseconds() + patience_ns
     while arrived < expected, complete.wait(mutex, until_ns: end_ns) {}
   }
 
-  /// The leader's checkpoint is over, or failed: then others find out by themselves.
+  /// Ends the leader's checkpoint. After a failure, the waiting threads run their own and get their own errors.
   func end() {
     mutex.lock()
     defer { mutex.unlock() }
-    isLed = false
+    hasLeader = false
     expected = covered + arrived
     patience_ns = min((monotonicNanoseconds() - begun_ns) / 4, Self.patienceMax_ns)
     ended.signalAll()
   }
 
-  /// A checkpoint has made this transaction durable, and all before it.
+  /// Records that `transaction` and all earlier ones are durable.
   func note(durable transaction: UInt64) {
     mutex.lock()
     defer { mutex.unlock() }

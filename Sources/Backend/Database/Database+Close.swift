@@ -1,14 +1,15 @@
-// Closing: first what was published becomes durable, then the file goes, when the last snapshot has.
+// Closing makes the published updates durable. The file itself is closed when the last snapshot ends.
 //
-// Why it is safe to close under readers: closing publishes a last snapshot that has no trees. Who pins from then on reads
-// nothing of the file. Who pinned before keeps the file open and locked, and lets go of it with the pin (`letGo`):
+// Closing is safe with active readers, because it publishes a final snapshot without trees. A reader that pins later
+// reads nothing from the file. A reader that pinned earlier keeps the file open and locked until it unpins
+// (`closeFileIfUnpinned`):
 //
 //   closing thread                    reader
 //   1 isClosing = true                1 slot = idle
 //   2 barrier                         2 barrier
 //   3 read all slots                  3 isClosing?
 //
-// As with pins and publications (`ReaderTable`), one of the two sees the other.
+// As in `ReaderTable`, at least one of the two sees the other's store.
 
 import Synchronization
 
@@ -30,32 +31,35 @@ extension Database {
   }
 
   private func close(reporting closeFailed: (DatabaseError) -> Void) {
-    // A child that goes must leave its parent's file alone.
+    // A forked child must not modify its parent's file.
     guard home.isHere else {
       readers.participant?.detach()
-      return store.close()
+      return closeStores()
     }
     guard !writerLock.isMine else { return closeFailed(.inUse(path: path)) }
-    checkpointLock.lock()
-    defer { checkpointLock.unlock() }
+    turns?.background.stop()
+    checkpointer.lock.lock()
+    defer { checkpointer.lock.unlock() }
     writerLock.lock()
     defer { writerLock.unlock() }
     guard !writer.isClosed else { return }
     if savesAtClose, let error = save() { closeFailed(error) }
+    if let turns { giveUpTurn(turns) }
     readers.participant?.admitOthers()
     writer.isClosed = true
     let last = writer.snapshots.take()
     Snapshot.fill(last, transaction: publishedTransaction + 1, limit: 0, roots: [], names: TreeNames([]))
     show(last, &writer)
     readers.isClosing = true
-    noteStatistics(&writer)
+    publishStatistics(&writer)
     closeFile()
   }
 
-  /// Under both locks, so that nothing can be published meanwhile. Returns why the last updates are lost, if they are.
+  /// Runs a final checkpoint. Under both locks, so that nothing is published meanwhile. An error means that the last
+  /// updates are lost.
   func save() -> DatabaseError? {
     guard writer.unsettled == nil else { return nil }
-    if publishedTransaction != writer.durable {
+    if publishedTransaction != writer.checkpoints.durable {
       do throws(DatabaseError) {
         if let work = try begin() { try finish(work) }
         try replaceOldFormat()
@@ -63,32 +67,38 @@ extension Database {
         return error
       }
     }
-    endSharing()
+    if turns.map(takeLastTurn) != false { endSharing() }
     return nil
   }
 
-  /// A snapshot of a closed database has ended.
-  package func letGo() {
+  /// Called when a snapshot of a closed database has ended.
+  package func closeFileIfUnpinned() {
     withWriter { _ in closeFile() }
   }
 
-  /// Under the writer lock: closes the file unless somebody still reads it.
+  /// Closes the file unless a reader still uses it. Under the writer lock.
   private func closeFile() {
-    // A follower's readers never pin the last snapshot, and its number may be that of a real one.
+    // A pin of the final, empty snapshot does not keep the file open. In a follower every pin does: its readers never
+    // pin the final snapshot, whose number may equal that of a real snapshot.
     guard readers.pinned().allSatisfy({ $0 == publishedTransaction && readers.follower == nil }) else { return }
     readers.follower?.releaseBlocks()
     readers.participant?.detach()
+    closeStores()
+  }
+
+  private func closeStores() {
+    readers.follower?.closeStore()
     store.close()
   }
 
   private var publishedTransaction: UInt64 { readers.current.pointee.transaction.load(ordering: .relaxed) }
 
-  /// Nobody is left: readers hold the database.
+  /// Closes the database and frees its memory, for `deinit`. No reader remains, because readers retain the database.
   func free() {
     OpenDatabases.remove(self)
     close()
     readers.participant?.detach()
-    store.close()
+    closeStores()
     writer.snapshots.free()
     verified?.free()
     hints?.free()

@@ -3,18 +3,19 @@
 import Glibc
 
 extension Database {
+  /// The largest size that any release gives a new file.
   private static let sizeAtCreation: UInt64 = 2 << 20
 
-  /// Did a crash cut `format` short? Then no meta page is valid, the store is no longer than `format` makes it, and it
-  /// holds zeros but for what `format` writes, all or part of it: the first meta page and the headers of
-  /// bitmap pages. Anything else is somebody's data and stays.
+  /// Whether a crash has interrupted `format`. Such a file has no valid meta page, is no longer than a new file, and
+  /// contains only zeros apart from the first meta page and the bitmap headers. Any other file may hold data and must
+  /// not be overwritten.
   static func isUnfinished(_ store: any PageStore) -> Bool {
     guard store.size <= sizeAtCreation else { return false }
     let bytes = UnsafeRawBufferPointer(start: store.base, count: Int(store.size))
     guard store.size >= UInt64(metaSize) else { return bytes.allSatisfy { $0 == 0 } }
     guard Meta.isFragment(store.base) else { return false }
     var headers: [Int] = []
-    for pageSize in [512, 1024, 2048, 4096, 8192, 16384, 32768, 65536] {
+    for pageSize in PageGeometry.pageSizes {
       let layout = FileLayout(pageSize: pageSize)
       let groupBytes = layout.groupPages * pageSize
       for group in 0...bytes.count / groupBytes {
@@ -31,23 +32,25 @@ extension Database {
 
   static func isZero(_ bytes: Slice<UnsafeRawBufferPointer>) -> Bool {
     let bytes = UnsafeRawBufferPointer(rebasing: bytes)
-    // An empty slice has an address too, perhaps behind the end of the file.
+    // Test for emptiness before the load. An empty slice has an address too, which may be beyond the end of the file.
     guard let first = bytes.baseAddress, !bytes.isEmpty else { return true }
     return first.load(as: UInt8.self) == 0 && memcmp(first, first + 1, bytes.count - 1) == 0
   }
 
-  /// Makes an empty store an empty database. The meta page comes last: until it is whole, `isUnfinished`.
+  /// Creates an empty database in an empty store. The meta page is written last: until then, `isUnfinished` holds.
   static func format(_ store: any PageStore, pageSize: Int) throws(DatabaseError) {
     let geometry = try PageGeometry(pageSize: pageSize)
     let stride = FileLayout.metaStride(pageSize: pageSize)
     if store.size > 0, !mutant(.sizeNotRestated) { try store.restateSize() }
-    try store.grow(to: max(sizeAtCreation, UInt64(8 * stride)))
+    // An interrupted creation may have left any length. Round a longer file up to the largest size of a new one.
+    let size = store.size > store.initialSize ? sizeAtCreation : store.initialSize
+    try store.grow(to: max(size, UInt64(8 * stride)))
     let pages = store.size >> geometry.shift
     let meta = Meta(checkpoint: 1, transaction: 1, pages: pages, storeID: .random(in: 1...UInt64.max))
     let free = FreeSpace(geometry: geometry, pages: Int(pages))
     try writeEmptyBitmap(free, area: 0, store: store)
     try store.sync()
-    try writeMeta(meta, slot: 0, store: store, pageSize: pageSize)
+    try Checkpointer.writeMeta(meta, slot: 0, store: store, pageSize: pageSize)
     try store.sync()
   }
 

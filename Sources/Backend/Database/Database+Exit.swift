@@ -1,22 +1,22 @@
-// The end of a program that has not closed its databases. What a main.swift keeps in variables lives as long as the
-// process, so nothing lets go of it; what was published is made durable all the same.
+// Saves open databases at process exit. The variables of a main.swift are never released, so their databases would
+// otherwise never be closed.
 
 import Glibc
 import NeedletailThreads
 
 /// The databases that are to be saved when the process exits.
 enum OpenDatabases {
-  /// Each until its end, which waits while it is being saved.
+  /// A database removes itself when it is freed, and so waits until a save in progress has ended.
   static let all = Guarded<[ObjectIdentifier: Unmanaged<Database>]>([:])
-  /// Of the newest. A forked child that exits has none of its own, and another thread of the parent may have had the
-  /// lock.
+  /// The process that opened the newest database. A forked child that has opened none must not take the lock at exit,
+  /// because another thread of the parent may have held it.
   nonisolated(unsafe) private static var home = HomeProcess.mark()
   private static let registration: Int32 = atexit { OpenDatabases.save() }
 
   static func add(_ database: Database) {
     _ = registration
     all.withLock {
-      // In a forked child these belong to the parent. `remove` skips them, so they may have been freed.
+      // A forked child drops its parent's entries. `remove` skips those, so their databases may have been freed.
       if !home.isHere { $0.removeAll() }
       home = database.home
       $0[ObjectIdentifier(database)] = Unmanaged.passUnretained(database)
@@ -45,13 +45,13 @@ enum OpenDatabases {
 }
 
 extension Database {
-  /// Returns why the last updates are lost, if they are. Other threads go on meanwhile, and one of them may wait for
-  /// this one.
+  /// Runs the final checkpoint at process exit. An error means that the last updates are lost. The waits for the locks
+  /// are bounded, because other threads keep running and may be waiting for the exiting thread.
   fileprivate func saveAtExit() -> DatabaseError? {
     let patience_s = 30
     guard home.isHere else { return nil }
-    guard !writerLock.isMine, checkpointLock.lock(within_s: patience_s) else { return .inUse(path: path) }
-    defer { checkpointLock.unlock() }
+    guard !writerLock.isMine, checkpointer.lock.lock(within_s: patience_s) else { return .inUse(path: path) }
+    defer { checkpointer.lock.unlock() }
     guard writerLock.lock(within_s: patience_s) else { return .inUse(path: path) }
     defer { writerLock.unlock() }
     return writer.isClosed ? nil : save()

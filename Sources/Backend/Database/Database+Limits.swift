@@ -1,12 +1,12 @@
-// What the layers above must respect.
+// The limits that higher layers must respect.
 
 extension Database {
-  /// Longest key of a tree, bytes.
+  /// The maximum key length in bytes.
   package static var keyLengthMax: Int { longKeyMax }
 
-  /// Longest key that this file's pages hold whole.
+  /// The longest key that this file's pages store in full.
   package var pageKeyLength: Int { geometry.keyMax }
 
-  /// Whether the file has nothing that release 0.1.0 could not read.
+  /// Whether release 0.1.0 could read the file.
   package var hasFirstFormat: Bool { (readers.follower?.version ?? withWriter { $0.version }) == FormatVersion.first }
 }

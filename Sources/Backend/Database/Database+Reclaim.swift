@@ -3,17 +3,21 @@
 import Synchronization
 
 extension Database {
-  /// False if the scan after the last batch has left nothing that a reader's departure could free.
+  /// Whether `reclaim` may find something to free. False in an unshared database if only checkpoints hold pending pages
+  /// and no old mapping remains.
   func mayReclaim(_ writer: inout Writer) -> Bool {
-    !writer.reclaimer.waitsOnly(for: writer.durable, writer.inFlight) || writer.exporter != nil || store.hasMoved
+    !writer.reclaimer.waitsOnly(for: writer.checkpoints.durable, writer.checkpoints.inFlight) || writer.exporter != nil
+      || store.hasOldMappings
       || mutant(.reclaimsWithoutAsking)
   }
 
-  /// Frees what no pinned epoch holds any more.
+  /// Frees the pages and mappings that no pinned epoch needs.
   func reclaim(_ writer: inout Writer) {
     findPinnedEpochs(&writer)
     release(writer.reclaimer.reclaim(epochs: mutant(.reclaimsWithoutAsking) ? [] : writer.epochs), &writer)
-    if store.hasMoved, !isOldPlaceNeeded(writer) || mutant(.oldPlacesForgottenEarly) { store.forgetOldPlaces() }
+    if store.hasOldMappings, !isOldMappingNeeded(writer) || mutant(.oldPlacesForgottenEarly) {
+      store.unmapOldMappings()
+    }
   }
 
   /// Frees those of the replaced pages that no pinned epoch holds. The others wait in the reclaimer.
@@ -23,9 +27,9 @@ extension Database {
     }
   }
 
-  /// Whether a snapshot that is published or pinned says that the store is mapped where it no longer is.
-  private func isOldPlaceNeeded(_ writer: borrowing Writer) -> Bool {
-    readers.current.pointee.base != store.base || readers.pinned().contains { $0 <= writer.lastElsewhere }
+  /// Whether a published or pinned snapshot still refers to a previous mapping of the file.
+  private func isOldMappingNeeded(_ writer: borrowing Writer) -> Bool {
+    readers.current.pointee.base != store.base || readers.pinned().contains { $0 <= writer.lastWithOldMapping }
   }
 
   func release(_ pages: [FreedPage], _ writer: inout Writer) {
@@ -43,15 +47,15 @@ extension Database {
     swap(&epochs, &writer.epochs)
     defer { swap(&epochs, &writer.epochs) }
     epochs.removeAll(keepingCapacity: true)
-    // Without readers, this order is ascending.
-    if !mutant(.durableNotPinned) { epochs.append(writer.durable) }
-    if let inFlight = writer.inFlight, !mutant(.checkpointInFlightNotPinned) { epochs.append(inFlight) }
+    // Durable, in flight, published: this order is ascending, so only readers' pins make a sort necessary.
+    if !mutant(.durableNotPinned) { epochs.append(writer.checkpoints.durable) }
+    if let inFlight = writer.checkpoints.inFlight, !mutant(.checkpointInFlightNotPinned) { epochs.append(inFlight) }
     let checkpoints = epochs.count
     readers.forEachPin { (_, epoch) in epochs.append(epoch) }
     if let exporter = writer.exporter {
       exporter.scan()
       for pin in exporter.pins { epochs.append(pin.transaction) }
-      if let held = writer.heldForEarlierReleases { epochs.append(held) }
+      if let held = writer.sharedFormat.heldForEarlierReleases { epochs.append(held) }
     }
     let hasReaders = epochs.count > checkpoints
     epochs.append(readers.current.pointee.transaction.load(ordering: .relaxed))

@@ -1,4 +1,4 @@
-// Finding the last checkpoint of a file, and making it safe to write after it.
+// Recovery: finds the file's last checkpoint, and makes it safe to write after it.
 
 import NeedletailThreads
 import Synchronization
@@ -9,8 +9,9 @@ extension Database {
     var slot: Int
     var geometry: PageGeometry
     var free: FreeSpace
-    /// The other meta page is no meta page: it may have named a newer checkpoint, after which pages of this one were reused.
-    var isDoubtful = false
+    /// Whether the other meta page is invalid. That page may have described a newer checkpoint, in which case the pages
+    /// of `meta` may have been reused.
+    var isOtherMetaInvalid = false
     /// Whether each meta page is valid and has the shared format.
     var sharedSlots = [false, false]
   }
@@ -23,40 +24,39 @@ extension Database {
     if isNew, options.mustExist { throw .notADatabase(path: path) }
     if isNew, !options.readOnly { try format(store, pageSize: options.pageSize) }
     guard let participant else { return try recover(store, path: path) }
-    return try recover(store, path: path, as: participant, readOnly: options.readOnly)
+    return try recover(store, path: path, as: participant, readOnly: options.readOnly || options.takesTurns)
   }
 
-  /// Transactions are never used twice, also not by a life of the database whose last batches a crash undid: each open
-  /// begins a range of its own.
-  static let transactionsPerLife: UInt64 = 1 << 40
+  /// Each open for writing begins a new range of transaction numbers, so that the numbers of batches lost in a crash
+  /// are never reused.
+  static let transactionsPerOpen: UInt64 = 1 << 40
 
-  /// How many times the file was opened for writing, this time included.
-  package var lives: UInt64 { readers.current.pointee.transaction.load(ordering: .relaxed) / Self.transactionsPerLife }
+  /// The number of times that the file has been opened for writing, including this one.
+  package var lives: UInt64 { readers.current.pointee.transaction.load(ordering: .relaxed) / Self.transactionsPerOpen }
 
-  /// After `recover`, before any page can be reused. Throws `noSpace`, and is to be called again, where the disk is full
-  /// and an overwrite needs room.
+  /// Completes recovery, before any page can be reused. Throws `noSpace` if an overwrite needs space on a full disk,
+  /// and must then be called again.
   func settle() throws(DatabaseError) {
-    checkpointLock.lock()
-    defer { checkpointLock.unlock() }
+    checkpointer.lock.lock()
+    defer { checkpointer.lock.unlock() }
     try settleLocked()
   }
 
   func settleLocked() throws(DatabaseError) {
     let found = try withWriter { (writer) throws(DatabaseError) -> (meta: Meta, slot: Int)? in
       guard let meta = writer.unsettled else { return nil }
-      if writer.isClosed { throw .closed }
-      if let cause = writer.latch { throw .latched(cause: cause) }
+      try writer.checkWritable()
       if let participant = readers.participant { holdForEarlierReleases(participant, &writer) }
-      return (meta, writer.durableSlot)
+      return (meta, writer.checkpoints.slot)
     }
     guard let found else { return }
     do throws(DatabaseError) { try confirm(found.meta, slot: found.slot) } catch {
       if case .noSpace = error { throw error }
-      withWriter { $0.latch = $0.latch ?? error.description }
+      withWriter { $0.fail(error) }
       throw error
     }
     let exported = readers.participant?.memory.exported.transaction ?? 0
-    if !mutant(.transactionsUsedAgain) { try beginLife(after: max(found.meta.transaction, exported)) }
+    if !mutant(.transactionsUsedAgain) { try beginTransactionRange(after: max(found.meta.transaction, exported)) }
     try convertFormat()
     withWriter { writer in
       if let participant = readers.participant { beginExporting(participant, &writer) }
@@ -64,22 +64,22 @@ extension Database {
     }
   }
 
-  /// After a process death the page cache may show a meta page that the disk does not have yet: writes it again, the same
-  /// bytes, and syncs. The same holds for a size beyond the checkpoint's, which the next checkpoint will rely on.
+  /// Rewrites and syncs the recovered meta page, because after a process crash it may exist only in the page cache. If
+  /// the file is longer than `meta` states, this also makes its size durable, because the next checkpoint relies on it.
   private func confirm(_ meta: Meta, slot: Int) throws(DatabaseError) {
     if store.size > meta.pages << geometry.shift, !mutant(.sizeNotRestated) { try store.restateSize() }
     if !mutant(.metaNotRewritten) {
-      try Self.writeMeta(meta, slot: slot, store: store, pageSize: geometry.pageSize)
+      try Checkpointer.writeMeta(meta, slot: slot, store: store, pageSize: geometry.pageSize)
     }
     if !mutant(.opensWithoutSync) { try store.sync() }
   }
 
-  /// A checkpoint that moves the transaction numbers on, into the slot that was not chosen.
-  private func beginLife(after transaction: UInt64) throws(DatabaseError) {
-    let work = try withWriter { (writer) throws(DatabaseError) -> Work? in
-      let next = (transaction / Self.transactionsPerLife + 1) * Self.transactionsPerLife
-      guard next < Meta.countersEnd - Self.transactionsPerLife,
-        writer.checkpointNumber < Meta.countersEnd - Self.transactionsPerLife
+  /// Begins a new range of transaction numbers, with a checkpoint into the other slot.
+  private func beginTransactionRange(after transaction: UInt64) throws(DatabaseError) {
+    let work = try withWriter { (writer) throws(DatabaseError) -> PendingCheckpoint? in
+      let next = (transaction / Self.transactionsPerOpen + 1) * Self.transactionsPerOpen
+      guard next < Meta.countersEnd - Self.transactionsPerOpen,
+        writer.checkpoints.number < Meta.countersEnd - Self.transactionsPerOpen
       else {
         throw .noValidMeta(
           path: path, detail: "the file's counters are exhausted; reset them with needletail db compact")
@@ -92,7 +92,7 @@ extension Database {
     if let work { try finish(work) }
   }
 
-  /// The published state again, under another number and for the file as long as it is now.
+  /// Publishes the current state again, with a new transaction number and the current file size.
   func republish(_ writer: inout Writer, transaction: UInt64) {
     let current = readers.current
     let snapshot = writer.snapshots.take()
@@ -102,7 +102,7 @@ extension Database {
     show(snapshot, &writer)
   }
 
-  /// `exported`: the snapshot that readers in other processes may still be using.
+  /// Loads the last checkpoint. `exported`: the snapshot that readers in other processes may still be using.
   static func recover(
     _ store: any PageStore, path: String, exported: Descriptor.Summary? = nil
   ) throws(DatabaseError) -> Recovered {
@@ -112,31 +112,33 @@ extension Database {
       exported.map { $0.firstWide(after: meta, pageSize: pageSize, fileSize: store.size) } ?? meta.firstWide
     var free = FreeSpace(geometry: geometry, pages: Int(meta.pages), firstWide: firstWide)
     try loadBitmap(&free, meta, area: slot, store: store)
-    let isDoubtful = try isDoubtful(meta, slot: slot, store: store, free: free, path: path)
+    let isOtherMetaInvalid = try isOtherMetaInvalid(meta, slot: slot, store: store, free: free, path: path)
     free.extend(to: Int(min(store.size >> geometry.shift, UInt64(dirtyBit))))
     let sharedSlots = [0, FileLayout.metaStride(pageSize: pageSize)].map {
       (try? Meta(decoding: store.base + $0, fileSize: store.size))?.isShared == true
     }
     return Recovered(
-      meta: meta, slot: slot, geometry: geometry, free: free, isDoubtful: isDoubtful, sharedSlots: sharedSlots)
+      meta: meta, slot: slot, geometry: geometry, free: free, isOtherMetaInvalid: isOtherMetaInvalid,
+      sharedSlots: sharedSlots)
   }
 
-  /// Whether the other meta page is none, as a torn write leaves it. One that is whole and impossible is no crash's doing: it may
-  /// be the newer one, so the file is refused.
+  /// Whether the other meta page is invalid, as a torn write could leave it. Throws if it has a correct checksum and
+  /// impossible contents: no crash causes that, and the page may be the newer one.
   ///
-  /// From the second checkpoint on both are written, so zeros are no page that was never written, and no crash leaves them: where
-  /// that slot's bitmap is newer than this checkpoint, so was the page.
-  private static func isDoubtful(
+  /// From the second checkpoint on, both meta pages have been written, and no crash zeroes one. So this also throws if
+  /// the other meta page is zeroed and its bitmap is newer than `meta`, which proves that the zeroed page was newer
+  /// too.
+  private static func isOtherMetaInvalid(
     _ meta: Meta, slot: Int, store: any PageStore, free: FreeSpace, path: String
   ) throws(DatabaseError) -> Bool {
     let pageSize = free.geometry.pageSize
-    let page = store.base + (1 - slot) * FileLayout.metaStride(pageSize: pageSize)
+    let page = store.base + FileLayout.metaOffset(slot: 1 - slot, pageSize: pageSize)
     do throws(Meta.Problem) {
       _ = try Meta(decoding: page, fileSize: store.size)
       return false
     } catch {
       switch error {
-      case .notOurs, .damaged("checksum"): break
+      case .noMagic, .damaged("checksum"): break
       case .damaged(let what): throw .noValidMeta(path: path, detail: "meta page \(1 - slot): \(what)")
       case .version(let found): throw .unsupportedVersion(found: found, supported: FormatVersion.newest)
       }
@@ -156,11 +158,12 @@ extension Database {
     return true
   }
 
-  /// With one meta page damaged, either its write was torn by a crash, and this checkpoint is the newest and whole;
-  /// or the page went bad later, and this checkpoint's pages may have been used again. Every page of the tree knows its
-  /// transaction and the bitmap its pages, so a walk over everything tells.
-  func verifyDoubtful() throws(DatabaseError) {
-    let report = try check()
+  /// Checks the recovered checkpoint in full, for a file whose other meta page is corrupt. If a crash tore that page's
+  /// write, the recovered checkpoint is the newest and is intact. If the page decayed later, the recovered checkpoint's
+  /// pages may have been reused. The check distinguishes the two cases, because each tree page records its transaction
+  /// and the bitmap lists the pages in use.
+  func verifyFallbackCheckpoint() throws(DatabaseError) {
+    let report = withWriter { checkWhole(&$0) }
     guard let problem = report.problems.first else { return }
     throw .noValidMeta(
       path: path,
@@ -172,9 +175,9 @@ extension Database {
     try chooseMeta(fileSize: store.size, path: path) { store.base + $0 }
   }
 
-  /// The valid meta page with the higher checkpoint number. The second one's place depends on the page size, which only
-  /// the first one states; where the first is damaged every possible place is tried. `page`: the bytes at an offset, nil
-  /// where the disk does not give them.
+  /// Returns the valid meta page with the higher checkpoint number. The second page's offset depends on the page size.
+  /// The first page may be corrupt, so every possible offset is tried. `page` returns the bytes at an offset, or nil
+  /// after a read error.
   static func chooseMeta(
     fileSize: UInt64, path: String, _ page: (Int) -> UnsafeRawPointer?
   ) throws(DatabaseError) -> (meta: Meta, slot: Int, pageSize: Int) {
@@ -185,23 +188,22 @@ extension Database {
       guard let page = page(offset) else { return problems.append(.damaged("it cannot be read")) }
       do throws(Meta.Problem) {
         let pageSize = try Meta.statedPageSize(page)
-        guard slot * FileLayout.metaStride(pageSize: pageSize) == offset else { return }
+        guard FileLayout.metaOffset(slot: slot, pageSize: pageSize) == offset else { return }
         candidates.append((try Meta(decoding: page, fileSize: fileSize), slot, pageSize))
       } catch {
         problems.append(error)
       }
     }
-    look(at: 0, slot: 0)
-    for stride in [4096, 8192, 16384, 32768, 65536] { look(at: stride, slot: 1) }
+    for offset in FileLayout.metaOffsets { look(at: offset, slot: offset == 0 ? 0 : 1) }
     if let best = candidates.max(by: { $0.meta.checkpoint < $1.meta.checkpoint }) { return best }
     for case .version(let found) in problems {
       throw .unsupportedVersion(found: found, supported: FormatVersion.newest)
     }
-    if problems.allSatisfy({ $0 == .notOurs }) { throw .notADatabase(path: path) }
+    if problems.allSatisfy({ $0 == .noMagic }) { throw .notADatabase(path: path) }
     throw .noValidMeta(path: path, detail: problems.map { "\($0)" }.joined(separator: "; "))
   }
 
-  /// Reads the area of the chosen meta page: pages marked there are live, all others free.
+  /// Loads the bitmap of the chosen meta page. Marked pages are live, and all others are free.
   private static func loadBitmap(
     _ free: inout FreeSpace, _ meta: Meta, area: Int, store: any PageStore
   ) throws(DatabaseError) {
@@ -220,13 +222,9 @@ extension Database {
       }
       guard header.transaction <= meta.transaction else { throw .corrupt(page: PageID(id), reason: .transaction) }
       checksums.append(header.crc)
-      for i in 0..<groupPages / 64 {
-        var word = page.u64(headerSize + 8 * i)
-        while word != 0 {
-          let bit = group * groupPages + i * 64 + word.trailingZeroBitCount
-          guard free.markLive(bit) else { throw .corrupt(page: PageID(id), reason: .bounds) }
-          word &= word - 1
-        }
+      for i in 0..<groupPages / 64 where !free.markLive(page.u64(headerSize + 8 * i), word: group * groupPages / 64 + i)
+      {
+        throw .corrupt(page: PageID(id), reason: .bounds)
       }
     }
     guard meta.bitmap == 0 || meta.bitmap == Meta.bitmapChecksum(checksums) else {

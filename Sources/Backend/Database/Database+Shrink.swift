@@ -1,14 +1,13 @@
-// Giving the file's end back to the file system, beside readers and writers.
+// Shrinks the file, concurrently with readers and writers.
 //
-//   1. no page is given out from the goal on
-//   2. what lives there moves down, some pages a batch
-//   3. a checkpoint; then neither the published nor the durable snapshot needs the end, and when no reader does either,
-//      all of it is reusable
-//   4. the end is forgotten, and two checkpoints follow: now both meta pages name the shorter file, so that whichever a
-//      recovery finds is content with it
-//   5. the file is cut
-// Whoever needs space meanwhile takes the end back (1 is undone by `allocate`, 4 by growing), and the file stays as
-// it is. A crash between any two of these leaves a database with a longer file than it needs.
+//   1. Allocation is restricted to the pages below the goal.
+//   2. The live pages in the tail move down, a few in each batch.
+//   3. After a checkpoint, only readers can need the tail. When none does, all of it is reusable.
+//   4. The tail is removed from the free space, and two checkpoints follow. Both meta pages then state the shorter
+//      size, so recovery can use either.
+//   5. The file is truncated.
+// A writer that needs space meanwhile takes the tail back (`allocatePages` undoes step 1, and growth undoes step 4),
+// and the file keeps its size. A crash between two steps leaves a valid file that is longer than necessary.
 
 import CNeedletail
 import Glibc
@@ -50,30 +49,40 @@ extension Database {
     try shrink(readers_ms: 0, while: goesOn)
   }
 
-  /// The same, waiting for readers that need the end for so long at most.
+  /// As `shrink(while:)`, but waits up to `readers_ms` for readers that need the tail.
   package func shrink(readers_ms: Int, while goesOn: () -> Bool) throws(DatabaseError) -> ShrinkReport {
-    try checkOutside()
-    shrinkLock.lock()
-    defer { shrinkLock.unlock() }
+    try checkOutsideUpdate()
+    growth.shrinkLock.lock()
+    defer { growth.shrinkLock.unlock() }
+    if let turns { try reserveTurn(turns, until: .max) }
+    defer {
+      if let turns {
+        withWriter { writer in
+          writer.turn.reservations -= 1
+          endTurnIfIdle(&writer)
+          scheduleSync(turns, &writer)
+        }
+      }
+    }
     let before = withWriter { $0.isClosed ? 0 : store.size }
     func report(_ outcome: ShrinkReport.Outcome) -> ShrinkReport {
       ShrinkReport(outcome: outcome, before: before, after: withWriter { $0.isClosed ? 0 : store.size })
     }
-    withWriter { $0.isShrinking = true }
+    withWriter { _ in growth.setShrinking(true) }
     defer {
       withWriter {
-        $0.isShrinking = false
+        growth.setShrinking(false)
         $0.free.allowAll()
       }
     }
-    // What only the last checkpoint needs is in the way.
+    // Frees the pages that only the durable checkpoint holds.
     try checkpoint()
     var outcome = ShrinkReport.Outcome.compact
     var floor = 0
     while let goal = try beginShrink(floor: floor) {
       outcome = try shrink(to: goal, readers_ms: readers_ms, goesOn)
       if outcome != .needed { break }
-      // Free pages that lie apart are of no use to long values: settle for half.
+      // Overflow values cannot use scattered free pages. Retry with half of the reduction.
       floor = withWriter { (goal + $0.free.pages) / 2 }
     }
     return report(outcome)
@@ -102,15 +111,14 @@ extension Database {
     return try cut(goal, goesOn)
   }
 
-  /// Step 1: the first page beyond the file to be, `floor` at least; nil when the file would hardly be shorter.
+  /// Step 1. Returns the new page count, at least `floor`, or nil if the file would barely shrink.
   private func beginShrink(floor: Int) throws(DatabaseError) -> Int? {
     try withWriter { (writer) throws(DatabaseError) in
-      if writer.isClosed { throw .closed }
-      if let cause = writer.latch { throw .latched(cause: cause) }
-      if !reclaimFromDeparted(&writer) { reclaim(&writer) }
+      try writer.checkWritable()
+      if !reclaimFromDeadReaders(&writer) { reclaim(&writer) }
       let pageSize = geometry.pageSize
       let step = 2 << 20
-      // Room for bitmap pages, and for what batches replace before they can use it again.
+      // Leaves space for bitmap pages, and for replaced pages that are not yet reusable.
       let wanted = max(floor, writer.free.livePages + writer.free.livePages / 8 + 8 * writer.free.groups + 64)
       let goal = (wanted * pageSize + step - 1) / step * step / pageSize
       guard goal + step / pageSize <= writer.free.pages else { return nil }
@@ -123,23 +131,23 @@ extension Database {
 
   private static let movesPerBatch = 128
 
-  /// False when told to stop.
+  /// Step 2. Returns false if the caller stopped it.
   private func moveTail(_ goal: PageID, _ goesOn: () -> Bool) throws(DatabaseError) -> Bool {
     var position = Int(goal)
     while isEndForbidden(Int(goal)) {
       let pages = withWriter { $0.free.livePages(from: position, atMost: Self.movesPerBatch) }
       guard let last = pages.last else { break }
       guard goesOn() else { return false }
-      try moveSome { (batch) throws(DatabaseError) in for page in pages { try batch.move(page) } }
+      try moveBatch { (batch) throws(DatabaseError) in for page in pages { try batch.move(page) } }
       position = Int(last) + 1
     }
-    // What still lives there are values.
+    // The remaining live pages hold overflow values.
     guard withWriter({ !$0.free.livePages(from: Int(goal), atMost: 1).isEmpty }) else { return true }
     for tree in 0..<withWriter({ $0.names.list.count }) {
       var key: [UInt8]? = []
       while let from = key, isEndForbidden(Int(goal)) {
         guard goesOn() else { return false }
-        try moveSome { (batch) throws(DatabaseError) in
+        try moveBatch { (batch) throws(DatabaseError) in
           key = try batch.moveValues(TreeID(UInt8(tree)), reaching: goal, from: from)
         }
       }
@@ -147,21 +155,22 @@ extension Database {
     return true
   }
 
-  /// One batch of moves. What moves replace is free only after a checkpoint: there is one before free pages run out.
-  private func moveSome(_ body: (WriteBatch) throws(DatabaseError) -> Void) throws(DatabaseError) {
+  /// Runs one batch of moves, and then a checkpoint if free pages are running short. Replaced pages become free only
+  /// after a checkpoint.
+  private func moveBatch(_ body: (WriteBatch) throws(DatabaseError) -> Void) throws(DatabaseError) {
     do {
       try pausing { try write(body) }
     } catch let error as DatabaseError {
       throw error
     } catch {
-      // Nothing else is thrown inside.
+      // Unreachable: `body` throws only `DatabaseError`.
       throw .io(operation: "shrink", errno: 0, offset: 0)
     }
-    let isShort = withWriter { $0.bytesSinceCheckpoint > UInt64($0.free.available) << geometry.shift }
+    let isShort = withWriter { $0.checkpoints.unsavedBytes > UInt64($0.free.available) << geometry.shift }
     if isShort { try checkpoint() }
   }
 
-  /// Half of the time is the other writers'.
+  /// Runs `body` and then sleeps for as long as it took, which leaves half of the time to other writers.
   private func pausing<R, E: Error>(_ body: () throws(E) -> R) throws(E) -> R {
     let begun = monotonicNanoseconds()
     let result = try body()
@@ -169,10 +178,10 @@ extension Database {
     return result
   }
 
-  /// Step 4, if nothing needs the end any more. The snapshot published here knows the new end.
+  /// Step 4, if nothing needs the tail any more. Publishes a snapshot with the new page count.
   private func forgetTail(_ goal: Int) -> Bool {
     withWriter { writer in
-      if !reclaimFromDeparted(&writer) { reclaim(&writer) }
+      if !reclaimFromDeadReaders(&writer) { reclaim(&writer) }
       guard writer.latch == nil, !writer.isClosed, writer.free.forget(from: goal) else { return false }
       republish(&writer, transaction: readers.current.pointee.transaction.load(ordering: .relaxed) + 1)
       return true
@@ -181,27 +190,27 @@ extension Database {
 
   /// Step 5.
   private func cut(_ goal: Int, _ goesOn: () -> Bool) throws(DatabaseError) -> ShrinkReport.Outcome {
-    while let excess = try pausing({ () throws(DatabaseError) in try cutSome(goal) }) {
+    while let excess = try pausing({ () throws(DatabaseError) in try truncateStep(goal) }) {
       if excess == 0 { return .shrunk }
       guard goesOn() else { return .stopped }
     }
     return .needed
   }
 
-  /// Writers wait while the kernel frees the cached pages and the blocks of a truncated end.
-  private static let cutBytesMax: UInt64 = 32 << 20
+  /// The most that one step truncates, because writers wait while the kernel frees the cached pages and the blocks.
+  private static let truncateBytesMax: UInt64 = 32 << 20
 
-  /// The bytes that are still to be cut; nil where the file has grown again.
-  private func cutSome(_ goal: Int) throws(DatabaseError) -> UInt64? {
+  /// Returns the bytes that remain to be truncated, or nil if the file has grown again.
+  private func truncateStep(_ goal: Int) throws(DatabaseError) -> UInt64? {
     try withWriter { (writer) throws(DatabaseError) -> UInt64? in
       guard writer.latch == nil, !writer.isClosed, writer.free.pages == goal else { return nil }
       let end = UInt64(goal) << geometry.shift
-      let size = max(end, store.size - min(store.size, Self.cutBytesMax))
+      let size = max(end, store.size - min(store.size, Self.truncateBytesMax))
       do throws(DatabaseError) { try store.truncate(to: size) } catch {
-        writer.latch = writer.latch ?? error.description
+        writer.fail(error)
         throw error
       }
-      noteStatistics(&writer)
+      publishStatistics(&writer)
       return size - end
     }
   }

@@ -1,17 +1,17 @@
-// What copies of a whole database need to know: its trees as one snapshot shows them, and what it is.
+// The identity of a database and the trees of a snapshot, for code that copies a whole database.
 
 extension Database {
-  /// As it was given to `open`.
+  /// The path that was passed to `open`.
   package var filePath: String { path }
 
-  /// Random, given when the file was made.
+  /// A random number, chosen when the file was created.
   package var identifier: UInt64 { storeID }
 }
 
 extension SnapshotView {
-  /// Trees that this snapshot has: those with ids below it.
+  /// The number of trees. Their IDs are below it.
   package var treeCount: Int { snapshot.pointee.treeCount }
 
-  /// Words that the database's user set in the same commit as the data.
+  /// The user words, which are committed atomically with the data.
   package var words: [UInt64] { snapshot.pointee.wordList }
 }

@@ -1,91 +1,42 @@
 // A database: one file, any number of readers, one writer at a time.
 //
-// State is divided by who may touch it: the reader table by anyone (atomics), `writer` under the writer lock,
-// `checkpointLock` serialises checkpoints and is always taken before the writer lock.
+// The reader table consists of atomics, and any thread may use it. The writer lock guards `writer`. `Checkpointer` and
+// `FileGrowth` describe their own locks.
 
 import CNeedletail
 import Glibc
 import NeedletailThreads
 import Synchronization
 
-// Unchecked Sendable: all mutable state is `writer`, reached only through `withWriter`, and the atomics of `readers`.
+// Unchecked Sendable: the writer lock guards `writer`, `sealed` and `batch`, and the other parts synchronize
+// themselves.
 /// An ordered key-value store in one file, with any number of concurrent readers and one writer at a time.
 public final class Database: @unchecked Sendable {
-  /// What the writer lock guards.
-  struct Writer {
-    var free: FreeSpace
-    var reclaimer = Reclaimer()
-    var snapshots = SnapshotPool()
-    /// As of the last `findPinnedEpochs`, ascending.
-    var epochs: [UInt64] = []
-    var names: TreeNames
-    /// The durable checkpoint's epoch and meta slot, and the epoch of the one being written.
-    var durable: UInt64
-    var durableSlot: Int
-    var checkpointNumber: UInt64
-    var inFlight: UInt64?
-    var durableWords: [UInt64]
-    /// Format that the published state needs, that of the durable checkpoint, and whether the one before has an earlier one.
-    var version: UInt32
-    var durableVersion: UInt32
-    var hasOldFormat = false
-    var latch: String?
-    /// The checkpoint that was found on opening, until `settle` has made it safe to write.
-    var unsettled: Meta?
-    var isClosed = false
-    var isShrinking = false
-    var slackRefusedAt: UInt64?
-    /// The last transaction whose snapshot says that the store is mapped where it no longer is.
-    var lastElsewhere: UInt64 = 0
-    var bytesSinceCheckpoint: UInt64 = 0
-    var statistics = DatabaseStatistics()
-    /// The transaction of the checkpoint that the database was opened at.
-    let recovered: UInt64
-    /// Whether checkpoints have the shared format, and whether each meta page has it.
-    var isShared: Bool
-    var sharedSlots: [Bool]
-    /// See `Database+Format`.
-    var heldForEarlierReleases: UInt64?
-    /// Set when a shared writer has settled.
-    var exporter: Exporter?
-  }
-
   let path: String
   let geometry: PageGeometry
   let store: any PageStore
   let readers: ReaderTable
+  /// Nil unless writers take turns.
+  let turns: WriterTurns?
   let storeID: UInt64
   package let sizes = DatabaseSizes()
-  /// Nil where the options say not to verify reads.
+  /// Nil if `DatabaseOptions.verifiesReads` is off.
   let verified: VerifiedPages?
   let hints: RecordHints?
   package let home = HomeProcess.mark()
   /// Set when opening is done.
   private(set) var savesAtClose = false
-  let slack: Double
   let closeFailed: @Sendable (DatabaseError) -> Void
-  /// Unchecked: looking for overlapping access would be done several times for each page.
+  /// Unchecked, because the exclusivity check would run several times for each page.
   @exclusivity(unchecked) var writer: Writer
   let writerLock = Lock()
-  let checkpointLock = Lock()
-  let queue = CheckpointQueue()
+  let checkpointer: Checkpointer
+  let growth: FileGrowth
   let asyncQueue = AsyncQueue()
-  /// Of the bitmap pages of each meta slot, by group. Under the checkpoint lock.
-  var bitmapChecksums: [[UInt32]] = [[], []]
-  /// See `observeSyncs`. Under the checkpoint lock.
-  var syncObserver: SyncObserver?
-  /// See `paceCheckpoints`. Under the checkpoint lock.
-  var checkpointPause: CheckpointPause?
-  /// Taken after all others.
-  let unsynced: Guarded<UnsyncedRegions>
   /// What `sealPages` has prepared. Kept between batches, so that a small one allocates nothing. Under the writer lock.
   @exclusivity(unchecked) var sealed = (numbers: [PageID](), runs: [PageRun]())
-  /// Taken before all others.
-  let shrinkLock = Lock()
-  /// What `statistics` tells, apart from the readers.
+  /// The latest statistics, without those of the readers.
   let noted = Guarded(DatabaseStatistics())
-  /// Whether the file could not grow when it last had to.
-  let isFull = Atomic(false)
   @exclusivity(unchecked) private(set) var batch: WriteBatch!
 
   // MARK: Opening
@@ -98,8 +49,13 @@ public final class Database: @unchecked Sendable {
   public static func open(
     _ path: String, _ options: DatabaseOptions = DatabaseOptions()
   ) throws(DatabaseError) -> Database {
+    Forks.delay()
+    defer { Forks.allow() }
     var options = options
     if options.immutable { options.readOnly = true }
+    if options.takesTurns { (options.shared, options.takesTurns) = (true, !options.readOnly) }
+    // With turns, readers pin through shared memory with a real fence, so `membarrier` is of no use.
+    if options.takesTurns { options.membarrier = false }
     let (store, participant) = try openFile(path, options)
     do throws(DatabaseError) {
       return try Database(store, participant, path: path, options: options, savesAtClose: options.savesAtClose)
@@ -110,8 +66,8 @@ public final class Database: @unchecked Sendable {
     }
   }
 
-  /// Opens what `store` holds; an empty store becomes an empty database. On an error the store is the caller's to close,
-  /// who may find it closed. With `savesAtClose` false, closing is as a crash: only checkpoints last.
+  /// Opens the database in `store`, or creates one if the store is empty. After an error the caller must close the
+  /// store, which may already be closed. Without `savesAtClose`, closing acts as a crash: only checkpoints survive.
   package convenience init(
     store: any PageStore, path: String, options: DatabaseOptions, savesAtClose: Bool = false
   ) throws(DatabaseError) {
@@ -124,35 +80,39 @@ public final class Database: @unchecked Sendable {
     self.store = store
     self.path = path
     closeFailed = options.closeFailed
-    slack = options.slack
-    unsynced = Guarded(UnsyncedRegions(regionBytes: options.regionBytes))
     let opened = try Self.createOrRecover(store, participant, path: path, options: options)
     geometry = opened.geometry
     storeID = opened.meta.storeID
-    let follows = participant != nil && options.readOnly
+    checkpointer = Checkpointer(store: store, geometry: opened.geometry, regionBytes: options.regionBytes)
+    growth = FileGrowth(store: store, geometry: opened.geometry, slack: options.slack)
+    let follows = participant != nil && (options.readOnly || options.takesTurns)
     let pagesMax = follows ? Follower.pagesMax(geometry) : min(store.capacity >> geometry.shift, UInt64(dirtyBit))
     verified = options.verifiesReads ? try VerifiedPages(pages: pagesMax, newest: opened.meta.transaction) : nil
-    hints = options.guessesRecords ? RecordHints() : nil
+    hints =
+      options.usesRecordHints && (options.reservesAhead || RecordHints.suit(fileSize: store.size)) ? RecordHints() : nil
     var snapshots = SnapshotPool()
     let first = snapshots.take()
     let names = TreeNames(opened.meta.trees.map { $0.name })
     Snapshot.fill(first, from: opened.meta, limit: PageID(opened.free.pages), names: names)
     first.pointee.base = store.base
-    var follower: Follower?
+    var (follower, turns): (Follower?, WriterTurns?)
     if follows, let participant, let file = store as? FilePageStore {
-      follower = Follower(participant, store: file, path: path, geometry: geometry, verified: verified)
+      // The writer and the readers remap the file under different locks, so each has its own mapping.
+      let mapped = options.takesTurns ? try file.readOnlyMapping(path: path, options) : file
+      follower = Follower(participant, store: mapped, path: path, geometry: geometry, verified: verified)
+      if options.takesTurns { turns = WriterTurns(participant, file) }
     }
+    self.turns = turns
     readers = ReaderTable(
       capacity: options.readersMax, first: first, membarrier: options.membarrier, participant: participant,
       follower: follower)
     writer = Writer(
-      free: opened.free, snapshots: snapshots, names: names,
-      durable: opened.meta.transaction, durableSlot: opened.slot, checkpointNumber: opened.meta.checkpoint,
-      durableWords: opened.meta.words, version: opened.meta.version, durableVersion: opened.meta.version,
-      recovered: opened.meta.transaction, isShared: participant != nil, sharedSlots: opened.sharedSlots,
-      heldForEarlierReleases: participant == nil ? nil : opened.meta.heldForEarlierReleases)
+      free: opened.free, snapshots: snapshots, names: names, version: opened.meta.version,
+      checkpoints: CheckpointState(opened.meta, slot: opened.slot),
+      sharedFormat: SharedFormat(opened, isShared: participant != nil))
     batch = WriteBatch(
       geometry: geometry, allocator: self, base: store.base, verified: verified, bytesMax: options.batchBytes)
+    turns?.background.attach(self)
     try start(from: opened, readOnly: options.readOnly)
     self.savesAtClose = savesAtClose && !options.readOnly
     _ = OpenDatabases.forkHandlers
@@ -160,24 +120,27 @@ public final class Database: @unchecked Sendable {
   }
 
   private func start(from opened: Recovered, readOnly: Bool) throws(DatabaseError) {
-    if opened.isDoubtful, !readOnly, !mutant(.olderCheckpointTrusted) { try verifyDoubtful() }
+    if opened.isOtherMetaInvalid, !readOnly, turns == nil, !mutant(.olderCheckpointTrusted) {
+      try verifyFallbackCheckpoint()
+    }
     if let participant = readers.participant, participant.isFirst { exportCheckpoint(to: participant) }
-    if readOnly {
-      writer.latch = DatabaseError.readOnlyCause
+    readers.follower?.expectCopyUp()
+    if readOnly || turns != nil {
+      if readOnly { writer.latch = DatabaseError.readOnlyCause }
       // Claims a block of slots, which makes this process visible to `SharingReport`.
       if readers.follower != nil { try makeReader().free() }
     } else {
       writer.unsettled = opened.meta
-      // On a full disk reads go on, and the first write tries again.
+      // On a full disk reads still work, and the first write tries again.
       do throws(DatabaseError) { try settle() } catch {
         guard case .noSpace = error else { throw error }
       }
     }
     readers.participant?.admitOthers()
-    noteStatistics(&writer)
+    publishStatistics(&writer)
   }
 
-  /// Also inside an update, on its thread.
+  /// Runs `body` under the writer lock. The thread of an open update may call it too.
   func withWriter<R, E: Error>(_ body: (inout Writer) throws(E) -> R) throws(E) -> R {
     if writerLock.isMine { return try body(&writer) }
     writerLock.lock()
@@ -187,20 +150,22 @@ public final class Database: @unchecked Sendable {
 
   // MARK: Reading
 
-  /// A reader slot. Throws `readersFull`, `closed`, `inUse` (in a forked child).
+  /// Takes a reader slot. Throws `readersFull`, `noSpace`, `closed`, or `inUse` in a forked child.
   package func makeReader() throws(DatabaseError) -> ReaderHandle {
     guard !readers.isClosing else { throw .closed }
     try checkHome()
-    guard let (index, slot) = readers.take() else { throw .readersFull(maximum: readers.capacity) }
+    guard let (index, slot) = readers.take() else {
+      throw readers.follower?.claimFailure ?? .readersFull(maximum: readers.capacity)
+    }
     return ReaderHandle(table: readers, index: index, slot: slot, geometry: geometry, verified: verified, hints: hints)
   }
 
-  /// Runs `body` on a pinned snapshot, with a reader of its own.
+  /// Runs `body` on a pinned snapshot, using a temporary reader slot.
   func withPin<R>(_ body: (SnapshotView) throws(DatabaseError) -> R) throws(DatabaseError) -> R {
     let reader = try makeReader()
     defer { reader.free() }
     let view = reader.pin()
-    defer { if reader.unpinAsksClosing() { letGo() } }
+    defer { if reader.unpinAndCheckClosing() { closeFileIfUnpinned() } }
     try view.checkOpen()
     return try body(view)
   }
@@ -208,25 +173,22 @@ public final class Database: @unchecked Sendable {
   /// The tree of that name in the published snapshot. A tree keeps its id for as long as the database is open.
   package func tree(named name: String) -> TreeID? {
     if readers.follower != nil { return try? withPin { $0.tree(named: name) } }
-    return withWriter { writer in
-      let names = writer.names.list.prefix(namedTreesMax)
-      return name.isEmpty ? nil : names.firstIndex { isSameName($0, name) }.map { TreeID(UInt8($0)) }
-    }
+    return withWriter { TreeNames.tree(named: name, in: $0.names.list) }
   }
 
   // MARK: Writing
 
-  /// Whether the disk, when it was full, had no room for pages that the file has.
-  package var refusesOverwrites: Bool { store.refusesOverwrites }
+  /// Whether a full disk has rejected an overwrite of allocated pages.
+  package var rejectsOverwrites: Bool { store.rejectsOverwrites }
 
-  /// Runs `body` on a batch and publishes what it did, atomically; when `body` throws, nothing happened.
+  /// Runs `body` on a batch and publishes its edits atomically, or discards them if `body` throws.
   ///
-  /// Readers that pin after this returns see the batch. It is durable after the next `checkpoint`. One writer at a
-  /// time: others wait. Throws what `body` throws, `noSpace` (the disk is full; nothing happened), `latched`, `io`, `inUse`
-  /// inside another update of the thread and in a forked child.
-  package func write<R>(_ body: (WriteBatch) throws -> R) throws -> R {
+  /// Readers that pin after this returns see the batch. It is durable after the next `checkpoint`. Writers run one at a
+  /// time. Rethrows errors from `body`. Also throws `noSpace` (the batch is discarded), `latched`, `io`, and `inUse`
+  /// inside another update on this thread or in a forked child. `syncs`: the caller will make the batch durable next.
+  package func write<R>(syncs: Bool = false, _ body: (WriteBatch) throws -> R) throws -> R {
     try beginBatch()
-    defer { endBatch() }
+    defer { endBatch(syncs: syncs) }
     do {
       let result = try body(batch)
       try commitBatch()
@@ -240,16 +202,18 @@ public final class Database: @unchecked Sendable {
   // The steps of `write` and `OpenWrite`. They are inlined because every put of the server runs them.
 
   /// Takes the writer lock and opens the batch. Unless it throws, `endBatch` must follow.
-  @inline(__always) func beginBatch() throws(DatabaseError) {
-    try checkOutside()
+  @inline(__always) func beginBatch(turnBy_ns: UInt64 = .max) throws(DatabaseError) {
+    try checkOutsideUpdate()
     writerLock.lock()
+    if let turns { try enterTurn(turns, until: turnBy_ns) }
     while case .some = writer.unsettled {
       writerLock.unlock()
       try settle()
       writerLock.lock()
     }
     do throws(DatabaseError) { try checkWritable() } catch {
-      noteStatistics(&writer)
+      publishStatistics(&writer)
+      if let turns { leaveTurn(turns, syncs: false) }
       writerLock.unlock()
       throw error
     }
@@ -266,23 +230,24 @@ public final class Database: @unchecked Sendable {
   }
 
   func abortBatch() {
-    // What is still being written must not be given to others. A forked child has no thread that writes.
-    if home.isHere { try? land() }
+    // Pages that a spill is still writing must not be reused. A forked child has no spill thread.
+    if home.isHere { try? awaitWrite() }
     for (first, run) in batch.scratch.overflows where !mutant(.abandonedValuesKept) {
       releaseRun(first, count: run.pages)
     }
     batch.abandon()
-    for id in writer.free.letGoOfAll() where !mutant(.abandonedSpillsKept) { release(id, count: 1, &writer) }
+    for id in writer.free.releaseAllHeld() where !mutant(.abandonedSpillsKept) { release(id, count: 1, &writer) }
   }
 
-  @inline(__always) func endBatch() {
+  @inline(__always) func endBatch(syncs: Bool = false) {
     batch.close(isPublished: readers.current.pointee.transaction.load(ordering: .relaxed) == batch.transaction)
-    noteStatistics(&writer)
+    publishStatistics(&writer)
+    if let turns { leaveTurn(turns, syncs: syncs) }
     writerLock.unlock()
   }
 
-  /// An update cannot wait for itself, nor a child for its parent.
-  package func checkOutside() throws(DatabaseError) {
+  /// Throws `inUse` inside an update, which would wait for itself, and in a forked child.
+  package func checkOutsideUpdate() throws(DatabaseError) {
     guard home.isHere, !writerLock.isMine else { throw .inUse(path: path) }
   }
 
@@ -291,105 +256,10 @@ public final class Database: @unchecked Sendable {
   }
 
   private func checkWritable() throws(DatabaseError) {
-    if writer.isClosed { throw .closed }
-    if let cause = writer.latch { throw .latched(cause: cause) }
-    if let exporter = writer.exporter { try tendReaders(exporter) }
+    try writer.checkWritable()
+    if let exporter = writer.exporter { try checkReaders(exporter) }
   }
 
-  // MARK: Space
-
-  /// Into `sealed.numbers`.
-  func allocatePages(_ count: Int, leaving spare: Int) throws(DatabaseError) {
-    try addSlack(for: count)
-    while true {
-      if count + spare <= writer.free.available, writer.free.allocate(count, into: &sealed.numbers) { return }
-      if writer.free.allowAll() { continue }
-      try grow(by: count + spare - writer.free.reusablePages)
-    }
-  }
-
-  /// Grows the file by at least `count` pages, in steps of 2 MiB or a 32nd of the file, at most 8 MiB more than asked.
-  /// If dead readers held pages, it frees those instead, and the caller must try again.
-  func grow(by count: Int) throws(DatabaseError) {
-    try checkHome()
-    try land()
-    if reclaimFromDeparted(&writer) { return }
-    let step: UInt64 = 2 << 20
-    let size = store.size
-    let wanted = UInt64(count) << geometry.shift
-    let generous = max(wanted, min(size / 32, 8 << 20))
-    // A group's bitmap pages come out of the new pages: two for each group begun.
-    let newSize = (size + generous + UInt64(4 * geometry.pageSize) + step - 1) / step * step
-    isFull.store(true, ordering: .relaxed)
-    guard newSize <= store.capacity, newSize >> geometry.shift <= UInt64(dirtyBit) else {
-      throw .noSpace(bytes: wanted)
-    }
-    do throws(DatabaseError) { try store.grow(to: newSize) } catch {
-      // A full disk leaves the file as it was, and so does a lack of addresses; other failures leave nobody knows what.
-      switch error {
-      case .noSpace, .reservation: break
-      default: latch(error)
-      }
-      throw error
-    }
-    writer.free.extend(to: Int(newSize >> geometry.shift))
-    isFull.store(false, ordering: .relaxed)
-  }
-
-  // Readers hold the database: none is left. Also where opening failed after everything was set up.
+  // Also runs if opening fails after all properties have been initialized.
   deinit { free() }
-}
-
-// What the open batch calls, under the writer lock.
-extension Database {
-  func allocateRun(_ count: Int) throws(DatabaseError) -> PageID {
-    if count > writer.free.layout.runMax { widen() }
-    defer { writer.free.narrow() }
-    while true {
-      if count + spare <= writer.free.available, let first = writer.free.allocateRun(count) { return first }
-      if writer.free.allowAll() { continue }
-      try grow(by: count + count / 8 + max(8, spare))
-      batch.raiseLimit(to: PageID(writer.free.pages), base: store.base)
-    }
-  }
-
-  /// Wide groups begin behind the whole file. A checkpoint may still have bitmap pages in an end that a shrink has given
-  /// up but not yet cut, so this takes the end back.
-  private func widen() {
-    if writer.free.layout.firstWide == nil, !mutant(.widensIntoForgottenEnd) {
-      writer.free.extend(to: Int(min(store.size >> geometry.shift, UInt64(dirtyBit))))
-      batch.raiseLimit(to: PageID(writer.free.pages), base: store.base)
-    }
-    writer.free.widen()
-  }
-
-  func releaseRun(_ first: PageID, count: Int) { release(first, count: count, &writer) }
-
-  /// Whether the published snapshot reaches the page, or the batch has spilled it; and the batch has not replaced it.
-  func isLive(_ id: PageID) -> Bool { writer.free.isLive(id) || isHeld(id) }
-
-  /// Whether the batch has spilled it, and not replaced it.
-  func isHeld(_ id: PageID) -> Bool { writer.free.isHeld(id) }
-
-  /// The batch replaces these pages; false, and nothing is done, where one of them is not live.
-  func retire(_ first: PageID, count: Int) -> Bool {
-    isHeld(first) ? writer.free.letGo(first, count: count) : writer.free.retire(first, count: count)
-  }
-
-  /// The batch does not replace them after all.
-  func revive(_ first: PageID, count: Int, isHeld: Bool) {
-    if isHeld { writer.free.hold(first, count: count) } else { writer.free.becameLive(first, count: count) }
-  }
-
-  /// Empties the batch's memory. The pages go where they would at publication, and are used from there as published ones are. No snapshot, meta page or
-  /// bitmap knows them: after a crash, or when the batch fails, they are free.
-  func spill() throws(DatabaseError) {
-    try checkHome()
-    try land()
-    release(batch.takeFreedOwn(), &writer)
-    try sealPages()
-    for id in sealed.numbers { writer.free.hold(id, count: 1) }
-    for (first, run) in batch.scratch.overflows { writer.free.hold(first, count: run.pages) }
-    batch.depart(PageFlight(sealed.runs, to: store), limit: PageID(writer.free.pages), base: store.base)
-  }
 }

@@ -1,4 +1,4 @@
-// Every way the engine can say no. Bad input and bad files end here, never in a trap.
+// The engine's errors. Invalid input and corrupt files cause one of these, never a trap.
 
 import Glibc
 
@@ -78,11 +78,13 @@ extension DatabaseError: CustomStringConvertible {
     .io(operation: sharingPrefix + path, errno: errno, offset: 0)
   }
 
-  static let replaced = sharing("the database", ESTALE)
+  package static let replaced = sharing("the database", ESTALE)
+  static let turnTimedOut = sharing("the database", ETIMEDOUT)
 
   /// A one-line message that describes the error.
   public var description: String {
     switch self {
+    case Self.turnTimedOut: "another process has a write transaction open"
     case Self.replaced: "another file has replaced the database: close it and open it again"
     case .io(let operation, ESTALE, _) where operation.hasPrefix(Self.sharingPrefix):
       "\(operation): its contents were overwritten while it was shared; close it in every process"
@@ -90,6 +92,7 @@ extension DatabaseError: CustomStringConvertible {
       "\(operation): another process has been opening or closing it for 5 seconds, and may be stopped; try again"
     case .io(let operation, ENOTSUP, _) where operation.hasPrefix(Self.sharingPrefix):
       "\(operation): it is on a network or FUSE file system; move it to a local one, or open it unshared"
+    case .io(let operation, let errno, 0): "\(operation) failed: \(systemMessage(errno)) (errno \(errno))"
     case .io(let operation, let errno, let offset):
       "\(operation) failed at byte \(offset): \(systemMessage(errno)) (errno \(errno))"
     case .noSpace(let bytes):
@@ -113,6 +116,9 @@ extension DatabaseError: CustomStringConvertible {
     case .readersFull(SharedMemory.slotsMax):
       "too many readers: a shared file admits \(SharedMemory.blocks) reader processes with "
         + "\(SharedMemory.slotsMax) readers in all; see needletail db readers"
+    case .readersFull(SharedMemory.baseSlots):
+      "too many readers (the limit is \(SharedMemory.baseSlots)): release unused readers, raise "
+        + "`DatabaseOptions.readersMax`, or upgrade a writer of release 0.3.0"
     case .readersFull(let maximum):
       "too many readers (the limit is \(maximum)): release unused readers, or raise `DatabaseOptions.readersMax`"
     case .treesFull(let maximum): "too many trees (the limit is \(maximum))"

@@ -1,4 +1,4 @@
-// How to open a database. The defaults are right for a server on a local file system.
+// The options of `Database.open`.
 
 import Glibc
 
@@ -12,17 +12,25 @@ public struct DatabaseOptions: Sendable {
   public var reservation: UInt64 = 1 << 40
   /// Whether to create the file if it does not exist.
   public var create = true
-  /// The file is known to hold a database: one that is missing or empty was lost, and is not made anew.
+  /// The file is known to hold a database. A missing or empty file is then an error, and is not created.
   package var mustExist = false
   /// Opens the file without ever writing to it, not even for crash recovery. `update` and `sync` throw `latched`.
   /// Several processes can open a file read-only at once. They exclude writers, unless the file is `shared`.
   public var readOnly = false
   /// Whether other processes on this host may read the file while one process writes it.
   ///
-  /// The writer must set this. A `readOnly` open joins a file that is already shared even without it; with it, a writer
-  /// can also start later. The processes coordinate through a second file, whose name ends in `-shm`. On a network file
-  /// system, opening throws `io` with `ENOTSUP`.
+  /// The writer must set this option. A `readOnly` open joins a file that is already shared even without the option. If
+  /// a `readOnly` open sets it, a writer can also start later. The processes coordinate through a second file, whose
+  /// name ends in `-shm`. On a network file system, opening throws `io` with `ENOTSUP`.
   public var shared = false
+  /// A reader that cannot use the `-shm` file fails, instead of opening the file unshared and excluding writers.
+  package var mustParticipate = false
+  /// Whether other opens of the file, in any process on this host, may also write. Implies `shared`.
+  ///
+  /// An update waits while another process has an update open. Updates that are not durable are synced in the
+  /// background within a second, and at once when another process waits. Opening and reading do not change the file. An
+  /// update throws `inUse` while the file is open `immutable`, or is open for writing without this option.
+  public var takesTurns = false
   /// Opens the file read-only at its last checkpoint and excludes all writers, even if the file is `shared`.
   public var immutable = false
   /// Whether to verify a page's checksum on its first read after opening. If false, only `check` and edits verify it.
@@ -38,8 +46,8 @@ public struct DatabaseOptions: Sendable {
   /// no free page.
   public var slack = 1.0
 
-  /// Guess where records lie (`RecordHints`). Off: for comparison.
-  package var guessesRecords = true
+  /// Whether gets use `RecordHints`. Benchmarks turn it off for comparison.
+  package var usesRecordHints = true
 
   /// Called with the error when closing or releasing the database fails to make the last updates durable. Those updates
   /// are lost. Also called with `inUse` when `close` is called inside an update, which leaves the database open. The
@@ -49,12 +57,16 @@ public struct DatabaseOptions: Sendable {
     var line = "needletail: \(what): \(error)\n"
     _ = line.withUTF8 { write(STDERR_FILENO, $0.baseAddress, $0.count) }
   }
-  /// Changed pages that a batch keeps in memory: the rest of a large one goes to the file before it is published.
+  /// The bytes of dirty pages that a batch keeps in memory before it spills.
   package var batchBytes = 32 << 20
-  /// A step of a paced checkpoint. The kernel writes back whole folios, so a smaller one is of use only in tests.
+  /// The size of a step of a paced checkpoint. The kernel writes back whole folios, so only tests use a smaller one.
   package var regionBytes = 2 << 20
-  /// Off for owners that have a log of their own, and must not write after an error of it.
+  /// Whether closing and process exit run a final checkpoint. A program with a write-ahead log turns this off, because
+  /// it must not write after its log has failed.
   package var savesAtClose = true
+  /// For the one large database of a server: even a small file grows by whole huge pages, and under `ulimit -v` it
+  /// reserves half of the limit.
+  package var reservesAhead = false
 
   /// Creates the default options.
   public init() {}

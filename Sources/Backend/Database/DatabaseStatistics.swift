@@ -1,4 +1,4 @@
-// Figures about a database, for metrics and people.
+// Statistics about a database, for metrics and tools.
 import Synchronization
 
 /// The space usage of a database, and its activity since it was opened.
@@ -27,7 +27,7 @@ public struct DatabaseStatistics: Sendable, Equatable {
   public var readers = 0
 }
 
-/// What a database takes, as its last batch or shrink left it. Any thread reads it, without a lock.
+/// The sizes of a database after its last batch or shrink. Any thread may read them without a lock.
 package final class DatabaseSizes: Sendable {
   private let file = Atomic<UInt64>(0)
   private let live = Atomic<UInt64>(0)
@@ -52,39 +52,41 @@ extension Database {
 
   /// The statistics as of the last completed update or checkpoint. Does not wait for one in progress.
   public var statistics: DatabaseStatistics {
-    var figures = noted.withLock { $0 }
-    guard !readers.isClosing else { return figures }
-    if let memory = readers.follower?.participant.memory, home.isHere { noteExported(memory, &figures) }
+    var result = noted.withLock { $0 }
+    guard !readers.isClosing else { return result }
+    if let memory = readers.follower?.participant.memory, home.isHere { fillExportedStatistics(memory, &result) }
     let pinned = readers.pinned()
-    figures.oldestPinned = min(pinned.min() ?? figures.transaction, figures.transaction)
-    readers.participant?.memory.forEachPin { figures.oldestPinned = min(figures.oldestPinned, $1) }
-    figures.readers = pinned.count
-    return figures
+    result.oldestPinned = min(pinned.min() ?? result.transaction, result.transaction)
+    readers.participant?.forEachPin { result.oldestPinned = min(result.oldestPinned, $1) }
+    result.readers = pinned.count
+    return result
   }
 
-  /// The figures of a writer in another process.
-  private func noteExported(_ memory: SharedMemory, _ figures: inout DatabaseStatistics) {
+  /// Fills in the statistics of a writer in another process.
+  private func fillExportedStatistics(_ memory: SharedMemory, _ result: inout DatabaseStatistics) {
     let exported = memory.exported
-    figures.transaction = exported.transaction
-    figures.fileBytes = UInt64(exported.limit) << geometry.shift
-    figures.liveBytes = min(memory[.livePages].relaxed << geometry.shift, figures.fileBytes)
-    figures.pendingBytes = min(memory[.pendingPages].relaxed << geometry.shift, figures.fileBytes - figures.liveBytes)
+    result.transaction = exported.transaction
+    result.fileBytes = UInt64(exported.limit) << geometry.shift
+    result.liveBytes = min(memory[.livePages].relaxed << geometry.shift, result.fileBytes)
+    result.pendingBytes = min(memory[.pendingPages].relaxed << geometry.shift, result.fileBytes - result.liveBytes)
     // This includes the few meta and bitmap pages.
-    figures.reusableBytes = figures.fileBytes - figures.liveBytes - figures.pendingBytes
-    sizes.note(fileBytes: figures.fileBytes, liveBytes: figures.liveBytes)
+    result.reusableBytes = result.fileBytes - result.liveBytes - result.pendingBytes
+    sizes.note(fileBytes: result.fileBytes, liveBytes: result.liveBytes)
   }
 
-  /// Under the writer lock. Changes nothing of the writer's: lent as `inout`, since borrowing what a class holds copies it.
-  func noteStatistics(_ writer: inout Writer) {
-    var figures = writer.statistics
+  /// Under the writer lock. `writer` is `inout` only because borrowing it from its class would copy it.
+  func publishStatistics(_ writer: inout Writer) {
+    var result = writer.statistics
     let shift = geometry.shift
-    figures.fileBytes = writer.isClosed ? 0 : store.size
-    figures.liveBytes = UInt64(writer.free.livePages) << shift
-    figures.pendingBytes = UInt64(writer.reclaimer.pendingPages) << shift
-    figures.reusableBytes = UInt64(writer.free.reusablePages) << shift
-    figures.transaction = readers.current.pointee.transaction.load(ordering: .relaxed)
-    noted.withLock { $0 = figures }
-    if let exporter = writer.exporter { exporter.report(livePages: writer.free.livePages, writer.reclaimer) }
-    sizes.note(fileBytes: figures.fileBytes, liveBytes: figures.liveBytes)
+    result.fileBytes = writer.isClosed ? 0 : store.size
+    result.liveBytes = UInt64(writer.free.livePages) << shift
+    result.pendingBytes = UInt64(writer.reclaimer.pendingPages) << shift
+    result.reusableBytes = UInt64(writer.free.reusablePages) << shift
+    result.transaction = readers.current.pointee.transaction.load(ordering: .relaxed)
+    noted.withLock { $0 = result }
+    if let exporter = writer.exporter, turns == nil || writer.turn.isHeld {
+      exporter.report(livePages: writer.free.livePages, writer.reclaimer)
+    }
+    sizes.note(fileBytes: result.fileBytes, liveBytes: result.liveBytes)
   }
 }

@@ -1,12 +1,12 @@
-// Is this still the process that opened the database? A forked child has a copy of all state and the parent's file: what it
-// wrote would overwrite the parent's pages, and the parent's writer cannot see its readers.
+// Detects a forked child, which must not use an inherited database. The child's writes would overwrite the parent's
+// pages, and the parent's writer cannot see the child's readers.
 
 import Glibc
 
-/// One word that the kernel zeroes in every forked child: asking costs one load, no system call.
+/// One word that the kernel zeroes in every forked child, so that the test costs one load and no system call.
 package enum HomeProcess {
   private static let wipeOnFork: Int32 = 18  // MADV_WIPEONFORK
-  /// Nil where the kernel refuses; then nobody is taken for a child.
+  /// Nil if the kernel does not support the flag. Forks are then not detected.
   nonisolated(unsafe) private static let word: UnsafeMutablePointer<UInt64>? = {
     let size = sysconf(Int32(_SC_PAGESIZE))
     let page = mmap(nil, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0)
@@ -14,7 +14,8 @@ package enum HomeProcess {
     return page.bindMemory(to: UInt64.self, capacity: 1)
   }()
 
-  /// To be called when a database is opened. Each database keeps the mark: a child that opens one of its own is its home.
+  /// Called when a database is opened. Each database keeps a separate mark, so a forked child can use the databases
+  /// that it opens itself.
   static func mark() -> Mark {
     let life = UInt64(getpid())
     word?.pointee = life

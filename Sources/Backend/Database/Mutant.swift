@@ -1,5 +1,5 @@
-// Bugs to switch on, one at a time, to see that a test notices. Compiled only with the package trait `Mutants`; without
-// it `mutant` is the constant false and all its branches vanish. docs/internals/engine-mutants.md says what catches each.
+// Deliberate bugs, enabled one at a time to verify that a test detects each. Without the package trait `Mutants`,
+// `mutant` is the constant false and its branches are compiled out. docs/internals/engine-mutants.md lists the tests.
 
 #if Mutants
   import Glibc
@@ -71,6 +71,9 @@ enum Mutant: String, CaseIterable, Sendable {
   case widensIntoForgottenEnd
   case restartUnprotected
   case exportedLayoutIgnored
+  case handoverIgnored
+  case turnAlwaysResumed
+  case copiesKeptAcrossTurns
 }
 
 #if Mutants

@@ -1,4 +1,4 @@
-import Glibc
+import CNeedletail
 import NeedletailThreads
 
 extension OpenDatabases {
@@ -7,7 +7,7 @@ extension OpenDatabases {
   static let forkHandlers: Int32 = {
     // Initializes the list now: a handler must not wait for a lazy initializer.
     all.withLock { _ in }
-    return pthread_atfork(
+    return nt_at_fork(
       { OpenDatabases.all.lockForFork() }, { OpenDatabases.all.unlockAfterFork() },
       { OpenDatabases.all.unlockAfterFork() })
   }()

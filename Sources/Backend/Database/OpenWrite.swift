@@ -3,8 +3,8 @@
 import NeedletailThreads
 
 /// Holds the writer lock from `Database.beginWrite` until `commit` or `abort`. One thread at a time may use it, and the
-/// caller keeps the database alive. An edit invalidates all that was read before, and its arguments must not point
-/// into that.
+/// caller keeps the database alive. An edit invalidates the results of earlier reads, and its arguments must not point
+/// into them.
 package struct OpenWrite {
   private unowned(unsafe) let database: Database
   private unowned(unsafe) let batch: WriteBatch
@@ -17,10 +17,10 @@ package struct OpenWrite {
   package var transaction: UInt64 { batch.transaction }
 
   /// Changes whenever a `TreePlace` that was found earlier may have become wrong.
-  package var placesVersion: UInt64 { batch.placesGiven }
+  package var treeSlotGeneration: UInt64 { batch.catalog.generation }
 
-  /// Makes the calling thread the writer, so that its own calls fail instead of waiting for this transaction. Throws
-  /// the error that has made a commit impossible, if there is one.
+  /// Makes the calling thread the owner of the writer lock. A call on this thread that would wait for this transaction
+  /// then fails instead of deadlocking. Throws the error that has made a commit impossible, if there is one.
   package func resume() throws(DatabaseError) {
     database.writerLock.adopt()
     if let failure = batch.failure { throw failure }
@@ -28,13 +28,12 @@ package struct OpenWrite {
 
   package func commit(_ durability: Durability) throws(DatabaseError) {
     database.writerLock.adopt()
-    // Without changes there is nothing to publish, but what the transaction has read must become durable.
-    let newest = batch.isChanged ? batch.transaction : batch.transaction - 1
+    let newest = batch.transactionToSync
     do throws(DatabaseError) { try database.commitBatch() } catch {
       abort()
       throw error
     }
-    database.endBatch()
+    database.endBatch(syncs: durability == .durable)
     if durability == .durable { try database.makeDurable(newest) }
   }
 
@@ -50,66 +49,53 @@ package struct OpenWrite {
 
   /// A tree without entries if `place` is nil.
   package func slice(_ place: TreePlace?) throws(DatabaseError) -> TreeSlice {
-    guard let place else { return TreeSlice(view: TreeView(source: batch.source, root: .empty), share: 0) }
-    return TreeSlice(view: try batch.view(place.id), share: place.share)
+    guard let place else { return TreeSlice(view: TreeView(source: batch.source, root: .empty), packedID: 0) }
+    return TreeSlice(view: try batch.view(place.id), packedID: place.packedID)
   }
 
   package func treeNames() throws(DatabaseError) -> [String] {
-    let own = batch.names.prefix(namedTreesMax).filter { !$0.isEmpty }
-    return own + (batch.hasSharedTree ? try batch.view(sharedTree).sharedNames() : [])
+    let own = batch.catalog.names.prefix(namedTreesMax).filter { !$0.isEmpty }
+    return own + (batch.catalog.hasContainer ? try batch.view(containerTree).packedNames() : [])
   }
 
   // MARK: Edits
 
-  // Each edit spills afterwards, when its arguments are no longer needed.
-
   package func createTree(_ name: String) throws(DatabaseError) -> TreePlace {
-    let place = try batch.openPlace(name)
-    try batch.spillIfLarge()
-    return place
+    try batch.findOrCreateTree(name)
   }
 
   package func dropTree(_ name: String) throws(DatabaseError) {
-    _ = try batch.edit(isDeletion: true) { () throws(DatabaseError) in try batch.dropPlace(name) }
+    _ = try batch.removeTree(name)
   }
 
   package func deleteAll(in place: TreePlace) throws(DatabaseError) {
-    _ = try batch.edit(isDeletion: true) { () throws(DatabaseError) in try batch.deleteAll(place) }
+    _ = try batch.deleteAll(in: place)
   }
 
   package func put(
     _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, in place: TreePlace
   ) throws(DatabaseError) {
-    try place.withKey(key.bytes) { (key) throws(DatabaseError) in try batch.put(place.id, key, value) }
-    try batch.spillIfLarge()
+    try batch.put(key.bytes, value.bytes, in: place)
   }
 
   /// Throws `unsorted` unless `key` is greater than the tree's last key.
   package func append(
     _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, in place: TreePlace
   ) throws(DatabaseError) {
-    guard place.share == 0 else {
-      // The entries of other trees follow this tree's last entry.
-      var cursor = try slice(place).cursor()
-      if try cursor.seek(key) { throw .unsorted }
-      return try put(key, value, in: place)
-    }
-    try batch.append(place.id, key, value)
-    try batch.spillIfLarge()
+    try batch.append(key.bytes, value.bytes, in: place)
   }
 
   package func delete(_ key: UnsafeRawBufferPointer, in place: TreePlace) throws(DatabaseError) -> Bool {
-    let existed = try place.withKey(key.bytes) { (key) throws(DatabaseError) in try batch.delete(place.id, key) }
-    if existed { try batch.spillIfLarge(isDeletion: true) }
-    return existed
+    try batch.delete(key.bytes, in: place)
   }
 }
 
 extension Database {
-  /// Waits for the previous write transaction. Throws as `write` does.
-  package func beginWrite() throws(DatabaseError) -> OpenWrite {
-    makeRoom()
-    try beginBatch()
+  /// Waits for the previous write transaction. Throws as `write` does, or `turnTimedOut` if another process still has the turn at
+  /// the monotonic time `turnBy_ns`.
+  package func beginWrite(turnBy_ns: UInt64 = .max) throws(DatabaseError) -> OpenWrite {
+    checkpointIfFull()
+    try beginBatch(turnBy_ns: turnBy_ns)
     writerLock.adopt()
     return OpenWrite(self)
   }

@@ -1,4 +1,4 @@
-// Who holds old pages back: a reader that stays on a snapshot keeps all that writers have replaced since.
+// Reports the readers that prevent page reuse: a snapshot retains all of its pages that writers have since replaced.
 
 import Synchronization
 
@@ -21,7 +21,7 @@ extension Database {
   /// Readers of the newest snapshot are not listed. A reader that appears in two calls with the same transaction number
   /// has kept its snapshot open between them. In a shared database, only the writer has this list.
   public var readersHoldingBack: [ReaderReport] {
-    // In a forked child nobody is left to let go of the lock.
+    // A forked child must not take the writer lock, because its holder may exist only in the parent.
     guard home.isHere else { return [] }
     return withWriter { writer in
       guard !writer.isClosed, readers.follower == nil else { return [] }
@@ -32,10 +32,12 @@ extension Database {
         let held = UInt64(writer.reclaimer.pages(heldBy: transaction)) << geometry.shift
         reports.append(ReaderReport(slot: slot, transaction: transaction, heldBytes: held, process: process))
       }
-      _ = reclaimFromDeparted(&writer)
+      _ = reclaimFromDeadReaders(&writer)
       readers.forEachPin { add($0, $1, process: nil) }
-      if let memory = writer.exporter?.participant.memory {
-        memory.forEachPin { add($0, $1, process: memory.process(ofBlock: $0 / SharedMemory.blockSlots).pid) }
+      if let participant = writer.exporter?.participant {
+        participant.forEachPin {
+          add($0, $1, process: participant.memory.process(ofBlock: $0 / SharedMemory.blockSlots).pid)
+        }
       }
       return reports.sorted { ($0.transaction, $0.slot) < ($1.transaction, $1.slot) }
     }

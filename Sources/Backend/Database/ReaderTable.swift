@@ -1,26 +1,25 @@
-// The reader slots: a table of epochs, one cache-line pair each, where a reader says which snapshot it looks at.
+// The reader table: each reader publishes the transaction of its snapshot in a slot of two cache lines.
 //
-// Why a reader never sees a page that was reused under it:
+// A page is never reused while a reader can see it:
 //
 //   reader                                writer (before it reuses pages)
 //   1 s = published                       1 published = new snapshot
 //   2 slot = s.transaction                2 barrier
 //   3 barrier                             3 read all slots, and the published transaction
-//   4 published = s still? else again
+//   4 published is still s? else retry
 //
-// Suppose the writer's read of the slots missed a reader's store (2). Then, by the barriers, the reader's re-load (4)
-// happens after the writer's publication (1): it sees the new snapshot, and retries with that one, which the writer counts
-// as pinned while it is the published one. If the store was seen, the pages of s are kept. Either way what the reader
-// goes on with is kept.
+// If the writer's scan sees the reader's store (2), it keeps the pages of s. If the scan misses the store, the barriers
+// order the reader's reload (4) after the publication (1). The reader then retries with the new snapshot, which counts
+// as pinned while it is published.
 //
-// The table grows, under a lock that the writer's read of the slots takes too: a slot that this did not find was taken after it,
-// so that its reader sees the new snapshot from the start. Pins take no lock.
+// The table grows under a lock that the scan takes too. A slot that the scan did not find was therefore taken later,
+// and its reader sees the new snapshot from the start. Pins take no lock.
 //
-// The reader's barrier is a compiler fence when the kernel gives us membarrier(2): the writer's call then makes every
-// running thread pass a full barrier, and threads not running have passed one. Where it is refused the reader
-// pays for a real fence (60–90 ns in a pointer-chasing loop, hence the trouble).
+// With membarrier(2), the reader's barrier is only a compiler fence: the writer's call makes every running thread
+// execute a full barrier, and descheduled threads already have. Without it the reader executes a real fence, which
+// costs 60–90 ns in a pointer-chasing loop.
 //
-// A process that reads what another one writes has its slots in shared memory, and pins through `SharedPin`.
+// Readers in another process have their slots in shared memory, and pin through `SharedPin`.
 
 import CNeedletail
 import NeedletailThreads
@@ -28,26 +27,26 @@ import Synchronization
 
 /// Unchecked Sendable: the slots are atomics, the rest is immutable.
 final class ReaderTable: @unchecked Sendable {
-  /// No transaction has this number.
+  /// The value of a slot without a pin. No transaction has this number.
   static var idle: UInt64 { 0 }
-  /// Two cache lines: the adjacent-line prefetcher makes neighbours share.
+  /// Two cache lines, because the adjacent-line prefetcher would cause false sharing.
   static let stride = 128
 
-  /// At most so many readers.
+  /// The maximum number of readers.
   let capacity: Int
   let usesMembarrier: Bool
   let participant: Participant?
   let follower: Follower?
   private let slots = Guarded(Slots())
   let published: UnsafeMutablePointer<Atomic<UInt>>
-  /// Beside the published pointer, whose line every reader has: 1 when the database closes.
+  /// 1 when the database is closing. It shares the cache line of `published`, which every reader loads anyway.
   private var closing: UnsafeMutablePointer<Atomic<UInt>> { published + 1 }
 
-  /// Slots never move: readers have their addresses.
+  /// Slots never move, because readers hold their addresses.
   private struct Slots {
     var pieces: [UnsafeMutableRawPointer] = []
     var isTaken: [Bool] = []
-    /// None is free before the first of these, none taken from the second on.
+    /// All slots before `free` are taken, and all from `end` on are free.
     var free = 0
     var end = 0
 
@@ -61,10 +60,10 @@ final class ReaderTable: @unchecked Sendable {
       isTaken += repeatElement(false, count: ReaderTable.piece)
     }
   }
-  /// Slots are added so many at a time.
+  /// The number of slots that are added at a time.
   static let piece = 32
 
-  /// Idle slots. Nil if shared memory has none left.
+  /// Allocates `piece` idle slots. Returns nil if shared memory has none left.
   private func makePiece() -> UnsafeMutableRawPointer? {
     if let follower { return follower.claimBlock().map { UnsafeMutableRawPointer($0) } }
     let memory = UnsafeMutableRawPointer.allocate(byteCount: Self.stride * Self.piece, alignment: Self.stride)
@@ -78,7 +77,7 @@ final class ReaderTable: @unchecked Sendable {
     self.capacity = follower == nil ? capacity : min(capacity, SharedMemory.slotsMax)
     (self.participant, self.follower) = (participant, follower)
     usesMembarrier = membarrier && nt_membarrier_register() == 0
-    // A line of its own.
+    // A cache line of its own.
     published = UnsafeMutableRawPointer.allocate(byteCount: Self.stride, alignment: Self.stride)
       .bindMemory(to: Atomic<UInt>.self, capacity: 2)
     published.initialize(to: Atomic(UInt(bitPattern: first)))
@@ -91,7 +90,7 @@ final class ReaderTable: @unchecked Sendable {
     if follower == nil { slots.withLock { slots in for piece in slots.pieces { piece.deallocate() } } }
   }
 
-  /// A slot for a new reader; nil where there are as many as there may be.
+  /// Takes a slot for a new reader. Returns nil if the table is full.
   func take() -> (index: Int, slot: UnsafeMutablePointer<Atomic<UInt64>>)? {
     slots.withLock { slots in
       while slots.free < slots.end, slots.isTaken[slots.free] { slots.free += 1 }
@@ -139,7 +138,7 @@ final class ReaderTable: @unchecked Sendable {
     set { closing.pointee.store(newValue ? 1 : 0, ordering: .relaxed) }
   }
 
-  /// Epochs of all pinned readers, unsorted. The writer's half of the argument above.
+  /// The epochs of all pinned readers, unsorted.
   func pinned() -> [UInt64] {
     var epochs: [UInt64] = []
     epochs.reserveCapacity(16)
@@ -147,7 +146,7 @@ final class ReaderTable: @unchecked Sendable {
     return epochs
   }
 
-  /// The same, with the readers' slots.
+  /// The writer's half of the protocol above.
   func forEachPin(_ body: (_ slot: Int, _ epoch: UInt64) -> Void) {
     if usesMembarrier { _ = nt_membarrier() } else { atomicMemoryFence(ordering: .sequentiallyConsistent) }
     slots.withLock { slots in
@@ -159,8 +158,8 @@ final class ReaderTable: @unchecked Sendable {
   }
 }
 
-/// One reader's slot: pin, look, unpin. Trivial, so that a reactor can hold it in its own state; used by one thread at a
-/// time, and given back with `free()` before the database closes.
+/// One reader's slot. A trivial type, so that a reactor can store it inline. One thread at a time may use it, and
+/// `free()` must be called before the database is freed.
 package struct ReaderHandle {
   private let slot: UnsafeMutablePointer<Atomic<UInt64>>
   private let published: UnsafeMutablePointer<Atomic<UInt>>
@@ -205,7 +204,7 @@ package struct ReaderHandle {
       let transaction = snapshot.pointee.transaction.load(ordering: .relaxed)
       slot.pointee.store(transaction, ordering: .relaxed)
       orderAfterSlot()
-      // Same pointer and same number: not recycled in between (transactions are never used twice).
+      // Transaction numbers are never reused, so the same pointer and number prove that it was not recycled.
       if _fastPath(
         published.pointee.load(ordering: .acquiring) == bits
           && snapshot.pointee.transaction.load(ordering: .relaxed) == transaction)
@@ -215,7 +214,7 @@ package struct ReaderHandle {
     }
   }
 
-  /// A snapshot that this has pinned.
+  /// `snapshot` must be pinned by this handle.
   func view(of snapshot: SnapshotPointer) -> SnapshotView {
     SnapshotView(
       snapshot: snapshot, base: snapshot.pointee.base.unsafelyUnwrapped, shift: shift, pageSize: pageSize,
@@ -225,8 +224,9 @@ package struct ReaderHandle {
   /// The view's pages may be reused from here on.
   package func unpin() { slot.pointee.store(ReaderTable.idle, ordering: .releasing) }
 
-  /// `unpin`, and whether the database is closing: then its file may have waited for this (`Database.letGo`).
-  package func unpinAsksClosing() -> Bool {
+  /// Unpins, and returns whether the database is closing. If it is, the caller must call
+  /// `Database.closeFileIfUnpinned`.
+  package func unpinAndCheckClosing() -> Bool {
     unpin()
     orderAfterSlot()
     return (published + 1).pointee.load(ordering: .relaxed) != 0
@@ -242,7 +242,7 @@ package struct ReaderHandle {
     }
   }
 
-  /// Gives the slot back. The handle must not be used again.
+  /// Releases the slot. The handle must not be used again.
   package func free() {
     shared?.deinitialize(count: 1).deallocate()
     table._withUnsafeGuaranteedRef { $0.give(back: index) }

@@ -1,6 +1,6 @@
-// Private memory for the pages of a batch until they are published. A page gets its number only at publication, so that
-// pages which come and go inside a batch cost nothing and the numbers of the rest can be contiguous. A batch that grows large
-// goes to the file in parts, to which nothing refers before it is published (`Database.spill`): so its memory has a bound.
+// Private memory for the dirty pages of a batch. A page gets its number only at publication, so pages that are freed
+// within the batch cost nothing, and the others can be contiguous. A large batch bounds this memory by spilling
+// (`Database.spill`).
 
 import Glibc
 
@@ -16,18 +16,19 @@ final class ScratchPages {
   @exclusivity(unchecked) private var table: UnsafeMutablePointer<UnsafeMutableRawPointer>
   @exclusivity(unchecked) private var capacity = 0
   @exclusivity(unchecked) private var slabs: [UnsafeMutableRawPointer] = []
-  /// Pages that are being written, or were last, and the memory that they are in. Others get it when the next ones go.
-  @exclusivity(unchecked) private(set) var flight: PageFlight?
-  @exclusivity(unchecked) private var away: [UnsafeMutableRawPointer] = []
-  @exclusivity(unchecked) private var overflowsAway: [PageID: OverflowRun] = [:]
-  /// Pages that the file has.
+  /// The latest spill, and the memory of its pages. That memory is reused after the next spill.
+  @exclusivity(unchecked) private(set) var spillWrite: SpillWrite?
+  @exclusivity(unchecked) private var spilledSlabs: [UnsafeMutableRawPointer] = []
+  @exclusivity(unchecked) private var spilledOverflows: [PageID: OverflowRun] = [:]
+  /// The number of pages in the file.
   @exclusivity(unchecked) var fileLimit: PageID = 0
   @exclusivity(unchecked) private var inUse: [Bool] = []
   @exclusivity(unchecked) private var unused: [Int] = []
   @exclusivity(unchecked) private var used = 0
-  /// The first pages hold what the latest published batch wrote, as far as `used` has not reached them. See `number`.
+  /// The pages at indexes from `used` to below this count still hold what the last published batch wrote. `number` has
+  /// their page numbers.
   @exclusivity(unchecked) private var publishedCount = 0
-  /// Values in runs of pages, which do have their numbers already: a leaf refers to them by number.
+  /// Overflow runs. They are numbered at once, because leaves refer to them by number.
   @exclusivity(unchecked) private(set) var overflows: [PageID: OverflowRun] = [:]
   @exclusivity(unchecked) private var overflowPages = 0
 
@@ -44,12 +45,12 @@ final class ScratchPages {
 
   deinit {
     for run in overflows.values { run.memory.deallocate() }
-    for run in overflowsAway.values { run.memory.deallocate() }
-    for slab in slabs + away { slab.deallocate() }
+    for run in spilledOverflows.values { run.memory.deallocate() }
+    for slab in slabs + spilledSlabs { slab.deallocate() }
     table.deallocate()
   }
 
-  /// A page of undefined contents.
+  /// Returns a page with undefined contents.
   func allocate() -> PageID {
     if let index = unused.popLast() {
       inUse[index] = true
@@ -61,13 +62,17 @@ final class ScratchPages {
     return PageID(used - 1) | dirtyBit
   }
 
-  /// The next page, if its memory still holds the published page `id` from the previous batch. Small batches mostly edit the
-  /// same pages in the same order, and such a page needs no copy and no checksum.
+  /// The page that `allocate` returns next, if its memory still holds the published page `id` from the previous batch.
+  /// That page then needs no copy and no checksum. This is common, because small batches mostly edit the same pages in
+  /// the same order.
   @inline(__always) func upcomingCopy(of id: PageID) -> UnsafeRawPointer? {
     used < publishedCount && number[used] == id && unused.isEmpty ? UnsafeRawPointer(table[used]) : nil
   }
 
-  /// Where the page after the next one is likely to be.
+  /// Called when another writer may have reused the page numbers of the last batch.
+  func forgetPublished() { publishedCount = 0 }
+
+  /// The likely address of the second page to be allocated from now, for a prefetch.
   var upcoming: UnsafeRawPointer? {
     used > Self.cachedPages && used + 1 < capacity ? UnsafeRawPointer(table[used + 1]) : nil
   }
@@ -86,7 +91,7 @@ final class ScratchPages {
     capacity += Self.slabPages
   }
 
-  /// The page is no longer part of the batch.
+  /// Removes the page from the batch.
   func release(_ id: PageID) {
     let index = Int(id & ~dirtyBit)
     assert(inUse[index])
@@ -96,7 +101,7 @@ final class ScratchPages {
 
   @inline(__always) subscript(_ id: PageID) -> UnsafeMutableRawPointer { table[Int(id & ~dirtyBit)] }
 
-  /// The page behind a reference, or nil for one this batch never gave out.
+  /// Returns nil if this batch has no such page.
   func page(_ id: PageID) -> UnsafeRawPointer? {
     let index = Int(id & ~dirtyBit)
     return index < used && inUse[index] ? UnsafeRawPointer(table[index]) : nil
@@ -110,7 +115,7 @@ final class ScratchPages {
   }
 
   func overflowValue(_ first: PageID) -> UnsafeRawBufferPointer? {
-    (overflows[first] ?? overflowsAway[first]).map {
+    (overflows[first] ?? spilledOverflows[first]).map {
       UnsafeRawBufferPointer(start: $0.memory + headerSize, count: $0.valueLength)
     }
   }
@@ -125,11 +130,11 @@ final class ScratchPages {
   // MARK: Publication
 
   var liveCount: Int { used - unused.count }
-  /// Pages in memory, those of values among them.
+  /// The number of pages in memory, including overflow pages.
   var pages: Int { liveCount + overflowPages }
 
-  /// Gives each page its number, in the order of first use, and mends the references between them.
-  /// `body` is called with each page in ascending order of number.
+  /// Numbers the pages in order of first use, updates the references between them and sets their checksums. Calls
+  /// `body` with each page in that order.
   func seal(numbers: [PageID], body: (PageID, UnsafeMutableRawPointer) -> Void) {
     assert(numbers.count == liveCount)
     publishedCount = 0
@@ -156,35 +161,36 @@ final class ScratchPages {
   @exclusivity(unchecked) private var number: [PageID] = []
   func numberAfterSeal(_ id: PageID) -> PageID { id & dirtyBit != 0 ? number[Int(id & ~dirtyBit)] : id }
 
-  /// All pages are on their way to the file, after those before have landed.
-  func depart(_ flight: PageFlight) {
-    for run in overflowsAway.values { run.memory.deallocate() }
-    overflowsAway = overflows
+  /// Hands all pages over to a spill. The previous spill must have completed.
+  func beginSpill(_ spillWrite: SpillWrite) {
+    for run in spilledOverflows.values { run.memory.deallocate() }
+    spilledOverflows = overflows
     overflows = [:]
-    let free = away
-    away = slabs
+    let free = spilledSlabs
+    spilledSlabs = slabs
     slabs = []
     capacity = 0
     for slab in free { add(slab: slab) }
-    self.flight = flight
+    self.spillWrite = spillWrite
     forgetPages()
   }
 
-  /// Waits until the departed pages are in the file, and frees their memory.
-  func awaitFlight() throws(DatabaseError) {
-    try flight?.land()
-    forgetFlight()
+  /// Waits until the spilled pages are in the file, and frees their memory.
+  func awaitSpill() throws(DatabaseError) {
+    try spillWrite?.awaitWrite()
+    forgetSpill()
   }
 
-  private func forgetFlight() {
-    for run in overflowsAway.values { run.memory.deallocate() }
-    overflowsAway = [:]
-    for slab in away { slab.deallocate() }
-    away = []
-    flight = nil
+  private func forgetSpill() {
+    for run in spilledOverflows.values { run.memory.deallocate() }
+    spilledOverflows = [:]
+    for slab in spilledSlabs { slab.deallocate() }
+    spilledSlabs = []
+    spillWrite = nil
   }
 
-  /// Forgets all pages; keeps some of the memory for the next batch. `isPublished`: they are in the published snapshot.
+  /// Discards all pages, and keeps some memory for the next batch. `isPublished`: the pages are in the published
+  /// snapshot.
   func reset(isPublished: Bool) {
     if used > 0 {
       publishedCount = isPublished || mutant(.abandonedPagesReused) ? min(used, number.count, Self.slabPages) : 0
@@ -193,7 +199,7 @@ final class ScratchPages {
       for run in overflows.values { run.memory.deallocate() }
       overflows.removeAll(keepingCapacity: true)
     }
-    if flight != nil { forgetFlight() }
+    if spillWrite != nil { forgetSpill() }
     forgetPages()
     let kept = max(1, Self.keptBytes / (pageSize * Self.slabPages))
     while slabs.count > kept {

@@ -2,24 +2,25 @@
 
 import Synchronization
 
-/// Words of a database that its user sets in the same commit as data (applied index, revision, …).
+/// The number of user words, which are committed atomically with the data (applied index, revision and so on).
 let wordsMax = 8
 typealias UserWords = InlineArray<8, UInt64>
 
-/// Snapshots live in a pool and are recycled, never unmapped: a reader may look at one that has just been recycled
-/// before it notices that the published pointer moved on (see `ReaderTable`). `transaction` is atomic for that one
-/// look; all else is read only by who has pinned the snapshot.
+/// Snapshots are recycled through a pool and never freed while the database is open, because a reader may load
+/// `transaction` from a recycled one before it notices that the published pointer has changed (see `ReaderTable`). All
+/// other fields are read only under a pin.
 struct Snapshot: ~Copyable {
   let transaction: Atomic<UInt64>
-  /// Where the file was mapped when this was published.
+  /// The address of the file's mapping at publication.
   var base: UnsafeRawPointer?
-  /// Pages in the file; 0 in a snapshot that only says that the database is closed, or that carries `failure`.
+  /// The number of pages in the file. 0 in the final snapshot of a closed database, and in one that carries `failure`.
   var limit: PageID = 0
   var treeCount = 0
   var words: UserWords
   var roots: InlineArray<49, TreeRoot>
   var labels: InlineArray<49, TreeLabel>
-  /// Which `TreeNames` the labels are of: they rarely change, and are copied only then.
+  /// The value of `TreeNames.naming` when `labels` was filled. Labels rarely change, and are copied only after a
+  /// change.
   var naming = 0
   /// Why a reader of a shared database got no snapshot.
   var failure: DatabaseError?
@@ -35,10 +36,16 @@ struct Snapshot: ~Copyable {
 /// The names of all trees, in the order of their ids.
 struct TreeNames {
   private(set) var list: [String]
-  /// Counts the changes. 0 is a new snapshot's.
+  /// Counts the changes of `list`. It starts at 1, so that it differs from the 0 of a snapshot that has no labels yet.
   private(set) var naming = 1
 
   init(_ list: [String]) { self.list = list }
+
+  /// Finds a tree that has its own root.
+  @inline(__always) static func tree(named name: String, in list: [String]) -> TreeID? {
+    guard !name.isEmpty else { return nil }
+    return list.prefix(namedTreesMax).firstIndex { isSameName($0, name) }.map { TreeID(UInt8($0)) }
+  }
 
   mutating func update(_ list: [String]) {
     self.list = list
@@ -62,10 +69,10 @@ struct SnapshotPool {
     return snapshot
   }
 
-  /// No longer published; readers may still have it pinned.
+  /// Takes a snapshot that is no longer published, but may still be pinned.
   mutating func retire(_ snapshot: SnapshotPointer) { retired.append(snapshot) }
 
-  /// Makes retired snapshots idle that no epoch in `epochs` (ascending) holds.
+  /// Makes a retired snapshot reusable unless its transaction is in `epochs`, which is ascending.
   mutating func recycle(epochs: [UInt64]) {
     for i in retired.indices.reversed() where !epochs.contains(retired[i].pointee.transaction.load(ordering: .relaxed))
     {
@@ -115,9 +122,9 @@ package struct SnapshotView {
   /// Names of all trees, in the order of their ids; empty where one was dropped.
   package var treeNames: [String] { (0..<snapshot.pointee.treeCount).map { snapshot.pointee.labels[$0].name } }
 
-  /// The tree that further ones share, where there are any.
-  var sharedTree: TreeView? {
-    snapshot.pointee.treeCount > namedTreesMax ? tree(NeedletailBackend.sharedTree) : nil
+  /// The container of the packed trees, if there is one.
+  var containerTree: TreeView? {
+    snapshot.pointee.treeCount > namedTreesMax ? tree(NeedletailBackend.containerTree) : nil
   }
 
   package func tree(_ id: TreeID) -> TreeView {
@@ -130,7 +137,7 @@ package struct SnapshotView {
 }
 
 extension Snapshot {
-  /// Field by field: a reader that comes late may look at the transaction of a recycled snapshot meanwhile (see
+  /// Assigns field by field: a late reader may load the transaction of a recycled snapshot meanwhile (see
   /// `ReaderTable`), so the writer must not access the whole value.
   static func fill(
     _ snapshot: SnapshotPointer, transaction: UInt64, limit: PageID, roots: [TreeRoot],

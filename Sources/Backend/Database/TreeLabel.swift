@@ -1,10 +1,10 @@
 // A tree's name as a snapshot carries it: 32 bytes, so that readers find a tree without a lock or an allocation.
 
-/// The name's length, its bytes, zeros. Longer names are in the shared tree.
+/// The name's length, its bytes, and zero padding. Trees with longer names are packed.
 struct TreeLabel: Equatable {
   private(set) var words = SIMD4<UInt64>(repeating: 0)
 
-  /// What a slot without a tree has; no name gives it.
+  /// The label of an unused slot. No name has it.
   static let none = TreeLabel()
 
   private init() {}

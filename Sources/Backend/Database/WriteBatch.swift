@@ -1,159 +1,93 @@
-// A batch of edits: built in scratch memory, published at once or not at all. How trees change is in the extensions of
-// this type under Tree/.
+// A batch of edits, built in scratch memory and published atomically. The tree algorithms are in the extensions under
+// Tree/.
 
 import CNeedletail
 import Glibc
 import Synchronization
 
-/// The edits of one `Database.write` call. Used by one thread, and only inside that call: kept longer, its methods
-/// throw `batchClosed`. Every method either does the whole edit or throws and changes nothing a reader of the batch
-/// can see.
+/// The edits of one `Database.write` call. One thread uses it, and only inside that call: afterwards its methods throw
+/// `batchClosed`. Each method either completes its edit, or throws and leaves the batch's contents unchanged.
 ///
-/// Its state and that of `ScratchPages` is used by one thread, and no access to a part of it calls what uses that part: so
-/// exclusive access need not be noted at run time, which took a tenth of a bulk load.
+/// No access to a field of this class or of `ScratchPages` calls code that uses the same field. The run-time
+/// exclusivity checks, which took a tenth of a bulk load, are therefore disabled.
 package final class WriteBatch {
-  struct PathStep {
-    var page: UnsafeMutableRawPointer
-    var index: Int
-  }
-
   let geometry: PageGeometry
   let scratch: ScratchPages
-  /// Not counted, which would cost each page several atomic steps: it is used only while the batch is open, within a call of its.
+  /// Not retained, which would cost several atomic operations for each page. The database outlives the open batch.
   private unowned(unsafe) let allocator: Database
   @exclusivity(unchecked) private var base: UnsafeRawPointer
   private let verified: VerifiedPages?
   @exclusivity(unchecked) private(set) var isOpen = false
   @exclusivity(unchecked) private(set) var transaction: UInt64 = 0
   @exclusivity(unchecked) private(set) var limit: PageID = 0
-  @exclusivity(unchecked) var roots: [TreeRoot] = []
-  @exclusivity(unchecked) private(set) var names: [String] = []
-  /// Whether `names` is not what the batch began with.
-  @exclusivity(unchecked) private(set) var hasNewNames = false
   @exclusivity(unchecked) private(set) var words = UserWords(repeating: 0)
-  /// Published pages that the batch replaced; `freed` is this batch's transaction.
-  @exclusivity(unchecked) private(set) var freed: [FreedPage] = []
-  @exclusivity(unchecked) private(set) var freedPages = 0
-  /// Places of `freed` before this one have been looked at by `takeFreedOwn`.
-  @exclusivity(unchecked) private var foreignFreed = 0
-  @exclusivity(unchecked) private(set) var hasSpilled = false
-  /// Pages in memory beyond which `relieve` spills.
-  private let pagesMax: Int
-  /// Pages that `edit` keeps in memory beyond `pagesMax`, because the file had no room for them.
-  @exclusivity(unchecked) private var unplacedPages = 0
-  /// Format that the edits need.
+  /// The format version that the edits need.
   @exclusivity(unchecked) private(set) var version = FormatVersion.first
-  /// What left an edit half done: nothing of the batch may be published.
+  /// An error that left an edit incomplete. The batch must then not be published.
   @exclusivity(unchecked) private(set) var failure: DatabaseError?
-  /// Edits begun, also those that failed: either may have moved entries.
+  /// Counts the edits, including failed ones, which may also have moved entries.
   @exclusivity(unchecked) private(set) var edits: UInt64 = 0
-  /// Moves on when a tree loses its place, which others may get: it is dropped, or the batch that made it comes to nothing.
-  /// Begins anywhere, so that what was found in another database is looked up by name.
-  @exclusivity(unchecked) var placesGiven = UInt64.random(in: 0...(.max / 2))
-  /// Whether the batch has made a tree that may have been found by name.
-  @exclusivity(unchecked) var givesPlaces = false
-  /// Anything to publish?
+  /// Whether there is anything to publish.
   @exclusivity(unchecked) private(set) var isChanged = false
 
-  /// The branches from the root to the leaf of the last descent, all of them scratch pages.
-  let path: UnsafeMutablePointer<PathStep>
-  @exclusivity(unchecked) var depth = 0
-  /// Room for two pages, and for keys with 8 bytes more than the longest.
-  let pageBuffer: UnsafeMutableRawPointer
-  let siblingBuffer: UnsafeMutableRawPointer
-  let separatorBuffer: UnsafeMutableRawPointer
-  let fenceBuffer: UnsafeMutableRawPointer
-  let entryBuffer: UnsafeMutableRawPointer
-  /// For the fences of a page that is taken up.
-  let lowBuffer: UnsafeMutableRawPointer
-  let highBuffer: UnsafeMutableRawPointer
-  /// The leaf and index of the last insertion: a run of ascending keys in the middle of a tree splits like an append.
-  @exclusivity(unchecked) var lastInsert: (leaf: PageID, index: Int) = (0, -1)
-  /// Moves on whenever `path` and the pages along it may change.
-  @exclusivity(unchecked) var descents: UInt64 = 0
+  @exclusivity(unchecked) var catalog = TreeCatalog()
+  @exclusivity(unchecked) private(set) var replaced = ReplacedPages()
+  @exclusivity(unchecked) private(set) var spillBudget: SpillBudget
+  @exclusivity(unchecked) var descent = Descent()
   @exclusivity(unchecked) var expected = ExpectedLeaves()
-  /// Where `append` goes on, and the branches above that.
-  let appendPath = UnsafeMutablePointer<PathStep>.allocate(capacity: depthLimit)
-  @exclusivity(unchecked) var appendPosition: AppendPosition?
+  let buffers: EditBuffers
+
+  @inline(__always) var path: UnsafeMutablePointer<PathStep> { descent.path }
+  @inline(__always) var depth: Int { descent.depth }
 
   init(
     geometry: PageGeometry, allocator: Database, base: UnsafeRawPointer, verified: VerifiedPages?,
     bytesMax: Int
   ) {
-    pagesMax = bytesMax / geometry.pageSize
+    spillBudget = SpillBudget(pagesMax: bytesMax / geometry.pageSize)
     self.verified = verified
     self.geometry = geometry
     self.allocator = allocator
     self.base = base
     scratch = ScratchPages(pageSize: geometry.pageSize)
-    path = .allocate(capacity: depthLimit)
-    pageBuffer = .allocate(byteCount: geometry.pageSize, alignment: 64)
-    siblingBuffer = .allocate(byteCount: geometry.pageSize, alignment: 64)
-    separatorBuffer = .allocate(byteCount: geometry.pageSize + 8, alignment: 64)
-    fenceBuffer = .allocate(byteCount: geometry.pageSize + 8, alignment: 64)
-    entryBuffer = .allocate(byteCount: geometry.pageSize + 8, alignment: 64)
-    lowBuffer = .allocate(byteCount: geometry.pageSize + 8, alignment: 64)
-    highBuffer = .allocate(byteCount: geometry.pageSize + 8, alignment: 64)
+    buffers = EditBuffers(pageSize: geometry.pageSize)
   }
 
   deinit {
-    path.deallocate()
-    appendPath.deallocate()
-    pageBuffer.deallocate()
-    siblingBuffer.deallocate()
-    separatorBuffer.deallocate()
-    fenceBuffer.deallocate()
-    entryBuffer.deallocate()
-    lowBuffer.deallocate()
-    highBuffer.deallocate()
+    descent.free()
+    buffers.free()
   }
 
-  // MARK: Life of a batch
+  // MARK: Lifecycle
 
   func open(after snapshot: SnapshotPointer, base: UnsafeRawPointer, names: [String]) {
     transaction = snapshot.pointee.transaction.load(ordering: .relaxed) + 1
     raiseLimit(to: snapshot.pointee.limit, base: base)
-    if roots.count != snapshot.pointee.treeCount { roots = snapshot.pointee.rootList }
-    roots.withUnsafeMutableBufferPointer { roots in for i in roots.indices { roots[i] = snapshot.pointee.roots[i] } }
-    self.names = names
+    catalog.open(after: snapshot, names: names)
     words = snapshot.pointee.words
-    hasNewNames = false
-    givesPlaces = false
     isOpen = true
     isChanged = false
     version = FormatVersion.first
     failure = nil
-    lastInsert = (0, -1)
-    forgetPositions()
+    descent.forgetInsert()
+    descent.forgetPositions()
   }
 
-  /// Pages have gone otherwise than by a descent.
-  func forgetPositions() {
-    appendPosition = nil
-    descents &+= 1
-  }
-
-  /// Nothing is replaced: the batch is not published.
+  /// Undoes the batch's page replacements, because it will not be published.
   func abandon() {
     keep(from: 0)
-    if givesPlaces, !mutant(.placesKeptByAbandoned) { placesGiven &+= 1 }
+    catalog.abandon()
   }
 
   func close(isPublished: Bool) {
     isOpen = false
-    forgetPositions()
-    freed.removeAll(keepingCapacity: freed.count <= Self.keptFreedMax)
-    freedPages = 0
-    foreignFreed = 0
-    hasSpilled = false
-    unplacedPages = 0
+    descent.forgetPositions()
+    replaced.removeAll()
+    spillBudget.reset()
     scratch.reset(isPublished: isPublished)
   }
 
-  /// Places of `freed` that memory is kept for between batches.
-  private static let keptFreedMax = 1 << 16
-
-  /// The file grew while the batch was open, and may have moved. What the batch has at hand stays where it is until it closes.
+  /// The file has grown and may have been remapped. Pointers into the old mapping stay valid until the batch closes.
   func raiseLimit(to limit: PageID, base: UnsafeRawPointer) {
     self.limit = limit
     self.base = base
@@ -162,162 +96,58 @@ package final class WriteBatch {
 
   // MARK: Large batches
 
-  /// To be called between the edits of a batch that may grow large: what it has in memory beyond a bound goes to its place in
-  /// the file, where nothing refers to it before the batch is published. True where that has happened: then whatever the batch
-  /// gave to read is void, as after an edit, whichever tree it is of.
-  @discardableResult package func relieve() throws(DatabaseError) -> Bool {
+  /// Spills the dirty pages if they exceed their budget. A batch that may grow large calls this between edits. A result
+  /// of true invalidates all earlier reads of the batch, in every tree.
+  ///
+  /// A failed spill fails the batch. The exception is a full disk after an edit that only deleted: deletions must work
+  /// then, and later ones may free the pages that found no space.
+  @discardableResult @inline(__always)
+  package func spillIfNeeded(isDeletion: Bool = false) throws(DatabaseError) -> Bool {
     guard isOpen else { throw .batchClosed }
-    guard scratch.pages > pagesMax else { return false }
-    if let failure { throw failure }
-    do throws(DatabaseError) { try allocator.spill() } catch {
-      fail(error)
-      throw error
-    }
+    guard _slowPath(spillBudget.isExceeded(by: scratch.pages)) else { return false }
+    try spill(isDeletion: isDeletion)
     return true
   }
 
-  /// Runs one edit for an embedding program, and then spills if the batch has outgrown its memory.
-  ///
-  /// The spill comes last, so the edit's arguments may point into the batch's own pages. The result must not. If the
-  /// spill fails, so does the batch.
-  @inline(__always) package func edit<R>(
-    isDeletion: Bool = false, _ body: () throws(DatabaseError) -> R
-  ) throws(DatabaseError) -> R {
-    if let failure { throw failure }
-    edits &+= 1
-    let result = try body()
-    try spillIfLarge(isDeletion: isDeletion)
-    return result
-  }
-
-  /// The second half of `edit`, for a call that only sometimes edits.
-  @inline(__always) func spillIfLarge(isDeletion: Bool = false) throws(DatabaseError) {
-    if _slowPath(scratch.pages > pagesMax + unplacedPages) { try spillAfterEdit(isDeletion: isDeletion) }
-  }
-
-  @inline(never) private func spillAfterEdit(isDeletion: Bool) throws(DatabaseError) {
-    if let failure { throw failure }
-    edits &+= 1
+  @inline(never) private func spill(isDeletion: Bool) throws(DatabaseError) {
+    try beginEdit()
     let pages = scratch.pages
     do throws(DatabaseError) {
       try allocator.spill()
-      unplacedPages = 0
-      // A very large value must leave memory before the next one is copied in.
-      if pages > pagesMax + pagesMax / 2 { try scratch.awaitFlight() }
+      // Wait for a very large spill, so that one huge value leaves memory before the next is copied in.
+      if spillBudget.isFarExceeded(by: pages), !mutant(.spillsNotAwaited) { try scratch.awaitSpill() }
     } catch {
-      // Deletions must work on a full disk, and later ones may free the pages that found no room.
       guard isDeletion, case .noSpace = error else {
         fail(error)
         throw error
       }
-      unplacedPages = pages
+      spillBudget.noteFullDisk(pages: pages)
     }
   }
 
-  /// Replaced pages that the batch itself had spilled: nobody else has ever seen them.
-  func takeFreedOwn() -> [FreedPage] {
-    let new = freed[foreignFreed...]
-    let own = new.filter { $0.born == transaction }
-    if !own.isEmpty { freed.replaceSubrange(foreignFreed..., with: new.filter { $0.born < transaction }) }
-    freedPages -= own.reduce(0) { $0 + Int($1.count) }
-    foreignFreed = freed.count
-    return own
+  /// Rejects an edit of a failed batch, and makes open `UpdateCursor`s seek again.
+  @inline(__always) func beginEdit() throws(DatabaseError) {
+    if let failure { throw failure }
+    edits &+= 1
   }
 
-  /// After the scratch pages were sealed.
-  func numberRoots() {
-    for i in roots.indices where roots[i].page & dirtyBit != 0 {
-      roots[i].page = scratch.numberAfterSeal(roots[i].page)
-    }
-  }
+  func takeFreedSpills() -> [FreedPage] { replaced.takeSpilled() }
 
-  /// All that was in memory is on its way to the file, which has `limit` pages. From the first of those on, pages are
-  /// looked for in memory.
-  func depart(_ flight: PageFlight, limit: PageID, base: UnsafeRawPointer) {
-    numberRoots()
-    hasSpilled = true
-    scratch.depart(flight)
-    // What is in the file must become live, or free.
+  /// Hands the dirty pages over to `spillWrite`. The file has `limit` pages. Reads from the first spilled page on take
+  /// the slow path, which looks in memory first.
+  func beginSpill(_ spillWrite: SpillWrite, limit: PageID, base: UnsafeRawPointer) {
+    catalog.numberRoots(scratch)
+    spillBudget.noteSpill()
+    scratch.beginSpill(spillWrite)
+    // Force publication even if no entry has changed, because the spilled pages must become live or free.
     changed()
-    lastInsert = (0, -1)
-    forgetPositions()
+    descent.forgetInsert()
+    descent.forgetPositions()
     raiseLimit(to: limit, base: base)
-    self.limit = PageID(min(UInt64(limit), flight.firstOffset >> geometry.shift))
+    self.limit = PageID(min(UInt64(limit), spillWrite.firstOffset >> geometry.shift))
   }
 
-  // MARK: Trees and words
-
-  package func tree(named name: String) -> TreeID? {
-    guard !name.isEmpty else { return nil }
-    return names.prefix(namedTreesMax).firstIndex { isSameName($0, name) }.map { TreeID(UInt8($0)) }
-  }
-
-  /// The tree of that name, created empty where there is none.
-  package func openTree(_ name: String) throws(DatabaseError) -> TreeID {
-    guard isOpen else { throw .batchClosed }
-    if let tree = tree(named: name) { return tree }
-    guard Meta.isValidName(name) else { throw .treeName(name) }
-    guard hasRoom(for: name) else { throw .treesFull(maximum: namedTreesMax) }
-    let place = names.prefix(namedTreesMax).firstIndex(of: "") ?? names.count
-    setName(name, place)
-    return TreeID(UInt8(place))
-  }
-
-  /// Whether a new tree can have a root of its own. The meta page takes short names, and no two that Unicode takes for the same.
-  func hasRoom(for name: String) -> Bool {
-    let own = names.prefix(namedTreesMax)
-    return Meta.isValidName(name) && !own.contains(name) && (own.count < namedTreesMax || own.contains(""))
-  }
-
-  /// The tree that those share for whom there is no room.
-  func openSharedTree() -> TreeID {
-    while names.count < namedTreesMax { setName("", names.count) }
-    if names.count == namedTreesMax { setName("(more trees)", namedTreesMax) }
-    return sharedTree
-  }
-
-  var hasSharedTree: Bool { names.count > namedTreesMax }
-
-  /// Makes the trees of another database in a new one, with the numbers that they have there.
-  package func makeTrees(_ names: [String]) throws(DatabaseError) -> [TreeID] {
-    guard isOpen, self.names.isEmpty else { throw .batchClosed }
-    guard names.count <= treesMax else { throw .treesFull(maximum: treesMax) }
-    for (i, name) in names.enumerated() { setName(name, i) }
-    return names.indices.map { TreeID(UInt8($0)) }
-  }
-
-  private func setName(_ name: String, _ place: Int) {
-    if place == names.count {
-      names.append(name)
-      roots.append(.empty)
-    } else {
-      names[place] = name
-    }
-    hasNewNames = true
-    if name.isEmpty || place == namedTreesMax { needs(version: FormatVersion.freeNames) }
-    changed()
-  }
-
-  /// Removes a tree with all that is in it; false where there is none of that name. Another may get its number.
-  package func dropTree(named name: String) throws(DatabaseError) -> Bool {
-    guard isOpen else { throw .batchClosed }
-    guard let tree = tree(named: name) else { return false }
-    _ = try delete(tree, from: nil, to: nil)
-    if Int(tree.raw) == names.count - 1 {
-      names.removeLast()
-      hasNewNames = true
-      roots.removeLast()
-      changed()
-    } else {
-      setName("", Int(tree.raw))
-    }
-    return true
-  }
-
-  /// Removes all entries of all trees.
-  package func emptyTrees() throws(DatabaseError) {
-    for place in roots.indices { _ = try delete(TreeID(UInt8(place)), from: nil, to: nil) }
-  }
+  // MARK: User words
 
   package func word(_ i: Int) -> UInt64 { words[i] }
 
@@ -327,17 +157,17 @@ package final class WriteBatch {
     isChanged = true
   }
 
-  // MARK: Reading its own writes
+  // MARK: Reading the batch's own writes
 
-  /// The tree as the batch left it; any edit makes it invalid.
+  /// The tree with the batch's edits. Any edit invalidates the view.
   package func view(_ tree: TreeID) throws(DatabaseError) -> TreeView {
     try checkOpen(tree)
-    return TreeView(source: source, root: roots[Int(tree.raw)])
+    return TreeView(source: source, root: catalog.roots[Int(tree.raw)])
   }
 
   @inline(__always) func checkOpen(_ tree: TreeID) throws(DatabaseError) {
     guard isOpen else { throw .batchClosed }
-    guard Int(tree.raw) < roots.count else { throw .noSuchTree("#\(tree.raw)") }
+    guard Int(tree.raw) < catalog.roots.count else { throw .noSuchTree("#\(tree.raw)") }
   }
 
   var source: PageSource {
@@ -346,17 +176,19 @@ package final class WriteBatch {
       scratch: Unmanaged.passUnretained(scratch))
   }
 
-  /// The value of `key` as the batch left it; valid until the next edit.
+  /// The value of `key`, valid until the next edit.
   package func get(
     _ tree: TreeID, _ key: UnsafeRawBufferPointer
   ) throws(DatabaseError) -> UnsafeRawBufferPointer? {
     try view(tree).get(key)
   }
 
-  /// Live entries of a tree.
-  package func count(_ tree: TreeID) -> UInt64 { Int(tree.raw) < roots.count ? roots[Int(tree.raw)].live : 0 }
+  /// The number of entries in a tree.
+  package func count(_ tree: TreeID) -> UInt64 {
+    Int(tree.raw) < catalog.roots.count ? catalog.roots[Int(tree.raw)].live : 0
+  }
 
-  /// A cursor over the tree as the batch left it; any edit makes it invalid.
+  /// Any edit invalidates the cursor.
   package func cursor(_ tree: TreeID) throws(DatabaseError) -> Cursor { try view(tree).cursor() }
 
   // MARK: Pages
@@ -376,22 +208,20 @@ package final class WriteBatch {
       id: header.id, transaction: transaction, level: header.level, tree: header.tree, pageSize: geometry.pageSize)
   }
 
-  /// Pages of the published snapshot that the batch replaces; false, and nothing is done, where one of them is not in use.
-  /// `born`: the transaction in the first page's header, if the caller has that at hand.
+  /// Marks pages of the file as replaced. Returns false, and changes nothing, if one of them is not in use. `born`: the
+  /// transaction in the first page's header, if the caller knows it.
   func retire(_ first: PageID, count: Int, born: UInt64? = nil) -> Bool {
-    let isOwn = hasSpilled && allocator.isHeld(first)
+    let isOwn = spillBudget.hasSpilled && allocator.isHeld(first)
     guard allocator.retire(first, count: count) else { return false }
     let born = isOwn ? transaction : min(born ?? PageHeader(source.address(first)).transaction, transaction - 1)
-    freed.append(FreedPage(first: first, count: UInt32(count), born: born, freed: transaction))
-    freedPages += count
+    replaced.append(FreedPage(first: first, count: UInt32(count), born: born, freed: transaction))
     return true
   }
 
-  /// What was replaced last, from that place of `freed` on, stays.
+  /// Undoes the replacements from index `mark` of `replaced.runs` on.
   func keep(from mark: Int) {
-    while freed.count > mark, let page = freed.popLast() {
+    while let page = replaced.popLast(above: mark) {
       allocator.revive(page.first, count: Int(page.count), isHeld: page.born == transaction)
-      freedPages -= Int(page.count)
     }
   }
 
@@ -399,7 +229,7 @@ package final class WriteBatch {
   func needs(version: UInt32) { self.version = max(self.version, version) }
   func fail(_ error: DatabaseError) { failure = failure ?? error }
 
-  /// Itself, for an edit through the public face: its cursors look anew for their places when the count has changed.
+  /// Counts an edit, so that open `UpdateCursor`s seek again, and returns the batch.
   var edited: WriteBatch {
     edits &+= 1
     return self
@@ -407,17 +237,18 @@ package final class WriteBatch {
 
   func isLive(_ id: PageID) -> Bool { allocator.isLive(id) }
 
-  /// Whether the page was judged since the file was opened, or written: then its checksum vouches for the rest.
-  func isJudged(_ id: PageID) -> Bool { verified?.contains(id) ?? false }
+  /// Whether the page has been verified or written since the file was opened. Its checksum is then a sufficient check.
+  func isVerified(_ id: PageID) -> Bool { verified?.contains(id) ?? false }
 
-  /// The newest that a published page can be: what this life of the database has neither written nor judged is older than it.
+  /// The highest valid transaction of a page in the file. A page that has been neither written nor verified since the
+  /// file was opened cannot be newer than that open.
   func newest(_ id: PageID) -> UInt64 {
     if let verified, !verified.contains(id) { verified.newest } else { transaction }
   }
 
   // MARK: Values
 
-  /// How a leaf stores `value`: as it is, or in an overflow run that this allocates and fills.
+  /// Returns `value` as a leaf stores it: inline, or as a reference to an overflow run that this allocates and fills.
   func store(
     _ value: UnsafeRawBufferPointer, keyLength: Int, tree: TreeID, reference: UnsafeMutableRawPointer
   ) throws(DatabaseError) -> StoredValue {
@@ -434,7 +265,7 @@ package final class WriteBatch {
     memory.storeBytes(of: PageType.overflow.rawValue, toByteOffset: 16, as: UInt8.self)
     header.setUpper(pages)
     if let source = value.baseAddress { memcpy(memory + headerSize, source, value.count) }
-    // The header's own checksum covers the header alone; the value's stands in the leaf.
+    // This checksum covers only the header. The value's checksum is stored in the leaf.
     memory.setU32(0, PageHeader(UnsafeRawPointer(memory)).overflowChecksum)
     scratch.addOverflow(first, .init(memory: memory, pages: pages, valueLength: value.count))
     let crc = value.baseAddress.map { nt_crc32c(0, $0, value.count) } ?? 0
@@ -443,7 +274,7 @@ package final class WriteBatch {
       bytes: UnsafeRawBufferPointer(start: reference, count: overflowReferenceSize), isOverflow: true)
   }
 
-  /// Frees the run that an entry's value lives in, if it does.
+  /// Frees the entry's overflow run, if it has one.
   func discardOverflow(_ leaf: LeafPage, _ i: Int) throws(DatabaseError) {
     guard let run = leaf.overflow(at: leaf.recordOffset(i, count: leaf.count)), !mutant(.replacedValueKept) else {
       return
@@ -451,14 +282,15 @@ package final class WriteBatch {
     if !releaseScratch(run) { try freeOverflow(run, of: leaf.page) }
   }
 
-  /// Gives back a run that this batch has made; false where it is a published one.
+  /// Frees a run that is still in scratch memory. Returns false if the run is in the file.
   func releaseScratch(_ run: OverflowReference) -> Bool {
     guard let scratchRun = scratch.removeOverflow(run.first) else { return false }
     allocator.releaseRun(run.first, count: scratchRun.pages)
     return true
   }
 
-  /// Frees a published run. What the reference names must be one: how long it must be kept follows from its header.
+  /// Frees a run in the file. Its header is verified first, because the transaction in the header determines how long
+  /// the pages are retained.
   func freeOverflow(_ run: OverflowReference, of leaf: UnsafeRawPointer) throws(DatabaseError) {
     _ = try source.overflowValue(run, of: leaf)
     guard PageHeader(source.start(ofRun: run.first)).isOverflowIntact else {
@@ -467,7 +299,7 @@ package final class WriteBatch {
     try free(run.first, count: Int(OverflowReference.pages(length: run.length, pageSize: geometry.pageSize)))
   }
 
-  /// Takes back what `store` allocated for an edit that failed.
+  /// Frees what `store` allocated for an edit that failed.
   func undo(_ value: StoredValue) {
     guard value.isOverflow, let reference = value.bytes.baseAddress else { return }
     _ = releaseScratch(OverflowReference(reference))

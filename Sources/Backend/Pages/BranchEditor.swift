@@ -1,5 +1,5 @@
-// Editing a branch in scratch memory. Counts and child references change in place; separators come and go by
-// rewriting the page from a list, which happens once per split or merge of a child.
+// Edits a branch in scratch memory. Counts and child references change in place, as do separators if there is space.
+// Splits and merges rewrite the page from a `BranchContents`.
 
 import CNeedletail
 import Glibc
@@ -18,14 +18,14 @@ struct BranchEditor {
     page.setU32(BranchPage.childrenOffset(view.count) &+ i &* 4, child)
   }
 
-  /// Gives the children that are a batch's own their numbers in the file.
+  /// Replaces references to scratch pages with their page numbers.
   @inline(__always) func renumberScratchChildren(_ number: (PageID) -> PageID) {
     let children = page + BranchPage.childrenOffset(view.count)
     let count = view.count + 1
     var i = 0
     while i < count {
       let some = UnsafeRawPointer(children + 4 &* i)
-      // Most are not: eight are looked at in one go, or else two.
+      // Most children are not dirty, so test eight or two at a time.
       let both = UInt64(dirtyBit) << 32 | UInt64(dirtyBit)
       if i & 7 == 0, i &+ 8 <= count, (some.u64(0) | some.u64(8) | some.u64(16) | some.u64(24)) & both == 0 {
         i &+= 8
@@ -56,8 +56,8 @@ struct BranchEditor {
 }
 
 extension BranchEditor {
-  /// Adds separator i and the child to its right, where the page has room for them; false where it has not.
-  /// `scratch` is a page of memory. The child to the left keeps its place; its count is the caller's to mend.
+  /// Inserts separator i and the child to its right. Returns false if they do not fit. `scratch` is a buffer of one
+  /// page. The caller must update the left child's count.
   func insert(
     at i: Int, separator: UnsafeRawBufferPointer, right: BranchContents.Child, scratch: UnsafeMutableRawPointer
   ) -> Bool {
@@ -70,7 +70,7 @@ extension BranchEditor {
     let upper = view.header.upper
     guard BranchPage.prefixOffset(n + 1, level: level) + prefixLength + tail <= upper else { return false }
 
-    // The arrays slide by different distances: copy what is there, then lay it out anew.
+    // The arrays move by different distances, so they are rebuilt from a copy.
     memcpy(scratch, page, view.lower)
     let old = UnsafeRawPointer(scratch)
     let width = BranchPage.countWidth(level: level)
@@ -101,8 +101,8 @@ extension BranchEditor {
     return true
   }
 
-  /// Puts `separator` in the place of separator i, or returns false and leaves the page as it was where there is no room.
-  /// `keyBuffer` has room for any key and 8 bytes more.
+  /// Replaces separator i. Returns false, and changes nothing, if it does not fit. `keyBuffer` must hold any key plus 8
+  /// bytes.
   func replaceSeparator(at i: Int, _ separator: UnsafeRawBufferPointer, keyBuffer: UnsafeMutableRawPointer) -> Bool {
     let n = view.count
     let level = view.level
@@ -167,7 +167,7 @@ extension BranchEditor {
   }
 }
 
-/// A branch taken apart: what splits and merges work on.
+/// A decoded branch, for splits and merges.
 struct BranchContents {
   struct Child {
     var id: PageID
@@ -214,7 +214,7 @@ struct BranchContents {
     return Self.encodedSize(separators: separators.count, tails: tails, prefixLength: prefixLength, level: level)
   }
 
-  /// Writes the contents into a formatted page; the caller has seen that they fit.
+  /// Writes the contents into a formatted page. The caller has checked that they fit.
   func encode(
     into page: UnsafeMutableRawPointer, pageSize: Int, level: Int, prefix: UnsafeRawBufferPointer
   ) {
@@ -228,7 +228,7 @@ struct BranchContents {
     header.setGarbage(0)
     if let source = prefix.baseAddress { memcpy(page + BranchPage.prefixOffset(n, level: level), source, prefixLength) }
     let heads = BranchPage.headsOffset(n)
-    // Between samples and heads lies padding: zeros, so that equal contents make equal pages.
+    // The padding between samples and heads is zeroed, so that equal contents give equal pages.
     memset(page + headerSize, 0, heads - headerSize)
     let slots = BranchPage.slotsOffset(n, level: level)
     var upper = pageSize

@@ -3,8 +3,9 @@
 //   header · samples u64[n/16] · pad to 64 · heads u64[n] · children u32[n+1] · counts[n+1] · slots u16[n] · prefix
 //   · free space · tails {u16 rest length, bytes past the head}
 //
-// samples[j] = heads[16j + 15]: one cache line of them picks the block of 16 heads that holds the answer.
-// A slot below 32 is a rest length of at most 8: the whole separator is in its head. Others are offsets of tails.
+// samples[j] = heads[16j + 15]: one cache line of them picks the block of 16 heads to search.
+// A separator's rest is its part after the prefix. A slot below 32 holds the length of a rest of at most 8 bytes, which
+// lies entirely in the head. Any other slot holds the offset of a tail.
 // Counts have the width that always suffices: u16 over leaves, u32 one level up, u64 above.
 // Child i holds the keys in [separator i−1, separator i).
 
@@ -15,7 +16,7 @@ struct BranchPage {
   @inline(__always) init(_ page: UnsafeRawPointer) { self.page = page }
 
   @inline(__always) var header: PageHeader { PageHeader(page) }
-  /// Separators; children are one more.
+  /// The number of separators. There is one more child.
   @inline(__always) var count: Int { page.u16(20) }
   @inline(__always) var prefixLength: Int { page.u16(22) }
   @inline(__always) var level: Int { Int(page.byte(17)) }
@@ -35,8 +36,9 @@ struct BranchPage {
   @inline(__always) var lower: Int { Self.prefixOffset(count, level: level) &+ prefixLength }
   /// Every array and the prefix lie inside the page.
   @inline(__always) func isWellFormed(pageSize: Int) -> Bool { lower <= pageSize }
-  /// What a search by heads needs of that, for one multiplication: samples, heads and children end by 12.5 n + 100, and
-  /// a whole page's arrays take at least 16.5 n.
+  /// A check that is cheaper than `isWellFormed` and suffices for a search by heads. With n separators, the samples,
+  /// heads and children end by byte 12.5 n + 100. A valid page passes, because all its arrays take at least 16.5 n
+  /// bytes.
   @inline(__always) func isSearchable(pageSize: Int) -> Bool { count &* 13 &+ 128 <= pageSize }
 
   // MARK: Search
@@ -52,9 +54,9 @@ struct BranchPage {
     return childIndex(inBlock: block, target, key, length, count: n, pageSize: pageSize)
   }
 
-  /// The first step: which block of 16 heads. The samples arrived with the header. They name the line of the child's
-  /// reference too, which is fetched along with the block's instead of after them: one dependent miss less per level
-  /// (7–10 % of a get over 1M keys).
+  /// The first step: finds the block of 16 heads from the samples, which arrive with the header. The block's child
+  /// references are prefetched with its heads, which saves one dependent miss for each level (7–10 % of a get over 1M
+  /// keys).
   @inline(__always) func findBlock(_ target: UInt64, count n: Int) -> Int {
     let block = nt_find_block(page, n, target)
     let heads = page + Self.headsOffset(n)
@@ -66,7 +68,7 @@ struct BranchPage {
     return block
   }
 
-  /// The second step: the child, once its block is there.
+  /// The second step: finds the child within its block.
   @inline(__always) func childIndex(
     inBlock block: Int, _ target: UInt64, _ key: UnsafeRawPointer, _ length: Int, count n: Int, pageSize: Int
   ) -> Int {
@@ -81,7 +83,7 @@ struct BranchPage {
   @inline(never) private func searchTies(
     from start: Int, head target: UInt64, _ key: UnsafeRawPointer, _ length: Int, pageSize: Int
   ) -> Int {
-    // Tails are read from here on.
+    // Comparing tails reads beyond what `isSearchable` covers, so check the whole layout first.
     guard isWellFormed(pageSize: pageSize) else { return start }
     let n = count
     var low = start
@@ -136,7 +138,7 @@ struct BranchPage {
 
   // MARK: Separators
 
-  /// The whole separator, prefix included, to `out`, which has room for any key and 8 bytes more. Returns its length.
+  /// Copies the whole separator, including the prefix, and returns its length. `out` must hold any key plus 8 bytes.
   func copySeparator(_ i: Int, to out: UnsafeMutableRawPointer) -> Int {
     let n = count
     let prefixLength = self.prefixLength
@@ -149,7 +151,7 @@ struct BranchPage {
     return prefixLength + rest
   }
 
-  /// Every tail lies inside the page; asked before a page is trusted for editing.
+  /// Whether every tail lies inside the page.
   func tailsAreInside(pageSize: Int) -> Bool {
     let slots = Self.slotsOffset(count, level: level)
     for i in 0..<count {

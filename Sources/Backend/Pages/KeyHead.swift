@@ -1,5 +1,5 @@
 // A key's head: its first 8 bytes after the page's prefix, as a big-endian integer, zero-padded. Comparing two heads
-// as integers compares 8 bytes of the keys; equal heads say nothing about lengths, so ties look at the rest.
+// as integers compares 8 bytes of the keys; equal heads do not imply equal lengths, so ties compare the rest.
 
 import Glibc
 
@@ -84,7 +84,7 @@ func commonPrefix(_ a: UnsafeRawBufferPointer, _ b: UnsafeRawBufferPointer) -> I
   return i
 }
 
-/// Bytes in unsigned lexicographic order, a prefix before what it prefixes: the order of all keys.
+/// The order of all keys: unsigned lexicographic, with a prefix before its extensions.
 package func compareKeys(_ a: UnsafeRawBufferPointer, _ b: UnsafeRawBufferPointer) -> Int {
   let limit = min(a.count, b.count)
   if limit > 0, let p = a.baseAddress, let q = b.baseAddress {

@@ -21,13 +21,14 @@ struct LeafEditor {
   var view: LeafPage { LeafPage(UnsafeRawPointer(page)) }
   private var header: MutablePageHeader { MutablePageHeader(page) }
 
-  /// Bytes free between the arrays and the records, and those that a rewrite would add.
+  /// The free bytes between the arrays and the records. `freeAfterRewrite` adds the garbage that a rewrite would
+  /// reclaim.
   var free: Int { view.header.upper - view.lower }
   var freeAfterRewrite: Int { free + view.header.garbage }
-  /// Bytes in use beside the header.
+  /// Bytes in use, excluding the header.
   var used: Int { pageSize - headerSize - freeAfterRewrite }
 
-  /// Inserts an entry at index `i`; the caller has seen that `entryLength` bytes are free.
+  /// Inserts an entry at index `i`. The caller has checked that it fits.
   func insert(at i: Int, head: UInt64, rest: Int, tail: UnsafeRawPointer, value: StoredValue) {
     let n = view.count
     let prefixLength = view.prefixLength
@@ -57,7 +58,7 @@ struct LeafEditor {
     }
   }
 
-  /// Overwrites entry i's value where the stored length stays the same; false where it does not.
+  /// Overwrites entry i's value. Returns false if the stored length would change.
   func replaceInPlace(at i: Int, value: StoredValue) -> Bool {
     let record = view.recordOffset(i, count: view.count)
     guard view.storedValueLength(record) == value.bytes.count else { return false }
@@ -88,8 +89,8 @@ struct LeafEditor {
   }
 }
 
-/// Writes entries into a formatted, empty leaf, in order; their number is known beforehand because the slots lie
-/// behind the heads.
+/// Writes entries in order into a formatted, empty leaf. Their number must be known in advance, because the slots
+/// follow the heads.
 struct LeafBuilder {
   let page: UnsafeMutableRawPointer
   let count: Int
@@ -123,7 +124,7 @@ struct LeafBuilder {
       lengthField: value.lengthField, value: value.bytes)
   }
 
-  /// Adds entries [from, to) of another leaf; `buffer` has room for any key and 8 bytes more.
+  /// Adds entries [from, to) of another leaf. `buffer` must hold any key plus 8 bytes.
   mutating func append(_ source: LeafPage, from: Int, to: Int, buffer: UnsafeMutableRawPointer) {
     let n = source.count
     let samePrefix = source.prefixLength == prefixLength
@@ -168,7 +169,7 @@ struct LeafBuilder {
 }
 
 extension LeafPage {
-  /// Bytes that entries [from, to) weigh in a page with another prefix (which is not counted).
+  /// The bytes that entries [from, to) need in a page with another prefix, excluding the prefix itself.
   func weight(from: Int, to: Int, prefixLength newPrefix: Int) -> Int {
     let n = count
     let shift = prefixLength - newPrefix

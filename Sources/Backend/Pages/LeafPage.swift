@@ -3,8 +3,8 @@
 //   header · heads u64[n] · slots u16[n] · prefix · free space · records
 //   record: u16 rest length · u16 value length · key bytes past prefix and head · value
 //
-// `rest length` counts the key's bytes after the prefix, head included. The prefix is implied by the fences, i.e. by the
-// descent that led here, and is never compared; it is stored for cursors, which give back whole keys.
+// `rest length` counts the key's bytes after the prefix, including the head. A descent never compares the prefix,
+// because the fence keys imply it. The prefix is stored for cursors, which return whole keys.
 // A value length with the high bit set means an overflow reference instead of a value:
 //   u32 first page of the run · u32 crc32c of the value · u64 value length
 
@@ -51,7 +51,7 @@ struct LeafPage {
     return searchTies(from: i &+ 1, head: head, key, length, pageSize: pageSize)
   }
 
-  /// Five lines: a record of a short key and a value of 256 bytes.
+  /// Prefetches five cache lines, which cover a record with a short key and a value of 256 bytes.
   @inline(__always) func prefetchRecord(_ offset: Int) {
     let record = page + offset
     nt_prefetch(record)
@@ -61,7 +61,8 @@ struct LeafPage {
     nt_prefetch(record + 256)
   }
 
-  /// Binary search among entries whose heads equal the key's: keys that differ late stay O(log n).
+  /// Binary search among entries whose heads equal the key's, so that keys with a long common start still cost O(log
+  /// n).
   @inline(never) private func searchTies(
     from start: Int, head: UInt64, _ key: UnsafeRawPointer, _ length: Int, pageSize: Int
   ) -> (index: Int, found: Bool) {
@@ -102,7 +103,7 @@ struct LeafPage {
   }
   @inline(__always) func keyLength(_ i: Int) -> Int { prefixLength &+ page.u16(recordOffset(i, count: count)) }
   @inline(__always) func isOverflow(_ record: Int) -> Bool { page.u16(record &+ 2) & overflowFlag != 0 }
-  /// Where the value of a record inside the page is, if in pages of its own.
+  /// The record's overflow run, if it has one. The record must lie inside the page.
   @inline(__always) func overflow(at record: Int) -> OverflowReference? {
     isOverflow(record) ? OverflowReference(page + record + 4 + tailLength(record)) : nil
   }
@@ -119,14 +120,14 @@ struct LeafPage {
     record <= pageSize &- 4 && record >= headerSize && record &+ recordLength(record) <= pageSize
   }
 
-  /// Writes the whole key, prefix included, to `out`, which has room for it and 8 bytes more. Returns its length.
+  /// Copies the whole key, including the prefix, and returns its length. `out` must hold 8 bytes more.
   @inline(__always) func copyKey(_ i: Int, to out: UnsafeMutableRawPointer) -> Int {
     let n = count
     let prefix = prefixLength
     out.copyMemory(from: page + Self.prefixOffset(count: n), byteCount: prefix)
     return copyRest(i, to: out + prefix, count: n) &+ prefix
   }
-  /// The key after the prefix; returns its length. `out` has room for 8 bytes more.
+  /// Copies the key after the prefix, and returns that length. `out` must hold 8 bytes more.
   @inline(__always) func copyRest(_ i: Int, to out: UnsafeMutableRawPointer, count n: Int) -> Int {
     out.storeBytes(of: head(i).bigEndian, as: UInt64.self)
     let record = recordOffset(i, count: n)
@@ -136,7 +137,7 @@ struct LeafPage {
   }
 }
 
-/// A reference from a leaf to a value that lives in pages of its own.
+/// A leaf's reference to a value in an overflow run.
 struct OverflowReference {
   var first: PageID
   var crc: UInt32
@@ -157,7 +158,7 @@ struct OverflowReference {
     p.setU32(4, crc)
     p.setU64(8, length)
   }
-  /// Pages of a run: its first page begins with a page header, the value follows without a break.
+  /// The number of pages in a run. Only the first has a header, and the value follows it contiguously.
   static func pages(length: UInt64, pageSize: Int) -> UInt64 {
     (length &+ UInt64(headerSize) &+ UInt64(pageSize) &- 1) / UInt64(pageSize)
   }

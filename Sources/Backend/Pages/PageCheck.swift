@@ -1,15 +1,15 @@
-// Whether a page is one that a writer can have made.
+// Verifies the structure of a page.
 //
-// A checksum says that a page is as it was written, not by whom or when: files are copied by hand, disks lose writes, and
-// anybody can compute a CRC. So every length, count and offset of a page is judged once, before it is followed: when the
-// page is first read after opening (`PageSource.verify`), and whenever a writer takes it up. What passes can be edited
-// without looking: lengths are those of keys and entries, nothing overlaps, all keys ascend.
+// A checksum shows only that a page is as it was written, not who wrote it or when: files get copied, disks lose
+// writes, and a CRC can be forged. So every length, count and offset is verified before it is followed: on the page's
+// first read after opening (`PageSource.verify`), and before a writer copies a page that has not been verified. A page
+// that passes can be edited without checks: its lengths are valid, nothing overlaps, and its keys ascend.
 
 import CNeedletail
 import Glibc
 
 extension PageGeometry {
-  /// What no writer makes of a leaf or branch of that level; nil: the page is sound by itself.
+  /// The defect of a leaf or branch of that level, or nil if the page is valid by itself.
   func fault(in page: UnsafeRawPointer, level: Int) -> CorruptionReason? {
     let header = PageHeader(page)
     let lower = level == 0 ? LeafPage(page).lower : BranchPage(page).lower
@@ -18,7 +18,7 @@ extension PageGeometry {
     else { return .bounds }
     return withUnsafeTemporaryAllocation(of: UInt64.self, capacity: pageSize / 64) { words in
       words.initialize(repeating: 0)
-      // A buffer of some words has an address.
+      // The buffer is not empty.
       var room = Occupancy(words: words.baseAddress.unsafelyUnwrapped)
       return level == 0 ? fault(in: LeafPage(page), &room) : fault(in: BranchPage(page), level: level, &room)
     }
@@ -68,19 +68,19 @@ extension PageGeometry {
       if i & 15 == 15, page.u64(headerSize &+ 8 &* (i &>> 4)) != key.head { return .order }
       previous = key
     }
-    // A published page never refers to a batch's own pages.
+    // A published page never refers to a scratch page.
     for i in 0...n where branch.child(i) == 0 || branch.child(i) & dirtyBit != 0 { return .pageOutOfFile }
     return room.taken &+ branch.header.garbage <= pageSize &- upper ? nil : .bounds
   }
 }
 
-/// A key as a page stores it behind the prefix; `tail` is read only where both keys have one.
+/// A stored key without the page's prefix. `tail` is read only if both compared keys have one.
 private struct SortedKey {
   let head: UInt64
   let rest: Int
   let tail: UnsafeRawPointer
 
-  /// What a short key leaves of its head is zeros.
+  /// Whether the unused bytes of a short key's head are zero.
   @inline(__always) var isPadded: Bool { rest >= 8 || head &<< UInt64(truncatingIfNeeded: 8 &* rest) == 0 }
 
   @inline(__always) static func < (a: SortedKey, b: SortedKey) -> Bool {
@@ -93,7 +93,7 @@ private struct Occupancy {
   let words: UnsafeMutablePointer<UInt64>
   private(set) var taken = 0
 
-  /// False where one of the bytes is taken. They lie inside the page, and there is at least one.
+  /// Returns false if one of the bytes is taken. The range must be nonempty and inside the page.
   mutating func take(_ start: Int, _ end: Int) -> Bool {
     taken &+= end &- start
     let last = (end &- 1) &>> 6

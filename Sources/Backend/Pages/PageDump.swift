@@ -1,4 +1,4 @@
-// A page as text, for people. It is shown as it is: what is damaged is said, never trusted, so this works on any bytes.
+// Prints a page. It reports corruption and trusts no field, so it works on any bytes.
 
 import CNeedletail
 
@@ -10,7 +10,7 @@ package struct PageDump {
   private let isHex: Bool
   private var lines: [String] = []
 
-  /// Bytes of a value or a key that are shown unless all are asked for.
+  /// The bytes of a key or value that are shown without `showsAll`.
   private static let shownMax = 64
 
   /// `bytes` has a page's length. `isHex`: keys and values as hexadecimal digits. `showsAll`: whole values.
@@ -23,7 +23,7 @@ package struct PageDump {
     return dump.lines.joined(separator: "\n") + "\n"
   }
 
-  /// The page size that a database file's first 4,096 bytes state; nil where they are damaged or something else.
+  /// The page size in a file's first meta page, or nil if that page is invalid.
   package static func pageSize(start bytes: UnsafeRawBufferPointer) -> Int? {
     guard bytes.count >= metaSize, let page = bytes.baseAddress, let size = try? Meta.statedPageSize(page),
       (try? PageGeometry(pageSize: size)) != nil
@@ -31,7 +31,7 @@ package struct PageDump {
     return size
   }
 
-  /// Pages before it hold the two meta pages.
+  /// The number of pages that the two meta pages occupy.
   package static func metaPages(pageSize: Int) -> Int { FileLayout.metaPages(pageSize: pageSize) }
 
   private mutating func line(_ text: String) { lines.append(text) }
@@ -77,7 +77,7 @@ package struct PageDump {
       "leaf of tree \(header.tree)\(header.level == 0 ? "" : ", level \(header.level): WRONG, leaves have 0")",
       checksum: header.checksum(pageSize: pageSize))
     guard leaf.isWellFormed(pageSize: pageSize) else { return outside("\(leaf.count) entries") }
-    describeRoom(lower: leaf.lower)
+    describeSpace(lower: leaf.lower)
     line("  prefix       \(show(leaf.prefix, leaf.prefixLength))")
     line("  entries      \(leaf.count)")
     let buffer = UnsafeMutableRawPointer.allocate(byteCount: 2 * pageSize + 16, alignment: 8)
@@ -101,7 +101,7 @@ package struct PageDump {
     return "\(run.length) bytes in \(pages) pages from page \(run.first), checksum \(hex(run.crc))"
   }
 
-  private mutating func describeRoom(lower: Int) {
+  private mutating func describeSpace(lower: Int) {
     let header = PageHeader(page)
     guard header.upper >= lower, header.upper <= pageSize, header.garbage <= pageSize - header.upper else {
       line("  upper        \(header.upper), garbage \(header.garbage): WRONG, the arrays end at \(lower)")
@@ -128,16 +128,16 @@ package struct PageDump {
     guard header.level > 0, branch.isWellFormed(pageSize: pageSize) else {
       return outside("\(branch.count) separators at level \(header.level)")
     }
-    describeRoom(lower: branch.lower)
+    describeSpace(lower: branch.lower)
     line("  prefix       \(show(branch.prefix, branch.prefixLength))")
     line("  children     \(branch.count + 1)")
-    let isSound = branch.tailsAreInside(pageSize: pageSize)
-    if !isSound { line("  DAMAGED: separators lie outside the page; only children are shown") }
+    let isIntact = branch.tailsAreInside(pageSize: pageSize)
+    if !isIntact { line("  DAMAGED: separators lie outside the page; only children are shown") }
     let buffer = UnsafeMutableRawPointer.allocate(byteCount: 2 * pageSize + 16, alignment: 8)
     defer { buffer.deallocate() }
     for i in 0...branch.count {
       var from = ""
-      if i > 0, isSound {
+      if i > 0, isIntact {
         let length = branch.copySeparator(i - 1, to: buffer)
         from = "  from \(show(UnsafeRawPointer(buffer), length))"
       }
@@ -159,7 +159,7 @@ package struct PageDump {
     let header = PageHeader(page)
     describeHeader("bitmap of a group of pages", checksum: header.checksum(pageSize: pageSize))
     let bits = FileLayout.groupPages(pageSize: pageSize)
-    // Bitmap pages of wide groups say which they are of.
+    // The bitmap pages of wide groups record their group number.
     let group = header.garbage != 0 ? header.garbage : Int(number) / bits
     let first = group * bits
     func isUsed(_ i: Int) -> Bool { page.byte(headerSize + i / 8) >> UInt8(i % 8) & 1 == 1 }
@@ -187,7 +187,7 @@ package struct PageDump {
     }
   }
 
-  /// Bytes as text or hexadecimal digits, with their number where not all are shown.
+  /// Formats bytes as text or hexadecimal digits. Appends their count if they are truncated.
   private func show(_ start: UnsafeRawPointer, _ count: Int) -> String {
     let shown = showsAll ? count : min(count, Self.shownMax)
     let bytes = UnsafeRawBufferPointer(start: start, count: shown)
@@ -224,7 +224,7 @@ package enum MetaDump {
     let meta: Meta
     do { meta = try Meta(decoding: page, fileSize: fileBytes) } catch {
       switch error {
-      case .notOurs: return "meta page \(slot): DAMAGED or never written: it does not begin with NEEDLETL\n"
+      case .noMagic: return "meta page \(slot): DAMAGED or never written: it does not begin with NEEDLETL\n"
       case .version(let version): return "meta page \(slot): of format version \(version)\n"
       case .damaged(let what): return "meta page \(slot): DAMAGED: \(what)\n"
       }

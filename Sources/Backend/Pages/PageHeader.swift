@@ -7,7 +7,7 @@
 //  20  u16  count: entries of a leaf, separators of a branch
 //  22  u16  prefix length
 //  24  u32  upper: records or tails begin here and reach to the page's end
-//  28  u32  garbage: dead bytes above `upper`, won back when the page is rewritten
+//  28  u32  garbage: dead bytes above `upper`, reclaimed when the page is rewritten
 //
 // All integers are little-endian: native order on every machine we run on.
 
@@ -18,9 +18,9 @@ package typealias PageID = UInt32
 
 let dirtyBit: PageID = 1 << 31
 let headerSize = 32
-/// Longest value, bytes; with what is stored of a long key beside it.
+/// The maximum value length in bytes, including the part of a long key that is stored with it.
 let valueMax = Int(Int32.max)
-/// No valid tree is deeper: a branch has at least two children, so 2^24 leaves are the least a deeper one had.
+/// No valid tree is deeper: with two children in each branch, it would have at least 2^24 leaves.
 let depthLimit = 24
 
 enum PageType: UInt8 {
@@ -73,11 +73,11 @@ struct PageHeader {
     level == 0 ? Int(PageType.leaf.rawValue) : Int(PageType.branch.rawValue) | level << 8
   }
 
-  /// Meanwhile up to two pages that are needed next come into the caches.
+  /// Computes the page's checksum, and prefetches up to two other pages meanwhile.
   func checksum(pageSize: Int, fetching one: UnsafeRawPointer? = nil, _ other: UnsafeRawPointer? = nil) -> UInt32 {
     nt_crc32c_fetching(0, page + 4, pageSize - 4, one, other)
   }
-  /// An overflow run's header vouches for itself alone; the value's checksum stands in the leaf.
+  /// An overflow run's checksum covers only its header. The value's checksum is stored in the leaf.
   var overflowChecksum: UInt32 { nt_crc32c(0, page + 4, headerSize - 4) }
   var isOverflowIntact: Bool { overflowChecksum == crc }
 }
@@ -111,27 +111,33 @@ struct MutablePageHeader {
 
 /// Limits that follow from the page size alone.
 ///
-/// `entryMax` is what makes splits succeed: a page's entries and one more weigh at most U + entryMax (U: page less
-/// header); halving them by weight leaves at most U/2 + entryMax in one half, which must fit beside the longest
-/// prefix, and re-basing a page on a longer prefix may cost it 8 bytes.
+/// `entryMax` guarantees that a split succeeds. Let U be the page size without the header. A full page's entries and
+/// one new entry take at most U + entryMax bytes. Halving them by size leaves at most U/2 + entryMax in one half. That
+/// half must fit together with the longest prefix, and with the 8 bytes that lengthening the prefix may cost.
 package struct PageGeometry: Sendable {
   package let pageSize: Int
   package let shift: UInt64
-  /// Longest key that a page holds whole; what it holds of a longer one has `storedKeyMax` bytes.
+  /// The longest key that a page stores in full. A longer key is stored as `storedKeyMax` bytes.
   package let keyMax: Int
   var storedKeyMax: Int { keyMax + labelSize }
   let prefixMax: Int
   let entryMax: Int
 
+  static var pageSizeMin: Int { 512 }
+  static var pageSizeMax: Int { 65536 }
+
+  /// All valid page sizes, ascending.
+  static var pageSizes: [Int] { (pageSizeMin.trailingZeroBitCount...pageSizeMax.trailingZeroBitCount).map { 1 << $0 } }
+
   package init(pageSize: Int) throws(DatabaseError) {
-    guard pageSize >= 512, pageSize <= 65536, pageSize & (pageSize - 1) == 0 else {
+    guard pageSize >= Self.pageSizeMin, pageSize <= Self.pageSizeMax, pageSize & (pageSize - 1) == 0 else {
       throw .pageSizeInvalid(pageSize)
     }
     self.init(known: pageSize)
     precondition(entryMax >= leafEntryOverhead + storedKeyMax + overflowReferenceSize)
   }
 
-  /// Of a size that has been looked at.
+  /// For a page size that has been validated.
   init(known pageSize: Int) {
     self.pageSize = pageSize
     shift = UInt64(pageSize.trailingZeroBitCount)
@@ -142,6 +148,6 @@ package struct PageGeometry: Sendable {
 
   @inline(__always) static func keyMax(pageSize: Int) -> Int { pageSize &>> 2 &- 24 }
 
-  /// Bytes of a page that entries may use, beside the header.
+  /// The bytes of a page that entries may use: all but the header.
   var capacity: Int { pageSize - headerSize }
 }

@@ -1,8 +1,8 @@
-// Keys for a lookup of many at once, in one buffer: a list is filled, used and emptied again without allocating anew.
+// The keys of a batched lookup, in one buffer that can be refilled without allocating.
 
 /// A list of keys for a batched get or a prefetch. The keys may be in any order and may repeat.
 public struct KeyList: ~Copyable {
-  /// The keys' bytes, one behind the other.
+  /// The concatenated keys.
   private var bytes = UnsafeMutableRawBufferPointer(start: nil, count: 0)
   private var bytesUsed = 0
   /// Where each key ends in `bytes`.
@@ -22,7 +22,7 @@ public struct KeyList: ~Copyable {
   public mutating func append(_ key: RawSpan) {
     if bytes.count - bytesUsed < key.byteCount || count == ends.count { grow(by: key.byteCount) }
     key.withUnsafeBytes { key in
-      // There is memory since `grow`.
+      // `grow` has allocated the buffer.
       if let from = key.baseAddress {
         (bytes.baseAddress.unsafelyUnwrapped + bytesUsed).copyMemory(from: from, byteCount: key.count)
       }
@@ -32,7 +32,7 @@ public struct KeyList: ~Copyable {
     count += 1
   }
 
-  /// Room for one more key of `length`, and twice as much as there was.
+  /// Doubles both buffers, and ensures space for one more key of `length`.
   @inline(never) private mutating func grow(by length: Int) {
     let larger = UnsafeMutableRawBufferPointer.allocate(
       byteCount: max(512, 2 * bytes.count, bytesUsed + length), alignment: 8)
@@ -51,7 +51,7 @@ public struct KeyList: ~Copyable {
     bytesUsed = 0
   }
 
-  /// The keys, some at a time, with the index of the first of them.
+  /// Calls `body` with the keys in chunks, and with the index of each chunk's first key.
   func withKeys(
     _ body: (Int, UnsafeBufferPointer<UnsafeRawBufferPointer>) throws(DatabaseError) -> Void
   ) throws(DatabaseError) {

@@ -1,15 +1,15 @@
-// The face for programs that embed the engine: snapshots, values and cursors that the compiler won't let escape.
+// The read API for embedding programs: snapshots, values and cursors whose lifetimes the compiler checks.
 
 /// A handle for read transactions, which owns one slot in the reader table.
 ///
 /// Create one per thread and reuse it. Only one thread may use a reader at a time.
 public struct Reader: ~Copyable {
-  private let place: UnsafeMutablePointer<ReaderPlace>
+  private let place: UnsafeMutablePointer<ReaderState>
 
   init(database: Database) throws(DatabaseError) {
     let handle = try database.makeReader()
     place = .allocate(capacity: 1)
-    place.initialize(to: ReaderPlace(handle: handle, home: database.home, database: database))
+    place.initialize(to: ReaderState(handle: handle, home: database.home, database: database))
   }
 
   deinit {
@@ -39,22 +39,22 @@ public struct Reader: ~Copyable {
   }
 }
 
-/// What a reader's transactions need of it. It stays where it is, so that they are two words and cheap to hand on; not an object,
-/// which the compiler would let go of after the reader's last use, with a transaction still there.
-private struct ReaderPlace {
+/// The state that a reader's transactions need. Its address is stable, so a transaction is only two words. It is not a
+/// class, because the compiler could release an object after the reader's last use, while a transaction still exists.
+private struct ReaderState {
   let handle: ReaderHandle
   let home: HomeProcess.Mark
   let database: Database
-  /// The tree that was asked for last.
-  var known = KnownTree()
+  /// The most recently requested tree.
+  var known = CachedTreeView()
 }
 
-/// A tree as a snapshot shows it, by the name that it was asked for under. Programs ask for the same few trees in one short
-/// transaction after the other; to find one again takes as long as to look a key up.
-private struct KnownTree {
+/// Caches a tree's view by name and snapshot. Programs request the same few trees in consecutive short transactions,
+/// and finding a tree costs as much as a lookup.
+private struct CachedTreeView {
   private var snapshot: SnapshotPointer?
   private var transaction: UInt64 = 0
-  /// Held, so that no other string gets its place in memory.
+  /// Retained, so that no other string can reuse the address of its storage and match its bit pattern.
   private var name = ""
   private var view: TreeView?
 
@@ -62,9 +62,9 @@ private struct KnownTree {
     unsafeBitCast(name, to: SIMD2<UInt64>.self)
   }
 
-  /// Nil also where the same name lies elsewhere in memory.
+  /// Compares the strings' bit patterns, so an equal name at another address is a miss.
   @inline(__always) func view(_ name: String, in snapshot: SnapshotPointer) -> TreeView? {
-    // A snapshot's place is used again, its transaction's number is not.
+    // A snapshot's address is reused, but its transaction number is not.
     guard self.snapshot == snapshot, transaction == snapshot.pointee.transaction.load(ordering: .relaxed),
       Self.bits(self.name) == Self.bits(name)
     else { return nil }
@@ -81,18 +81,18 @@ private struct KnownTree {
 
 /// A read transaction: an immutable snapshot of the database, which stays valid for the lifetime of this value.
 public struct ReadTransaction: ~Copyable, ~Escapable {
-  /// The reader's, which this can't outlive.
-  private let place: UnsafeMutablePointer<ReaderPlace>
+  /// Owned by the reader, which outlives this transaction.
+  private let place: UnsafeMutablePointer<ReaderState>
   private let snapshot: SnapshotPointer
 
   @_lifetime(immortal)
-  fileprivate init(_ place: UnsafeMutablePointer<ReaderPlace>) {
+  fileprivate init(_ place: UnsafeMutablePointer<ReaderState>) {
     self.place = place
     snapshot = place.pointee.handle.pin().snapshot
   }
 
   deinit {
-    if place.pointee.handle.unpinAsksClosing() { place.pointee.database.letGo() }
+    if place.pointee.handle.unpinAndCheckClosing() { place.pointee.database.closeFileIfUnpinned() }
   }
 
   /// The transaction number of the update that published this snapshot. It increases with every published update.
@@ -120,18 +120,19 @@ public struct ReadTransaction: ~Copyable, ~Escapable {
       place.pointee.known.keep(tree, name, in: snapshot)
       return _overrideLifetime(Tree(view: tree), borrowing: self)
     }
-    guard let tree = view.sharedTree, let share = try tree.share(named: name) else {
+    guard let tree = view.containerTree, let packedID = try tree.packedID(named: name) else {
       try view.checkOpen()
       throw .noSuchTree(name)
     }
-    return _overrideLifetime(try Tree(view: tree, share: share), borrowing: self)
+    return _overrideLifetime(try Tree(view: tree, packedID: packedID), borrowing: self)
   }
 
-  /// Returns the names of all trees: the first 48 in order of creation, then the others in alphabetical order.
+  /// Returns the names of all trees: the first 48 in order of creation, then the others in the order of their UTF-8
+  /// bytes. A new tree may take the position of a dropped one.
   public func treeNames() throws(DatabaseError) -> [String] {
     let view = try self.view()
     try view.checkOpen()
-    return try view.treeNames.prefix(namedTreesMax).filter { !$0.isEmpty } + (view.sharedTree?.sharedNames() ?? [])
+    return try view.allTreeNames()
   }
 
   @inline(__always) private func view() throws(DatabaseError) -> SnapshotView {
@@ -145,8 +146,8 @@ public struct ReadTransaction: ~Copyable, ~Escapable {
 /// Keys and values have no alignment. Read numbers from them with `unsafeLoadUnaligned(fromByteOffset:as:)`.
 public struct Tree: ~Escapable {
   private let view: TreeView
-  /// The tree's number where it shares `view` with others, and the entries before it; else 0.
-  private let share: UInt32
+  /// For a packed tree, its number and the rank of its first entry in the container. Otherwise both are 0.
+  private let packedID: UInt32
   private let first: UInt64
   /// The number of entries. O(1).
   public let count: UInt64
@@ -154,21 +155,21 @@ public struct Tree: ~Escapable {
   @_lifetime(immortal)
   fileprivate init(view: TreeView) {
     self.view = view
-    share = 0
+    packedID = 0
     first = 0
     count = view.count
   }
 
   @_lifetime(immortal)
-  fileprivate init(view: TreeView, share: UInt32) throws(DatabaseError) {
-    let ranks = try view.ranks(ofShare: share)
+  fileprivate init(view: TreeView, packedID: UInt32) throws(DatabaseError) {
+    let ranks = try view.ranks(ofPackedID: packedID)
     self.view = view
-    self.share = share
+    self.packedID = packedID
     first = ranks.lowerBound
     count = UInt64(ranks.count)
   }
 
-  private var place: TreePlace { TreePlace(id: sharedTree, share: share) }
+  private var place: TreePlace { TreePlace(id: containerTree, packedID: packedID) }
 
   /// Returns the value of `key` as a view into the mapped file, or nil if the key is absent. O(log n), without locking
   /// or allocating. The bytes may be unaligned. Throws `corrupt`.
@@ -184,7 +185,7 @@ public struct Tree: ~Escapable {
   /// This is faster than separate gets because the cache misses of up to 16 lookups overlap. Throws `corrupt`, in which
   /// case `body` may already have been called for earlier keys.
   public func get(_ keys: borrowing KeyList, _ body: (Int, RawSpan?) -> Void) throws(DatabaseError) {
-    if share == 0 { try find(keys, body) } else { try find(place.stored(keys), body) }
+    if packedID == 0 { try find(keys, body) } else { try find(place.stored(keys), body) }
   }
 
   private func find(_ keys: borrowing KeyList, _ body: (Int, RawSpan?) -> Void) throws(DatabaseError) {

@@ -1,4 +1,4 @@
-// Scan and change in one transaction: a cursor over what an update has made of a tree so far.
+// A cursor for scanning and editing in one write transaction.
 
 /// A cursor over a tree inside an update. It starts unpositioned and moves in key order, in both directions.
 ///
@@ -9,9 +9,10 @@ public struct UpdateCursor: ~Copyable, ~Escapable {
   private let batch: WriteBatch
   private let tree: TreeName
   private var cursor: EntryCursor
-  /// The key it is at; empty: nowhere.
+  /// The current key, or empty if the cursor is unpositioned.
   private var place: [UInt8] = []
-  /// `batch.edits` when `cursor` came to the entry of `place`: as long as that is the count, it is there. Else nil.
+  /// The value of `batch.edits` when `cursor` moved to the current key, or nil. `cursor` is valid while the count is
+  /// unchanged.
   private var arrival: UInt64?
 
   @_lifetime(immortal)
@@ -49,10 +50,7 @@ public struct UpdateCursor: ~Copyable, ~Escapable {
   /// Deletes the current entry and leaves the cursor between its neighbours. Returns false if there is no entry.
   @discardableResult
   public func delete() throws(DatabaseError) -> Bool {
-    let home = try batch.place(of: tree)
-    return try home.withKey(place.span.bytes) { (key) throws(DatabaseError) in
-      try batch.edit(isDeletion: true) { () throws(DatabaseError) in try batch.delete(home.id, key) }
-    }
+    try batch.delete(place.span.bytes, in: batch.place(of: tree))
   }
 
   /// Replaces the current value. Returns false, and changes nothing, if the cursor is not on an entry. Throws
@@ -60,12 +58,7 @@ public struct UpdateCursor: ~Copyable, ~Escapable {
   @discardableResult
   public func put(_ value: RawSpan) throws(DatabaseError) -> Bool {
     guard try isAtEntry() else { return false }
-    let home = try batch.place(of: tree)
-    try home.withKey(place.span.bytes) { (key) throws(DatabaseError) in
-      try value.withUnsafeBytes { (value) throws(DatabaseError) in
-        try batch.edit { () throws(DatabaseError) in try batch.put(home.id, key, value) }
-      }
-    }
+    try batch.put(place.span.bytes, value, in: batch.place(of: tree))
     return true
   }
 
@@ -94,18 +87,19 @@ public struct UpdateCursor: ~Copyable, ~Escapable {
   @_lifetime(self: copy self)
   public mutating func next() throws(DatabaseError) -> Bool {
     guard !place.isEmpty else { return false }
-    return try arrive(isBack() ? cursor.next() : cursor.isValid)
+    return try arrive(seekCurrentKey() ? cursor.next() : cursor.isValid)
   }
 
   /// Moves to the previous entry. If there is none, returns false and leaves the cursor unpositioned.
   @_lifetime(self: copy self)
   public mutating func previous() throws(DatabaseError) -> Bool {
     guard !place.isEmpty else { return false }
-    _ = try isBack()
+    _ = try seekCurrentKey()
     return try arrive(cursor.isValid ? cursor.previous() : cursor.last())
   }
 
-  /// `cursor` knows the tree as it is. Where it stands counts for nothing until it arrives: an error may come between.
+  /// Recreates `cursor` if the batch has been edited. Also clears `arrival` until `arrive` sets it again, because the
+  /// move in between may throw.
   @_lifetime(self: copy self)
   private mutating func refresh() throws(DatabaseError) {
     let isFresh = arrival == batch.edits || mutant(.cursorIgnoresEdits) && arrival != nil
@@ -113,9 +107,9 @@ public struct UpdateCursor: ~Copyable, ~Escapable {
     if !isFresh { cursor = try batch.cursor(tree) }
   }
 
-  /// `cursor` is at the first entry that is not before `place`, and whether it is that of `place`.
+  /// Moves `cursor` to the first entry not less than the current key. Returns whether that entry has the current key.
   @_lifetime(self: copy self)
-  private mutating func isBack() throws(DatabaseError) -> Bool {
+  private mutating func seekCurrentKey() throws(DatabaseError) -> Bool {
     if arrival == batch.edits || mutant(.cursorIgnoresEdits) && arrival != nil {
       arrival = nil
       return true

@@ -1,4 +1,4 @@
-// The write side for programs that embed the engine.
+// The write API for embedding programs.
 
 /// The guarantee that holds when `update` returns.
 public enum Durability: Sendable {
@@ -24,9 +24,8 @@ public struct Update: ~Copyable, ~Escapable {
   /// The first 48 trees with names of up to 31 bytes are the fastest. Throws `treeName` unless the name has 1 to 32,768
   /// bytes.
   public func tree(_ name: String) throws(DatabaseError) -> TreeName {
-    let place = try batch.openPlace(name)
-    try batch.spillIfLarge()
-    return TreeName(name: name, place: place, placesGiven: batch.placesGiven)
+    let place = try batch.findOrCreateTree(name)
+    return TreeName(name: name, place: place, treeSlotGeneration: batch.catalog.generation)
   }
 
   /// Removes the named tree and all its entries. Returns false if it does not exist. O(pages), like `deleteAll`.
@@ -35,28 +34,19 @@ public struct Update: ~Copyable, ~Escapable {
   /// name is created again.
   @discardableResult
   public func dropTree(_ name: String) throws(DatabaseError) -> Bool {
-    try batch.edit(isDeletion: true) { () throws(DatabaseError) in try batch.dropPlace(name) }
+    try batch.removeTree(name)
   }
 
   /// Sets `key` to `value`, copying both. O(log n).
   ///
   /// Throws `keyLength`, `valueLength`, `noSpace` or `corrupt`, and then leaves the entry unchanged.
   public func put(_ key: RawSpan, _ value: RawSpan, in tree: TreeName) throws(DatabaseError) {
-    guard 1...longKeyMax ~= key.byteCount else { throw .keyLength(key.byteCount, maximum: longKeyMax) }
-    let place = try batch.place(of: tree)
-    try place.withKey(key) { (key) throws(DatabaseError) in
-      try value.withUnsafeBytes { (value) throws(DatabaseError) in
-        try batch.edit { () throws(DatabaseError) in try batch.put(place.id, key, value) }
-      }
-    }
+    try batch.put(key, value, in: batch.place(of: tree))
   }
 
   /// Deletes `key`. Returns false if it was absent. O(log n). Throws `corrupt`.
   public func delete(_ key: RawSpan, in tree: TreeName) throws(DatabaseError) -> Bool {
-    let place = try batch.place(of: tree)
-    return try place.withKey(key) { (key) throws(DatabaseError) in
-      try batch.edit(isDeletion: true) { () throws(DatabaseError) in try batch.delete(place.id, key) }
-    }
+    try batch.delete(key, in: batch.place(of: tree))
   }
 
   /// Deletes the keys from `from` (inclusive) to `to` (exclusive) and returns their number.
@@ -64,18 +54,12 @@ public struct Update: ~Copyable, ~Escapable {
   /// Whole subtrees are removed at once, so the cost depends on the number of pages rather than entries. Throws
   /// `corrupt`, and then deletes nothing.
   public func delete(from: RawSpan, to: RawSpan, in tree: TreeName) throws(DatabaseError) -> UInt64 {
-    let place = try batch.place(of: tree)
-    return try place.withKey(from) { (from) throws(DatabaseError) in
-      try place.withKey(to) { (to) throws(DatabaseError) in
-        try batch.edit(isDeletion: true) { () throws(DatabaseError) in try batch.delete(place.id, from: from, to: to) }
-      }
-    }
+    try batch.delete(from: from, to: to, in: batch.place(of: tree))
   }
 
   /// Deletes every key of `tree` and returns their number. O(pages). Throws `corrupt`, and then deletes nothing.
   public func deleteAll(in tree: TreeName) throws(DatabaseError) -> UInt64 {
-    let place = try batch.place(of: tree)
-    return try batch.edit(isDeletion: true) { () throws(DatabaseError) in try batch.deleteAll(place) }
+    try batch.deleteAll(in: batch.place(of: tree))
   }
 
   /// Appends an entry after the last key of `tree`. Amortised O(1).
@@ -83,23 +67,7 @@ public struct Update: ~Copyable, ~Escapable {
   /// Use this to load sorted input: it needs no search and leaves pages full. Throws `unsorted` if `key` is not greater
   /// than the last key, and the same errors as `put`.
   public func append(_ key: RawSpan, _ value: RawSpan, in tree: TreeName) throws(DatabaseError) {
-    let place = try batch.place(of: tree)
-    guard _fastPath(place.share == 0) else { return try appendShared(key, value, in: tree) }
-    try key.withUnsafeBytes { (key) throws(DatabaseError) in
-      try value.withUnsafeBytes { (value) throws(DatabaseError) in
-        try batch.edit { () throws(DatabaseError) in try batch.append(place.id, key, value) }
-      }
-    }
-  }
-
-  /// Others' entries lie behind the tree's last one.
-  private func appendShared(_ key: RawSpan, _ value: RawSpan, in tree: TreeName) throws(DatabaseError) {
-    var last = try batch.cursor(tree)
-    if try last.last() {
-      let order = try key.withUnsafeBytes { (key) throws(DatabaseError) in compareKeys(key, try last.key) }
-      guard order > 0 else { throw .unsorted }
-    }
-    try put(key, value, in: tree)
+    try batch.append(key, value, in: batch.place(of: tree))
   }
 
   /// Loads the parts of `tree` that edits of `keys` will need into the CPU caches. Changes no data.
@@ -107,7 +75,7 @@ public struct Update: ~Copyable, ~Escapable {
   /// This helps with trees that are larger than the caches. Pass about 16 keys at a time.
   public func prefetch(_ keys: borrowing KeyList, in tree: TreeName) throws(DatabaseError) {
     let place = try batch.place(of: tree)
-    guard place.share == 0 else { return }
+    guard place.packedID == 0 else { return }
     try keys.withKeys { (_, keys) in batch.prefetch(place.id, keys) }
   }
 
@@ -122,7 +90,7 @@ public struct Update: ~Copyable, ~Escapable {
   public func get(_ keys: borrowing KeyList, in tree: TreeName) throws(DatabaseError) -> [[UInt8]?] {
     let place = try batch.place(of: tree)
     let view = try batch.view(place.id)
-    guard place.share == 0 else { return try get(place.stored(keys), view) }
+    guard place.packedID == 0 else { return try get(place.stored(keys), view) }
     return try get(keys, view)
   }
 
@@ -145,7 +113,7 @@ public struct Update: ~Copyable, ~Escapable {
   public func rank(of key: RawSpan, in tree: TreeName) throws(DatabaseError) -> UInt64 {
     let place = try batch.place(of: tree)
     let view = try batch.view(place.id)
-    let first = place.share == 0 ? 0 : try view.ranks(ofShare: place.share).lowerBound
+    let first = place.packedID == 0 ? 0 : try view.ranks(ofPackedID: place.packedID).lowerBound
     return try place.withKey(key) { (key) throws(DatabaseError) in try view.rank(key) } - first
   }
 
@@ -154,10 +122,10 @@ public struct Update: ~Copyable, ~Escapable {
   public func count(in tree: TreeName) -> UInt64 {
     do throws(DatabaseError) {
       let place = try batch.place(of: tree)
-      guard place.share != 0 else { return batch.count(place.id) }
-      return UInt64(try batch.view(place.id).ranks(ofShare: place.share).count)
+      guard place.packedID != 0 else { return batch.count(place.id) }
+      return UInt64(try batch.view(place.id).ranks(ofPackedID: place.packedID).count)
     } catch {
-      // Nothing may be published that follows from a wrong count.
+      // Edits that are based on a wrong count must not be published.
       if case .noSuchTree = error {} else { batch.fail(error) }
       return 0
     }
@@ -169,14 +137,14 @@ public struct Update: ~Copyable, ~Escapable {
 public struct TreeName: Sendable {
   let name: String
   let place: TreePlace
-  /// `WriteBatch.placesGiven` when it was found.
-  let placesGiven: UInt64
+  /// The value of `TreeCatalog.generation` when `place` was found.
+  let treeSlotGeneration: UInt64
 }
 
 extension WriteBatch {
-  /// Where the tree is now: others may have been dropped since it was found.
+  /// Resolves the handle, by name if a slot may have been reassigned since it was created.
   @inline(__always) func place(of tree: TreeName) throws(DatabaseError) -> TreePlace {
-    if _fastPath(tree.placesGiven == placesGiven) { return tree.place }
+    if _fastPath(tree.treeSlotGeneration == catalog.generation) { return tree.place }
     guard let place = try place(named: tree.name) else { throw .noSuchTree(tree.name) }
     return place
   }
@@ -195,26 +163,32 @@ extension Database {
   /// Rethrows errors from `body`. Also throws `noSpace` (the update is rolled back), `io` (later writes then throw
   /// `latched`), `closed`, and `inUse` inside another update on the same thread or in a forked child.
   public func update<R>(_ durability: Durability = .published, _ body: (borrowing Update) throws -> R) throws -> R {
-    let (result, newest) = try publishUpdate(body)
+    let (result, newest) = try publishUpdate(syncs: durability == .durable, body)
     if durability == .durable { try makeDurable(newest) }
     return result
   }
 
-  /// Also returns the transaction that must reach the disk for the update to be durable.
-  func publishUpdate<R>(_ body: (borrowing Update) throws -> R) throws -> (result: R, transaction: UInt64) {
-    makeRoom()
+  /// Runs and publishes an update. Returns the result of `body`, and the transaction that must reach the disk for the
+  /// update to be durable.
+  func publishUpdate<R>(syncs: Bool = false, _ body: (borrowing Update) throws -> R) throws -> (
+    result: R, transaction: UInt64
+  ) {
+    checkpointIfFull()
     var newest: UInt64 = 0
-    let result = try write { batch in
+    let result = try write(syncs: syncs) { batch in
       let result = try body(Update(batch))
-      // Without changes there is nothing to publish: what `body` saw is the update before.
-      newest = batch.isChanged ? batch.transaction : batch.transaction - 1
+      newest = batch.transactionToSync
       return result
     }
     return (result, newest)
   }
 
-  /// Makes all published updates durable. This takes two disk syncs, or none if nothing has changed.
+  /// Makes all published updates durable. This takes two disk syncs, or none if nothing has changed. If writers take
+  /// turns and another process has updates that are not durable, this waits until that process has ended its turn.
   ///
   /// Throws `io`, `noSpace`, `latched`, `closed`, or `inUse` inside an update.
-  public func sync() throws(DatabaseError) { try checkpoint() }
+  public func sync() throws(DatabaseError) {
+    try checkpoint()
+    if let turns { try syncOtherWriters(turns) }
+  }
 }

@@ -1,4 +1,5 @@
-// The writer of a shared database: starting under readers that an earlier writer served, and freeing what dead readers held.
+// The writer of a shared database: starting while readers still use an earlier writer's snapshots, and freeing the
+// pages that dead readers held.
 
 import Synchronization
 
@@ -6,25 +7,28 @@ extension Database {
   /// Ends `settle`: the new range of transactions and the shared format are durable, and no page has been allocated.
   func beginExporting(_ participant: Participant, _ writer: inout Writer) {
     let memory = participant.memory
-    // The first export must pass this on, because this writer may be killed at once.
+    // Adopt the earlier writer's `usedEnd` before the first export, because this writer may be killed right after it.
     writer.free.raiseUsedEnd(to: memory.exported.usedEnd)
-    let exporter = Exporter(participant)
+    let exporter = Exporter(participant, follower: readers.follower)
     memory.writerProcess.recordThisProcess()
-    memory[.releasesFlock].relaxed = writer.heldForEarlierReleases == nil ? 0 : 1
+    memory[.releasesFlock].relaxed = writer.sharedFormat.heldForEarlierReleases == nil ? 0 : 1
+    SharedStatus(memory: memory).clear()
     exporter.export(readers.current, of: &writer)
+    participant.isExporting.store(true, ordering: .releasing)
     exporter.sweep()
     writer.exporter = exporter
     if !mutant(.restartUnprotected) { protectOlderSnapshots(below: writer.free.usedEnd, memory, &writer) }
   }
 
-  /// Recovery has freed every page outside the checkpoint, but readers of other snapshots may use any of them. The
-  /// reclaimer gets them as if this writer's first transaction had replaced them, and releases them with the last such pin.
+  /// Withholds the free pages below `limit` from reuse. Recovery has freed every page outside the checkpoint, but
+  /// readers of other snapshots may still use any of them. The reclaimer gets these pages as if this writer's first
+  /// transaction had replaced them, and releases them when the last of those readers unpins.
   private func protectOlderSnapshots(below limit: Int, _ memory: SharedMemory, _ writer: inout Writer) {
     let first = readers.current.pointee.transaction.load(ordering: .relaxed)
     findPinnedEpochs(&writer)
-    guard let oldest = writer.epochs.first(where: { $0 < first && $0 != writer.recovered }) else { return }
-    // The oldest pin keeps only the pages that had been used at the first restart after it. Otherwise each restart under one
-    // long transaction would grow the file.
+    guard let oldest = writer.epochs.first(where: { $0 < first && $0 != writer.checkpoints.recovered }) else { return }
+    // Record the end of the used pages at the first restart after the oldest pin began. That pin keeps only the pages
+    // below this end. Otherwise each restart during one long transaction would grow the file.
     if oldest >= memory[.protectedBefore].relaxed {
       memory[.protectedLimit].relaxed = UInt64(limit)
       memory[.protectedBefore].pointee.store(first, ordering: .releasing)
@@ -38,18 +42,19 @@ extension Database {
     }
   }
 
-  /// Before an update.
-  @inline(never) func tendReaders(_ exporter: Exporter) throws(DatabaseError) {
+  /// Called before an update. At most once a second, it sweeps dead readers and checks whether the file was replaced.
+  @inline(never) func checkReaders(_ exporter: Exporter) throws(DatabaseError) {
     if exporter.isSweepDue() {
       exporter.participant.checkPath()
-      _ = reclaimFromDeparted(&writer)
+      _ = reclaimFromDeadReaders(&writer)
     }
-    // Updates would go to a file that nobody can open any more.
+    // Reject the update, because it would go to a file that can no longer be opened.
     if exporter.participant.isReplaced { throw .replaced }
   }
 
-  /// Frees what dead readers and departed programs of earlier releases held. False if they held nothing.
-  func reclaimFromDeparted(_ writer: inout Writer) -> Bool {
+  /// Frees the pages pinned by dead readers, and those held for readers of releases 0.1.0 and 0.2.0 once these have
+  /// exited. False if no pin has ended.
+  func reclaimFromDeadReaders(_ writer: inout Writer) -> Bool {
     guard let exporter = writer.exporter, !writer.isClosed else { return false }
     let hadPin = exporter.sweep()
     guard endHoldForEarlierReleases(exporter.participant, &writer) || hadPin else { return false }

@@ -9,22 +9,26 @@
 // The pin ends when the writer gets the exclusive lock. It is recorded in the meta page, so that it survives the writer.
 
 extension Database {
-  /// Before the first checkpoint of a shared writer.
+  /// Pins the durable checkpoint if a reader of an earlier release may have the file open. Called before the first
+  /// checkpoint of a shared writer.
   func holdForEarlierReleases(_ participant: Participant, _ writer: inout Writer) {
-    let isConverted = writer.sharedSlots == [true, true]
+    let isConverted = writer.sharedFormat.isConverted
     if participant.isExclusive {
-      writer.heldForEarlierReleases = nil
+      writer.sharedFormat.endHold()
     } else if !isConverted {
-      writer.heldForEarlierReleases = writer.heldForEarlierReleases ?? writer.durable
+      writer.sharedFormat.hold(writer.checkpoints.durable)
     }
     // Readers that want to join need not wait for the syncs that follow.
     if isConverted || !participant.isExclusive { participant.admitOthers() }
   }
 
-  /// True if the pin has ended now.
+  /// Ends the pin for readers of earlier releases if the exclusive `flock` can be taken. True if this call has ended
+  /// it.
   func endHoldForEarlierReleases(_ participant: Participant, _ writer: inout Writer) -> Bool {
-    guard writer.heldForEarlierReleases != nil, participant.excludeOthers(ifAlone: false) else { return false }
-    writer.heldForEarlierReleases = nil
+    guard writer.sharedFormat.heldForEarlierReleases != nil, participant.excludeOthers(ifAlone: false) else {
+      return false
+    }
+    writer.sharedFormat.endHold()
     participant.memory[.releasesFlock].relaxed = 0
     participant.admitOthers()
     return true
@@ -32,7 +36,7 @@ extension Database {
 
   /// Checkpoints until both meta pages say whether the file is shared. Under the checkpoint lock.
   func convertFormat() throws(DatabaseError) {
-    while withWriter({ $0.sharedSlots.contains(!$0.isShared) }), let work = try begin(force: true) { try finish(work) }
+    while withWriter({ $0.sharedFormat.needsCheckpoint }), let work = try begin(force: true) { try finish(work) }
   }
 
   /// Restores the unshared format if this is the last participant. Under both locks, after `save`.
@@ -40,10 +44,10 @@ extension Database {
   /// Others stay excluded until `admitOthers`, because at process exit other threads may still write. After a failure the
   /// file keeps format 3 and all its data, as after a crash.
   func endSharing() {
-    guard let participant = writer.exporter?.participant, writer.isShared, writer.latch == nil,
+    guard let participant = writer.exporter?.participant, writer.sharedFormat.isShared, writer.latch == nil,
       participant.excludeOthers(ifAlone: true)
     else { return }
-    (writer.isShared, writer.heldForEarlierReleases) = (false, nil)
+    writer.sharedFormat.endSharing()
     participant.memory[.releasesFlock].relaxed = 0
     try? convertFormat()
   }

@@ -1,5 +1,5 @@
-// A snapshot in shared memory. The writer fills the descriptor that `current` does not name, and then names it. A writer
-// that is killed at any step therefore leaves a complete one.
+// A snapshot in shared memory. There are two descriptors, and the word `current` selects one. The writer fills the
+// other and then switches `current`. A writer that is killed at any step therefore leaves a complete descriptor.
 //
 // A reader may copy a descriptor while the writer fills it again. The copy counts only if `current` is unchanged afterwards.
 

@@ -1,4 +1,4 @@
-// The writer's half of the protocol between processes. `Follower` has the readers' half and the argument.
+// The writer's half of the protocol between processes. `SharedPin` describes the protocol and has the readers' half.
 
 import NeedletailThreads
 import Synchronization
@@ -8,19 +8,24 @@ final class Exporter {
   private static var sweepInterval_ns: UInt64 { 1_000_000_000 }
 
   let participant: Participant
+  private let follower: Follower?
   private let memory: SharedMemory
   /// `TreeNames.naming` of the last export, and the transaction that first exported those names.
   private var naming = (local: 0, exported: UInt64(0))
   /// The result of the last scan.
   private(set) var pins: [(slot: Int, transaction: UInt64)] = []
   private var nextSweep_ns: UInt64 = 0
+  /// The group of 256 blocks whose idle readers the next sweep tests.
+  private var sweptGroup = 0
 
-  init(_ participant: Participant) {
-    self.participant = participant
+  /// `follower` is set if this process takes turns. The sweep then skips the blocks of this process's readers.
+  init(_ participant: Participant, follower: Follower? = nil) {
+    (self.participant, self.follower) = (participant, follower)
     memory = participant.memory
   }
 
-  /// The snapshot's pages must be in the file. `writer` is `inout` only because borrowing it from its class would copy it.
+  /// Publishes a snapshot to other processes. Its pages must be in the file. `writer` is `inout` only because borrowing
+  /// it from `Database` would copy it.
   func export(_ snapshot: SnapshotPointer, of writer: inout Database.Writer) {
     let transaction = snapshot.pointee.transaction.load(ordering: .relaxed)
     if naming.local != snapshot.pointee.naming { naming = (snapshot.pointee.naming, transaction) }
@@ -36,7 +41,7 @@ final class Exporter {
   /// Updates `pins`. A reader that this misses uses the exported snapshot or a later one.
   func scan() {
     pins.removeAll(keepingCapacity: true)
-    memory.forEachPin { pins.append(($0, $1)) }
+    participant.forEachPin { pins.append(($0, $1)) }
   }
 
   /// True at most once a second.
@@ -49,10 +54,23 @@ final class Exporter {
 
   /// Clears the blocks of readers that have died. Returns whether one of them had a pin.
   @discardableResult func sweep() -> Bool {
+    guard let follower else { return sweep(except: []) }
     var hadPin = false
-    memory.forEachBlock { block in
-      // Testing the lock would not be enough: a new reader could claim the block before it is cleared.
-      guard participant.lock(block: block) else { return }
+    follower.withOwnBlocks { hadPin = sweep(except: $0) }
+    return hadPin
+  }
+
+  private func sweep(except own: Set<Int>) -> Bool {
+    var hadPin = false
+    defer { sweptGroup = (sweptGroup + 1) % (SharedMemory.blocks / SharedMemory.baseBlocks) }
+    memory.forEachBlock(below: participant.blockCount) { block in
+      // Test idle extra blocks only one group at a time. Thousands of lock attempts would stall the writer, and an idle
+      // block holds no page back.
+      var isDue = block < SharedMemory.baseBlocks || block / SharedMemory.baseBlocks == sweptGroup
+      if !isDue { memory.forEachPin(inBlock: block) { _, _ in isDue = true } }
+      guard isDue else { return }
+      // Take the block's lock instead of testing it. Otherwise a new reader could claim the block before it is cleared.
+      guard !own.contains(block), participant.lock(block: block) else { return }
       memory.forEachPin(inBlock: block) { _, _ in hadPin = true }
       memory.clear(block: block)
       participant.unlock(block: block)
@@ -60,7 +78,7 @@ final class Exporter {
     return hadPin
   }
 
-  /// For the readers' statistics and for `SharingReport`.
+  /// Stores the page counts in shared memory, for the readers' statistics and for `SharingReport`.
   func report(livePages: Int, _ reclaimer: Reclaimer) {
     memory[.livePages].relaxed = UInt64(livePages)
     memory[.pendingPages].relaxed = UInt64(reclaimer.pendingPages)

@@ -12,14 +12,19 @@ final class Follower: @unchecked Sendable {
   private let geometry: PageGeometry
   private let verified: VerifiedPages?
   private let growth = Guarded(())
-  private let blocks = Guarded<[Int]>([])
-  /// The mapping at `base` covers so many pages of the file. `base` changes first.
+  private let blocks = Guarded<Set<Int>>([])
+  private let lastClaimFailure = Guarded<DatabaseError?>(nil)
+  /// The number of the file's pages that the mapping at `base` covers. `base` changes first.
   private let pages = Atomic<PageID>(0)
   private let base = Atomic<UInt>(0)
+  /// On overlayfs, the only transaction that the mapping is known to show; otherwise 0. Any other transaction proves
+  /// that a writer has copied the file up, which happens once.
+  private let mappedTransaction = Atomic<UInt64>(0)
   private let holdsFlock = Atomic(true)
   private let newestVersion = Atomic(FormatVersion.first)
 
-  /// The writer may let the file grow beyond this process's reservation, but not beyond its address space.
+  /// The most pages that this process can follow. The writer may grow the file beyond this process's reservation, so
+  /// only the address space limits them.
   static func pagesMax(_ geometry: PageGeometry) -> UInt64 {
     min((FileMapping.addressSpaceLimit ?? .max) >> geometry.shift, UInt64(dirtyBit))
   }
@@ -31,16 +36,28 @@ final class Follower: @unchecked Sendable {
     )
   }
 
+  /// If overlayfs may yet copy the file up, records the transaction that the mapping shows. Called under the attach
+  /// lock, once shared memory has a snapshot.
+  func expectCopyUp() {
+    if store.mayBeCopiedUp { mappedTransaction.store(participant.memory[.current].relaxed >> 1, ordering: .relaxed) }
+  }
+
   /// The highest format version that a snapshot of this process has needed.
   var version: UInt32 { newestVersion.load(ordering: .relaxed) }
 
   var corruption: DatabaseError { .noValidMeta(path: path, detail: "the -shm file is corrupt; close all its users") }
 
   /// Prepares this process for a pinned snapshot, and sets its base. Takes a lock or makes a system call only after the
-  /// file has grown.
+  /// file has grown or has been copied up.
   func adopt(_ snapshot: SnapshotPointer, version: UInt32) -> DatabaseError? {
+    let mapped = mappedTransaction.load(ordering: .acquiring)
+    if _slowPath(mapped != 0), mapped != snapshot.pointee.transaction.load(ordering: .relaxed),
+      let error = followGrowth(afterCopyUp: true)
+    {
+      return error
+    }
     if _slowPath(snapshot.pointee.limit > pages.load(ordering: .acquiring)), let error = followGrowth() { return error }
-    // A pin does not keep the writer from truncating pages that the snapshot does not use.
+    // Clamp the limit to the file's size, because the writer may truncate pages that the pinned snapshot does not use.
     snapshot.pointee.limit = min(snapshot.pointee.limit, pages.load(ordering: .acquiring))
     snapshot.pointee.base = UnsafeRawPointer(bitPattern: base.load(ordering: .relaxed))
     verified?.raiseNewest(to: snapshot.pointee.transaction.load(ordering: .relaxed))
@@ -51,31 +68,53 @@ final class Follower: @unchecked Sendable {
     return nil
   }
 
-  /// Old mappings stay until the database closes: pinned snapshots use them.
-  @inline(never) private func followGrowth() -> DatabaseError? {
+  /// Adopts the file's new size, and remaps the file if necessary. Old mappings stay until the database closes, because
+  /// pinned snapshots use them.
+  @inline(never) private func followGrowth(afterCopyUp: Bool = false) -> DatabaseError? {
     growth.withLock { _ in
-      do throws(DatabaseError) { try store.followGrowth() } catch { return error }
+      let remaps = afterCopyUp && mappedTransaction.load(ordering: .relaxed) != 0
+      do throws(DatabaseError) {
+        if remaps { try store.followCopyUp(path: path) }
+        try store.followGrowth()
+      } catch {
+        return error
+      }
       base.store(UInt(bitPattern: store.base), ordering: .relaxed)
       pages.store(
         PageID(min(store.size >> geometry.shift, verified?.capacity ?? .max, UInt64(dirtyBit))), ordering: .releasing)
+      if remaps { mappedTransaction.store(0, ordering: .releasing) }
       return nil
     }
   }
 
-  /// The first slot of a block that now belongs to this process. Nil if all blocks are taken.
+  /// Claims a block of slots for this process, and returns its first slot. On failure, returns nil and sets
+  /// `claimFailure`.
   func claimBlock() -> SharedWord? {
     let memory = participant.memory
     return blocks.withLock { blocks in
-      guard let block = (0..<SharedMemory.blocks).first(where: { !blocks.contains($0) && participant.lock(block: $0) })
-      else { return nil }
+      let block: Int
+      do throws(DatabaseError) { block = try participant.acquireBlock(besides: blocks) } catch {
+        lastClaimFailure.withLock { $0 = error }
+        return nil
+      }
+      lastClaimFailure.withLock { $0 = nil }
       // A dead reader may have left pins.
       memory.clear(block: block)
       memory.process(ofBlock: block).recordThisProcess()
       memory.mark(block: block)
-      blocks.append(block)
+      blocks.insert(block)
       return memory.slot(block * SharedMemory.blockSlots)
     }
   }
+
+  /// Why the last `claimBlock` failed, if it did.
+  var claimFailure: DatabaseError? { lastClaimFailure.withLock { $0 } }
+
+  /// Calls `body` with this process's blocks. The writer's sweep must skip them: it could take their locks, because
+  /// they belong to the same process, and would treat their readers as dead.
+  func withOwnBlocks(_ body: (Set<Int>) -> Void) { blocks.withLock { body($0) } }
+
+  func closeStore() { store.close() }
 
   /// No snapshot may be open.
   func releaseBlocks() {

@@ -6,18 +6,24 @@
 //   database, flock, shared       every participant: excludes writers that know nothing of sharing
 //   database, byte 0, exclusive   the writer; read-only opens that do not participate hold it shared
 //   database, byte 1 + nonce      every participant, shared: shows that PATH-shm is in use, and which one
+//   database, byte 1 + 2^62       the writer, unless it is of release 0.3.0 (`Participant+Blocks`)
 //   PATH-shm, byte 0              the attach lock: a process that joins, or that needs the `flock` exclusively
+//   PATH-shm, two bytes at 2^20   the turn of writers that take turns, and its gate (`TurnLock`)
 //   PATH-shm, byte 1 + block      the reader process that owns the block, or the writer while it clears the block
+//   PATH-shm, byte 2^19, shared   the writer, which owns no block: shows that the file is mapped
 
 import CNeedletail
 import Glibc
+import Synchronization
 
 /// Unchecked Sendable: `isExclusive` changes only while the database opens, or under its writer lock.
 final class Participant: @unchecked Sendable {
   static var noncesEnd: UInt64 { 1 << 62 }
   /// The bytes of all possible nonces.
   static var bytes: Range<UInt64> { 1..<1 + noncesEnd }
-  /// Outlasts a process that holds the `flock` only to reject the file, or that is exiting.
+  private static var mappedByte: UInt64 { 1 << 19 }
+  /// How long to wait for the `flock`. This outlasts a process that holds it only to reject the file, or that is
+  /// exiting.
   private static var flockPatience_ms: Int { 100 }
 
   let memory: SharedMemory
@@ -25,28 +31,34 @@ final class Participant: @unchecked Sendable {
   let isFirst: Bool
   /// Owned by the page store.
   let databaseLock: FileLock
-  private let file: SharedFile
+  let file: SharedFile
+  /// Whether `blockCount` has seen layout 2.
+  let isExtended = Atomic(false)
+  /// Whether this is a writer that has made its first export.
+  let isExporting = Atomic(false)
   /// Whether this holds the `flock` exclusively, which proves that no program of an earlier release has the file open.
   private(set) var isExclusive: Bool
 
   /// Joins the participants of the file that `lock` has open, and returns with the attach lock held. Nil if the caller
   /// should open the file again.
   static func attach(
-    _ path: String, descriptor: Int32, lock: FileLock, isWriter: Bool
+    _ path: String, descriptor: Int32, lock: FileLock, isWriter: Bool, mayFormat: Bool
   ) throws(DatabaseError) -> Participant? {
     var status = stat()
     guard fstat(descriptor, &status) == 0, status.st_mode & S_IFMT == S_IFREG else { throw .notADatabase(path: path) }
     guard nt_is_on_network(descriptor) == 0 else { throw .sharing(path, ENOTSUP) }
-    // A writer that has just created the file is about to take the attach lock.
-    for _ in 0..<flockPatience_ms where !isWriter && nt_file_size(descriptor) == 0 { usleep(1_000) }
-    // SQLite, for one, has its own use for the name PATH-shm.
-    guard Meta.mayBeOurs(start: lock.read(count: Meta.startBytes)) else { throw .notADatabase(path: path) }
-    // A file that another user creates might not be writable for the writer.
+    // A reader waits briefly while the file is empty, because the writer that created it is about to take the attach
+    // lock.
+    for _ in 0..<flockPatience_ms where !mayFormat && nt_file_size(descriptor) == 0 { usleep(1_000) }
+    // Reject a foreign file before touching PATH-shm, because other programs, such as SQLite, use that name too.
+    guard Meta.mayBeDatabase(start: lock.read(count: Meta.startBytes)) else { throw .notADatabase(path: path) }
+    // Create PATH-shm only with write access to the database. Another user's file might not be writable for the writer.
     let creates = isWriter || faccessat(AT_FDCWD, path, W_OK, AT_EACCESS) == 0
     var file = try SharedFile(attaching: try SharedFile.path(forDatabase: path), creates: creates, database: status)
     do throws(DatabaseError) {
-      // A first participant that fails or dies may release the attach lock before its other locks.
-      let isLeaving = file.isUnused && lock.isLocked(bytes)
+      // Retry while a failed or dead first participant is leaving. It may release the attach lock before its other
+      // locks.
+      let isLeaving = file.isUnused && lock.hasParticipants
       if lock.covers(path: path), !isLeaving { return try Participant(path, status, lock, &file, isWriter: isWriter) }
       file.abandon()
       usleep(5_000)
@@ -61,46 +73,53 @@ final class Participant: @unchecked Sendable {
     _ path: String, _ status: stat, _ lock: FileLock, _ file: inout SharedFile, isWriter: Bool
   ) throws(DatabaseError) {
     // Other participants hold the `flock`, so waiting for it is useless then.
-    let patience_ms = lock.isLocked(Self.bytes) ? 0 : Self.flockPatience_ms
+    let patience_ms = lock.hasParticipants ? 0 : Self.flockPatience_ms
     do throws(FileLock.Failure) {
-      if isWriter { try lock.lock(byte: 0, .exclusive) }
+      if isWriter { try Self.lockWriter(on: lock) }
       isExclusive = isWriter && (try? lock.takeFlock(.exclusive, patience_ms: patience_ms)) != nil
       if !isExclusive { try lock.takeFlock(.shared, patience_ms: Self.flockPatience_ms) }
     } catch {
       throw DatabaseError(error, path: path)
     }
-    // Only now: without the `flock`, the last participant could leave and an unshared writer change the file.
-    isFirst = !lock.isLocked(Self.bytes)
+    // Look for participants only under the `flock`. Without it, the last participant could leave and an unshared writer
+    // could change the file.
+    isFirst = !lock.hasParticipants
     guard let memory = try isFirst ? file.initialize(for: status) : file.join() else { throw .inUse(path: path) }
     (self.memory, databaseLock, self.file) = (memory, lock, file)
-    // Another nonce means that PATH-shm was deleted, or that the database has another name. Locking precedes looking, so
-    // that two such openers cannot both succeed.
+    // Fail if a participant has locked another nonce's byte. That means that PATH-shm was deleted, or that the database
+    // has a second name. Lock before testing, so that two openers with different nonces cannot both succeed.
     let byte = 1 + memory[.nonce].relaxed % Self.noncesEnd
     do { try lock.lock(byte: byte, .shared) } catch { throw DatabaseError(error, path: path) }
     guard !lock.isLocked(1..<byte), !lock.isLocked(byte + 1..<Self.bytes.upperBound) else { throw .inUse(path: path) }
-    // The file may have got its path back.
+    if isWriter {
+      do { try file.lock.lock(byte: Self.mappedByte, .shared) } catch { throw DatabaseError(error, path: path) }
+    }
+    // Clear `replaced`, because the database may have been renamed back to its path.
     memory[.replaced].relaxed = 0
   }
 
   deinit {
-    // A fork handler would otherwise replace whatever is mapped at this address later.
+    // Unregister the mapping first. A fork handler would otherwise replace whatever is mapped at this address later.
     file.lock.protect(nil)
-    munmap(memory.address, SharedMemory.byteCount)
+    munmap(memory.address, SharedMemory.extendedByteCount)
   }
+
+  /// The locks on PATH-shm.
+  var sharedLock: FileLock { file.lock }
 
   var isReplaced: Bool { memory[.replaced].relaxed != 0 }
 
-  /// Tells all participants if another file has the database's path, even if nobody has opened that file yet.
+  /// Notifies all participants if another file has the database's path, even if no process has opened that file yet.
   func checkPath() {
     if !databaseLock.covers(path: file.databasePath), access(file.databasePath, F_OK) == 0 {
       memory[.replaced].relaxed = 1
     }
   }
 
-  var isAlone: Bool { !databaseLock.isLocked(Self.bytes) }
+  var isAlone: Bool { !databaseLock.hasParticipants }
 
-  /// Takes the attach lock and the exclusive `flock`, until `admitOthers`. `ifAlone`: only if there is no other
-  /// participant, and then with patience.
+  /// Takes the attach lock and the exclusive `flock`, until `admitOthers`. With `ifAlone`, it requires that there is no
+  /// other participant, and waits for the locks.
   func excludeOthers(ifAlone: Bool) -> Bool {
     guard !ifAlone || isAlone,
       (try? file.lock.lock(byte: 0, .exclusive, patience_ms: ifAlone ? SharedFile.patience_ms : 0)) != nil
@@ -108,7 +127,7 @@ final class Participant: @unchecked Sendable {
     if !ifAlone || isAlone {
       isExclusive = (try? databaseLock.takeFlock(.exclusive, patience_ms: ifAlone ? Self.flockPatience_ms : 0)) != nil
       if isExclusive { return true }
-      // A failed conversion has released the shared lock.
+      // Take the shared `flock` again, because the failed conversion has released it.
       try? databaseLock.takeFlock(.shared)
     }
     admitOthers()

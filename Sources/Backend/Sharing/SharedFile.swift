@@ -5,7 +5,7 @@ import Glibc
 
 /// PATH-shm, held with its attach lock.
 struct SharedFile {
-  /// A stopped process may hold the attach lock indefinitely.
+  /// How long to wait for the attach lock, which a stopped process may hold indefinitely.
   static var patience_ms: Int { 5_000 }
 
   let path: String
@@ -14,17 +14,22 @@ struct SharedFile {
   private static var suffix: String { "-shm" }
   var databasePath: String { String(decoding: path.utf8.dropLast(Self.suffix.utf8.count), as: UTF8.self) }
 
-  /// Symbolic links are resolved, so that all of them lead to the same file.
+  /// The path of the -shm file. Symbolic links are resolved, so that every link to a database leads to the same one.
   static func path(forDatabase path: String) throws(DatabaseError) -> String {
     guard let resolved = realpath(path, nil) else { throw .io(operation: "resolve \(path)", errno: errno, offset: 0) }
     defer { free(resolved) }
-    return String(cString: resolved) + suffix
+    return String(systemPath: resolved) + suffix
   }
 
   /// Opens the file and waits for the attach lock. `database` has the owner and the permissions for a new file.
   init(attaching path: String, creates: Bool, database: stat) throws(DatabaseError) {
     for _ in 0..<FilePageStore.openAttemptsMax {
-      let lock = try Self.open(path, flags: creates ? O_CREAT : 0, database: database)
+      let lock: FileLock
+      do { lock = try Self.open(path, flags: creates ? O_CREAT : 0, database: database) } catch {
+        // Another process has created the file and abandoned it.
+        if case .io(_, ENOENT, _) = error { continue }
+        throw error
+      }
       do throws(FileLock.Failure) { try lock.lock(byte: 0, .exclusive, patience_ms: Self.patience_ms) } catch {
         lock.release()
         guard case .busy = error else { throw DatabaseError(error, path: path) }
@@ -44,7 +49,18 @@ struct SharedFile {
 
   private static func open(_ path: String, flags: Int32, database: stat) throws(DatabaseError) -> FileLock {
     // Following a link would let any user with write access to the directory choose a file to overwrite.
-    do { return try FileLock.open(path, access: O_RDWR | O_NOFOLLOW | flags, mode: permissions(database)) } catch {
+    let access = O_RDWR | O_NOFOLLOW
+    do throws(FileLock.Failure) {
+      // Try without O_CREAT first. With `fs.protected_regular`, that flag fails on another user's file in a sticky
+      // directory.
+      do { return try FileLock.open(path, access: access) } catch {
+        guard flags != 0, case .system(_, ENOENT) = error else { throw error }
+      }
+      do { return try FileLock.open(path, access: access | flags | O_EXCL, mode: permissions(database)) } catch {
+        guard case .system(_, EEXIST) = error else { throw error }
+      }
+      return try FileLock.open(path, access: access)
+    } catch {
       // A reader that may not create the file is treated as one that may not write to it.
       if flags == 0, case .system(_, ENOENT) = error {
         throw .io(operation: "create \(path)", errno: EACCES, offset: 0)
@@ -57,7 +73,7 @@ struct SharedFile {
 
   /// Gives `body` a descriptor that holds no lock, and so may be mapped.
   private func withDescriptor<R>(_ body: (Int32) throws(DatabaseError) -> R) throws(DatabaseError) -> R {
-    let descriptor = Glibc.open(path, O_RDWR | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC)
+    let descriptor = NeedletailBackend.open(path, O_RDWR | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC)
     guard descriptor >= 0 else { throw .io(operation: "open \(path)", errno: errno, offset: 0) }
     defer { close(descriptor) }
     guard lock.covers(descriptor) else { throw .inUse(path: path) }
@@ -75,19 +91,21 @@ struct SharedFile {
     return words[SharedMemory.Word.magic.rawValue] == SharedMemory.magic ? { [words] in words[$0.rawValue] } : nil
   }
 
-  /// Maps the file that other participants are using. Nil if they must be using another one.
+  /// Maps the file that other participants are using. Returns nil if this file is not initialized, which means that
+  /// they use a different -shm file.
   func join() throws(DatabaseError) -> SharedMemory? {
     guard let header = try readHeader() else { return nil }
-    guard header(.layout) == SharedMemory.layout else {
-      throw .unsupportedVersion(found: UInt32(clamping: header(.layout)), supported: UInt32(SharedMemory.layout))
+    guard SharedMemory.knows(layout: header(.layout)) else {
+      throw .unsupportedVersion(
+        found: UInt32(clamping: header(.layout)), supported: UInt32(SharedMemory.extendedLayout))
     }
     return try withDescriptor { (descriptor) throws(DatabaseError) in
       nt_file_size(descriptor) >= SharedMemory.byteCount ? try map(descriptor) : nil
     }
   }
 
-  /// Maps a blank file for the first participant. If the file belongs to a database that had this path before, that
-  /// database's participants keep it, and a new one takes its name.
+  /// Maps a blank file for the first participant. If the existing -shm file belongs to a database that had this path
+  /// before, that database's participants keep their mapping, and a new -shm file takes the name.
   mutating func initialize(for database: stat) throws(DatabaseError) -> SharedMemory {
     let identity: [(SharedMemory.Word, UInt64)] = [
       (.layout, SharedMemory.layout), (.device, UInt64(database.st_dev)), (.inode, UInt64(database.st_ino)),
@@ -98,30 +116,51 @@ struct SharedFile {
     var old = stat()
     guard stat(path, &old) == 0 else { throw .io(operation: "stat \(path)", errno: errno, offset: 0) }
     if let header = try readHeader(), identity.contains(where: { header($0) != $1 }) {
-      if header(.layout) == SharedMemory.layout { try markReplaced() }
-      try replace(database: database)
+      try takeOver(header, database: database)
     }
     let memory = try withDescriptor { (descriptor) throws(DatabaseError) in
-      // A hard link could lead to any file of the file system.
+      // Reject a hard-linked file of another owner than the database's, because the link could lead to any file.
       guard old.st_nlink == 1 || old.st_uid == database.st_uid else {
         throw .io(operation: "open \(path)", errno: EMLINK, offset: 0)
       }
       Self.setAccess(descriptor, database: database, old: old.st_size == 0 ? nil : old)
-      // With its blocks allocated, a store into the mapping cannot find the disk full.
-      let code = posix_fallocate(descriptor, 0, off_t(SharedMemory.byteCount))
-      if code == ENOSPC || code == EDQUOT { throw .noSpace(bytes: UInt64(SharedMemory.byteCount)) }
-      guard code == 0 else { throw .io(operation: "fallocate \(path)", errno: code, offset: 0) }
+      try blank(descriptor)
       return try map(descriptor)
     }
-    memset(memory.address, 0, SharedMemory.headerBytes)
+    memory[.allocatedBytes].relaxed = UInt64(Self.initialBytes)
     for (name, value) in identity + [(.nonce, .random(in: 0..<Participant.noncesEnd)), (.magic, SharedMemory.magic)] {
       memory[name].relaxed = value
     }
     return memory
   }
 
-  /// Gives the file the database's owner and permissions. An administrator may have let those who can only read the
-  /// database write to the `old` file, so that they can participate. That is kept.
+  /// The file was last used for another database, or under another device number. Replaces it, or leaves it for reuse.
+  private mutating func takeOver(_ header: (SharedMemory.Word) -> UInt64, database: stat) throws(DatabaseError) {
+    let isKnown = SharedMemory.knows(layout: header(.layout))
+    let isReusable = isKnown && isVacant(hasSameInode: header(.inode) == UInt64(database.st_ino))
+    // Only root and the database's owner replace a reusable file. Another user's file might not be writable for the
+    // writer.
+    if isReusable, geteuid() != 0, geteuid() != database.st_uid { return }
+    if isKnown { try markReplaced() }
+    do { try replace(database: database) } catch {
+      guard isReusable else { throw error }
+    }
+  }
+
+  /// Whether no participant of another database has the file mapped. All of them hold a lock on it, except writers of
+  /// release 0.3.0. Those could only be using a database with another inode.
+  private func isVacant(hasSameInode: Bool) -> Bool {
+    guard !lock.isLocked(1..<1 << 62) else { return false }
+    var header = lock.read(count: 4096)
+    return hasSameInode
+      || header.withUnsafeMutableBytes { bytes in
+        guard bytes.count == 4096, let address = bytes.baseAddress else { return false }
+        return !SharedMemory(address: address).writerProcess.isOfEarlierRelease
+      }
+  }
+
+  /// Gives the file the database's owner and permissions. It keeps the write permission of the `old` file for users who
+  /// can read the database, because an administrator may have granted it so that they can participate.
   private static func setAccess(_ descriptor: Int32, database: stat, old: stat?) {
     // Only root can give a file away, and only the owner can change its permissions.
     if fchown(descriptor, database.st_uid, database.st_gid) != 0 { _ = fchown(descriptor, .max, database.st_gid) }
@@ -129,7 +168,6 @@ struct SharedFile {
   }
 
   /// For an open that does not participate: tells the participants of an earlier file at `databasePath` that it is gone.
-  /// It needs no lock, because a PATH-shm never changes its database.
   static func noteReplacement(of databasePath: String) {
     guard let path = try? path(forDatabase: databasePath),
       let lock = try? FileLock.open(path, access: O_RDWR | O_NOFOLLOW)
@@ -138,10 +176,14 @@ struct SharedFile {
     let file = SharedFile(path: path, lock: lock)
     var database = stat()
     // Device numbers can differ between the mounts of one file system, so only the inode is compared.
-    guard let header = try? file.readHeader(), header(.layout) == SharedMemory.layout,
+    guard let header = try? file.readHeader(), SharedMemory.knows(layout: header(.layout)),
       stat(databasePath, &database) == 0,
       header(.inode) != UInt64(database.st_ino)
     else { return }
+    // Read the header again under the attach lock, because a first participant may be reusing the file for the new
+    // database.
+    try? lock.lock(byte: 0, .exclusive, patience_ms: 100)
+    guard let current = try? file.readHeader(), current(.inode) == header(.inode) else { return }
     try? file.markReplaced()
   }
 
@@ -169,10 +211,14 @@ struct SharedFile {
   }
 
   private func map(_ descriptor: Int32) throws(DatabaseError) -> SharedMemory {
-    guard let address = mmap(nil, SharedMemory.byteCount, PROT_READ | PROT_WRITE, MAP_SHARED, descriptor, 0),
+    // Map the length of layout 2, even beyond the file's end, so that extending the file moves no slot.
+    let count = SharedMemory.extendedByteCount
+    guard let address = mmap(nil, count, PROT_READ | PROT_WRITE, MAP_SHARED, descriptor, 0),
       address != MAP_FAILED
-    else { throw .reservation(bytes: UInt64(SharedMemory.byteCount), errno: errno) }
-    lock.protect(UnsafeMutableRawBufferPointer(start: address, count: SharedMemory.byteCount))
+    else { throw .reservation(bytes: UInt64(count), errno: errno) }
+    // Read-ahead would fill the page cache with the hole.
+    madvise(address, count, MADV_RANDOM)
+    lock.protect(UnsafeMutableRawBufferPointer(start: address, count: count))
     return SharedMemory(address: address)
   }
 

@@ -5,12 +5,17 @@
 //        0  the words of `Word`
 //      256  bitmap of the blocks in use
 //      512  the writer's process
+//     1024  layout 2: bitmap of the extra blocks in use
 //     4096  two descriptors of 4,096 bytes (`Descriptor`)
 //    12288  256 block records of 64 bytes: the reader's process, and the number of slots that it has used
 //    32768  256 blocks of 32 slots of 128 bytes
+//  1081344  layout 2: 3,328 records of extra blocks
+//  1294336  layout 2: 3,328 extra blocks, ending below 8 MiB
 //
-// A slot's first word is the pinned transaction, or 0. Its second cache line belongs to the writer, which reports a
-// transaction and the pages that it holds back there.
+// A slot's first word is the pinned transaction, or 0. In the slot's second cache line, the writer reports that
+// transaction and the number of pages that the pin holds back. Extra blocks interleave their slots in pairs, so each of
+// their slots has only one cache line, and its report starts at the third word. `Participant+Blocks` describes the
+// change to layout 2.
 //
 // Any participant can write any word, so every value that is used as an index or a size is checked first.
 
@@ -30,24 +35,46 @@ struct SharedMemory: @unchecked Sendable {
   /// The raw values are word offsets. `magic` and `layout` keep their places in every layout.
   enum Word: Int {
     case magic, layout, storeID, device, inode, nonce, pageSize
+    /// The length of the file's allocated prefix (`SharedFile+Space`). Release 0.3.0 allocates all and leaves this 0.
+    case allocatedBytes
     /// The exported transaction, shifted left by one, and the index of its descriptor. Every pin loads it.
     case current = 16
     /// Nonzero after another file has taken the database's path.
     case replaced
     /// Nonzero while the writer needs the readers to release their `flock` (`Database+Format`).
     case releasesFlock
+    /// The status of a read replica (`SharedStatus`). Both are 0 for any other writer.
+    case available, confirmedAt
     /// Snapshots older than this transaction use no page from `protectedLimit` on (`Database+Export`).
     case protectedBefore = 48
     case protectedLimit, livePages, pendingPages
+    /// Counts the turns of writers (`Database+Turns`).
+    case turnsTaken = 56
+    /// See `TurnLock`.
+    case turnWanted, turnEndings, gateOpenings, turnThread
+    /// See `Handover`.
+    case handedCheckpoint, handedEntries
+    /// Nonzero from an update that the holder of the turn does not sync at once until the end of that turn.
+    case turnUnsynced
   }
 
   static var magic: UInt64 { 0x4D48_534C_4445_454E }  // "NEEDLSHM"
   static var layout: UInt64 { 1 }
-  static var blocks: Int { 256 }
+  static var extendedLayout: UInt64 { 2 }
+  static func knows(layout: UInt64) -> Bool { layout == Self.layout || layout == extendedLayout }
+  /// The blocks of layout 1, and those of layout 2.
+  static var baseBlocks: Int { 256 }
+  static var blocks: Int { 3584 }
   static var blockSlots: Int { ReaderTable.piece }
+  static var baseSlots: Int { baseBlocks * blockSlots }
   static var slotsMax: Int { blocks * blockSlots }
   static var headerBytes: Int { 32768 }
-  static var byteCount: Int { headerBytes + slotsMax * ReaderTable.stride }
+  static var blockBytes: Int { blockSlots * ReaderTable.stride }
+  /// The least length of a file in layout 1.
+  static var byteCount: Int { headerBytes + baseBlocks * blockBytes }
+  /// The least length of a file in layout 2, and the length of every mapping.
+  static var extendedByteCount: Int { 8 << 20 }
+  private static var extraSlotsOffset: Int { byteCount + 64 * (blocks - baseBlocks) }
 
   let address: UnsafeMutableRawPointer
 
@@ -64,16 +91,35 @@ struct SharedMemory: @unchecked Sendable {
 
   // MARK: Blocks
 
-  func process(ofBlock block: Int) -> ProcessRecord { ProcessRecord(words: word(at: 12288 + 64 * block)) }
+  private func record(ofBlock block: Int) -> SharedWord {
+    word(at: block < Self.baseBlocks ? 12288 + 64 * block : Self.byteCount + 64 * (block - Self.baseBlocks))
+  }
 
-  private func usedSlots(ofBlock block: Int) -> SharedWord { word(at: 12288 + 64 * block + 56) }
+  func process(ofBlock block: Int) -> ProcessRecord { ProcessRecord(words: record(ofBlock: block)) }
 
-  private func bitmapWord(ofBlock block: Int) -> SharedWord { word(at: 256 + 8 * (block / 64)) }
+  private func usedSlots(ofBlock block: Int) -> SharedWord { record(ofBlock: block) + 7 }
 
-  func slot(_ number: Int) -> SharedWord { word(at: Self.headerBytes + number * ReaderTable.stride) }
+  private func bitmapWord(ofBlock block: Int) -> SharedWord {
+    word(at: block < Self.baseBlocks ? 256 + 8 * (block / 64) : 1024 + 8 * ((block - Self.baseBlocks) / 64))
+  }
+
+  func isMarked(block: Int) -> Bool { bitmapWord(ofBlock: block).relaxed >> UInt64(block % 64) & 1 == 1 }
+
+  func slot(_ number: Int) -> SharedWord {
+    guard number >= Self.baseSlots else { return word(at: Self.headerBytes + number * ReaderTable.stride) }
+    let (extra, index) = (number - Self.baseSlots).quotientAndRemainder(dividingBy: Self.blockSlots)
+    return word(at: Self.extraSlotsOffset + extra / 2 * Self.blockBytes + extra % 2 * 64 + index * ReaderTable.stride)
+  }
+
+  private func number(of slot: SharedWord) -> Int {
+    let offset = UnsafeMutableRawPointer(slot) - address
+    guard offset >= Self.extraSlotsOffset else { return (offset - Self.headerBytes) / ReaderTable.stride }
+    let (pair, rest) = (offset - Self.extraSlotsOffset).quotientAndRemainder(dividingBy: Self.blockBytes)
+    return Self.baseSlots + (2 * pair + rest / 64 % 2) * Self.blockSlots + rest / ReaderTable.stride
+  }
 
   /// The writer's report for a slot: a transaction, then the number of pages that it holds back.
-  func report(ofSlot number: Int) -> SharedWord { slot(number) + 8 }
+  func report(ofSlot number: Int) -> SharedWord { slot(number) + (number < Self.baseSlots ? 8 : 2) }
 
   /// Removes the block from the writer's scans. The caller must hold the block's lock.
   func clear(block: Int) {
@@ -89,13 +135,13 @@ struct SharedMemory: @unchecked Sendable {
 
   /// Must precede the slot's first pin: the writer scans only the slots that have been used.
   func noteUse(of slot: SharedWord) {
-    let (block, index) = ((UnsafeMutableRawPointer(slot) - address - Self.headerBytes) / ReaderTable.stride)
-      .quotientAndRemainder(dividingBy: Self.blockSlots)
+    let (block, index) = number(of: slot).quotientAndRemainder(dividingBy: Self.blockSlots)
     usedSlots(ofBlock: block).pointee.max(UInt64(index + 1), ordering: .sequentiallyConsistent)
   }
 
-  func forEachBlock(_ body: (Int) -> Void) {
-    for first in stride(from: 0, to: Self.blocks, by: 64) {
+  /// `count` is `Participant.blockCount`.
+  func forEachBlock(below count: Int, _ body: (Int) -> Void) {
+    for first in stride(from: 0, to: count, by: 64) {
       var bits = bitmapWord(ofBlock: first).pointee.load(ordering: .acquiring)
       while bits != 0 {
         body(first + bits.trailingZeroBitCount)
@@ -110,9 +156,5 @@ struct SharedMemory: @unchecked Sendable {
       let transaction = slot(number).pointee.load(ordering: .acquiring)
       if transaction != ReaderTable.idle { body(number, transaction) }
     }
-  }
-
-  func forEachPin(_ body: (_ slot: Int, _ transaction: UInt64) -> Void) {
-    forEachBlock { forEachPin(inBlock: $0, body) }
   }
 }

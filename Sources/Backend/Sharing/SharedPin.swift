@@ -12,7 +12,7 @@
 
 import Synchronization
 
-/// What a reader of a shared database has besides its slot. Used by one thread at a time.
+/// The state of a shared database's reader, in addition to its slot. Used by one thread at a time.
 struct SharedPin: ~Copyable {
   private let memory: SharedMemory
   private let slot: SharedWord

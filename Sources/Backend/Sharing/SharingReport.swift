@@ -1,4 +1,4 @@
-// Who uses a shared database, for people. It takes no lock and does not participate, so it cannot disturb them.
+// Lists the processes that use a shared database. It takes no lock and does not participate, so it cannot disturb them.
 
 import Glibc
 
@@ -16,7 +16,7 @@ package struct SharingReport {
     package let process: Process
     /// False for a dead reader whose pins the writer has not cleared yet.
     package let isAlive: Bool
-    /// Of its open read transactions.
+    /// The transaction numbers that the reader has pinned.
     package var transactions: [UInt64] = []
     /// As `ReaderReport.heldBytes`, when the writer last updated the database.
     package var heldBytes: UInt64 = 0
@@ -25,7 +25,9 @@ package struct SharingReport {
   package let writer: Process?
   /// The newest exported transaction.
   package let transaction: UInt64
-  /// Whether the writer keeps a snapshot until the readers that came before it have begun a transaction.
+  /// Whether the writer still pins a checkpoint for readers of earlier releases. The pin lasts at least until every
+  /// reader that opened the file before the writer has begun a transaction and released its `flock`
+  /// (`Database+Format`).
   package let awaitsEarlyReaders: Bool
   package private(set) var readers: [Reader] = []
 
@@ -33,31 +35,33 @@ package struct SharingReport {
   package init?(path: String) throws(DatabaseError) {
     let database = try Self.open(path)
     defer { database.release() }
-    guard database.isLocked(Participant.bytes) else { return nil }
+    guard database.hasParticipants else { return nil }
     let file = try Self.open(try SharedFile.path(forDatabase: path))
     defer { file.release() }
-    let bytes = file.read(count: SharedMemory.byteCount)
-    let memory = SharedMemory(address: .allocate(byteCount: SharedMemory.byteCount, alignment: 64))
+    let bytes = file.read(count: min(max(0, file.fileSize), SharedMemory.extendedByteCount))
+    let memory = SharedMemory(address: .allocate(byteCount: max(bytes.count, 1), alignment: 64))
     defer { memory.address.deallocate() }
     memory.address.copyMemory(from: bytes, byteCount: bytes.count)
-    guard bytes.count == SharedMemory.byteCount, memory[.magic].relaxed == SharedMemory.magic else {
+    guard bytes.count >= SharedMemory.byteCount, memory[.magic].relaxed == SharedMemory.magic else {
       throw .inUse(path: path)
     }
-    guard memory[.layout].relaxed == SharedMemory.layout else {
+    guard SharedMemory.knows(layout: memory[.layout].relaxed) else {
       throw .unsupportedVersion(
-        found: UInt32(clamping: memory[.layout].relaxed), supported: UInt32(SharedMemory.layout))
+        found: UInt32(clamping: memory[.layout].relaxed), supported: UInt32(SharedMemory.extendedLayout))
     }
     let nonceByte = 1 + memory[.nonce].relaxed % Participant.noncesEnd
     guard database.isLocked(nonceByte..<nonceByte + 1) else { throw .inUse(path: path) }
-    writer = database.isLocked(0..<1, against: .shared) ? Process(memory.writerProcess) : nil
+    writer = database.hasSharedWriter ? Process(memory.writerProcess) : nil
     transaction = memory[.current].relaxed >> 1
     awaitsEarlyReaders = memory[.releasesFlock].relaxed != 0
-    readers = Self.readers(memory, file)
+    let isExtended = bytes.count == SharedMemory.extendedByteCount
+    readers = Self.readers(memory, file, blocks: isExtended ? SharedMemory.blocks : SharedMemory.baseBlocks)
   }
 
-  /// Nil if a writer has started since that transaction, which makes the numbers jump.
+  /// The number of commits since transaction `older`. Nil if a writer has started meanwhile, which makes the numbers
+  /// jump.
   package func commits(since older: UInt64) -> UInt64? {
-    guard older / Database.transactionsPerLife == transaction / Database.transactionsPerLife else { return nil }
+    guard older / Database.transactionsPerOpen == transaction / Database.transactionsPerOpen else { return nil }
     return transaction - min(older, transaction)
   }
 
@@ -65,9 +69,9 @@ package struct SharingReport {
     do { return try FileLock.open(path, access: O_RDONLY) } catch { throw DatabaseError(error, path: path) }
   }
 
-  private static func readers(_ memory: SharedMemory, _ file: FileLock) -> [Reader] {
+  private static func readers(_ memory: SharedMemory, _ file: FileLock, blocks: Int) -> [Reader] {
     var readers: [Reader] = []
-    memory.forEachBlock { block in
+    memory.forEachBlock(below: blocks) { block in
       let byte = 1 + UInt64(block)
       var reader = Reader(process: Process(memory.process(ofBlock: block)), isAlive: file.isLocked(byte..<byte + 1))
       var heldPages: [UInt64: UInt64] = [:]

@@ -1,15 +1,15 @@
-// A growable set of page numbers as a 64-ary tree of bits: level 0 has a bit per page, and a bit of level k says that a
-// word of level k−1 is not zero. 100 GiB of 4 KiB pages take 3.3 MiB.
+// A growable set of page numbers as a 64-ary tree of bits. Level 0 has a bit for each page, and a bit of level k is set
+// if a word of level k−1 is nonzero. 100 GiB of 4 KiB pages take 3.3 MiB.
 
 struct Bitmap {
-  /// Level 0. It is apart from the others because most changes touch no other level.
+  /// Level 0. It is stored separately from `summaries`, because most changes touch no other level.
   private var bits: [UInt64] = []
   private var summaries: [[UInt64]] = []
   private(set) var count = 0
 
   init(count: Int = 0) { grow(to: count) }
 
-  /// Makes room for `count` bits; new ones are clear.
+  /// Grows to `newCount` bits. New bits are clear.
   mutating func grow(to newCount: Int) {
     guard newCount > count else { return }
     count = newCount
@@ -38,6 +38,17 @@ struct Bitmap {
 
   @inline(__always) mutating func remove(_ bit: Int) {
     if Self.clear(bit, in: &bits[bit >> 6]) { summarize(zeroWord: bit >> 6) }
+  }
+
+  /// Inserts the bits of `mask` into the word at `index`.
+  mutating func insert(_ mask: UInt64, word index: Int) {
+    if bits[index] == 0, mask != 0 { summarize(nonzeroWord: index) }
+    bits[index] |= mask
+  }
+
+  mutating func remove(_ mask: UInt64, word index: Int) {
+    if bits[index] != 0, bits[index] & ~mask == 0 { summarize(zeroWord: index) }
+    bits[index] &= ~mask
   }
 
   /// True if the word was zero.
@@ -78,7 +89,7 @@ struct Bitmap {
   func first(from start: Int) -> Int? {
     var level = 0
     var position = start
-    // Up until a word holds a member at or behind the position …
+    // Ascend until a word has a member at or after the position.
     while true {
       let index = position >> 6
       guard let whole = word(index, level: level) else { return nil }
@@ -90,7 +101,7 @@ struct Bitmap {
       level += 1
       position = index + 1
     }
-    // … and down again along first set bits.
+    // Descend along the first set bits.
     while level > 0 {
       level -= 1
       position = position << 6 | (word(position, level: level) ?? 0).trailingZeroBitCount

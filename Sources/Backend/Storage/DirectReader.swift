@@ -1,25 +1,25 @@
-// Bytes as the disk has them, past the page cache: for the scrub, which would learn nothing from a copy in memory.
+// Reads from the disk, bypassing the page cache. The scrub would learn nothing from a cached copy.
 
 import CNeedletail
 import Glibc
 
 /// Used by one thread.
 final class DirectReader {
-  /// O_DIRECT wants offsets, lengths and memory in multiples of the device's blocks.
+  /// O_DIRECT requires offsets, lengths and memory to be aligned to the device's blocks.
   static let alignment = 4096
-  /// Bytes of a read at most.
+  /// The maximum length of a read.
   static let readMax = 1 << 20
 
-  /// False where the file system refuses O_DIRECT: then the page cache answers.
+  /// False if the file system rejects O_DIRECT. Reads then go through the page cache.
   let isDirect: Bool
   private let bypassesCache: Bool
   private let store: any PageStore
   private let descriptor: Int32
   private let buffer: UnsafeMutableRawPointer
-  /// What the buffer holds.
+  /// The range of the file that the buffer holds.
   private var loaded: Range<UInt64> = 0..<0
 
-  /// `bypassesCache`: else what is in memory will do, and what is read stays there.
+  /// Without `bypassesCache`, reads use and fill the page cache.
   init(_ store: any PageStore, bypassesCache: Bool = true) throws(DatabaseError) {
     (self.store, self.bypassesCache) = (store, bypassesCache)
     buffer = .allocate(byteCount: Self.readMax + 2 * Self.alignment, alignment: Self.alignment)
@@ -28,13 +28,13 @@ final class DirectReader {
       isDirect = false
       return
     }
-    // The same file, also where its name has changed since.
+    // This opens the same file even after a rename.
     let name = "/proc/self/fd/\(file.descriptor)"
     let direct = bypassesCache ? open(name, O_RDONLY | O_CLOEXEC | NT_O_DIRECT) : -1
     isDirect = direct >= 0
-    // Without /proc it can't be opened anew, only read as it is open.
+    // Without /proc the file cannot be reopened, so the existing descriptor is duplicated.
     descriptor = isDirect ? direct : fcntl(file.descriptor, F_DUPFD_CLOEXEC, 0)
-    // Everything is set: `deinit` runs, and frees the buffer.
+    // All properties are initialized, so `deinit` runs and frees the buffer.
     guard descriptor >= 0 else { throw .io(operation: "open for scrubbing", errno: errno, offset: 0) }
   }
 
@@ -43,7 +43,7 @@ final class DirectReader {
     if descriptor >= 0 { close(descriptor) }
   }
 
-  /// `count` bytes, `readMax` at most, valid until the next call. The store holds them.
+  /// Returns `count` bytes, valid until the next call. The range must be inside the store.
   func read(offset: UInt64, count: Int) throws(DatabaseError) -> UnsafeRawBufferPointer {
     precondition(count <= Self.readMax)
     guard descriptor >= 0 else {
@@ -69,6 +69,6 @@ final class DirectReader {
     return UnsafeRawBufferPointer(start: buffer + Int(offset - start), count: count)
   }
 
-  /// What was read before may be old: the next read asks the disk.
+  /// Discards the buffer, so that the next read goes to the disk.
   func forget() { loaded = 0..<0 }
 }

@@ -16,7 +16,7 @@ struct DirtyFolios {
   private struct Folio {
     var blocks = InlineArray<8, UInt64>(repeating: 0)
     var count = 0
-    /// Of the blocks, those of the latest batch.
+    /// The number of blocks that the latest batch wrote.
     var batchCount = 0
     /// The last batch that wrote to the folio, and its last block there.
     var batch: UInt64 = 0
@@ -27,7 +27,7 @@ struct DirtyFolios {
   private var batch: UInt64 = 0
   private var syncs: UInt64 = 0
   private var firstBatchAfterSync: UInt64 = 0
-  /// Whether the kernel can be asked about a block.
+  /// Whether the kernel can report if a block is dirty.
   private var canConfirm: Bool
   /// The bytes that have become dirty, counted again after each known writeback.
   private(set) var dirtiedBytes: UInt64 = 0
@@ -40,7 +40,8 @@ struct DirtyFolios {
     if syncs != self.syncs { (self.syncs, firstBatchAfterSync) = (syncs, batch) }
   }
 
-  /// The batch writes these bytes. `isDirty` asks the kernel about the block at an offset; nil if it cannot tell.
+  /// Records a write of the batch. `isDirty` queries the kernel about the block at an offset, and returns nil if that
+  /// is unsupported.
   mutating func add(offset: UInt64, count: Int, isDirty: (UInt64) -> Bool?) {
     guard count > 0 else { return }
     for block in Int(offset / Self.blockSize)...Int((offset + UInt64(count) - 1) / Self.blockSize) {
@@ -64,7 +65,8 @@ struct DirtyFolios {
     return true
   }
 
-  /// Before the batch's first write to a folio, which would hide a writeback.
+  /// Resets a folio's record if the folio has been written back. Called before the batch's first write to the folio,
+  /// because that write makes it dirty again and would hide the writeback.
   private mutating func enter(_ number: Int, _ isDirty: (UInt64) -> Bool?) {
     if number >= folios.count {
       folios += repeatElement(Folio(), count: max(number + 1 - folios.count, folios.count / 2))
@@ -83,7 +85,7 @@ struct DirtyFolios {
     (canConfirm ? folios[number].count : folios[number].batchCount) >= Self.blocks / 2
   }
 
-  /// The batch has made all of a folio dirty that it has added to.
+  /// Marks all blocks of a folio as dirty. The batch must have added to it.
   mutating func fill(_ number: Int) {
     guard folios[number].count < Self.blocks else { return }
     dirtiedBytes += UInt64(Self.blocks - folios[number].count) * Self.blockSize

@@ -1,15 +1,16 @@
-// Where a file keeps its bitmaps of used pages.
+// The positions of a file's bitmap pages.
 //
-// The file is divided into groups of as many pages as one bitmap page has bits; each begins with two bitmap pages, one per meta
-// slot (group 0: behind the meta pages). So the areas grow with the file, and no free list frees itself.
+// The file is divided into groups of as many pages as one bitmap page has bits. Each group begins with two bitmap
+// pages, one for each meta slot; in group 0 they follow the meta pages. The bitmaps therefore grow with the file and
+// need no allocation themselves.
 //
-// Between two groups' bitmap pages there is no room for the longest values, which need their pages in a row. From the group
-// `firstWide` on, so many groups stand together that there is, with all their bitmap pages at the head. A file gets one when
-// it first has such a value, behind everything it has: nothing moves, and a crash leaves the file as it was.
+// The longest values need more contiguous pages than one group has. From group `firstWide` on, enough groups are
+// therefore combined into a wide group, with all their bitmap pages at its start. Wide groups begin at the end of the
+// file when the first such value is stored, so nothing moves and a crash leaves the file valid.
 
 struct FileLayout: Equatable {
   let pageSize: Int
-  /// A group's number; nil: the file has no wide groups.
+  /// A group number, or nil if the file has no wide groups.
   var firstWide: Int?
 
   static func groupPages(pageSize: Int) -> Int { (pageSize - headerSize) * 8 }
@@ -17,15 +18,20 @@ struct FileLayout: Equatable {
 
   /// Bytes between the two meta pages: never less than 4 KiB, so that no sector or flash page holds both.
   static func metaStride(pageSize: Int) -> Int { max(4096, pageSize) }
+  static func metaOffset(slot: Int, pageSize: Int) -> Int { slot * metaStride(pageSize: pageSize) }
+
+  /// Every offset that a meta page can have if the page size is unknown, ascending. Only the first is that of slot 0.
+  static var metaOffsets: [Int] { [0] + PageGeometry.pageSizes.filter { metaStride(pageSize: $0) == $0 } }
+
   static func metaPages(pageSize: Int) -> Int { 2 * metaStride(pageSize: pageSize) / pageSize }
 
-  /// Longest run of pages that every group has room for.
+  /// The longest run of pages that fits in every group.
   var runMax: Int { groupPages - 2 - Self.metaPages(pageSize: pageSize) }
 
-  /// Groups that stand together from `firstWide` on: room for the longest value beside their bitmap pages.
+  /// The number of groups in a wide group: enough for the longest value and their bitmap pages.
   private var span: Int { (valueMax / pageSize + 2) / (groupPages - 2) + 1 }
 
-  /// Groups that a file of so many pages has. A part of the last that is no longer than bitmap pages is none.
+  /// The number of groups in a file of `pages` pages. A final wide group with only bitmap pages does not count.
   func groups(pages: Int) -> Int {
     guard let firstWide, pages > firstWide * groupPages else { return (pages + groupPages - 1) / groupPages }
     let behind = pages - firstWide * groupPages
@@ -49,5 +55,11 @@ struct FileLayout: Equatable {
       return (page - firstWide * groupPages) % (span * groupPages) < 2 * span
     }
     return page % groupPages < 2 + (page < groupPages ? Self.metaPages(pageSize: pageSize) : 0)
+  }
+
+  /// The reserved pages among the 64 of a bitmap word. Groups begin at a word boundary, and so do all reserved runs.
+  func reservedMask(word index: Int) -> UInt64 {
+    let count = (0..<64).first { !isReserved(index << 6 | $0) } ?? 64
+    return ~(UInt64.max << count)
   }
 }

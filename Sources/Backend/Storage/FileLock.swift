@@ -19,6 +19,13 @@ package final class FileLock: @unchecked Sendable {
     /// Another descriptor holds a conflicting lock.
     case busy
     case system(operation: String, errno: Int32)
+
+    /// Whether the file system has no such locks.
+    var isUnsupported: Bool {
+      guard case .system(_, let code) = self else { return false }
+      // 524 is the kernel's own ENOTSUPP, which some file systems let escape.
+      return [ENOSYS, ENOLCK, ENOTSUP, EINVAL, 524].contains(code)
+    }
   }
 
   /// -1 after `release`, and in a forked child.
@@ -26,8 +33,8 @@ package final class FileLock: @unchecked Sendable {
   private let owner = getpid()
   /// See `protect`.
   private var mapping: UnsafeMutableRawBufferPointer?
-  // A list and not a collection: the child handler must not allocate or instantiate generic metadata, because another
-  // thread of the parent may have held the runtime's locks.
+  // All locks form an intrusive list instead of a Swift collection. The fork handler in the child must not allocate or
+  // instantiate generic metadata, because another thread of the parent may have held the runtime's locks.
   private var next: FileLock?
   private unowned(unsafe) var previous: FileLock?
   nonisolated(unsafe) private static var first: FileLock?
@@ -38,32 +45,10 @@ package final class FileLock: @unchecked Sendable {
     // Initializes the mutex now: a handler must not wait for a lazy initializer.
     mutex.lock()
     mutex.unlock()
-    return pthread_atfork({ FileLock.mutex.lock() }, { FileLock.mutex.unlock() }, { FileLock.closeInherited() })
+    return nt_at_fork({ FileLock.mutex.lock() }, { FileLock.mutex.unlock() }, { FileLock.closeInherited() })
   }()
 
   private init(descriptor: Int32) { self.descriptor = descriptor }
-
-  /// Whether a database is open on the file, under any name and in any process.
-  package static func isInUse(_ path: String) -> Bool {
-    guard let probe = try? open(path, access: O_RDONLY) else { return false }
-    defer { probe.release() }
-    do { try probe.takeFlock(.exclusive) } catch { if case .busy = error { return true } }
-    return probe.isLocked(0..<Participant.bytes.upperBound)
-  }
-
-  /// Whether processes share the database.
-  package static func isShared(_ path: String) -> Bool {
-    guard let probe = try? open(path, access: O_RDONLY) else { return false }
-    defer { probe.release() }
-    return probe.isLocked(Participant.bytes)
-  }
-
-  /// Whether a database is open for writing on the file.
-  package static func hasWriter(_ path: String) -> Bool {
-    guard let probe = try? open(path, access: O_RDONLY) else { return false }
-    defer { probe.release() }
-    return (try? probe.takeFlock(.shared)) == nil || probe.isLocked(0..<1, against: .shared)
-  }
 
   /// Takes or converts the `flock`. After a failed conversion, none is held.
   func takeFlock(_ mode: Mode, patience_ms: Int = 0) throws(Failure) {
@@ -125,13 +110,37 @@ package final class FileLock: @unchecked Sendable {
     return Array(bytes.prefix(max(0, length)))
   }
 
+  /// Nil if the file is shorter.
+  func read(words count: Int, at offset: UInt64) -> [UInt64]? {
+    var words = [UInt64](repeating: 0, count: count)
+    return count == 0 || withDescriptor({ nt_pread($0, &words, 8 * count, Int64(offset)) }) == 8 * count ? words : nil
+  }
+
+  func write(words: [UInt64], at offset: UInt64) -> Bool {
+    words.isEmpty || withDescriptor { nt_pwrite($0, words, 8 * words.count, Int64(offset)) } == 8 * words.count
+  }
+
+  /// Valid until `release`, and not in a forked child. It must not be mapped or closed.
+  var borrowedDescriptor: Int32 { withDescriptor { $0 } }
+
+  /// Negative after an error.
+  var fileSize: Int { Int(withDescriptor { nt_file_size($0) }) }
+
+  /// Returns an error number, or 0.
+  func allocate(_ bytes: Range<Int>) -> Int32 {
+    var code = EINTR
+    while code == EINTR { code = withDescriptor { posix_fallocate($0, off_t(bytes.lowerBound), off_t(bytes.count)) } }
+    return code
+  }
+
   /// `mapping` is shared memory that only the holder of these locks may write. When they are released, and in a forked
   /// child, private zeros replace it.
   func protect(_ mapping: UnsafeMutableRawBufferPointer?) { withDescriptor { _ in self.mapping = mapping } }
 
   private func isolateMapping() {
     guard let mapping = mapping.take() else { return }
-    mmap(mapping.baseAddress, mapping.count, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_FIXED, -1, 0)
+    let flags = MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE | MAP_FIXED
+    mmap(mapping.baseAddress, mapping.count, PROT_READ | PROT_WRITE, flags, -1, 0)
   }
 
   /// Idempotent. In a forked child it leaves the parent's lock in place.
@@ -140,8 +149,8 @@ package final class FileLock: @unchecked Sendable {
     defer { Self.mutex.unlock() }
     isolateMapping()
     if descriptor >= 0 {
-      // Closing is not enough: a child still has a copy until it runs its handler or `exec`. A child that was created
-      // without fork handlers gets here too, and must not unlock.
+      // Unlock explicitly, because a forked child keeps a copy of the descriptor until it runs its handler or `exec`.
+      // Only the owner unlocks: a child that was created without fork handlers gets here too.
       if getpid() == owner {
         flock(descriptor, LOCK_UN)
         _ = nt_lock_bytes(descriptor, F_UNLCK, 0, 0)
@@ -155,13 +164,14 @@ package final class FileLock: @unchecked Sendable {
     (previous, next) = (nil, nil)
   }
 
-  /// Holds no lock yet. `access` has the flags of `open`; an exclusive lock on a byte, or on NFS, needs `O_RDWR`.
+  /// Opens the file without locking it. `access` has the flags of `open`. An exclusive byte lock needs `O_RDWR`, and so
+  /// does an exclusive `flock` on NFS.
   static func open(_ path: String, access: Int32, mode: mode_t = 0) throws(Failure) -> FileLock {
     guard handlerStatus == 0 else { throw .system(operation: "pthread_atfork", errno: handlerStatus) }
     mutex.lock()
     defer { mutex.unlock() }
     // O_NONBLOCK: opening a FIFO would otherwise block every fork of the process.
-    let descriptor = Glibc.open(path, access | O_CLOEXEC | O_NONBLOCK, mode)
+    let descriptor = NeedletailBackend.open(path, access | O_CLOEXEC | O_NONBLOCK, mode)
     guard descriptor >= 0 else { throw .system(operation: "open", errno: errno) }
     let lock = FileLock(descriptor: descriptor)
     lock.next = first
@@ -175,7 +185,7 @@ package final class FileLock: @unchecked Sendable {
     var current = first
     while let lock = current {
       if lock.descriptor >= 0 { close(lock.descriptor) }
-      // The child may reuse the number before it closes the inherited database.
+      // The child may reuse the descriptor number before it closes the inherited database.
       lock.descriptor = -1
       lock.isolateMapping()
       current = lock.next

@@ -1,7 +1,8 @@
-// A file in the address space: reserved at once for all it may grow to, as long as there is plenty of addresses.
+// Maps a file, reserving address space for its maximum size while there is plenty.
 //
-// The first databases of a process so never move. Where there are many, each reserves little, and a file that outgrows that is
-// mapped anew (`FilePageStore`): 47 bits of addresses are 64 times 1 TiB, to read and to write.
+// The first databases of a process therefore never move. Later ones reserve little, and a file that outgrows its
+// reservation is remapped (`FilePageStore`). 47 address bits hold only 64 files of 1 TiB, each mapped for reading and
+// for writing.
 
 import Glibc
 import Synchronization
@@ -14,9 +15,9 @@ struct FileMapping {
   /// A 2 MiB-aligned mapping lets the kernel map the page cache's large folios as huge pages.
   static let alignment = 2 << 20
 
-  /// Maps `capacity` bytes, a multiple of `alignment`, of which the file need not have any yet. Throws `reservation`.
+  /// Maps `capacity` bytes, a multiple of `alignment`, which may exceed the file's size. Throws `reservation`.
   init(_ descriptor: Int32, capacity: UInt64, writable: Bool) throws(DatabaseError) {
-    // Reserve with room to align, map the file over the aligned part, and give back what lies around it.
+    // Reserve enough to align, map the file over the aligned part, and unmap the rest.
     let length = Int(capacity) + Self.alignment
     guard let reserved = mmap(nil, length, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0),
       reserved != MAP_FAILED
@@ -44,14 +45,14 @@ struct FileMapping {
     Self.total.subtract(capacity, ordering: .relaxed)
   }
 
-  /// Bytes that this process has mapped in this way.
+  /// The total size of this process's file mappings.
   private static let total = Atomic<UInt64>(0)
-  /// Until they are so many, a database reserves all that it may grow to; from then on as much as the second number says, or
-  /// four times its size. Tests set them lower.
+  /// While `total` stays below `plenty`, a database reserves its maximum size. After that it reserves `little`, or four
+  /// times its size. Tests lower both.
   static let plenty = Atomic<UInt64>(32 << 40)
   static let little = Atomic<UInt64>(4 << 30)
 
-  /// What a database that may grow to `wanted` bytes is to reserve when it is opened.
+  /// The initial reservation of a database that may grow to `wanted` bytes.
   static func share(of wanted: UInt64, size: UInt64) -> UInt64 {
     let taken = total.load(ordering: .relaxed)
     let plenty = plenty.load(ordering: .relaxed)
@@ -59,8 +60,19 @@ struct FileMapping {
     return min(wanted, max(little.load(ordering: .relaxed), 4 * min(size, largest / 4)))
   }
 
-  /// Maps a file of `size` bytes with room to grow to `wanted`, or to what the address space has: some processors have 39 bits
-  /// of it, some processes a limit. Where `writable`, a second time to write, for which there must be room too.
+  /// The largest initial reservation under `ulimit -v`. The program and its other databases need the rest.
+  static func limitedShare(size: UInt64, readOnly: Bool) -> UInt64 {
+    readOnly ? size : min(size, largest) / 4 * 5 + UInt64(2 * alignment)
+  }
+
+  /// The largest reservation under `ulimit -v` for a file that has outgrown its mapping. A large file gets more
+  /// headroom and so is remapped less often, because its old mappings may have to stay.
+  static func limitedShare(grownTo size: UInt64, limit: UInt64) -> UInt64 {
+    min(size, largest / 4) * (size < limit / 16 ? 2 : 4)
+  }
+
+  /// Maps a file of `size` bytes with a capacity of `wanted`, or less if address space is short: some CPUs have only 39
+  /// address bits, and some processes have a limit. If `writable`, also tries to map it a second time for writing.
   static func reserve(
     _ descriptor: Int32, size: UInt64, wanted: UInt64, writable: Bool
   ) throws(DatabaseError) -> (reads: FileMapping, writes: FileMapping?) {
@@ -74,7 +86,7 @@ struct FileMapping {
         if let writes = try? FileMapping(descriptor, capacity: capacity, writable: true) {
           return (reads, writes)
         }
-        // A file's own size again is room enough to do without stores.
+        // Do without the writable mapping rather than leave the file too little space to grow.
         guard capacity > smallest, capacity / 2 >= 2 * least else { return (reads, nil) }
         reads.unmap()
       } catch {
@@ -86,7 +98,7 @@ struct FileMapping {
 
   private static let largest: UInt64 = 1 << 62
   private static let smallest: UInt64 = 16 << 30
-  private static func aligned(_ bytes: UInt64) -> UInt64 { bytes & ~UInt64(alignment - 1) }
+  static func aligned(_ bytes: UInt64) -> UInt64 { bytes & ~UInt64(alignment - 1) }
 
   static var addressSpaceLimit: UInt64? {
     var limit = rlimit()

@@ -1,55 +1,62 @@
-// A database file: mapped for reading, written with pwritev, and where that is dear through a second mapping.
+// A database file, read through a mapping. It is written with pwritev, or through a second mapping where that is
+// cheaper.
 //
-// Why not write all through a mapping: the kernel would write whole large folios for each page touched, which
-// `DirtyFolios` keeps within bounds. A full disk would be SIGBUS instead of ENOSPC: so pages are stored only where the file
-// has its blocks, and only on file systems that overwrite in place. The second mapping's address never leaves this class.
+// Writing everything through a mapping has two drawbacks. The kernel writes back a whole folio for each touched page,
+// which `DirtyFolios` bounds. And a full disk raises SIGBUS instead of ENOSPC, so the mapping is used only for
+// allocated blocks, on file systems that overwrite in place. Its address never leaves this class.
 //
-// A file that outgrows its mapping gets a larger one; readers go on in the old one, which shows the same bytes, until none of
-// them knows it any more (`Database.reclaim`).
+// A file that outgrows its mapping gets a larger one. The old mapping shows the same bytes, and stays until no reader
+// uses it (`Database.reclaim`).
 
 import CNeedletail
 import Glibc
 import NeedletailThreads
 import Synchronization
 
-/// Immutable after `open` but for `size`, `dirty`, the mappings and what was advised, which only the writer uses (readers know a file's
-/// extent from their snapshot), `isClosed`, which only the one who closes does, and `extent`, which its lock guards. Hence
-/// unchecked Sendable.
+/// Unchecked Sendable: only the writer uses `size`, `dirty`, the mappings and the advice; readers get the file's extent
+/// from their snapshot. Only the closing thread uses `isClosed`, and `extent` has a lock.
 final class FilePageStore: PageStore, @unchecked Sendable {
   var base: UnsafeRawPointer { UnsafeRawPointer(mapping.address) }
   let capacity: UInt64
   @exclusivity(unchecked) private(set) var size: UInt64
+  let initialSize: UInt64
+  /// An immutable store borrows the descriptor of `lock`. It never maps the file again, and so needs no separate one.
   let descriptor: Int32
+  private let isImmutable: Bool
   private let lock: FileLock
   @exclusivity(unchecked) private var mapping: FileMapping
-  /// The same bytes, to be written; nil where only calls write.
+  /// The writable mapping, or nil if all writes use system calls.
   @exclusivity(unchecked) private var stores: FileMapping?
-  /// Where readers may still look at what the file held when it was smaller.
-  @exclusivity(unchecked) private var outgrown: [FileMapping] = []
-  var hasMoved: Bool { !outgrown.isEmpty }
+  /// Previous mappings, which readers may still use.
+  @exclusivity(unchecked) private var oldMappings: [FileMapping] = []
+  var hasOldMappings: Bool { !oldMappings.isEmpty }
   @exclusivity(unchecked) private var dirty: DirtyFolios
   private let dirtied = Atomic<UInt64>(0)
   var dirtiedBytes: UInt64 { dirtied.load(ordering: .relaxed) }
   private let syncs = Atomic<UInt64>(0)
-  private let foundNoRoom = Atomic<Bool>(false)
-  var refusesOverwrites: Bool { foundNoRoom.load(ordering: .relaxed) }
-  var isWrittenAside: Bool { true }
+  private let foundNoSpace = Atomic<Bool>(false)
+  var rejectsOverwrites: Bool { foundNoSpace.load(ordering: .relaxed) }
+  var allowsBackgroundWrites: Bool { true }
   /// Bytes that went through the writable mapping, for tests and reports.
   @exclusivity(unchecked) private(set) var storedBytes: UInt64 = 0
 
-  /// Size of the pieces that the page cache is to hold the file in; divides `FileMapping.alignment`.
+  /// The intended folio size of the page cache. It divides `FileMapping.alignment`.
   private let folio: Int
-  /// `filled`: up to there the page cache holds the file in large folios, or as it was found when opened.
+  /// `filled`: the file up to this offset has been written in large folios, or existed when it was opened.
   private struct Extent {
     var filled: UInt64
     var size: UInt64
   }
   private let extent: Guarded<Extent>
-  /// So much of the mapping's beginning was opened to be read in huge pages.
+  /// The length of the mapping's prefix that is advised to use huge pages.
   private let hugeBytes: Int
   private var readsSinglePages = false
   private var isClosed = false
-  /// The kernel takes no more pieces in one call (UIO_MAXIOV).
+  /// False for a second mapping of another store's file.
+  private let ownsFile: Bool
+  /// Whether the file's holes are yet to be allocated. A writer that takes turns postpones that until its first turn.
+  private var mayHaveHoles: Bool
+  /// UIO_MAXIOV.
   private static let vectorsMax = 1024
   static let openAttemptsMax = 8
 
@@ -58,9 +65,10 @@ final class FilePageStore: PageStore, @unchecked Sendable {
 
   /// Opens `path`, creating it when `create`. Without `locking`, a writer excludes all others and a reader all writers.
   static func open(
-    _ path: String, create: Bool, readOnly: Bool, reservation: UInt64, hugePages: Bool, locking: Locking? = nil
+    _ path: String, create: Bool, readOnly: Bool, reservation: UInt64, hugePages: Bool, reservesAhead: Bool = false,
+    isImmutable: Bool = false, takesTurns: Bool = false, locking: Locking? = nil
   ) throws(DatabaseError) -> FilePageStore {
-    // The system would open what stands before the zero.
+    // The kernel would ignore everything from the zero byte on.
     guard !path.utf8.contains(0) else { throw .io(operation: "open \(path)", errno: EINVAL, offset: 0) }
     for _ in 0..<openAttemptsMax {
       guard let descriptor = try openFile(path, create: create, readOnly: readOnly) else { continue }
@@ -69,12 +77,15 @@ final class FilePageStore: PageStore, @unchecked Sendable {
         lock = try openLock(path, readOnly: readOnly)
         // If the file was replaced after `descriptor` was opened, the lock would protect another file.
         if let lock, lock.covers(descriptor), try locking?(descriptor, lock) != false {
-          if locking == nil { try lockUnshared(lock, path: path, readOnly: readOnly) }
-          // Of several processes that open a new file at once, the one that created it may not get the lock.
+          if locking == nil { try lockUnshared(lock, path: path, readOnly: readOnly, isImmutable: isImmutable) }
+          // Reopen on overlayfs, because a writer may have copied the file up before the locks were taken.
+          if readOnly, nt_is_overlay(descriptor) != 0 { try Overlay.reopen(descriptor, path: path, lock: lock) }
+          // Any writer that finds the file empty syncs its directory, because the creator may have lost the race for
+          // the lock.
           if !readOnly, create, nt_file_size(descriptor) == 0 { try syncDirectory(of: path) }
           return try FilePageStore(
             descriptor: descriptor, lock: lock, path: path, readOnly: readOnly, reservation: reservation,
-            hugePages: hugePages)
+            hugePages: hugePages, reservesAhead: reservesAhead, isImmutable: isImmutable, takesTurns: takesTurns)
         }
       } catch {
         Glibc.close(descriptor)
@@ -90,9 +101,9 @@ final class FilePageStore: PageStore, @unchecked Sendable {
 
   /// Nil if another process has created the file meanwhile.
   private static func openFile(_ path: String, create: Bool, readOnly: Bool) throws(DatabaseError) -> Int32? {
-    var descriptor = Glibc.open(path, (readOnly ? O_RDONLY : O_RDWR) | O_CLOEXEC)
+    var descriptor = NeedletailBackend.open(path, (readOnly ? O_RDONLY : O_RDWR) | O_CLOEXEC)
     if descriptor < 0, errno == ENOENT, create, !readOnly {
-      descriptor = Glibc.open(path, O_RDWR | O_CLOEXEC | O_CREAT | O_EXCL, 0o600)
+      descriptor = NeedletailBackend.open(path, O_RDWR | O_CLOEXEC | O_CREAT | O_EXCL, 0o600)
       let code = errno
       if descriptor >= 0 {
         nt_overwrite_in_place(descriptor)
@@ -113,41 +124,57 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     }
   }
 
-  private static func lockUnshared(_ lock: FileLock, path: String, readOnly: Bool) throws(DatabaseError) {
-    do { try lock.takeFlock(readOnly ? .shared : .exclusive) } catch { throw DatabaseError(error, path: path) }
+  private static func lockUnshared(_ lock: FileLock, path: String, readOnly: Bool, isImmutable: Bool)
+    throws(DatabaseError)
+  {
+    do { try lock.takeFlock(readOnly ? .shared : .exclusive) } catch {
+      // An immutable open proceeds on a file system without locks, because no writer can open the file there.
+      guard isImmutable, error.isUnsupported else { throw DatabaseError(error, path: path) }
+    }
     if readOnly {
       // Excludes a shared writer. A file system without such locks has none.
       do { try lock.lock(byte: 0, .shared) } catch { if case .busy = error { throw .inUse(path: path) } }
-    } else if lock.isLocked(Participant.bytes) {
+    } else if lock.hasParticipants {
       // Participants may have released their `flock`.
       throw .inUse(path: path)
     }
   }
 
   private init(
-    descriptor: Int32, lock: FileLock, path: String, readOnly: Bool, reservation: UInt64, hugePages: Bool
+    descriptor: Int32, lock: FileLock, path: String, readOnly: Bool, reservation: UInt64, hugePages: Bool,
+    reservesAhead: Bool, isImmutable: Bool = false, takesTurns: Bool = false, ownsFile: Bool = true
   ) throws(DatabaseError) {
     var status = stat()
     guard fstat(descriptor, &status) == 0 else { throw .io(operation: "fstat \(path)", errno: errno, offset: 0) }
     guard status.st_mode & S_IFMT == S_IFREG else { throw .notADatabase(path: path) }
     MemoryLimit.refresh()
+    // Initialize `zeros` now, while forks are delayed (`Forks`).
+    if !readOnly { _ = Self.zeros }
     size = UInt64(status.st_size)
-    self.descriptor = descriptor
-    self.lock = lock
+    self.descriptor = isImmutable ? lock.borrowedDescriptor : descriptor
+    initialSize = reservesAhead ? UInt64(FileMapping.alignment) : 64 << 10
+    (self.lock, self.isImmutable, self.ownsFile, mayHaveHoles) = (lock, isImmutable, ownsFile, takesTurns)
     folio = hugePages ? FileMapping.alignment : 64 << 10
     let stores =
-      hugePages && !readOnly && FileMapping.addressSpaceLimit == nil && Self.hasItsBlocks(descriptor, size)
+      hugePages && !readOnly && FileMapping.addressSpaceLimit == nil
+      && Self.ensureBlocksAllocated(descriptor, takesTurns ? 0 : size)
     dirty = DirtyFolios(canConfirm: stores)
-    let wanted = max(reservation, size * 2)
-    let share = FileMapping.share(of: wanted, size: size)
+    var wanted = max(reservation, size * 2)
+    var share = FileMapping.share(of: wanted, size: size)
+    if !reservesAhead, let limit = FileMapping.addressSpaceLimit {
+      wanted = min(wanted, limit / 2)
+      share = FileMapping.aligned(min(wanted, FileMapping.limitedShare(size: size, readOnly: readOnly)))
+    }
     (mapping, self.stores) = try FileMapping.reserve(descriptor, size: size, wanted: share, writable: stores)
-    // Where the kernel refuses a share there is no more to come.
+    // If the kernel granted less than the share, a later remap would not get more.
     capacity = mapping.capacity < share ? mapping.capacity : max(mapping.capacity, wanted)
-    // Pages not in memory then come in pieces of 2 MiB, which the kernel maps as huge pages (15–20 % on random gets of a
-    // reopened file). Not for what may not fit in memory: there each miss would read 2 MiB for one page.
+    // With MADV_HUGEPAGE, uncached pages are read in units of 2 MiB, which the kernel maps as huge pages (15–20 %
+    // faster random gets on a reopened file). A file that may not fit in memory does not get this advice, because each
+    // miss would read 2 MiB for one page.
     hugeBytes = hugePages && size <= MemoryLimit.bytes / 4 ? Int(size) : 0
     extent = Guarded(Extent(filled: size, size: size))
     adviseNewMapping()
+    if isImmutable { Glibc.close(descriptor) }
   }
 
   private func adviseNewMapping() {
@@ -156,22 +183,21 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     adviseReads()
   }
 
-  /// Whether no store into the file's first `size` bytes can find the disk full. A copy may have holes where the file had
-  /// zeros: they are filled.
-  private static func hasItsBlocks(_ descriptor: Int32, _ size: UInt64) -> Bool {
+  /// Whether a store into the file's first `size` bytes cannot fail on a full disk. A copied file may be sparse, so
+  /// this allocates its holes.
+  private static func ensureBlocksAllocated(_ descriptor: Int32, _ size: UInt64) -> Bool {
     guard nt_overwrites_in_place(descriptor) != 0 else { return false }
     return size == 0 || posix_fallocate(descriptor, 0, off_t(size)) == 0
   }
 
-  /// Of what does not fit in memory a miss would read what the device reads ahead (8 MiB here), and throw out as much: so it
-  /// reads single pages, and who needs more asks for it (`PageSource.readSoon`). This follows the size: files grow and shrink
-  /// while they are open.
+  /// Disables kernel read-ahead for a file larger than memory, where each miss would read and evict as much as 8 MiB.
+  /// Code that needs more pages requests them (`PageSource.startReading`). Called whenever the size changes.
   private func adviseReads() {
     let isLarge = MemoryLimit.isExceeded(by: size)
     guard isLarge != readsSinglePages else { return }
     readsSinglePages = isLarge
     madvise(mapping.address, Int(mapping.capacity), isLarge ? MADV_RANDOM : MADV_NORMAL)
-    // Where huge pages were asked for, a miss would read 2 MiB all the same.
+    // With huge pages, a miss would still read 2 MiB.
     if isLarge, hugeBytes > 0 { madvise(mapping.address, hugeBytes, MADV_NOHUGEPAGE) }
   }
 
@@ -189,7 +215,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     let dirtiedBefore = dirty.dirtiedBytes
     defer { dirtied.wrappingAdd(dirty.dirtiedBytes - dirtiedBefore, ordering: .relaxed) }
     dirty.beginBatch(syncs: syncs.load(ordering: .relaxed))
-    // All runs are added first: a folio that this batch alone makes dense needs no call.
+    // Add all runs before writing any, so that a folio that this batch alone makes dense needs no write call.
     for run in runs {
       dirty.add(offset: run.offset, count: run.bytes.count) { [descriptor] in
         let found = nt_is_dirty(descriptor, $0)
@@ -197,7 +223,8 @@ final class FilePageStore: PageStore, @unchecked Sendable {
       }
     }
     let stores = size <= MemoryLimit.bytes / 4 ? stores : nil
-    // Once: a lock between two stores would wait for the first to reach the memory.
+    // Read `filled` outside the loop, because taking a lock between two stores would wait for the first to reach
+    // memory.
     var filled = extent.withLock { $0.filled }
     try forEachFolio(runs) { (number, group, end) throws(DatabaseError) in
       let offset = group[0].offset
@@ -211,7 +238,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
       store(group, through: stores, bypassesCaches: runs.count > Self.cachedRunsMax)
       dirty.fill(number)
     }
-    // What was stored past the caches must be seen before the snapshot that names it.
+    // Non-temporal stores must be visible before the snapshot that refers to them.
     nt_store_fence()
   }
 
@@ -228,9 +255,10 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     }
   }
 
-  /// One call for so many bytes costs less than faults and stores.
+  /// From this length on, one system call is cheaper than page faults and stores.
   private static let callBytes: UInt64 = 256 << 10
-  /// A small batch is mostly pages near the roots, which the next batch reads again.
+  /// A batch of at most this many runs is stored through the CPU caches. It is mostly pages near the roots, which the
+  /// next batch reads again.
   private static let cachedRunsMax = 16
 
   /// Calls `body` with the contiguous runs that begin in one large folio, so that a call can fill one.
@@ -253,14 +281,14 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     }
   }
 
-  /// Writes runs that lie side by side; true where they are the first in their folio. False where they are not, and
-  /// nothing was done: then nobody's zeros can come after them.
+  /// If the contiguous runs reach beyond `Extent.filled`, writes them and returns true. Otherwise returns false, and
+  /// the caller may write them without the lock, because padding never goes below `filled`.
   ///
-  /// The page cache is to hold the file in folios of 2 MiB (or what the options say), which the kernel maps as huge pages
-  /// (15–20 % on random gets). A folio becomes as large as the call that begins it: so zeros go along with the runs, in
-  /// front and behind.
+  /// The page cache should hold the file in folios of size `folio`, which the kernel can map as huge pages (15–20 %
+  /// faster random gets). A folio is as large as the write that creates it, so the runs are padded with zeros on both
+  /// sides.
   ///
-  /// Under the lock, because a checkpoint's bitmap pages are written beside the writer.
+  /// The lock is needed because a checkpoint writes bitmap pages concurrently with the writer.
   private func writeFresh(
     _ runs: UnsafeBufferPointer<PageRun>, _ offset: UInt64, _ end: UInt64
   ) throws(DatabaseError) -> Bool {
@@ -305,7 +333,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     try pieces.withUnsafeMutableBufferPointer { (vectors) throws(DatabaseError) in try write(vectors, at: start) }
   }
 
-  /// pwritev until everything is written: a short write is no error for a file, the next call tells why.
+  /// Repeats pwritev until everything is written. After a short write, the next call reports the cause.
   private func write(_ vectors: UnsafeMutableBufferPointer<iovec>, at start: UInt64) throws(DatabaseError) {
     var offset = start
     var first = 0
@@ -316,7 +344,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
         if errno == EINTR { continue }
         // Where blocks are shared or copied on write, an overwrite needs new ones.
         guard errno != ENOSPC, errno != EDQUOT else {
-          foundNoRoom.store(true, ordering: .relaxed)
+          foundNoSpace.store(true, ordering: .relaxed)
           throw .noSpace(bytes: vectors[first...].reduce(0) { $0 + UInt64($1.iov_len) })
         }
         throw .io(operation: "pwritev", errno: errno, offset: offset)
@@ -334,8 +362,8 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     }
   }
 
-  /// 2 MiB of zeros for all stores. Populated: where the kernel must fault its source in, it first fills the folio twice.
-  /// Nil where there is no memory for page tables: folios are then as they come.
+  /// 2 MiB of zeros, shared by all stores. It is populated, because the kernel fills a folio twice if the source
+  /// faults. Nil if it cannot be mapped; writes are then not padded.
   nonisolated(unsafe) private static let zeros: UnsafeRawPointer? = {
     let flags = MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE | MAP_POPULATE
     guard let zeros = mmap(nil, FileMapping.alignment, PROT_READ, flags, -1, 0), zeros != MAP_FAILED else { return nil }
@@ -347,7 +375,8 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     syncs.wrappingAdd(1, ordering: .relaxed)
   }
 
-  /// `msync` is Linux's `fdatasync` for a range. The mapping is a new one, because the writer may move the others.
+  /// Syncs a range with `msync`, which is Linux's `fdatasync` for a range. It uses a temporary mapping, because the
+  /// writer may replace the store's mappings meanwhile.
   func sync(range: Range<UInt64>) throws(DatabaseError) {
     let start = range.lowerBound - range.lowerBound % UInt64(FileMapping.alignment)
     let length = Int(range.upperBound - start)
@@ -358,18 +387,20 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     guard msync(address, length, MS_SYNC) == 0 else { throw .io(operation: "msync", errno: errno, offset: start) }
   }
 
-  /// One call writes and syncs. Any error may be that of other pages, and is reported only once: none is `noSpace`.
+  /// Writes and syncs the run in one system call. Every error is thrown as `io`, never as the retryable `noSpace`: it
+  /// may concern other pages, and the kernel reports it only once.
   func sync(_ run: PageRun) throws(DatabaseError) {
     guard let bytes = run.bytes.baseAddress else { return }
     let written = nt_pwrite_dsync(descriptor, bytes, run.bytes.count, Int64(run.offset))
     guard written == run.bytes.count else {
       throw .io(operation: "pwritev2", errno: written < 0 ? Int32(-written) : EIO, offset: run.offset)
     }
-    // This ends a checkpoint, which has cleaned most folios.
+    // Count this as a sync of the file, because it ends a checkpoint, which has cleaned most folios.
     syncs.wrappingAdd(1, ordering: .relaxed)
   }
 
-  /// `ftruncate` marks the inode as dirty even if the size is unchanged, but only `fsync` then has to write it.
+  /// Makes the current size durable. `ftruncate` marks the inode as dirty even if the size is unchanged. `fsync`
+  /// follows, because `fdatasync` would not have to write the inode.
   func restateSize() throws(DatabaseError) {
     guard ftruncate(descriptor, off_t(size)) == 0 else { throw .io(operation: "ftruncate", errno: errno, offset: size) }
     guard fsync(descriptor) == 0 else { throw .io(operation: "fsync", errno: errno, offset: 0) }
@@ -400,23 +431,48 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     adviseReads()
   }
 
-  /// Maps the file anew, with room for `newSize` bytes and, if there are enough addresses, for `wanted`.
+  /// Returns a read-only store for the same file. It must be closed before this one.
+  func readOnlyMapping(path: String, _ options: DatabaseOptions) throws(DatabaseError) -> FilePageStore {
+    try FilePageStore(
+      descriptor: descriptor, lock: lock, path: path, readOnly: true, reservation: options.reservation,
+      hugePages: options.hugePages, reservesAhead: options.reservesAhead, ownsFile: false)
+  }
+
+  /// For a writer whose turn begins. Any part of the file may hold data now, so none is filled with zeros.
+  func followOtherWriter() throws(DatabaseError) {
+    try followGrowth()
+    extent.withLock { $0 = Extent(filled: size, size: size) }
+    if mayHaveHoles, stores != nil, !Self.ensureBlocksAllocated(descriptor, size) { stores.take()?.unmap() }
+    mayHaveHoles = false
+  }
+
+  /// Whether a writer could copy the file to another layer of an overlay, which the mapping would not show.
+  var mayBeCopiedUp: Bool { nt_is_overlay(descriptor) != 0 && fcntl(descriptor, F_GETFL) & O_ACCMODE == O_RDONLY }
+
+  /// Maps the file that a writer has copied up. `followGrowth` must follow.
+  func followCopyUp(path: String) throws(DatabaseError) {
+    try Overlay.reopen(descriptor, path: path, lock: lock)
+    try move(to: size, wanted: FileMapping.share(of: mapping.capacity, size: size))
+  }
+
+  /// Remaps the file with a capacity of at least `newSize`, and of `wanted` if there is enough address space.
   private func move(to newSize: UInt64, wanted: UInt64) throws(DatabaseError) {
-    let new = try FileMapping.reserve(descriptor, size: newSize, wanted: wanted, writable: stores != nil)
-    outgrown.append(mapping)
+    let most = FileMapping.addressSpaceLimit.map { FileMapping.limitedShare(grownTo: newSize, limit: $0) } ?? .max
+    let new = try FileMapping.reserve(descriptor, size: newSize, wanted: min(wanted, most), writable: stores != nil)
+    oldMappings.append(mapping)
     stores?.unmap()
     (mapping, stores) = new
     adviseNewMapping()
   }
 
-  func forgetOldPlaces() {
-    for mapping in outgrown { mapping.unmap() }
-    outgrown = []
+  func unmapOldMappings() {
+    for mapping in oldMappings { mapping.unmap() }
+    oldMappings = []
   }
 
   func truncate(to newSize: UInt64) throws(DatabaseError) {
     guard newSize < size else { return }
-    // Under the lock: a folio that is gone is fresh when the file grows again.
+    // Under the lock: a truncated folio must be padded again when the file grows.
     let failure = extent.withLock { extent -> DatabaseError? in
       guard ftruncate(descriptor, off_t(newSize)) == 0 else {
         return .io(operation: "ftruncate", errno: errno, offset: newSize)
@@ -435,8 +491,9 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     isClosed = true
     stores?.unmap()
     mapping.unmap()
-    forgetOldPlaces()
-    Glibc.close(descriptor)
+    unmapOldMappings()
+    guard ownsFile else { return }
+    if !isImmutable { Glibc.close(descriptor) }
     lock.release()
   }
 }
@@ -450,7 +507,7 @@ extension iovec {
   }
 }
 
-/// fsyncs the directory that holds `path`, so that the file's name survives a power cut.
+/// Syncs the directory that holds `path`, so that the file's name survives a power failure.
 func syncDirectory(of path: String) throws(DatabaseError) {
   let directory = path.lastIndex(of: "/").map { $0 == path.startIndex ? "/" : String(path[..<$0]) } ?? "."
   let descriptor = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)

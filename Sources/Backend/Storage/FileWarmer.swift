@@ -7,6 +7,7 @@ import Glibc
 /// Used by one thread.
 package final class FileWarmer {
   private static var stepBytes: Int { FileMapping.alignment }
+  private static var readBytes: Int { 128 << 10 }
   /// MADV_POPULATE_READ, since Linux 5.14. Unlike a load, it fails without a signal if the file has shrunk.
   private static var populate: Int32 { 22 }
 
@@ -15,7 +16,7 @@ package final class FileWarmer {
   private let size: Int
   private var offset = 0
 
-  /// Nil if the file cannot be read, or would take more than half of the memory and so evict what is in use.
+  /// Nil if the file cannot be read, or would occupy more than half of the memory and so evict what is in use.
   package init?(path: String, hugePages: Bool) {
     let descriptor = open(path, O_RDONLY | O_CLOEXEC)
     guard descriptor >= 0 else { return nil }
@@ -41,10 +42,20 @@ package final class FileWarmer {
     guard offset < size else { return false }
     let (start, count) = (mapping.address + offset, min(Self.stepBytes, size - offset))
     if !isResident(start, count) {
-      if madvise(start, count, Self.populate) != 0 { posix_fadvise(descriptor, offset, count, POSIX_FADV_WILLNEED) }
+      if madvise(start, count, Self.populate) != 0 { read(count) }
       madvise(start, count, MADV_DONTNEED)
     }
     offset += count
     return true
+  }
+
+  /// For kernels before 5.14. POSIX_FADV_WILLNEED would stop at the disk's read-ahead or request size.
+  private func read(_ count: Int) {
+    withUnsafeTemporaryAllocation(byteCount: Self.readBytes, alignment: 1) { buffer in
+      for position in stride(from: offset, to: offset + count, by: buffer.count) {
+        // A part that cannot be read stays cold. The request that needs it reports the error.
+        _ = pread(descriptor, buffer.baseAddress, buffer.count, position)
+      }
+    }
   }
 }

@@ -1,11 +1,11 @@
-// Which pages of the file hold what: the allocator, and the bitmaps that a checkpoint persists.
+// The page allocator, and the bitmaps that a checkpoint persists.
 //
 // A page is in one of four states:
 //   live      reachable from the published snapshot                          (bit in `live`)
-//   held      written by the open batch, which is not published yet          (bit in `held`)
+//   held      spilled by the open batch, which is not published yet          (bit in `held`)
 //   pending   no longer reachable, but a reader or a checkpoint may need it  (in no bitmap; the reclaimer holds it)
 //   reusable  free                                                           (bit in `reusable`)
-// Meta pages and the bitmap pages themselves are in none: `FileLayout` says where they are.
+// Meta pages and bitmap pages are in none of them. `FileLayout` has their positions.
 
 /// Used by the writer only, under the database's writer lock.
 struct FreeSpace {
@@ -24,9 +24,9 @@ struct FreeSpace {
   private(set) var livePages = 0
   private(set) var reusablePages = 0
   private(set) var heldPages = 0
-  /// Pages from here on are not given out: the file is to end here. As many as the file has, as a rule.
+  /// Only pages below this are allocated. It equals `pages`, except during a shrink.
   private(set) var allowed = 0
-  /// Reusable pages among those.
+  /// The number of reusable pages from `allowed` on.
   private var forbiddenPages = 0
   /// No snapshot has used a page from here on.
   private(set) var usedEnd = 0
@@ -45,12 +45,12 @@ struct FreeSpace {
   var groupPages: Int { layout.groupPages }
   var groups: Int { layout.groups(pages: pages) }
 
-  /// What the file grows by from now on has room for values of every length. Nothing where it does anyway.
+  /// Makes all future groups wide, so that they can hold values of any length.
   mutating func widen() {
     if layout.firstWide == nil { layout.firstWide = groups }
   }
 
-  /// `widen` undone, where the file did not grow.
+  /// Undoes `widen` if the file has not grown.
   mutating func narrow() {
     if let firstWide = layout.firstWide, pages <= firstWide * groupPages { layout.firstWide = nil }
   }
@@ -67,53 +67,58 @@ struct FreeSpace {
     pages = newPages
     allowed = newPages
     forbiddenPages = 0
-    for page in first..<newPages where !layout.isReserved(page) {
-      reusable.insert(page)
-      regions.extend(with: page)
-      reusablePages += 1
+    for index in first >> 6..<(newPages + 63) >> 6 {
+      let added = UInt64.max << max(0, first - index << 6) & ~(UInt64.max << (newPages - index << 6))
+      let mask = added & ~layout.reservedMask(word: index)
+      reusable.insert(mask, word: index)
+      regions.add(mask, word: index, sign: 1)
+      reusablePages += mask.nonzeroBitCount
     }
     runs.noteGrowth(first..<newPages)
-    // A group a bitmap page has never been written for must be written, also when nothing in it lives.
+    // A new group's bitmap pages must be written even if it has no live page.
     for area in 0...1 {
       let begun = groups - changedGroups[area].count
       changedGroups[area].append(contentsOf: repeatElement(!mutant(.changedGroupsStartEmpty), count: begun))
     }
   }
 
-  /// Marks a page as live while the file's bitmap is read. False where it cannot be: reserved, or marked before.
-  mutating func markLive(_ page: Int) -> Bool {
-    guard page < pages, !layout.isReserved(page), reusable.contains(page) else { return false }
-    reusable.remove(page)
-    regions.add(page, -1)
-    reusablePages -= 1
-    live.insert(page)
-    livePages += 1
-    usedEnd = max(usedEnd, page + 1)
+  /// Marks the pages of one word of the file's bitmap as live. False if one is reserved, beyond the file or already
+  /// marked. It works on whole words for speed: processes that take turns reload the bitmap at each change of writer.
+  mutating func markLive(_ mask: UInt64, word index: Int) -> Bool {
+    guard mask != 0 else { return true }
+    guard mask & ~reusable.word(index) == 0 else { return false }
+    reusable.remove(mask, word: index)
+    regions.add(mask, word: index, sign: -1)
+    reusablePages -= mask.nonzeroBitCount
+    live.insert(mask, word: index)
+    livePages += mask.nonzeroBitCount
+    usedEnd = max(usedEnd, (index + 1) << 6 - mask.leadingZeroBitCount)
     return true
   }
 
-  /// For snapshots of an earlier writer.
+  /// Raises `usedEnd` to cover the pages that an earlier writer's snapshots may use.
   mutating func raiseUsedEnd(to end: Int) { usedEnd = max(usedEnd, min(end, pages)) }
 
   // MARK: Allocation
 
-  /// Takes `count` pages where `regions` says. False: there are not enough, and nothing was taken.
+  /// Allocates `count` pages in the regions that `regions` selects. Returns false, and allocates nothing, if there are
+  /// too few.
   mutating func allocate(_ count: Int, into ids: inout [PageID]) -> Bool {
     guard count <= available else { return false }
     ids.removeAll(keepingCapacity: true)
     while ids.count < count, let region = regions.next(before: allowed, of: pages) {
       take(count - ids.count, of: region, &ids)
     }
-    // Of the region that the file is to end in.
+    // The rest comes from the region that contains `allowed`.
     if ids.count < count { take(count - ids.count, of: 0..<allowed, &ids) }
     regions.leaveFull()
     reusablePages -= count
     return true
   }
 
-  func hasRoomTogether(for count: Int) -> Bool { regions.hasRoom(for: count) }
+  func hasClusteredSpace(for count: Int) -> Bool { regions.hasSpace(for: count) }
 
-  /// Takes so many pages at most, lowest first.
+  /// Takes up to `count` pages, lowest first.
   private mutating func take(_ count: Int, of range: Range<Int>, _ ids: inout [PageID]) {
     var (position, left) = (range.lowerBound, count)
     while left > 0, let page = reusable.first(from: position), page < range.upperBound {
@@ -157,7 +162,7 @@ struct FreeSpace {
     return taken
   }
 
-  /// Gives back pages that no snapshot has ever shown, or none shows any more.
+  /// Frees pages that no snapshot needs.
   @inline(__always) mutating func release(_ first: PageID, count: Int) {
     for page in Int(first)..<Int(first) + count {
       assert(!reusable.contains(page) && !live.contains(page) && !layout.isReserved(page))
@@ -173,7 +178,7 @@ struct FreeSpace {
 
   func isLive(_ page: PageID) -> Bool { Int(page) < pages && live.contains(Int(page)) }
 
-  /// Up to `max` pages that live at `start` or behind, ascending.
+  /// Up to `max` live pages from `start` on, ascending.
   func livePages(from start: Int, atMost max: Int) -> [PageID] {
     var ids: [PageID] = []
     var position = start
@@ -184,7 +189,7 @@ struct FreeSpace {
     return ids
   }
 
-  /// From now on no page is given out from `end` on.
+  /// Stops allocating pages from `end` on.
   mutating func forbid(from end: Int) {
     allowed = min(end, pages)
     forbiddenPages = 0
@@ -196,7 +201,7 @@ struct FreeSpace {
     }
   }
 
-  /// All pages may be given out again; false where they might anyway.
+  /// Undoes `forbid`. Returns false if no page was forbidden.
   @discardableResult
   mutating func allowAll() -> Bool {
     guard allowed < pages else { return false }
@@ -205,8 +210,8 @@ struct FreeSpace {
     return true
   }
 
-  /// The pages from `end` on, which are forbidden, are no longer there. False where one of them is not reusable, or they
-  /// may be given out again.
+  /// Removes the forbidden pages from `end` on. Returns false if one of them is not reusable, or they are no longer
+  /// forbidden.
   mutating func forget(from end: Int) -> Bool {
     guard allowed == end, end < pages else { return false }
     let reserved = (end..<pages).reduce(0) { $0 + (layout.isReserved($1) ? 1 : 0) }
@@ -225,7 +230,7 @@ struct FreeSpace {
     return true
   }
 
-  // MARK: What the open batch has written
+  // MARK: Spilled pages
 
   mutating func hold(_ first: PageID, count: Int) {
     for page in Int(first)..<Int(first) + count {
@@ -237,8 +242,8 @@ struct FreeSpace {
 
   func isHeld(_ page: PageID) -> Bool { heldPages > 0 && Int(page) < pages && held.contains(Int(page)) }
 
-  /// False, and nothing is done, where one of these pages is not held.
-  mutating func letGo(_ first: PageID, count: Int) -> Bool {
+  /// Returns false, and changes nothing, if one of the pages is not held.
+  mutating func releaseHeld(_ first: PageID, count: Int) -> Bool {
     let range = Int(first)..<Int(first) + count
     guard range.upperBound <= pages, range.allSatisfy({ held.contains($0) }) else { return false }
     for page in range { held.remove(page) }
@@ -246,8 +251,8 @@ struct FreeSpace {
     return true
   }
 
-  /// Returns all that were held, ascending.
-  mutating func letGoOfAll() -> [PageID] {
+  /// Clears and returns all held pages, ascending.
+  mutating func releaseAllHeld() -> [PageID] {
     var ids: [PageID] = []
     ids.reserveCapacity(heldPages)
     while heldPages > 0, let page = held.first(from: ids.last.map { Int($0) + 1 } ?? 0) {
@@ -258,7 +263,7 @@ struct FreeSpace {
     return ids
   }
 
-  // MARK: What the published snapshot reaches
+  // MARK: Live pages
 
   @inline(__always) mutating func becameLive(_ first: PageID, count: Int) {
     for page in Int(first)..<Int(first) + count {
@@ -269,8 +274,8 @@ struct FreeSpace {
     livePages += count
   }
 
-  /// A batch replaces these pages: from its publication on they are pending. False, and nothing is done, where one of them
-  /// does not live.
+  /// Marks pages as replaced by the batch. They become pending at its publication. Returns false, and changes nothing,
+  /// if one of them is not live.
   @inline(__always) mutating func retire(_ first: PageID, count: Int) -> Bool {
     let range = Int(first)..<Int(first) + count
     guard range.upperBound <= pages, range.allSatisfy({ live.contains($0) }) else { return false }
@@ -294,9 +299,9 @@ struct FreeSpace {
 
   // MARK: Persisting
 
-  /// The groups to write for a checkpoint into `area`, as bits of `live`; the area then counts as written. Called at a
-  /// batch boundary, when `live` is exactly what the pinned snapshot reaches: pending pages are free to whoever opens
-  /// the file, so none leaks.
+  /// Returns the groups that a checkpoint must write to `area`, as bits of `live`, and marks them as written. Called
+  /// between batches, when `live` matches the pinned snapshot exactly. Pending pages are recorded as free, so a crash
+  /// leaks none.
   mutating func takeChangedGroups(area: Int) -> [(group: Int, words: [UInt64])] {
     regions.forgetTouched()
     changedPages = 0..<0
@@ -309,7 +314,7 @@ struct FreeSpace {
     return taken
   }
 
-  /// What `takeChangedGroups` gave was not written.
+  /// Undoes `takeChangedGroups` after a failed write.
   mutating func noteChanged(_ groups: [Int], area: Int) {
     for group in groups where group < changedGroups[area].count { changedGroups[area][group] = true }
   }

@@ -1,12 +1,12 @@
-// How much memory this process may fill: the machine's, or less where its control group says so. The page cache that its reads
-// fill counts towards that.
+// The memory that this process may use: the machine's, or its control group's limit if that is lower. The page cache
+// that its reads fill counts towards the limit.
 
 import Glibc
 import NeedletailThreads
 import Synchronization
 
 package enum MemoryLimit {
-  /// As it was when a database was last opened.
+  /// As of the last time that a database was opened.
   static var bytes: UInt64 { known.load(ordering: .relaxed) }
   private static let known = Atomic<UInt64>(current)
   private static var current: UInt64 { min(physical, controlGroup ?? .max) }
@@ -17,14 +17,14 @@ package enum MemoryLimit {
     if known.exchange(now, ordering: .relaxed) != now { large.store(now / 4 * 3, ordering: .relaxed) }
   }
 
-  /// The same for memory that is allocated, which `ulimit -d` bounds besides.
+  /// The limit for heap memory, which `ulimit -d` also bounds.
   package static var forAllocation: UInt64 {
     var limit = rlimit()
     guard getrlimit(__rlimit_resource_t(RLIMIT_DATA.rawValue), &limit) == 0 else { return bytes }
     return min(bytes, UInt64(limit.rlim_cur))
   }
 
-  /// A file beyond this does not stay in memory: reads ask the disk for just the pages they need. Tests set it lower.
+  /// A larger file does not stay in memory, so reads fetch only the pages that they need. Tests lower it.
   static let large = Atomic<UInt64>(bytes / 4 * 3)
 
   static func isExceeded(by size: UInt64) -> Bool { size > large.load(ordering: .relaxed) }
@@ -37,8 +37,8 @@ package enum MemoryLimit {
     smallest(of: ControlGroup.all(of: "memory")) { ControlGroup.text($0).flatMap { UInt64($0) } }
   }
 
-  /// `limit`: the number in a file; nil where there is no such file, or it says "max". Above `memory.high`, cgroup v2
-  /// throttles the process and reclaims its page cache, so that counts as a limit too.
+  /// `limit` returns the number in a file, or nil if the file is missing or contains "max". Above `memory.high`, cgroup
+  /// v2 throttles the process and reclaims its page cache, so that counts as a limit too.
   static func smallest(of groups: [ControlGroup], _ limit: (String) -> UInt64?) -> UInt64? {
     groups.flatMap { group in
       let files = group.isUnified ? ["/memory.max", "/memory.high"] : ["/memory.limit_in_bytes"]

@@ -14,14 +14,14 @@ import CNeedletail
 import Glibc
 
 let metaSize = 4096
-/// A file has the first version until it needs something of a later one, so that earlier programs can open all others.
+/// A file keeps the first version until it needs a later feature, so that earlier releases can open it.
 enum FormatVersion {
   static let first: UInt32 = 1
   /// Keys that are too long for a page.
   static let longKeys: UInt32 = 2
-  /// Values that no group of pages has room for: see `FileLayout`.
+  /// Values that are too long for a group of pages: see `FileLayout`.
   static let wideGroups: UInt32 = 2
-  /// The place of a dropped tree, or trees that have no root here.
+  /// The slot of a dropped tree, or packed trees.
   static let freeNames: UInt32 = 2
   /// Only while processes share the file: see `Database+Format`.
   static let shared: UInt32 = 3
@@ -34,10 +34,10 @@ private let nameMax = 31
 private let wideOffset = treesOffset + treeSize * treesMax
 private let sharedOffset = wideOffset + 4
 
-/// What one checkpoint says. Which of the two meta pages counts is decided by the higher checkpoint number: transaction
-/// numbers alone would tie when a checkpoint is repeated after a crash.
+/// The contents of a meta page. The page with the higher checkpoint number is current. Transaction numbers would tie
+/// when a checkpoint is repeated after a crash.
 struct Meta: Equatable {
-  /// Of the contents. The page states `FormatVersion.shared` instead if `isShared`.
+  /// The format version of the contents. If `isShared`, the page's version field holds `FormatVersion.shared` instead.
   var version = FormatVersion.first
   var isShared = false
   var heldForEarlierReleases: UInt64?
@@ -45,8 +45,8 @@ struct Meta: Equatable {
   var transaction: UInt64
   var pages: UInt64
   var storeID: UInt64
-  /// Of the checksums of the slot's bitmap pages: a checkpoint's trees under another one's bitmap would be overwritten.
-  /// 0: not stated, as by release 0.1.0.
+  /// A checksum over the checksums of the slot's bitmap pages. It detects the bitmap of another checkpoint, with which
+  /// live pages would be overwritten. Release 0.1.0 writes 0, which is not verified.
   var bitmap: UInt32 = 0
   var firstWide: Int?
   var words = [UInt64](repeating: 0, count: wordsMax)
@@ -59,12 +59,12 @@ struct Meta: Equatable {
       && a.trees.elementsEqual(b.trees) { $0.name == $1.name && $0.root == $1.root }
   }
 
-  /// What `bitmap` is for pages with these checksums, in the order of their groups.
+  /// Computes `bitmap` from the checksums of the bitmap pages, in group order.
   static func bitmapChecksum(_ pages: some Collection<UInt32>) -> UInt32 {
     max(1, Array(pages).withUnsafeBytes { bytes in bytes.baseAddress.map { nt_crc32c(0, $0, bytes.count) } ?? 0 })
   }
 
-  /// Checkpoint and transaction numbers lie below it.
+  /// The exclusive upper bound of checkpoint and transaction numbers.
   static let countersEnd: UInt64 = 1 << 62
 
   /// Whether a tree of that name can have a root here.
@@ -101,55 +101,56 @@ struct Meta: Equatable {
     page.setU32(metaSize - 4, nt_crc32c(0, page, metaSize - 4))
   }
 
-  /// What is wrong with a meta page, for the error when neither is good.
+  /// Why a meta page is invalid, for the error when neither is usable.
   enum Problem: Error, Equatable, CustomStringConvertible {
-    case notOurs
+    case noMagic
     case version(UInt32)
     case damaged(String)
 
     var description: String {
       switch self {
-      case .notOurs: "not a meta page"
+      case .noMagic: "not a meta page"
       case .version(let version): "unknown format version \(version)"
       case .damaged(let field): "corrupt (\(field))"
       }
     }
   }
 
-  /// The page size a meta page states; nil unless the page is whole.
+  /// Returns the page size in a meta page, after checking its magic number, checksum and version.
   static func statedPageSize(_ page: UnsafeRawPointer) throws(Problem) -> Int {
-    guard page.u64(0) == magic else { throw .notOurs }
+    guard page.u64(0) == magic else { throw .noMagic }
     guard page.u32(metaSize - 4) == nt_crc32c(0, page, metaSize - 4) else { throw .damaged("checksum") }
     guard FormatVersion.first...FormatVersion.newest ~= page.u32(8) else { throw .version(page.u32(8)) }
     return Int(page.u32(12))
   }
 
   /// The bytes that cover the magic number of the second meta page at any page size.
-  static let startBytes = 65536 + 8
+  static var startBytes: Int { FileLayout.metaOffset(slot: 1, pageSize: PageGeometry.pageSizeMax) + 8 }
 
   /// Whether a file that begins with these bytes has the magic number of a meta page.
   static func hasMagic(start: [UInt8]) -> Bool {
     start.withUnsafeBytes { bytes in
-      [0, 4096, 8192, 16384, 32768, 65536].contains { $0 + 8 <= bytes.count && bytes.baseAddress?.u64($0) == magic }
+      FileLayout.metaOffsets.contains { $0 + 8 <= bytes.count && bytes.baseAddress?.u64($0) == magic }
     }
   }
 
   /// False for a file that is neither a database nor an unfinished one.
-  static func mayBeOurs(start: [UInt8]) -> Bool { hasMagic(start: start) || start.prefix(8).allSatisfy { $0 == 0 } }
+  static func mayBeDatabase(start: [UInt8]) -> Bool { hasMagic(start: start) || start.prefix(8).allSatisfy { $0 == 0 } }
 
-  /// Whether a file that begins with these bytes has the shared format. They are the same in every checkpoint, so a
-  /// concurrent write cannot tear them.
+  /// Whether a file that begins with these bytes has the shared format. This reads only the magic number and the
+  /// version. They are the same in every checkpoint of a shared file, so a concurrent write cannot tear them.
   static func isShared(start: [UInt8]) -> Bool {
     start.withUnsafeBytes {
       $0.count >= 12 && $0.baseAddress.map { ($0.u64(0), $0.u32(8)) == (magic, FormatVersion.shared) } == true
     }
   }
 
-  /// What a torn write of a first meta page may leave: zeros or our magic number in front, and no valid page.
+  /// Whether a torn write of the first meta page can have left this: it is invalid, and begins with zeros or the magic
+  /// number.
   static func isFragment(_ page: UnsafeRawPointer) -> Bool {
     guard page.u64(0) == 0 || page.u64(0) == magic else { return false }
     do throws(Problem) { _ = try statedPageSize(page) } catch {
-      return error == .notOurs || error == .damaged("checksum")
+      return error == .noMagic || error == .damaged("checksum")
     }
     return false
   }
@@ -185,7 +186,7 @@ struct Meta: Equatable {
     for i in 0..<count {
       let at = page + treesOffset + treeSize * i
       let length = Int(at.byte(0))
-      // Without a name: a place that was given up.
+      // The slot of a dropped tree has an empty name.
       guard length >= 1 || version >= FormatVersion.freeNames, length <= nameMax,
         let name = String(validating: UnsafeRawBufferPointer(start: at + 1, count: length), as: UTF8.self),
         length == 0 || i == namedTreesMax || !trees.contains(where: { $0.name == name })

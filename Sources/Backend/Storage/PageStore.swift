@@ -1,4 +1,4 @@
-// The seam between the engine and whatever holds its bytes: a file, or in tests a simulated disk.
+// The interface between the engine and its storage: a file, or in tests a simulated disk.
 
 /// One contiguous write.
 package struct PageRun {
@@ -10,58 +10,63 @@ package struct PageRun {
   }
 }
 
-/// Bytes that are read through a mapping and written by calls.
+/// Storage that is read through a mapping and written by calls.
 ///
-/// The writer and a checkpoint may write at once, to different bytes; only the writer grows. Any number read through
-/// `base`. A write is visible through `base` when `write`
-/// returns and durable when a later `sync` returns. After any failure nothing is promised about what was written. After
-/// `noSpace` from a write the same bytes may be written again; after any other the caller must not write on.
+/// The writer and a checkpoint may write concurrently, to different bytes. Only the writer grows the store. Any number
+/// of threads may read through `base`. A write is visible there when `write` returns, and durable when a later `sync`
+/// returns. After a failure the written range is undefined. After `noSpace` the write may be retried; after any other
+/// error the caller must stop writing.
 package protocol PageStore: AnyObject, Sendable {
-  /// Where byte 0 is mapped. `grow` may move it; the old place stays, with the same bytes, until `forgetOldPlaces`.
+  /// The address of byte 0. `grow` may change it. The old mapping stays valid until `unmapOldMappings`.
   var base: UnsafeRawPointer { get }
-  /// Whether there are old places.
-  var hasMoved: Bool { get }
-  func forgetOldPlaces()
-  /// Bytes present. Reading beyond faults.
+  /// Whether old mappings exist.
+  var hasOldMappings: Bool { get }
+  func unmapOldMappings()
+  /// The size in bytes. Reading beyond it faults.
   var size: UInt64 { get }
-  /// Largest size that it can grow to.
+  /// The maximum size.
   var capacity: UInt64 { get }
-  /// Whether a write has found no room although the store did not grow: where blocks are shared or copied on write.
-  var refusesOverwrites: Bool { get }
-  /// Whether another thread than the writer's may `publish`, while that does none of this.
-  var isWrittenAside: Bool { get }
-  /// An estimate of the bytes that writes have given the disk to write: a page counts once between two writebacks. Any thread.
+  /// The size of a new store: a power of two, at most 2 MiB. A store below 2 MiB grows to powers of two, of at least
+  /// this size.
+  var initialSize: UInt64 { get }
+  /// Whether an overwrite has failed for lack of space, as it can when blocks are shared or copied on write.
+  var rejectsOverwrites: Bool { get }
+  /// Whether a background thread may call `publish`, provided that the writer does not write or resize meanwhile.
+  var allowsBackgroundWrites: Bool { get }
+  /// An estimate of the bytes that the disk has had to write: a page counts once between two writebacks. Any thread may
+  /// read it.
   var dirtiedBytes: UInt64 { get }
-  /// The bytes as the disk has them, for a store that is no file. Like a direct read, it first writes them back.
+  /// The bytes on disk, for a store that is not a file. As in a direct read, unsynced bytes are written back first.
   func diskBytes(offset: UInt64, count: Int) -> UnsafeRawPointer
   /// Writes runs in ascending order of offset.
   func write(_ runs: [PageRun]) throws(DatabaseError)
-  /// `write` for the writer's batches of pages, in whatever way is cheapest for them.
+  /// `write` for the writer's batches, by the cheapest available method.
   func publish(_ runs: [PageRun]) throws(DatabaseError)
   func sync() throws(DatabaseError)
-  /// The same of the bytes in `range` alone, which the store holds. The size becomes durable as far as the range reaches.
+  /// Syncs only `range`, which must be inside the store. The size becomes durable up to the range's end.
   func sync(range: Range<UInt64>) throws(DatabaseError)
-  /// The same of one run alone, which was written before and is within one page.
+  /// Syncs only `run`, which has been written and lies within one page.
   func sync(_ run: PageRun) throws(DatabaseError)
   /// Makes the size durable with the next `sync`, even if an earlier process's failed sync has lost it.
   func restateSize() throws(DatabaseError)
-  /// Makes the store at least `size` bytes long, the new ones zeros with space behind them. Throws `noSpace` and
-  /// leaves the store as it was when there is none.
+  /// Grows the store to at least `size` bytes. New bytes are zero and have disk space. On a full disk it throws
+  /// `noSpace` and leaves the store unchanged.
   func grow(to size: UInt64) throws(DatabaseError)
-  /// Cuts the store to `size` bytes: nobody reads behind them any more, and no durable state needs what is there.
+  /// Truncates the store. No reader and no durable state may need the removed bytes.
   func truncate(to size: UInt64) throws(DatabaseError)
-  /// These bytes hold nothing that any reader or any recovery needs; they will be overwritten before they are read.
+  /// A hint that no reader or recovery needs these bytes. They will be overwritten before they are read.
   func release(offset: UInt64, count: UInt64)
-  /// Again does nothing.
+  /// Idempotent.
   func close()
 }
 
 extension PageStore {
-  package var hasMoved: Bool { false }
-  package func forgetOldPlaces() {}
+  package var initialSize: UInt64 { 2 << 20 }
+  package var hasOldMappings: Bool { false }
+  package func unmapOldMappings() {}
   package func restateSize() throws(DatabaseError) {}
-  package var refusesOverwrites: Bool { false }
-  package var isWrittenAside: Bool { false }
+  package var rejectsOverwrites: Bool { false }
+  package var allowsBackgroundWrites: Bool { false }
   package var dirtiedBytes: UInt64 { 0 }
   package func diskBytes(offset: UInt64, count: Int) -> UnsafeRawPointer { base + Int(offset) }
   package func sync(range: Range<UInt64>) throws(DatabaseError) { try sync() }

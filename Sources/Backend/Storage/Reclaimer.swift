@@ -1,10 +1,10 @@
-// When a page that a batch replaced may be used again. One rule:
+// Decides when a replaced page may be reused:
 //
 //   a page that was part of transactions [born, freed) is reusable iff no pinned epoch e has born ≤ e < freed.
 //
-// Pinned epochs are the readers' snapshots, the durable checkpoint, the checkpoint in flight, and the published
-// snapshot (a reader may be about to pin it). The rule covers long readers, pages born and dead between two readers, and
-// everything since the last checkpoint.
+// The pinned epochs are the transactions of the readers' snapshots, the durable checkpoint, the checkpoint in flight,
+// and the published snapshot, which a reader may be about to pin. So even a long reader does not retain pages that were
+// written after its snapshot.
 
 struct FreedPage: Equatable {
   var first: PageID
@@ -13,12 +13,14 @@ struct FreedPage: Equatable {
   var freed: UInt64
 }
 
-/// Pages that wait, filed under one epoch that holds them: only when that epoch is gone need they be looked at again, so
-/// a page is examined at most once per reader that held it.
+/// The pending pages, each filed under one epoch that holds it. A page is examined again only when that epoch is
+/// unpinned, so at most once for each reader that held it.
 struct Reclaimer {
   private struct Held {
     var runs: [FreedPage] = []
     var pages = 0
+    /// The number of initial `runs` that `takeUnlisted` has already returned.
+    var listed = 0
 
     mutating func append(_ run: FreedPage) {
       runs.append(run)
@@ -31,11 +33,29 @@ struct Reclaimer {
 
   /// Keeps the page if an epoch holds it. True if it is reusable at once. `epochs` is ascending.
   @inline(__always) mutating func add(_ page: FreedPage, epochs: [UInt64]) -> Bool {
-    // The newest pinned epoch below `freed` is the only one to ask: if it is below `born`, so are all others.
+    // Only the newest pinned epoch below `freed` matters: if it is below `born`, so are all others.
     let index = Self.lowerBound(epochs, page.freed)
     guard index > 0, epochs[index - 1] >= page.born else { return true }
     keep(page, for: epochs[index - 1])
     return false
+  }
+
+  static func isHeld(_ page: FreedPage, epochs: [UInt64]) -> Bool {
+    let index = lowerBound(epochs, page.freed)
+    return index > 0 && epochs[index - 1] >= page.born
+  }
+
+  var runCount: Int { waiting.values.reduce(0) { $0 + $1.runs.count } }
+  var allRuns: [FreedPage] { waiting.values.flatMap(\.runs) }
+
+  /// The runs that have been filed since the last call, for a `Handover`.
+  mutating func takeUnlisted() -> [FreedPage] {
+    var runs: [FreedPage] = []
+    for i in waiting.values.indices {
+      runs += waiting.values[i].runs[waiting.values[i].listed...]
+      waiting.values[i].listed = waiting.values[i].runs.count
+    }
+    return runs
   }
 
   @inline(never) private mutating func keep(_ page: FreedPage, for epoch: UInt64) {
@@ -45,7 +65,7 @@ struct Reclaimer {
 
   func waitsOnly(for epoch: UInt64, _ other: UInt64?) -> Bool { waiting.keys.allSatisfy { $0 == epoch || $0 == other } }
 
-  /// Looks again at pages whose holder is no longer pinned; returns those that are reusable now.
+  /// Re-examines the pages whose epoch is no longer pinned, and returns those that have become reusable.
   mutating func reclaim(epochs: [UInt64]) -> [FreedPage] {
     // Order does not matter for the outcome: each page's fate depends on `epochs` alone.
     let gone = waiting.keys.filter { !Self.contains(epochs, $0) }
@@ -58,7 +78,7 @@ struct Reclaimer {
     return reusable
   }
 
-  /// Pages held by each epoch, for reports of what a long reader costs.
+  /// The pages filed under `epoch`, for reports on long readers.
   func pages(heldBy epoch: UInt64) -> Int { waiting[epoch]?.pages ?? 0 }
 
   private static func lowerBound(_ epochs: [UInt64], _ epoch: UInt64) -> Int {

@@ -1,32 +1,39 @@
-// Where free pages are taken: one region of the file after the other, the emptiest first.
+// Chooses where to allocate: one region of the file at a time, the emptiest first.
 //
-// A checkpoint writes what has changed since the last one, and the disk likes that to be few long pieces. So pages fill one
-// region before they begin the next. Regions that were written since the last checkpoint come first: they are to be
-// written anyway. Taken lowest first, the pages of random overwrites lie all over the file: twice the bytes reached the
-// disk.
+// A checkpoint writes all that has changed since the previous one, which is fastest in a few long extents. So one
+// region is filled before the next is begun. Regions written since the last checkpoint come first, because they must be
+// written anyway. Allocating the lowest free page would scatter random overwrites across the file, which doubled the
+// bytes written.
 
-/// How many free pages each region has, and which are being filled. Used by the writer only.
+/// The free page count of each region, and the regions being filled. Used by the writer only.
 struct Regions {
-  /// What the page cache holds in one piece, if it can (`FilePageStore`).
+  /// The size of a large folio (see `FilePageStore`).
   private static let bytes = 2 << 20
 
-  /// Pages of a region: a power of two.
+  /// The pages in a region: a power of two.
   let length: Int
   private var free: [Int32] = []
-  /// Whether pages of it were given out since the last checkpoint.
+  /// Whether pages were allocated in the region since the last checkpoint.
   private var isTouched: [Bool] = []
-  /// To be filled one after the other, the last first.
+  /// The regions to fill, from last to first.
   private var chosen: [Int] = []
 
   init(pageSize: Int) { length = max(1, Self.bytes / pageSize) }
 
-  /// A free page that the file has grown by.
-  mutating func extend(with page: Int) {
-    while page &>> length.trailingZeroBitCount >= free.count {
-      free.append(0)
-      isTouched.append(false)
+  /// Adds `sign` for each page of `mask`, which is the word at `index` of a bitmap. Adds regions as needed.
+  mutating func add(_ mask: UInt64, word index: Int, sign: Int32) {
+    var rest = mask
+    while rest != 0 {
+      let region = (index << 6 | rest.trailingZeroBitCount) &>> length.trailingZeroBitCount
+      while region >= free.count {
+        free.append(0)
+        isTouched.append(false)
+      }
+      // With large pages, a word spans two regions. Shifting by 64 or more gives 0.
+      let later = rest & UInt64.max << ((region + 1) * length - index << 6)
+      free[region] += sign * Int32((rest ^ later).nonzeroBitCount)
+      rest = later
     }
-    add(page, 1)
   }
 
   mutating func add(_ page: Int, _ count: Int32) { free[page &>> length.trailingZeroBitCount] += count }
@@ -37,9 +44,9 @@ struct Regions {
     chosen.removeAll(keepingCapacity: true)
   }
 
-  /// The region to take pages from, of a file with so many pages, and before `end`; nil where none has any.
+  /// The next region to allocate from, below page `end` of a file with `pages` pages. Nil if none has a free page.
   mutating func next(before end: Int, of pages: Int) -> Range<Int>? {
-    // The last one may be short.
+    // The file's last region may be short. During a shrink, only whole regions below `end` count.
     let count = end == pages ? free.count : end / length
     while true {
       while let region = chosen.last {
@@ -53,8 +60,8 @@ struct Regions {
     }
   }
 
-  /// Whether so many pages are free in regions that are written anyway, or are mostly free.
-  func hasRoom(for count: Int) -> Bool {
+  /// Whether `count` pages are free in regions that must be written anyway or are mostly free.
+  func hasSpace(for count: Int) -> Bool {
     var room = 0
     for region in free.indices where free[region] >= (isTouched[region] ? length / 16 : length * 7 / 10) {
       room += Int(free[region])
@@ -63,16 +70,16 @@ struct Regions {
     return false
   }
 
-  /// What comes back to a region that was filled is no reason to go on with it.
+  /// Drops the filled regions, so that pages freed in them later do not make them current again.
   mutating func leaveFull() {
     while let region = chosen.last, free[region] == 0 { chosen.removeLast() }
   }
 
-  /// Each look at all regions is for many of them, so that it costs little for a page.
+  /// Each scan of all regions selects many, which amortises its cost.
   private static let chosenMax = 256
 
   private mutating func choose(_ all: Range<Int>) -> Bool {
-    // A region with a few free pages is not worth to be written for them, touched or not.
+    // A few free pages do not justify writing a region, even a touched one.
     let some = Int32(max(1, length / 16))
     for region in all where isTouched[region] && free[region] >= some && chosen.count < Self.chosenMax {
       chosen.append(region)
@@ -84,7 +91,7 @@ struct Regions {
         chosen.append(region)
       }
     }
-    // Ascending, as they are taken from the end.
+    // They are taken from the end, which gives ascending order.
     chosen.reverse()
     return true
   }

@@ -4,11 +4,13 @@
 struct UnsyncedRegions {
   /// The size of a region: a power of two.
   let regionBytes: UInt64
-  /// For each region, the bytes written since the last checkpoint began, and before that. At most `regionBytes`.
+  /// For each region, `written` counts the bytes written since the last checkpoint began, and `syncing` the earlier
+  /// bytes that no checkpoint has synced yet. Both are capped at `regionBytes`.
   private var written: [UInt32] = []
   private var syncing: [UInt32] = []
 
-  /// A step also writes what has become dirty since its checkpoint began, so its span is bounded too.
+  /// The most regions that one step spans. The span is bounded, because a step also writes the pages in it that have
+  /// become dirty since the checkpoint began.
   private static let stepRegionsMax = 16
 
   init(regionBytes: Int) { self.regionBytes = UInt64(regionBytes) }
@@ -49,7 +51,8 @@ struct UnsyncedRegions {
     written += repeatElement(0, count: region + 1 - written.count)
   }
 
-  /// The regions of a checkpoint that has failed stay with the next one.
+  /// Moves the written regions to `syncing`. The regions of a failed checkpoint are still there, so this one syncs them
+  /// too.
   mutating func beginCheckpoint() {
     if mutant(.failedCheckpointsRegionsForgotten) { endCheckpoint() }
     for i in written.indices where written[i] > 0 {

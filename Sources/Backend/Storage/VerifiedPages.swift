@@ -1,20 +1,21 @@
-// Which pages have been judged since the file was opened, or were written since: a bit each. A read tests
-// the bit (the words of 100,000 pages fit in a first-level cache, and their address is known before the page arrives) and
-// pays for the checksum once per page and open; so damage on disk is an error, never an answer.
+// One bit for each page that has been verified or written since the file was opened. A read tests the bit, and verifies
+// the checksum only once for each page and open. So corruption on disk causes an error, never a wrong result. The test
+// is cheap: the bits of 100,000 pages fit in the L1 cache, and their address is known before the page arrives.
 
 import CNeedletail
 import Glibc
 import Synchronization
 
-/// Trivial handle to the bits. Any thread sets them, in any order: the worst that a race costs is a second look at the same
-/// page. A number that is used again keeps its bit, because what it holds then was written by us.
+/// A trivial handle to the bits. Any thread may set them, and a race only verifies a page twice. A reused page keeps
+/// its bit, because this process wrote its new contents.
 struct VerifiedPages: @unchecked Sendable {
   private let words: UnsafeMutablePointer<Atomic<UInt64>>
   private let byteCount: Int
-  /// Behind the last bit, so that the handle stays small.
+  /// Stored after the last bit, so that the handle stays small.
   private var newestWord: UnsafeMutablePointer<Atomic<UInt64>> { words + byteCount / 8 - 1 }
 
-  /// Room for `pages` bits. Memory is taken as bits are set. `newest`: the transaction that the database was opened at.
+  /// Reserves `pages` bits. Memory is committed as bits are set. `newest`: the transaction that the database was opened
+  /// at.
   init(pages: UInt64, newest: UInt64) throws(DatabaseError) {
     byteCount = Int(pages / 64) * 8 + 4096
     guard
@@ -26,10 +27,10 @@ struct VerifiedPages: @unchecked Sendable {
     newestWord.pointee.store(newest, ordering: .relaxed)
   }
 
-  /// No page without its bit is newer, unless it is damaged.
+  /// An unverified page with a higher transaction is corrupt.
   var newest: UInt64 { newestWord.pointee.load(ordering: .relaxed) }
 
-  /// For a process that reads what another one writes.
+  /// Raises `newest`. A process that reads what another process writes calls this for each new snapshot.
   func raiseNewest(to transaction: UInt64) {
     if transaction > newest { newestWord.pointee.max(transaction, ordering: .relaxed) }
   }
@@ -37,7 +38,7 @@ struct VerifiedPages: @unchecked Sendable {
   /// The number of pages that have a bit.
   var capacity: UInt64 { UInt64(byteCount - 8) * 8 }
 
-  /// The bits, for those who test them elsewhere.
+  /// The raw bits, for the lookups in C.
   @inline(__always) var bits: UnsafeRawPointer { UnsafeRawPointer(words) }
 
   @inline(__always) func contains(_ id: PageID) -> Bool {
@@ -48,7 +49,8 @@ struct VerifiedPages: @unchecked Sendable {
     words[Int(id >> 6)].bitwiseOr(1 << UInt64(id & 63), ordering: .relaxed)
   }
 
-  /// Pages inside a value: their bytes are a client's, and nothing refers to them.
+  /// Clears the bits of an overflow run's continuation pages. They hold user bytes, which must never pass as a tree
+  /// page.
   func remove(_ first: PageID, count: Int) {
     for id in Int(first)..<Int(first) + count {
       words[id >> 6].bitwiseAnd(~(1 << UInt64(id & 63)), ordering: .relaxed)

@@ -3,7 +3,7 @@
 
 import Glibc
 
-/// Valid while its reader is pinned (in a batch: until the next edit). Starts nowhere: seek, or go to an end, first.
+/// Valid while its reader is pinned, or in a batch until the next edit. It starts unpositioned.
 package struct Cursor: ~Copyable {
   private struct Step {
     var page: UnsafeRawPointer
@@ -12,16 +12,16 @@ package struct Cursor: ~Copyable {
 
   private let tree: TreeView
   private var path: InlineArray<24, Step>
-  /// Level of the entry path[0]; the leaf is path[rootLevel].
+  /// The root's level, which is the number of branches in `path`.
   private let depth: Int
   private var leaf: LeafPage
   private var index = 0
   private var leafCount = 0
-  /// Longest rest of a key, behind the leaf's prefix, that is the whole of it.
+  /// The longest key suffix after the leaf's prefix that does not belong to a long key.
   private var restMax = 0
   package private(set) var isValid = false
   private var leafAhead: LeafAhead
-  /// What is asked of the disk ahead; nil where the file stays in memory.
+  /// Disk read-ahead, or nil if the file fits in memory.
   private var readAhead: ReadAhead?
   private var valueAhead = ValueAhead()
   /// Assembled key; allocated at the first use of `key`. It begins with the prefix of `keyLeaf`, which ends at `keyRest`.
@@ -48,29 +48,31 @@ package struct Cursor: ~Copyable {
 
   // MARK: The entry
 
-  /// The entry's value: bytes in the page or its overflow run. Only while `isValid`. Inlined, because a call would copy the whole
-  /// cursor to hand it over.
+  /// The entry's value, in the page or in its overflow run. Requires `isValid`. Inlined, because a call would copy the
+  /// whole cursor.
   package var value: UnsafeRawBufferPointer {
     @inline(__always) get throws(DatabaseError) {
       precondition(isValid)
       let record = leaf.recordOffset(index, count: leafCount)
-      guard _fastPath(record <= tree.source.pageSize &- 4) else { throw tree.source.damaged(leaf.page) }
+      guard _fastPath(record <= tree.source.pageSize &- 4) else { throw tree.source.boundsError(leaf.page) }
       let rest = leaf.page.u16(record)
       let length = leaf.page.u16(record &+ 2)
       let start = record &+ 4 &+ (rest > 8 ? rest &- 8 : 0)
       guard _fastPath(rest <= restMax && length < overflowFlag && start &+ length <= tree.source.pageSize) else {
-        return try tree.source.unusualValue(of: leaf, index)
+        return try tree.source.slowValue(of: leaf, index)
       }
       return UnsafeRawBufferPointer(start: leaf.page + start, count: length)
     }
   }
 
-  /// Where the entry's value is, if in pages of its own. Only while `isValid`.
+  /// The entry's overflow run, if it has one. Requires `isValid`.
   var overflow: OverflowReference? {
     get throws(DatabaseError) {
       precondition(isValid)
       let record = leaf.recordOffset(index, count: leafCount)
-      guard leaf.isRecordInside(record, pageSize: tree.source.pageSize) else { throw tree.source.damaged(leaf.page) }
+      guard leaf.isRecordInside(record, pageSize: tree.source.pageSize) else {
+        throw tree.source.boundsError(leaf.page)
+      }
       return leaf.isOverflow(record) ? OverflowReference(leaf.page + record + 4 + leaf.tailLength(record)) : nil
     }
   }
@@ -97,7 +99,7 @@ package struct Cursor: ~Copyable {
     return UnsafeRawBufferPointer(buffer)
   }
 
-  /// What the page holds of the key, as `key`.
+  /// The key as the page stores it. It differs from `key` only for a long key.
   var storedKey: UnsafeRawBufferPointer {
     @inline(__always) mutating get throws(DatabaseError) {
       precondition(isValid)
@@ -106,18 +108,18 @@ package struct Cursor: ~Copyable {
       let pageSize = tree.source.pageSize
       let record = leaf.recordOffset(index, count: leafCount)
       guard record <= pageSize &- 4, let buffer = keyBuffer, let out = keyRest else {
-        throw tree.source.damaged(leaf.page)
+        throw tree.source.boundsError(leaf.page)
       }
       let rest = leaf.page.u16(record)
       let length = out - UnsafeMutableRawPointer(buffer) &+ rest
-      guard record &+ rest &- 4 <= pageSize, length <= pageSize else { throw tree.source.damaged(leaf.page) }
+      guard record &+ rest &- 4 <= pageSize, length <= pageSize else { throw tree.source.boundsError(leaf.page) }
       out.storeBytes(of: leaf.head(index).bigEndian, as: UInt64.self)
       if rest > 8 { copyShort(leaf.page + record + 4, to: out + 8, rest &- 8) }
       return UnsafeRawBufferPointer(start: buffer, count: length)
     }
   }
 
-  /// Key and value, as `key` and `value`: for who wants both, in little more than half the instructions.
+  /// `key` and `value` together, in little more than half of the instructions.
   package var entry: (key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer) {
     @inline(__always) mutating get throws(DatabaseError) {
       precondition(isValid)
@@ -125,14 +127,14 @@ package struct Cursor: ~Copyable {
       let pageSize = tree.source.pageSize
       let record = leaf.recordOffset(index, count: leafCount)
       guard _fastPath(record <= pageSize &- 4), let buffer = keyBuffer, let out = keyRest else {
-        throw tree.source.damaged(leaf.page)
+        throw tree.source.boundsError(leaf.page)
       }
       let rest = leaf.page.u16(record)
       let length = leaf.page.u16(record &+ 2)
       let tail = rest > 8 ? rest &- 8 : 0
       let start = record &+ 4 &+ tail
       guard _fastPath(rest <= restMax && length < overflowFlag && start &+ length <= pageSize) else {
-        return try unusualEntry()
+        return try slowEntry()
       }
       out.storeBytes(of: leaf.head(index).bigEndian, as: UInt64.self)
       if tail > 0 { copyShort(leaf.page + record + 4, to: out + 8, tail) }
@@ -144,14 +146,14 @@ package struct Cursor: ~Copyable {
   }
 
   /// An overflow value, a long key or corruption.
-  @inline(never) private mutating func unusualEntry()
+  @inline(never) private mutating func slowEntry()
     throws(DatabaseError) -> (key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer)
   {
     let record = leaf.recordOffset(index, count: leafCount)
     guard tree.source.scratch == nil, leaf.isRecordInside(record, pageSize: tree.source.pageSize),
       let run = leaf.overflow(at: record), leaf.page.u16(record) <= restMax
     else {
-      return (try key, try tree.source.unusualValue(of: leaf, index))
+      return (try key, try tree.source.slowValue(of: leaf, index))
     }
     valueAhead.willRead(index, of: leaf, tree.source)
     return (try storedKey, try tree.source.storedValue(run, of: leaf.page, isRequested: true))
@@ -175,8 +177,8 @@ package struct Cursor: ~Copyable {
 
   // MARK: Moving
 
-  /// To the first entry whose key is not smaller than `key`. False: there is none. O(log n), and O(1) where the entry is in
-  /// the leaf that the cursor is at: seeks to keys near each other.
+  /// Moves to the first entry whose key is not less than `key`. Returns false if there is none. O(log n), or O(1) if
+  /// the entry is in the current leaf.
   @discardableResult
   package mutating func seek(_ key: UnsafeRawBufferPointer) throws(DatabaseError) -> Bool {
     guard let bytes = key.baseAddress, key.count > 0 else { return try first() }
@@ -193,7 +195,7 @@ package struct Cursor: ~Copyable {
     if order > 0 { return false }
     for step in 0..<depth {
       let branch = try checkedBranch(page)
-      guard branch.prefixLength <= key.count else { throw tree.source.damaged(page) }
+      guard branch.prefixLength <= key.count else { throw tree.source.boundsError(page) }
       let child = branch.childIndex(bytes, key.count, pageSize: tree.source.pageSize)
       path[step] = Step(page: page, index: child)
       tree.source.prefetchHeader(branch.child(child))
@@ -201,7 +203,7 @@ package struct Cursor: ~Copyable {
       page = try tree.source.child(branch, child, level: depth &- step &- 1)
     }
     try enter(page)
-    guard leaf.prefixLength <= key.count else { throw tree.source.damaged(page) }
+    guard leaf.prefixLength <= key.count else { throw tree.source.boundsError(page) }
     index = leaf.search(bytes, key.count, pageSize: tree.source.pageSize).index
     if index < leafCount {
       isValid = true
@@ -210,7 +212,7 @@ package struct Cursor: ~Copyable {
     return try nextLeaf()
   }
 
-  /// To the entry that so many others come before; false: there are not as many.
+  /// Moves to the entry of that rank. Returns false if there is none.
   private mutating func move(toRank rank: UInt64) throws(DatabaseError) -> Bool {
     isValid = false
     leafAhead.isAfterSeek = true
@@ -221,19 +223,19 @@ package struct Cursor: ~Copyable {
     var page = try tree.source.root(tree.root)
     for step in 0..<depth {
       let branch = try checkedBranch(page)
-      guard let child = branch.takeChild(at: &rank) else { throw tree.source.damaged(page) }
+      guard let child = branch.takeChild(at: &rank) else { throw tree.source.boundsError(page) }
       path[step] = Step(page: page, index: child)
       page = try tree.source.child(branch, child, level: depth &- step &- 1)
     }
     try enter(page)
-    guard rank < UInt64(leafCount) else { throw tree.source.damaged(page) }
+    guard rank < UInt64(leafCount) else { throw tree.source.boundsError(page) }
     index = Int(rank)
     isValid = true
     return true
   }
 
-  /// As `seek`, where the leaf alone tells: the key is its first entry's, or lies behind that and not behind its last one.
-  /// A descent implies the leaf's prefix; here it has to be compared.
+  /// `seek` for a key between the current leaf's first and last keys, inclusive. Returns false for any other key.
+  /// Unlike a descent, this must compare the leaf's prefix.
   private mutating func seekInLeaf(_ key: UnsafeRawPointer, _ length: Int) -> Bool {
     guard isValid else { return false }
     let prefix = leaf.prefixLength
@@ -266,7 +268,7 @@ package struct Cursor: ~Copyable {
     return true
   }
 
-  /// To the next entry. False: there is none, and the cursor is no longer valid.
+  /// Moves to the next entry. If there is none, returns false and invalidates the cursor.
   @inline(__always) @discardableResult
   package mutating func next() throws(DatabaseError) -> Bool {
     guard isValid else { return false }
@@ -291,14 +293,14 @@ package struct Cursor: ~Copyable {
 
   @inline(__always) private mutating func enter(_ page: UnsafeRawPointer) throws(DatabaseError) {
     leaf = LeafPage(page)
-    guard leaf.isWellFormed(pageSize: tree.source.pageSize) else { throw tree.source.damaged(page) }
+    guard leaf.isWellFormed(pageSize: tree.source.pageSize) else { throw tree.source.boundsError(page) }
     leafCount = leaf.count
     restMax = tree.source.keyMax &- leaf.prefixLength
   }
 
   private func checkedBranch(_ page: UnsafeRawPointer) throws(DatabaseError) -> BranchPage {
     let branch = BranchPage(page)
-    guard branch.isWellFormed(pageSize: tree.source.pageSize) else { throw tree.source.damaged(page) }
+    guard branch.isWellFormed(pageSize: tree.source.pageSize) else { throw tree.source.boundsError(page) }
     return branch
   }
 
@@ -311,11 +313,11 @@ package struct Cursor: ~Copyable {
     try descend(from: 0, toLast: toLast)
   }
 
-  /// From the child that `path[start]` says down to a leaf, along first or last children; where that goes on with a scan, the
-  /// disk is asked for what comes next before the leaf is touched.
+  /// Descends from the child at `path[start]` to a leaf, along first or last children. During a scan, it starts the
+  /// read-ahead before it touches the leaf.
   private mutating func descend(from start: Int, toLast: Bool, scanning: Bool = false) throws(DatabaseError) {
     for step in start..<depth {
-      if scanning, step == depth &- 1, readAhead != nil { askAhead(isForward: !toLast) }
+      if scanning, step == depth &- 1, readAhead != nil { startReadAhead(isForward: !toLast) }
       let page = try tree.source.child(BranchPage(path[step].page), path[step].index, level: depth &- step &- 1)
       if step == depth &- 1 { return try enter(page) }
       let branch = try checkedBranch(page)
@@ -323,19 +325,19 @@ package struct Cursor: ~Copyable {
     }
   }
 
-  @inline(never) private mutating func askAhead(isForward: Bool) {
+  @inline(never) private mutating func startReadAhead(isForward: Bool) {
     let step = depth &- 1
     let branch = BranchPage(path[step].page)
     guard let wanted = readAhead?.next(at: path[step].index, of: branch, isForward: isForward) else { return }
-    ReadAhead.ask(tree.source, branch, wanted)
-    // The branch beside this one, when that has nothing left to ask for.
+    ReadAhead.request(tree.source, branch, wanted)
+    // Once this branch's children have all been requested, request the next branch.
     guard step > 0, isForward ? wanted.upperBound > branch.count : wanted.lowerBound == 0 else { return }
     let above = BranchPage(path[step &- 1].page)
     let beside = path[step &- 1].index &+ (isForward ? 1 : -1)
-    if beside >= 0, beside <= above.count { tree.source.readSoon(above.child(beside), count: 1) }
+    if beside >= 0, beside <= above.count { tree.source.startReading(above.child(beside), count: 1) }
   }
 
-  /// To the first entry behind this leaf; leaves may be empty.
+  /// Moves to the first entry after this leaf. Leaves may be empty.
   @inline(never) private mutating func nextLeaf() throws(DatabaseError) -> Bool {
     isValid = false
     var step = depth &- 1
@@ -389,7 +391,8 @@ package struct Cursor: ~Copyable {
 
   @inline(never) private mutating func beginScan(_ direction: Int) {
     let steps = leafAhead.begin(in: leaf, at: index, direction)
-    // Reading the next leaf's header could wait for the disk, which has not been asked for it yet.
+    // Skip the look-ahead in a file larger than memory. The next leaf has not been requested yet, so reading its header
+    // could wait for the disk.
     if depth > 0, readAhead == nil { lookAhead(direction, steps: steps, isFirst: true) }
   }
 

@@ -7,10 +7,10 @@ import CNeedletail
 
 struct LeafAhead {
   private static var distance: Int { 3 }
-  /// The hardware follows a longer record by itself.
+  /// The most cache lines that are prefetched for one record. The hardware prefetcher handles the rest of a longer one.
   private static var linesMax: Int { 8 }
 
-  /// Many seeks are followed by no step, so a seek requests little.
+  /// True from a seek until the first step. Prefetching waits for that step, because many seeks are followed by none.
   var isAfterSeek = false
   /// The next leaf, the slot of its next record to request, and how many remain.
   private var page: UnsafeRawPointer
@@ -18,7 +18,7 @@ struct LeafAhead {
   private var remaining = 0
   private var slotStride = 2
   private var recordsPerStep = 1
-  /// The average, from a record's first byte to its last.
+  /// The average distance from a record's first byte to its last, capped at `linesMax` cache lines.
   private var recordSpan = 0
 
   init(_ anywhere: UnsafeRawPointer) { (page, slot) = (anywhere, anywhere) }
@@ -39,7 +39,8 @@ struct LeafAhead {
     }
   }
 
-  /// The first step after a seek: nothing of this leaf's other records has been requested. Returns how many steps remain in it.
+  /// Called at the first step after a seek. Prefetches the next records of the current leaf, which the seek has not
+  /// requested. Returns the number of steps until the scan leaves this leaf.
   mutating func begin(in leaf: LeafPage, at index: Int, _ direction: Int) -> Int {
     (isAfterSeek, remaining) = (false, 0)
     let count = leaf.count
@@ -50,7 +51,8 @@ struct LeafAhead {
     return steps &+ 1
   }
 
-  /// The scan is in `child`, where it will take `steps` steps. `isFirst`: no header of the branch's further children has been requested.
+  /// Prepares the prefetching of the leaves after `child`, in which the scan will take `steps` steps. `isFirst`: no
+  /// header of the branch's further children has been requested yet.
   mutating func enter(
     child: Int, of branch: BranchPage, _ direction: Int, steps: Int, isFirst: Bool, _ source: PageSource
   ) {

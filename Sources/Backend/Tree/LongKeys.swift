@@ -1,25 +1,25 @@
 // Keys that are too long for a page.
 //
-// A page holds keys of up to `keyMax` bytes. Of a longer one it holds the first `keyMax` bytes and a label; the rest of the key
-// stands in front of the value, in the page or in pages of its own like any value:
+// A page holds keys of up to `keyMax` bytes. For a longer key it holds the first `keyMax` bytes and a label. The rest
+// of the key is stored before the value, inline or in an overflow run:
 //
 //   stored key     first keyMax bytes of the key · label, u64 big-endian
 //   stored value   u32 length of the rest · rest of the key · value
 //
-// No other key is as long as such a stored key: its length tells it apart. And it lies where the whole key would lie: what comes
-// between a key's first bytes and their continuation begins with the same bytes, so it is a long key, too. Thus ranks, counts,
-// cursors and deleted ranges need to know nothing of long keys but where one is.
+// A stored long key is recognized by its length, which exceeds `keyMax`. It sorts where the whole key would: any key
+// between the first `keyMax` bytes and the whole key begins with those bytes, and so is a long key too. Ranks, counts,
+// cursors and range deletions therefore only need to locate a long key.
 //
-// Among long keys with the same first bytes, a group, labels ascend as the keys do. A new key gets a label between its neighbours';
-// see `WriteBatch+LongKeys` for what happens where there is none left.
+// Long keys with the same first bytes form a group, whose labels ascend in key order. A new key gets a label between
+// those of its neighbours. `WriteBatch+LongKeys` handles the case that none is free.
 
 import CNeedletail
 
-/// Longest key of a tree, whatever the size of its pages.
+/// The maximum key length, for any page size.
 let longKeyMax = 16 << 20
 let labelSize = 8
 
-/// An entry with a long key, as far as it is not its group's.
+/// An entry with a long key, without the first bytes that its group shares.
 struct LongEntry {
   var label: UInt64
   var rest: UnsafeRawBufferPointer
@@ -27,8 +27,8 @@ struct LongEntry {
 }
 
 /// Where a long key is, or would be.
-struct LongPlace {
-  /// Entries of the tree before it, and where its group begins and ends among them.
+struct LongKeyPosition {
+  /// The rank of the key, and the ranks of its group.
   var rank: UInt64
   var group: Range<UInt64>
   var isFound: Bool
@@ -40,8 +40,8 @@ extension TreeView {
     return place.isFound ? try longEntry(at: place.rank).value : nil
   }
 
-  /// O(log n) comparisons of whole keys, each behind a descent; one where no other key begins with the same bytes.
-  func find(long key: UnsafeRawBufferPointer) throws(DatabaseError) -> LongPlace {
+  /// A binary search of the key's group. Each comparison takes one descent.
+  func find(long key: UnsafeRawBufferPointer) throws(DatabaseError) -> LongKeyPosition {
     let group = try labels(.min, .max, of: key)
     let rest = UnsafeRawBufferPointer(rebasing: key[source.keyMax...])
     var low = group.lowerBound
@@ -49,10 +49,10 @@ extension TreeView {
     while low < high {
       let middle = low + (high - low) / 2
       let order = compareKeys(rest, try longEntry(at: middle).rest)
-      if order == 0 { return LongPlace(rank: middle, group: group, isFound: true) }
+      if order == 0 { return LongKeyPosition(rank: middle, group: group, isFound: true) }
       if order > 0 { low = middle + 1 } else { high = middle }
     }
-    return LongPlace(rank: low, group: group, isFound: false)
+    return LongKeyPosition(rank: low, group: group, isFound: false)
   }
 
   /// Ranks of the long keys that begin as `key` does and have labels in [low, high).
@@ -74,13 +74,13 @@ extension TreeView {
     let record = leaf.recordOffset(index, count: leaf.count)
     guard leaf.isRecordInside(record, pageSize: source.pageSize), leaf.keyLength(index) > source.keyMax,
       leaf.tailLength(record) >= labelSize
-    else { throw source.damaged(leaf.page) }
+    else { throw source.boundsError(leaf.page) }
     let label = leaf.page.u64(record + 4 + leaf.tailLength(record) - labelSize).bigEndian
     let (rest, value) = try source.splitLong(try source.value(of: leaf, index), leaf)
     return LongEntry(label: label, rest: rest, value: value)
   }
 
-  /// The entry that so many others come before.
+  /// The entry of that rank.
   func entry(at rank: UInt64) throws(DatabaseError) -> (leaf: LeafPage, index: Int) {
     guard rank < root.live else { throw .corrupt(page: root.page, reason: .count) }
     var rank = rank
@@ -95,13 +95,15 @@ extension TreeView {
       page = try source.child(branch, child, level: level)
     }
     let leaf = LeafPage(page)
-    guard leaf.isWellFormed(pageSize: source.pageSize), rank < UInt64(leaf.count) else { throw source.damaged(page) }
+    guard leaf.isWellFormed(pageSize: source.pageSize), rank < UInt64(leaf.count) else {
+      throw source.boundsError(page)
+    }
     return (leaf, Int(rank))
   }
 }
 
 extension BranchPage {
-  /// The child that holds the entry of that rank; `rank` becomes what it is under the child.
+  /// Returns the child that holds the entry of that rank, and makes `rank` relative to that child.
   func takeChild(at rank: inout UInt64) -> Int? {
     for child in 0...count {
       let live = liveCount(child)
@@ -113,23 +115,23 @@ extension BranchPage {
 }
 
 extension PageSource {
-  /// A stored value of a long key: the rest of the key, and the value.
+  /// Splits a long key's stored value into the rest of the key and the value.
   func splitLong(
     _ stored: UnsafeRawBufferPointer, _ leaf: LeafPage
   ) throws(DatabaseError) -> (rest: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer) {
-    guard let start = stored.baseAddress, stored.count > 4 else { throw damaged(leaf.page) }
+    guard let start = stored.baseAddress, stored.count > 4 else { throw boundsError(leaf.page) }
     let end = 4 + Int(start.u32(0))
-    guard end > 4, end <= stored.count, end - 4 <= longKeyMax else { throw damaged(leaf.page) }
+    guard end > 4, end <= stored.count, end - 4 <= longKeyMax else { throw boundsError(leaf.page) }
     return (.init(rebasing: stored[4..<end]), .init(rebasing: stored[end...]))
   }
 }
 
-/// Gives `body` what a page holds of a long key.
+/// Calls `body` with the stored form of a long key.
 func withStoredKey<R>(
   _ key: UnsafeRawBufferPointer, label: UInt64, keyMax: Int,
   _ body: (UnsafeRawBufferPointer) throws(DatabaseError) -> R
 ) throws(DatabaseError) -> R {
-  // Page code reads and writes a key in words, up to 8 bytes behind its end.
+  // The 8 spare bytes are only a margin: page code reads keys in words, but never beyond their end.
   try withUnsafeTemporaryAllocation(byteCount: keyMax + labelSize + 8, alignment: 8) { (buffer) throws(DatabaseError) in
     buffer.copyMemory(from: UnsafeRawBufferPointer(rebasing: key[..<keyMax]))
     buffer.storeBytes(of: label.bigEndian, toByteOffset: keyMax, as: UInt64.self)

@@ -1,4 +1,4 @@
-// From a page reference to its bytes, with the checks that make a descent through a damaged file safe.
+// Resolves page references, with the checks that make a descent through a corrupt file safe.
 
 import CNeedletail
 import Glibc
@@ -8,23 +8,24 @@ struct PageSource {
   let base: UnsafeRawPointer
   let shift: UInt64
   let pageSize: Int
-  /// Pages the file holds; references at or beyond it are scratch pages or damage.
+  /// The number of pages in the file. A reference at or beyond it is to a scratch or spilled page, or is corrupt.
   let limit: PageID
-  /// Pages whose checksum was compared; nil: reads do not compare checksums.
+  /// Nil if reads do not verify pages.
   let verified: VerifiedPages?
-  /// The batch whose unpublished pages may be met, or nil for a published snapshot.
+  /// The dirty pages of the batch, or nil for a published snapshot.
   let scratch: Unmanaged<ScratchPages>?
-  /// Where records may lie; nil: nobody guesses.
+  /// Nil if hints are disabled.
   var hints: RecordHints?
 
-  /// Longest key that a page holds whole.
+  /// The longest key that a page stores in full.
   @inline(__always) var keyMax: Int { PageGeometry.keyMax(pageSize: pageSize) }
 
-  /// Reads that miss the page cache then fetch one page each, unless they ask for more.
+  /// Whether the file exceeds `MemoryLimit.large`. A page cache miss then reads only one page, unless `startReading`
+  /// has requested more.
   var isLargerThanMemory: Bool { MemoryLimit.isExceeded(by: UInt64(limit) &<< shift) }
 
-  /// Has the kernel read pages that somebody is about to look at, without waiting for them.
-  func readSoon(_ first: PageID, count: Int) {
+  /// Starts reading pages from disk, without waiting for them.
+  func startReading(_ first: PageID, count: Int) {
     guard first < limit, count <= Int(limit - first) else { return }
     let start = Int(bitPattern: address(first))
     let aligned = start & -Int(getpagesize())
@@ -35,9 +36,8 @@ struct PageSource {
     base + Int(truncatingIfNeeded: UInt64(id) &<< shift)
   }
 
-  /// A page by its number. Checked: the reference lies in the file, the page is the one referred to, of the level expected.
-  /// One cache line, which the search needs anyway. Descents ask for a `root` and for a `child`: those are judged whole
-  /// when they are first read.
+  /// Returns a page after checking its bounds, number and level. That touches one cache line, which the search needs
+  /// anyway. Descents use `root` and `child`, which also verify the whole page on its first read.
   @inline(__always) func page(_ id: PageID, level: Int) throws(DatabaseError) -> UnsafeRawPointer {
     guard _fastPath(id < limit) else { return try slowPage(id, level: level) }
     let page = address(id)
@@ -48,7 +48,7 @@ struct PageSource {
     return page
   }
 
-  /// The root of a tree, as `page`.
+  /// Returns a tree's root with the checks of `page`. Also verifies the whole page on its first read.
   @inline(__always) func root(_ root: TreeRoot) throws(DatabaseError) -> UnsafeRawPointer {
     let level = Int(root.level)
     if let verified, _slowPath(isInFile(root.page) && !verified.contains(root.page)) {
@@ -60,7 +60,7 @@ struct PageSource {
     return try page(root.page, level: level)
   }
 
-  /// Child `i` of a branch, as `page`.
+  /// Returns child `i` of a branch with the checks of `page`. Also verifies the whole page on its first read.
   @inline(__always) func child(_ branch: BranchPage, _ i: Int, level: Int) throws(DatabaseError) -> UnsafeRawPointer {
     let id = branch.child(i)
     if let verified, _slowPath(isInFile(id) && !verified.contains(id)) {
@@ -71,9 +71,8 @@ struct PageSource {
     return try page(id, level: level)
   }
 
-  /// The first look at a page since the file was opened: everything that later ones take for granted. What this life of the
-  /// database wrote is known to be sound, so the page is an older one: none that it reaches is newer than the
-  /// checkpoint it was opened at.
+  /// Verifies, on a page's first read since the file was opened, everything that later reads assume. Pages written
+  /// since then are already marked, so this page cannot be newer than the checkpoint that was opened.
   @inline(never) private func verify(
     _ id: PageID, level: Int, _ verified: VerifiedPages, _ fault: (UnsafeRawPointer) -> CorruptionReason?
   ) throws(DatabaseError) {
@@ -102,13 +101,13 @@ struct PageSource {
     id & dirtyBit == 0 && id < fileLimit && !mutant(.spillsHideDamage)
   }
 
-  /// `limit`, but for a batch of which a part is on its way to the file.
+  /// The number of pages in the file. It exceeds `limit` in a batch that has spilled.
   private var fileLimit: PageID { scratch?._withUnsafeGuaranteedRef { $0.fileLimit } ?? limit }
 
-  /// Where the bytes of a page are, or of a run of pages that begins with it: in the file, or still on their way.
+  /// The address of a page or run: in the memory of a spill in flight, or else in the file.
   func start(ofRun first: PageID) -> UnsafeRawPointer {
-    let flight = scratch?._withUnsafeGuaranteedRef { $0.flight }
-    return flight?.run(at: UInt64(first) << shift) ?? address(first)
+    let spillWrite = scratch?._withUnsafeGuaranteedRef { $0.spillWrite }
+    return spillWrite?.run(at: UInt64(first) << shift) ?? address(first)
   }
 
   @inline(never) private func wrongPage(_ page: UnsafeRawPointer, _ id: PageID, level: Int) -> DatabaseError {
@@ -120,24 +119,24 @@ struct PageSource {
     of leaf: LeafPage, _ i: Int
   ) throws(DatabaseError) -> UnsafeRawBufferPointer {
     let record = leaf.recordOffset(i, count: leaf.count)
-    guard _fastPath(record <= pageSize &- 4) else { throw damaged(leaf.page) }
+    guard _fastPath(record <= pageSize &- 4) else { throw boundsError(leaf.page) }
     let start = record &+ 4 &+ leaf.tailLength(record)
     let field = leaf.page.u16(record &+ 2)
     if _fastPath(field & overflowFlag == 0) {
-      guard _fastPath(start &+ field <= pageSize) else { throw damaged(leaf.page) }
+      guard _fastPath(start &+ field <= pageSize) else { throw boundsError(leaf.page) }
       return UnsafeRawBufferPointer(start: leaf.page + start, count: field)
     }
-    guard start &+ overflowReferenceSize <= pageSize else { throw damaged(leaf.page) }
+    guard start &+ overflowReferenceSize <= pageSize else { throw boundsError(leaf.page) }
     return try overflowValue(OverflowReference(leaf.page + start), of: leaf.page)
   }
 
-  /// `value`, for a cursor that met a long key, a value elsewhere or damage.
-  @inline(never) func unusualValue(of leaf: LeafPage, _ i: Int) throws(DatabaseError) -> UnsafeRawBufferPointer {
+  /// `value`, for a cursor that has found a long key, an overflow value or corruption.
+  @inline(never) func slowValue(of leaf: LeafPage, _ i: Int) throws(DatabaseError) -> UnsafeRawBufferPointer {
     let stored = try value(of: leaf, i)
     return leaf.keyLength(i) > keyMax ? try splitLong(stored, leaf).value : stored
   }
 
-  @inline(never) func damaged(_ page: UnsafeRawPointer) -> DatabaseError {
+  @inline(never) func boundsError(_ page: UnsafeRawPointer) -> DatabaseError {
     .corrupt(page: PageHeader(page).id, reason: .bounds)
   }
 
@@ -154,7 +153,7 @@ struct PageSource {
     return try storedValue(run, of: leaf, isRequested: false)
   }
 
-  /// The same for a value in the file. `isRequested`: the disk has been asked for its pages.
+  /// The same for a value in the file. `isRequested`: its disk read has already been started.
   @inline(__always) func storedValue(
     _ run: OverflowReference, of leaf: UnsafeRawPointer, isRequested: Bool
   ) throws(DatabaseError) -> UnsafeRawBufferPointer {
@@ -164,12 +163,12 @@ struct PageSource {
       throw .corrupt(page: run.first, reason: .pageOutOfFile)
     }
     let page = address(run.first)
-    if !isRequested, pages > 1, isLargerThanMemory { readSoon(run.first, count: Int(pages)) }
+    if !isRequested, pages > 1, isLargerThanMemory { startReading(run.first, count: Int(pages)) }
     let header = PageHeader(page)
     guard header.id == run.first else { throw .corrupt(page: run.first, reason: .identity) }
     guard header.type == PageType.overflow.rawValue else { throw .corrupt(page: run.first, reason: .kind) }
     guard header.upper == pages else { throw .corrupt(page: run.first, reason: .bounds) }
-    // Else the run was given to another value since.
+    // If the run is newer than its leaf, its pages have been reused for another value.
     guard header.transaction <= PageHeader(leaf).transaction else {
       throw .corrupt(page: run.first, reason: .transaction)
     }

@@ -1,23 +1,24 @@
-// What a scan asks of the disk ahead, in a file that does not stay in memory.
+// Read-ahead for scans of a file that is larger than memory.
 //
-// The kernel reads single pages of such a file (`FilePageStore.adviseReads`): it could only guess what comes next, by where
-// pages lie in the file. The branch above the leaves knows. So a scan that goes from one leaf to the next asks for the
-// leaves behind it, four to begin with and twice as many whenever a quarter of them is left: the disk reads them side by
-// side, the scan waits for few of them, and one that ends soon has not read many in vain.
+// Kernel read-ahead is disabled for such a file (`FilePageStore.adviseReads`), because it follows file order and not
+// key order. A scan instead requests the next leaves from their parent: four at first, and twice as many whenever a
+// quarter of them remain. The disk reads them in parallel, so a long scan rarely waits and a short one wastes few
+// reads.
 
 struct ReadAhead {
   init(windowMax: Int = 64) { self.windowMax = windowMax }
 
   private let windowMax: Int
 
-  /// The page whose children or values were asked for, and the first that was not, counted in the scan's direction.
+  /// The page whose children or values have been requested, and the first unrequested one, counted in the scan's
+  /// direction.
   private var page: UnsafeRawPointer?
   private var end = 0
   private var isForward = true
-  /// How many were asked for last.
+  /// The size of the last request.
   private var window = 2
 
-  /// Children of `branch` to ask for, now that a scan is about to enter child `index`; nil where it is too soon.
+  /// The children of `branch` to request before the scan enters child `index`, or nil if none is due.
   mutating func next(at index: Int, of branch: BranchPage, isForward: Bool) -> ClosedRange<Int>? {
     next(at: index, of: branch.page, last: branch.count, isForward: isForward)
   }
@@ -37,8 +38,8 @@ struct ReadAhead {
     return isForward ? first...end - 1 : last - end + 1...last - first
   }
 
-  /// One call for children that lie side by side in the file.
-  static func ask(_ source: PageSource, _ branch: BranchPage, _ children: ClosedRange<Int>) {
+  /// Requests the children, with one call for each contiguous run.
+  static func request(_ source: PageSource, _ branch: BranchPage, _ children: ClosedRange<Int>) {
     var first = branch.child(children.lowerBound)
     var count = 1
     for i in children.dropFirst() {
@@ -46,10 +47,10 @@ struct ReadAhead {
       if Int(id) == Int(first) + count {
         count += 1
       } else {
-        source.readSoon(first, count: count)
+        source.startReading(first, count: count)
         (first, count) = (id, 1)
       }
     }
-    source.readSoon(first, count: count)
+    source.startReading(first, count: count)
   }
 }

@@ -1,9 +1,8 @@
-// Guesses where in its leaf a key's record lies, one byte for each. A get of a tree that is larger than the processor's
-// caches waits for two misses: the leaf's heads, then the record that they name. With a good guess it waits for both at
-// once.
+// Predicts the offset of a key's record in its leaf, with one byte for each key. In a tree larger than the CPU caches,
+// a get waits for two dependent misses: the leaf's heads, and then the record. A correct hint overlaps them.
 //
-// A guess is only ever prefetched: a wrong one costs some fetches, never an answer. Copies of a page keep its records
-// where they are, so guesses stay right while pages are written anew. Any thread corrects them, in any order.
+// A hint is only used for a prefetch, so a wrong one cannot affect the result. Copying a page keeps its record offsets,
+// so hints survive copy-on-write. Any thread may correct them.
 
 import CNeedletail
 import Glibc
@@ -13,33 +12,37 @@ import Synchronization
 struct RecordHints: @unchecked Sendable {
   private let bytes: UnsafeMutablePointer<Atomic<UInt8>>
 
-  /// Trees of fewer entries lie in the caches.
+  /// A tree with fewer entries uses no hints, because it fits in the CPU caches.
   private static var entriesMin: UInt64 { 1 << 16 }
-  /// Two to four bytes an entry, of which four in five guesses are right, up to 16 MiB.
+  /// A tree uses two to four bytes of the table for each entry, which makes four in five hints correct. The table's
+  /// size is limited to 16 MiB.
   private static var bitsMax: Int { 24 }
   private static var byteCount: Int { 1 << bitsMax }
 
-  /// Memory is taken as trees grow. Nil where the process may not have the address space: then nobody guesses.
+  /// Under `ulimit -v`, the table must not take more address space than the file.
+  static func suit(fileSize: UInt64) -> Bool { fileSize >= byteCount || FileMapping.addressSpaceLimit == nil }
+
+  /// Memory is committed as trees grow. Nil if address space is short, which disables hints.
   init?() {
     guard
       let memory = mmap(
         nil, Self.byteCount, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0),
       memory != MAP_FAILED
     else { return nil }
-    // In small pages most guesses would wait for their address to be translated.
+    // With small pages, most hints would cause a TLB miss.
     madvise(memory, Self.byteCount, MADV_HUGEPAGE)
     bytes = memory.bindMemory(to: Atomic<UInt8>.self, capacity: Self.byteCount)
   }
 
   func free() { munmap(bytes, Self.byteCount) }
 
-  /// The guess for a key of a tree with so many entries, on its way into the cache; nil where none is worth it.
-  /// `prefix`: bytes that all keys begin with.
+  /// Returns and prefetches the hint for a key, or nil if the tree is too small or the key too short. `prefix`: the
+  /// length of the tree's common prefix.
   @inline(__always) func hint(
     for key: UnsafeRawPointer, _ length: Int, prefix: Int, entries: UInt64, pageShift: UInt64
   ) -> RecordHint? {
     guard entries >= Self.entriesMin, length >= 8 else { return nil }
-    // What differs between keys is mostly where they begin to, or at their end.
+    // Hash only the 8 bytes after the common prefix and the last 8 bytes, because keys mostly differ there.
     let product = (keyHead(key, prefix, length) ^ 0x9e37_79b9_7f4a_7c15).multipliedFullWidth(
       by: key.u64(length &- 8) ^ 0xe703_7ed1_a0b4_28db)
     let shift = max(UInt64(truncatingIfNeeded: entries.leadingZeroBitCount) &- 2, UInt64(64 - Self.bitsMax))

@@ -2,7 +2,8 @@
 import Glibc
 
 extension TreeView {
-  /// Costs a system call for each page on the key's path. True also for a long key and for corruption, which the get reports.
+  /// Whether a get of `key` would find all its pages in memory. Costs a system call for each page on the key's path.
+  /// Returns true for a long key, and for corruption, which the get then reports.
   package func isInMemory(_ key: UnsafeRawBufferPointer) -> Bool {
     guard root.page != 0, let bytes = key.baseAddress, key.count > 0, key.count <= source.keyMax else { return true }
     return (try? isPathInMemory(bytes, key.count)) ?? true
@@ -10,7 +11,7 @@ extension TreeView {
 
   private func isPathInMemory(_ key: UnsafeRawPointer, _ length: Int) throws(DatabaseError) -> Bool {
     var page = try source.root(root)
-    guard try sharesTreePrefix(page, key, length) else { return true }
+    guard try hasTreePrefix(page, key, length) else { return true }
     for level in (0..<Int(root.level)).reversed() {
       let branch = BranchPage(page)
       guard branch.isWellFormed(pageSize: source.pageSize), branch.prefixLength <= length else { return true }
@@ -36,7 +37,8 @@ extension PageSource {
   }
 }
 
-/// Whether the page cache holds these mapped bytes. It examines the first 2 MiB, and is true if the kernel does not tell.
+/// Whether the page cache holds these mapped bytes. It examines the first 2 MiB, and is true if the kernel cannot
+/// report it.
 func isResident(_ start: UnsafeRawPointer, _ count: Int) -> Bool {
   let pageSize = Int(getpagesize())
   let first = Int(bitPattern: start) & -pageSize

@@ -1,13 +1,13 @@
-// What can still be read of a damaged file. Pages are asked for by calls and not through a mapping, so that one that the disk
-// does not give is an error and no signal; each is judged as at any first read, and what cannot be trusted is left out together
-// with what lies under it. The file is not opened as a database: its free space does not matter here.
+// Recovers the readable entries of a corrupt file. It reads with system calls, so that a disk error does not raise a
+// signal. Each page is verified as on a first read, and an invalid one is skipped with its subtree. The file is not
+// opened as a database, because its free space is irrelevant.
 
 import CNeedletail
 import Glibc
 
 /// Used by one thread.
 package final class Salvage {
-  /// A part that is missing, and how many entries its parent says it had.
+  /// A skipped subtree or entry, with the entry count that its parent records.
   package struct Loss: Sendable, Equatable {
     package var page: UInt32
     package var tree: String
@@ -27,12 +27,13 @@ package final class Salvage {
   private var tree = 0
   private var lastKey: [UInt8] = []
 
-  /// `path` is no file that anybody writes to. Throws `inUse`, `noValidMeta`, `notADatabase`, `io`.
+  /// The file must have no writer. Throws `inUse`, `noValidMeta`, `notADatabase` or `io`.
   package init(_ path: String) throws(DatabaseError) {
     let store = try FilePageStore.open(path, create: false, readOnly: true, reservation: 0, hugePages: false)
     do throws(DatabaseError) {
       let reader = try DirectReader(store, bypassesCache: false)
-      // Of a file that was cut, what is left is read. The bytes are used before the next are asked for.
+      // Pass `.max` as the size, so that a truncated file is accepted. `chooseMeta` is done with each buffer before the
+      // next read invalidates it.
       let found = try Database.chooseMeta(fileSize: .max, path: path) {
         (try? reader.read(offset: UInt64($0), count: metaSize))?.baseAddress
       }
@@ -51,7 +52,7 @@ package final class Salvage {
 
   deinit { store.close() }
 
-  /// Gives every entry that can be read to `body`, trees one after the other, keys ascending.
+  /// Calls `body` with every readable entry, tree by tree, in key order.
   package func run<E: Error>(
     _ body: (_ tree: Int, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) throws(E) -> Void
   ) throws(E) {
@@ -66,7 +67,7 @@ package final class Salvage {
     losses.append(Loss(page: page, tree: trees[tree], entries: entries, why: why))
   }
 
-  /// A subtree. Levels strictly fall, so this ends on any file.
+  /// Visits a subtree. Levels strictly decrease, so this terminates on any file.
   private func visit<E: Error>(
     _ id: PageID, level: Int, entries: UInt64, _ fault: (UnsafeRawPointer) -> CorruptionReason?,
     _ body: (Int, UnsafeRawBufferPointer, UnsafeRawBufferPointer) throws(E) -> Void
@@ -139,7 +140,7 @@ package final class Salvage {
     }
   }
 
-  /// An entry as it was put; nil where what is stored of a long key is none.
+  /// Reassembles an entry with a long key. Returns nil if its stored value is malformed.
   private func whole(_ key: [UInt8], _ value: [UInt8]) -> (key: [UInt8], value: [UInt8])? {
     guard key.count > geometry.keyMax else { return (key, value) }
     guard value.count > 4 else { return nil }
@@ -148,7 +149,7 @@ package final class Salvage {
     return ([UInt8](key[..<geometry.keyMax] + value[4..<end]), [UInt8](value[end...]))
   }
 
-  /// A value in pages of its own. It grows with what is there, not with what its reference claims.
+  /// Reads an overflow value. The buffer grows as data arrives, because the reference's length is not trusted.
   private func value(_ run: OverflowReference) throws(DatabaseError) -> [UInt8] {
     guard run.length <= UInt64(Int32.max),
       UInt64(run.first) + OverflowReference.pages(length: run.length, pageSize: pageSize) <= meta.pages

@@ -19,7 +19,7 @@ final class ScrubReader {
 
   init(_ database: Database) throws(DatabaseError) {
     (self.database, shift) = (database, database.geometry.shift)
-    unsynced = database.unsynced.withLock { $0 }
+    unsynced = database.checkpointer.unsynced.withLock { $0 }
     direct = try DirectReader(database.store)
     cached = try DirectReader(database.store, bypassesCache: false)
   }
@@ -27,9 +27,9 @@ final class ScrubReader {
   var isDirect: Bool { direct.isDirect }
   var hasDeferred: Bool { deferred.first(from: 0) != nil }
 
-  /// What was read before may be old. Call after pinning a snapshot, so that the writes of its pages are known.
+  /// Discards buffered reads. Call after pinning a snapshot, so that the writes of its pages are known.
   func forget() {
-    unsynced = database.unsynced.withLock { $0 }
+    unsynced = database.checkpointer.unsynced.withLock { $0 }
     direct.forget()
     cached.forget()
   }
@@ -92,7 +92,7 @@ final class ScrubReader {
     let start = (page - window.lowerBound) * size
     guard !equalBytes(before + start, onDisk + start, size) else { return false }
     let copy = [UInt8](UnsafeRawBufferPointer(start: before + start, count: size))
-    // The page is read again by itself, between two looks at the cache.
+    // Read the page alone once more, between two reads of the cache.
     forget()
     let again = try direct.read(offset: UInt64(page) << shift, count: size)
     let after = try cached.read(offset: UInt64(page) << shift, count: size)

@@ -1,24 +1,25 @@
-// The pages that no tree reaches, without which no tree would be found: both meta pages and both areas of the bitmap.
+// Scrubs both meta pages and both bitmaps, which no tree reaches.
 //
-// Opening looks at those of one checkpoint, and then they are only ever written: damage would show when it is too late.
-// Why there is no false alarm: they are written by checkpoints alone, and the checkpoint lock is held while they are read.
-// Then no checkpoint is at work, and both slots hold a whole one: the chosen one was checked when the database was opened,
-// and opening ends with a checkpoint into the other (`settle`). A failed checkpoint leaves nobody knows what, and latches:
-// then nothing is looked at.
+// Opening loads the meta page and the bitmap of one checkpoint. Afterwards these pages are only written. Without the
+// scrub, their corruption would appear only when recovery needs them.
+//
+// There are no false positives. Only checkpoints write these pages, and the scrub reads them under the checkpoint lock.
+// Both slots then hold a complete checkpoint: opening verifies one and writes the other (`settle`). After a checkpoint
+// has failed with an I/O error their state is unknown, and nothing is checked.
 
 extension Scrubber {
-  /// Looks at the meta pages and at some groups of bitmap pages. False behind the last.
-  func nextOfCheckpoints() -> Bool {
+  /// Checks the meta pages and the next groups of bitmap pages. Returns false after the last group.
+  func stepThroughCheckpoints() -> Bool {
     let isAlone = !mutant(.scrubsBesideCheckpoints)
-    if isAlone { database.checkpointLock.lock() }
-    defer { if isAlone { database.checkpointLock.unlock() } }
+    if isAlone { database.checkpointer.lock.lock() }
+    defer { if isAlone { database.checkpointer.lock.unlock() } }
     guard let state = database.checkpointState else { return false }
     source.forget()
     let first = group
     group += groupsMax
     var hasMore = false
     for slot in 0...1 where slot == state.slot || !mutant(.scrubsOneCheckpoint) {
-      // Numbers go up by one, and the slots take turns.
+      // Checkpoint numbers are consecutive, and the slots alternate.
       let number = slot == state.slot ? state.number : state.number - 1
       guard let meta = meta(slot: slot, number: number, fileSize: state.fileSize) else { continue }
       let pages = Int(meta.pages)
@@ -26,7 +27,7 @@ extension Scrubber {
       let groups = layout.groups(pages: pages)
       for group in first..<max(first, min(group, groups)) {
         let id = layout.bitmapPage(group: group, area: slot)
-        // A file's last group may be too short for one.
+        // The file's last group may be too short to contain its bitmap page.
         if id < pages { check(PageID(id), "bitmap") { self.problem(ofBitmap: PageID(id), meta) } }
       }
       hasMore = hasMore || groups > self.group
@@ -34,9 +35,9 @@ extension Scrubber {
     return hasMore
   }
 
-  /// The meta page of that slot, which must be the one that was written last; nil where it is not, which is noted.
+  /// Reads the slot's meta page. Reports it and returns nil if it is corrupt or stale.
   private func meta(slot: Int, number: UInt64, fileSize: UInt64) -> Meta? {
-    let offset = slot * FileLayout.metaStride(pageSize: geometry.pageSize)
+    let offset = FileLayout.metaOffset(slot: slot, pageSize: geometry.pageSize)
     var found: Meta?
     check(PageID(offset >> Int(geometry.shift)), "meta") {
       do throws(DatabaseError) {
@@ -78,7 +79,7 @@ extension Scrubber {
     return bytes.baseAddress.unsafelyUnwrapped
   }
 
-  /// As for pages of trees, what is wrong twice is damage.
+  /// As for tree pages, only a problem that persists on a second read is reported.
   private func check(_ id: PageID, _ place: String, _ problem: () -> Problem?) {
     guard let first = problem() else { return }
     source.forget()
@@ -89,12 +90,12 @@ extension Scrubber {
 }
 
 extension Database {
-  /// The durable checkpoint's slot and number, and the file's size; nil where checkpoints have come to an end. Under the
+  /// The durable checkpoint's slot and number, and the file's size. Nil if the database is closed or latched. Under the
   /// checkpoint lock.
   var checkpointState: (slot: Int, number: UInt64, fileSize: UInt64)? {
     withWriter { writer in
       guard !writer.isClosed, writer.latch == nil else { return nil }
-      return (writer.durableSlot, writer.checkpointNumber, UInt64(writer.free.pages) << geometry.shift)
+      return (writer.checkpoints.slot, writer.checkpoints.number, UInt64(writer.free.pages) << geometry.shift)
     }
   }
 }

@@ -1,15 +1,14 @@
-// Reading what a database has on disk, page by page, to find damage before somebody needs the page.
+// The scrub reads a database from disk, page by page, to find corruption before a request needs the page.
 //
-// Why there is never a false alarm: each step pins a snapshot, and looks only at pages that this snapshot reaches. A page
-// that a pinned snapshot reaches is neither written nor reused (see `Reclaimer`), and it was written whole before the
-// snapshot was published. So what is read must be right, whatever writers do meanwhile. A page that may not be on disk yet is
-// checked in the page cache, and compared with the disk later (`ScrubReader`).
+// There are no false positives. Each step pins a snapshot and checks only its pages. Those were written in full before
+// the snapshot was published, and are neither modified nor reused while it is pinned (see `Reclaimer`). A page that may
+// not be on disk yet is checked in the page cache, and compared with the disk later (`ScrubReader`).
 //
-// Between steps nothing is pinned: the next one continues after the last key, in the snapshot that is then the newest. A page
-// that is written behind the scrub is checked by the next pass.
+// Nothing is pinned between steps: the next one continues after the last key, in the newest snapshot. A page written in
+// a range that the scrub has passed is checked by the next pass.
 //
-// A step takes the leaves under one branch, 64 at most, in the order they have in the file, and their values in pages of
-// their own. Behind the last tree come the meta and bitmap pages, which no tree reaches: see `Scrubber+Checkpoints`.
+// A step reads up to 64 leaves of one branch, in file order, and their overflow values. The meta and bitmap pages
+// follow the last tree (`Scrubber+Checkpoints`).
 
 import CNeedletail
 import Glibc
@@ -21,20 +20,20 @@ package final class Scrubber {
     package var reason: CorruptionReason
     /// What it belongs to: "tree pods", "meta", "bitmap" or "recent writes".
     package var place: String
-    /// Where the disk would not even be read: why.
+    /// The I/O error, if the page could not be read.
     package var error: String?
   }
 
-  /// What one step did.
+  /// The result of one step.
   package struct Step: Sendable {
     package var pages: UInt64 = 0
     package var bytes: UInt64 = 0
     package var damage: [Damage] = []
-    /// Everything was looked at once since the last time this was true.
+    /// Whether this step completed a pass over the whole database.
     package var endsPass = false
   }
 
-  /// Leaves of a step, and bytes after which it ends at the next leaf: what is pinned is pinned for that long.
+  /// Bounds on the leaves and bytes of a step, and so on the duration of its pin.
   private static let leavesMax = 64
   private static let leavesBetweenPauses = 4
   private static let stepBytes: UInt64 = 4 << 20
@@ -47,13 +46,13 @@ package final class Scrubber {
   /// Where the next step begins: a tree, and the first key it looks at; empty for the tree's start.
   private var tree = 0
   private var key: [UInt8] = []
-  /// Behind the trees: the group of bitmap pages that is next, and how many groups a step takes.
+  /// After the trees: the next group of bitmap pages, and the number of groups in a step.
   var group = 0
   var groupsMax = 16
   var step = Step()
   /// Called several times in a step, so that the caller can give up the CPU.
   package var pause: () -> Void = {}
-  /// A page is read twice before it counts as damaged.
+  /// The buffer for the current tree page.
   private let page: UnsafeMutableRawPointer
 
   package init(_ database: Database) throws(DatabaseError) {
@@ -71,14 +70,14 @@ package final class Scrubber {
     page.deallocate()
   }
 
-  /// False where the file system refuses to read past the page cache.
+  /// False if the file system does not support direct reads.
   package var isDirect: Bool { source.isDirect }
 
-  /// Looks at some pages: about 256 KiB, more where values are long.
+  /// Checks about 256 KiB of pages, or more if values are large.
   package func next() -> Step {
     step = Step()
-    if !nextOfTrees() {
-      step.endsPass = !nextOfCheckpoints()
+    if !stepThroughTrees() {
+      step.endsPass = !stepThroughCheckpoints()
       if step.endsPass { (tree, key, group) = (0, [], 0) }
     }
     return step
@@ -111,12 +110,12 @@ package final class Scrubber {
     }
   }
 
-  /// False, and nothing is done, where there is no tree left.
-  private func nextOfTrees() -> Bool {
+  /// Returns false if no tree is left.
+  private func stepThroughTrees() -> Bool {
     view = reader.pin()
     defer { reader.unpin() }
     if mutant(.scrubsWithoutPin) { reader.unpin() }
-    // What was read under another pin counts for nothing.
+    // Data read under an earlier pin may be stale.
     source.forget()
     guard tree < view.treeCount else { return false }
     let root = view.snapshot.pointee.roots[tree]
@@ -136,22 +135,22 @@ package final class Scrubber {
     key = []
   }
 
-  // MARK: The way down
+  // MARK: Descent
 
-  /// To the branch over the leaves that come next.
+  /// Descends to the parent of the next leaves, and scans them.
   private func descend(_ root: TreeRoot) {
     var id = root.page
     var level = Int(root.level)
     var parent = view.transaction
-    // Everything behind this subtree begins here; empty: nothing does.
+    // The first key after this subtree, or empty if it is the last.
     var end: [UInt8] = []
     while true {
       guard let found = fetch(id, level: level, parent: parent) else {
-        // What lies under a damaged branch cannot be found; what lies beside it can.
-        return goOn(from: end)
+        // Skip the subtree of a corrupt branch.
+        return resume(from: end)
       }
       let branch = BranchPage(found)
-      if level == root.level, isBehind(branch) { return nextTree() }
+      if level == root.level, isAfterLast(branch) { return nextTree() }
       let index = childIndex(branch)
       if level == 1 { return scan(branch, from: index, end: end) }
       if index < branch.count { end = separator(branch, index) }
@@ -161,12 +160,13 @@ package final class Scrubber {
     }
   }
 
-  private func goOn(from end: [UInt8]) {
+  private func resume(from end: [UInt8]) {
     if end.isEmpty { nextTree() } else { key = end }
   }
 
-  /// The key was a separator once; the tree may have other keys now.
-  private func isBehind(_ root: BranchPage) -> Bool {
+  /// Whether `key` is after all keys of the tree. `key` comes from an earlier snapshot, so it may lack the tree's
+  /// prefix. If it sorts before that prefix, this resets it to the tree's start.
+  private func isAfterLast(_ root: BranchPage) -> Bool {
     let prefix = UnsafeRawBufferPointer(start: root.prefix, count: root.prefixLength)
     let order = key.withUnsafeBytes { compareToPrefix($0, prefix) }
     if order < 0 { key = [] }
@@ -191,7 +191,7 @@ package final class Scrubber {
   private func scan(_ branch: BranchPage, from first: Int, end: [UInt8]) {
     let last = min(branch.count, first + Self.leavesMax - 1)
     let parent = branch.header.transaction
-    // The branch lies in the one buffer for pages: what is needed of it is taken out first.
+    // Copy what is needed of the branch, because the leaves overwrite the page buffer.
     let children = (first...last).map { i in
       (id: branch.child(i), behind: i < branch.count ? separator(branch, i) : end)
     }
@@ -201,7 +201,7 @@ package final class Scrubber {
       if i % Self.leavesBetweenPauses == 0, i > 0 { pause() }
       readAhead(inOrder[i...])
       guard let leaf = fetch(id, level: 0, parent: parent) else { continue }
-      // Most leaves have no values to follow.
+      // Most leaves have no overflow values.
       if hasOverflow(LeafPage(leaf)) {
         leaves[id] = [UInt8](UnsafeRawBufferPointer(start: leaf, count: geometry.pageSize))
       }
@@ -210,12 +210,12 @@ package final class Scrubber {
       if let leaf = leaves[child.id] {
         leaf.withUnsafeBytes { bytes in if let start = bytes.baseAddress { checkValues(LeafPage(start)) } }
       }
-      goOn(from: child.behind)
+      resume(from: child.behind)
       if step.bytes >= Self.stepBytes { return }
     }
   }
 
-  /// One read for pages that lie close together; where it fails, each is read by itself and tells why.
+  /// Reads nearby pages with one call. If it fails, the reads of the single pages report the error.
   private func readAhead(_ ids: ArraySlice<PageID>) {
     guard let first = ids.first, var last = ids.first else { return }
     let pagesMax = DirectReader.readMax >> Int(geometry.shift)
@@ -231,7 +231,7 @@ package final class Scrubber {
     (0..<leaf.count).contains { leaf.isOverflow(leaf.recordOffset($0, count: leaf.count)) }
   }
 
-  /// Values in pages of their own, against the checksums that a sound leaf has of them.
+  /// Checks the overflow values of an intact leaf against their checksums.
   private func checkValues(_ leaf: LeafPage) {
     for i in 0..<leaf.count {
       let record = leaf.recordOffset(i, count: leaf.count)
@@ -255,10 +255,10 @@ package final class Scrubber {
     step.damage.append(Damage(page: id, reason: reason, place: place, error: error))
   }
 
-  /// A page of the tree from disk, in the buffer for pages, fit for its views; nil where it is damaged, which is noted.
+  /// Reads a tree page from disk into the page buffer and verifies it. Reports it and returns nil if it is corrupt.
   private func fetch(_ id: PageID, level: Int, parent: UInt64) -> UnsafeRawPointer? {
     guard let problem = problem(of: id, level: level, parent: parent) else { return UnsafeRawPointer(page) }
-    // Once more: what counts is what is on disk, not a read that failed on its way.
+    // Read again, so that a transient failure is not reported.
     source.forget()
     guard let again = self.problem(of: id, level: level, parent: parent) else { return UnsafeRawPointer(page) }
     report(id, again.reason ?? problem.reason ?? .checksum, again.error)

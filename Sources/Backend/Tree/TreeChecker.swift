@@ -1,5 +1,5 @@
-// Is the file what it should be? Walks every tree of a snapshot and compares with the free-space bitmap: each page is
-// reachable exactly once or free; keys in order and inside their fences; prefixes, counts, levels and checksums right.
+// The consistency check. It walks every tree of a snapshot and verifies key order, fence keys, prefixes, counts, levels
+// and checksums. Each page must be either reachable exactly once or free in the bitmap.
 
 import CNeedletail
 import Glibc
@@ -53,7 +53,7 @@ struct TreeChecker {
   private(set) var report = CheckReport()
   private var reached: Bitmap
   private var buffer: [UInt8]
-  /// The last long key that was met, whole.
+  /// The previous long key, in full.
   private var lastLong: [UInt8] = []
 
   init(source: PageSource, geometry: PageGeometry, transaction: UInt64) {
@@ -65,7 +65,7 @@ struct TreeChecker {
     buffer = [UInt8](repeating: 0, count: geometry.pageSize * 2 + 16)
   }
 
-  /// A subtree's surroundings: its fences, and what the parent says of it.
+  /// The constraints on a subtree: its fence keys, and what its parent records about it.
   private struct Expectation {
     var level: Int
     var low: [UInt8]?
@@ -87,7 +87,7 @@ struct TreeChecker {
     visit(root.page, tree: id, expected)
   }
 
-  /// Every page that is not reachable must be free, and the other way round.
+  /// A page must be marked as used if and only if it is reachable.
   mutating func checkFreeSpace(_ free: FreeSpace) {
     report.freePages = UInt64(free.reusablePages)
     for page in 0..<free.pages where free.live.contains(page) != (page < reached.count && reached.contains(page)) {
@@ -104,7 +104,7 @@ struct TreeChecker {
     report.problems.append(.init(page: page, reason: reason, detail: detail))
   }
 
-  /// Marks pages as reached; false where one was reached before, which also ends cycles.
+  /// Marks pages as reached. Returns false if one was reached before, which also breaks cycles.
   private mutating func reach(_ first: PageID, count: Int) -> Bool {
     for page in Int(first)..<Int(first) + count {
       if reached.contains(page) {
@@ -192,12 +192,12 @@ struct TreeChecker {
     report.trees[last].usedBytes += UInt64(leaf.lower + recordBytes)
   }
 
-  /// What readers and writers would refuse besides is a problem too.
+  /// Applies the checks that readers and writers make, so that no page that they would reject is reported as intact.
   private mutating func checkEditable(
     _ page: UnsafeRawPointer, _ id: PageID, _ tree: UInt8, _ expected: Expectation
   ) {
     func fault(_ low: UnsafeRawBufferPointer?, _ high: UnsafeRawBufferPointer?) -> CorruptionReason? {
-      let place = Surroundings(
+      let place = ParentConstraints(
         tree: tree, live: expected.live, newest: expected.transaction, low: low, high: high,
         prefix: 0...geometry.prefixMax)
       return geometry.fault(in: page, level: expected.level, under: place)
@@ -295,14 +295,18 @@ extension Database {
   /// A reader of a shared database checks the trees of one snapshot. It does not block the writer, and cannot check or
   /// count free pages.
   public func check() throws(DatabaseError) -> CheckReport {
-    try checkOutside()
+    try checkOutsideUpdate()
     if readers.follower != nil { return try withPin { checkTrees(of: $0.snapshot, base: $0.base).report } }
     return try withWriter { (writer) throws(DatabaseError) in
       if writer.isClosed { throw .closed }
-      var checker = checkTrees(of: readers.current, base: store.base)
-      checker.checkFreeSpace(writer.free)
-      return checker.report
+      return checkWhole(&writer)
     }
+  }
+
+  func checkWhole(_ writer: inout Writer) -> CheckReport {
+    var checker = checkTrees(of: readers.current, base: store.base)
+    checker.checkFreeSpace(writer.free)
+    return checker.report
   }
 
   private func checkTrees(of snapshot: SnapshotPointer, base: UnsafeRawPointer) -> TreeChecker {

@@ -1,4 +1,4 @@
-// Where a named tree begins. A snapshot holds one per tree, so that finding a tree costs nothing.
+// Tree IDs and roots. A snapshot holds one root for each tree, so finding it costs nothing.
 
 /// A tree's number inside its database; found once by name, then used for every access.
 package struct TreeID: Sendable, Equatable, Hashable {
@@ -16,16 +16,16 @@ struct TreeRoot: Equatable {
   static let empty = TreeRoot(page: 0, level: 0, live: 0)
 }
 
-/// Trees with a root of their own in the meta page, by name.
+/// The maximum number of trees that have their own root in the meta page.
 let namedTreesMax = 48
-/// The tree behind them, which all further ones share: see `SharedTree`.
-let sharedTree = TreeID(UInt8(namedTreesMax))
+/// The container of the packed trees: see `PackedTree`.
+let containerTree = TreeID(UInt8(namedTreesMax))
 let treesMax = namedTreesMax + 1
 
-/// Longest name of a tree, bytes.
+/// The maximum length of a tree's name, in bytes.
 let treeNameMax = 32 << 10
 
 func isTreeName(_ name: String) -> Bool { 1...treeNameMax ~= name.utf8.count }
 
-/// Names are bytes: Swift takes an é in one piece and one in two for the same.
+/// Compares names as bytes. Swift's `==` treats a precomposed and a decomposed é as equal.
 func isSameName(_ a: String, _ b: String) -> Bool { a == b && a.utf8.elementsEqual(b.utf8) }

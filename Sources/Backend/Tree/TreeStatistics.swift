@@ -1,5 +1,5 @@
-// Figures about each tree: how deep, how full, how many bytes of what. Read from a pinned snapshot, so that readers and
-// the writer go on; `check` proves more, and makes writers wait.
+// The depth, fill and size of each tree. They are read from a pinned snapshot, so unlike `check` this does not block
+// the writer.
 
 import CNeedletail
 
@@ -47,50 +47,50 @@ extension Database {
     var all: [TreeStatistics] = []
     for (i, name) in view.treeNames.prefix(namedTreesMax).enumerated() where !name.isEmpty {
       let tree = view.tree(TreeID(UInt8(i)))
-      var figures = TreeStatistics()
-      figures.name = name
-      figures.entries = tree.count
-      figures.levels = tree.root.page == 0 ? 0 : Int(tree.root.level) + 1
+      var result = TreeStatistics()
+      result.name = name
+      result.entries = tree.count
+      result.levels = tree.root.page == 0 ? 0 : Int(tree.root.level) + 1
       if tree.root.page != 0 {
-        try figures.add(tree.source, try tree.source.root(tree.root), level: Int(tree.root.level))
+        try result.add(tree.source, try tree.source.root(tree.root), level: Int(tree.root.level))
       }
-      all.append(figures)
+      all.append(result)
     }
-    if let tree = view.sharedTree, tree.root.page != 0 { all += try SharedStatistics(tree).all }
+    if let tree = view.containerTree, tree.root.page != 0 { all += try PackedStatistics(tree).all }
     return all
   }
 }
 
-/// Figures of the trees that share one.
-private struct SharedStatistics {
+/// The statistics of the packed trees.
+private struct PackedStatistics {
   private(set) var all: [TreeStatistics] = []
   private let source: PageSource
-  private var byShare: [UInt32: TreeStatistics] = [:]
+  private var byPackedID: [UInt32: TreeStatistics] = [:]
 
   init(_ tree: TreeView) throws(DatabaseError) {
     source = tree.source
     _ = try add(try source.root(tree.root), level: Int(tree.root.level))
-    for name in try tree.sharedNames() {
-      guard let share = try tree.share(named: name) else { continue }
-      var figures = byShare[share] ?? TreeStatistics()
-      figures.name = name
-      figures.levels = figures.entries == 0 ? 0 : Int(tree.root.level) + 1
-      all.append(figures)
+    for name in try tree.packedNames() {
+      guard let packedID = try tree.packedID(named: name) else { continue }
+      var result = byPackedID[packedID] ?? TreeStatistics()
+      result.name = name
+      result.levels = result.entries == 0 ? 0 : Int(tree.root.level) + 1
+      all.append(result)
     }
     guard !all.isEmpty else { return }
-    for share in [0, UInt32.max] { all[0].addPages(of: byShare[share] ?? TreeStatistics()) }
+    for packedID in [0, UInt32.max] { all[0].addPages(of: byPackedID[packedID] ?? TreeStatistics()) }
   }
 
-  /// A subtree. Returns whose its first entry is.
+  /// Adds a subtree. Returns the number of the packed tree that owns its first entry.
   private mutating func add(_ page: UnsafeRawPointer, level: Int) throws(DatabaseError) -> UInt32 {
     if level == 0 { return try addLeaf(page) }
     let branch = try source.branch(page)
     var first: UInt32?
     for i in 0...branch.count {
-      let share = try add(try source.child(branch, i, level: level - 1), level: level - 1)
-      first = first ?? share
+      let packedID = try add(try source.child(branch, i, level: level - 1), level: level - 1)
+      first = first ?? packedID
     }
-    byShare[first ?? 0, default: TreeStatistics()].add(branch, source)
+    byPackedID[first ?? 0, default: TreeStatistics()].add(branch, source)
     return first ?? 0
   }
 
@@ -100,47 +100,48 @@ private struct SharedStatistics {
     for i in 0..<n {
       let record = leaf.recordOffset(i, count: n)
       guard leaf.isRecordInside(record, pageSize: source.pageSize), leaf.keyLength(i) >= 4 else {
-        throw source.damaged(page)
+        throw source.boundsError(page)
       }
     }
-    let first = n == 0 ? 0 : leaf.share(0)
-    byShare[first, default: TreeStatistics()].add(leaf)
+    let first = n == 0 ? 0 : leaf.packedID(0)
+    byPackedID[first, default: TreeStatistics()].add(leaf)
     for i in 0..<n {
-      let share = leaf.share(i)
-      try byShare[share, default: TreeStatistics()].addEntry(i, of: leaf, count: n, source)
-      byShare[share]?.entries += 1
-      byShare[share]?.keyBytes -= 4
+      let packedID = leaf.packedID(i)
+      try byPackedID[packedID, default: TreeStatistics()].addEntry(i, of: leaf, count: n, source)
+      byPackedID[packedID]?.entries += 1
+      byPackedID[packedID]?.keyBytes -= 4
     }
     return first
   }
 }
 
 extension LeafPage {
-  /// The first four bytes of a key, which has as many at least.
-  fileprivate func share(_ i: Int) -> UInt32 {
+  /// The first four bytes of a key, which must be at least that long.
+  fileprivate func packedID(_ i: Int) -> UInt32 {
     let ahead = min(4, prefixLength)
-    var share: UInt64 = 0
-    for j in 0..<ahead { share = share << 8 | UInt64(prefix.byte(j)) }
-    return UInt32(truncatingIfNeeded: ahead == 4 ? share : share << (32 - 8 * ahead) | head(i) >> (32 + 8 * ahead))
+    var packedID: UInt64 = 0
+    for j in 0..<ahead { packedID = packedID << 8 | UInt64(prefix.byte(j)) }
+    return UInt32(
+      truncatingIfNeeded: ahead == 4 ? packedID : packedID << (32 - 8 * ahead) | head(i) >> (32 + 8 * ahead))
   }
 }
 
 extension PageSource {
   fileprivate func branch(_ page: UnsafeRawPointer) throws(DatabaseError) -> BranchPage {
     let branch = BranchPage(page)
-    guard branch.isWellFormed(pageSize: pageSize), branch.header.upper <= pageSize else { throw damaged(page) }
+    guard branch.isWellFormed(pageSize: pageSize), branch.header.upper <= pageSize else { throw boundsError(page) }
     return branch
   }
 
   fileprivate func leaf(_ page: UnsafeRawPointer) throws(DatabaseError) -> LeafPage {
     let leaf = LeafPage(page)
-    guard leaf.isWellFormed(pageSize: pageSize) else { throw damaged(page) }
+    guard leaf.isWellFormed(pageSize: pageSize) else { throw boundsError(page) }
     return leaf
   }
 }
 
 extension TreeStatistics {
-  /// A subtree. Levels strictly fall, so this ends on any file.
+  /// Adds a subtree. Levels strictly decrease, so this terminates on any file.
   mutating func add(
     _ source: PageSource, _ page: UnsafeRawPointer, level: Int
   ) throws(DatabaseError) {
@@ -161,7 +162,7 @@ extension TreeStatistics {
     branchBytes += UInt64(branch.lower + source.pageSize - branch.header.upper)
   }
 
-  /// Without its entries.
+  /// Adds a leaf without its entries.
   fileprivate mutating func add(_ leaf: LeafPage) {
     leafPages += 1
     leafBytes += UInt64(leaf.lower)
@@ -171,12 +172,12 @@ extension TreeStatistics {
     _ i: Int, of leaf: LeafPage, count n: Int, _ source: PageSource
   ) throws(DatabaseError) {
     let record = leaf.recordOffset(i, count: n)
-    guard leaf.isRecordInside(record, pageSize: source.pageSize) else { throw source.damaged(leaf.page) }
+    guard leaf.isRecordInside(record, pageSize: source.pageSize) else { throw source.boundsError(leaf.page) }
     leafBytes += UInt64(leaf.recordLength(record))
     keyBytes += UInt64(leaf.keyLength(i))
     valueBytes += UInt64(try source.value(of: leaf, i).count)
     if leaf.keyLength(i) > source.keyMax {
-      // Of a long key part is stored with the value.
+      // Part of a long key is stored with the value.
       let rest = UInt64(try source.splitLong(try source.value(of: leaf, i), leaf).rest.count)
       keyBytes = keyBytes + rest - UInt64(labelSize)
       valueBytes -= rest + 4
@@ -186,7 +187,7 @@ extension TreeStatistics {
     overflowPages += OverflowReference.pages(length: run.length, pageSize: source.pageSize)
   }
 
-  /// The room that other entries take, and nothing else of them.
+  /// Adds only the page and byte usage of `other`.
   fileprivate mutating func addPages(of other: TreeStatistics) {
     leafPages += other.leafPages
     branchPages += other.branchPages

@@ -7,10 +7,10 @@ import CNeedletail
 package struct TreeView {
   let source: PageSource
   let root: TreeRoot
-  /// What all keys of the tree begin with: the root's prefix, since both its fences are infinite. It is the only prefix
-  /// that a lookup compares: below the root the fences vouch for the rest. It lies in the root page.
+  /// The common prefix of all keys, stored in the root page. It is the only prefix that a lookup compares: below the
+  /// root, the fence keys imply the rest.
   let prefix: UnsafeRawPointer
-  /// Negative: not known, because the tree is empty, its root is a batch's own, or damaged.
+  /// Negative if unknown, because the tree is empty, or its root is dirty or corrupt.
   let prefixLength: Int
 
   init(source: PageSource, root: TreeRoot) {
@@ -33,43 +33,43 @@ package struct TreeView {
   /// Whether reads may have to wait for the disk.
   package var isLargerThanMemory: Bool { source.isLargerThanMemory }
 
-  /// The value of `key`, or nil. O(log n); takes no lock, allocates nothing.
+  /// The value of `key`, or nil. O(log n), without locking or allocating.
   ///
-  /// The bytes lie in the mapped file (or, in a batch, in its scratch pages). Throws `corrupt` where a page is not
-  /// what its parent says.
+  /// The bytes are in the mapped file, or in a batch's scratch pages. Throws `corrupt` if a page does not match its
+  /// parent.
   @inline(__always)
   package func get(_ key: UnsafeRawBufferPointer) throws(DatabaseError) -> UnsafeRawBufferPointer? {
     guard let bytes = key.baseAddress, key.count > 0 else { return nil }
     guard _fastPath(key.count <= source.keyMax) else { return try getLong(key) }
-    let answer = quickGet(bytes, key.count)
-    if _fastPath(answer.count >= 0) { return UnsafeRawBufferPointer(start: answer.start, count: answer.count) }
-    return answer.count == QuickAnswer.missing ? nil : try rest(of: answer, key)
+    let result = fastGet(bytes, key.count)
+    if _fastPath(result.count >= 0) { return UnsafeRawBufferPointer(start: result.start, count: result.count) }
+    return result.count == FastResult.missing ? nil : try rest(of: result, key)
   }
 
-  /// What a quick lookup left to do: it found neither a value in its page nor that there is none.
+  /// Completes a get whose fast path found an overflow reference or fell back.
   @inline(never)
   func rest(
-    of answer: QuickAnswer, _ key: UnsafeRawBufferPointer
+    of result: FastResult, _ key: UnsafeRawBufferPointer
   ) throws(DatabaseError) -> UnsafeRawBufferPointer? {
-    if answer.count == QuickAnswer.elsewhere, let reference = answer.start {
+    if result.count == FastResult.overflow, let reference = result.start {
       let leaf = reference - (reference - source.base) & (source.pageSize - 1)
       return try source.overflowValue(OverflowReference(reference), of: leaf)
     }
     return try getChecked(key)
   }
 
-  /// As `get`, for whatever a quick lookup leaves alone.
+  /// The checked path of `get`, which handles every case and reports every error.
   @inline(never)
   func getChecked(_ key: UnsafeRawBufferPointer) throws(DatabaseError) -> UnsafeRawBufferPointer? {
     guard root.page != 0, let bytes = key.baseAddress, key.count > 0 else { return nil }
     let length = key.count
     var page = try source.root(root)
-    guard try sharesTreePrefix(page, bytes, length) else { return nil }
+    guard try hasTreePrefix(page, bytes, length) else { return nil }
     var level = Int(root.level)
     while level > 0 {
       let branch = BranchPage(page)
       guard _fastPath(branch.isSearchable(pageSize: source.pageSize) && branch.prefixLength <= length) else {
-        throw source.damaged(page)
+        throw source.boundsError(page)
       }
       let child = branch.childIndex(bytes, length, pageSize: source.pageSize)
       level &-= 1
@@ -77,15 +77,14 @@ package struct TreeView {
     }
     let leaf = LeafPage(page)
     guard _fastPath(leaf.isWellFormed(pageSize: source.pageSize) && leaf.prefixLength <= length) else {
-      throw source.damaged(page)
+      throw source.boundsError(page)
     }
     let (index, found) = leaf.search(bytes, length, pageSize: source.pageSize)
     return found ? try source.value(of: leaf, index) : nil
   }
 
-  /// Whether `key` begins with what all keys of the tree begin with: the root's prefix, since both its fences are
-  /// infinite. It is the only prefix a lookup compares: below the root the fences vouch for the rest.
-  @inline(__always) func sharesTreePrefix(
+  /// Whether `key` begins with the common prefix of all keys: see `prefix`.
+  @inline(__always) func hasTreePrefix(
     _ root: UnsafeRawPointer, _ key: UnsafeRawPointer, _ length: Int
   ) throws(DatabaseError) -> Bool {
     let prefix = try treePrefix(root)
@@ -101,11 +100,11 @@ package struct TreeView {
   ) throws(DatabaseError) -> UnsafeRawBufferPointer {
     if level == 0 {
       let leaf = LeafPage(page)
-      guard leaf.isWellFormed(pageSize: source.pageSize) else { throw source.damaged(page) }
+      guard leaf.isWellFormed(pageSize: source.pageSize) else { throw source.boundsError(page) }
       return UnsafeRawBufferPointer(start: leaf.prefix, count: leaf.prefixLength)
     }
     let branch = BranchPage(page)
-    guard branch.isWellFormed(pageSize: source.pageSize) else { throw source.damaged(page) }
+    guard branch.isWellFormed(pageSize: source.pageSize) else { throw source.boundsError(page) }
     return UnsafeRawBufferPointer(start: branch.prefix, count: branch.prefixLength)
   }
 
@@ -126,7 +125,7 @@ package struct TreeView {
     while level > 0 {
       let branch = BranchPage(page)
       guard branch.isWellFormed(pageSize: source.pageSize), branch.prefixLength <= length else {
-        throw source.damaged(page)
+        throw source.boundsError(page)
       }
       let index = branch.childIndex(bytes, length, pageSize: source.pageSize)
       rank &+= branch.liveCount(before: index)
@@ -135,7 +134,7 @@ package struct TreeView {
     }
     let leaf = LeafPage(page)
     guard leaf.isWellFormed(pageSize: source.pageSize), leaf.prefixLength <= length else {
-      throw source.damaged(page)
+      throw source.boundsError(page)
     }
     return rank &+ UInt64(leaf.search(bytes, length, pageSize: source.pageSize).index)
   }
@@ -143,7 +142,8 @@ package struct TreeView {
   package func cursor() -> Cursor { Cursor(self) }
 }
 
-/// Where a key lies beside everything that begins with `prefix`: 0 inside, negative before, positive behind.
+/// Returns 0 if `key` begins with `prefix`. Otherwise the result is negative if it sorts before such keys, and positive
+/// if after.
 func compareToPrefix(_ key: UnsafeRawBufferPointer, _ prefix: UnsafeRawBufferPointer) -> Int {
   let shared = commonPrefix(key, prefix)
   if shared == prefix.count { return 0 }

@@ -1,8 +1,9 @@
-// Fetches the overflow values that a scan is about to read. Each lies in pages of its own, so without this a scan waits for one cache
-// miss or one disk read after the other. The leaf names them all, so they can be waited for together.
+// Prefetches the overflow values that a scan is about to read. Each has its own pages, so a scan would otherwise wait
+// for one cache miss or disk read after another. The leaf lists them all, so the waits can overlap.
 
 struct ValueAhead {
-  /// Smaller than the window of leaves: submitting a disk read takes CPU time, during which a server's other clients wait.
+  /// This window is smaller than the one for leaves, because submitting a disk read takes CPU time, during which a
+  /// server's other clients wait.
   private var window = ReadAhead(windowMax: 32)
   /// The overflow value that was read last; nil after a seek.
   private var last: (leaf: UnsafeRawPointer, index: Int)?
@@ -10,12 +11,12 @@ struct ValueAhead {
   /// Receives what `touch` reads, so that the compiler keeps the loads.
   private var sum: UInt8 = 0
 
-  /// The value of entry `index` is read next. Afterwards the disk has been asked for it, if that is necessary.
+  /// Called before the value of entry `index` is read. Starts its disk read if necessary.
   @inline(__always)
   mutating func willRead(_ index: Int, of leaf: LeafPage, _ source: PageSource) {
     let previous = last
     last = (leaf.page, index)
-    // One value after a seek is no scan yet.
+    // A single value after a seek is not yet a scan.
     guard let previous else {
       if source.isLargerThanMemory { Self.request(index...index, of: leaf, source) }
       return
@@ -29,8 +30,8 @@ struct ValueAhead {
     }
   }
 
-  /// Loads the values' first cache lines; after prefetches, reading them still stalled. All addresses are computed first, so that the
-  /// loads are close enough to each other for their TLB misses to overlap.
+  /// Loads each value's first cache line. It uses real loads, because reads still stalled after prefetch instructions.
+  /// All addresses are computed first, so that the loads are close enough for their TLB misses to overlap.
   @inline(never)
   private static func touch(_ entries: ClosedRange<Int>, of leaf: LeafPage, _ source: PageSource) -> UInt8 {
     var pages = InlineArray<32, UnsafeRawPointer>(repeating: leaf.page)
@@ -46,11 +47,11 @@ struct ValueAhead {
   private static func request(_ entries: ClosedRange<Int>, of leaf: LeafPage, _ source: PageSource) {
     for index in entries {
       guard let run = run(index, of: leaf, source), let pages = source.pageCount(of: run) else { continue }
-      source.readSoon(run.first, count: pages)
+      source.startReading(run.first, count: pages)
     }
   }
 
-  /// Nil also for what is out of bounds: reading the value reports the corruption.
+  /// The entry's overflow run, or nil. An out-of-bounds record also gives nil, because reading the value reports it.
   @inline(__always)
   private static func run(_ index: Int, of leaf: LeafPage, _ source: PageSource) -> OverflowReference? {
     let record = leaf.recordOffset(index, count: leaf.count)

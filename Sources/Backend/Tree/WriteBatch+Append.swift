@@ -1,62 +1,57 @@
-// Loading sorted input: entries that go behind all others, without a descent for each.
+// Loading sorted input: appends entries without a descent for each.
 
 import CNeedletail
 import Glibc
 
-/// The tree's last leaf, and with `WriteBatch.appendPath` the way to it. Any descent in that tree makes it void.
-struct AppendPosition {
-  var tree: TreeID
-  var id: PageID
-  var page: UnsafeMutableRawPointer
-}
-
 extension WriteBatch {
-  /// Adds an entry behind all others of the tree. O(1) amortised; pages are left full, as no later key comes between.
+  /// Adds an entry after the tree's last key, and leaves pages full. Amortised O(1).
   ///
-  /// Throws `unsorted` where `key` is not greater than the tree's last key, and what `put` throws.
+  /// Throws `unsorted` if `key` is not greater than the last key, and the errors of `put`.
   package func append(
     _ tree: TreeID, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer
   ) throws(DatabaseError) {
-    var isBehind = false
-    if let position = appendPosition, position.tree == tree {
+    var isAfterLast = false
+    if let position = descent.appendPosition, position.tree == tree {
       switch append(at: position, key, value) {
       case .done: return
-      case .isBehind: isBehind = true
-      case .isNotBehind: throw .unsorted
+      case .isAfterLast: isAfterLast = true
+      case .isNotAfterLast: throw .unsorted
       case .unknown: break
       }
     }
-    if !isBehind {
+    if !isAfterLast {
       let view = try view(tree)
       guard try view.rank(key) == view.count, try view.get(key) == nil else { throw .unsorted }
     }
-    try putNotingEnd(tree, key, value)
+    try putAndSaveAppendPosition(tree, key, value)
   }
 
-  /// `put`, as cheap as `append` where the key is greater than all.
+  /// `put`, but as cheap as `append` if the key is greater than all others.
   package func putLast(
     _ tree: TreeID, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer
   ) throws(DatabaseError) {
-    if let position = appendPosition, position.tree == tree, append(at: position, key, value) == .done { return }
-    try putNotingEnd(tree, key, value)
+    if let position = descent.appendPosition, position.tree == tree, append(at: position, key, value) == .done {
+      return
+    }
+    try putAndSaveAppendPosition(tree, key, value)
   }
 
-  private func putNotingEnd(
+  private func putAndSaveAppendPosition(
     _ tree: TreeID, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer
   ) throws(DatabaseError) {
     try put(tree, key, value)
     // The put's last descent ended at the leaf that has the entry.
-    guard isRightmost else { return }
-    let id = depth == 0 ? roots[Int(tree.raw)].page : BranchPage(path[depth - 1].page).child(path[depth - 1].index)
-    appendPath.update(from: path, count: depth)
-    appendPosition = AppendPosition(tree: tree, id: id, page: scratch[id])
+    guard descent.isRightmost else { return }
+    let id =
+      depth == 0 ? catalog.roots[Int(tree.raw)].page : BranchPage(path[depth - 1].page).child(path[depth - 1].index)
+    descent.saveAppendPosition(AppendPosition(tree: tree, id: id, page: scratch[id]))
   }
 
   private enum Attempt {
     case done
-    /// Nothing was done: the key is greater than all, but its entry does not go into the last leaf as that is.
-    case isBehind
-    case isNotBehind
+    /// The key is greater than all others, but its entry does not fit in the last leaf. Nothing has changed.
+    case isAfterLast
+    case isNotAfterLast
     case unknown
   }
 
@@ -76,16 +71,16 @@ extension WriteBatch {
       mutant(.appendsUnsorted) || head > last
         || head == last
           && leaf.view.compare(n - 1, bytes, length, prefix: prefix, count: n, pageSize: geometry.pageSize) > 0
-    else { return .isNotBehind }
+    else { return .isNotAfterLast }
     let rest = length - prefix
     let tail = max(0, rest - 8)
     guard leafEntryOverhead + length + value.count <= geometry.entryMax,
       leaf.free >= leafEntryOverhead + tail + value.count
-    else { return .isBehind }
+    else { return .isAfterLast }
     leaf.insert(
       at: n, head: head, rest: rest, tail: bytes + (length - tail), value: StoredValue(bytes: value, isOverflow: false))
-    addLive(position.tree, +1, along: appendPath, depth: Int(roots[Int(position.tree.raw)].level))
-    lastInsert = (position.id, n)
+    addLive(position.tree, +1, along: descent.appendPath, depth: Int(catalog.roots[Int(position.tree.raw)].level))
+    descent.noteInsert(leaf: position.id, index: n)
     changed()
     return .done
   }

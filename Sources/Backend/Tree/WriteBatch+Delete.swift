@@ -3,7 +3,7 @@
 import Glibc
 
 extension WriteBatch {
-  /// Removes `key`; false where it was not there. O(log n).
+  /// Removes `key`. Returns false if it was absent. O(log n).
   package func delete(_ tree: TreeID, _ key: UnsafeRawBufferPointer) throws(DatabaseError) -> Bool {
     if key.count > geometry.keyMax {
       return try withStored(tree, long: key) { (name) throws(DatabaseError) in try remove(tree, name) } ?? false
@@ -13,7 +13,7 @@ extension WriteBatch {
     return try remove(tree, key)
   }
 
-  /// Removes an entry as pages hold it. Its value goes with it, unless `keep` is there to take it over.
+  /// Removes an entry by its stored key. Frees its overflow run, unless `keep` is given to take the value over.
   func remove(
     _ tree: TreeID, _ key: UnsafeRawBufferPointer, keep: ((LeafPage, Int) -> Void)? = nil
   ) throws(DatabaseError) -> Bool {
@@ -26,12 +26,13 @@ extension WriteBatch {
     leaf.remove(at: index)
     addLive(tree, -1)
     changed()
-    lastInsert = (0, -1)
+    descent.forgetInsert()
     rebalanceLeaf(tree, leaf, id, key)
     return true
   }
 
-  /// Merging starts below a third and stops at seven eighths: what was merged neither splits nor merges again soon.
+  /// A page is merged below one third full, if the result is at most seven eighths full. The gap keeps it from
+  /// splitting or merging again soon.
   private func isUnderfull(_ used: Int) -> Bool { used * 3 < geometry.capacity }
   private var mergedMax: Int { geometry.capacity / 8 * 7 }
 
@@ -41,7 +42,7 @@ extension WriteBatch {
     guard depth > 0 else {
       if leaf.view.count == 0 {
         scratch.release(id)
-        roots[Int(tree.raw)] = .empty
+        catalog.setRoot(of: tree, .empty)
       }
       return
     }
@@ -71,54 +72,54 @@ extension WriteBatch {
     let size =
       prefixLength + leaf.view.weight(from: 0, to: leaf.view.count, prefixLength: prefixLength)
       + other.weight(from: 0, to: other.count, prefixLength: prefixLength)
-    // An empty leaf has nothing that could split again soon: it goes wherever its neighbour fits at all.
+    // An empty leaf is merged whenever its neighbour's entries fit in a page, even beyond `mergedMax`.
     let limit = leaf.view.count == 0 ? geometry.capacity : mergedMax
     guard size <= limit else { return false }
 
-    memcpy(pageBuffer, leaf.page, geometry.pageSize)
-    let own = LeafPage(UnsafeRawPointer(pageBuffer))
+    memcpy(buffers.page, leaf.page, geometry.pageSize)
+    let own = LeafPage(UnsafeRawPointer(buffers.page))
     reformat(leaf.page)
     var builder = LeafBuilder(
       leaf.page, pageSize: geometry.pageSize, count: own.count + other.count,
       prefix: key.baseAddress.unsafelyUnwrapped, prefixLength: prefixLength)
     let (first, second) = index < neighbour ? (own, other) : (other, own)
-    builder.append(first, from: 0, to: first.count, buffer: entryBuffer)
-    builder.append(second, from: 0, to: second.count, buffer: entryBuffer)
+    builder.append(first, from: 0, to: first.count, buffer: buffers.entry)
+    builder.append(second, from: 0, to: second.count, buffer: buffers.entry)
     discard(siblingID)
     removeSeparator(step, min(index, neighbour), keeping: id)
     return true
   }
 
-  /// Prefix of the page that children `first` and `first` + 1 of `path[step]` become: what the fences around both share.
-  /// `key` lies between them.
+  /// The prefix length of the merged children `first` and `first` + 1 of `path[step]`: the common prefix of their outer
+  /// fence keys. `key` lies between those.
   private func mergedPrefix(_ step: Int, _ first: Int, _ key: UnsafeRawBufferPointer) -> Int {
     let index = path[step].index
     defer { path[step].index = index }
-    // Of three keys in order, the outer two share what the shorter-sharing neighbours share.
+    // For ordered keys a ≤ b ≤ c, the common prefix of a and c is the shorter of those of a, b and of b, c.
     path[step].index = first
-    let low = sharedWithFence(step, lower: true, key)
+    let low = commonPrefixWithFence(step, lower: true, key)
     path[step].index = first + 1
-    let high = sharedWithFence(step, lower: false, key)
+    let high = commonPrefixWithFence(step, lower: false, key)
     let treePrefix = PageHeader(UnsafeRawPointer(path[0].page)).prefixLength
     guard let low, let high else { return treePrefix }
     return mutant(.mergeKeepsLongerPrefix) ? max(low, high) : min(low, high)
   }
 
-  /// Children `first` and `first` + 1 of `path[step]` are now the one page `id`.
+  /// Replaces children `first` and `first` + 1 of `path[step]` with the single page `id`.
   private func removeSeparator(_ step: Int, _ first: Int, keeping id: PageID) {
     let parent = BranchEditor(path[step].page, pageSize: geometry.pageSize)
     let level = parent.view.level
-    var contents = BranchContents(parent.view, keyBuffer: entryBuffer)
+    var contents = BranchContents(parent.view, keyBuffer: buffers.entry)
     contents.separators.remove(at: first)
     let gained = mutant(.mergeLosesCount) ? 0 : contents.children[first + 1].live
     contents.children[first] = .init(id: id, live: contents.children[first].live + gained)
     contents.children.remove(at: first + 1)
     let prefixLength = parent.view.prefixLength
-    memcpy(fenceBuffer, parent.view.prefix, prefixLength)
+    memcpy(buffers.fence, parent.view.prefix, prefixLength)
     reformat(parent.page)
     contents.encode(
       into: parent.page, pageSize: geometry.pageSize, level: level,
-      prefix: UnsafeRawBufferPointer(start: fenceBuffer, count: prefixLength))
+      prefix: UnsafeRawBufferPointer(start: buffers.fence, count: prefixLength))
     path[step].index = first
   }
 
@@ -155,12 +156,12 @@ extension WriteBatch {
     let sibling = BranchPage(siblingPage)
     let prefixLength = mergedPrefix(step - 1, min(index, neighbour), key)
 
-    let own = BranchContents(branch.view, keyBuffer: entryBuffer)
-    let other = BranchContents(sibling, keyBuffer: entryBuffer)
+    let own = BranchContents(branch.view, keyBuffer: buffers.entry)
+    let other = BranchContents(sibling, keyBuffer: buffers.entry)
     let (first, second) = index < neighbour ? (own, other) : (other, own)
-    let length = parent.view.copySeparator(min(index, neighbour), to: entryBuffer)
+    let length = parent.view.copySeparator(min(index, neighbour), to: buffers.entry)
     var merged = first
-    merged.separators.append([UInt8](UnsafeRawBufferPointer(start: entryBuffer, count: length)))
+    merged.separators.append([UInt8](UnsafeRawBufferPointer(start: buffers.entry, count: length)))
     merged.separators += second.separators
     merged.children += second.children
     // A branch with one child and no separator is merged whenever it fits at all.
@@ -177,16 +178,15 @@ extension WriteBatch {
     return true
   }
 
-  /// A root with one child gives way to it. The child's fences are infinite like the root's, so its prefix is right.
+  /// Replaces a root that has one child with that child. Both have infinite fence keys, so the prefix stays valid.
   private func collapseRoot(_ tree: TreeID) {
     let slot = Int(tree.raw)
-    while roots[slot].level > 0 {
-      let id = roots[slot].page
+    while catalog.roots[slot].level > 0 {
+      let id = catalog.roots[slot].page
       guard id & dirtyBit != 0 else { return }
       let root = BranchPage(UnsafeRawPointer(scratch[id]))
       guard root.count == 0 else { return }
-      roots[slot].page = root.child(0)
-      roots[slot].level -= 1
+      catalog.moveRoot(of: tree, to: root.child(0), level: catalog.roots[slot].level - 1)
       scratch.release(id)
     }
   }

@@ -1,21 +1,21 @@
-// Deleting a range of keys by cutting whole subtrees off.
+// Deletes a range of keys by removing whole subtrees.
 //
-// The first and the last entry of the range lie in two leaves. Below the branch where the paths to them part, everything
-// right of the first path and left of the last is inside the range; so are the children between the two at that branch.
+// The first and the last entry of the range lie in two leaves. Below the branch where their paths diverge, everything
+// right of the first path and left of the second is inside the range, as are the children between the two at that
+// branch.
 //
-// Fences must not move under pages that stay, because a page's prefix follows from its fences and a full page has no room
-// for a shorter prefix. So in each branch that loses children one empty child takes over their range: it holds nothing,
-// so any prefix fits. Merging, the same as after a single deletion, then gets rid of the empty ones.
+// The fence keys of the remaining pages must not move, because they determine a page's prefix, and a full page has no
+// space for a shorter one. So in each branch that loses children, one empty child takes over their range. Ordinary
+// merging then removes the empty children.
 //
-// The leaves cut off are read once: a page's header says since when it lives, which decides when it may be used again, and
-// entries may refer to overflow runs. That is sequential work of a few hundred nanoseconds a page; entries are neither
-// compared nor moved.
+// Each removed leaf is read once, for its transaction, which determines when it can be reused, and for its overflow
+// references. That takes a few hundred nanoseconds for each page. Entries are neither compared nor moved.
 
 import Glibc
 
 extension WriteBatch {
-  /// Removes all entries from `from` on (the first, where nil) up to and without `to` (the last, where nil), and tells how
-  /// many they were. O(log n + pages freed). Throws `corrupt` where a page on the way is damaged; nothing is removed then.
+  /// Removes the entries from `from` (inclusive) to `to` (exclusive), and returns their number. A nil bound is
+  /// unlimited. O(log n + pages freed). Throws `corrupt`, and then removes nothing.
   package func delete(
     _ tree: TreeID, from: UnsafeRawBufferPointer?, to: UnsafeRawBufferPointer?
   ) throws(DatabaseError) -> UInt64 {
@@ -25,7 +25,7 @@ extension WriteBatch {
     guard low < high else { return 0 }
     let removed = high - low
     guard removed <= view.count else { throw .corrupt(page: view.root.page, reason: .count) }
-    forgetPositions()
+    descent.forgetPositions()
     if removed == view.count {
       try clear(tree)
     } else {
@@ -38,24 +38,24 @@ extension WriteBatch {
       let last = try [UInt8](cursor.storedKey)
       try cut(tree, first, last, removed)
     }
-    lastInsert = (0, -1)
+    descent.forgetInsert()
     changed()
     return removed
   }
 
   private func clear(_ tree: TreeID) throws(DatabaseError) {
-    let root = roots[Int(tree.raw)]
+    let root = catalog.roots[Int(tree.raw)]
     let page = try source.page(root.page, level: Int(root.level))
     if root.page & dirtyBit == 0 { try check(page, rootOf: tree) }
     try drop { (dropped) throws(DatabaseError) in try drop(root.page, page, &dropped) }
-    roots[Int(tree.raw)] = .empty
+    catalog.setRoot(of: tree, .empty)
   }
 
-  // MARK: What goes
+  // MARK: Freeing pages
 
-  /// Lets go of all that `collect` finds, or of nothing where it throws.
+  /// Frees all pages that `collect` finds, or none if it throws.
   private func drop(_ collect: (inout DroppedPages) throws(DatabaseError) -> Void) throws(DatabaseError) {
-    let mark = freed.count
+    let mark = replaced.runs.count
     var dropped = DroppedPages()
     do throws(DatabaseError) { try collect(&dropped) } catch {
       keep(from: mark)
@@ -65,7 +65,7 @@ extension WriteBatch {
     for run in dropped.runs { _ = releaseScratch(run) }
   }
 
-  /// A subtree, whose root has been judged.
+  /// Collects a subtree whose root has been verified.
   private func drop(_ id: PageID, _ page: UnsafeRawPointer, _ dropped: inout DroppedPages) throws(DatabaseError) {
     if !mutant(.rangeDeletionKeepsPages) {
       if id & dirtyBit != 0 { dropped.pages.append(id) } else { try free(id, count: 1) }
@@ -79,7 +79,8 @@ extension WriteBatch {
     }
   }
 
-  /// Some children of a branch. What a damaged page refers to may be somebody else's.
+  /// Collects some children of a branch. Each is verified first, because a corrupt page may refer to pages in use
+  /// elsewhere.
   private func drop(
     _ branch: BranchPage, _ children: Range<Int>, _ dropped: inout DroppedPages
   ) throws(DatabaseError) {
@@ -111,12 +112,12 @@ extension WriteBatch {
 
   // MARK: Cutting
 
-  /// Removes the `removed` entries from `first` to `last`, both of which exist, where others stay.
+  /// Removes the `removed` entries from `first` to `last`. Both keys exist, and the tree does not become empty.
   private func cut(_ tree: TreeID, _ first: [UInt8], _ last: [UInt8], _ removed: UInt64) throws(DatabaseError) {
     let left = try edge(tree, first)
     let right = try edge(tree, last)
     if left.leaf.page == right.leaf.page {
-      guard left.index <= right.index else { throw source.damaged(UnsafeRawPointer(left.leaf.page)) }
+      guard left.index <= right.index else { throw source.boundsError(UnsafeRawPointer(left.leaf.page)) }
       try drop { (dropped) throws(DatabaseError) in
         try dropOverflows(left.leaf.view, from: left.index, to: right.index + 1, &dropped)
       }
@@ -125,10 +126,10 @@ extension WriteBatch {
       merge(tree, around: [first])
       return
     }
-    // Both paths have all steps, and part at one of them, because the leaves differ.
+    // The paths have the same length, and diverge because the leaves differ.
     guard let parting = (0..<depth).first(where: { left.path[$0].index != right.path[$0].index }),
       left.path[parting].index < right.path[parting].index
-    else { throw source.damaged(UnsafeRawPointer(left.leaf.page)) }
+    else { throw source.boundsError(UnsafeRawPointer(left.leaf.page)) }
     try drop { (dropped) throws(DatabaseError) in
       try dropOverflows(left.leaf.view, from: left.index, to: left.leaf.view.count, &dropped)
       try dropOverflows(right.leaf.view, from: 0, to: right.index + 1, &dropped)
@@ -151,11 +152,11 @@ extension WriteBatch {
       BranchEditor(left.path[step].page, pageSize: geometry.pageSize)
         .addLiveCount(left.path[step].index, -Int64(removed))
     }
-    roots[Int(tree.raw)].live -= removed
+    catalog.addLive(tree, -Int64(removed))
     merge(tree, around: keys)
   }
 
-  /// Where a key is: the path to it, all of it writable, and its place in the leaf.
+  /// One end of the range: its writable path, and its index in the leaf.
   private struct Edge {
     var path: [PathStep]
     var leaf: LeafEditor
@@ -164,28 +165,28 @@ extension WriteBatch {
 
   private func edge(_ tree: TreeID, _ key: [UInt8]) throws(DatabaseError) -> Edge {
     let pageSize = geometry.pageSize
-    key.withUnsafeBytes { separatorBuffer.copyMemory(from: $0.baseAddress.unsafelyUnwrapped, byteCount: $0.count) }
-    let bytes = UnsafeRawPointer(separatorBuffer)
+    key.withUnsafeBytes { buffers.separator.copyMemory(from: $0.baseAddress.unsafelyUnwrapped, byteCount: $0.count) }
+    let bytes = UnsafeRawPointer(buffers.separator)
     let leaf = LeafEditor(try descend(tree, bytes, key.count).1, pageSize: pageSize)
     let (index, found) = leaf.view.search(bytes, key.count, pageSize: pageSize)
-    guard found else { throw source.damaged(UnsafeRawPointer(leaf.page)) }
+    guard found else { throw source.boundsError(UnsafeRawPointer(leaf.page)) }
     return Edge(path: (0..<depth).map { path[$0] }, leaf: leaf, index: index)
   }
 
   private func rewrite(_ leaf: LeafEditor, without gap: Range<Int>) {
-    memcpy(pageBuffer, leaf.page, geometry.pageSize)
-    let old = LeafPage(UnsafeRawPointer(pageBuffer))
+    memcpy(buffers.page, leaf.page, geometry.pageSize)
+    let old = LeafPage(UnsafeRawPointer(buffers.page))
     let n = old.count
     reformat(leaf.page)
     var builder = LeafBuilder(
       leaf.page, pageSize: geometry.pageSize, count: n - gap.count, prefix: old.prefix,
       prefixLength: old.prefixLength)
-    builder.append(old, from: 0, to: gap.lowerBound, buffer: entryBuffer)
-    builder.append(old, from: gap.upperBound, to: n, buffer: entryBuffer)
+    builder.append(old, from: 0, to: gap.lowerBound, buffer: buffers.entry)
+    builder.append(old, from: gap.upperBound, to: n, buffer: buffers.entry)
   }
 
-  /// Takes the children beside a path off, from the leaf's parent up to below step `parting`; returns how many entries are
-  /// left under the last branch. `keys` gains one inside each empty child.
+  /// Removes the children on one side of a path, from the leaf's parent up to just below step `parting`. Returns the
+  /// number of entries left under the highest of these branches. Appends a key inside each empty child to `keys`.
   private func trim(
     _ tree: TreeID, _ edge: Edge, below parting: Int, isLeft: Bool, _ keys: inout [[UInt8]]
   ) -> UInt64 {
@@ -193,19 +194,20 @@ extension WriteBatch {
     for step in stride(from: depth - 1, to: parting, by: -1) {
       let branch = BranchPage(UnsafeRawPointer(edge.path[step].page))
       let index = edge.path[step].index
-      var contents = BranchContents(branch, keyBuffer: entryBuffer)
+      var contents = BranchContents(branch, keyBuffer: buffers.entry)
       contents.children[index].live = live
-      // The fence above is asked of branches that are still as they were. It is finite: the paths part at a separator.
+      // The fence key comes from ancestors that are still unchanged. It is finite, because the paths diverge at a
+      // separator.
       if isLeft, index < branch.count, let high = fence(edge.path, above: step, lower: false) {
         let low = contents.separators[index]
-        let empty = plantEmpty(tree, level: branch.level - 1, low, high)
+        let empty = makeEmptySubtree(tree, level: branch.level - 1, low, high)
         contents = contents.slice(from: 0, to: index)
         contents.separators.append(low)
         contents.children.append(.init(id: empty, live: 0))
         keys.append(low)
       } else if !isLeft, index > 0, let low = fence(edge.path, above: step, lower: true) {
         let high = contents.separators[index - 1]
-        let empty = plantEmpty(tree, level: branch.level - 1, low, high)
+        let empty = makeEmptySubtree(tree, level: branch.level - 1, low, high)
         contents = contents.slice(from: index, to: branch.count)
         contents.separators.insert(high, at: 0)
         contents.children.insert(.init(id: empty, live: 0), at: 0)
@@ -217,20 +219,20 @@ extension WriteBatch {
     return live
   }
 
-  /// The branch where the paths part: what is between them gives way to one empty child.
+  /// Replaces the children between the two paths with one empty child, in the branch where they diverge.
   private func join(
     _ tree: TreeID, _ left: Edge, _ right: Edge, at step: Int, _ leftLive: UInt64, _ rightLive: UInt64,
     _ keys: inout [[UInt8]]
   ) {
     let branch = BranchPage(UnsafeRawPointer(left.path[step].page))
     let (first, last) = (left.path[step].index, right.path[step].index)
-    var contents = BranchContents(branch, keyBuffer: entryBuffer)
+    var contents = BranchContents(branch, keyBuffer: buffers.entry)
     contents.children[first].live = leftLive
     contents.children[last].live = rightLive
     if last > first + 1 {
       let low = contents.separators[first]
       let high = contents.separators[last - 1]
-      let empty = plantEmpty(tree, level: branch.level - 1, low, high)
+      let empty = makeEmptySubtree(tree, level: branch.level - 1, low, high)
       contents.children.replaceSubrange(first + 1..<last, with: [.init(id: empty, live: 0)])
       contents.separators.removeSubrange(first + 1..<last - 1)
       keys.append(low)
@@ -244,13 +246,13 @@ extension WriteBatch {
       let branch = BranchPage(UnsafeRawPointer(above.page))
       let separator = lower ? above.index - 1 : above.index
       guard separator >= 0, separator < branch.count else { continue }
-      let length = branch.copySeparator(separator, to: fenceBuffer)
-      return [UInt8](UnsafeRawBufferPointer(start: fenceBuffer, count: length))
+      let length = branch.copySeparator(separator, to: buffers.fence)
+      return [UInt8](UnsafeRawBufferPointer(start: buffers.fence, count: length))
     }
     return nil
   }
 
-  /// Fewer or the same separators, the same prefix: it fits.
+  /// The contents fit, because they have the same prefix and a subset of the separators.
   private func rewrite(_ page: UnsafeMutableRawPointer, _ contents: BranchContents) {
     let branch = BranchPage(UnsafeRawPointer(page))
     let level = branch.level
@@ -260,14 +262,14 @@ extension WriteBatch {
   }
 
   /// A subtree without entries between two fences: an empty leaf, under branches of one child.
-  private func plantEmpty(_ tree: TreeID, level: Int, _ low: [UInt8], _ high: [UInt8]) -> PageID {
+  private func makeEmptySubtree(_ tree: TreeID, level: Int, _ low: [UInt8], _ high: [UInt8]) -> PageID {
     let common = low.withUnsafeBytes { low in high.withUnsafeBytes { commonPrefix(low, $0) } }
     let shared = mutant(.emptyChildOfAnyPrefix) ? low.count : common
     let prefix = low[..<min(shared, geometry.prefixMax)]
     var (id, page) = newPage(tree: tree, level: 0)
     prefix.withUnsafeBytes { bytes in
       // An empty array has an address too; nothing is read from it then.
-      let start = bytes.baseAddress ?? UnsafeRawPointer(entryBuffer)
+      let start = bytes.baseAddress ?? UnsafeRawPointer(buffers.entry)
       _ = LeafBuilder(page, pageSize: geometry.pageSize, count: 0, prefix: start, prefixLength: bytes.count)
     }
     for level in stride(from: 1, through: level, by: 1) {
@@ -281,13 +283,14 @@ extension WriteBatch {
 
   // MARK: Merging
 
-  /// Merges what grew too empty on the way to each key, from the leaf up. It only tidies: what is damaged stays as it is.
+  /// Merges the underfull pages on the path to each key, from the leaf up. This is optional, so corrupt pages are
+  /// skipped.
   private func merge(_ tree: TreeID, around keys: [[UInt8]]) {
     for key in keys {
       key.withUnsafeBytes { key in
         guard let bytes = key.baseAddress else { return }
         var level = 0
-        while level <= Int(roots[Int(tree.raw)].level), roots[Int(tree.raw)].page != 0,
+        while level <= Int(catalog.roots[Int(tree.raw)].level), catalog.roots[Int(tree.raw)].page != 0,
           let (id, page) = try? descend(tree, bytes, key.count)
         {
           if level == 0 {
@@ -302,7 +305,7 @@ extension WriteBatch {
   }
 }
 
-/// What a range deletion will let go of besides published pages: the batch's own, which stay until all of it is known.
+/// The scratch pages and runs that a range deletion will free. They are kept until the deletion can no longer fail.
 private struct DroppedPages {
   var pages: [PageID] = []
   var runs: [OverflowReference] = []

@@ -1,8 +1,8 @@
-// Edits of entries whose keys are too long for a page. `LongKeys` says how those are stored.
+// Edits of entries with long keys. `LongKeys` describes their format.
 //
-// A new key's label lies between its neighbours'. Where they leave no room, the labels around are spread evenly over the smallest
-// aligned range of labels that is sparse enough: the larger the range, the sparser it must be. So spreading moves O(log² n)
-// entries for each insertion, however keys come (the list-labelling problem; Bender, Cole, Demaine, Farach-Colton, Zito 2002).
+// A new key's label lies between those of its neighbours. If none is free, the nearby labels are spread evenly over the
+// smallest aligned range that is sparse enough; larger ranges must be sparser. So an insertion moves amortised O(log²
+// n) entries for any order of keys (the list-labelling problem; Bender, Cole, Demaine, Farach-Colton, Zito 2002).
 
 import Glibc
 
@@ -10,8 +10,8 @@ extension WriteBatch {
   func putLong(
     _ tree: TreeID, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer
   ) throws(DatabaseError) {
-    // Trees that share one put their number before the key.
-    let most = tree == sharedTree ? longKeyMax + 4 : longKeyMax
+    // A packed tree's keys are prefixed with its number.
+    let most = tree == containerTree ? longKeyMax + 4 : longKeyMax
     guard key.count <= most else { throw .keyLength(key.count, maximum: most) }
     let view = try view(tree)
     let place = try view.find(long: key)
@@ -30,7 +30,7 @@ extension WriteBatch {
     needs(version: FormatVersion.longKeys)
   }
 
-  /// Gives `body` what pages hold of a key that the tree has; nil where it has not.
+  /// Calls `body` with the stored form of a long key. Returns nil if the key is absent.
   func withStored<R>(
     _ tree: TreeID, long key: UnsafeRawBufferPointer, _ body: (UnsafeRawBufferPointer) throws(DatabaseError) -> R
   ) throws(DatabaseError) -> R? {
@@ -43,15 +43,15 @@ extension WriteBatch {
 
   // MARK: Labels
 
-  /// Labels that are given out; 0 and the last one are bounds for searches.
+  /// The assignable labels. 0 and the maximum are reserved as search bounds.
   private static let labels: ClosedRange<UInt64> = 1...(.max - 1)
-  /// Keys that come in order have so much room between them, for others to come.
+  /// The gap between the labels of keys that are inserted in order.
   private static let stride: UInt64 = 1 << 32
 
   private func newLabel(
-    _ tree: TreeID, _ key: UnsafeRawBufferPointer, _ place: LongPlace
+    _ tree: TreeID, _ key: UnsafeRawBufferPointer, _ place: LongKeyPosition
   ) throws(DatabaseError) -> UInt64 {
-    // Spread once, there is room.
+    // One `spread` always frees a label.
     for _ in 0...1 {
       let view = try view(tree)
       let before = place.rank > place.group.lowerBound ? try view.longEntry(at: place.rank - 1).label : nil
@@ -60,10 +60,10 @@ extension WriteBatch {
       if let label = Self.label(between: before, after) { return label }
       try spread(tree, key, around: before ?? after ?? 0)
     }
-    throw .corrupt(page: roots[Int(tree.raw)].page, reason: .order)
+    throw .corrupt(page: catalog.roots[Int(tree.raw)].page, reason: .order)
   }
 
-  /// Nil where the two leave no room.
+  /// Nil if no label is free between the two.
   private static func label(between before: UInt64?, _ after: UInt64?) -> UInt64? {
     let low = before ?? labels.lowerBound - 1
     let high = after ?? labels.upperBound + 1
@@ -76,7 +76,7 @@ extension WriteBatch {
     }
   }
 
-  /// Gives the keys around a label others, with room between all of them.
+  /// Relabels the keys around `label`, leaving gaps between all of them.
   private func spread(
     _ tree: TreeID, _ key: UnsafeRawBufferPointer, around label: UInt64
   ) throws(DatabaseError) {
@@ -87,16 +87,16 @@ extension WriteBatch {
       limit *= 1.5
       let last = bits < 64 ? 1 << bits - 1 : UInt64.max
       let low = label & ~last
-      // None has the last label of all.
+      // No key has the maximum label.
       let ranks = try view(tree).labels(low, last < .max - low ? low + last + 1 : .max, of: key)
-      // The widest range takes whatever there is: more entries than a file has pages for.
+      // The widest range always suffices, because no file can hold enough entries to fill it.
       guard bits == 64 || Double(ranks.count) < limit else { continue }
       return try relabel(tree, key, ranks, first: low, step: last / UInt64(ranks.count + 2))
     }
   }
 
-  /// Labels `ranks` with first + step, first + 2 × step, … Order holds at each moment: who goes down moves first to last, who
-  /// goes up last to first.
+  /// Labels `ranks` with first + step, first + 2 × step, and so on. To preserve the order at every step, decreasing
+  /// labels change from first to last, and increasing ones from last to first.
   private func relabel(
     _ tree: TreeID, _ key: UnsafeRawBufferPointer, _ ranks: Range<UInt64>, first: UInt64, step: UInt64
   ) throws(DatabaseError) {
@@ -110,13 +110,13 @@ extension WriteBatch {
       for rank in ranks { try move(rank, down: true) }
       for rank in mutant(.labelsMoveFirstToLast) ? Array(ranks) : ranks.reversed() { try move(rank, down: false) }
     } catch {
-      // A damaged page between two steps: an entry may be gone from the batch, which must not be published.
+      // An entry may have been removed and not reinserted, so the batch must not be published.
       fail(error)
       throw error
     }
   }
 
-  /// The entry's value stays where it is.
+  /// Changes an entry's label. Its overflow run is not copied.
   private func rename(
     _ tree: TreeID, _ key: UnsafeRawBufferPointer, from old: UInt64, to new: UInt64
   ) throws(DatabaseError) {
@@ -129,7 +129,7 @@ extension WriteBatch {
         let start = leaf.page + record + 4 + leaf.tailLength(record)
         bytes = [UInt8](UnsafeRawBufferPointer(start: start, count: leaf.storedValueLength(record)))
       }
-      guard isThere else { throw .corrupt(page: roots[Int(tree.raw)].page, reason: .order) }
+      guard isThere else { throw .corrupt(page: catalog.roots[Int(tree.raw)].page, reason: .order) }
     }
     try bytes.span.bytes.withUnsafeBytes { (bytes) throws(DatabaseError) in
       try withStoredKey(key, label: new, keyMax: geometry.keyMax) { (name) throws(DatabaseError) in

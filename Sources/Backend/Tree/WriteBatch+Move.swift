@@ -1,34 +1,33 @@
-// Moving pages to other places in the file, which is what a batch does with whatever it touches.
+// Relocates pages for a shrink. Copy-on-write moves every page that a batch touches.
 
 import CNeedletail
 
 extension WriteBatch {
-  /// Gives the tree page `id` another place. Nothing happens where the page is not part of a tree (any more).
+  /// Relocates the tree page `id`. Does nothing if it is not part of a tree.
   ///
-  /// A page knows its tree, and its first key leads to it: so does the first separator of a branch, whose subtree
-  /// it lies in.
+  /// The header names the page's tree, and a descent to its first key or separator passes through the page.
   func move(_ id: PageID) throws(DatabaseError) {
     guard id < limit, isLive(id) else { return }
     let page = source.address(id)
     let header = PageHeader(page)
     let level = header.level
     guard header.id == id, header.kind == PageHeader.kind(level: level), header.count > 0, level < depthLimit,
-      Int(header.tree) < roots.count, roots[Int(header.tree)].page != 0
+      Int(header.tree) < catalog.roots.count, catalog.roots[Int(header.tree)].page != 0
     else { return }
-    // Inside a run of pages anything may look like a header.
+    // Verify the whole page, because the bytes of an overflow value may look like a page header.
     guard (try? check(page, level: level)) != nil else { return }
     let length =
-      level == 0 ? LeafPage(page).copyKey(0, to: fenceBuffer) : BranchPage(page).copySeparator(0, to: fenceBuffer)
+      level == 0 ? LeafPage(page).copyKey(0, to: buffers.fence) : BranchPage(page).copySeparator(0, to: buffers.fence)
     let tree = TreeID(header.tree)
-    let view = TreeView(source: source, root: roots[Int(tree.raw)])
+    let view = TreeView(source: source, root: catalog.roots[Int(tree.raw)])
     let root = try source.root(view.root)
-    guard try view.sharesTreePrefix(root, fenceBuffer, length) else { return }
-    _ = try descend(tree, fenceBuffer, length)
+    guard try view.hasTreePrefix(root, buffers.fence, length) else { return }
+    _ = try descend(tree, buffers.fence, length)
     changed()
   }
 
-  /// Gives values in pages of their own that reach to `end` or beyond another place. Looks at some entries from `key` on
-  /// (all, if empty) and returns the key to go on with; nil: that was the tree's last.
+  /// Relocates the overflow values that extend beyond page `end`. Examines a bounded number of entries from `key` on,
+  /// or from the start if it is empty. Returns the key to continue with, or nil at the end of the tree.
   func moveValues(
     _ tree: TreeID, reaching end: PageID, from key: [UInt8]
   ) throws(DatabaseError) -> [UInt8]? {
@@ -38,7 +37,7 @@ extension WriteBatch {
     return next
   }
 
-  /// Bounds of one batch: entries looked at, values moved and their bytes.
+  /// The bounds of one batch: entries examined, values moved, and their bytes.
   private static let entriesMax = 20_000
   private static let valuesMax = 64
   private static let bytesMax = 4 << 20
@@ -70,7 +69,7 @@ extension WriteBatch {
 
   private func rewrite(_ tree: TreeID, _ key: [UInt8]) throws(DatabaseError) {
     try key.span.bytes.withUnsafeBytes { (key) throws(DatabaseError) -> Void in
-      // The bytes lie in the file, and stay there: what a batch replaces is free only after its publication.
+      // The value's bytes stay valid during the put, because replaced pages are freed only after publication.
       guard let value = try get(tree, key) else { return }
       try put(tree, key, value)
     }

@@ -1,20 +1,19 @@
-// Taking published pages up for editing, and letting go of them.
+// Copy-on-write: verifying published pages, making them writable, and freeing them.
 //
-// Edits follow offsets without looking, and give a page a new checksum: whatever comes from the file is judged whole first,
-// by itself and beside what the branches above say of it. So damage neither leads astray nor becomes legitimate, also where
-// it is a sound page in the wrong place.
+// Edits follow offsets without bounds checks, and give the page a new checksum. So each page from the file is first
+// verified in full, by itself and against its ancestors. Corruption therefore neither misleads an edit nor gets a valid
+// checksum, even if it is an intact page in the wrong position.
 
 import CNeedletail
 import Glibc
 
 extension WriteBatch {
-  // MARK: Taking up
+  // MARK: Copying
 
   /// The root of a tree that is not empty, as a scratch page: copied at most once per batch.
   func writableRoot(_ tree: TreeID) throws(DatabaseError) -> (id: PageID, page: UnsafeMutableRawPointer) {
-    descents &+= 1
-    if appendPosition?.tree == tree, !mutant(.appendPositionKept) { appendPosition = nil }
-    let root = roots[Int(tree.raw)]
+    descent.enter(tree)
+    let root = catalog.roots[Int(tree.raw)]
     if root.page & dirtyBit != 0 { return (root.page, scratch[root.page]) }
     let published: UnsafeRawPointer
     if let own = scratch.upcomingCopy(of: root.page) {
@@ -24,26 +23,26 @@ extension WriteBatch {
       try check(published, rootOf: tree)
     }
     let copy = try copied(published)
-    roots[Int(tree.raw)].page = copy.id
+    catalog.moveRoot(of: tree, to: copy.id, level: root.level)
     return copy
   }
 
-  /// The child that `path[step]` says, as a scratch page.
+  /// The child at `path[step]`, as a scratch page.
   @inline(__always) func writableChild(_ step: Int) throws(DatabaseError) -> (id: PageID, page: UnsafeMutableRawPointer)
   {
     let branch = BranchEditor(path[step].page, pageSize: geometry.pageSize)
     let child = branch.view.child(path[step].index)
     if child & dirtyBit != 0 { return (child, scratch[child]) }
-    return try takeUp(child, of: branch, step)
+    return try copyChild(child, of: branch, step)
   }
 
-  private func takeUp(
+  private func copyChild(
     _ child: PageID, of branch: BranchEditor, _ step: Int
   ) throws(DatabaseError) -> (id: PageID, page: UnsafeMutableRawPointer) {
     let published: UnsafeRawPointer
     if let own = scratch.upcomingCopy(of: child), PageHeader(own).level == branch.view.level - 1 {
       // The page is intact, but a corrupt branch may refer to it from the wrong place.
-      try checkPlace(of: own, childOf: step)
+      try checkAgainstAncestors(of: own, childOf: step)
       published = own
     } else {
       published = try source.page(child, level: branch.view.level - 1)
@@ -54,8 +53,8 @@ extension WriteBatch {
     return copy
   }
 
-  /// Another child of `path[step]`, to read from. Nil where it is damaged: an edit that is done otherwise must not fail
-  /// because a neighbour cannot be used; whoever reads the neighbour gets the error.
+  /// Another child of `path[step]`, for reading. Nil if it is corrupt: an edit must not fail because of a neighbour
+  /// that it can do without. A read of the neighbour reports the error.
   func sibling(_ step: Int, _ neighbour: Int) -> UnsafeRawPointer? {
     at(neighbour, of: step) { () throws(DatabaseError) in
       let branch = BranchPage(UnsafeRawPointer(path[step].page))
@@ -65,7 +64,7 @@ extension WriteBatch {
     }
   }
 
-  /// The same to write to.
+  /// The same, for writing.
   func writableSibling(_ step: Int, _ neighbour: Int) -> UnsafeMutableRawPointer? {
     at(neighbour, of: step) { () throws(DatabaseError) in try writableChild(step).page }
   }
@@ -93,9 +92,9 @@ extension WriteBatch {
     return (id, page)
   }
 
-  // MARK: Judging
+  // MARK: Verification
 
-  /// A page by itself.
+  /// Verifies a page by itself.
   func check(_ page: UnsafeRawPointer, level: Int) throws(DatabaseError) {
     let header = PageHeader(page)
     guard header.transaction <= newest(header.id) else { throw .corrupt(page: header.id, reason: .transaction) }
@@ -103,57 +102,58 @@ extension WriteBatch {
     guard checksum(of: header) == header.crc || mutant(.editsUnchecked) else {
       throw .corrupt(page: header.id, reason: .checksum)
     }
-    if !isJudged(header.id), let reason = geometry.fault(in: page, level: level) {
+    if !isVerified(header.id), let reason = geometry.fault(in: page, level: level) {
       throw .corrupt(page: header.id, reason: reason)
     }
     guard level == 0 else { return }
     let leaf = LeafPage(page)
     let n = leaf.count
     for i in 0..<n {
-      // A reference to what this batch has made is none that the file can hold.
+      // Every run must be live. A page from the file must not refer to a run that this batch has only in memory.
       guard let run = leaf.overflow(at: leaf.recordOffset(i, count: n)) else { continue }
       guard isLive(run.first) else { throw .corrupt(page: run.first, reason: .freePage) }
     }
   }
 
   func check(_ page: UnsafeRawPointer, rootOf tree: TreeID) throws(DatabaseError) {
-    let root = roots[Int(tree.raw)]
+    let root = catalog.roots[Int(tree.raw)]
     try check(page, level: Int(root.level))
     try check(
       page, level: Int(root.level),
-      Surroundings(
+      ParentConstraints(
         tree: tree.raw, live: root.live, newest: transaction, low: nil, high: nil, prefix: 0...geometry.prefixMax))
   }
 
-  /// The child that `path[step]` says, with all branches above it in `path`.
+  /// Verifies the child at `path[step]` against its ancestors in `path`.
   private func check(_ page: UnsafeRawPointer, childOf step: Int) throws(DatabaseError) {
     try check(page, level: PageHeader(UnsafeRawPointer(path[step].page)).level - 1)
-    try checkPlace(of: page, childOf: step)
+    try checkAgainstAncestors(of: page, childOf: step)
   }
 
-  private func checkPlace(of page: UnsafeRawPointer, childOf step: Int) throws(DatabaseError) {
+  private func checkAgainstAncestors(of page: UnsafeRawPointer, childOf step: Int) throws(DatabaseError) {
     let parent = BranchPage(UnsafeRawPointer(path[step].page))
-    let low = fence(step, lower: true, to: lowBuffer)
-    let high = fence(step, lower: false, to: highBuffer)
+    let low = fence(step, lower: true, to: buffers.low)
+    let high = fence(step, lower: false, to: buffers.high)
     let root = BranchPage(UnsafeRawPointer(path[0].page))
     var prefix = root.prefixLength
     if let low, let high { prefix = geometry.impliedPrefix(low, high) }
-    // Where both fences are infinite, all keys are still behind what the tree's begin with.
+    // If both fence keys are infinite, use the tree's prefix as the lower one, so that the page's prefix is still
+    // checked.
     let start = high == nil ? UnsafeRawBufferPointer(start: root.prefix, count: root.prefixLength) : nil
     try check(
       page, level: parent.level - 1,
-      Surroundings(
+      ParentConstraints(
         tree: parent.header.tree, live: parent.liveCount(path[step].index), newest: transaction, low: low ?? start,
         high: high, prefix: prefix...prefix))
   }
 
-  private func check(_ page: UnsafeRawPointer, level: Int, _ place: Surroundings) throws(DatabaseError) {
+  private func check(_ page: UnsafeRawPointer, level: Int, _ place: ParentConstraints) throws(DatabaseError) {
     if let reason = geometry.fault(in: page, level: level, under: place) {
       throw .corrupt(page: PageHeader(page).id, reason: reason)
     }
   }
 
-  /// The nearest finite fence above the child that `path[step]` says; nil where there is none.
+  /// The lower or upper fence key of the child at `path[step]`, or nil if it is infinite.
   func fence(_ step: Int, lower: Bool, to buffer: UnsafeMutableRawPointer) -> UnsafeRawBufferPointer? {
     var step = step
     while step >= 0 {
@@ -167,15 +167,15 @@ extension WriteBatch {
     return nil
   }
 
-  // MARK: Letting go
+  // MARK: Freeing
 
-  /// Pages of the published snapshot that the batch replaces. Throws where they are not in use: then two references lead to
-  /// them, or the file's bitmap is of another moment.
+  /// Marks pages of the file as replaced. Throws if they are not in use, which means that they are referenced twice or
+  /// that the bitmap belongs to another checkpoint.
   func free(_ first: PageID, count: Int) throws(DatabaseError) {
     guard retire(first, count: count) else { throw .corrupt(page: first, reason: .freePage) }
   }
 
-  /// A page that is no longer part of the tree: scratch, or published and found sound just before.
+  /// Frees a page that has left the tree. It is a scratch page, or has just been verified.
   func discard(_ id: PageID) {
     if id & dirtyBit != 0 { scratch.release(id) } else { _ = retire(id, count: 1) }
   }

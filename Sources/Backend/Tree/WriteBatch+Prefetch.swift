@@ -1,10 +1,10 @@
-// Fetching what edits to come will touch. An edit at a random place of a large tree waits for memory: for a branch above the
-// leaves, then for the leaf, of which it copies every line. Edits known beforehand wait for their branches together, and each leaf
-// arrives while the checksum of the one before is compared.
+// Prefetches for upcoming edits. A random edit of a large tree stalls on a low branch, and then on the leaf, which it
+// copies in full. When the keys are known in advance, the branch misses overlap, and each leaf is fetched while the
+// previous one's checksum is verified.
 
 import CNeedletail
 
-/// The published leaves that the next edits are said to need, in their order. A guess: a wrong one costs some loads.
+/// The published leaves that the next edits are expected to need, in order. A wrong prediction costs only some loads.
 struct ExpectedLeaves {
   fileprivate(set) var pages: [PageID] = []
   private var next = 0
@@ -14,9 +14,9 @@ struct ExpectedLeaves {
     next = 0
   }
 
-  /// `id` is being taken up.
+  /// Returns the leaf expected after `id`, which is being copied.
   mutating func page(after id: PageID) -> PageID? {
-    // Some are left out: their edits were refused, or a neighbour's has taken them up.
+    // Some leaves are skipped, because their edits were rejected or an edit of a neighbour has copied them.
     for i in next..<min(next + 4, pages.count) where pages[i] == id {
       next = i + 1
       return next < pages.count ? pages[next] : nil
@@ -26,14 +26,14 @@ struct ExpectedLeaves {
 }
 
 extension WriteBatch {
-  /// Lookups in flight at once: as many as keep the memory busy.
+  /// The number of interleaved lookups: enough to keep the memory busy.
   private static var prefetchMax: Int { 16 }
 
-  /// Begins to load the pages that edits of `keys` will need; says nothing about whether the keys are there. Worth while
-  /// for some 16 keys right before their edits, where the tree is larger than the processor's caches.
+  /// Starts loading the pages that edits of `keys` will need. Useful for about 16 keys just before their edits, if the
+  /// tree is larger than the CPU caches.
   package func prefetch(_ tree: TreeID, _ keys: UnsafeBufferPointer<UnsafeRawBufferPointer>) {
-    guard isOpen, Int(tree.raw) < roots.count, roots[Int(tree.raw)].level > 0 else { return }
-    let root = roots[Int(tree.raw)]
+    guard isOpen, Int(tree.raw) < catalog.roots.count, catalog.roots[Int(tree.raw)].level > 0 else { return }
+    let root = catalog.roots[Int(tree.raw)]
     let isLarge = source.isLargerThanMemory
     expected.removeAll()
     withUnsafeTemporaryAllocation(of: PageID.self, capacity: Self.prefetchMax) { pages in
@@ -43,14 +43,14 @@ extension WriteBatch {
         for level in stride(from: Int(root.level), to: 0, by: -1) { step(level, some, pages) }
         for id in pages[..<some.count] where id != 0 && id < limit && id != expected.pages.last {
           expected.pages.append(id)
-          if isLarge { source.readSoon(id, count: 1) }
+          if isLarge { source.startReading(id, count: 1) }
         }
       }
     }
   }
 
-  /// From the pages of `level` to their children, one level below. A lookup ends, as page 0, where anything is not
-  /// as it should be: the edit itself will say what.
+  /// Advances each lookup from its page of `level` to the child. On any anomaly the lookup ends as page 0, and the edit
+  /// itself reports the error.
   private func step(
     _ level: Int, _ keys: UnsafeBufferPointer<UnsafeRawBufferPointer>, _ pages: UnsafeMutableBufferPointer<PageID>
   ) {
@@ -73,7 +73,7 @@ extension WriteBatch {
     }
   }
 
-  /// Of a published page that is about to be copied.
+  /// The checksum of a published page that is about to be copied. Prefetches the next expected leaf meanwhile.
   func checksum(of header: PageHeader) -> UInt32 {
     let next = header.level == 0 ? expected.page(after: header.id).map { source.address($0) } : nil
     return header.checksum(pageSize: geometry.pageSize, fetching: next, scratch.upcoming)

@@ -3,9 +3,8 @@
 import Glibc
 
 extension WriteBatch {
-  /// Makes the tree ready for `key`: if the key does not begin with the tree's prefix, the pages whose prefix is the
-  /// tree's — those on both spines, having an infinite fence — are rewritten with the part that is shared. Pages inside
-  /// have prefixes from two finite fences, which no key changes.
+  /// Shortens the tree's prefix if `key` does not begin with it. Only the pages on the two spines, which have an
+  /// infinite fence key, are rewritten. All other pages derive their prefix from two finite fence keys.
   func admit(_ tree: TreeID, _ key: UnsafeRawBufferPointer) throws(DatabaseError) {
     let root = PageHeader(try writableRoot(tree).page)
     let prefix = root.level == 0 ? LeafPage(root.page).prefix : BranchPage(root.page).prefix
@@ -13,7 +12,7 @@ extension WriteBatch {
       return
     }
     let shared = commonPrefix(key, UnsafeRawBufferPointer(start: prefix, count: root.prefixLength))
-    // Both spines or none: a damaged page must show before anything has changed.
+    // Copy both spines first, so that a corrupt page is found before anything has changed.
     for rightSpine in [false, true] { try copySpine(tree, right: rightSpine) }
     for rightSpine in [false, true] where !(rightSpine && mutant(.rightSpineKeepsPrefix)) {
       while try !shortenSpine(tree, to: shared, right: rightSpine) {}
@@ -21,7 +20,7 @@ extension WriteBatch {
   }
 
   private func copySpine(_ tree: TreeID, right: Bool) throws(DatabaseError) {
-    depth = Int(roots[Int(tree.raw)].level)
+    descent.setDepth(catalog.roots[Int(tree.raw)].level)
     var page = try writableRoot(tree).page
     for step in 0..<depth {
       path[step] = PathStep(page: page, index: right ? BranchPage(UnsafeRawPointer(page)).count : 0)
@@ -29,14 +28,14 @@ extension WriteBatch {
     }
   }
 
-  /// Walks down a spine and rewrites what has a longer prefix. True when all of it is done; false when a page had to be
-  /// split first, after which the walk starts anew. Each split leaves fewer entries on the spine, so this ends.
+  /// Walks down a spine and rewrites the pages with a longer prefix. Returns false if a page had to be split first, and
+  /// the caller must repeat the walk. Each split leaves fewer entries on the spine, so this terminates.
   private func shortenSpine(
     _ tree: TreeID, to prefixLength: Int, right: Bool
   ) throws(DatabaseError) -> Bool {
     let slot = Int(tree.raw)
-    depth = Int(roots[slot].level)
-    guard depth < depthLimit - 1 else { throw .corrupt(page: roots[slot].page, reason: .depth) }
+    descent.setDepth(catalog.roots[slot].level)
+    guard depth < depthLimit - 1 else { throw .corrupt(page: catalog.roots[slot].page, reason: .depth) }
     var (id, page) = try writableRoot(tree)
     for step in 0..<depth {
       let branch = BranchEditor(page, pageSize: geometry.pageSize)
@@ -50,18 +49,18 @@ extension WriteBatch {
   }
 
   private func shorten(_ tree: TreeID, _ branch: BranchEditor, step: Int, to prefixLength: Int) -> Bool {
-    let contents = BranchContents(branch.view, keyBuffer: entryBuffer)
+    let contents = BranchContents(branch.view, keyBuffer: buffers.entry)
     let level = branch.view.level
     guard contents.encodedSize(prefixLength: prefixLength, level: level) <= geometry.pageSize else {
       // Its separators all begin with the longer prefix, so it splits like any page.
       splitBranch(tree, step: step, contents, appended: false)
       return false
     }
-    memcpy(fenceBuffer, branch.view.prefix, prefixLength)
+    memcpy(buffers.fence, branch.view.prefix, prefixLength)
     reformat(branch.page)
     contents.encode(
       into: branch.page, pageSize: geometry.pageSize, level: level,
-      prefix: UnsafeRawBufferPointer(start: fenceBuffer, count: prefixLength))
+      prefix: UnsafeRawBufferPointer(start: buffers.fence, count: prefixLength))
     return true
   }
 

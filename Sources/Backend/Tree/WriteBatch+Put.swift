@@ -2,23 +2,23 @@
 
 import Glibc
 
-/// Where a key is or belongs, in a leaf that the batch has taken up.
-package struct EntryPlace {
+/// The position of a key, or its insertion point, in a writable leaf.
+package struct EntryPosition {
   fileprivate let id: PageID
   fileprivate let page: UnsafeMutableRawPointer
   fileprivate let index: Int
   fileprivate let isFound: Bool
-  fileprivate let descent: UInt64
+  fileprivate let generation: UInt64
 }
 
 extension WriteBatch {
-  /// `get` of a key that is put next, with its place: that saves the put its descent, unless another edit comes between. It counts as an
-  /// edit for all that was read before.
+  /// `get` for a key that is put next. The returned position saves the put its descent, unless another edit intervenes.
+  /// Like an edit, this invalidates earlier reads.
   package func locate(
     _ tree: TreeID, _ key: UnsafeRawBufferPointer
-  ) throws(DatabaseError) -> (value: UnsafeRawBufferPointer?, place: EntryPlace?) {
+  ) throws(DatabaseError) -> (value: UnsafeRawBufferPointer?, place: EntryPosition?) {
     try checkOpen(tree)
-    guard key.count >= 1, key.count <= geometry.keyMax, roots[Int(tree.raw)].page != 0 else {
+    guard key.count >= 1, key.count <= geometry.keyMax, catalog.roots[Int(tree.raw)].page != 0 else {
       return (try get(tree, key), nil)
     }
     changed()
@@ -27,19 +27,19 @@ extension WriteBatch {
     return (place.isFound ? try source.value(of: LeafPage(place.page), place.index) : nil, place)
   }
 
-  private func find(_ tree: TreeID, _ key: UnsafeRawBufferPointer) throws(DatabaseError) -> EntryPlace {
-    // Nobody gives an empty key.
+  private func find(_ tree: TreeID, _ key: UnsafeRawBufferPointer) throws(DatabaseError) -> EntryPosition {
+    // Callers never pass an empty key.
     let bytes = key.baseAddress.unsafelyUnwrapped
     let (id, page) = try descend(tree, bytes, key.count)
     let (index, isFound) = LeafPage(page).search(bytes, key.count, pageSize: geometry.pageSize)
-    return EntryPlace(id: id, page: page, index: index, isFound: isFound, descent: descents)
+    return EntryPosition(id: id, page: page, index: index, isFound: isFound, generation: descent.generation)
   }
 
-  /// Sets `key` to `value`. O(log n) page copies at most, none where the batch has touched the path before.
+  /// Sets `key` to `value`. Copies O(log n) pages, or none if the path is already dirty.
   ///
-  /// Throws `keyLength`, `valueLength`, `noSpace` (a large value found no room), `corrupt`.
+  /// Throws `keyLength`, `valueLength`, `noSpace` (for an overflow value) or `corrupt`.
   package func put(
-    _ tree: TreeID, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, at place: EntryPlace? = nil
+    _ tree: TreeID, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, at place: EntryPosition? = nil
   ) throws(DatabaseError) {
     try checkOpen(tree)
     guard key.count >= 1 else { throw .keyLength(0, maximum: longKeyMax) }
@@ -50,9 +50,9 @@ extension WriteBatch {
     }
   }
 
-  /// An entry as pages hold it.
+  /// Puts an entry in its stored form (see `LongKeys`).
   func putStored(
-    _ tree: TreeID, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, at place: EntryPlace? = nil
+    _ tree: TreeID, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, at place: EntryPosition? = nil
   ) throws(DatabaseError) {
     // 16 bytes for an overflow reference, as two words on the stack.
     var reference: (UInt64, UInt64) = (0, 0)
@@ -71,15 +71,15 @@ extension WriteBatch {
   }
 
   func insert(
-    _ tree: TreeID, _ whole: UnsafeRawBufferPointer, _ value: StoredValue, at located: EntryPlace? = nil
+    _ tree: TreeID, _ whole: UnsafeRawBufferPointer, _ value: StoredValue, at located: EntryPosition? = nil
   ) throws(DatabaseError) {
-    // Nobody gives an empty key.
+    // Callers never pass an empty key.
     let key = whole.baseAddress.unsafelyUnwrapped
     let length = whole.count
-    var known = located?.descent == descents || mutant(.stalePlaceUsed) ? located : nil
-    descents &+= 1
+    var known = located?.generation == descent.generation || mutant(.stalePlaceUsed) ? located : nil
+    descent.noteEdit()
     if known == nil {
-      if roots[Int(tree.raw)].page == 0 { plant(tree, key, length) }
+      if catalog.roots[Int(tree.raw)].page == 0 { makeRootLeaf(tree, key, length) }
       try admit(tree, whole)
     }
     var hasRedistributed = false
@@ -93,65 +93,65 @@ extension WriteBatch {
         leaf.remove(at: index)
         addLive(tree, -1)
       }
-      if makeRoom(leaf, length - leaf.view.prefixLength, value) {
+      if makeSpace(leaf, length - leaf.view.prefixLength, value) {
         let prefix = leaf.view.prefixLength
         let rest = length - prefix
         leaf.insert(
           at: index, head: keyHead(key, prefix, length), rest: rest, tail: key + (length - max(0, rest - 8)),
           value: value)
         addLive(tree, +1)
-        lastInsert = (id, index)
+        descent.noteInsert(leaf: id, index: index)
         return
       }
       if !hasRedistributed, !isAppend(leaf, id, index), redistribute(leaf, index, whole, value) {
         hasRedistributed = true
         continue
       }
-      // Each split leaves fewer entries beside the new one, and two entries always fit: this ends.
+      // This terminates, because each split leaves fewer entries beside the new one, and two entries always fit.
       splitLeaf(tree, leaf, id, at: splitPoint(leaf, id, index), newKey: whole)
     }
   }
 
-  /// First entry of a tree: a leaf whose prefix is the whole key, as far as prefixes go.
-  private func plant(_ tree: TreeID, _ key: UnsafeRawPointer, _ length: Int) {
+  /// Creates the root leaf of an empty tree. Its prefix is the first key, up to `prefixMax` bytes.
+  private func makeRootLeaf(_ tree: TreeID, _ key: UnsafeRawPointer, _ length: Int) {
     let (id, page) = newPage(tree: tree, level: 0)
     let prefix = min(length, geometry.prefixMax)
     _ = LeafBuilder(page, pageSize: geometry.pageSize, count: 0, prefix: key, prefixLength: prefix)
-    roots[Int(tree.raw)] = TreeRoot(page: id, level: 0, live: 0)
+    catalog.setRoot(of: tree, TreeRoot(page: id, level: 0, live: 0))
   }
 
-  /// Down to the leaf for `key`, every page on the way made writable and noted in `path`.
+  /// Descends to the leaf for `key`, makes every page on the way writable, and records the branches in `path`.
   func descend(
     _ tree: TreeID, _ key: UnsafeRawPointer, _ length: Int
   ) throws(DatabaseError) -> (PageID, UnsafeMutableRawPointer) {
     let slot = Int(tree.raw)
-    depth = Int(roots[slot].level)
-    // Room for the root that one split may add.
-    guard depth < depthLimit - 1 else { throw .corrupt(page: roots[slot].page, reason: .depth) }
+    descent.setDepth(catalog.roots[slot].level)
+    // A split may add one level.
+    guard depth < depthLimit - 1 else { throw .corrupt(page: catalog.roots[slot].page, reason: .depth) }
     var (id, page) = try writableRoot(tree)
     for step in 0..<depth {
       let branch = BranchPage(UnsafeRawPointer(page))
-      guard branch.prefixLength <= length else { throw source.damaged(UnsafeRawPointer(page)) }
+      guard branch.prefixLength <= length else { throw source.boundsError(UnsafeRawPointer(page)) }
       path[step] = PathStep(page: page, index: branch.childIndex(key, length, pageSize: geometry.pageSize))
       (id, page) = try writableChild(step)
     }
     guard PageHeader(UnsafeRawPointer(page)).prefixLength <= length else {
-      throw source.damaged(UnsafeRawPointer(page))
+      throw source.boundsError(UnsafeRawPointer(page))
     }
     return (id, page)
   }
 
-  /// One entry more or less under every branch of `path`, and in the tree.
+  /// Adds `delta` to the entry counts of the tree and of every branch in `path`.
   func addLive(_ tree: TreeID, _ delta: Int64) { addLive(tree, delta, along: path, depth: depth) }
 
   func addLive(_ tree: TreeID, _ delta: Int64, along path: UnsafePointer<PathStep>, depth: Int) {
     for step in 0..<depth where !mutant(.countsInLowestBranchOnly) || step == depth - 1 {
       BranchEditor(path[step].page, pageSize: geometry.pageSize).addLiveCount(path[step].index, delta)
     }
-    roots[Int(tree.raw)].live &+= UInt64(bitPattern: delta)
+    catalog.addLive(tree, delta)
   }
 
-  private func makeRoom(_ leaf: LeafEditor, _ rest: Int, _ value: StoredValue) -> Bool {
+  private func makeSpace(_ leaf: LeafEditor, _ rest: Int, _ value: StoredValue) -> Bool {
     let needed = leafEntryOverhead + max(0, rest - 8) + value.bytes.count
     if leaf.free >= needed { return true }
     if leaf.freeAfterRewrite < needed { return false }
@@ -159,13 +159,13 @@ extension WriteBatch {
     return true
   }
 
-  /// Lays a leaf out anew, without garbage, with a prefix of its own prefix.
+  /// Rebuilds a leaf without garbage, with a prefix of the same or a shorter length.
   func rewrite(_ leaf: LeafEditor, prefixLength: Int) {
-    memcpy(pageBuffer, leaf.page, geometry.pageSize)
-    let old = LeafPage(UnsafeRawPointer(pageBuffer))
+    memcpy(buffers.page, leaf.page, geometry.pageSize)
+    let old = LeafPage(UnsafeRawPointer(buffers.page))
     reformat(leaf.page)
     var builder = LeafBuilder(
       leaf.page, pageSize: geometry.pageSize, count: old.count, prefix: old.prefix, prefixLength: prefixLength)
-    builder.append(old, from: 0, to: old.count, buffer: entryBuffer)
+    builder.append(old, from: 0, to: old.count, buffer: buffers.entry)
   }
 }

@@ -1,18 +1,17 @@
-// Sharing a full leaf's entries with a neighbour instead of splitting it.
+// Moves entries from a full leaf to a neighbour instead of splitting it.
 //
-// Leaves that split in the middle are 69 % full in the long run; with a neighbour's room used first they are 84 % full,
-// which is what the file's size follows. The price is one page more to write, in about a fifth of the insertions.
+// Leaves that split in the middle are 69% full in the long run. Using a neighbour's free space first raises that to
+// 84%, and shrinks the file accordingly. It costs one more written page in about a fifth of the insertions.
 
 import Glibc
 
 extension WriteBatch {
-  /// Moves entries between the full leaf at the end of `path` and a neighbour under the same parent, so that both have as
-  /// much room when an entry of `key` and `value` is added at `index`. True: the tree has changed, descend anew. False:
-  /// nothing has changed, no neighbour has room.
+  /// Balances the full leaf at the end of `path` with a sibling, allowing for a new entry of `key` and `value` at
+  /// `index`. If it returns true, the caller must descend again. If false, no sibling has space and no entry has moved.
   func redistribute(
     _ leaf: LeafEditor, _ index: Int, _ key: UnsafeRawBufferPointer, _ value: StoredValue
   ) -> Bool {
-    guard depth > 0, let neighbour = roomierNeighbour(of: leaf.view.count) else { return false }
+    guard depth > 0, let neighbour = emptierNeighbour(of: leaf.view.count) else { return false }
     let step = depth - 1
     let own = path[step].index
     let parent = BranchEditor(path[step].page, pageSize: geometry.pageSize)
@@ -28,11 +27,11 @@ extension WriteBatch {
     // A cut that moves nothing leaves the full leaf full.
     guard cut > 0, cut < count, cut != pair.left.count else { return false }
 
-    let separator = pair.shortestSeparator(before: cut, entryBuffer, separatorBuffer)
+    let separator = pair.shortestSeparator(before: cut, buffers.entry, buffers.separator)
     let (left, right) =
       mutant(.redistributionKeepsPrefixes)
       ? (pair.left.prefixLength, pair.right.prefixLength) : prefixes(around: separator, step, first)
-    // Where the new entry goes is up to the separator; either side that it may go to must have room for it.
+    // The separator determines which side gets the new entry. Each possible side must have space for it.
     let leftSize = pair.size(from: 0, to: cut, prefixLength: left)
     let rightSize = pair.size(from: cut, to: count, prefixLength: right)
     let leftNew = position <= cut ? entry + max(0, key.count - left - 8) : 0
@@ -40,7 +39,8 @@ extension WriteBatch {
     guard leftSize + leftNew <= geometry.capacity, rightSize + rightNew <= geometry.capacity else { return false }
 
     guard let siblingPage = writableSibling(step, neighbour) else { return false }
-    guard mutant(.redistributionKeepsSeparator) || parent.replaceSeparator(at: first, separator, keyBuffer: entryBuffer)
+    guard
+      mutant(.redistributionKeepsSeparator) || parent.replaceSeparator(at: first, separator, keyBuffer: buffers.entry)
     else { return false }
     let pages = own == first ? (leaf.page, siblingPage) : (siblingPage, leaf.page)
     rebuild(pages, cut: cut, separator, left, right)
@@ -48,13 +48,13 @@ extension WriteBatch {
       parent.setLiveCount(first, UInt64(cut))
       parent.setLiveCount(first + 1, UInt64(count - cut))
     }
-    lastInsert = (0, -1)
+    descent.forgetInsert()
     return true
   }
 
-  /// The neighbour under the same parent with fewer entries, where it has an eighth fewer than the leaf: the parent's
-  /// counts tell without a look at the pages, and with less room than that the same two leaves would soon be here again.
-  private func roomierNeighbour(of count: Int) -> Int? {
+  /// The sibling with fewer entries, if it has at least an eighth fewer than the leaf. The parent's counts show that
+  /// without reading the pages. With less space, the same two leaves would soon need balancing again.
+  private func emptierNeighbour(of count: Int) -> Int? {
     let step = depth - 1
     let parent = BranchPage(UnsafeRawPointer(path[step].page))
     let index = path[step].index
@@ -72,30 +72,31 @@ extension WriteBatch {
     defer { path[step].index = index }
     let treePrefix = PageHeader(UnsafeRawPointer(path[0].page)).prefixLength
     path[step].index = first
-    let left = sharedWithFence(step, lower: true, separator) ?? treePrefix
+    let left = commonPrefixWithFence(step, lower: true, separator) ?? treePrefix
     path[step].index = first + 1
-    let right = sharedWithFence(step, lower: false, separator) ?? treePrefix
+    let right = commonPrefixWithFence(step, lower: false, separator) ?? treePrefix
     return (left, right)
   }
 
-  /// Lays two neighbours out anew, the first `cut` of their entries in the left one. The separator begins with either
-  /// prefix: it lies between the fences.
+  /// Rebuilds two neighbours, with their first `cut` entries in the left one. The separator lies between the fence
+  /// keys, so it begins with both prefixes.
   private func rebuild(
     _ pages: (UnsafeMutableRawPointer, UnsafeMutableRawPointer), cut: Int, _ separator: UnsafeRawBufferPointer,
     _ leftPrefix: Int, _ rightPrefix: Int
   ) {
     let pageSize = geometry.pageSize
-    memcpy(pageBuffer, pages.0, pageSize)
-    memcpy(siblingBuffer, pages.1, pageSize)
-    let old = LeafPair(left: LeafPage(UnsafeRawPointer(pageBuffer)), right: LeafPage(UnsafeRawPointer(siblingBuffer)))
+    memcpy(buffers.page, pages.0, pageSize)
+    memcpy(buffers.sibling, pages.1, pageSize)
+    let old = LeafPair(
+      left: LeafPage(UnsafeRawPointer(buffers.page)), right: LeafPage(UnsafeRawPointer(buffers.sibling)))
     let prefix = separator.baseAddress.unsafelyUnwrapped
     reformat(pages.0)
     var builder = LeafBuilder(pages.0, pageSize: pageSize, count: cut, prefix: prefix, prefixLength: leftPrefix)
-    old.append(from: 0, to: cut, to: &builder, buffer: entryBuffer)
+    old.append(from: 0, to: cut, to: &builder, buffer: buffers.entry)
     reformat(pages.1)
     builder = LeafBuilder(
       pages.1, pageSize: pageSize, count: old.count - cut, prefix: prefix, prefixLength: rightPrefix)
-    old.append(from: cut, to: old.count, to: &builder, buffer: entryBuffer)
+    old.append(from: cut, to: old.count, to: &builder, buffer: buffers.entry)
   }
 }
 
@@ -105,7 +106,7 @@ private struct LeafPair {
   let right: LeafPage
   var count: Int { left.count + right.count }
 
-  /// What entries [from, to) and their prefix take in one page.
+  /// The bytes that entries [from, to) and their prefix need in one page.
   func size(from: Int, to: Int, prefixLength: Int) -> Int {
     let n = left.count
     let inLeft = left.weight(from: min(from, n), to: min(to, n), prefixLength: prefixLength)

@@ -1,33 +1,31 @@
 // Splitting pages and growing the tree.
 //
-// A page's prefix follows from its fences, the separators around it: all keys between two fences share what the fences
-// share. Where a fence is infinite (the tree's left and right spine) the prefix is what all keys of the tree share; such
-// a page keeps the prefix it has. A new separator lies between a page's fences, so the halves' prefixes are at least as
-// long as the page's own.
+// A page's prefix is the common prefix of its fence keys, the separators around it. A page with an infinite fence key,
+// on the tree's left or right spine, has the prefix of the whole tree. A new separator lies between a page's fence
+// keys, so the prefixes of both halves are at least as long as the page's own.
 
 import Glibc
 
 extension WriteBatch {
   // MARK: Fences
 
-  /// Length of what a page's lower (or upper) fence shares with `key`, or nil where that fence is infinite. The page is
-  /// the child at `path[step].index` of `path[step]`.
-  func sharedWithFence(_ step: Int, lower: Bool, _ key: UnsafeRawBufferPointer) -> Int? {
-    fence(step, lower: lower, to: fenceBuffer).map { geometry.impliedPrefix($0, key) }
+  /// The length of the common prefix of `key` and the lower or upper fence key of the child at `path[step]`. Nil if
+  /// that fence key is infinite.
+  func commonPrefixWithFence(_ step: Int, lower: Bool, _ key: UnsafeRawBufferPointer) -> Int? {
+    fence(step, lower: lower, to: buffers.fence).map { geometry.impliedPrefix($0, key) }
   }
 
   // MARK: Leaves
 
-  /// Where to cut a full leaf that a new entry at `index` overflows: entries before the cut stay.
+  /// The index at which to split a full leaf for a new entry at `index`. Earlier entries stay in the leaf.
   func splitPoint(_ leaf: LeafEditor, _ id: PageID, _ index: Int) -> Int {
     let view = leaf.view
     let n = view.count
-    // Ascending keys leave full pages behind.
-    // The leaf's upper fence moves down to the new key, which may lengthen the prefix by up to 8 bytes that its entries do
-    // not save (a head takes 8 bytes however short the rest of a key is): where they aren't free, the last entry goes too.
+    // For ascending keys, split after the last entry, so that the leaf stays full. The leaf's upper fence key moves
+    // down to the new key. That may lengthen the prefix by up to 8 bytes without shrinking the entries, because a head
+    // always takes 8 bytes. If 8 bytes are not free, the last entry moves to the new leaf too.
     if isAppend(leaf, id, index) { return leaf.freeAfterRewrite >= 8 ? n : max(1, n - 1) }
-    // Otherwise halve by weight: cut before the first entry that would take the left half past the middle by more than
-    // it lacks.
+    // Otherwise split at the entry boundary that is nearest to the middle by size.
     precondition(n >= 2)
     let total = view.weight(from: 0, to: n, prefixLength: view.prefixLength)
     var left = 0
@@ -39,64 +37,60 @@ extension WriteBatch {
     return n - 1
   }
 
-  /// Ascending keys: at the tree's right edge, and where the last insertion was right here.
+  /// Whether keys appear to ascend: the entry goes at the end of the tree, or right after the last insertion at the end
+  /// of this leaf.
   func isAppend(_ leaf: LeafEditor, _ id: PageID, _ index: Int) -> Bool {
     let n = leaf.view.count
-    return index == n && (isRightmost || lastInsert == (id, n - 1))
-  }
-
-  var isRightmost: Bool {
-    for step in 0..<depth where path[step].index < BranchPage(UnsafeRawPointer(path[step].page)).count { return false }
-    return true
+    return index == n && (descent.isRightmost || descent.lastInsert == (id, n - 1))
   }
 
   /// Cuts a leaf before entry `cut`; with `cut` = count the right half is empty, to receive `newKey`.
   func splitLeaf(_ tree: TreeID, _ leaf: LeafEditor, _ id: PageID, at cut: Int, newKey: UnsafeRawBufferPointer) {
-    memcpy(pageBuffer, leaf.page, geometry.pageSize)
-    let old = LeafPage(UnsafeRawPointer(pageBuffer))
+    memcpy(buffers.page, leaf.page, geometry.pageSize)
+    let old = LeafPage(UnsafeRawPointer(buffers.page))
     let n = old.count
     precondition(n >= 1 && cut >= 1 && cut <= n)
 
     let separator = shortestSeparator(old, before: cut, newKey)
-    let left = sharedWithFence(depth - 1, lower: true, separator) ?? old.prefixLength
-    let right = sharedWithFence(depth - 1, lower: false, separator) ?? old.prefixLength
-    // The separator begins with either prefix: it lies between the fences.
+    let left = commonPrefixWithFence(depth - 1, lower: true, separator) ?? old.prefixLength
+    let right = commonPrefixWithFence(depth - 1, lower: false, separator) ?? old.prefixLength
+    // The separator lies between the fence keys, so it begins with both prefixes.
     let prefix = separator.baseAddress.unsafelyUnwrapped
 
     reformat(leaf.page)
     var builder = LeafBuilder(
       leaf.page, pageSize: geometry.pageSize, count: cut, prefix: prefix, prefixLength: left)
-    builder.append(old, from: 0, to: cut, buffer: entryBuffer)
+    builder.append(old, from: 0, to: cut, buffer: buffers.entry)
     let (rightID, rightPage) = newPage(tree: tree, level: 0)
     builder = LeafBuilder(
       rightPage, pageSize: geometry.pageSize, count: n - cut, prefix: prefix, prefixLength: right)
-    builder.append(old, from: cut, to: n, buffer: entryBuffer)
+    builder.append(old, from: cut, to: n, buffer: buffers.entry)
     insertSeparator(
       tree, step: depth - 1, separator, left: .init(id: id, live: UInt64(cut)),
       right: .init(id: rightID, live: UInt64(n - cut)), prefixLength: old.prefixLength)
   }
 
-  /// The shortest key that is greater than entry cut−1 and not greater than entry `cut` (or `newKey` behind the last).
+  /// The shortest key that is greater than entry cut−1 and not greater than entry `cut` (or `newKey` after the last).
   private func shortestSeparator(
     _ leaf: LeafPage, before cut: Int, _ newKey: UnsafeRawBufferPointer
   ) -> UnsafeRawBufferPointer {
-    let low = UnsafeRawBufferPointer(start: entryBuffer, count: leaf.copyKey(cut - 1, to: entryBuffer))
+    let low = UnsafeRawBufferPointer(start: buffers.entry, count: leaf.copyKey(cut - 1, to: buffers.entry))
     let length: Int
     if cut < leaf.count {
-      length = leaf.copyKey(cut, to: separatorBuffer)
+      length = leaf.copyKey(cut, to: buffers.separator)
     } else {
       length = newKey.count
-      memcpy(separatorBuffer, newKey.baseAddress.unsafelyUnwrapped, length)
+      memcpy(buffers.separator, newKey.baseAddress.unsafelyUnwrapped, length)
     }
-    let high = UnsafeRawBufferPointer(start: separatorBuffer, count: length)
+    let high = UnsafeRawBufferPointer(start: buffers.separator, count: length)
     let beyond = mutant(.shortSeparator) ? 0 : 1
-    return UnsafeRawBufferPointer(start: separatorBuffer, count: min(length, commonPrefix(low, high) + beyond))
+    return UnsafeRawBufferPointer(start: buffers.separator, count: min(length, commonPrefix(low, high) + beyond))
   }
 
   // MARK: Branches
 
-  /// Tells the parent at `path[step]` that its child became two. Splits it where it has no room; grows the tree at
-  /// the root. `prefixLength` is the split page's own, which a new root takes over.
+  /// Records in the parent at `path[step]` that its child has split. Splits a full parent, and adds a level at the
+  /// root. `prefixLength` is that of the split page, which a new root inherits.
   func insertSeparator(
     _ tree: TreeID, step: Int, _ separator: UnsafeRawBufferPointer, left: BranchContents.Child,
     right: BranchContents.Child, prefixLength: Int
@@ -109,20 +103,20 @@ extension WriteBatch {
     let index = path[step].index
     assert(parent.view.child(index) == left.id)
     parent.setLiveCount(index, left.live)
-    if parent.insert(at: index, separator: separator, right: right, scratch: pageBuffer) { return }
+    if parent.insert(at: index, separator: separator, right: right, scratch: buffers.page) { return }
 
-    var contents = BranchContents(parent.view, keyBuffer: entryBuffer)
+    var contents = BranchContents(parent.view, keyBuffer: buffers.entry)
     contents.separators.insert([UInt8](separator), at: index)
     contents.children.insert(right, at: index + 1)
-    // Replaced separators may have left garbage, which a rewrite wins back.
+    // Replaced separators may have left garbage, which a rewrite reclaims.
     let level = parent.view.level
     let prefixLength = parent.view.prefixLength
     if contents.encodedSize(prefixLength: prefixLength, level: level) <= geometry.pageSize {
-      memcpy(fenceBuffer, parent.view.prefix, prefixLength)
+      memcpy(buffers.fence, parent.view.prefix, prefixLength)
       reformat(parent.page)
       contents.encode(
         into: parent.page, pageSize: geometry.pageSize, level: level,
-        prefix: UnsafeRawBufferPointer(start: fenceBuffer, count: prefixLength))
+        prefix: UnsafeRawBufferPointer(start: buffers.fence, count: prefixLength))
       return
     }
     splitBranch(tree, step: step, contents, appended: index == parent.view.count)
@@ -133,7 +127,7 @@ extension WriteBatch {
     prefixLength: Int
   ) {
     let slot = Int(tree.raw)
-    let level = Int(roots[slot].level) + 1
+    let level = Int(catalog.roots[slot].level) + 1
     precondition(level < depthLimit)
     let (id, page) = newPage(tree: tree, level: level)
     var contents = BranchContents()
@@ -142,8 +136,7 @@ extension WriteBatch {
     contents.encode(
       into: page, pageSize: geometry.pageSize, level: level,
       prefix: UnsafeRawBufferPointer(rebasing: separator[..<prefixLength]))
-    roots[slot].page = id
-    roots[slot].level = Int32(level)
+    catalog.moveRoot(of: tree, to: id, level: Int32(level))
   }
 
   /// Writes `contents`, one separator too many for the page at `path[step]`, to that page and a new one to its right.
@@ -158,8 +151,8 @@ extension WriteBatch {
     let rightPart = contents.slice(from: middle + 1, to: contents.separators.count)
 
     up.withUnsafeBytes { up in
-      let left = sharedWithFence(step - 1, lower: true, up) ?? prefixLength
-      let right = sharedWithFence(step - 1, lower: false, up) ?? prefixLength
+      let left = commonPrefixWithFence(step - 1, lower: true, up) ?? prefixLength
+      let right = commonPrefixWithFence(step - 1, lower: false, up) ?? prefixLength
       let id = PageHeader(UnsafeRawPointer(page)).id
       reformat(page)
       leftPart.encode(
@@ -174,7 +167,7 @@ extension WriteBatch {
     }
   }
 
-  /// The separator that, sent up, halves the rest; both halves keep at least one.
+  /// The separator whose promotion halves the rest by size. Both halves keep at least one.
   private func middleByWeight(_ contents: BranchContents, level: Int) -> Int {
     let entry = 14 + BranchPage.countWidth(level: level)
     let weights = contents.separators.map { entry + $0.count }

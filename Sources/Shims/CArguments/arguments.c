@@ -1,5 +1,5 @@
-// Swift's own CommandLine reads /proc/self/cmdline, and is empty where that can't be read: in a chroot, in some containers. A
-// server would start without its flags, on another store and another port than it was told.
+// Swift's CommandLine reads /proc/self/cmdline, and is empty if that is unreadable, as in a chroot or in some
+// containers. A server would then start without its flags, on the wrong store and port.
 #include "arguments.h"
 
 #include <features.h>
@@ -27,7 +27,7 @@ void nt_hide_argument(int at, int from) {
   if (at < 0 || at >= count || from < 0) return;
   size_t length = strlen(words[at]);
   if ((size_t)from >= length) return;
-  // Zeros behind it: its length is nobody's business either.
+  // Zero the rest, which hides the length too.
   memset(words[at] + from, 0, length - from);
   words[at][from] = 'x';
 }

@@ -1,6 +1,6 @@
-// nghttp2: HPACK for the server. Its sessions are what tests hold the server's own against.
+// nghttp2: HPACK for the server. Tests also compare the server's HTTP/2 sessions with nghttp2's.
 #pragma once
-// With __USE_XOPEN, fd_set's member would be named otherwise than in the Glibc module, and Swift refuses a file that sees
+// With __USE_XOPEN, fd_set's member has another name than in the Glibc module, and Swift rejects a file that imports
 // both.
 #include <features.h>
 #pragma push_macro("__USE_XOPEN")

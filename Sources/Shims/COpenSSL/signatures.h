@@ -1,4 +1,4 @@
-// Signatures of tokens, as JWT has them: those of elliptic curves are two numbers of the curve's size, not ASN.1.
+// JWT signatures. An ECDSA signature is two integers of the curve's size, not ASN.1.
 #pragma once
 #include <openssl/bio.h>
 #include <openssl/ec.h>
@@ -55,12 +55,12 @@ static inline int nt_prepare(EVP_PKEY_CTX *context, int is_pss, int signs) {
          EVP_PKEY_CTX_set_rsa_pss_saltlen(context, signs ? RSA_PSS_SALTLEN_DIGEST : RSA_PSS_SALTLEN_AUTO) > 0;
 }
 
-/// Bytes of one of a curve's numbers; 0 for other keys.
+/// The size in bytes of one of a curve's integers, or 0 for other keys.
 static inline int nt_curve_size(EVP_PKEY *key) {
   return EVP_PKEY_get_base_id(key) == EVP_PKEY_EC ? (EVP_PKEY_get_bits(key) + 7) / 8 : 0;
 }
 
-/// The signature's length, 0 where there is none. `digest`: NULL where the key's kind has its own.
+/// Returns the signature's length, or 0 on failure. `digest` is NULL if the key type implies it.
 static inline size_t nt_sign(
     EVP_PKEY *key, const char *digest, int is_pss, const void *data, size_t count, unsigned char *out, size_t room) {
   unsigned char made[1024];
@@ -118,7 +118,7 @@ static inline int nt_verify(
   return good;
 }
 
-/// The length of the code, 0 where there is none; `out` has room for 64 bytes.
+/// Returns the MAC's length, or 0 on failure. `out` must hold 64 bytes.
 static inline unsigned int nt_hmac(
     const char *digest, const void *key, int key_count, const void *data, size_t count, unsigned char *out) {
   unsigned int length = 0;

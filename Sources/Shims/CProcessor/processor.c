@@ -1,5 +1,5 @@
-// For measurements alone. A switch of the engine's own would be asked at every search; this one changes the answer that
-// __builtin_cpu_supports reads (CNeedletail/heads.h), which the compiler's library fills in before main.
+// For benchmarks only. A switch in the engine would be tested at every search. This instead changes the data behind
+// __builtin_cpu_supports (CNeedletail/heads.h), which the compiler's runtime initializes before main.
 #include "processor.h"
 
 #if defined(__x86_64__)
@@ -17,7 +17,7 @@ int nt_search_one_by_one(int on) {
   }
   if (!has) return 0;
   unsigned wanted = on ? model.features & ~avx2 : model.features | avx2;
-  // Readers of the line lose it only where something changes.
+  // Write only on a change, so that readers keep the cache line.
   if (model.features != wanted) model.features = wanted;
   return !__builtin_cpu_supports("avx2") == !!on;
 }

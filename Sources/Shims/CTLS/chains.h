@@ -12,7 +12,7 @@
 static inline int nt_tls_is_issuer(X509_STORE_CTX *chain, X509 *certificate, X509 *issuer) {
   int *checks_left = (int *)X509_STORE_CTX_get_app_data(chain);
   int is_likely = X509_check_issued(issuer, certificate) == X509_V_OK;
-  // Without a budget, OpenSSL is completing the endpoint's own chain.
+  // `checks_left` is NULL when OpenSSL builds the local certificate's chain. OpenSSL's usual test suffices there.
   if (!checks_left) return is_likely;
   if (is_likely && X509_get0_authority_key_id(certificate) && X509_get0_subject_key_id(issuer)) return 1;
   if (X509_NAME_cmp(X509_get_issuer_name(certificate), X509_get_subject_name(issuer)) != 0) return 0;
@@ -36,7 +36,8 @@ static inline int nt_tls_check_usage(X509 *certificate, int is_issuer, uint32_t 
 
 /// Verifies a client's or a server's chain, but not its host name. On failure, returns 0 and sets the chain's error.
 static inline int nt_tls_verify_chain(X509_STORE_CTX *chain, int is_client) {
-  // OpenSSL's purposes also test the leaf's keyUsage and nsCertType, and reject anyExtendedKeyUsage.
+  // Disable OpenSSL's purpose check, which also tests the leaf's keyUsage and nsCertType, and rejects
+  // anyExtendedKeyUsage. `nt_tls_check_usage` replaces it.
   X509_VERIFY_PARAM_set_purpose(X509_STORE_CTX_get0_param(chain), X509_PURPOSE_ANY);
   int checks_left = NT_TLS_ISSUER_CHECKS_MAX;
   X509_STORE_CTX_set_app_data(chain, &checks_left);

@@ -1,5 +1,5 @@
-// OpenSSL's libssl, and what Swift cannot say of it. A connection's bytes come from memory and go to memory: sockets are
-// the transport's.
+// OpenSSL's libssl, and wrappers for what Swift cannot express. A connection reads and writes memory buffers, and the
+// transport owns the sockets.
 #pragma once
 #include <arpa/inet.h>
 #include <openssl/bio.h>
@@ -14,19 +14,19 @@
 #include <string.h>
 #include "chains.h"
 
-/// Enciphered bytes: those that have come and are not read yet, and those that are to be sent.
+/// Encrypted bytes: unread input, and output to be sent.
 typedef struct nt_tls_io {
   const unsigned char *in;
   size_t in_count;
-  /// Where somebody else gave room for them,
+  /// Output in a buffer that the caller has lent.
   unsigned char *lent;
   size_t lent_count, lent_capacity;
-  /// and elsewhere.
+  /// Output in a buffer that this struct owns.
   unsigned char *own;
   size_t own_count, own_capacity;
 } nt_tls_io;
 
-/// A handshake's messages are far below; nobody has a connection keep more.
+/// Bounds the output buffer that a connection owns. Handshake messages are far smaller.
 #define NT_TLS_OWN_MAX ((size_t)1 << 20)
 
 static inline int nt_tls_read(BIO *bio, char *to, int count) {
@@ -74,7 +74,7 @@ static inline long nt_tls_control(BIO *bio, int what, long number, void *pointer
   return what == BIO_CTRL_FLUSH;
 }
 
-/// One for the whole process.
+/// Creates the BIO method for `nt_tls_io`. Call it once for the whole process.
 static inline BIO_METHOD *nt_tls_method(void) {
   BIO_METHOD *method = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "memory of a connection");
   if (!method) return NULL;
@@ -84,7 +84,7 @@ static inline BIO_METHOD *nt_tls_method(void) {
   return method;
 }
 
-/// Has the connection read from `io` and write to it. False where memory is refused.
+/// Makes the connection read from and write to `io`. Returns false if allocation fails.
 static inline int nt_tls_attach(SSL *ssl, BIO_METHOD *method, nt_tls_io *io) {
   BIO *bio = method ? BIO_new(method) : NULL;
   if (!bio) return 0;
@@ -101,11 +101,11 @@ static inline int nt_tls_no_password(char *room, int size, int is_writing, void 
   return -1;
 }
 
-/// A context with all that is the same for all connections.
+/// Creates a context with the settings that all connections share.
 static inline SSL_CTX *nt_tls_context(int is_server) {
   SSL_CTX *context = SSL_CTX_new(is_server ? TLS_server_method() : TLS_client_method());
   if (!context) return NULL;
-  // An idle connection gives its buffers back; answers are moved between two of them.
+  // An idle connection releases its buffers. Responses may move to another buffer between two writes.
   SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
   SSL_CTX_set_options(
       context, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION | SSL_OP_CIPHER_SERVER_PREFERENCE |
@@ -113,7 +113,7 @@ static inline SSL_CTX *nt_tls_context(int is_server) {
   SSL_CTX_set_read_ahead(context, 1);
   SSL_CTX_set_security_level(context, 2);
   SSL_CTX_set_max_cert_list(context, 32 << 10);
-  // Tickets alone: what a session was is kept by the client.
+  // Sessions resume from tickets only, so the server stores none.
   SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
   SSL_CTX_set_num_tickets(context, 1);
   X509_STORE_set_check_issued(SSL_CTX_get_cert_store(context), nt_tls_is_issuer);
@@ -159,7 +159,7 @@ static inline X509 *nt_tls_read_certificate(BIO *bio) { return PEM_read_bio_X509
 static inline X509_CRL *nt_tls_read_list(BIO *bio) { return PEM_read_bio_X509_CRL(bio, NULL, nt_tls_no_password, NULL); }
 static inline X509_CRL *nt_tls_read_plain_list(BIO *bio) { return d2i_X509_CRL_bio(bio, NULL); }
 
-/// Whether the last error only says that there is nothing more of the kind. Forgets all errors.
+/// Whether the last error only reports that no further PEM block exists. Clears the error queue.
 static inline int nt_tls_was_end(void) {
   unsigned long code = ERR_peek_last_error();
   int is_end = ERR_GET_LIB(code) == ERR_LIB_PEM && ERR_GET_REASON(code) == PEM_R_NO_START_LINE;
@@ -171,7 +171,7 @@ static inline int nt_tls_was_end(void) {
 
 static inline int nt_tls_set_server_name(SSL *ssl, const char *name) { return SSL_set_tlsext_host_name(ssl, name) == 1; }
 
-/// The connection that a chain is judged for.
+/// The connection whose chain is being verified.
 static inline SSL *nt_tls_judged(X509_STORE_CTX *chain) {
   return (SSL *)X509_STORE_CTX_get_ex_data(chain, SSL_get_ex_data_X509_STORE_CTX_idx());
 }
@@ -185,8 +185,8 @@ static inline X509 *nt_tls_sent(X509_STORE_CTX *chain, int at) {
   return sk_X509_value(X509_STORE_CTX_get0_untrusted(chain), at);
 }
 
-/// The names and addresses that a certificate is for: of each '@' for an address or '=' for a name, its text, and a zero byte; as
-/// many as there is room for. Returns the length.
+/// Writes the certificate's subject alternative names, as many as fit. Each is '@' for an address or '=' for a name,
+/// its text, and a zero byte. Returns the total length.
 static inline int nt_tls_hosts(const X509 *certificate, char *text, int size) {
   GENERAL_NAMES *names = (GENERAL_NAMES *)X509_get_ext_d2i(certificate, NID_subject_alt_name, NULL, NULL);
   int length = 0;
@@ -220,14 +220,14 @@ static inline const ASN1_INTEGER *nt_tls_revoked(X509_CRL *list, int at) {
   return X509_REVOKED_get0_serialNumber(sk_X509_REVOKED_value(X509_CRL_get_REVOKED(list), at));
 }
 
-/// Seconds from now on, 0 for a time that cannot be read.
+/// The seconds from now until `time`, or 0 if it cannot be parsed.
 static inline long nt_tls_seconds_until(const ASN1_TIME *time) {
   int days = 0, seconds = 0;
   if (!time || ASN1_TIME_diff(&days, &seconds, NULL, time) != 1) return 0;
   return (long)days * 86400 + seconds;
 }
 
-// MARK: Certificates of one's own
+// MARK: Self-signed certificates
 
 static inline int nt_tls_add_extension(X509 *certificate, int kind, const char *value) {
   X509V3_CTX context;
@@ -264,7 +264,7 @@ static inline int nt_tls_add_host(GENERAL_NAMES *names, const char *host) {
 static inline int nt_tls_fill(X509 *certificate, EVP_PKEY *key, GENERAL_NAMES *names, long seconds, const char *uses) {
   unsigned char serial[16];
   if (RAND_bytes(serial, sizeof serial) != 1) return 0;
-  // A positive number that has all its bytes.
+  // Makes the serial number positive and of full length.
   serial[0] = (serial[0] & 0x7f) | 0x40;
   BIGNUM *number = BN_bin2bn(serial, sizeof serial, NULL);
   int has_serial = number && BN_to_ASN1_INTEGER(number, X509_get_serialNumber(certificate)) != NULL;
@@ -281,7 +281,7 @@ static inline int nt_tls_fill(X509 *certificate, EVP_PKEY *key, GENERAL_NAMES *n
          X509_sign(certificate, key, EVP_sha256()) > 0;
 }
 
-/// A certificate that is its own issuer, for the hosts, and its key, as PEM in the two of them. False where it cannot be made.
+/// Creates a self-signed certificate for the hosts, and writes it and its key as PEM. Returns false on failure.
 static inline int nt_tls_make_certificate(
     const char *const *hosts, int count, long seconds, int is_client_too, BIO *certificate_text, BIO *key_text) {
   EVP_PKEY *key = EVP_EC_gen("P-256");

@@ -1,12 +1,12 @@
-// Whether this kernel does what the reactor will ask of it, tried on a socket pair of our own. That the ring was set up says
-// little: 5.19 has provided buffers and refuses a multishot receive, and a sandbox may refuse what it likes.
+// Tests the reactor's io_uring operations on a private socket pair. A successful setup proves little: Linux 5.19 has
+// provided buffers but rejects a multishot receive, and a sandbox may reject any operation.
 #pragma once
 #include <unistd.h>
 
 enum { nt_probe_poll, nt_probe_receive, nt_probe_send, nt_probe_cancel, nt_probe_count };
 
-/// Takes the completions that are there off the ring. `results` gets each operation's first one, `open` loses those that
-/// have had their last.
+/// Consumes the available completions. `results` receives each operation's first result, and finished operations are
+/// removed from `open`.
 static inline void nt_ring_probe_take(struct nt_reactor_ring *_Nonnull r, int32_t *_Nonnull results,
                                       unsigned *_Nonnull open, unsigned *_Nonnull seen) {
   uint32_t head = nt_ring_head(r), tail = nt_ring_tail(r);
@@ -43,14 +43,14 @@ static inline int nt_ring_probe_pair(struct nt_reactor_ring *_Nonnull r, const i
   int32_t results[nt_probe_count] = {0};
   unsigned open = first, seen = 0;
   *refused = "io_uring_enter";
-  // A byte is there before it is asked for, so that every completion comes at once.
+  // Write a byte first, so that every operation completes at once.
   if (write(pair[1], "", 1) != 1) return -EIO;
   if (nt_ring_poll(r, pair[0], nt_probe_poll) < 0 || nt_ring_receive(r, pair[0], nt_probe_receive, 0) < 0 ||
       nt_ring_send(r, pair[0], "", 1, nt_probe_send) < 0)
     return -EBUSY;
   int rc = nt_ring_probe_wait(r, first, results, &open, &seen);
   if (rc < 0) return rc;
-  // Where the flag is ignored, one receive ends the operation.
+  // A kernel that ignores the multishot flag ends the operation after one completion. Treat that as unsupported.
   if (results[nt_probe_receive] >= 0 && !(open & 1u << nt_probe_receive)) results[nt_probe_receive] = -EOPNOTSUPP;
   if (results[nt_probe_poll] >= 0 && !(open & 1u << nt_probe_poll)) results[nt_probe_poll] = -EOPNOTSUPP;
   // Ends the poll by a cancel, and the receive by the end of the stream.
@@ -68,7 +68,7 @@ static inline int nt_ring_probe_pair(struct nt_reactor_ring *_Nonnull r, const i
   return 0;
 }
 
-/// Does each operation once. 0, or -errno and the name of what was refused; then the ring is of no use.
+/// Tries each operation once. Returns 0, or -errno and the name of the rejected operation; the ring is then unusable.
 static inline int nt_ring_probe(struct nt_reactor_ring *_Nonnull r, const char *_Nullable *_Nonnull refused) {
   int pair[2];
   *refused = "socketpair";

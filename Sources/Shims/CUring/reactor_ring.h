@@ -1,5 +1,5 @@
 // io_uring for the reactor: one ring per thread, multishot poll and receive, a ring of provided buffers.
-// Flags that liburing 2.3 knows; the kernel (6.1 on) decides at set-up what it grants.
+// Flags that liburing 2.3 knows; the kernel (6.1 on) accepts or rejects them at setup.
 #pragma once
 #include <errno.h>
 #include <poll.h>
@@ -14,7 +14,7 @@ struct nt_reactor_ring {
   uint8_t *_Nullable buffers;
   uint32_t buffer_count;
   uint32_t buffer_size;
-  /// Buffers added to the ring's tail and not yet shown to the kernel.
+  /// Buffers added to the ring's tail and not yet published to the kernel.
   uint32_t returned;
 };
 
@@ -38,15 +38,15 @@ static inline void nt_ring_return_buffer(struct nt_reactor_ring *_Nonnull r, uin
                         io_uring_buf_ring_mask(r->buffer_count), (int)r->returned++);
 }
 
-/// Shows the returned buffers to the kernel.
+/// Publishes the returned buffers to the kernel.
 static inline void nt_ring_publish_buffers(struct nt_reactor_ring *_Nonnull r) {
   if (r->returned) io_uring_buf_ring_advance(r->buffer_ring, (int)r->returned);
   r->returned = 0;
 }
 
-/// Sets the ring up with its buffers (a power of two of them); 0 or -errno, and then nothing is left open.
-/// SINGLE_ISSUER and DEFER_TASKRUN, or on older kernels COOP_TASKRUN: without them completions interrupt the thread and
-/// io_uring loses to epoll. SINGLE_ISSUER binds the ring to the thread that calls this.
+/// Sets up the ring and its buffers. `buffer_count` must be a power of two. Returns 0, or -errno with nothing left
+/// open. It uses SINGLE_ISSUER and DEFER_TASKRUN, or COOP_TASKRUN on older kernels. Without these flags, completions
+/// interrupt the thread, and io_uring is slower than epoll. SINGLE_ISSUER binds the ring to the calling thread.
 static inline int nt_ring_open(struct nt_reactor_ring *_Nonnull r, unsigned entries, unsigned completions,
                                uint32_t buffer_count, uint32_t buffer_size) {
   static const unsigned wishes[2] = {IORING_SETUP_SINGLE_ISSUER | IORING_SETUP_DEFER_TASKRUN, IORING_SETUP_COOP_TASKRUN};
@@ -100,7 +100,7 @@ static inline uint8_t *_Nonnull nt_ring_buffer(struct nt_reactor_ring *_Nonnull 
   return r->buffers + (size_t)id * r->buffer_size;
 }
 
-/// A free submission entry; a full queue is submitted first. NULL only when the kernel takes none now.
+/// A free submission entry. If the queue is full, it is submitted first. NULL if it is still full afterwards.
 static inline struct io_uring_sqe *_Nullable nt_ring_entry(struct nt_reactor_ring *_Nonnull r) {
   struct io_uring_sqe *entry = io_uring_get_sqe(&r->ring);
   if (entry) return entry;
@@ -109,7 +109,7 @@ static inline struct io_uring_sqe *_Nullable nt_ring_entry(struct nt_reactor_rin
 }
 
 // Each queues one operation: 0, or -EBUSY when the queue is full and the kernel takes none of it now.
-/// Receives what comes; with `once` no more than one buffer.
+/// A multishot receive, or with `once` a receive of one buffer.
 static inline int nt_ring_receive(struct nt_reactor_ring *_Nonnull r, int fd, uint64_t data, int once) {
   struct io_uring_sqe *entry = nt_ring_entry(r);
   if (!entry) return -EBUSY;
@@ -134,7 +134,7 @@ static inline int nt_ring_send(struct nt_reactor_ring *_Nonnull r, int fd, const
   return 0;
 }
 
-/// Completes at every edge: whenever `fd` becomes readable anew.
+/// Edge-triggered: completes whenever `fd` becomes readable.
 static inline int nt_ring_poll(struct nt_reactor_ring *_Nonnull r, int fd, uint64_t data) {
   struct io_uring_sqe *entry = nt_ring_entry(r);
   if (!entry) return -EBUSY;
@@ -152,7 +152,8 @@ static inline int nt_ring_cancel(struct nt_reactor_ring *_Nonnull r, uint64_t ta
   return 0;
 }
 
-/// Submits what is queued and waits for one completion at most so long (0 = not at all). 0 or -errno.
+/// Submits the queued operations and waits up to `timeout_ms` for a completion, or without limit if it is negative. 0
+/// or -errno.
 static inline int nt_ring_wait(struct nt_reactor_ring *_Nonnull r, int timeout_ms) {
   struct io_uring_cqe *first = NULL;
   struct __kernel_timespec time = {.tv_sec = timeout_ms / 1000, .tv_nsec = (timeout_ms % 1000) * 1000000ll};

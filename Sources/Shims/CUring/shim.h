@@ -3,8 +3,8 @@
 #ifndef _GNU_SOURCE
 #define _GNU_SOURCE
 #endif
-// liburing 2.3's header needs these before it. With __USE_XOPEN, fd_set's member would be named otherwise than in the
-// Glibc module, and Swift refuses a file that sees both.
+// liburing 2.3's header needs these first. With __USE_XOPEN, fd_set's member has another name than in the Glibc module,
+// and Swift rejects a file that imports both.
 #include <features.h>
 #pragma push_macro("__USE_XOPEN")
 #undef __USE_XOPEN

@@ -9,15 +9,15 @@
 
 #define NT_WAL_RWF_DSYNC 0x00000002
 
-/// Makes a ring that is not yet enabled: whoever enables it is its single issuer, so that the thread which opens the
-/// log need not be the one that runs it. 0 or -errno.
+/// Creates a disabled ring. The thread that enables it becomes its single issuer, so the log can be opened on another
+/// thread than the one that runs it. 0 or -errno.
 static inline int nt_wal_ring_open(struct io_uring *_Nonnull ring, unsigned entries) {
   struct io_uring_params parameters;
   memset(&parameters, 0, sizeof parameters);
   parameters.flags = IORING_SETUP_CLAMP | IORING_SETUP_R_DISABLED | IORING_SETUP_SINGLE_ISSUER;
   int result = io_uring_queue_init_params(entries, ring, &parameters);
   if (result != -EINVAL) return result;
-  // Kernels before 6.0 know no single issuer.
+  // Kernels before 6.0 do not support SINGLE_ISSUER.
   memset(&parameters, 0, sizeof parameters);
   parameters.flags = IORING_SETUP_CLAMP | IORING_SETUP_R_DISABLED;
   return io_uring_queue_init_params(entries, ring, &parameters);
@@ -86,8 +86,8 @@ static inline int nt_wal_ring_try(struct io_uring *_Nonnull ring, int file) {
   return result < 0 ? result : outcome < 0 ? outcome : 0;
 }
 
-/// Whether a write by io_uring is taken, tried on a pipe and with a ring of its own: a sandbox may let rings be made and refuse
-/// their use. 0 or -errno.
+/// Tests an io_uring write on a pipe, with a separate ring. A sandbox may allow rings to be created and reject their
+/// use. 0 or -errno.
 static inline int nt_wal_ring_probe(void) {
   struct io_uring ring;
   int ends[2];

@@ -1,10 +1,10 @@
-// libxcrypt: hashes of passwords.
+// libxcrypt: password hashing.
 #pragma once
 #include <crypt.h>
 #include <string.h>
 #include <sys/random.h>
 
-/// Where a hash is worked out: its caller gives the room, which holds secrets until it is wiped.
+/// The size of the caller's work area for a hash. It holds secrets until it is wiped.
 static const size_t nt_crypt_room = sizeof(struct crypt_data);
 
 static inline void nt_wipe(void *memory, size_t count) { explicit_bzero(memory, count); }

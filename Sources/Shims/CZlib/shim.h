@@ -1,6 +1,6 @@
-// zlib: requests that clients pack.
+// zlib: decompresses client requests.
 #pragma once
 #include <zlib.h>
 
-/// Ready to unpack gzip; inflateInit2 is a macro that Swift doesn't see.
+/// Initializes a stream for gzip. inflateInit2 is a macro, which Swift does not import.
 static inline int nt_gunzip_begin(z_stream *stream) { return inflateInit2(stream, 16 + MAX_WBITS); }

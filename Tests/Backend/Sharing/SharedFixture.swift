@@ -19,6 +19,8 @@ struct SharedFixture {
   func open(_ configure: (inout DatabaseOptions) -> Void = { _ in }) throws(DatabaseError) -> Database {
     var options = DatabaseOptions()
     options.pageSize = 512
+    // The tests of growth rely on a file that has room for several generations.
+    options.reservesAhead = true
     configure(&options)
     return try Database.open(path, options)
   }
@@ -78,7 +80,7 @@ final class Pinned {
   }
 
   deinit {
-    if reader.unpinAsksClosing() { database.letGo() }
+    if reader.unpinAndCheckClosing() { database.closeFileIfUnpinned() }
     reader.free()
   }
 

@@ -94,9 +94,9 @@ struct SharedOpeningTests {
     let reader = try fixture.reader()
     let writer = try fixture.writer()
     try writer.write(generations: 2...2)
-    #expect(writer.readersHoldingBack == [] && writer.writer.heldForEarlierReleases != nil)
+    #expect(writer.readersHoldingBack == [] && writer.writer.sharedFormat.heldForEarlierReleases != nil)
     #expect(try reader.generation == 2)
-    #expect(writer.readersHoldingBack == [] && writer.writer.heldForEarlierReleases == nil)
+    #expect(writer.readersHoldingBack == [] && writer.writer.sharedFormat.heldForEarlierReleases == nil)
     writer.close()
     #expect(throws: inUse) { try fixture.open() }
     #expect(FileLock.isInUse(fixture.path))
@@ -199,7 +199,7 @@ struct SharedOpeningTests {
   @Test func anUnknownLayout() throws {
     let writer = try fixture.writer()
     writer.readers.participant?.memory[.layout].relaxed = 9
-    #expect(throws: DatabaseError.unsupportedVersion(found: 9, supported: 1)) { try fixture.reader() }
+    #expect(throws: DatabaseError.unsupportedVersion(found: 9, supported: 2)) { try fixture.reader() }
     writer.close()
     #expect(try fixture.reader().generation == 1)
   }

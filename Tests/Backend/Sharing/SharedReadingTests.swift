@@ -167,9 +167,12 @@ struct SharedReadingTests {
   @Test func slotsAreLimited() throws {
     let writer = try fixture.writer()
     let reader = try fixture.reader()
-    let handles = try (0..<SharedMemory.slotsMax).map { _ in try reader.makeReader() }
-    #expect(throws: DatabaseError.readersFull(maximum: 8192)) { try reader.makeReader() }
-    #expect(throws: DatabaseError.readersFull(maximum: 8192)) { try fixture.reader() }
+    // Leaves the reader its first block and the last one.
+    let other = try #require(writer.readers.participant)
+    for block in 1..<SharedMemory.blocks - 1 { #expect(other.lock(block: block)) }
+    let handles = try (0..<2 * SharedMemory.blockSlots).map { _ in try reader.makeReader() }
+    #expect(throws: DatabaseError.readersFull(maximum: 114_688)) { try reader.makeReader() }
+    #expect(throws: DatabaseError.readersFull(maximum: 114_688)) { try fixture.reader() }
     for handle in handles { handle.free() }
     reader.close()
     try writer.write(generations: 1...1)

@@ -6,7 +6,8 @@ extension SharingModel.Scenario {
   private static let commit = SharingModel.Job.commit(tree: 0)
 
   static let all = [
-    commits, checkpoints, twoReaders, deadReader, successor, restart, sharedPage, twoRestarts, killedSweep,
+    commits, checkpoints, twoReaders, deadReader, successor, restart, sharedPage, twoRestarts, killedSweep, turns,
+    threeTurns, returningWriter,
   ]
 
   static let commits = Self(
@@ -48,4 +49,18 @@ extension SharingModel.Scenario {
     name: "writer killed in a sweep", lives: [[commit, .sweep], [.sweep, commit]],
     readers: [Plan(mayBeKilled: true), Plan()],
     reaches: [.sweptPin, .freedBySweep, .inheritedPin, .restartUnderPin, .reuse])
+
+  static let turns = Self(
+    name: "turns", lives: [[commit, commit, .checkpoint, .handOver], [commit]], readers: [Plan(hasClaimed: true)],
+    reaches: [.adoptedHeldPage, .adoptedFreePageUnderPin, .restartUnderPin, .reuse])
+
+  static let threeTurns = Self(
+    name: "three turns", lives: [[commit, .checkpoint, .handOver], [commit, .checkpoint, .handOver], [commit]],
+    readers: [Plan(hasClaimed: true)], reaches: [.adoptedHeldPage, .restartUnderPin, .reuse])
+
+  static let returningWriter = Self(
+    name: "a writer's second turn",
+    lives: [[commit, .checkpoint, .handOver], [.commit(tree: 1), .checkpoint], [commit]],
+    readers: [Plan(hasClaimed: true)], reaches: [.resume, .adoptedHeldPage, .restartUnderPin, .reuse],
+    firstWriterReturns: true)
 }

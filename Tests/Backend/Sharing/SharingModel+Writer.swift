@@ -5,7 +5,8 @@ extension SharingModel {
     static let process = 2
 
     enum Phase {
-      case beginJob, recover
+      case beginJob, beginTurn, recover
+      case invalidateList, writeList, validateList
       case fillDescriptor, storeCurrent, fence
       case tryLock, clearSlot, clearBit, unlock
       case scanBit, scanUsed, scanSlot
@@ -55,28 +56,31 @@ extension SharingModel.State {
 
   mutating func stepWriter(_ run: Model.Run, _ events: inout Set<Model.Event>) throws(Model.Violation) {
     switch writer.phase {
-    case .beginJob: beginJob(run, &events)
+    case .beginJob: try beginJob(run, &events)
+    case .beginTurn: beginTurn(run, &events)
     case .recover: recover(run, &events)
+    case .invalidateList, .writeList, .validateList: handOver(run)
     case .fillDescriptor, .storeCurrent, .fence: export(run)
     case .tryLock, .clearSlot, .clearBit, .unlock: sweep(run, &events)
     case .scanBit, .scanUsed, .scanSlot: if !scan(run) { try reclaim(run, &events) }
     }
   }
 
-  mutating func killWriter() {
+  mutating func killWriter(_ run: Model.Run) {
     if writer.holdsLock { isLocked[Int(writer.block)] = false }
-    writer = Model.Writer(phase: .recover, life: writer.life + 1)
+    writer = Model.Writer(phase: run.scenario.takesTurns ? .beginTurn : .recover, life: writer.life + 1)
   }
 
-  private mutating func beginJob(_ run: Model.Run, _ events: inout Set<Model.Event>) {
+  private mutating func beginJob(_ run: Model.Run, _ events: inout Set<Model.Event>) throws(Model.Violation) {
     let jobs = run.scenario.lives[Int(writer.life)]
     guard writer.nextJob < jobs.count else { return }
     switch jobs[Int(writer.nextJob)] {
-    case .commit(let tree): writePage(of: tree, &events)
+    case .commit(let tree): try writePage(of: tree, &events)
     case .checkpoint:
       guard memory.isDrained(process) else { return }
       durable = writer.snapshot
       writer.phase = .scanBit
+    case .handOver: writer.phase = .invalidateList
     case .sweep:
       writer.sweepsAlone = run.scenario.readers.indices.allSatisfy { readers[$0].phase == .ended }
       writer.phase = run.mutant == .noSweep ? .scanBit : .tryLock
@@ -85,9 +89,13 @@ extension SharingModel.State {
   }
 
   /// Copies a tree's page to the lowest free page, or to a new one.
-  private mutating func writePage(of tree: Int, _ events: inout Set<Model.Event>) {
+  private mutating func writePage(of tree: Int, _ events: inout Set<Model.Event>) throws(Model.Violation) {
     let limit = Int(writer.snapshot.limit)
     let page = (0..<limit).first { writer.isFree[$0] } ?? limit
+    // A writer that repeats a transaction's number would leave the same word in the page.
+    for id in readers.indices where readers[id].phase == .read {
+      if (0..<Model.trees).contains(where: { Model.Root(readers[id].copy[$0]).page == page }) { throw .wrongPage }
+    }
     if page == limit { writer.snapshot.limit += 1 } else { events.insert(.reuse) }
     let old = writer.snapshot.roots[tree]
     let transaction = writer.snapshot.transaction + 1
@@ -104,14 +112,14 @@ extension SharingModel.State {
   private mutating func recover(_ run: Model.Run, _ events: inout Set<Model.Event>) {
     let current = memory[.current]
     writer.inheritedLimit = max(durable.limit, memory[.descriptor(current.value, word: Model.trees)].value)
-    durable.transaction = (durable.transaction / Model.transactionsPerLife + 1) * Model.transactionsPerLife
+    durable.transaction = (durable.transaction / Model.transactionsPerOpen + 1) * Model.transactionsPerOpen
     // The next restart learns from this export which pages old readers may still use.
     if run.mutant != .restartExportsCheckpointLimit { durable.limit = writer.inheritedLimit }
     writer.snapshot = durable
     writer.descriptor = run.mutant == .restartFillsFirstDescriptor ? 0 : current.value ^ 1
     writer.phase = .fillDescriptor
     for id in readers.indices where readers[id].phase == .read {
-      let lives = (durable.transaction - readers[id].pinned.transaction - 1) / Model.transactionsPerLife + 1
+      let lives = (durable.transaction - readers[id].pinned.transaction - 1) / Model.transactionsPerOpen + 1
       events.insert(lives == 1 ? .restartUnderPin : .twoRestartsUnderPin)
     }
   }

@@ -1,4 +1,4 @@
-// A model of the protocol between one writer process and its reader processes. It shares no code with the engine.
+// A model of the protocol between writer processes and their reader processes. It shares no code with the engine.
 //
 // A step is at most one access to shared memory. Every process has a store buffer, and may be killed between any two
 // steps. The database has two trees of one page each, so consecutive snapshots share a page.
@@ -12,7 +12,7 @@ enum SharingModel {
   static let pages = 8
   static let blocks = 2
   static let slots = 2
-  static let transactionsPerLife: UInt8 = 8
+  static let transactionsPerOpen: UInt8 = 8
 
   enum Ordering: CaseIterable {
     /// Stores reach memory in program order, as on x86.
@@ -26,6 +26,7 @@ enum SharingModel {
     case noReaderFence, noWriterFence, noReload, noRestartProtection, unlockedClearing
     case relaxedPublication, usedNotRaised, bitClearedAfterUnlock, noSweep
     case restartFillsFirstDescriptor, restartExportsCheckpointLimit
+    case listIgnored, listValidEarly, staleListTrusted, unsyncedExportIgnored, alwaysResumed
   }
 
   enum Violation: Error {
@@ -41,11 +42,14 @@ enum SharingModel {
   enum Event {
     case retry, cachedDescriptor, secondSlot, twoPins, reuse, heldForReader
     case restartUnderPin, twoRestartsUnderPin, sweptPin, freedBySweep, inheritedPin
+    case resume, adoptedHeldPage, adoptedFreePageUnderPin
   }
 
   enum Job: Equatable {
     case commit(tree: Int)
     case checkpoint, sweep
+    /// Ends a turn. It follows a checkpoint, and is the last job of its life.
+    case handOver
   }
 
   struct ReaderPlan {
@@ -59,11 +63,14 @@ enum SharingModel {
 
   struct Scenario {
     var name: String
-    /// The jobs of each writer process. Each but the last is killed at any step, and the next one restarts.
+    /// The jobs of each writer process. Each but the last is killed at any step, and the next one takes over.
     var lives: [[Job]]
     /// At most two. Readers of one block claim it in this order.
     var readers: [ReaderPlan]
     var reaches: Set<Event>
+    /// Whether the last life is another turn of the first one's process.
+    var firstWriterReturns = false
+    var takesTurns: Bool { lives.contains { $0.contains(.handOver) } }
   }
 
   struct Run {
@@ -87,6 +94,7 @@ enum SharingModel {
     var isLocked = InlineArray<2, Bool>(repeating: false)
     /// The checkpoint in the file. It survives the writer.
     var durable = Snapshot()
+    var turns = Turns(taken: 1)
   }
 }
 
@@ -140,7 +148,7 @@ extension SharingModel.State {
   mutating func apply(_ move: Model.Move, _ run: Model.Run, _ events: inout Set<Model.Event>) throws(Model.Violation) {
     switch move {
     case .writerStep: try stepWriter(run, &events)
-    case .killWriter: killWriter()
+    case .killWriter: killWriter(run)
     case .readerStep(let id): stepReader(Int(id), run, &events)
     case .killReader(let id): endReader(Int(id), run)
     case .drain(let process, let index): memory.drain(Int(process), index: Int(index))

@@ -22,6 +22,9 @@ struct SharingModelTests {
     (.noRestartProtection, .restart), (.restartFillsFirstDescriptor, .restart),
     (.restartExportsCheckpointLimit, .twoRestarts),
     (.unlockedClearing, .successor), (.bitClearedAfterUnlock, .successor), (.noSweep, .deadReader),
+    (.listIgnored, .turns), (.listValidEarly, .turns), (.staleListTrusted, .threeTurns),
+    (.unsyncedExportIgnored, .threeTurns),
+    (.alwaysResumed, .returningWriter),
   ]
 
   @Test(arguments: mutants) func mutantIsCaught(mutant: Model.Mutant, scenario: Model.Scenario) {

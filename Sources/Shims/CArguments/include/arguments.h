@@ -1,10 +1,10 @@
-// The words that the process was started with, as main gets them.
+// The process's command-line arguments, as main receives them.
 #pragma once
 
 int nt_argument_count(void);
 
-/// NULL where there are not so many.
+/// NULL if the index is out of range.
 const char *nt_argument(int at);
 
-/// Overwrites the end of a word, from the byte `from` on: `ps` shows an x there.
+/// Overwrites an argument from the byte `from` on. `ps` shows an x there.
 void nt_hide_argument(int at, int from);

@@ -1,4 +1,4 @@
-// Questions to the domain name system that getaddrinfo does not ask.
+// DNS queries that getaddrinfo does not offer.
 #pragma once
 #include <arpa/inet.h>
 #include <arpa/nameser.h>
@@ -9,8 +9,9 @@
 #include <stdint.h>
 #include <string.h>
 
-/// Queries the records of one type, applying the search list to a relative name. Returns the response's length: 0 if there are no
-/// such records, below 0 if no server responded. `port`: of a name server on this machine, in tests; 0 = the system's.
+/// Queries the DNS records of one type, applying the search list to a relative name. Returns the response's length, 0
+/// if there are no such records, or a negative number if no server responded. If `port` is 0, it asks the system's name
+/// servers. Tests pass the port of a name server on this machine.
 static inline int nt_ask_for_records(
     const char *_Nonnull name, uint16_t type, uint16_t port, unsigned char *_Nonnull answer, int size) {
   struct __res_state state;

@@ -8,10 +8,11 @@
 #endif
 
 #if defined(__x86_64__)
-/// The crc of what lies in three lanes of `lane` bytes side by side. The instruction takes three cycles and a new one can
-/// begin each cycle: one lane alone leaves two thirds of the unit idle. Multiplying by x^(8·lane − 33) and x^(16·lane − 33)
-/// modulo the polynomial, which `near` and `far` are, moves a lane's crc past the bytes behind it; the instruction that
-/// reduces the product does the missing 33 steps. Each `step` of a lane fetches as much of `one` and `other` as it reads.
+/// The CRC of three consecutive lanes of `lane` bytes, computed in parallel. The instruction has a latency of three
+/// cycles and a throughput of one, so a single lane would leave the unit two thirds idle. `near` and `far` are
+/// x^(8·lane − 33) and x^(16·lane − 33) modulo the polynomial. Multiplying by them shifts a lane's CRC past the bytes
+/// that follow it, and the reducing instruction supplies the missing 33 steps. Each `step` prefetches as many bytes of
+/// `one` and `other` as it reads.
 __attribute__((target("sse4.2,pclmul"), always_inline)) static inline uint64_t nt_crc32c_lanes(
     uint64_t crc, const uint8_t *_Nonnull b, size_t lane, size_t step, uint32_t near, uint32_t far,
     const char *_Nullable one, const char *_Nullable other) {
@@ -127,8 +128,8 @@ __attribute__((noinline)) static inline uint32_t nt_crc32c_soft(uint32_t crc, co
   return ~c;
 }
 
-/// `nt_crc32c`, during which n bytes each at `one` and `other` come into the caches. A checksum leaves the memory idle, and
-/// prefetches in a row stall as soon as the processor has no room for more.
+/// `nt_crc32c` that also prefetches n bytes each at `one` and `other`. The prefetches are spread over the computation,
+/// during which the memory bus is idle. Issued all at once, they would stall when the CPU's miss buffers are full.
 static inline uint32_t nt_crc32c_fetching(
     uint32_t crc, const void *_Nonnull p, size_t n, const void *_Nullable one, const void *_Nullable other) {
 #if defined(__x86_64__)

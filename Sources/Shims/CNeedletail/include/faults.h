@@ -1,5 +1,5 @@
-// What a program says when a page of a mapped file cannot be read: the kernel has no other way to tell than SIGBUS. For
-// programs alone: a library leaves signals to its user.
+// Reports an unreadable page of a mapped file, which the kernel signals only by SIGBUS. For executables only: a library
+// must leave signal handling to its host.
 #pragma once
 #include <fcntl.h>
 #include <signal.h>
@@ -25,7 +25,7 @@ static inline size_t nt_append_number(char *_Nonnull line, size_t at, size_t roo
   return nt_append(line, at, room, digits + first);
 }
 
-/// One number of a line of /proc/self/maps, behind which `line` goes on.
+/// Parses a hexadecimal number in a line of /proc/self/maps, and advances `line` past it.
 static inline uint64_t nt_hex(const char *_Nonnull *_Nonnull line) {
   uint64_t value = 0;
   for (;; (*line)++) {
@@ -36,7 +36,8 @@ static inline uint64_t nt_hex(const char *_Nonnull *_Nonnull line) {
   }
 }
 
-/// "START-END PERMISSIONS OFFSET DEVICE INODE   PATH": whether `address` is in that mapping of a file. Says where.
+/// Whether the line "START-END PERMISSIONS OFFSET DEVICE INODE PATH" maps a file at `address`. If so, sets `path` and
+/// `offset`.
 static inline int nt_is_mapped_here(
     const char *_Nonnull line, uint64_t address, const char *_Nullable *_Nonnull path, uint64_t *_Nonnull offset) {
   const uint64_t start = nt_hex(&line);
@@ -49,7 +50,7 @@ static inline int nt_is_mapped_here(
   return 1;
 }
 
-/// Finds the file that is mapped at an address. Only calls that a signal handler may make.
+/// Finds the file that is mapped at an address. Async-signal-safe.
 static inline int nt_find_mapping(uint64_t address, char *_Nonnull line, size_t room, uint64_t *_Nonnull offset) {
   const int maps = open("/proc/self/maps", O_RDONLY | O_CLOEXEC);
   if (maps < 0) return 0;
@@ -77,12 +78,12 @@ static inline int nt_find_mapping(uint64_t address, char *_Nonnull line, size_t 
 static inline void nt_report_fault(int signal, siginfo_t *_Nonnull info, void *_Nullable context) {
   (void)context;
   static int reporting;
-  // Another thread tells already, and ends the process.
+  // Another thread is already reporting, and will exit the process.
   if (__atomic_exchange_n(&reporting, 1, __ATOMIC_SEQ_CST)) for (;;) pause();
   static char path[4352], text[8192];
   uint64_t offset = 0;
   if (!nt_find_mapping((uint64_t)(uintptr_t)info->si_addr, path, sizeof path, &offset)) {
-    // No file's page: what happens without a handler.
+    // The address is not in a mapped file, so the default action applies.
     struct sigaction standard = {.sa_handler = SIG_DFL};
     sigaction(signal, &standard, NULL);
     raise(signal);
@@ -104,7 +105,7 @@ static inline void nt_report_fault(int signal, siginfo_t *_Nonnull info, void *_
   _exit(1);
 }
 
-/// From now on an unreadable page ends the process with status 1 and a line that names it.
+/// Installs the handler: an unreadable page then exits the process with status 1 and a message that names the page.
 static inline int nt_report_unreadable_pages(size_t page_size) {
   nt_fault_page_size = page_size;
   struct sigaction action = {.sa_sigaction = nt_report_fault, .sa_flags = SA_SIGINFO};

@@ -1,4 +1,4 @@
-// Files: the calls whose Swift overlay lacks them or loses flags.
+// File system calls that Swift's Glibc module lacks, or whose flags it lacks.
 #pragma once
 #include <errno.h>
 #include <fcntl.h>
@@ -30,7 +30,7 @@
 #define NT_O_DIRECT 040000
 #endif
 
-/// Opens relative to a directory; the number of the descriptor or -errno.
+/// Opens relative to a directory. Returns the descriptor or -errno.
 static inline int nt_openat(int directory, const char *_Nonnull name, int flags, unsigned mode) {
   for (;;) {
     int fd = openat(directory, name, flags | O_CLOEXEC, (mode_t)mode);
@@ -39,7 +39,7 @@ static inline int nt_openat(int directory, const char *_Nonnull name, int flags,
   }
 }
 
-/// pwrite of all-or-a-part; bytes written or -errno. Retries EINTR, which writes nothing.
+/// Returns the bytes written, which may be fewer than `count`, or -errno. Retries EINTR, which writes nothing.
 static inline ssize_t nt_pwrite(int fd, const void *_Nonnull bytes, size_t count, int64_t offset) {
   for (;;) {
     ssize_t n = pwrite(fd, bytes, count, (off_t)offset);
@@ -73,7 +73,6 @@ static inline ssize_t nt_pread(int fd, void *_Nonnull bytes, size_t count, int64
 
 /// fsync, once: after an error Linux may forget what failed, so a second call proves nothing. 0 or -errno.
 static inline int nt_fsync(int fd) { return fsync(fd) == 0 ? 0 : -errno; }
-static inline int nt_fdatasync(int fd) { return fdatasync(fd) == 0 ? 0 : -errno; }
 
 /// Reserves the blocks of a file and sets its size; where the file system cannot, sets the size alone. 0 or -errno.
 static inline int nt_reserve(int fd, int64_t size) {
@@ -91,8 +90,8 @@ static inline int64_t nt_file_size(int fd) {
   return fstat(fd, &status) == 0 ? (int64_t)status.st_size : -(int64_t)errno;
 }
 
-/// Where the next bytes begin that were ever written, at or after `offset`: `offset` itself where the file system can't tell,
-/// and INT64_MAX where there are none. Bytes before it read as zeros.
+/// The offset of the first data at or after `offset`, or INT64_MAX if there is none. Bytes before it read as zeros.
+/// Returns `offset` if the file system cannot report holes.
 static inline int64_t nt_next_data(int fd, int64_t offset) {
   off_t found = lseek(fd, offset, NT_SEEK_DATA);
   if (found >= 0) return found;
@@ -133,8 +132,8 @@ static inline void nt_signal_raise(int fd) {
   (void)ignored;
 }
 
-/// Has btrfs overwrite this new, empty file in place, so that what is reserved stays enough when the disk is full. Its own
-/// checksums go with that; ours are in the files. Other file systems know no such flag.
+/// Disables copy-on-write for a new, empty file on btrfs, so that overwrites of reserved space succeed on a full disk.
+/// That also disables btrfs's checksums, but the files have their own. Does nothing on other file systems.
 static inline void nt_overwrite_in_place(int fd) {
   struct statfs status;
   int flags = 0;
@@ -142,6 +141,18 @@ static inline void nt_overwrite_in_place(int fd) {
   if (ioctl(fd, NT_IOC_GETFLAGS, &flags) != 0) return;
   flags |= NT_NOCOW_FL;
   (void)ioctl(fd, NT_IOC_SETFLAGS, &flags);
+}
+
+/// `nt_overwrite_in_place` for a file whose contents are not needed, also through an overlay. btrfs ignores the flag
+/// unless the file is empty, so this may empty it.
+static inline void nt_overwrite_in_place_discarding(int fd) {
+  struct statfs status;
+  int flags = 0;
+  if (fstatfs(fd, &status) != 0 || ((uint32_t)status.f_type != 0x9123683E && status.f_type != 0x794C7630)) return;
+  if (ioctl(fd, NT_IOC_GETFLAGS, &flags) != 0 || flags & NT_NOCOW_FL) return;
+  int wanted = (flags | NT_NOCOW_FL) & ~0x4;  // FS_COMPR_FL excludes it
+  if (ioctl(fd, NT_IOC_SETFLAGS, &wanted) != 0 || ioctl(fd, NT_IOC_GETFLAGS, &flags) != 0 || flags & NT_NOCOW_FL) return;
+  if (ftruncate(fd, 0) == 0) (void)ioctl(fd, NT_IOC_SETFLAGS, &wanted);
 }
 
 /// Sets or removes an open file description lock on `count` bytes, or to the end if that is 0. Does not wait. 0 or -errno.
@@ -157,7 +168,8 @@ static inline int nt_bytes_are_locked(int fd, int type, int64_t start, int64_t c
   return fcntl(fd, NT_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK && lock.l_len != 0;
 }
 
-/// Whether other hosts may have the file open, with page caches of their own. FUSE counts, because it hides what is behind it.
+/// Whether other hosts may have the file open, with page caches of their own. FUSE counts, because it hides the
+/// underlying file system.
 static inline int nt_is_on_network(int fd) {
   struct statfs status;
   if (fstatfs(fd, &status) != 0) return 0;
@@ -179,8 +191,8 @@ static inline int nt_is_on_network(int fd) {
   }
 }
 
-/// Whether an overwrite of a file's allocated part never needs new space: ext2 to ext4. Not XFS, where a plain `cp` has two
-/// files share their blocks until one is written, nor file systems that copy on write, nor any we do not know.
+/// Whether overwriting allocated blocks never needs new space. True only for ext2 to ext4. On XFS, a plain `cp` makes
+/// two files share their blocks until one is written.
 static inline int nt_overwrites_in_place(int fd) {
   struct statfs status;
   return fstatfs(fd, &status) == 0 && status.f_type == 0xEF53;
@@ -191,6 +203,16 @@ static inline int nt_is_dirty(int fd, uint64_t offset) {
   uint64_t range[2] = {offset, 1};
   struct { uint64_t cached, dirty, writeback, evicted, recently_evicted; } pages;
   return syscall(NT_SYS_CACHESTAT, fd, range, &pages, 0) == 0 ? pages.dirty > 0 : -1;
+}
+
+static inline int nt_is_overlay(int fd) {
+  struct statfs status;
+  return fstatfs(fd, &status) == 0 && status.f_type == 0x794C7630;
+}
+
+/// Makes `fd` a copy of `source` that is closed on exec. 0 or -errno.
+static inline int nt_replace_descriptor(int fd, int source) {
+  return syscall(SYS_dup3, source, fd, O_CLOEXEC) >= 0 ? 0 : -errno;
 }
 
 static inline int nt_is_tmpfs(int fd) {

@@ -1,9 +1,9 @@
-// Search among heads: the 64-bit keys of a page, ascending, eight bytes of each entry (layouts: Sources/Backend/Pages).
-// Counting how many are smaller than a target takes a comparison for each and no branch that could be predicted wrong;
-// AVX2 makes that four a comparison, and NEON two.
+// Searches a page's key heads: ascending 64-bit integers, one for each entry (layouts: Sources/Backend/Pages). Counting
+// the heads below a target takes one comparison each and no unpredictable branch. AVX2 compares four at a time, and
+// NEON two.
 //
-// With the tree in cache a get over 1M records takes 90 ns with these and 110 without (the rest of the quick path included);
-// out of cache it waits for memory, and the gain is lost in the noise but for batched lookups, whose misses overlap.
+// With the tree in the CPU cache, a get over 1M records takes 90 ns with these and 110 ns without. Otherwise memory
+// latency dominates, and only batched lookups gain measurably.
 #pragma once
 #include <stddef.h>
 #include <stdint.h>
@@ -21,15 +21,15 @@ static inline size_t nt_count_below_scalar(const uint64_t *_Nonnull heads, size_
 #if defined(__x86_64__)
 #define NT_AVX2 __attribute__((target("avx2,bmi,bmi2,popcnt")))
 
-/// Bits 0 to 3: which of four heads are smaller than `target`, which has its top bit turned round. AVX2 compares signed
-/// integers: turning the top bits round makes that the unsigned order.
+/// Bits 0 to 3 show which of four heads are smaller than `target`, whose top bit is flipped. AVX2 compares signed
+/// integers, and flipping the top bits gives the unsigned order.
 NT_AVX2 static inline __attribute__((always_inline)) unsigned nt_below_4(
     const uint64_t *_Nonnull heads, __m256i target, __m256i top) {
   const __m256i some = _mm256_xor_si256(_mm256_loadu_si256((const __m256i *)heads), top);
   return (unsigned)_mm256_movemask_pd(_mm256_castsi256_pd(_mm256_cmpgt_epi64(target, some)));
 }
 
-/// As the scalar one, but it always reads 16 heads: the caller knows that the bytes behind the last one are the page's.
+/// Like the scalar version, but always reads 16 heads. The caller guarantees that they are inside the page.
 NT_AVX2 static inline __attribute__((always_inline)) size_t nt_count_below_avx2(
     const uint64_t *_Nonnull heads, size_t count, uint64_t target) {
   const __m256i top = _mm256_set1_epi64x(INT64_MIN);
@@ -115,8 +115,9 @@ static inline int nt_has_avx2(void) {
 #endif
 }
 
-// What the engine calls. The pages are at least 512 bytes long. A branch has `13 n + 128` bytes or more, a leaf its heads
-// and a slot of 2 bytes for each: then all that is read lies inside, the 16 heads of a last short block included.
+// The engine's entry points. The caller guarantees that the page has at least 512 bytes, that a branch of n separators
+// has at least `13 n + 128` bytes, and that a leaf has space for its heads and their 2-byte slots. All reads then stay
+// inside the page, including the 16 heads of a short last block.
 
 /// Which block of 16 heads of a branch of n separators holds the first head not smaller than `target`, by the samples.
 static inline size_t nt_find_block(const void *_Nonnull page, size_t n, uint64_t target) {

@@ -1,19 +1,19 @@
-// The steps of lookups, one or many at once: each ends by fetching what the next one reads, so that the cache misses of
-// many overlap. In C, because Swift can't inline the searches of heads.h, which want a better processor than the program
-// is compiled for.
+// The steps of the fast path of gets, for one lookup or many. Each step prefetches for the next, so that the cache
+// misses of many lookups overlap. They are in C because Swift cannot inline the searches of heads.h, which use CPU
+// features beyond the compilation target.
 //
-// Every read is inside the mapping whatever the pages hold. What is not as it mostly is ends a lookup here: the caller goes
-// that way again with care (Sources/Backend/Tree/Lookup.swift).
+// Every read stays inside the mapping, whatever the pages contain. Any uncommon case ends the lookup, and the caller
+// repeats it on the checked path (Sources/Backend/Tree/Lookup.swift).
 #pragma once
 #include "heads.h"
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>
 
-/// Where the pages are, and which of them were found intact; see `PageSource`.
+/// The mapping and its verified pages; see `PageSource`.
 struct nt_pages {
   const void *_Nonnull base;
-  /// Nil: whoever reads does not ask.
+  /// NULL if reads do not verify pages.
   const void *_Nullable verified;
   uint64_t shift;
   uint32_t limit, size;
@@ -23,16 +23,16 @@ enum nt_lookup_state {
   NT_ON_ITS_WAY = 0,
   /// There is no such key.
   NT_MISSING = 1,
-  /// A reason to look again with care.
+  /// The lookup must be repeated on the checked path.
   NT_UNUSUAL = 2,
-  /// In `block`, a separator has the key's head: their tails tell which child it is.
+  /// A separator in the block has the key's head, so the tails determine the child.
   NT_TIED = 3,
 };
 
 struct nt_lookup {
   const void *_Nonnull key;
   const void *_Nonnull page;
-  /// The key's first bytes behind the page's prefix.
+  /// The key's first 8 bytes after the page's prefix.
   uint64_t head;
   uint32_t length;
   uint32_t id;
@@ -60,7 +60,8 @@ NT_INLINE uint64_t nt_key_head(const char *_Nonnull key, uint32_t prefix, uint32
   return head;
 }
 
-/// The page is the one its parent means, was found intact before, and its arrays take no more than it has.
+/// Checks that the page has the expected number and kind, has been verified, and contains its arrays. Sets the lookup's
+/// head.
 NT_INLINE int nt_enter(
     const struct nt_pages *_Nonnull pages, struct nt_lookup *_Nonnull lookup, uint16_t kind, uint32_t bytes) {
   const char *page = (const char *)lookup->page;
@@ -82,7 +83,7 @@ NT_INLINE const char *_Nonnull nt_branch_heads(const char *_Nonnull page, uint32
   return page + ((32 + (n >> 4) * 8 + 63) & ~63u);
 }
 
-/// Which block of the branch, by its samples.
+/// Finds the branch's block of heads from its samples.
 NT_INLINE void nt_step_to_block(
     const struct nt_pages *_Nonnull pages, struct nt_lookup *_Nonnull lookup, int level, nt_count_below _Nonnull below) {
   const char *page = (const char *)lookup->page;
@@ -104,7 +105,7 @@ NT_INLINE void nt_step_to_block(
   __builtin_prefetch(children + 63, 0, 3);
 }
 
-/// The lines that are read first of a page below a branch of `level`.
+/// Prefetches the first cache lines of a child of a branch of `level`.
 NT_INLINE const char *_Nonnull nt_fetch_page(const struct nt_pages *_Nonnull pages, uint32_t id, int level) {
   const char *page = (const char *)pages->base + ((uint64_t)id << pages->shift);
   __builtin_prefetch(page, 0, 3);
@@ -113,7 +114,7 @@ NT_INLINE const char *_Nonnull nt_fetch_page(const struct nt_pages *_Nonnull pag
   return page;
 }
 
-/// The child.
+/// Finds the child within the block.
 NT_INLINE void nt_step_to_child(
     const struct nt_pages *_Nonnull pages, struct nt_lookup *_Nonnull lookup, int level, nt_count_below _Nonnull below) {
   const uint32_t n = nt_u16((const char *)lookup->page + 20), first = lookup->place * 16, left = n - first;
@@ -122,7 +123,7 @@ NT_INLINE void nt_step_to_child(
       first + (uint32_t)below((const uint64_t *)(heads + first * 8), left < 16 ? left : 16, lookup->head);
   if (i < n && nt_u64(heads + i * 8) == lookup->head) {
     lookup->state = NT_TIED;
-    // Mostly the separator is the key itself: the child behind it comes while their tails are compared.
+    // The separator is often the key itself, so prefetch the child after it while the tails are compared.
     const uint32_t likely = nt_u32(heads + n * 8 + i * 4 + 4);
     if (likely < pages->limit) nt_fetch_page(pages, likely, level);
     return;
@@ -136,7 +137,7 @@ NT_INLINE void nt_step_to_child(
   lookup->page = nt_fetch_page(pages, id, level);
 }
 
-/// The record whose head is the key's.
+/// Finds the first record with the key's head.
 NT_INLINE void nt_step_to_record(
     const struct nt_pages *_Nonnull pages, struct nt_lookup *_Nonnull lookup, nt_count_below _Nonnull below) {
   const char *page = (const char *)lookup->page;
@@ -159,7 +160,7 @@ NT_INLINE void nt_step_to_record(
   else __builtin_prefetch(page + lookup->place, 0, 3);
 }
 
-/// The steps of all that are on their way, and the whole way of one, in functions for each way to search.
+/// Defines the batched steps and the single descent for one instruction set.
 #define NT_LOOKUPS(way, attributes)                                                                                   \
   attributes static inline int nt_find_children_##way(                                                                \
       const struct nt_pages *_Nonnull pages, struct nt_lookup *_Nonnull lookups, size_t count, int level) {           \
@@ -201,19 +202,19 @@ NT_LOOKUPS(neon, )
 #define NT_CALL(function, ...) return function##_scalar(__VA_ARGS__)
 #endif
 
-/// From branches of `level` to the pages below them. Not 0 where a lookup is tied.
+/// Advances lookups from branches of `level` to their children. Returns nonzero if a lookup is tied.
 static inline int nt_find_children(
     const struct nt_pages *_Nonnull pages, struct nt_lookup *_Nonnull lookups, size_t count, int level) {
   NT_CALL(nt_find_children, pages, lookups, count, level);
 }
 
-/// From leaves to the records in them.
+/// Advances lookups from leaves to their records.
 static inline void nt_find_records(
     const struct nt_pages *_Nonnull pages, struct nt_lookup *_Nonnull lookups, size_t count) {
   NT_CALL(nt_find_records, pages, lookups, count);
 }
 
-/// One lookup from a branch of `level` down to its leaf: 0, or the level that it ended at.
+/// Advances one lookup from a branch of `level` to its leaf. Returns 0, or the level at which it stopped.
 static inline int nt_find_leaf(const struct nt_pages *_Nonnull pages, struct nt_lookup *_Nonnull lookup, int level) {
   NT_CALL(nt_find_leaf, pages, lookup, level);
 }

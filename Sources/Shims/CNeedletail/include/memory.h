@@ -23,14 +23,14 @@ static inline int nt_one_in_eight(void) {
   return ticks * 0x9e3779b97f4a7c15ull >> 61 == 0;
 }
 
-/// Registers the process for private expedited membarriers. 0, or -1 where the kernel or a sandbox refuses.
+/// Registers the process for private expedited membarriers. Returns 0, or -1 if the kernel or a sandbox rejects it.
 static inline int nt_membarrier_register(void) { return (int)syscall(SYS_membarrier, 1 << 4, 0, 0); }
 
 /// Every running thread of this process passes a full barrier before this returns.
 static inline int nt_membarrier(void) { return (int)syscall(SYS_membarrier, 1 << 3, 0, 0); }
 
-/// Copies a page to where no one will soon read all of it: past the caches, which saves reading what is overwritten and
-/// keeps what readers use in them. `nt_store_fence` before anyone is told of it.
+/// Copies a page with non-temporal stores, which avoid reading the destination and evicting the readers' cache lines.
+/// Call `nt_store_fence` before publishing the page.
 static inline void nt_store_page(void *_Nonnull to, const void *_Nonnull from, size_t n) {
 #if defined(__x86_64__)
   typedef long long pair __attribute__((vector_size(16)));
@@ -52,5 +52,5 @@ static inline void nt_store_fence(void) {
 #endif
 }
 
-/// Gives memory that the allocator keeps free back to the system. Whoever allocates in the same arena waits for it.
+/// Returns the allocator's free memory to the system. Allocations in the same arena wait meanwhile.
 static inline void nt_trim_memory(void) { malloc_trim(0); }

@@ -1,11 +1,12 @@
-// Umbrella of the header-only C shims: what Swift cannot say, as static inline functions.
-// One umbrella, because SwiftPM's incremental builds notice a change of this file only.
+// The umbrella header of the C shims: static inline functions for what Swift cannot express. There is one umbrella,
+// because SwiftPM's incremental builds notice changes to this file only.
 #pragma once
 #include "memory.h"
 #include "crc32c.h"
 #include "heads.h"
 #include "lookups.h"
 #include "files.h"
+#include "forks.h"
 #include "faults.h"
 #include "sockets.h"
 #include "threads.h"

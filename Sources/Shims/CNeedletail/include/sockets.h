@@ -1,4 +1,4 @@
-// Sockets, epoll and eventfd. Every call returns -errno instead of setting errno, and retries EINTR itself.
+// Sockets, epoll and eventfd. Errors are returned as -errno unless noted. Accepts, receives and sends retry EINTR.
 #pragma once
 #include <arpa/inet.h>
 #include <errno.h>
@@ -26,7 +26,7 @@ static inline int nt_set_blocking(int fd, int blocking) {
   return fcntl(fd, F_SETFL, blocking ? flags & ~O_NONBLOCK : flags | O_NONBLOCK) < 0 ? -errno : 0;
 }
 
-/// A listening stream socket on the address, or -errno. With a backlog below 0 it has the address, and does not listen yet.
+/// Returns a listening stream socket, or -errno. With a negative backlog, the socket is bound but does not listen yet.
 static inline int nt_listen(const struct sockaddr *_Nonnull address, socklen_t length, int backlog) {
   int fd = socket(address->sa_family, SOCK_STREAM | SOCK_CLOEXEC, 0), one = 1, error;
   if (fd < 0) return -errno;
@@ -47,7 +47,7 @@ static inline int nt_unix_address(struct sockaddr_un *_Nonnull address, const ch
   return 0;
 }
 
-/// A listening unix socket. A socket file that nobody listens on any more is replaced, one in use is EADDRINUSE.
+/// Returns a listening unix socket. A stale socket file is replaced, and one in use gives EADDRINUSE.
 static inline int nt_listen_unix(const char *_Nonnull path, int backlog) {
   struct sockaddr_un address;
   struct stat status;
@@ -82,7 +82,7 @@ static inline int nt_is_unix_socket(int fd) {
   return getsockname(fd, (struct sockaddr *)&address, &length) == 0 && address.ss_family == AF_UNIX;
 }
 
-/// The port a listening TCP socket got, 0 for others.
+/// The local port of a TCP socket, or 0 for other sockets.
 static inline int nt_local_port(int fd) {
   struct sockaddr_storage address;
   socklen_t length = sizeof address;
@@ -92,7 +92,7 @@ static inline int nt_local_port(int fd) {
   return 0;
 }
 
-/// The path of a unix socket's listener, ended by a zero byte; its length, 0 for others.
+/// Copies the zero-terminated local path of a unix socket. Returns its length, or 0 for other sockets.
 static inline int nt_local_path(int fd, char *_Nonnull text, int size) {
   struct sockaddr_un address;
   socklen_t length = sizeof address;
@@ -105,8 +105,8 @@ static inline int nt_local_path(int fd, char *_Nonnull text, int size) {
   return count;
 }
 
-/// Answers leave at once, and a peer that vanished without a word is noticed after about a minute.
-/// Harmless errors on unix sockets are ignored.
+/// Sets TCP_NODELAY, and keepalives that detect a dead peer after about a minute. Errors, as on unix sockets, are
+/// ignored.
 static inline void nt_tune_stream(int fd) {
   int one = 1, idle = 30, interval = 10, count = 3;
   setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
@@ -131,7 +131,7 @@ static inline long nt_receive(int fd, void *_Nonnull bytes, size_t count) {
   return n < 0 ? -errno : n;
 }
 
-/// The same without taking them: they come again.
+/// The same, without consuming the bytes.
 static inline long nt_peek(int fd, void *_Nonnull bytes, size_t count) {
   ssize_t n;
   do n = recv(fd, bytes, count, MSG_DONTWAIT | MSG_PEEK);
@@ -139,10 +139,10 @@ static inline long nt_peek(int fd, void *_Nonnull bytes, size_t count) {
   return n < 0 ? -errno : n;
 }
 
-/// Whether the peer is there: 0; has sent its last, which a socket that was closed and one that still listens have in
-/// common: 1; or is surely gone: 2. Whatever of its bytes is still to be read.
+/// Returns 0 if the peer is connected, 1 if it has stopped sending (it may have closed or only half-closed), and 2 if
+/// the connection is gone. Unread bytes do not affect the result.
 static inline int nt_peer_state(int fd) {
-  struct pollfd news = {fd, EPOLLRDHUP, 0};  // poll.h has the same number under a name for _GNU_SOURCE alone.
+  struct pollfd news = {fd, EPOLLRDHUP, 0};  // poll.h has POLLRDHUP only with _GNU_SOURCE.
   if (poll(&news, 1, 0) <= 0) return 0;
   return news.revents & (POLLERR | POLLHUP) ? 2 : 1;
 }
@@ -208,7 +208,7 @@ static inline int nt_eventfd(void) {
   return fd < 0 ? -errno : fd;
 }
 
-/// Wakes whoever polls the eventfd; a counter already at its maximum has woken it anyway.
+/// Wakes the thread that polls the eventfd. EAGAIN is ignored, because a full counter has already woken that thread.
 static inline void nt_eventfd_signal(int fd) {
   uint64_t one = 1;
   while (write(fd, &one, sizeof one) < 0 && errno == EINTR) {
@@ -234,7 +234,7 @@ static inline int nt_peer_name(int fd, char *_Nonnull text, int size) {
   return snprintf(text, (size_t)size, "unix");
 }
 
-/// The network that the other end is in: its IPv4 address, or the first half of its IPv6 address. One for all unix sockets.
+/// Identifies the peer's network: its IPv4 address, or the first half of its IPv6 address. All unix sockets give 0.
 static inline uint64_t nt_peer_source(int fd) {
   struct sockaddr_storage address;
   socklen_t length = sizeof address;

@@ -1,5 +1,6 @@
-// What this process believes of its processor.
+// Overrides the CPU features that this process detects.
 #pragma once
 
-/// The engine searches the heads of a page one by one, or again as the processor can best. 0: this processor has but one way.
+/// Switches the search of key heads between scalar and vector instructions. Returns 0 if this CPU offers no such
+/// choice.
 int nt_search_one_by_one(int on);

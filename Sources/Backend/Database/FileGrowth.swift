@@ -1,0 +1,87 @@
+// Decides when and by how much the file grows.
+//
+// The file also grows for slack, although it has free pages. Scattered overwrites free a few pages in every region, and
+// a checkpoint writes a whole region even if few of its pages are new. In a longer file, each region has time to become
+// nearly empty before it is reused.
+
+import NeedletailThreads
+import Synchronization
+
+/// Unchecked Sendable: any thread may use `isFull` and `shrinkLock`. The writer lock guards the rest.
+final class FileGrowth: @unchecked Sendable {
+  /// The least batch size, and the least bytes since the last checkpoint, that justify slack. Smaller amounts are
+  /// written page by page (`DirtyFolios`).
+  private static var batchBytesMin: UInt64 { 256 << 10 }
+  private static var dirtyBytesMin: UInt64 { 2 << 20 }
+  /// A database with less live data gets no slack, because it is cheap to write in full.
+  private static var liveBytesMin: UInt64 { 32 << 20 }
+
+  /// Serializes shrinks. Taken before all other locks.
+  let shrinkLock = Lock()
+  private let store: any PageStore
+  private let geometry: PageGeometry
+  private let slack: Double
+  private let hasFailed = Atomic(false)
+  /// The checkpoint number at which the disk last had no space for slack.
+  private var slackRejectedAt: UInt64?
+  private var isShrinking = false
+
+  init(store: any PageStore, geometry: PageGeometry, slack: Double) {
+    (self.store, self.geometry, self.slack) = (store, geometry, slack)
+  }
+
+  /// Whether the last attempt to grow the file failed.
+  @inline(__always) var isFull: Bool { hasFailed.load(ordering: .relaxed) }
+
+  /// Grows the file by at least `count` pages, in steps of 2 MiB, and returns its new page count. A large file grows by
+  /// a 32nd of its size, up to 8 MiB. A file below 2 MiB grows to a power of two, unless `reservesAhead` is set.
+  func grow(by count: Int) throws(DatabaseError) -> Int {
+    let step: UInt64 = 2 << 20
+    let size = store.size
+    let wanted = UInt64(count) << geometry.shift
+    let generous = max(wanted, min(size / 32, 8 << 20))
+    // Each new group takes two of the new pages for its bitmaps.
+    let needed = size + generous + UInt64(4 * geometry.pageSize)
+    let unit = min(step, max(store.initialSize, 1 << (UInt64.bitWidth - (needed - 1).leadingZeroBitCount)))
+    let newSize = (needed + unit - 1) / unit * unit
+    assert(newSize > size + wanted)
+    hasFailed.store(true, ordering: .relaxed)
+    guard newSize <= store.capacity, newSize >> geometry.shift <= UInt64(dirtyBit) else {
+      throw .noSpace(bytes: wanted)
+    }
+    try store.grow(to: newSize)
+    hasFailed.store(false, ordering: .relaxed)
+    return Int(newSize >> geometry.shift)
+  }
+
+  /// Whether to grow before a batch allocates `count` pages.
+  @inline(__always) func wantsSlack(for count: Int, _ writer: inout Database.Writer) -> Bool {
+    let (bytes, live) = (UInt64(count) << geometry.shift, writer.free.livePages)
+    guard bytes >= Self.batchBytesMin, bytes + writer.checkpoints.unsavedBytes >= Self.dirtyBytesMin,
+      UInt64(live) << geometry.shift >= Self.liveBytesMin, slackRejectedAt != writer.checkpoints.number, !isFull,
+      // Add no slack beyond a quarter of the memory, because free pages occupy the page cache too.
+      store.size <= MemoryLimit.bytes / 4
+    else { return false }
+    guard !isShrinking || mutant(.slackWhileShrinking) else { return false }
+    return Double(writer.free.reusablePages) < Double(live) * slack && !writer.free.hasClusteredSpace(for: count)
+  }
+
+  /// Records that growing for slack has failed. No more slack is added until the next checkpoint. Slack is optional, so
+  /// the file does not count as full.
+  func noteSlackRejected(checkpoint: UInt64) {
+    hasFailed.store(false, ordering: .relaxed)
+    slackRejectedAt = checkpoint
+  }
+
+  /// No slack is added during a shrink.
+  func setShrinking(_ isShrinking: Bool) {
+    assert(isShrinking != self.isShrinking)
+    self.isShrinking = isShrinking
+  }
+
+  /// Forgets past failures, after another writer has had the file.
+  func reset() {
+    hasFailed.store(false, ordering: .relaxed)
+    slackRejectedAt = nil
+  }
+}

@@ -1,0 +1,36 @@
+// The state of a database that the writer lock guards.
+
+extension Database {
+  /// Functions take a `Writer` as `inout` even to read it, because borrowing it from `Database` would copy it.
+  struct Writer {
+    var free: FreeSpace
+    var reclaimer = Reclaimer()
+    var snapshots: SnapshotPool
+    /// The pinned transactions as of the last `findPinnedEpochs`, ascending.
+    var epochs: [UInt64] = []
+    var names: TreeNames
+    /// The format version that the published state needs.
+    var version: UInt32
+    var checkpoints: CheckpointState
+    /// The checkpoint that was found on opening, until `settle` has made it safe to write.
+    var unsettled: Meta?
+    /// Why writes are rejected, if they are.
+    var latch: String?
+    var isClosed = false
+    /// The last transaction whose snapshot refers to a previous mapping of the file.
+    var lastWithOldMapping: UInt64 = 0
+    var statistics = DatabaseStatistics()
+    var sharedFormat: SharedFormat
+    /// Set when the writer of a shared database has completed `settle`.
+    var exporter: Exporter?
+    var turn = TurnState()
+
+    @inline(__always) mutating func checkWritable() throws(DatabaseError) {
+      if isClosed { throw .closed }
+      if let cause = latch { throw .latched(cause: cause) }
+    }
+
+    /// Rejects all further writes. After an I/O error the disk's state is unknown until the file is reopened.
+    mutating func fail(_ error: DatabaseError) { latch = latch ?? error.description }
+  }
+}

@@ -1,0 +1,81 @@
+// The edits of embedding programs, for `Update`, `UpdateCursor` and `OpenWrite`. They work on packed trees too.
+//
+// Each spills afterwards if necessary. The spill comes last, so the arguments may point into the batch's own pages.
+
+extension WriteBatch {
+  @inline(__always) private func edit<R>(
+    isDeletion: Bool = false, _ body: () throws(DatabaseError) -> R
+  ) throws(DatabaseError) -> R {
+    try beginEdit()
+    let result = try body()
+    try spillIfNeeded(isDeletion: isDeletion)
+    return result
+  }
+
+  /// Returns the named tree, and creates it if necessary. Finding an existing tree does not count as an edit.
+  func findOrCreateTree(_ name: String) throws(DatabaseError) -> TreePlace {
+    let place = try openPlace(name)
+    try spillIfNeeded()
+    return place
+  }
+
+  func removeTree(_ name: String) throws(DatabaseError) -> Bool {
+    try edit(isDeletion: true) { () throws(DatabaseError) in try dropPlace(name) }
+  }
+
+  @inline(__always) func put(_ key: RawSpan, _ value: RawSpan, in place: TreePlace) throws(DatabaseError) {
+    // Check the length here, because an empty key would pass the later check once it has a packed tree's prefix.
+    guard 1...longKeyMax ~= key.byteCount else { throw .keyLength(key.byteCount, maximum: longKeyMax) }
+    try place.withKey(key) { (key) throws(DatabaseError) in
+      try value.withUnsafeBytes { (value) throws(DatabaseError) in
+        try edit { () throws(DatabaseError) in try put(place.id, key, value) }
+      }
+    }
+  }
+
+  /// Throws `unsorted` unless `key` is greater than the tree's last key.
+  @inline(__always) func append(_ key: RawSpan, _ value: RawSpan, in place: TreePlace) throws(DatabaseError) {
+    guard _fastPath(place.packedID == 0) else { return try appendPacked(key, value, in: place) }
+    try key.withUnsafeBytes { (key) throws(DatabaseError) in
+      try value.withUnsafeBytes { (value) throws(DatabaseError) in
+        try edit { () throws(DatabaseError) in try append(place.id, key, value) }
+      }
+    }
+  }
+
+  /// Checks the order and then uses `put`. `append` cannot be used, because other entries of the container follow this
+  /// tree's last entry.
+  @inline(never) private func appendPacked(_ key: RawSpan, _ value: RawSpan, in place: TreePlace) throws(DatabaseError)
+  {
+    var last = EntryCursor(try view(place.id), place)
+    if try last.last() {
+      let order = try key.withUnsafeBytes { (key) throws(DatabaseError) in compareKeys(key, try last.key) }
+      guard order > 0 else { throw .unsorted }
+    }
+    try put(key, value, in: place)
+  }
+
+  /// A miss does not spill, so earlier reads stay valid.
+  @inline(__always) func delete(_ key: RawSpan, in place: TreePlace) throws(DatabaseError) -> Bool {
+    try beginEdit()
+    let existed = try place.withKey(key) { (key) throws(DatabaseError) in try delete(place.id, key) }
+    if existed { try spillIfNeeded(isDeletion: true) }
+    return existed
+  }
+
+  func delete(from: RawSpan, to: RawSpan, in place: TreePlace) throws(DatabaseError) -> UInt64 {
+    try place.withKey(from) { (from) throws(DatabaseError) in
+      try place.withKey(to) { (to) throws(DatabaseError) in
+        try edit(isDeletion: true) { () throws(DatabaseError) in try delete(place.id, from: from, to: to) }
+      }
+    }
+  }
+
+  func deleteAll(in place: TreePlace) throws(DatabaseError) -> UInt64 {
+    try edit(isDeletion: true) { () throws(DatabaseError) in try deleteAll(place) }
+  }
+
+  /// The transaction that must be on disk for this batch to be durable. Without changes nothing is published, but the
+  /// state that the batch has read must become durable.
+  var transactionToSync: UInt64 { isChanged ? transaction : transaction - 1 }
+}

@@ -1,0 +1,114 @@
+// The lock between processes whose writers take turns.
+//
+// The turn is a lock on a byte of PATH-shm, so the kernel releases it when its process dies. Byte locks have no timed
+// wait and no queue. Waiters therefore sleep on words of the shared memory, and retry at intervals. The next process in
+// line holds a second lock, the gate, and sets `turnWanted`. The holder of the turn then gives the turn up.
+//
+// A change of writer costs a context switch and a reload of the free space. So a process may take a free turn ahead of
+// the gate's holder, until that holder has waited for `patience_ns`. From then on, every process must pass the gate.
+
+import CNeedletail
+import Glibc
+import NeedletailThreads
+import Synchronization
+
+struct TurnLock: Sendable {
+  private static var turnByte: UInt64 { 1 << 20 }
+  private static var gateByte: UInt64 { turnByte + 1 }
+  /// How soon a waiter notices that the process before it has died, or was stopped at the gate.
+  private static var look_ns: Int64 { 20_000_000 }
+  /// A random part of `process`, because process IDs repeat between containers.
+  private static let secret = UInt64.random(in: 0 ... .max)
+
+  private static var patience_ns: UInt64 { 5_000_000 }
+  /// Values of `turnWanted`, besides 0.
+  private static var wanted: UInt64 { 1 }
+  private static var overdue: UInt64 { 2 }
+
+  private let participant: Participant
+  private let memory: SharedMemory
+  private let process = secret ^ UInt64(getpid()) << 48
+
+  init(_ participant: Participant) { (self.participant, memory) = (participant, participant.memory) }
+
+  var isWanted: Bool { memory[.turnWanted].relaxed != 0 }
+
+  /// Waits until the monotonic time `end_ns` at most. Throws `turnTimedOut` then, and `inUse` if the wait could never end.
+  func acquire(until end_ns: UInt64, path: String, mayOvertake: Bool = false) throws(DatabaseError) {
+    if memory[.turnWanted].relaxed <= (mayOvertake ? Self.wanted : 0), try take(Self.turnByte, path) { return }
+    var gateSince_ns: UInt64?
+    var hasGate: Bool { gateSince_ns != nil }
+    defer { if hasGate { leaveGate() } }
+    while true {
+      let seen = (gate: memory[.gateOpenings].relaxed, turn: memory[.turnEndings].relaxed)
+      if !hasGate, try take(Self.gateByte, path) { gateSince_ns = monotonicNanoseconds() }
+      if let gateSince_ns {
+        let urgency = monotonicNanoseconds() - gateSince_ns < Self.patience_ns ? Self.wanted : Self.overdue
+        if memory[.turnWanted].pointee.exchange(urgency, ordering: .sequentiallyConsistent) == 0 { wakeHolder() }
+        if try take(Self.turnByte, path) { return }
+      }
+      guard memory[.turnThread].relaxed != thisThread || !isTaken else { throw .inUse(path: path) }
+      let begun_ns = monotonicNanoseconds()
+      guard begun_ns < end_ns else { throw .turnTimedOut }
+      sleep(on: hasGate ? .turnEndings : .gateOpenings, while: hasGate ? seen.turn : seen.gate, Self.look_ns)
+      let isGateStuck = !hasGate && monotonicNanoseconds() - begun_ns >= Self.look_ns
+      if isGateStuck, try take(Self.turnByte, path) { return memory[.turnWanted].relaxed = 0 }
+    }
+  }
+
+  /// Returns when the updates that another process has published in its turn are durable, because it has ended that
+  /// turn. Taking the lock without beginning a turn leaves the database file unchanged.
+  func awaitUnsyncedTurn(path: String) throws(DatabaseError) {
+    try acquire(until: .max, path: path)
+    release()
+  }
+
+  var isUnsynced: Bool { memory[.turnUnsynced].relaxed != 0 }
+
+  func noteUnsynced() { memory[.turnUnsynced].relaxed = 1 }
+
+  func release() {
+    memory[.turnUnsynced].relaxed = 0
+    participant.sharedLock.unlock(byte: Self.turnByte)
+    memory[.turnEndings].pointee.wrappingAdd(1, ordering: .sequentiallyConsistent)
+    if memory[.turnWanted].pointee.load(ordering: .sequentiallyConsistent) != 0 { wake(.turnEndings) }
+  }
+
+  /// Records which thread has an update open. If that thread begins another update through a second open of the file,
+  /// it then fails instead of waiting for itself.
+  func noteUpdate(isOpen: Bool) { memory[.turnThread].relaxed = isOpen ? thisThread : 0 }
+
+  /// For the holder: returns when another process wants the turn, after `wakeHolder`, or after `limit_ns`.
+  func awaitRequest(limit_ns: Int64) { sleep(on: .turnWanted, while: 0, limit_ns) }
+
+  func wakeHolder() { wake(.turnWanted) }
+
+  private var thisThread: UInt64 { (process ^ UInt64(pthread_self())) | 1 }
+  private var isTaken: Bool { participant.sharedLock.isLocked(Self.turnByte..<Self.turnByte + 1) }
+
+  private func leaveGate() {
+    memory[.turnWanted].relaxed = 0
+    participant.sharedLock.unlock(byte: Self.gateByte)
+    memory[.gateOpenings].pointee.wrappingAdd(1, ordering: .sequentiallyConsistent)
+    wake(.gateOpenings)
+  }
+
+  private func take(_ byte: UInt64, _ path: String) throws(DatabaseError) -> Bool {
+    do { try participant.sharedLock.lock(byte: byte, .exclusive) } catch {
+      switch error {
+      case .busy: return false
+      case .system(_, EBADF): throw .closed
+      case .system: throw DatabaseError(error, path: path)
+      }
+    }
+    return true
+  }
+
+  // A futex is the low half of a little-endian word.
+
+  private func sleep(on word: SharedMemory.Word, while value: UInt64, _ limit_ns: Int64) {
+    nt_shared_futex_wait(memory[word], UInt32(truncatingIfNeeded: value), limit_ns)
+  }
+
+  private func wake(_ word: SharedMemory.Word) { nt_shared_futex_wake(memory[word]) }
+}

@@ -1,1 +1,0 @@
-// Replays published scripts of Raft's behaviour against `Raft`, and compares every line. For tests only.
