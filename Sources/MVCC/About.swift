@@ -1,2 +1,2 @@
-// Revisions, history, leases and transactions on the engine's trees, as etcd has them. One writer and any number of
-// readers; no thread, socket or clock, and no log.
+// etcd's revisions, history, leases and transactions on top of the engine's trees. There is one writer and any number
+// of readers. The module owns no thread, socket or Raft log, and no command's result depends on a clock.

@@ -1,13 +1,13 @@
-// Alarms: what a member has raised against the whole store, kept in the `meta` tree until somebody takes it back.
+// Alarms. A member raises one for the whole store, and it stays in the `meta` tree until it is disarmed.
 //
-//   name                                                      value
-//   1, kind u32 big-endian, member id u64 big-endian          nothing: the alarm is raised
-//   2                                                         nothing: a compaction to revision 0 was made
+//   key                                                       value
+//   1, kind u32 big-endian, member id u64 big-endian          empty: the alarm is raised
+//   2                                                         empty: the store was compacted to revision 0
 import NeedletailBackend
 import NeedletailBytes
 
 package struct Alarm: Hashable, Comparable, Sendable {
-  /// etcd's numbers.
+  /// The raw values are those of etcd's AlarmType.
   package enum Kind: UInt32, Sendable, CaseIterable {
     case noSpace = 1
     case corrupt = 2
@@ -49,7 +49,8 @@ package struct AlarmKinds: OptionSet, Sendable {
   package static let noSpace = AlarmKinds(rawValue: 1 << 0)
   package static let corrupt = AlarmKinds(rawValue: 1 << 1)
 
-  /// What etcd refuses: with CORRUPT whatever changes keys, history or leases; with NOSPACE what needs more space.
+  /// Rejects requests as etcd does. CORRUPT blocks all changes to keys, history or leases. NOSPACE blocks those that
+  /// need more space.
   package func check(needsSpace: Bool) throws(MVCCError) {
     if isEmpty { return }
     if contains(.corrupt) { throw .corruptCluster }
@@ -57,7 +58,7 @@ package struct AlarmKinds: OptionSet, Sendable {
   }
 }
 
-/// Names of the `meta` tree.
+/// Keys of the `meta` tree.
 enum MetaName {
   private static let alarm: UInt8 = 1
   private static let compactedToZero: UInt8 = 2
@@ -82,7 +83,7 @@ enum MetaName {
     return try withUnsafeBytes(of: &name) { (p) throws(MVCCError) -> R in try body(p) }
   }
 
-  /// Nil for a name that is no alarm's.
+  /// Returns nil if `name` is not an alarm key.
   static func alarm(_ name: UnsafeRawBufferPointer) throws(MVCCError) -> Alarm? {
     guard name.first == MetaName.alarm else { return nil }
     guard name.count == alarmSize,
@@ -93,7 +94,7 @@ enum MetaName {
 }
 
 extension TreeView {
-  /// The alarms of a `meta` tree, sorted. A handful at most: one for each kind and member.
+  /// The alarms in a `meta` tree, sorted. There is at most one per kind and member.
   func alarms() throws(MVCCError) -> [Alarm] {
     guard count > 0 else { return [] }
     var alarms: [Alarm] = []
@@ -108,7 +109,7 @@ extension TreeView {
     return alarms
   }
 
-  /// The kinds that are raised: each costs one look, however many members have raised it.
+  /// The kinds that are raised. Costs one seek per kind, regardless of the number of members.
   func alarmKinds() throws(MVCCError) -> AlarmKinds {
     guard count > 0 else { return [] }
     var first: [Alarm] = []
@@ -122,7 +123,7 @@ extension TreeView {
     return AlarmKinds(first)
   }
 
-  /// Whether a compaction to revision 0 was made, which only a store that was never compacted takes.
+  /// Whether the store was compacted to revision 0. Only a store that was never compacted accepts that revision.
   func wasCompactedToZero() throws(MVCCError) -> Bool {
     try MetaName.withCompactedToZero { (name) throws(MVCCError) in try find(name) != nil }
   }
@@ -131,7 +132,7 @@ extension TreeView {
 extension Store {
   package func alarms(_ view: SnapshotView) throws(MVCCError) -> [Alarm] { try view.tree(meta).alarms() }
 
-  /// Appends the AlarmResponse that lists the alarms of one kind, or all.
+  /// Appends an AlarmResponse that lists the alarms of `kind`, or all alarms if it is nil.
   package func listAlarms(
     _ view: SnapshotView, _ kind: Alarm.Kind?, term: UInt64, into out: inout OutBuffer
   ) throws(MVCCError) {
@@ -140,7 +141,7 @@ extension Store {
   }
 
   func appendAlarms(_ alarms: [Alarm], revision: UInt64, term: UInt64, to out: inout OutBuffer) {
-    let start = out.reserve(AnswerHeader.maxSize)
+    let start = out.reserve(ResponseHeaderEncoder.maxSize)
     out.advance(header.write(start, revision: revision, term: term) - start)
     for alarm in alarms { appendAlarm(alarm, to: &out) }
   }

@@ -1,7 +1,7 @@
-// Comparing and hashing byte strings that lie in pages.
+// Comparison and hashing of byte strings stored in pages.
 import Glibc
 
-/// Unsigned bytes, shorter first: the trees' order.
+/// The trees' key order: lexicographic over unsigned bytes, with a prefix sorting first.
 @inline(__always)
 func compareBytes(_ a: UnsafeRawBufferPointer, _ b: UnsafeRawBufferPointer) -> Int {
   let common = min(a.count, b.count)
@@ -12,7 +12,7 @@ func compareBytes(_ a: UnsafeRawBufferPointer, _ b: UnsafeRawBufferPointer) -> I
   return a.count &- b.count
 }
 
-/// A key in a pinned page as a dictionary key: equal by content.
+/// A key in a pinned page, hashed and compared by content.
 struct PinnedKey: Hashable {
   var bytes: UnsafeRawBufferPointer
 
@@ -22,7 +22,7 @@ struct PinnedKey: Hashable {
 }
 
 extension [UInt8] {
-  /// With typed errors: the standard library's call throws `any Error`.
+  /// `withUnsafeBytes` with a typed error. The standard library's version throws `any Error`.
   func withBytes<R>(_ body: (UnsafeRawBufferPointer) throws(MVCCError) -> R) throws(MVCCError) -> R {
     let result: Result<R, MVCCError> = withUnsafeBytes { bytes in
       do throws(MVCCError) { return .success(try body(bytes)) } catch { return .failure(error) }

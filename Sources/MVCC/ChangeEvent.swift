@@ -1,15 +1,15 @@
-// One change as a watcher sees it, and its wire form: etcd's mvccpb.Event, whichever frontend carries it.
+// A watch event and its wire encoding, which is etcd's mvccpb.Event for every frontend.
 import NeedletailBackend
 import NeedletailBytes
 
-/// Pointers into a pinned page or a block of captured changes, and plain numbers.
+/// Owns no memory: its pointers refer to a pinned page or an `EventBlock`.
 package struct ChangeEvent {
   package var revision: Revision
   package var isDelete: Bool
   package var key: UnsafeRawBufferPointer
-  /// Of a put: the new pair's KeyValue fields 2…6 in wire form.
+  /// For a put, fields 2…6 of the new KeyValue in wire encoding.
   package var fields = UnsafeRawBufferPointer(start: nil, count: 0)
-  /// The same fields of the pair as the revision before had it; nil where there was none, or where it is compacted.
+  /// The same fields as of the previous revision. Nil if the key did not exist then, or if that revision is compacted.
   package var previous: UnsafeRawBufferPointer?
 
   package init(revision: Revision, isDelete: Bool, key: UnsafeRawBufferPointer) {
@@ -27,7 +27,7 @@ package struct ChangeEvent {
     static let modRevision: UInt8 = 3 << 3
   }
 
-  /// Appends it as an element of a WatchResponse's `events`. A deletion's pair is its key and its revision.
+  /// Appends the event to a WatchResponse's `events`. For a deletion, the KeyValue has only the key and mod revision.
   package func append(to out: inout OutBuffer, withPrevious: Bool) {
     let pairFields = isDelete ? 1 + varintSize(revision.main) : fields.count
     let before = withPrevious ? previous : nil

@@ -1,15 +1,15 @@
-// One condition of a transaction: a field of a key, or of every key in a range, against a constant.
+// One condition of a transaction: compares a field of a key, or of every key in a range, with a constant.
 import NeedletailBackend
 import NeedletailMessages
 
 package struct Comparison {
   package var key: UnsafeRawBufferPointer
   package var rangeEnd: UnsafeRawBufferPointer
-  /// Nil for numbers that etcd doesn't know: the field then counts as equal to the constant.
+  /// Nil for an enum value that etcd does not define. The field then compares equal to the constant.
   package var target: CompareTarget? = .version
-  /// Nil for numbers that etcd doesn't know: the condition then holds.
+  /// Nil for an enum value that etcd does not define. The condition then holds.
   package var relation: CompareResult? = .equal
-  /// The constant: a number for all targets but the value. Zero where the request gave none of the target's kind.
+  /// The constant for every target except the value. Zero if the request has no constant of the target's kind.
   package var number: Int64 = 0
   package var value = UnsafeRawBufferPointer(start: nil, count: 0)
 
@@ -18,8 +18,8 @@ package struct Comparison {
     self.rangeEnd = rangeEnd
   }
 
-  /// Whether it holds in `state`: for each key of the range, and where there is none, for a key whose numbers are zero;
-  /// the value of no key compares with nothing.
+  /// Whether the condition holds for every key of the range in `state`. If the range has no keys, numeric fields are
+  /// compared as zero, and a comparison of the value fails.
   func holds(in state: StoreState, _ store: Store) throws(MVCCError) -> Bool {
     let range = KeyRange(key: key, rangeEnd: rangeEnd)
     var seen = false
@@ -66,7 +66,7 @@ package struct Comparison {
 }
 
 extension RecordFields {
-  /// What a comparison takes for a key that isn't there.
+  /// The fields that a comparison uses for a missing key.
   static var absent: RecordFields {
     RecordFields(
       createRevision: 0, modRevision: 0, version: 0, value: UnsafeRawBufferPointer(start: nil, count: 0), lease: 0)

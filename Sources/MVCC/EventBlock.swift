@@ -1,8 +1,8 @@
-// The changes of one commit, kept beside the trees for watchers: the apply thread copies them while it has them in its
-// hands, so that those who watch the present never read storage.
+// The changes of one commit, copied for watchers. The apply thread captures them as it applies them, so watchers that
+// are caught up never read the trees.
 import NeedletailBytes
 
-/// Where a change lies in a block: its key, the new fields and the previous ones, end to end from `start` on.
+/// The location of a change in a block. Its key, new fields and previous fields are contiguous from `start`.
 private struct EventEntry {
   var main: UInt64
   var sub: UInt32
@@ -10,32 +10,33 @@ private struct EventEntry {
   var start: Int
   var keyCount: Int
   var fieldsCount: Int
-  /// -1: there are none.
+  /// -1 if there is no previous key-value pair.
   var previousCount: Int
 }
 
-/// Gathers the changes of the commit under way. Owns memory: `free` it, or `take` the block, which then owns it.
+/// Collects the changes of the commit in progress. It owns memory: call `free`, or `take` to move the memory to a
+/// block.
 package struct EventCapture {
   private var bytes = OutBuffer()
   private var entries: [EventEntry] = []
   private let bytesMax: Int
-  /// Where the revision `repeated` changed each key last, of the entries below `repeatedEnd`: only kept for revisions that change
-  /// a key again. One transaction may put 100,000 keys and then delete them all.
-  private var lastPlaces: [[UInt8]: Int] = [:]
+  /// For each key, the index of its last entry in revision `repeated`, among the entries below `repeatedEnd`. Built
+  /// only for a revision that changes a key twice. One transaction may put 100,000 keys and then delete them all.
+  private var lastEntryIndexes: [[UInt8]: Int] = [:]
   private var repeated: UInt64 = 0
   private var repeatedEnd = 0
-  /// More was changed than the bound: nothing is kept, watchers read it from the log.
-  package private(set) var isOverflown = false
+  /// The changes exceeded `bytesMax` and were dropped. Watchers read them from the `log` tree instead.
+  package private(set) var hasOverflowed = false
 
   package init(bytesMax: Int) { self.bytesMax = bytesMax }
 
-  /// `previous`: the fields of the pair that was there. A pair that this revision itself has made counts for nothing:
-  /// what was before the revision does.
+  /// `previous` is the version that the change replaces. If the same revision created that version, the event reports
+  /// the key-value pair from before the revision instead.
   mutating func add(
     _ revision: Revision, isDelete: Bool, key: UnsafeRawBufferPointer, fields: UnsafeRawBufferPointer,
     previous: Version?
   ) {
-    guard !isOverflown else { return }
+    guard !hasOverflowed else { return }
     var entry = EventEntry(
       main: revision.main, sub: revision.sub, isDelete: isDelete, start: bytes.count, keyCount: key.count,
       fieldsCount: fields.count, previousCount: -1)
@@ -46,22 +47,22 @@ package struct EventCapture {
         entry.previousCount = previous.fields.count
         bytes.append(previous.fields)
       } else {
-        keepEarlier(key, &entry)
+        copyEarlierPrevious(key, &entry)
       }
     }
     entries.append(entry)
     if bytes.count > bytesMax {
-      isOverflown = true
+      hasOverflowed = true
       entries = []
       bytes.free()
     }
   }
 
-  /// The key was changed by this revision before: what that change has replaced is the previous pair of this one, too.
-  private mutating func keepEarlier(_ key: UnsafeRawBufferPointer, _ entry: inout EventEntry) {
+  /// For a key that this revision has already changed, copies the previous pair from the earlier change.
+  private mutating func copyEarlierPrevious(_ key: UnsafeRawBufferPointer, _ entry: inout EventEntry) {
     guard let earlier = lastChange(of: key, in: entry.main), earlier.previousCount >= 0 else { return }
     let from = earlier.start + earlier.keyCount + earlier.fieldsCount
-    // The room first: it may move what is copied.
+    // Reserve first, because it may reallocate the source of the copy.
     let target = bytes.reserve(earlier.previousCount)
     guard let base = bytes.start else { return }
     target.copyMemory(from: base + from, byteCount: earlier.previousCount)
@@ -69,10 +70,10 @@ package struct EventCapture {
     entry.previousCount = earlier.previousCount
   }
 
-  /// The last entry of the newest revision for a key. O(1) over all of the revision's entries.
+  /// The last entry for `key` in the newest revision. Amortized O(1) over the revision's entries.
   private mutating func lastChange(of key: UnsafeRawBufferPointer, in main: UInt64) -> EventEntry? {
     if repeated != main {
-      lastPlaces.removeAll()
+      lastEntryIndexes.removeAll()
       repeated = main
       repeatedEnd = entries.count
       while repeatedEnd > 0, entries[repeatedEnd - 1].main == main { repeatedEnd -= 1 }
@@ -80,35 +81,35 @@ package struct EventCapture {
     let all = bytes.bytes
     for place in repeatedEnd..<entries.count {
       let (start, count) = (entries[place].start, entries[place].keyCount)
-      lastPlaces[[UInt8](all[start..<(start + count)])] = place
+      lastEntryIndexes[[UInt8](all[start..<(start + count)])] = place
     }
     repeatedEnd = entries.count
-    return lastPlaces[[UInt8](key)].map { entries[$0] }
+    return lastEntryIndexes[[UInt8](key)].map { entries[$0] }
   }
 
   package mutating func removeAll() {
-    forgetPlaces()
+    resetEntryIndexes()
     bytes.removeAll()
     entries.removeAll(keepingCapacity: true)
-    isOverflown = false
+    hasOverflowed = false
   }
 
-  /// The changes of (after, through], and an empty capture in their place; nil where they were too many.
+  /// Returns the changes of (after, through] and resets the capture. Returns nil if the capture overflowed.
   package mutating func take(after: UInt64, through: UInt64) -> EventBlock? {
-    guard !isOverflown else {
+    guard !hasOverflowed else {
       removeAll()
       return nil
     }
-    forgetPlaces()
+    resetEntryIndexes()
     let block = EventBlock(after: after, through: through, bytes, entries)
     bytes = OutBuffer()
     entries = []
     return block
   }
 
-  private mutating func forgetPlaces() {
+  private mutating func resetEntryIndexes() {
     guard repeated != 0 else { return }
-    lastPlaces = [:]
+    lastEntryIndexes = [:]
     repeated = 0
   }
 
@@ -117,7 +118,7 @@ package struct EventCapture {
 
 /// All changes of the revisions (after, through], in order. Immutable: shared by reference.
 package final class EventBlock: @unchecked Sendable {
-  // Sendable: nothing changes after init; the memory lives as long as the block.
+  // Sendable: nothing changes after `init`, and the memory lives as long as the block.
   package let after: UInt64
   package let through: UInt64
   private var bytes: OutBuffer
@@ -133,7 +134,7 @@ package final class EventBlock: @unchecked Sendable {
   deinit { bytes.free() }
 
   package var count: Int { entries.count }
-  /// What it takes in memory.
+  /// The block's memory usage.
   package var byteCount: Int { bytes.capacity + entries.count * MemoryLayout<EventEntry>.stride }
 
   /// Calls `body` with each change of a revision above `revision`. The pointers live as long as the block.

@@ -1,4 +1,4 @@
-// What another server needs from the entries of a store's trees.
+// Decodes the entries of a store's trees for export to another server.
 //
 // Each version is stored once, with its own revision. An export therefore needs no lookups, and can read the entries of
 // a snapshot file in any order.

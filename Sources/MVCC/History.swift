@@ -1,18 +1,19 @@
-// Reading the past of one key: from its newest version back through the log, by the longest link that does not overshoot.
+// Reads a past version of one key. The search goes back from the newest version through the `log` tree, always by the
+// longest link that does not overshoot.
 import NeedletailBackend
 
 struct History {
   private let log: TreeView
-  /// Log rows read so far; tests hold it against the bound that the links promise.
+  /// Log rows read so far. Tests check it against the bound that the links guarantee.
   private(set) var hops = 0
 
   init(_ log: TreeView) {
     self.log = log
   }
 
-  /// The version of `key` that a read at `revision` sees, starting from the newest; nil where the key did not exist.
-  /// O(4 · log₄ versions) log rows. The caller has checked that `revision` is not compacted: every link that is followed
-  /// names a revision > `revision`, hence above the compacted one, hence a row that is still there.
+  /// The version of `key` that a read at `revision` sees, or nil if the key did not exist. Reads O(4 · log₄ versions)
+  /// log rows. The caller must have checked that `revision` is not compacted. Every link that is followed points above
+  /// `revision`, and thus above the compacted revision, so its row still exists.
   mutating func version(
     of key: UnsafeRawBufferPointer, from newest: Version, at revision: UInt64
   ) throws(MVCCError) -> Version? {
@@ -24,8 +25,8 @@ struct History {
     return version.isTombstone ? nil : version
   }
 
-  /// The version that the oldest linked change after `revision` replaced (the change that made `version` itself, where
-  /// no link is that young).
+  /// Follows the longest link that stays above `revision`, and returns the version that the linked change replaced. If
+  /// there is no such link, returns the direct predecessor of `version`.
   private mutating func older(
     than version: Version, of key: UnsafeRawBufferPointer, at revision: UInt64
   ) throws(MVCCError) -> Version? {
@@ -47,15 +48,15 @@ struct History {
       throw .corrupt("the log row at \(target.main).\(target.sub) belongs to another key")
     }
     let older = try row.replacedVersion()
-    // Strictly older each time: damaged links can't make this go round in a circle.
+    // Each step must reach a strictly older version, so that corrupt links cannot cause an infinite loop.
     if let older, older.revision >= target { throw .corrupt("a version at \(target.main) that is not older") }
     return older
   }
 }
 
 extension Store {
-  /// Point get at a past revision that also tells how many log rows it read.
-  package func pastGet(
+  /// A point get at a past revision that also reports the number of log rows it read.
+  package func historicalGet(
     _ view: SnapshotView, key: UnsafeRawBufferPointer, revision: UInt64, hops: inout Int
   ) throws(MVCCError) -> RecordFields? {
     let newest: Version

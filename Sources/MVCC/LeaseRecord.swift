@@ -1,22 +1,23 @@
-// Leases in their tree: a record for each, and right behind it an entry for each key attached to it.
+// The `lease` tree: one record per lease, directly followed by one entry per attached key.
 //
-//   name                                        value
-//   id u64 big-endian                           granted TTL i64, remaining TTL i64 (0 = all of it), both little-endian
-//   id u64 big-endian · key                     nothing
-//   id · beginning of the key · FNV-1a 64 of it {length u32 little-endian, key}…: see below
+//   tree key                                    value
+//   id u64 big-endian                           granted TTL i64, remaining TTL i64 (0 = full TTL), both little-endian
+//   id u64 big-endian · key                     empty
+//   id · prefix of key · FNV-1a 64 of key       {length u32 little-endian, key}…: see below
 //
-// The last form is for keys that were too long for a name when a tree's keys had to fit into a page; commands of version 1 still
-// make it. Its names are exactly as long as a page of the file took, those of the second form were shorter. A copy of the file may
-// have larger pages: what tells the last form is its value, and it is looked for in all lengths.
+// The last form is the long form. Version 1 commands write it for long keys, because under their rules a tree key must
+// fit in a page. A long-form tree key has exactly the maximum length for the file's page size, and their second-form
+// keys are shorter. A copy of the file may have larger pages, so the long form is recognized by its non-empty value,
+// and lookups try the length for every page size.
 import NeedletailBackend
 import NeedletailBytes
 
 package struct LeaseRecord: Equatable, Sendable {
   package static let size = 16
 
-  /// Seconds that it was granted.
+  /// The granted TTL in seconds.
   package var ttl: Int64
-  /// Seconds that were left at the last checkpoint; 0 = all.
+  /// The seconds that remained at the last lease checkpoint. 0 means the full TTL.
   package var remaining: Int64
 
   package init(ttl: Int64, remaining: Int64 = 0) {
@@ -41,7 +42,7 @@ package struct LeaseRecord: Equatable, Sendable {
   }
 }
 
-/// Names of the lease tree, built in a buffer of the caller's.
+/// Builds keys of the `lease` tree in the caller's buffer.
 struct LeaseName {
   static let idSize = 8
 
@@ -51,10 +52,10 @@ struct LeaseName {
     out.advance(idSize)
   }
 
-  /// Lengths of the long form, by page size; longest first.
+  /// The length of a long-form key for each page size, longest first.
   static let longLengths = (9...16).reversed().map { (1 << $0) / 4 - 24 }
 
-  /// True for the long form, which keeps names within `nameMax` bytes.
+  /// Returns true if it built the long form, which limits the tree key to `nameMax` bytes.
   static func build(_ id: Int64, _ key: UnsafeRawBufferPointer, nameMax: Int?, in out: inout OutBuffer) -> Bool {
     build(id, in: &out)
     guard let nameMax, idSize + key.count >= nameMax else {
@@ -75,7 +76,7 @@ struct LeaseName {
   }
 }
 
-/// The keys in a long form's value.
+/// Iterates over the keys in a long-form value.
 struct LongLeaseKeys {
   private var bytes: UnsafeRawBufferPointer
   private var at = 0
@@ -93,7 +94,6 @@ struct LongLeaseKeys {
 }
 
 extension Store {
-  /// The lease, or nil.
   package func lease(_ view: SnapshotView, _ id: Int64) throws(MVCCError) -> LeaseRecord? {
     var name = OutBuffer()
     defer { name.free() }
@@ -101,7 +101,7 @@ extension Store {
     return try view.tree(lease).find(name.bytes).map { (bytes) throws(MVCCError) in try LeaseRecord(bytes) }
   }
 
-  /// Calls `body` for each lease, in the order of ids. O(leases · log): keys are stepped over.
+  /// Calls `body` for each lease in ID order. O(leases · log n), because it seeks past the attached keys.
   package func forEachLease(
     _ view: SnapshotView, _ body: (Int64, LeaseRecord) -> Void
   ) throws(MVCCError) {
@@ -121,12 +121,12 @@ extension Store {
 
   /// The keys attached to a lease, in key order.
   package func keys(of id: Int64, _ view: SnapshotView) throws(MVCCError) -> [[UInt8]] {
-    try LeaseKeys.all(of: id, view.tree(lease), bytesMax: wholeAnswerLimit)
+    try LeaseKeys.all(of: id, view.tree(lease), bytesMax: bufferedResponseLimit)
   }
 }
 
 enum LeaseKeys {
-  /// `bytesMax`: for who only wants to tell of them.
+  /// `bytesMax` limits the result for callers that only list the keys in a response.
   static func all(of id: Int64, _ tree: TreeView, bytesMax: Int = .max) throws(MVCCError) -> [[UInt8]] {
     var size = 0
     var keys: [[UInt8]] = []
@@ -141,9 +141,9 @@ enum LeaseKeys {
       let found = try cursor.name
       guard try LeaseName.id(found) == id else { break }
       let value = try cursor.record
-      // An array's head, and what an answer has in front of a key.
+      // 40 bytes cover the array's header and the key's tag and length in a response.
       size += 40 + found.count + value.count
-      guard size <= bytesMax else { throw .answerTooLarge(limit: bytesMax) }
+      guard size <= bytesMax else { throw .responseTooLarge(limit: bytesMax) }
       if value.count == 0 {
         keys.append([UInt8](found[LeaseName.idSize...]))
       } else {
@@ -153,7 +153,7 @@ enum LeaseKeys {
       }
       isValid = try cursor.step()
     }
-    // Long names are ordered by hash where their beginnings are equal.
+    // Long-form entries with the same prefix are ordered by hash, not by key.
     if hasLong { keys.sort { $0.lexicographicallyPrecedes($1) } }
     return keys
   }

@@ -1,19 +1,28 @@
-// When leases run out: a heap of deadlines beside the leases. It is told the time, and keeps none of its own.
+// Tracks lease expiry with a min-heap of deadlines. The time is an input; the table reads no clock.
 
-/// Volatile: made anew at each start from the leases in the tree. What expires is only decided here; it happens through
-/// the log.
+/// Not persisted: each start rebuilds it from the `lease` tree. The table only decides which leases have expired. Their
+/// revocation goes through the Raft log.
 package struct LeaseTable: Sendable {
-  private struct Lease {
+  fileprivate struct Lease {
     var ttl: Int64
-    /// What the last checkpoint noted; 0 = all.
+    /// The remaining seconds at the last lease checkpoint. 0 means the full TTL.
     var remaining: Int64
     var expiry_ns: UInt64
-    /// Where in the heap its entry is.
+    /// The index of the lease's heap entry.
     var place = 0
     /// Its revocation was proposed.
     var isRevoking = false
-    /// The table's when `expiry_ns` was set.
+    /// The table's epoch when `expiry_ns` was set.
     var epoch: UInt32
+
+    /// The lease with the table's last `restart` applied.
+    func current(epoch: UInt32, restart_ns: UInt64) -> Lease {
+      guard self.epoch != epoch else { return self }
+      var lease = self
+      lease.expiry_ns = LeaseTable.time(after: remaining > 0 ? remaining : ttl, from: restart_ns)
+      (lease.epoch, lease.isRevoking) = (epoch, false)
+      return lease
+    }
   }
 
   private struct Deadline {
@@ -21,15 +30,15 @@ package struct LeaseTable: Sendable {
     var id: Int64
   }
 
-  /// A proposed revocation is proposed again if nothing has come of it for so long.
+  /// A revocation is proposed again if it has not been applied after this long.
   private static let retry_ns: UInt64 = 3_000_000_000
 
-  private var leases: [Int64: Lease] = [:]
-  /// One entry for each lease, at or before its true deadline: a renewal leaves the entry where it is, and it is moved when it
-  /// comes up. It goes with its lease.
+  private var leases = PagedMap<Lease>()
+  /// One entry per lease, at or before the lease's real deadline. A renewal does not touch the entry, which is
+  /// rescheduled when it comes due. The entry is removed with its lease.
   private var heap: [Deadline] = []
 
-  /// Counts the calls of `restart`. A lease of an earlier epoch begins at `restart_ns`.
+  /// Counts the calls of `restart`. The TTL of a lease from an earlier epoch counts from `restart_ns`.
   private var epoch: UInt32 = 0
   private var restart_ns: UInt64 = 0
 
@@ -39,29 +48,21 @@ package struct LeaseTable: Sendable {
 
   package var ids: [Int64] { heap.map(\.id) }
 
-  /// Every lease begins again, with what a checkpoint left of it. O(1), because a new leader must not miss a heartbeat.
+  /// Restarts every lease with its checkpointed remaining TTL. O(1), because a new leader must not miss a heartbeat.
   package mutating func restart(from_ns: UInt64) { (epoch, restart_ns) = (epoch &+ 1, from_ns) }
 
-  private func current(_ stored: Lease) -> Lease {
-    guard stored.epoch != epoch else { return stored }
-    var lease = stored
-    lease.expiry_ns = LeaseTable.time(after: lease.remaining > 0 ? lease.remaining : lease.ttl, from: restart_ns)
-    (lease.epoch, lease.isRevoking) = (epoch, false)
-    return lease
-  }
+  private func lease(_ id: Int64) -> Lease? { leases[id]?.current(epoch: epoch, restart_ns: restart_ns) }
 
-  private func lease(_ id: Int64) -> Lease? { leases[id].map(current) }
-
-  /// `remaining`: what a checkpoint left of a lease that is loaded.
+  /// `remaining` is the checkpointed remaining TTL of a lease that is loaded from the store.
   package mutating func grant(_ id: Int64, ttl: Int64, remaining: Int64 = 0, now_ns: UInt64) {
     let expiry = LeaseTable.time(after: remaining > 0 ? remaining : ttl, from: now_ns)
     let place = leases[id]?.place ?? heap.count
-    leases[id] = Lease(ttl: ttl, remaining: remaining, expiry_ns: expiry, place: place, epoch: epoch)
+    leases.set(id, Lease(ttl: ttl, remaining: remaining, expiry_ns: expiry, place: place, epoch: epoch))
     if place == heap.count { heap.append(Deadline(at_ns: expiry, id: id)) }
     move(id, to_ns: expiry)
   }
 
-  /// So many seconds later; the clock's end where that lies beyond it.
+  /// Adds `seconds` to `start_ns`, saturating on overflow.
   private static func time(after seconds: Int64, from start_ns: UInt64) -> UInt64 {
     let (span, isTooLong) = UInt64(max(0, seconds)).multipliedReportingOverflow(by: 1_000_000_000)
     let (end, isBeyond) = start_ns.addingReportingOverflow(span)
@@ -69,7 +70,7 @@ package struct LeaseTable: Sendable {
   }
 
   package mutating func revoked(_ id: Int64) {
-    guard let lease = leases.removeValue(forKey: id), let last = heap.popLast(), last.id != id else { return }
+    guard let lease = leases.remove(id), let last = heap.popLast(), last.id != id else { return }
     put(last, at: lease.place)
     settle(lease.place)
   }
@@ -77,11 +78,11 @@ package struct LeaseTable: Sendable {
   package mutating func checkpointed(_ id: Int64, remaining: Int64) {
     guard var lease = lease(id) else { return }
     lease.remaining = remaining
-    leases[id] = lease
+    leases.set(id, lease)
   }
 
-  /// Renews a lease: the TTL it has again, or nil if there is none to renew; and whether a checkpoint must be undone.
-  /// A renewal that has waited for a quorum counts if it was received before the lease expired.
+  /// Renews a lease. Returns its TTL and whether its checkpoint must be cleared, or nil if it cannot be renewed. A
+  /// renewal that has waited for a quorum succeeds if it was received before the lease expired.
   package mutating func renew(
     _ id: Int64, received_ns: UInt64? = nil, now_ns: UInt64
   ) -> (ttl: Int64, hadCheckpoint: Bool)? {
@@ -89,7 +90,7 @@ package struct LeaseTable: Sendable {
     let hadCheckpoint = lease.remaining > 0
     lease.remaining = 0
     lease.expiry_ns = LeaseTable.time(after: lease.ttl, from: now_ns)
-    leases[id] = lease
+    leases.set(id, lease)
     return (lease.ttl, hadCheckpoint)
   }
 
@@ -100,15 +101,23 @@ package struct LeaseTable: Sendable {
     return (lease.ttl, Int64(left_ns / 1_000_000_000))
   }
 
-  /// When each runs out.
-  package var expiries: Expiries { Expiries(all: leases.map { (current($0.value).expiry_ns, $0.key) }) }
+  /// O(1), so that the consensus thread can leave the iteration over all leases to another thread.
+  package var expiries: Expiries {
+    Expiries(count: leases.count, pages: leases.pages, epoch: epoch, restart_ns: restart_ns)
+  }
 
+  /// The leases at one moment. Later changes of the table do not affect it.
   package struct Expiries: Sendable {
-    fileprivate let all: [(at_ns: UInt64, id: Int64)]
+    package let count: Int
+    fileprivate let pages: [[PagedMap<Lease>.Entry]]
+    fileprivate let epoch: UInt32
+    fileprivate let restart_ns: UInt64
 
-    package var count: Int { all.count }
-    /// Those that expire first in front.
-    package var ids: [Int64] { all.sorted { ($0.at_ns, $0.id) < ($1.at_ns, $1.id) }.map(\.id) }
+    /// Ordered by expiry, as in etcd.
+    package var ids: [Int64] {
+      let all = pages.joined().map { ($0.value.current(epoch: epoch, restart_ns: restart_ns).expiry_ns, $0.id) }
+      return all.sorted { $0 < $1 }.map(\.1)
+    }
   }
 
   /// False if `expired` would find nothing.
@@ -117,7 +126,7 @@ package struct LeaseTable: Sendable {
   /// No lease expires earlier.
   package var firstDeadline_ns: UInt64? { heap.first?.at_ns }
 
-  /// At most `most` leases that have run out and whose revocation is to be proposed now. It looks at `stepsMax` leases at most.
+  /// Returns up to `most` expired leases whose revocation the caller must propose. Examines at most `stepsMax` leases.
   package mutating func expired(now_ns: UInt64, most: Int, stepsMax: Int = .max) -> [Int64] {
     var found: [Int64] = []
     for _ in 0..<stepsMax {
@@ -129,26 +138,25 @@ package struct LeaseTable: Sendable {
         continue
       }
       lease.isRevoking = true
-      leases[first.id] = lease
+      leases.set(first.id, lease)
       found.append(first.id)
       move(first.id, to_ns: now_ns + LeaseTable.retry_ns)
     }
     return found
   }
 
-  /// The proposal of its revocation was refused: it lives on until the next try.
-  package mutating func notRevoked(_ id: Int64) { leases[id]?.isRevoking = false }
+  /// Records that the proposal to revoke the lease was rejected. The lease stays until the next attempt.
+  package mutating func revocationFailed(_ id: Int64) { leases.update(id) { $0.isRevoking = false } }
 
-  /// What is left of a lease that is longer than `seconds`, rounded up.
+  /// The remaining seconds, rounded up, of a live lease whose TTL exceeds `seconds`.
   package func remaining(_ id: Int64, longerThan seconds: Int64, now_ns: UInt64) -> Int64? {
     guard let lease = lease(id), lease.ttl > seconds, !lease.isRevoking, lease.expiry_ns > now_ns else { return nil }
-    // One less, so that the sum has room; what is left is more than nothing.
+    // Rounds up without overflow. The difference is at least 1.
     return Int64((lease.expiry_ns - now_ns - 1) / 1_000_000_000 + 1)
   }
 
   // MARK: The heap
 
-  /// Entries in the heap.
   package var heapCount: Int { heap.count }
 
   private mutating func move(_ id: Int64, to_ns: UInt64) {
@@ -159,10 +167,10 @@ package struct LeaseTable: Sendable {
 
   private mutating func put(_ deadline: Deadline, at place: Int) {
     heap[place] = deadline
-    leases[deadline.id]?.place = place
+    leases.update(deadline.id) { $0.place = place }
   }
 
-  /// Takes an entry that changed to where it belongs.
+  /// Sifts a changed entry up or down to restore the heap order.
   private mutating func settle(_ start: Int) {
     let entry = heap[start]
     var at = start

@@ -1,14 +1,14 @@
-// Whether all keys that are attached to a lease lie in some intervals: counted, and never looked through, since there may be a
-// million.
+// Checks whether all keys attached to a lease are within given intervals. It counts the keys by rank instead of
+// scanning them, because there may be a million.
 //
-// Keys that commands of version 1 entered under their beginnings (see LeaseRecord.swift) count by those, which are a thousand bytes
-// long.
+// Keys that version 1 commands stored in the long form (see LeaseRecord.swift) are compared by their stored prefix,
+// which is about a thousand bytes long.
 import NeedletailBackend
 import NeedletailBytes
 
 extension TreeView {
-  /// Of a `lease` tree. `bounds`: the first key of an interval and the first key behind it in turn, in their order; the last interval
-  /// may have no end. O(intervals · log n).
+  /// For a `lease` tree. `bounds` alternates the inclusive start and the exclusive end of each interval, in key order.
+  /// The last interval may have no end. O(intervals · log n).
   func leasedKeys(of id: Int64, areWithin bounds: [[UInt8]]) throws(MVCCError) -> Bool {
     var name = OutBuffer()
     defer { name.free() }
@@ -17,7 +17,7 @@ extension TreeView {
       key.withUnsafeBytes { name.append($0) }
       return try position(of: name.bytes)
     }
-    // Behind the lease itself, before the next.
+    // The attached keys are between this lease's record and the next lease's.
     let first = try place([0])
     let last: UInt64
     if id == -1 {
@@ -36,14 +36,14 @@ extension TreeView {
 }
 
 extension Store {
-  /// Leases that are looked at for who wants to know of all.
+  /// The maximum number of leases that a check of all leases examines.
   private static let leasesMax = 10_000
 
   package func leasedKeys(_ view: SnapshotView, of id: Int64, areWithin bounds: [[UInt8]]) throws(MVCCError) -> Bool {
     try view.tree(lease).leasedKeys(of: id, areWithin: bounds)
   }
 
-  /// The same of all leases together; false where there are too many to tell.
+  /// Checks the keys of all leases. Returns false if there are more than `leasesMax` leases.
   package func leasedKeys(_ view: SnapshotView, areWithin bounds: [[UInt8]]) throws(MVCCError) -> Bool {
     let tree = view.tree(lease)
     var leases: [Int64] = []
@@ -55,7 +55,7 @@ extension Store {
 }
 
 extension StoreWriter {
-  /// As the batch's edits left them.
+  /// Sees the batch's uncommitted edits.
   package func leasedKeys(
     _ batch: WriteBatch, of id: Int64, areWithin bounds: [[UInt8]]
   ) throws(MVCCError) -> Bool {

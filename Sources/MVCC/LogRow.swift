@@ -1,14 +1,14 @@
-// A row of the `log` tree: what a change did to a key, and the version it replaced.
+// A row of the `log` tree: one change to a key, and the version it replaced.
 //
 //   offset  size
 //   0       1     bits 0–1: 1 = put, 2 = delete; bits 4–5: replaced 0 = nothing, 1 = a record, 2 = a graveyard entry
 //   1       4     key length k, little-endian
 //   5       k     key
-//   5+k     rest  the replaced record or graveyard entry, byte for byte as it lay in its tree
+//   5+k     rest  the replaced record or graveyard entry, copied verbatim from its tree
 //
-// A version lives in one place: the latest in `current` or `graveyard`, an older one in the row that superseded it.
+// Each version is stored once: the latest in `current` or `graveyard`, an older one in the row that superseded it.
 
-/// A parsed row; pointers go into the page.
+/// A parsed row. Its pointers refer to the page.
 struct LogRow {
   enum Kind: UInt8 {
     case put = 1
@@ -23,7 +23,7 @@ struct LogRow {
 
   static let fixedSize = 5
 
-  /// The fixed part of a row.
+  /// Writes the fixed-size header of a row.
   static func writeHead(_ kind: Kind, keyCount: Int, replaced: Replaced, _ p: UnsafeMutableRawPointer) {
     p.storeBytes(of: kind.rawValue | replaced.rawValue << 4, as: UInt8.self)
     p.storeBytes(of: UInt32(keyCount).littleEndian, toByteOffset: 1, as: UInt32.self)
@@ -47,7 +47,7 @@ struct LogRow {
     guard (replaced == .nothing) == (rest.count == 0) else { throw .corrupt("malformed previous version in a log row") }
   }
 
-  /// The version that this change replaced; nil where there was none.
+  /// The version that this change replaced, if any.
   func replacedVersion() throws(MVCCError) -> Version? {
     switch replaced {
     case .nothing: nil

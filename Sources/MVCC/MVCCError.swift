@@ -1,4 +1,4 @@
-// Every way a request can fail in this layer, with etcd's code and text: clients map errors by the text.
+// The errors of this layer, with etcd's status codes and texts. Clients identify errors by their text.
 import NeedletailBackend
 
 package enum MVCCError: Error, Equatable, Sendable {
@@ -16,28 +16,30 @@ package enum MVCCError: Error, Equatable, Sendable {
   case requestTooLarge
   case futureRevision
   case compacted
-  /// The answer would not fit the bound of one message.
-  case answerTooLarge(limit: Int)
-  /// All sorted ranges together may hold no more.
+  /// The response would exceed the message size limit.
+  case responseTooLarge(limit: Int)
+  /// The memory budget that sorted ranges share is exhausted.
   case sortTooLarge(limit: Int)
-  /// More records would have to be looked at; nothing was changed.
-  case tooMuchToRead(limit: Int)
-  /// Nobody waits for the answer any more.
+  /// The request would scan too many records. Nothing was changed.
+  case scanLimitExceeded(limit: Int)
+  /// The request was canceled.
   case givenUp
-  /// Deleted pairs that were asked for would not fit an answer; nothing was deleted.
+  /// The previous key-value pairs of a deletion would not fit in a response. Nothing was deleted.
   case deletedTooLarge(limit: Int)
   /// The NOSPACE alarm is raised.
   case noSpace
   /// The CORRUPT alarm is raised.
   case corruptCluster
-  /// Whoever asked for it may not have it done: the code and etcd's text.
+  /// The request was denied, with this gRPC status code and etcd's text.
   case refused(code: UInt32, String)
   /// Bytes in the store that no writer of this format produces.
   case corrupt(String)
   case unknownFormat(UInt64)
-  /// A command that a later release wrote: its version, or its kind.
+  /// A command with a rules version or kind from a later release.
   case unknownCommand(String)
   case storage(DatabaseError)
+  /// See `Divergence`.
+  case diverged(String)
 
   /// gRPC status code.
   package var code: UInt32 {
@@ -50,9 +52,9 @@ package enum MVCCError: Error, Equatable, Sendable {
     case .leaseNotFound: 5  // NotFound
     case .leaseExists: 9  // FailedPrecondition
     case .futureRevision, .compacted, .leaseTTLTooLarge: 11  // OutOfRange
-    case .answerTooLarge, .sortTooLarge, .tooMuchToRead, .deletedTooLarge, .noSpace: 8  // ResourceExhausted
+    case .responseTooLarge, .sortTooLarge, .scanLimitExceeded, .deletedTooLarge, .noSpace: 8  // ResourceExhausted
     case .corrupt, .unknownFormat, .unknownCommand, .corruptCluster: 15  // DataLoss
-    case .storage: 14  // Unavailable
+    case .storage, .diverged: 14  // Unavailable
     }
   }
 
@@ -72,10 +74,11 @@ package enum MVCCError: Error, Equatable, Sendable {
     case .requestTooLarge: "etcdserver: request is too large"
     case .futureRevision: "etcdserver: mvcc: required revision is a future revision"
     case .compacted: "etcdserver: mvcc: required revision has been compacted"
-    case .answerTooLarge(let limit): "needletail: the response is larger than \(limit) bytes; set a limit on the range"
+    case .responseTooLarge(let limit):
+      "needletail: the response is larger than \(limit) bytes; set a limit on the range"
     case .sortTooLarge(let limit):
       "needletail: sorted ranges would hold more than \(limit) bytes; set a limit on the range"
-    case .tooMuchToRead(let limit):
+    case .scanLimitExceeded(let limit):
       "needletail: nothing was changed: the request would scan more than \(limit) records; use smaller ranges"
     case .givenUp: "context canceled"
     case .deletedTooLarge(let limit):
@@ -89,14 +92,27 @@ package enum MVCCError: Error, Equatable, Sendable {
     case .unknownCommand(let what):
       "needletail: written by a later release (unknown \(what)): start that release"
     case .storage(let error): "etcdserver: storage error: \(error)"
+    case .diverged(let why): "needletail: the replica differs from its upstream: \(why)"
     }
   }
 
-  /// True where the store itself is broken: the writer must stop rather than answer and go on.
+  /// True if the store itself has failed. The writer must then stop instead of responding and continuing.
   package var isFatal: Bool {
     switch self {
     case .corrupt, .unknownFormat, .unknownCommand, .storage: true
     default: false
+    }
+  }
+}
+
+extension MVCCError {
+  /// Narrows an untyped error. One from neither this layer nor the engine means corruption, found during `context`.
+  package init(_ error: any Error, context: String) {
+    switch error {
+    case let error as MVCCError: self = error
+    case let error as DatabaseError: self = .storage(error)
+    case let error as Divergence: self = .diverged(error.description)
+    default: self = .corrupt("\(context): \(error)")
     }
   }
 }

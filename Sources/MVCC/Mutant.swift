@@ -1,5 +1,6 @@
-// Bugs to switch on, one at a time, to see that a test notices. Compiled only with the package trait `Mutants`; without
-// it `mutant` is the constant false and all its branches vanish. docs/internals/raft-mutants.md says what catches each.
+// Deliberate bugs, enabled one at a time to verify that a test detects each. They are compiled only with the package
+// trait `Mutants`. Without it, `mutant` is constant false and its branches are optimized away.
+// docs/internals/raft-mutants.md lists the test that catches each.
 
 #if Mutants
   import Glibc
@@ -9,6 +10,7 @@ enum Mutant: String, CaseIterable, Sendable {
   case appliedIndexApartFromData
   case appliesByTheClock
   case appliesInHashOrder
+  case baseCopyHasEvents
 }
 
 #if Mutants
@@ -16,7 +18,7 @@ enum Mutant: String, CaseIterable, Sendable {
 
   func mutant(_ which: Mutant) -> Bool { activeMutant == which }
 
-  /// Another answer on every machine.
+  /// Nondeterministic, so that members diverge.
   func isClockOdd() -> Bool {
     var now = timespec()
     clock_gettime(CLOCK_REALTIME, &now)

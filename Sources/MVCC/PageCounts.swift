@@ -1,5 +1,6 @@
-// The counts of paged ranges at past revisions. Every page reports how many keys remain, and counting them at a past revision reads
-// all changes since. So a page leaves the next page's count here: its own count less the keys that it returned.
+// Caches the counts of paginated ranges at past revisions. Every page reports how many keys remain, and counting them
+// at a past revision reads all changes since. Each page therefore caches the next page's count: its own count minus the
+// keys that it returned.
 //
 // A count is stored under a keyed 128-bit digest of the revision, the range's end and the first key of the page. The first key, unlike
 // the start of the request, does not depend on how a client continues. The keys at a committed revision never change, so entries
@@ -28,7 +29,8 @@ package final class PageCounts: @unchecked Sendable {
 
   deinit { words.deallocate() }
 
-  /// Drops all counts. Call it before the installed snapshot is published: a member that had diverged gets another history.
+  /// Invalidates all counts. Call it before the installed snapshot is published, because a member that had diverged
+  /// gets a different history.
   package func willInstall(appliedIndex: UInt64) { installed.store(appliedIndex, ordering: .releasing) }
 
   /// Nil for a reader that still has the store from before an installation.
@@ -85,12 +87,12 @@ struct PageCount {
     if isPaged { own = reader.store.pageCounts.digest(reader, from: key) }
   }
 
-  /// `key`: the first one that the limit leaves out.
+  /// `key` is the first key beyond the limit.
   mutating func end(before key: UnsafeRawBufferPointer, _ reader: RangeReader) {
     if isPaged { next = reader.store.pageCounts.digest(reader, from: key) }
   }
 
-  /// The keys from the page's first one to the range's end. `recount` is called on a miss.
+  /// The number of keys from the page's first key to the end of the range. Calls `recount` on a cache miss.
   func total(_ reader: RangeReader, emitted: UInt64, recount: () throws(MVCCError) -> UInt64) throws(MVCCError)
     -> UInt64
   {

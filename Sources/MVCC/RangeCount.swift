@@ -1,11 +1,12 @@
-// Counting a range: two ranks at the latest revision; for the past, the shorter of two ways, in as many steps as its budget takes.
+// Counts the keys in a range. At the latest revision, that takes two rank lookups. At a past revision, it uses the
+// cheaper of two methods, and can resume after it exhausts its budget.
 import NeedletailBackend
 
 extension RangeReader {
   /// Keys in the range at the revision.
   func count() throws(MVCCError) -> UInt64 {
     if isLatest { return range.isEmpty ? 0 : try entries(of: state.current) }
-    var counter = try PastCounter(self)
+    var counter = try HistoricalCounter(self)
     return try counter.count()
   }
 
@@ -20,13 +21,14 @@ extension RangeReader {
 }
 
 extension Store {
-  /// Keys of an interval, named as a range's. O(log n).
+  /// The number of keys in an interval, given as a range request's key and range_end. O(log n).
   package func keyCount(_ view: SnapshotView, from key: [UInt8], to end: [UInt8]) throws(MVCCError) -> UInt64 {
     let state = state(view)
     let count: Result<UInt64, MVCCError> = key.withUnsafeBytes { key in
       end.withUnsafeBytes { end in
         let range = KeyRange(key: key, rangeEnd: end)
-        let reader = RangeReader(store: self, state: state, range: range, revision: state.revision, bound: answerLimit)
+        let reader = RangeReader(
+          store: self, state: state, range: range, revision: state.revision, bound: responseLimit)
         do throws(MVCCError) { return .success(try reader.count()) } catch { return .failure(error) }
       }
     }
@@ -34,15 +36,15 @@ extension Store {
   }
 }
 
-/// A count of the past under way.
-struct PastCounter: ~Copyable {
-  /// Of more changes the table of their keys is so large that letting it grow takes long.
+/// A resumable count at a past revision.
+struct HistoricalCounter: ~Copyable {
+  /// With more changes than this, growing the hash table of their keys takes too long.
   private static let changesMax: UInt64 = 1 << 17
 
   private let reader: RangeReader
-  private var scan: PastScan
+  private var scan: HistoricalScan
   private var scanned: UInt64 = 0
-  /// Where the changes since the revision are the shorter way: a cursor on the next one.
+  /// When counting by correction, the cursor at the next change since the revision.
   private var changes: Cursor
   private var isCorrecting = false
   private var hasChange = false
@@ -52,21 +54,22 @@ struct PastCounter: ~Copyable {
 
   init(_ reader: RangeReader) throws(MVCCError) {
     self.reader = reader
-    scan = PastScan(reader, descends: false)
+    scan = HistoricalScan(reader, descends: false)
     changes = reader.state.log.cursor()
-    // What applying looks at depends on the command alone, and not on how many deletions are removed yet.
+    // The cost of applying a command must be deterministic. It must not depend on how many tombstones this member has
+    // removed so far, so a batch always scans.
     guard reader.range.kind != .single, !reader.range.isEmpty, !reader.state.isBatch else { return }
-    // Scanning meets every key of the range, living or dead. Correcting meets every change since the revision.
+    // A scan visits every live or deleted key of the range. A correction visits every change since the revision.
     let keys = try reader.entries(of: reader.state.current) &+ (try reader.entries(of: reader.state.graveyard))
     let log = reader.state.log
     let first = Revision(main: reader.revision + 1, sub: 0)
     let since = log.count &- (try LogKey(first).withBytes { (name) throws(MVCCError) in try log.position(of: name) })
-    guard since < keys, since <= PastCounter.changesMax else { return }
+    guard since < keys, since <= HistoricalCounter.changesMax else { return }
     isCorrecting = true
     hasChange = try LogKey(first).withBytes { (name) throws(MVCCError) in try changes.move(to: name) }
   }
 
-  /// Goes on, with what budget there is.
+  /// Starts or resumes the count with the remaining budget.
   mutating func count() throws(MVCCError) -> UInt64 {
     if isCorrecting { return try countByCorrection() }
     var entry = ScanEntry()
@@ -74,8 +77,8 @@ struct PastCounter: ~Copyable {
     return scanned
   }
 
-  /// The count now, plus the keys that existed before their first change since the revision, less those that exist after
-  /// their last one.
+  /// Takes the current count, adds the changed keys that existed before their first change since the revision, and
+  /// subtracts those that exist after their last change.
   private mutating func countByCorrection() throws(MVCCError) -> UInt64 {
     while hasChange {
       try reader.state.budget.take()

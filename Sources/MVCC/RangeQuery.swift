@@ -1,9 +1,9 @@
-// A decoded range request, and the conventions by which key and range_end name an interval.
+// A decoded range request, and the conventions by which key and range_end define an interval.
 
 import NeedletailBytes
 import NeedletailMessages
 
-/// Pointers into the request and plain numbers: building one costs no allocation.
+/// Holds only pointers into the request and scalars, so building one does not allocate.
 package struct RangeQuery {
   package var key: UnsafeRawBufferPointer
   package var rangeEnd: UnsafeRawBufferPointer
@@ -13,9 +13,9 @@ package struct RangeQuery {
   package var revision: Int64 = 0
   package var order = SortOrder.none
   package var target = SortTarget.key
-  /// False where a part of a transaction named an order or a target that etcd doesn't know: refused by validation.
+  /// False if a range in a transaction has a sort order or target that etcd does not define. Validation rejects it.
   package var hasValidSort = true
-  /// What this member has will do, whatever others know.
+  /// The read may be served from this member's local state, which can be stale.
   package var isSerializable = false
   package var keysOnly = false
   package var countOnly = false
@@ -24,13 +24,13 @@ package struct RangeQuery {
   package var maxModRevision: Int64 = 0
   package var minCreateRevision: Int64 = 0
   package var maxCreateRevision: Int64 = 0
-  /// Where the answer goes out in frames as it is written: where they are cut.
+  /// The frame boundaries, if the response is split into frames as it is written.
   package var cuts: UnsafeMutablePointer<FrameCuts>?
-  /// Bytes that are appended at once, if that is less than usual.
+  /// An optional lower limit than `Store.inlineLimit` on the bytes appended in one call.
   package var atOnce = Int.max
-  /// The caller can continue with a `RangeStream`, so the range gives way to one as soon as it is likely to need it.
+  /// The caller can continue with a `RangeStream`, so the range falls back to one as soon as it is likely to need it.
   package var prefersStream = false
-  /// Term for the answer's header.
+  /// The Raft term for the response header.
   package var term: UInt64 = 0
 
   package init(key: UnsafeRawBufferPointer, rangeEnd: UnsafeRawBufferPointer = .init(start: nil, count: 0)) {
@@ -38,7 +38,7 @@ package struct RangeQuery {
     self.rangeEnd = rangeEnd
   }
 
-  /// One key, the latest revision, nothing else asked: what nearly every request is.
+  /// One key at the latest revision, without options. This is the common case.
   @inline(__always)
   var isPlainGet: Bool {
     rangeEnd.count == 0 && revision <= 0 && !keysOnly && !countOnly && !hasFilters
@@ -58,7 +58,7 @@ package struct RangeQuery {
   }
 }
 
-/// [lower, upper) over user keys. No range_end: the key alone. range_end "\0": everything from the key on.
+/// [lower, upper) over user keys. An empty range_end selects one key, and "\0" selects all keys from `lower` on.
 struct KeyRange {
   enum Kind {
     case single
@@ -84,7 +84,6 @@ struct KeyRange {
 
   static var everything: KeyRange { KeyRange(kind: .unbounded) }
 
-  /// No key can lie in it.
   var isEmpty: Bool { kind == .bounded && compareBytes(lower, upper) >= 0 }
 
   /// For keys known to be ≥ `lower`.

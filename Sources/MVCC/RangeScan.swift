@@ -1,7 +1,7 @@
-// Walking a range in key order: the latest versions by one cursor, past ones by merging the living and the dead.
+// Scans a range in key order. The latest revision needs one cursor; a past revision merges live and deleted keys.
 import NeedletailBackend
 
-/// What a scan stands on; pointers are valid until the next step (key) or the unpin (fields).
+/// A scan's current entry. `key` is valid until the next step, and `fields` until the snapshot is unpinned.
 struct ScanEntry {
   var key = UnsafeRawBufferPointer(start: nil, count: 0)
   var fields = UnsafeRawBufferPointer(start: nil, count: 0)
@@ -9,8 +9,8 @@ struct ScanEntry {
 
 /// Implemented by non-generic structs of this module, so that loops over them specialise.
 protocol RangeScan: ~Copyable {
-  /// Moves to the next entry of the range; false at its end, after which it may not be called again. Where the budget is spent it
-  /// throws `tooMuchToRead`, and goes on from there when there is more.
+  /// Moves to the next entry of the range. Returns false at the end, and must not be called again after that. Throws
+  /// `scanLimitExceeded` if the budget is exhausted, and can resume after a refill.
   mutating func next(_ entry: inout ScanEntry) throws(MVCCError) -> Bool
 }
 
@@ -31,7 +31,7 @@ private struct RangeEnd {
   }
 }
 
-/// The range at the newest revision: `current` as it lies there.
+/// Scans a range at the latest revision, directly from `current`.
 struct LatestScan: ~Copyable, RangeScan {
   private var cursor: Cursor
   private let range: KeyRange
@@ -53,12 +53,12 @@ struct LatestScan: ~Copyable, RangeScan {
     let (key, record) = try cursor.pair
     guard end.admits(key, at: cursor, range) else { return false }
     entry.key = key
-    entry.fields = UnsafeRawBufferPointer(rebasing: record[(try VersionHead.size(of: record))...])
+    entry.fields = UnsafeRawBufferPointer(rebasing: record[(try VersionHeader.size(of: record))...])
     return true
   }
 }
 
-/// The same from the range's last key to its first.
+/// `LatestScan` in descending key order.
 struct DescendingScan: ~Copyable, RangeScan {
   private var cursor: Cursor
   private let range: KeyRange
@@ -79,21 +79,22 @@ struct DescendingScan: ~Copyable, RangeScan {
     let (key, record) = try cursor.pair
     guard range.isFromLower(key) else { return false }
     entry.key = key
-    entry.fields = UnsafeRawBufferPointer(rebasing: record[(try VersionHead.size(of: record))...])
+    entry.fields = UnsafeRawBufferPointer(rebasing: record[(try VersionHeader.size(of: record))...])
     return true
   }
 }
 
-/// The range at an older revision. A key is in `current` or in `graveyard`, never in both, so merging the two in key
-/// order meets every key that existed at any revision since the last compaction; each is then resolved.
-struct PastScan: ~Copyable, RangeScan {
+/// Scans a range at a past revision. A key is in `current` or in `graveyard`, never in both. Merging the two in key
+/// order therefore visits every key that existed since the last compaction. Each key is then resolved to its version at
+/// the revision.
+struct HistoricalScan: ~Copyable, RangeScan {
   private var living: Cursor
   private var dead: Cursor
   /// The cursors' keys, each nil once its cursor is past the range.
-  private var livingKey: UnsafeRawBufferPointer?
-  private var deadKey: UnsafeRawBufferPointer?
-  private var livingEnd = RangeEnd()
-  /// Which cursor the last entry came from: it moves on before the next is chosen, since its key was handed out.
+  private var liveKey: UnsafeRawBufferPointer?
+  private var deletedKey: UnsafeRawBufferPointer?
+  private var liveEnd = RangeEnd()
+  /// The cursor that produced the last entry. It advances only on the next call, because the caller holds its key.
   private enum Position {
     case beforeFirst
     case living
@@ -105,9 +106,10 @@ struct PastScan: ~Copyable, RangeScan {
   private let descends: Bool
   private var history: History
   private let budget: ReadBudget
-  /// Deletions up to here may be removed on one member and not yet on another: applying doesn't count them.
+  /// Tombstones up to this revision may be removed on one member and not yet on another, so they are not charged to the
+  /// budget of a command.
   private let uncounted: UInt64
-  /// Reading an older version takes some log rows, however many there are.
+  /// The flat cost, in records, of reading an older version, regardless of the log rows it takes.
   private static let historyCost = 8
 
   init(_ reader: RangeReader, descends: Bool) {
@@ -125,18 +127,18 @@ struct PastScan: ~Copyable, RangeScan {
     while true {
       try budget.take()
       guard try advance() else { return false }
-      let isLiving = position == .living
-      let (key, record) = isLiving ? try living.pair : try dead.pair
+      let isLive = position == .living
+      let (key, record) = isLive ? try living.pair : try dead.pair
       entry.key = key
-      if isLiving {
+      if isLive {
         // Most keys have not changed since the revision.
-        entry.fields = UnsafeRawBufferPointer(rebasing: record[(try VersionHead.size(of: record))...])
+        entry.fields = UnsafeRawBufferPointer(rebasing: record[(try VersionHeader.size(of: record))...])
         if try RecordFields.modRevision(entry.fields) <= revision { return true }
       }
-      let newest = isLiving ? try Version(record: record) : try Version(tombstone: record)
+      let newest = isLive ? try Version(record: record) : try Version(tombstone: record)
       if newest.revision.main > revision {
-        budget.spend(PastScan.historyCost)
-      } else if !isLiving, newest.revision.main <= uncounted {
+        budget.spend(HistoricalScan.historyCost)
+      } else if !isLive, newest.revision.main <= uncounted {
         budget.spend(-1)
       }
       guard let version = try history.version(of: key, from: newest, at: revision) else { continue }
@@ -145,28 +147,28 @@ struct PastScan: ~Copyable, RangeScan {
     }
   }
 
-  /// Moves to the nearer of the two cursors' keys; false when both are past the range.
+  /// Moves to whichever cursor's key is next in scan order. Returns false when both are past the range.
   @inline(__always)
   private mutating func advance() throws(MVCCError) -> Bool {
     if position != .dead {
       let found =
         position == .living ? try living.step(descends: descends) : try living.enter(range, descends: descends)
-      livingKey = nil
+      liveKey = nil
       if found {
         let key = try living.name
-        if descends ? range.isFromLower(key) : livingEnd.admits(key, at: living, range) { livingKey = key }
+        if descends ? range.isFromLower(key) : liveEnd.admits(key, at: living, range) { liveKey = key }
       }
     }
     if position != .living {
       let found = position == .dead ? try dead.step(descends: descends) : try dead.enter(range, descends: descends)
-      deadKey = found ? try dead.name : nil
-      if let key = deadKey, !range.isInside(key, descends: descends) { deadKey = nil }
+      deletedKey = found ? try dead.name : nil
+      if let key = deletedKey, !range.isInside(key, descends: descends) { deletedKey = nil }
     }
-    guard let livingKey, let deadKey else {
-      position = livingKey != nil ? .living : .dead
-      return livingKey != nil || deadKey != nil
+    guard let liveKey, let deletedKey else {
+      position = liveKey != nil ? .living : .dead
+      return liveKey != nil || deletedKey != nil
     }
-    let order = compareBytes(livingKey, deadKey)
+    let order = compareBytes(liveKey, deletedKey)
     guard order != 0 else { throw .corrupt("a key is both live and deleted") }
     position = (order < 0) != descends ? .living : .dead
     return true
@@ -178,21 +180,21 @@ extension KeyRange {
   @inline(__always)
   func isFromLower(_ key: UnsafeRawBufferPointer) -> Bool { compareBytes(key, lower) >= 0 }
 
-  /// For keys that a walk in this direction meets.
+  /// For keys that a scan of the range in this direction visits.
   func isInside(_ key: UnsafeRawBufferPointer, descends: Bool) -> Bool {
     descends ? isFromLower(key) : isBelowUpper(key)
   }
 }
 
 extension Cursor {
-  /// To the last entry below the range's upper end; it may lie below the lower one.
+  /// Moves to the last entry below the range's upper bound. That entry may also be below the lower bound.
   mutating func moveToLast(of range: KeyRange) throws(MVCCError) -> Bool {
     do {
       switch range.kind {
       case .unbounded: return try last()
       case .bounded: return try seek(range.upper) ? try previous() : try last()
       case .single:
-        // The key itself, or nothing of the range.
+        // The range contains at most the key itself.
         guard try seek(range.lower) else { return false }
         return range.isBelowUpper(try key)
       }

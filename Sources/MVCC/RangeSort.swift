@@ -1,8 +1,9 @@
-// Ranges in the order of another field than the key: gather, filter, sort, cut; in etcd's order of these steps.
+// Ranges sorted by a field other than the key. The steps are in etcd's order: collect, filter, sort, truncate.
 //
-// Pages stay pinned, so that a pair costs an entry and its key until it is written. With a limit only so many are kept, the
-// best so far; without one all are. Both are in a heap, so that ordering is paid for pair by pair and no step takes long. What all
-// sorted ranges of a store hold together is bounded, beyond it they are refused.
+// Pages stay pinned, so a key-value pair costs only a `SortEntry` and a copy of its key until it is written. With a
+// limit, only the best `limit` pairs so far are kept; without one, all are. Both cases use a heap, so that the cost of
+// sorting is spread over the pairs and no step takes long. The sorted ranges of a store share a memory budget, and a
+// range that exceeds it is rejected.
 import NeedletailBytes
 import Synchronization
 
@@ -10,17 +11,17 @@ extension RangeReader {
   func sorted(_ query: RangeQuery, into out: inout OutBuffer) throws(MVCCError) {
     let run = SortedRun(self, query)
     try run.gather()
-    guard run.byteCount <= bound else { throw .answerTooLarge(limit: bound) }
+    guard run.byteCount <= bound else { throw .responseTooLarge(limit: bound) }
     while let entry = run.next() { try appendEntry(entry.key, entry.fields, keysOnly: query.keysOnly, to: &out) }
     if run.hasMore {
-      out.append(byte: AnswerTag.rangeMore)
+      out.append(byte: ResponseTag.rangeMore)
       out.append(byte: 1)
     }
     appendCount(run.hasMore ? try count() : run.seen, to: &out)
   }
 }
 
-/// What sorted ranges hold in memory: those of all of a store's readers, or those that are a part of applying.
+/// The memory budget for sorted ranges. A store has one for all its readers and one for applying commands.
 package final class SortBudget: Sendable {
   private let held = Atomic<Int>(0)
   package let bytesMax: Int
@@ -39,20 +40,20 @@ package final class SortBudget: Sendable {
   package func giveBack(_ count: Int) { held.wrappingSubtract(count, ordering: .relaxed) }
 }
 
-/// The pairs of one range, gathered and then given in order. Its reader's snapshot stays pinned meanwhile.
+/// Collects the key-value pairs of one range, then returns them in order. The reader's snapshot must stay pinned.
 final class SortedRun {
   private let reader: RangeReader
   private let budget: SortBudget
   private let query: RangeQuery
   private var scan: AnyScan
-  /// Entries that are looked at at most, and kept at most.
-  private let lookedAtMax: UInt64
+  /// The maximum numbers of entries to scan and to keep.
+  private let scannedMax: UInt64
   private let keptMax: UInt64
-  /// A heap until all is gathered. With a limit the last in order is its root, and makes room; else the first is.
+  /// A heap during collection. With a limit, the root sorts last and is evicted first. Without one, it sorts first.
   private var entries: [SortEntry] = []
   private var isScanned = false
   private var isGathered = false
-  /// With a limit, what lies behind so many entries is in order, and the heap is what remains.
+  /// The first `heapCount` entries form the heap. With a limit, the entries after them are already sorted.
   private var heapCount = 0
   private var given = 0
   private var keys = OutBuffer()
@@ -61,11 +62,11 @@ final class SortedRun {
   private var reserved = 0
   private(set) var seen: UInt64 = 0
   private var passed: UInt64 = 0
-  /// Bytes of the pairs as an answer holds them.
+  /// The encoded size of the pairs in a response.
   private(set) var byteCount = 0
 
-  /// etcd's quirk, kept: only an explicit order switches off the limit's push-down. With a target other than the key and
-  /// order NONE, the first limit + 1 keys are taken, and those are sorted ascending.
+  /// Preserves a quirk of etcd: limit push-down is disabled by an explicit order, but not by a sort target. With a
+  /// target other than the key and order NONE, the first limit + 1 keys are read and then sorted in ascending order.
   init(_ reader: RangeReader, _ query: RangeQuery) {
     self.reader = reader
     budget = reader.state.isBatch ? reader.store.applyingSortBudget : reader.store.sortBudget
@@ -73,7 +74,7 @@ final class SortedRun {
     scan = AnyScan(reader, descends: false)
     let limit = query.limit > 0 ? UInt64(query.limit) : UInt64.max
     let pushesLimitDown = query.order == .none && !query.hasFilters && query.limit > 0
-    lookedAtMax = pushesLimitDown ? limit + 1 : UInt64.max
+    scannedMax = pushesLimitDown ? limit + 1 : UInt64.max
     keptMax = limit
   }
 
@@ -82,10 +83,10 @@ final class SortedRun {
     budget.giveBack(reserved)
   }
 
-  /// Whether the limit left any out; known when all is gathered.
+  /// Whether the limit excluded any pairs. Valid once `gather` has finished.
   var hasMore: Bool { passed > keptMax }
 
-  /// Looks at all entries, or at those that its budget takes: then it goes on from there.
+  /// Collects all entries. If it exhausts the budget, the next call resumes.
   func gather() throws(MVCCError) {
     if isGathered { return }
     if !isScanned { try scanAll() }
@@ -96,7 +97,7 @@ final class SortedRun {
 
   private func scanAll() throws(MVCCError) {
     var entry = ScanEntry()
-    while seen < lookedAtMax, try scan.next(&entry) {
+    while seen < scannedMax, try scan.next(&entry) {
       seen += 1
       let fields = try RecordFields(entry.fields)
       guard query.passes(createRevision: fields.createRevision, modRevision: fields.modRevision) else { continue }
@@ -106,7 +107,7 @@ final class SortedRun {
     }
   }
 
-  /// The last of the heap goes behind the others, again and again.
+  /// Heapsort: repeatedly moves the root to the end of the shrinking heap.
   private func order() throws(MVCCError) {
     while heapCount > 1 {
       try reader.state.budget.take()
@@ -116,7 +117,7 @@ final class SortedRun {
     }
   }
 
-  /// The next in order, once all are gathered. Its key is valid as long as the run.
+  /// The next entry in sort order, once `gather` has finished. Its key is valid for the lifetime of the run.
   func next() -> ScanEntry? {
     assert(isGathered)
     let entry: SortEntry
@@ -144,7 +145,7 @@ final class SortedRun {
   private func take(_ entry: ScanEntry, _ fields: RecordFields) throws(MVCCError) {
     var candidate = SortEntry(entry, rank: rank(fields, entry), place: passed, keyOffset: keys.count)
     if isLimited, UInt64(entries.count) == keptMax {
-      // All keys so far are before this one: among equals it is the last.
+      // Keys arrive in ascending order, so the candidate loses a tie.
       guard let last = entries.first, isBefore(candidate, last) else { return }
       byteCount -= try size(of: last)
       liveKeyBytes -= Int(last.keyCount)
@@ -158,11 +159,11 @@ final class SortedRun {
       rise()
     }
     byteCount += try size(of: candidate)
-    // With a limit what is kept may yet be exchanged for less.
-    guard isLimited || byteCount <= reader.bound else { throw .answerTooLarge(limit: reader.bound) }
+    // With a limit, the kept pairs may still be replaced by smaller ones.
+    guard isLimited || byteCount <= reader.bound else { throw .responseTooLarge(limit: reader.bound) }
   }
 
-  /// Copies the key: the walk takes it back.
+  /// Copies the key, because the scan's next step invalidates it.
   private func keep(_ candidate: inout SortEntry, _ entry: ScanEntry) throws(MVCCError) {
     if keys.count > 2 * liveKeyBytes + 1 << 16 { sweepKeys() }
     candidate.keyOffset = keys.count
@@ -175,7 +176,7 @@ final class SortedRun {
     reserved += more
   }
 
-  /// Drops the keys of entries that were exchanged.
+  /// Compacts `keys` by dropping the keys of evicted entries.
   private func sweepKeys() {
     var kept = OutBuffer(capacity: liveKeyBytes)
     for at in entries.indices {
@@ -210,7 +211,7 @@ final class SortedRun {
     }
   }
 
-  // MARK: The order
+  // MARK: Sort order
 
   private func rank(_ fields: RecordFields, _ entry: ScanEntry) -> UInt64 {
     switch query.target {
@@ -219,13 +220,13 @@ final class SortedRun {
     case .mod: return fields.modRevision
     case .key: return 0
     case .value:
-      // Where in the fields it lies, and how long it is.
+      // The value's offset within the fields, and its length.
       guard let start = fields.value.baseAddress, let base = entry.fields.baseAddress else { return 0 }
       return UInt64(start - base) << 32 | UInt64(fields.value.count)
     }
   }
 
-  /// Equal ones keep the keys' order, in both directions, as etcd's short sorts do.
+  /// Ties keep ascending key order in both directions, as in etcd's sort of short lists.
   private func isBefore(_ a: SortEntry, _ b: SortEntry) -> Bool {
     let order: Int
     if query.target == .value {
@@ -243,11 +244,11 @@ final class SortedRun {
   }
 }
 
-/// A pair waiting for its turn: its key is in an arena, the rest in the pinned page.
+/// A key-value pair to be sorted. Its key is in an arena, and its fields are in the pinned page.
 struct SortEntry {
-  /// What it is ordered by; of a value, where that lies.
+  /// The sort key. When sorting by value, the value's offset and length.
   let rank: UInt64
-  /// Its place in the order of keys.
+  /// The position in key order.
   let place: UInt64
   private let start: UnsafeRawPointer?
   private let count: UInt32

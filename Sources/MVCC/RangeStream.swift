@@ -1,18 +1,18 @@
-// A large range in pieces: looked through once for its size, then written piece by piece, on a snapshot that stays pinned
-// meanwhile. What it holds in memory is two cursors' worth, however large the answer is.
+// Streams a large range from a pinned snapshot: one pass measures its size, and a second writes it in chunks. Unless
+// the range is sorted, the stream holds only two cursors in memory, regardless of the response size.
 //
-// Every frontend needs the size before the first byte, because a message's length stands in front of it; a frontend that sends
-// pieces as messages of their own leaves the measuring out.
+// A single message needs its size before the first byte, because it is length-prefixed. A frontend that sends each
+// chunk as a separate message skips the measuring pass.
 import NeedletailBackend
 import NeedletailBytes
 import Synchronization
 
-/// Used by one thread. Gives its reader back when it goes.
+/// Not thread-safe. Releases its reader when it is deallocated.
 package final class RangeStream {
   package enum Form: Sendable {
-    /// One RangeResponse, cut anywhere between pairs: `measure`, then `write`.
+    /// One RangeResponse, split between key-value pairs. Call `measure`, then `write`.
     case measured
-    /// Pieces that are RangeResponses themselves and give the whole when merged; header, more and count are the last.
+    /// Each chunk is a RangeResponse, and merging them gives the full response. The last has header, more and count.
     case pieces
   }
 
@@ -21,27 +21,27 @@ package final class RangeStream {
   private let query: RangeQuery
   private let keys: UnsafeMutableRawPointer
   private let form: Form
-  /// What the step under way may look at.
+  /// The budget of the current step.
   private let budget: ReadBudget
   private var scan: AnyScan
-  /// In place of the walk where the order is not that of keys.
+  /// Replaces `scan` if the range is not sorted by key.
   private let sorted: SortedRun?
   private var seen: UInt64 = 0
   private var emitted: UInt64 = 0
-  /// Whether the walk is over, and then whether the limit left any out.
+  /// Nil until the scan has ended. Then, whether the limit excluded any pairs.
   private var ended: Bool?
-  private var counter: PastCounter?
+  private var counter: HistoricalCounter?
   private var page: PageCount
-  /// What stands in front of the pairs and behind them, once it is known.
+  /// The encoded fields before and after the pairs. `tail` is nil until the count is known.
   private var head = OutBuffer()
   private var tail: OutBuffer?
   private var isBegun = false
-  /// Bytes of the whole answer, when it has been measured.
+  /// The size of the whole response, valid after `measure` has finished.
   package private(set) var size = 0
 
-  /// Takes `reader` over.
+  /// Takes ownership of `reader`.
   package init(_ store: Store, _ reader: ReaderHandle, _ asked: RangeQuery, _ form: Form) throws(MVCCError) {
-    // The request's bytes go away long before the answer is written.
+    // Copy the keys, because the request's buffer is released long before the response is written.
     let room = UnsafeMutableRawBufferPointer.allocate(
       byteCount: max(1, asked.key.count + asked.rangeEnd.count), alignment: 1)
     budget = ReadBudget.make()
@@ -57,7 +57,7 @@ package final class RangeStream {
     let revision = query.revision <= 0 ? state.revision : UInt64(query.revision)
     range = RangeReader(
       store: store, state: state, range: KeyRange(key: query.key, rangeEnd: query.rangeEnd), revision: revision,
-      bound: store.answerLimit)
+      bound: store.responseLimit)
     self.reader = reader
     self.query = query
     self.form = form
@@ -67,9 +67,9 @@ package final class RangeStream {
     sorted = isSorted && !range.range.isEmpty ? SortedRun(range, query) : nil
     scan = isSorted || query.countOnly ? AnyScan() : AnyScan(range, descends: query.order == .descend)
     store.openStreams.add(1, ordering: .relaxed)
-    let start = head.reserve(AnswerHeader.maxSize)
+    let start = head.reserve(ResponseHeaderEncoder.maxSize)
     head.advance(store.header.write(start, revision: state.revision, term: query.term) - start)
-    // As `Store.range` judges; and between its look and this pin a compaction may have passed.
+    // Repeat the checks of `Store.range`: a compaction may have happened between its snapshot and this one.
     guard query.key.count > 0 else { throw .keyNotProvided }
     guard revision <= state.revision else { throw .futureRevision }
     guard revision >= state.compacted else { throw .compacted }
@@ -85,7 +85,7 @@ package final class RangeStream {
     reader.free()
   }
 
-  /// The next pair that the query wants; false at the end, which the limit may be.
+  /// Moves to the next pair that passes the filters. Returns false at the end of the range or at the limit.
   private func next(_ entry: inout ScanEntry) throws(MVCCError) -> Bool {
     while ended == nil {
       guard try scan.next(&entry) else {
@@ -109,13 +109,13 @@ package final class RangeStream {
     return false
   }
 
-  /// A step: false where its budget was spent before it came to its end.
+  /// Runs `body` with a fresh budget. Returns false if the budget ran out first.
   private func step(recordsMax: Int, _ body: () throws(MVCCError) -> Bool) throws(MVCCError) -> Bool {
     budget.refill(recordsMax, yieldsToDisk: range.state.current.isLargerThanMemory)
-    do throws(MVCCError) { return try body() } catch .tooMuchToRead { return false }
+    do throws(MVCCError) { return try body() } catch .scanLimitExceeded { return false }
   }
 
-  /// Looks at up to so many entries more. True when all are measured: `size` is known, and writing may begin.
+  /// Scans up to `entriesMax` more entries. Returns true when `size` is final and writing may begin.
   package func measure(entriesMax: Int) throws(MVCCError) -> Bool {
     try step(recordsMax: entriesMax) { () throws(MVCCError) in
       if let sorted { try measure(sorted) } else { try measurePairs() }
@@ -132,26 +132,26 @@ package final class RangeStream {
     var entry = ScanEntry()
     while try next(&entry) {
       size += try RangeReader.size(of: entry, keysOnly: query.keysOnly)
-      guard size <= range.bound else { throw .answerTooLarge(limit: range.bound) }
+      guard size <= range.bound else { throw .responseTooLarge(limit: range.bound) }
     }
   }
 
   private func measure(_ sorted: SortedRun) throws(MVCCError) {
     try sorted.gather()
-    guard sorted.byteCount <= range.bound else { throw .answerTooLarge(limit: range.bound) }
+    guard sorted.byteCount <= range.bound else { throw .responseTooLarge(limit: range.bound) }
     seen = sorted.seen
     ended = sorted.hasMore
     size = sorted.byteCount
   }
 
-  /// Makes what stands behind the pairs, once: its size.
+  /// Encodes the fields after the pairs, once, and returns their size.
   private func finish() throws(MVCCError) -> Int {
     if let tail { return tail.count }
     let more = ended == true
     let count = more || query.countOnly ? try page.total(range, emitted: emitted, recount: countAll) : seen
     var tail = OutBuffer()
     if more {
-      tail.append(byte: AnswerTag.rangeMore)
+      tail.append(byte: ResponseTag.rangeMore)
       tail.append(byte: 1)
     }
     appendCount(count, to: &tail)
@@ -159,22 +159,22 @@ package final class RangeStream {
     return tail.count
   }
 
-  /// All keys of the range. A count of the past takes many steps.
+  /// Counts all keys of the range. At a past revision, this can take many steps.
   private func countAll() throws(MVCCError) -> UInt64 {
     if range.isLatest { return try range.count() }
-    if counter == nil { counter = try PastCounter(range) }
+    if counter == nil { counter = try HistoricalCounter(range) }
     return try counter?.count() ?? 0
   }
 
-  /// Appends about so many bytes more, at least one pair, or nothing where there was much to look at. True when that was the last
-  /// piece. `cuts` is as in `RangeQuery`.
+  /// Appends about `bytesMax` more bytes: at least one pair, unless the scan budget runs out first. Returns true after
+  /// the last chunk. `cuts` is as in `RangeQuery`.
   package func write(
     into out: inout OutBuffer, bytesMax: Int, cuts: UnsafeMutablePointer<FrameCuts>? = nil
   ) throws(MVCCError) -> Bool {
     let mark = out.count
     if !isBegun, form == .measured { out.append(head.bytes) }
     isBegun = true
-    // A filter may pass over any number of entries: looking ends somewhere too.
+    // A filter may skip any number of entries, so the scan needs its own limit.
     return try step(recordsMax: max(1, bytesMax / 8)) { () throws(MVCCError) in
       if let sorted {
         if ended == nil, form == .pieces { try measure(sorted) }
@@ -190,7 +190,7 @@ package final class RangeStream {
         }
       }
       guard out.count - mark < bytesMax else { return false }
-      // In pieces, the end is a piece of its own.
+      // With `.pieces`, the final fields are a separate chunk.
       if form == .pieces, out.count > mark { return false }
       _ = try finish()
       if form == .pieces { out.append(head.bytes) }
@@ -200,18 +200,18 @@ package final class RangeStream {
   }
 }
 
-/// One of the walks, chosen when it is made.
+/// One of the scan types, chosen at initialization.
 struct AnyScan: ~Copyable, RangeScan {
   private var latest: LatestScan?
   private var descending: DescendingScan?
-  private var past: PastScan?
+  private var past: HistoricalScan?
 
   init(_ reader: RangeReader, descends: Bool) {
     latest = nil
     descending = nil
     past = nil
     if !reader.isLatest {
-      past = PastScan(reader, descends: descends)
+      past = HistoricalScan(reader, descends: descends)
     } else if descends {
       descending = DescendingScan(reader.state, reader.range)
     } else {
@@ -219,7 +219,7 @@ struct AnyScan: ~Copyable, RangeScan {
     }
   }
 
-  /// One that has nothing more.
+  /// An empty scan.
   init() {
     latest = nil
     descending = nil

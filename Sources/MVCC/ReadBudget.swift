@@ -1,57 +1,58 @@
-// How much one request may look at. Answers have their bounds in bytes; this is for what looks at much and says little: filters,
-// counts of the past, conditions over ranges. Counted is work and not time, so that what applying refuses every member refuses.
+// Limits the records that one request may scan. Responses have a byte limit; this limit is for requests that scan much
+// and return little: filters, counts at past revisions and comparisons over ranges. It counts work instead of time, so
+// that every member rejects the same commands.
 import NeedletailBackend
 
-/// A record is a pair, a deletion or a change: each costs about 0.1 µs to look at.
+/// A record is a key-value pair, a tombstone or a log row. Each costs about 0.1 µs to scan.
 package struct ReadLimits: Sendable {
-  /// Where others wait. What needs more goes on in slices, or on a thread of its own.
+  /// For a read on a thread that other requests wait for. A larger read continues in slices or on another thread.
   package var inlineRecords = 1 << 15
-  /// Before others have their turn, of what goes on in slices: about a millisecond.
+  /// For one slice of a long read, before it yields to other requests: about a millisecond.
   package var sliceRecords = 20_000
-  /// For a transaction that only reads.
+  /// For a read-only transaction.
   package var transactionRecords = 10_000_000
-  /// For a command that is applied: every write waits for it.
+  /// For a command on the apply path, which blocks every other write.
   package var appliedRecords = 250_000
-  /// Bytes of an answer that is built whole: that of a transaction, and the pairs that a deletion returns.
-  package var wholeAnswerBytes = 64 << 20
+  /// The size limit of a response that is built in memory: a TxnResponse, or the previous pairs of a deletion.
+  package var bufferedResponseBytes = 64 << 20
 
   package init() {}
 }
 
-/// Asked now and then by what takes long: false where nobody waits for it any more.
-package typealias GoesOn = () -> Bool
+/// Polled by long operations. Returns false if the request was canceled.
+package typealias ContinuationCheck = () -> Bool
 
-/// What is left of a request's allowance. A trivial handle: all scans of a request count down one number.
+/// A request's remaining scan budget. This is a trivial handle: all scans of a request decrement the same counter.
 struct ReadBudget {
   private struct Allowance {
-    /// Until `more` is asked.
+    /// Records left until the next call of `more`.
     var left: Int
-    /// Beyond that.
+    /// The rest of the budget, which `more` hands out.
     var rest = 0
-    var goesOn: GoesOn?
-    var pace: DiskPace?
+    var goesOn: ContinuationCheck?
+    var pace: DiskTimeSlice?
   }
 
   private let allowance: UnsafeMutablePointer<Allowance>?
   private let recordsMax: Int
-  /// Some milliseconds.
-  private static var recordsPerQuestion: Int { 1 << 15 }
+  /// Records between cancellation checks: a few milliseconds.
+  private static var recordsPerCancellationCheck: Int { 1 << 15 }
 
-  /// For threads that may take their time.
+  /// For threads that may block.
   static var unlimited: ReadBudget { ReadBudget(allowance: nil, recordsMax: .max) }
 
-  /// With `goesOn` it ends also when that says no, with `givenUp`.
+  /// Runs `body` with a budget. If `goesOn` returns false, the budget throws `givenUp`.
   static func with<R>(
-    _ recordsMax: Int, goesOn: GoesOn? = nil, _ body: (ReadBudget) throws(MVCCError) -> R
+    _ recordsMax: Int, goesOn: ContinuationCheck? = nil, _ body: (ReadBudget) throws(MVCCError) -> R
   ) throws(MVCCError) -> R {
-    let first = goesOn == nil ? recordsMax : min(recordsMax, recordsPerQuestion)
+    let first = goesOn == nil ? recordsMax : min(recordsMax, recordsPerCancellationCheck)
     var allowance = Allowance(left: first, rest: recordsMax - first, goesOn: goesOn)
     return try withUnsafeMutablePointer(to: &allowance) { (allowance) throws(MVCCError) in
       try body(ReadBudget(allowance: allowance, recordsMax: recordsMax))
     }
   }
 
-  /// One whose number lives until `free`.
+  /// Allocates a budget that lives until `free`.
   static func make() -> ReadBudget {
     let allowance = UnsafeMutablePointer<Allowance>.allocate(capacity: 1)
     allowance.initialize(to: Allowance(left: 0))
@@ -63,7 +64,7 @@ struct ReadBudget {
     allowance?.deallocate()
   }
 
-  /// Before the next record is looked at, and before anything has moved: who catches the error may go on with more.
+  /// Charges one record. Call it before the scan changes any state, so that it can resume after the error and a refill.
   @inline(__always)
   func take() throws(MVCCError) {
     guard let allowance else { return }
@@ -74,30 +75,31 @@ struct ReadBudget {
   @inline(never)
   private func more(_ allowance: UnsafeMutablePointer<Allowance>) throws(MVCCError) {
     while allowance.pointee.left <= 0 {
-      guard allowance.pointee.rest > 0 else { throw .tooMuchToRead(limit: recordsMax) }
+      guard allowance.pointee.rest > 0 else { throw .scanLimitExceeded(limit: recordsMax) }
       if let goesOn = allowance.pointee.goesOn, !goesOn() { throw .givenUp }
-      if allowance.pointee.pace?.isOver() == true { throw .tooMuchToRead(limit: recordsMax) }
+      if allowance.pointee.pace?.isOver() == true { throw .scanLimitExceeded(limit: recordsMax) }
       let next = min(
-        allowance.pointee.rest, allowance.pointee.pace == nil ? ReadBudget.recordsPerQuestion : DiskPace.records)
+        allowance.pointee.rest,
+        allowance.pointee.pace == nil ? ReadBudget.recordsPerCancellationCheck : DiskTimeSlice.records)
       allowance.pointee.left += next
       allowance.pointee.rest -= next
     }
   }
 
-  /// For what a record has cost besides.
+  /// Charges additional work for the current record.
   func spend(_ records: Int) {
     if let allowance { allowance.pointee.left &-= records }
   }
 
-  /// The same for bytes that were moved or compared: a KiB takes as long as a record.
+  /// Charges for bytes that were copied or compared. One KiB costs as much as one record.
   func spend(bytes: Int) { spend(bytes >> 10) }
 
-  /// `yieldsToDisk`: the budget also ends when the reader has waited for the disk. Never for a command, whose result must not depend
-  /// on time.
+  /// With `yieldsToDisk`, the budget also runs out when the reader has waited for the disk. Never set it for a command,
+  /// whose result must not depend on time.
   func refill(_ records: Int, yieldsToDisk: Bool = false) {
-    let first = yieldsToDisk ? min(records, DiskPace.records) : records
+    let first = yieldsToDisk ? min(records, DiskTimeSlice.records) : records
     allowance?.pointee.left = first
     allowance?.pointee.rest = records - first
-    allowance?.pointee.pace = yieldsToDisk ? DiskPace() : nil
+    allowance?.pointee.pace = yieldsToDisk ? DiskTimeSlice() : nil
   }
 }

@@ -1,6 +1,6 @@
-// A point in the store's history, and the keys of the `log` tree that are made of it.
+// A point in the store's history, and its encoding as a key of the `log` tree.
 
-/// (main, sub): the transaction and the place within it. Two versions of one key never share a revision.
+/// `main` identifies the transaction, and `sub` the change within it. Two versions of one key never share a revision.
 package struct Revision: Equatable, Comparable, Sendable {
   package var main: UInt64
   package var sub: UInt32
@@ -29,7 +29,6 @@ struct LogKey {
     low = revision.sub.bigEndian
   }
 
-  /// Calls `body` with the key's bytes.
   @inline(__always)
   func withBytes<R>(_ body: (UnsafeRawBufferPointer) throws(MVCCError) -> R) throws(MVCCError) -> R {
     var storage: (UInt64, UInt64) = (0, 0)

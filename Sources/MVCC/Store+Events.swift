@@ -1,37 +1,49 @@
-// Changes of the past, read from the log tree of one pinned snapshot.
+// Reads past watch events from the `log` tree of one pinned snapshot.
 //
-// A row of the log tells what a change replaced, not what it made: the value of a put lies in the row of the key's next
-// change, and where that is beyond the window, in the version that a read at the window's end sees. So a window is gathered
-// first, resolved from its end to its beginning, and then given in order. It is cut between revisions only.
+// A log row stores the version that a change replaced, not the one it wrote. The value of a put is in the row of the
+// key's next change. If that change is beyond the window, the value is the one that a read at the window's end sees. A
+// window is therefore collected first, then resolved backwards, and then delivered in order. A window ends only at a
+// revision boundary.
 import NeedletailBackend
 
-/// How much of the log one call looks at. A revision is never cut: one larger than a bound is taken whole, but for the last.
+/// Limits how much of the log one call reads. A revision is never split, so it may exceed any limit but the last.
 package struct EventWindow: Sendable {
-  /// Rows looked at, and rows that `wants` accepted.
+  /// The maximum numbers of rows scanned and of rows that `wants` accepts.
   package var rowsMax = 16_384
   package var changesMax = 512
-  /// Bytes of keys and values given.
+  /// The maximum bytes of keys and values delivered.
   package var bytesMax = 1 << 20
-  /// A revision with more for those who want something of it is left out, and ends the window: it is to be read in parts.
+  /// A revision whose matching changes exceed this size ends the window and is excluded. It must be read in parts.
   package var revisionBytesMax = Int.max
 
   package init() {}
 }
 
 extension Store {
-  /// Calls `body` with the changes of (after, result] to keys that `wants` accepts, in order; all bytes are valid as long
-  /// as the view is pinned. The result is the view's revision where the window's bounds allow it, and `after` where there
-  /// is nothing newer, or the next revision is too large. O(log n + rows + changes · log versions).
+  /// The oldest revision at which a watch can start. That is the compacted one, unless it is the revision of a replica's
+  /// base copy, which has no events.
+  package func oldestEvents(_ view: SnapshotView) -> UInt64 {
+    let compacted = view.word(StoreWord.compactedRevision)
+    guard isReplica, compacted > Store.firstRevision, !mutant(.baseCopyHasEvents) else { return compacted }
+    let row = try? LogKey(Revision(main: compacted, sub: 0)).withBytes { (name) throws(MVCCError) in
+      try view.tree(log).find(name)
+    }
+    return row == nil ? compacted + 1 : compacted
+  }
+
+  /// Calls `body`, in order, with each change in (after, result] to a key that `wants` accepts. All bytes are valid
+  /// while the view is pinned. The result is the view's revision if the window's limits allow. It is `after` if there
+  /// is nothing newer or the next revision is too large. O(log n + rows + changes · log versions).
   ///
-  /// `compacted` where a change after `after` may be gone already. Changes at the compacted revision are still there, but
-  /// what they replaced is not: they come without a previous pair.
+  /// Throws `compacted` if a change after `after` may have been removed. Changes at the compacted revision still exist,
+  /// but the versions they replaced do not, so their events have no previous key-value pair.
   package func changes(
     _ view: SnapshotView, after: UInt64, _ window: EventWindow = EventWindow(),
     wants: (UnsafeRawBufferPointer) -> Bool, _ body: (ChangeEvent) -> Void
   ) throws(MVCCError) -> UInt64 {
     let state = state(view)
     guard after < state.revision else { return after }
-    guard after + 1 >= state.compacted else { throw .compacted }
+    guard after + 1 >= oldestEvents(view) else { throw .compacted }
     var reader = EventReader(self, state)
     let end = try reader.gather(after: after, window, wants)
     try reader.resolve(at: end)
@@ -39,11 +51,11 @@ extension Store {
   }
 }
 
-/// The changes of one window while they are put together.
+/// Assembles the events of one window.
 private struct EventReader {
   private struct Change {
     var event: ChangeEvent
-    /// What the row says was there before.
+    /// The replaced version, from the log row.
     var replaced: Version?
   }
 
@@ -56,7 +68,7 @@ private struct EventReader {
     self.state = state
   }
 
-  /// Takes in the wanted rows behind `after`; returns the last revision that is wholly in.
+  /// Collects the matching rows after `after`. Returns the last revision that was collected completely.
   mutating func gather(
     after: UInt64, _ window: EventWindow, _ wants: (UnsafeRawBufferPointer) -> Bool
   ) throws(MVCCError) -> UInt64 {
@@ -71,7 +83,7 @@ private struct EventReader {
       let revision = try LogKey.decode(try cursor.name)
       guard revision.main <= state.revision else { throw .corrupt("a log row beyond revision \(state.revision)") }
       if revision.main != reached {
-        // Everything up to `reached` is in: the window may end here.
+        // All revisions up to `reached` are complete, so the window may end here.
         if rows >= window.rowsMax || changes.count >= window.changesMax, reached > after { return reached }
         // Revisions that changed nothing have no rows.
         reached = revision.main
@@ -94,9 +106,9 @@ private struct EventReader {
     return state.revision
   }
 
-  /// Finds each put's fields and each change's previous pair. `end`: the window's last revision.
+  /// Finds each put's fields and each change's previous pair. `end` is the window's last revision.
   mutating func resolve(at end: UInt64) throws(MVCCError) {
-    // From the end: what the next change of a key replaced is what this one made.
+    // Backward pass: a change wrote the version that the key's next change replaced.
     var made: [PinnedKey: Version?] = [:]
     for i in changes.indices.reversed() {
       let key = PinnedKey(bytes: changes[i].event.key)
@@ -111,7 +123,7 @@ private struct EventReader {
       }
       made[key] = .some(changes[i].replaced)
     }
-    // In order: a pair that the same revision made is no previous one; what was before it is.
+    // Forward pass: if a change replaced a version from its own revision, report the pair from before that revision.
     var earlier: [PinnedKey: UnsafeRawBufferPointer?] = [:]
     var main: UInt64 = 0
     for i in changes.indices {
@@ -120,7 +132,7 @@ private struct EventReader {
         earlier.removeAll(keepingCapacity: true)
         main = event.revision.main
       }
-      // The revision before a compacted one's changes can't be read any more.
+      // The revision before the compacted one is not readable.
       guard main > state.compacted, let replaced = changes[i].replaced, !replaced.isTombstone else { continue }
       let key = PinnedKey(bytes: event.key)
       let previous = replaced.revision.main == main ? earlier[key] ?? nil : replaced.fields
@@ -129,7 +141,7 @@ private struct EventReader {
     }
   }
 
-  /// Gives the changes, whole revisions until `bytesMax` is reached; returns the last revision given, or `end`.
+  /// Delivers whole revisions until `bytesMax` is reached. Returns the last revision delivered, or `end`.
   func give(bytesMax: Int, through end: UInt64, _ body: (ChangeEvent) -> Void) -> UInt64 {
     var bytes = 0
     var last: UInt64 = 0

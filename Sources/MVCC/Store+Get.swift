@@ -10,7 +10,7 @@ extension Store {
     try append(query.key, record, revision: view.word(StoreWord.revision), term: query.term, to: &out)
   }
 
-  /// The record of one plain get, as `find` of several.
+  /// The single-key form of the batched `find`.
   @inline(__always)
   package func find(_ view: SnapshotView, _ key: UnsafeRawBufferPointer, into record: inout UnsafeRawBufferPointer?)
     -> Bool
@@ -25,14 +25,15 @@ extension Store {
     view.tree(current).isInMemory(key)
   }
 
-  /// Finds the records of several plain gets at once: their cache misses overlap. The keys are neither empty nor longer than
-  /// `keyLimit`. False where one of them needs an error of its own: then each takes the way of a single get.
+  /// Finds the records of several plain gets at once, so that their cache misses overlap. The keys must not be empty or
+  /// longer than `keyLimit`. Returns false if any lookup fails. The caller then runs each as a single get, which
+  /// reports its own error.
   package func find(
     _ view: SnapshotView, _ keys: UnsafeBufferPointer<UnsafeRawBufferPointer>,
     into records: UnsafeMutablePointer<UnsafeRawBufferPointer?>, readsAhead: Bool = true
   ) -> Bool {
     do { try view.tree(current).get(keys, into: records, readsAhead: readsAhead) } catch { return false }
-    // All of them are copied next; of the engine's callers most read less.
+    // Prefetch the records, which are copied next. The engine does not, because most of its callers read less.
     for i in 0..<keys.count {
       guard let start = records[i]?.baseAddress else { continue }
       for line in 1..<5 { nt_prefetch(start + 64 &* line) }
@@ -40,34 +41,35 @@ extension Store {
     return true
   }
 
-  /// Appends a plain get's answer, the RangeResponse body of `key` and its record, or of none.
+  /// Appends the RangeResponse body of a plain get. `record` is nil if the key does not exist.
   @inline(__always)
   package func append(
     _ key: UnsafeRawBufferPointer, _ record: UnsafeRawBufferPointer?, revision: UInt64, term: UInt64,
     to out: inout OutBuffer
   ) throws(MVCCError) {
     guard let record else {
-      let start = out.reserve(AnswerHeader.maxSize)
+      let start = out.reserve(ResponseHeaderEncoder.maxSize)
       out.advance(header.write(start, revision: revision, term: term) - start)
       return
     }
-    let fields = UnsafeRawBufferPointer(rebasing: record[(try VersionHead.size(of: record))...])
-    let start = out.reserve(AnswerHeader.maxSize &+ keyValueOverhead &+ key.count &+ fields.count &+ 2)
+    let fields = UnsafeRawBufferPointer(rebasing: record[(try VersionHeader.size(of: record))...])
+    let start = out.reserve(ResponseHeaderEncoder.maxSize &+ keyValueOverhead &+ key.count &+ fields.count &+ 2)
     var at = header.write(start, revision: revision, term: term)
-    at = writeKeyValue(at, tag: AnswerTag.rangeKVs, key: key, fields: fields)
-    at = writeByte(1, writeByte(AnswerTag.rangeCount, at))
+    at = writeKeyValue(at, tag: ResponseTag.rangeKVs, key: key, fields: fields)
+    at = writeByte(1, writeByte(ResponseTag.rangeCount, at))
     out.advance(at - start)
   }
 
-  /// Appends the beginning of what `append` would. The rest is the returned fields, which lie in the mapping, followed by `getEnd`.
+  /// Appends the start of what `append` would write. The caller completes it with the returned fields, which point into
+  /// the mapping, followed by `getEnd`.
   package func appendStart(
     _ key: UnsafeRawBufferPointer, _ record: UnsafeRawBufferPointer, revision: UInt64, term: UInt64,
     to out: inout OutBuffer
   ) throws(MVCCError) -> UnsafeRawBufferPointer {
-    let fields = UnsafeRawBufferPointer(rebasing: record[(try VersionHead.size(of: record))...])
-    let start = out.reserve(AnswerHeader.maxSize + keyValueOverhead + key.count)
+    let fields = UnsafeRawBufferPointer(rebasing: record[(try VersionHeader.size(of: record))...])
+    let start = out.reserve(ResponseHeaderEncoder.maxSize + keyValueOverhead + key.count)
     let at = header.write(start, revision: revision, term: term)
-    out.advance(writeKey(at, tag: AnswerTag.rangeKVs, key: key, fieldsSize: fields.count) - start)
+    out.advance(writeKey(at, tag: ResponseTag.rangeKVs, key: key, fieldsSize: fields.count) - start)
     return fields
   }
 

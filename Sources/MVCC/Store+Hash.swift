@@ -1,5 +1,5 @@
-// Hashes of what the store holds, for comparing members: of decoded events and pairs, never of rows as they lie in pages,
-// because how far removal has come, and where links lead, differs by member.
+// Hashes the store's contents for comparison between members. The hash covers decoded events and key-value pairs, never
+// raw rows, because the progress of compaction and the version links differ between members.
 //
 // CRC-32C over a stream of records, all integers little-endian:
 //
@@ -8,16 +8,16 @@
 //                                the deletion and sub u32; a deletion at or below C counts as nothing
 //   pair visible at r, in order  3, key length u32, key, length u32, fields 2…6
 //
-// The value that an event wrote is in what the next event of its key replaced, or among the pairs at r: nothing is read
-// twice, and the history of a key needs no lookups.
+// The value that an event wrote appears as the replaced version of the key's next event, or among the pairs at r.
+// Nothing is read twice, and a key's history needs no lookups.
 import CNeedletail
 import NeedletailBackend
 
 package struct StoreHash: Equatable, Sendable {
   package var hash: UInt32
-  /// Two hashes say something about each other only where these two are equal.
+  /// Two hashes are comparable only if their `compactedRevision` and `revision` are equal.
   package var compactedRevision: UInt64
-  /// A compaction to revision 0 counts.
+  /// Also true after a compaction to revision 0.
   package var wasCompacted: Bool
   package var revision: UInt64
   /// The newest revision of the snapshot that was hashed.
@@ -45,11 +45,11 @@ private struct Hasher32 {
 }
 
 extension Store {
-  /// Every so many records `goesOn` is asked.
-  private static let recordsPerQuestion = 4096
+  /// Records between calls of `goesOn`.
+  private static let recordsPerCancellationCheck = 4096
 
-  /// The hash at `revision`; 0 or less: the newest. Nil when `goesOn` said no. O(rows above the compacted revision +
-  /// keys).
+  /// The hash at `revision`, or at the latest revision if that is 0 or less. Returns nil if `goesOn` returns false.
+  /// O(rows above the compacted revision + keys).
   package func hashKV(
     _ view: SnapshotView, revision asked: Int64, goesOn: @escaping () -> Bool = { true }
   ) throws(MVCCError) -> StoreHash? {
@@ -64,7 +64,7 @@ extension Store {
       revision: revision, currentRevision: state.revision)
   }
 
-  /// Where the store is, without a hash.
+  /// The store's revisions, without a hash.
   package func progress(_ view: SnapshotView) throws(MVCCError) -> StoreHash {
     let state = state(view)
     return StoreHash(
@@ -72,8 +72,8 @@ extension Store {
       currentRevision: state.revision)
   }
 
-  /// The hash at the newest revision, continued over leases and alarms as they lie in their trees: {4, name length u32,
-  /// name, value length u32, value} each.
+  /// The hash at the latest revision, extended with the raw entries of the `lease` and `meta` trees. Each entry is
+  /// hashed as {4, key length u32, key, value length u32, value}.
   package func hashAll(_ view: SnapshotView, goesOn: @escaping () -> Bool = { true }) throws(MVCCError) -> StoreHash? {
     let state = state(view)
     var hasher = Hasher32()
@@ -95,17 +95,17 @@ extension Store {
       revision: state.revision, currentRevision: state.revision)
   }
 
-  /// Asks the caller now and then.
+  /// Polls the caller periodically for cancellation.
   private struct Question {
     private let ask: () -> Bool
-    private var left = Store.recordsPerQuestion
+    private var left = Store.recordsPerCancellationCheck
 
     init(_ ask: @escaping () -> Bool) { self.ask = ask }
 
     mutating func goesOn() -> Bool {
       left -= 1
       guard left == 0 else { return true }
-      left = Store.recordsPerQuestion
+      left = Store.recordsPerCancellationCheck
       return ask()
     }
   }
@@ -160,7 +160,7 @@ extension Store {
         add(entry, to: &hasher)
       }
     } else {
-      var scan = PastScan(
+      var scan = HistoricalScan(
         RangeReader(store: self, state: state, range: .everything, revision: revision, bound: .max), descends: false)
       while try scan.next(&entry) {
         guard question.goesOn() else { return false }

@@ -1,18 +1,18 @@
-// The changes of one revision, read in parts: a deletion may change a million keys at once, and with what they held before
-// that is more than anybody should have in memory.
+// Reads the changes of one revision in parts. A deletion may change a million keys at once, and their previous values
+// are too large to hold in memory.
 //
-// Each change is found by itself, by its row and a look at the key's history: dearer for one change than a window
-// (`Store+Events.swift`), but nothing need be remembered of the others.
+// Each change is resolved independently, from its row and a lookup in the key's history. That costs more per change
+// than a window (`Store+Events.swift`), but needs no state from other changes.
 import NeedletailBackend
 
-/// A snapshot that stays pinned for as long as somebody is on the way through a revision.
+/// A snapshot that stays pinned while any watcher is partway through a revision.
 ///
-/// Sendable: the view is trivial, and the reader's slot is written again only when the last reference goes.
-package final class HeldSnapshot: @unchecked Sendable {
+/// Sendable: the view is trivial, and the reader's slot is written again only when the last reference is released.
+package final class PinnedSnapshot: @unchecked Sendable {
   private let reader: ReaderHandle
   package let view: SnapshotView
 
-  /// Takes `reader` over.
+  /// Takes ownership of `reader`.
   package init(_ reader: ReaderHandle) {
     self.reader = reader
     view = reader.pin()
@@ -22,9 +22,9 @@ package final class HeldSnapshot: @unchecked Sendable {
 }
 
 extension Store {
-  /// Calls `body` with the revision's changes from place `first` on to keys that `wants` accepts, in order, until it says that it
-  /// has enough or `rowsMax` rows were looked at. Returns the place to go on from, nil where none is left. All bytes are valid as
-  /// long as the view is pinned.
+  /// Calls `body`, in order, with each change of revision `main` from sub-revision `first` on to a key that `wants`
+  /// accepts. Stops when `body` returns false or after `rowsMax` rows. Returns the sub-revision to resume from, or nil
+  /// at the end. All bytes are valid while the view is pinned.
   package func changes(
     _ view: SnapshotView, of main: UInt64, from first: UInt32, rowsMax: Int, wants: (UnsafeRawBufferPointer) -> Bool,
     _ body: (ChangeEvent) -> Bool
@@ -54,7 +54,7 @@ extension StoreState {
   fileprivate func event(of row: LogRow, at revision: Revision) throws(MVCCError) -> ChangeEvent {
     var event = ChangeEvent(revision: revision, isDelete: row.kind == .delete, key: row.key)
     if !event.isDelete { event.fields = try made(row.key, at: revision) }
-    // As a window has it: the pair as the revision before had it, which can't be read of a compacted one.
+    // As in a window, the previous pair is that of the preceding revision, which must not be compacted.
     guard revision.main > compacted, let replaced = try row.replacedVersion(), !replaced.isTombstone else {
       return event
     }
@@ -63,7 +63,7 @@ extension StoreState {
     return event
   }
 
-  /// The fields of the version that a put has made: the newest of its revision, or one that the same revision replaced.
+  /// The fields that a put wrote. They are in the revision's last version of the key, or in one that it superseded.
   private func made(_ key: UnsafeRawBufferPointer, at revision: Revision) throws(MVCCError) -> UnsafeRawBufferPointer {
     var version = try last(key, at: revision.main)
     while let newer = version, newer.revision > revision {

@@ -1,19 +1,20 @@
-// A transaction of plain gets: they are looked up together, and each pair is copied once, to its place in the answer.
+// The fast path for a transaction of plain gets. The keys are looked up together, and each key-value pair is copied
+// once, to its final position in the response.
 import NeedletailBackend
 import NeedletailBytes
 import NeedletailMessages
 
 extension Store {
-  /// Appends the TxnResponse body that `readTransaction` would. False, and nothing is left behind, where it would have more than
-  /// `bytesMax` or a key needs an error: then it is a transaction like any other.
+  /// Appends the same TxnResponse body as `readTransaction`. Returns false and leaves `out` unchanged if the body would
+  /// exceed `bytesMax` or a lookup fails. The caller then takes the general transaction path.
   package func read(
     _ view: SnapshotView, _ gets: MultiGet, term: UInt64, bytesMax: Int, into out: inout OutBuffer
   ) -> Bool {
     let mark = out.count
-    let start = out.reserve(AnswerHeader.maxSize)
+    let start = out.reserve(ResponseHeaderEncoder.maxSize)
     out.advance(header.write(start, revision: view.word(StoreWord.revision), term: term) - start)
-    TransactionAnswer.appendBranch(true, to: &out)
-    let end = mark + min(bytesMax, inlineLimit, wholeAnswerLimit)
+    TransactionResponseEncoder.appendBranch(true, to: &out)
+    let end = mark + min(bytesMax, inlineLimit, bufferedResponseLimit)
     let isWhole = withUnsafeTemporaryAllocation(of: UnsafeRawBufferPointer.self, capacity: 16) { keys in
       var gets = gets
       while true {
@@ -51,15 +52,15 @@ extension Store {
     var size = 3 &+ varintSize(revision)
     var fields: UnsafeRawBufferPointer?
     if let record {
-      let found = UnsafeRawBufferPointer(rebasing: record[(try VersionHead.size(of: record))...])
+      let found = UnsafeRawBufferPointer(rebasing: record[(try VersionHeader.size(of: record))...])
       size &+= keyValueSize(key: key.count, fields: found.count) &+ 2
       fields = found
     }
-    let start = out.reserve(TransactionAnswer.headSize(size) &+ size)
-    var at = header.write(TransactionAnswer.writeHead(.range, size, start), revision: revision, .part)
+    let start = out.reserve(TransactionResponseEncoder.headSize(size) &+ size)
+    var at = header.write(TransactionResponseEncoder.writeHead(.range, size, start), revision: revision, .part)
     if let fields {
-      at = writeKeyValue(at, tag: AnswerTag.rangeKVs, key: key, fields: fields)
-      at = writeByte(1, writeByte(AnswerTag.rangeCount, at))
+      at = writeKeyValue(at, tag: ResponseTag.rangeKVs, key: key, fields: fields)
+      at = writeByte(1, writeByte(ResponseTag.rangeCount, at))
     }
     out.advance(at - start)
   }

@@ -1,19 +1,19 @@
-// Range: one response body from one pinned snapshot.
+// Range: builds one response body from one pinned snapshot.
 import NeedletailBackend
 import NeedletailBytes
 import Synchronization
 
 extension Store {
-  /// Appends a RangeResponse body to `out`. On an error nothing is left behind in `out`. A point get is O(log n); a range
-  /// is O(log n + answer), its count included. A range whose answer is larger than `inlineLimit` throws `answerTooLarge` with that
-  /// limit, one that takes long to look at `tooMuchToRead`: both are for a `RangeStream`.
+  /// Appends a RangeResponse body to `out`. On error, `out` is unchanged. A point get is O(log n), and a range is
+  /// O(log n + response), including its count. Throws `responseTooLarge` with `inlineLimit` if the response exceeds that
+  /// limit, and `scanLimitExceeded` if the scan is too long. In both cases the caller should use a `RangeStream`.
   package func range(_ view: SnapshotView, _ query: RangeQuery, into out: inout OutBuffer) throws(MVCCError) {
     guard query.key.count > 0 else { throw .keyNotProvided }
     if query.isPlainGet { return try pointGet(view, query, into: &out) }
     let mark = out.count
     do throws(MVCCError) {
-      guard inlineLimit < answerLimit else { return try generalRange(state(view), query, answerLimit, into: &out) }
-      // Sorting looks at all it keeps twice.
+      guard inlineLimit < responseLimit else { return try generalRange(state(view), query, responseLimit, into: &out) }
+      // Sorting visits every kept entry twice.
       let records = query.target == .key ? reads.inlineRecords : 2 * reads.inlineRecords
       try ReadBudget.with(records) { (budget) throws(MVCCError) in
         let state = state(view, budget)
@@ -31,16 +31,17 @@ extension Store {
     }
   }
 
-  /// A frontend rejects streams beyond its limit. So a range that might be served at once becomes a stream only while few are open.
+  /// A frontend rejects streams beyond its limit, so a range that could be served inline is streamed only while few
+  /// streams are open.
   private static var optionalStreamsMax: Int { 8 }
 
-  /// The same at once, however much there is to look at, for a thread that may take its time.
+  /// Like `range`, but without the inline limits. For threads that may block.
   package func wholeRange(
-    _ view: SnapshotView, _ query: RangeQuery, _ goesOn: @escaping GoesOn, into out: inout OutBuffer
+    _ view: SnapshotView, _ query: RangeQuery, _ goesOn: @escaping ContinuationCheck, into out: inout OutBuffer
   ) throws(MVCCError) {
     guard query.key.count > 0 else { throw .keyNotProvided }
     try ReadBudget.with(.max, goesOn: goesOn) { (budget) throws(MVCCError) in
-      try generalRange(state(view, budget), query, answerLimit, into: &out)
+      try generalRange(state(view, budget), query, responseLimit, into: &out)
     }
   }
 
@@ -50,8 +51,7 @@ extension Store {
     try range(state, query, .whole(term: query.term), bound, into: &out)
   }
 
-  /// Appends the RangeResponse that is a part of a transaction's answer. What an error leaves behind is the caller's to
-  /// cut off.
+  /// Appends a RangeResponse inside a TxnResponse. On error, the caller must truncate `out`.
   func rangePart(
     _ state: StoreState, _ query: RangeQuery, _ bound: Int, into out: inout OutBuffer
   ) throws(MVCCError) {
@@ -59,13 +59,14 @@ extension Store {
   }
 
   private func range(
-    _ state: StoreState, _ query: RangeQuery, _ scope: AnswerHeader.Scope, _ bound: Int, into out: inout OutBuffer
+    _ state: StoreState, _ query: RangeQuery, _ scope: ResponseHeaderEncoder.Scope, _ bound: Int,
+    into out: inout OutBuffer
   ) throws(MVCCError) {
     let asked = query.revision <= 0 ? state.revision : UInt64(query.revision)
     guard asked <= state.revision else { throw .futureRevision }
     guard asked >= state.compacted else { throw .compacted }
 
-    let start = out.reserve(AnswerHeader.maxSize)
+    let start = out.reserve(ResponseHeaderEncoder.maxSize)
     out.advance(header.write(start, revision: state.revision, scope) - start)
     let range = KeyRange(key: query.key, rangeEnd: query.rangeEnd)
     guard !range.isEmpty, query.key.count <= keyLimit || range.kind != .single else { return }
@@ -81,18 +82,18 @@ extension Store {
     }
   }
 
-  /// A plain get as a part of a transaction. It takes from the budget what the scan of a range with one key in it takes:
-  /// entries of older logs must be applied, or refused, as they were.
+  /// A plain get inside a transaction. It charges the budget as much as a scan of a one-key range, because entries of
+  /// older logs must replay with their original results.
   private func appendOne(
     _ state: StoreState, _ key: UnsafeRawBufferPointer, _ bound: Int, into out: inout OutBuffer
   ) throws(MVCCError) {
     try state.budget.take()
     guard let record = try state.current.find(key) else { return }
-    let fields = UnsafeRawBufferPointer(rebasing: record[(try VersionHead.size(of: record))...])
+    let fields = UnsafeRawBufferPointer(rebasing: record[(try VersionHeader.size(of: record))...])
     let start = out.reserve(keyValueOverhead &+ key.count &+ fields.count &+ 2)
-    let end = writeKeyValue(start, tag: AnswerTag.rangeKVs, key: key, fields: fields)
-    guard end - start <= bound else { throw .answerTooLarge(limit: bound) }
-    out.advance(writeByte(1, writeByte(AnswerTag.rangeCount, end)) - start)
+    let end = writeKeyValue(start, tag: ResponseTag.rangeKVs, key: key, fields: fields)
+    guard end - start <= bound else { throw .responseTooLarge(limit: bound) }
+    out.advance(writeByte(1, writeByte(ResponseTag.rangeCount, end)) - start)
     try state.budget.take()
   }
 }
@@ -100,7 +101,7 @@ extension Store {
 func appendCount(_ count: UInt64, to out: inout OutBuffer) {
   guard count > 0 else { return }
   let start = out.reserve(11)
-  out.advance(writeVarint(count, writeByte(AnswerTag.rangeCount, start)) - start)
+  out.advance(writeVarint(count, writeByte(ResponseTag.rangeCount, start)) - start)
 }
 
 /// One range of one state at one revision.
@@ -109,12 +110,12 @@ struct RangeReader {
   let state: StoreState
   let range: KeyRange
   let revision: UInt64
-  /// Most bytes of pairs.
+  /// The maximum bytes of key-value pairs in the response.
   let bound: Int
 
   var isLatest: Bool { revision == state.revision }
 
-  /// Filters and the limit applied while walking in key order, up or down: one pass, straight into the answer.
+  /// Scans in ascending or descending key order, applying the filters and the limit. One pass writes the response.
   func inOrder(_ query: RangeQuery, into out: inout OutBuffer) throws(MVCCError) {
     let more: Bool
     let emitted: UInt64
@@ -128,19 +129,19 @@ struct RangeReader {
       var scan = LatestScan(state, range)
       (emitted, seen, more) = try emit(&scan, query, &page, into: &out)
     } else {
-      var scan = PastScan(self, descends: descends)
+      var scan = HistoricalScan(self, descends: descends)
       (emitted, seen, more) = try emit(&scan, query, &page, into: &out)
     }
     assert(emitted <= seen)
     if more {
-      out.append(byte: AnswerTag.rangeMore)
+      out.append(byte: ResponseTag.rangeMore)
       out.append(byte: 1)
     }
-    // A walk that reached the end has met every key; one that was cut asks the branch pages.
+    // A scan that reached the end has seen every key. One that stopped at the limit needs a separate count.
     appendCount(more ? try page.total(self, emitted: emitted, recount: count) : seen, to: &out)
   }
 
-  /// Returns how many entries were written, how many were met, and whether the limit left any out.
+  /// Returns the numbers of entries written and scanned, and whether the limit excluded any.
   private func emit<Scan: RangeScan & ~Copyable>(
     _ scan: inout Scan, _ query: RangeQuery, _ page: inout PageCount, into out: inout OutBuffer
   ) throws(MVCCError) -> (emitted: UInt64, seen: UInt64, more: Bool) {
@@ -176,9 +177,9 @@ struct RangeReader {
   /// drop it would double its cost. The keys of the latest revision stand in for those of a past one.
   @inline(never)
   private func checkSize(_ bytes: Int, of emitted: UInt64, limit: UInt64) throws(MVCCError) {
-    guard bytes <= bound else { throw .answerTooLarge(limit: bound) }
+    guard bytes <= bound else { throw .responseTooLarge(limit: bound) }
     let fitting = UInt64(bound / (bytes / Int(emitted)))
-    if limit > fitting, try entries(of: state.current) > fitting { throw .answerTooLarge(limit: bound) }
+    if limit > fitting, try entries(of: state.current) > fitting { throw .responseTooLarge(limit: bound) }
   }
 
   /// Bytes that `appendEntry` appends.
@@ -194,11 +195,11 @@ struct RangeReader {
       let parsed = try RecordFields(fields)
       let size = parsed.encodedSize(keysOnly: true)
       let start = out.reserve(keyValueOverhead + key.count + size)
-      let at = writeKey(start, tag: AnswerTag.rangeKVs, key: key, fieldsSize: size)
+      let at = writeKey(start, tag: ResponseTag.rangeKVs, key: key, fieldsSize: size)
       out.advance(parsed.write(at, keysOnly: true) - start)
     } else {
       let start = out.reserve(keyValueOverhead + key.count + fields.count)
-      out.advance(writeKeyValue(start, tag: AnswerTag.rangeKVs, key: key, fields: fields) - start)
+      out.advance(writeKeyValue(start, tag: ResponseTag.rangeKVs, key: key, fields: fields) - start)
     }
   }
 }

@@ -1,5 +1,5 @@
-// The versioned store over the tree: names of its trees, meaning of the user words, and how it is opened.
-// The one idea: the index *is* the tree, and the latest version of a key lies in the index. See docs/internals/format.md.
+// The versioned store on top of the engine: its trees, the meaning of its user words, and how it is opened. There is no
+// separate index: the B+tree is the index, and holds each key's latest version. See docs/internals/format.md.
 import NeedletailBackend
 import NeedletailBytes
 import Synchronization
@@ -13,12 +13,12 @@ package enum StoreWord {
   package static let clusterID = 4
   package static let memberID = 5
   package static let format = 6
-  /// The compacted revision up to which what it gave up has been removed; behind word 3 while removal goes on.
+  /// The compacted revision whose history is fully removed. It lags `compactedRevision` while removal is in progress.
   package static let removedRevision = 7
   package static let count = 8
 }
 
-/// Who this store belongs to; given when it is made and kept for ever.
+/// The cluster and member that own a store. Set at creation and never changed.
 package struct StoreIdentity: Equatable, Sendable {
   package var clusterID: UInt64
   package var memberID: UInt64
@@ -32,76 +32,76 @@ package struct StoreIdentity: Equatable, Sendable {
 /// Immutable once opened: any thread may read through it with a view of its own. Edits go through `StoreWriter`.
 package final class Store: Sendable {
   package static let format: UInt64 = 1
-  /// A fresh store is at revision 1, as etcd's: the first change gets 2.
+  /// As in etcd, a new store is at revision 1, and the first change gets revision 2.
   package static let firstRevision: UInt64 = 1
 
   package let database: Database
   package let identity: StoreIdentity
+  /// The store is a copy of an upstream's. Its applied index is its revision, or 0 before the first base copy.
+  package let isReplica: Bool
   package let current: TreeID
   package let graveyard: TreeID
   package let log: TreeID
   package let lease: TreeID
-  /// Alarms, and what else the words have no room for; see `MetaName`.
+  /// Alarms, and other metadata that does not fit in the user words. See `MetaName`.
   package let meta: TreeID
-  /// Longest user key: with a lease's id it is a key of `lease`. The same in every file, so that members agree.
+  /// The maximum length of a user key, which must fit in a `lease` key after the lease ID. It is the same for every
+  /// file, so that members agree.
   package var keyLimit: Int { Database.keyLengthMax - LeaseName.idSize }
-  /// Bound of one answer in bytes. Command rules since version 2 depend on it: a server has the same at every start.
-  package let answerLimit: Int
-  /// Bound of what `range` appends at once; below `answerLimit` where somebody gives the rest in pieces.
+  /// The response size limit in bytes. Command rules since version 2 depend on it, so it must not change across
+  /// restarts.
+  package let responseLimit: Int
+  /// The limit on the bytes that `range` appends in one call. Below `responseLimit` if the caller can stream larger
+  /// ranges.
   package let inlineLimit: Int
-  /// Bound of an answer that is built whole. Command rules since version 3 depend on it.
-  var wholeAnswerLimit: Int { min(answerLimit, reads.wholeAnswerBytes) }
-  /// Bounds of what one request looks at.
+  /// The size limit of a response that is built in memory. Command rules since version 3 depend on it.
+  var bufferedResponseLimit: Int { min(responseLimit, reads.bufferedResponseBytes) }
+  /// Limits on the records that one request scans.
   package let reads: ReadLimits
   package let sortBudget: SortBudget
-  /// What applying may hold: readers can't take anything of it, so that a command comes to the same whoever reads.
+  /// A separate budget for applying commands, so that a command's result does not depend on concurrent readers.
   let applyingSortBudget: SortBudget
-  let header: AnswerHeader
+  let header: ResponseHeaderEncoder
   package let pageCounts = PageCounts()
-  /// Instances of `RangeStream`.
+  /// The number of live `RangeStream` instances.
   let openStreams = Atomic<Int>(0)
 
   private typealias Trees = (TreeID, TreeID, TreeID, TreeID, TreeID)
 
   private init(
-    database: Database, identity: StoreIdentity, trees: Trees, answerLimit: Int, inlineLimit: Int, sortLimit: Int,
-    reads: ReadLimits
+    database: Database, identity: StoreIdentity, trees: Trees, responseLimit: Int, inlineLimit: Int, sortLimit: Int,
+    reads: ReadLimits, isReplica: Bool
   ) {
-    self.reads = reads
+    (self.reads, self.isReplica) = (reads, isReplica)
     sortBudget = SortBudget(bytesMax: sortLimit)
     applyingSortBudget = SortBudget(bytesMax: sortLimit)
     self.database = database
     self.identity = identity
     (current, graveyard, log, lease, meta) = trees
-    self.answerLimit = answerLimit
+    self.responseLimit = responseLimit
     self.inlineLimit = inlineLimit
-    header = AnswerHeader(identity)
+    header = ResponseHeaderEncoder(identity)
   }
 
-  /// Opens the store in `database`, or makes it there with the identity given. A store of another format or another
-  /// identity is refused.
+  /// Opens the store in `database`, or creates it with `identity`. Rejects a store of another format or identity.
   package static func open(
-    _ database: Database, identity: StoreIdentity, answerLimit: Int = 1 << 30, inlineLimit: Int = .max,
-    sortLimit: Int = 512 << 20, reads: ReadLimits = ReadLimits()
+    _ database: Database, identity: StoreIdentity, responseLimit: Int = 1 << 30, inlineLimit: Int = .max,
+    sortLimit: Int = 512 << 20, reads: ReadLimits = ReadLimits(), isReplica: Bool = false
   ) throws(MVCCError) -> Store {
     let trees: Trees
     do {
       trees = try existing(database, identity) ?? make(database, identity)
-    } catch let error as MVCCError {
-      throw error
-    } catch let error as DatabaseError {
-      throw .storage(error)
     } catch {
-      throw .corrupt("opening: \(error)")
+      throw MVCCError(error, context: "opening")
     }
     return Store(
-      database: database, identity: identity, trees: trees, answerLimit: answerLimit, inlineLimit: inlineLimit,
-      sortLimit: sortLimit, reads: reads)
+      database: database, identity: identity, trees: trees, responseLimit: responseLimit, inlineLimit: inlineLimit,
+      sortLimit: sortLimit, reads: reads, isReplica: isReplica)
   }
 }
 
 extension Store {
-  /// The trees of a store that is there and sound: nothing need be written then, for which a full disk may have no room.
+  /// The trees of an existing, valid store. Opening it needs no write, which could fail on a full disk.
   private static func existing(_ database: Database, _ identity: StoreIdentity) -> Trees? {
     let words = database.durableWords
     guard (try? StoreCheck(words: words)) != nil, words[StoreWord.format] == Store.format,
@@ -143,7 +143,7 @@ extension TreeView {
     do { return try get(key) } catch { throw .storage(error) }
   }
 
-  /// Entries before `key`. O(log n).
+  /// The number of entries before `key`. O(log n).
   func position(of key: UnsafeRawBufferPointer) throws(MVCCError) -> UInt64 {
     do { return try rank(key) } catch { throw .storage(error) }
   }
@@ -158,12 +158,12 @@ extension Cursor {
     do { return try next() } catch { throw .storage(error) }
   }
 
-  /// The key it stands on; valid until the next move.
+  /// The current key. Valid until the cursor moves.
   var name: UnsafeRawBufferPointer {
     mutating get throws(MVCCError) { do { return try key } catch { throw .storage(error) } }
   }
 
-  /// Key and value; the key is valid until the next move.
+  /// The current key and value. The key is valid until the cursor moves.
   var pair: (name: UnsafeRawBufferPointer, record: UnsafeRawBufferPointer) {
     @inline(__always) mutating get throws(MVCCError) {
       do {
@@ -173,7 +173,7 @@ extension Cursor {
     }
   }
 
-  /// The value it stands on.
+  /// The current value.
   var record: UnsafeRawBufferPointer {
     get throws(MVCCError) { do { return try value } catch { throw .storage(error) } }
   }

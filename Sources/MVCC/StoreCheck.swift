@@ -1,18 +1,18 @@
-// What no server writes: values of a store that have the right form, and right checksums around them, and can't be. Whoever opens,
-// checks, copies or restores a store refuses them here, so that nothing above has to reckon with them.
+// Detects values that are well-formed and correctly checksummed, but that no server can have written. Opening,
+// checking, copying and restoring a store all reject them here, so that higher layers need not handle them.
 //
-// An entry is judged by itself and by the store's words, never by others: that takes no lookup, and goes for an entry of a
-// snapshot file too.
+// An entry is validated only against the store's user words, never against other entries. That needs no lookups, and
+// also works for the entries of a snapshot file.
 import NeedletailBackend
 
 package struct StoreCheck: Sendable {
-  /// Revisions, log indexes and terms rise by one: no server comes so far in a thousand years. Whoever adds to one that was
-  /// checked need not look for an overflow.
+  /// Revisions, log indexes and terms increase by one, so no server reaches this limit in a thousand years.
+  /// Incrementing a validated number needs no overflow check.
   package static let numberMax: UInt64 = 1 << 62
 
   private let revision: UInt64
 
-  /// Judges the user words of a snapshot. `unknownFormat` where they are not those of a store.
+  /// Validates the user words of a snapshot. Throws `unknownFormat` if they are not those of a store.
   package init(words: [UInt64]) throws(MVCCError) {
     func word(_ i: Int) -> UInt64 { i < words.count ? words[i] : 0 }
     guard word(StoreWord.format) == Store.format else { throw .unknownFormat(word(StoreWord.format)) }
@@ -30,7 +30,7 @@ package struct StoreCheck: Sendable {
     }
   }
 
-  /// Judges one entry of a tree. Trees that are not the store's may hold anything.
+  /// Validates one entry of a tree. Entries of other trees are accepted.
   package func check(
     tree: String, _ name: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer
   ) throws(MVCCError) {
@@ -44,7 +44,7 @@ package struct StoreCheck: Sendable {
     }
   }
 
-  /// `replacedAt`: the revision that a version of the past was replaced at.
+  /// `replacedAt` is the revision that superseded `version`, or nil for a key's latest version.
   private func check(_ version: Version, before replacedAt: Revision?) throws(MVCCError) {
     let main = version.revision.main
     guard main > Store.firstRevision, main <= revision, replacedAt.map({ version.revision < $0 }) ?? true else {
@@ -90,7 +90,8 @@ package struct StoreCheck: Sendable {
 }
 
 extension Database {
-  /// Judges the words and every entry of a server's store. Nil where it is sound, or where the file is none of a server's. O(n).
+  /// Validates the user words and every entry of a server's store. Returns nil if the store is intact, or if the file
+  /// is not a server's. O(n).
   package func storeProblem() -> MVCCError? {
     do throws(MVCCError) {
       let reader: ReaderHandle
@@ -98,7 +99,7 @@ extension Database {
       defer { reader.free() }
       let view = reader.pin()
       defer { reader.unpin() }
-      // A database that is embedded by itself has no words.
+      // An embedded database has no MVCC format word.
       guard view.word(StoreWord.format) != 0 else { return nil }
       let check = try StoreCheck(words: view.words)
       for (tree, name) in view.treeNames.enumerated() {

@@ -1,4 +1,4 @@
-// The trees that a read goes through: those of a pinned snapshot, or those of an open batch as its edits left them.
+// The trees that a read uses: those of a pinned snapshot, or those of an open batch, including its edits.
 import NeedletailBackend
 import NeedletailBytes
 
@@ -12,11 +12,10 @@ struct StoreState {
   /// The newest revision that the trees hold.
   let revision: UInt64
   let compacted: UInt64
-  /// They are a batch's: what is read is a part of applying.
+  /// True if the trees are those of a write batch, so that the read is part of applying a command.
   let isBatch: Bool
-  /// What may still be looked at.
   var budget: ReadBudget
-  /// Of a snapshot.
+  /// Set only for a snapshot.
   var appliedIndex: UInt64 = 0
 }
 

@@ -1,4 +1,4 @@
-// The write side of alarms: raising and taking back, each a command like any other, so that all members refuse the same.
+// Raises and disarms alarms. Both are ordinary log commands, so that all members reject the same requests.
 import NeedletailBackend
 import NeedletailBytes
 
@@ -19,7 +19,7 @@ extension StoreWriter {
     try loadAlarms(batch)
   }
 
-  /// Takes an alarm back and appends an AlarmResponse body: with the alarm, or empty if it was not raised.
+  /// Disarms an alarm and appends an AlarmResponse body, which lists the alarm only if it was raised.
   package func lower(
     _ batch: WriteBatch, _ alarm: Alarm, term: UInt64, into out: inout OutBuffer
   ) throws(MVCCError) {
@@ -32,19 +32,15 @@ extension StoreWriter {
     store.appendAlarms(wasRaised ? [alarm] : [], revision: revision, term: term, to: &out)
   }
 
-  /// Appends an AlarmResponse without alarms: etcd's answer to raising none.
-  package func raiseNothing(term: UInt64, into out: inout OutBuffer) {
+  /// Appends an AlarmResponse without alarms, which is etcd's response to activating the alarm NONE.
+  package func appendEmptyAlarmResponse(term: UInt64, into out: inout OutBuffer) {
     store.appendAlarms([], revision: revision, term: term, to: &out)
   }
 
   func loadAlarms(_ batch: WriteBatch) throws(MVCCError) {
     guard batch.count(store.meta) > 0 else { return alarms = [] }
-    do { alarms = try batch.view(store.meta).alarmKinds() } catch let error as MVCCError {
-      throw error
-    } catch let error as DatabaseError {
-      throw .storage(error)
-    } catch {
-      throw .corrupt("alarms: \(error)")
+    do { alarms = try batch.view(store.meta).alarmKinds() } catch {
+      throw MVCCError(error, context: "alarms")
     }
   }
 }

@@ -1,17 +1,19 @@
-// Compaction: a revision is named at once, by a command; what no read can reach from then on is removed in the
-// background, a bounded part at a time.
+// Compaction. The command only records the compacted revision. The history that no read can reach any longer is then
+// removed in the background, in bounded batches.
 //
-// The log's rows below the compacted revision are a prefix of its tree. A row goes; if it was a deletion, so does the
-// key's entry in the graveyard, unless the key was deleted again since: that entry belongs to a later row. Rows at the
-// compacted revision stay until the next compaction, because a watch may begin there; but nobody can read what they
-// replaced any more, and so they give it up, deletions with their entries in the graveyard. Where the work stands is told
-// by what is left, so that a crash costs no more than the last part.
+// The rows below the compacted revision are a prefix of the `log` tree, and are removed. Removing a deletion's row also
+// removes the key's graveyard entry, unless that entry belongs to a deletion after the compacted revision.
+//
+// Rows at the compacted revision stay until the next compaction, because a watch may start there. The versions they
+// replaced are unreadable and are stripped, as are the graveyard entries of their deletions.
+//
+// Progress is implied by the rows that remain, so a crash loses at most the last batch.
 import NeedletailBackend
 import NeedletailBytes
 
 extension StoreWriter {
-  /// Makes `wanted` the oldest revision that can be read, and appends a CompactionResponse body to `out`. A store that was
-  /// never compacted takes revision 0 too, once, as etcd does.
+  /// Makes `wanted` the oldest readable revision, and appends a CompactionResponse body to `out`. As in etcd, a store
+  /// that was never compacted also accepts revision 0, once.
   package func compact(
     _ batch: WriteBatch, to wanted: Int64, term: UInt64, into out: inout OutBuffer
   ) throws(MVCCError) {
@@ -27,13 +29,13 @@ extension StoreWriter {
     compacted = UInt64(wanted)
     // etcd reads the response's revision with a range, and counts it.
     counts.ranges &+= 1
-    let start = out.reserve(AnswerHeader.maxSize)
+    let start = out.reserve(ResponseHeaderEncoder.maxSize)
     out.advance(store.header.write(start, revision: revision, term: term) - start)
   }
 
-  /// Looks at up to `rowsMax` rows for what the last compaction left without readers, and removes it. Returns the bytes of
-  /// the rows changed, or nil when nothing is left; a batch of its own, without `begin` and `finish`. Where that batch is
-  /// not published, `restartRemoval` must follow.
+  /// Examines up to `rowsMax` rows and removes the history that the last compaction made unreachable. Returns the bytes
+  /// of the rows changed, or nil if nothing is left. Needs its own batch, without `begin` and `finish`. If that batch
+  /// is not published, the caller must call `restartRemoval`.
   package func removeCompacted(_ batch: WriteBatch, rowsMax: Int) throws(MVCCError) -> Int? {
     removedVersions = 0
     let target = batch.word(StoreWord.compactedRevision)
@@ -48,27 +50,28 @@ extension StoreWriter {
     return isLast && !isNew && victims.count == 0 ? nil : victims.count
   }
 
-  /// Looks at all that is left again: the last part was not published, or the trees are others.
+  /// Restarts the removal, because the last batch was not published or the trees were replaced.
   package func restartRemoval() { removal = Removal() }
 
-  /// How far the rows at the compacted revision have been looked at: they stay. A store that was opened may be one whose
-  /// rows there still have everything, whatever its words say: they are looked at once in each life.
+  /// The progress through the rows at the compacted revision, which stay in the tree. In a store that was just opened,
+  /// those rows may still hold their replaced versions, regardless of `removedRevision`. Each process therefore
+  /// examines them once.
   struct Removal {
     var target: UInt64 = 0
     var nextSub: UInt32 = 0
     var isDone = false
   }
 
-  /// What becomes of a row, and of the entry in the graveyard.
+  /// What to do with a row and its graveyard entry.
   private struct Fate: OptionSet {
     let rawValue: UInt8
-    static let rowGoes = Fate(rawValue: 1 << 0)
-    static let replacedGoes = Fate(rawValue: 1 << 1)
+    static let removeRow = Fate(rawValue: 1 << 0)
+    static let stripReplaced = Fate(rawValue: 1 << 1)
     static let isDeletion = Fate(rawValue: 1 << 2)
   }
 
-  /// Copies out the next rows that have something to give up: {fate, 12 bytes of its key, length of the user key, that key}.
-  /// True where these are the last.
+  /// Copies the next rows to remove or strip into `victims`, each as {fate, 12-byte log key, user key length, user
+  /// key}. Returns true if these are the last.
   private func collectRows(_ batch: WriteBatch, rowsMax: Int) throws(MVCCError) -> Bool {
     var cursor: Cursor
     do { cursor = try batch.cursor(store.log) } catch { throw .storage(error) }
@@ -80,7 +83,7 @@ extension StoreWriter {
       let revision = try LogKey.decode(try cursor.name)
       guard revision.main < removal.target else { break }
       let row = try LogRow(try cursor.record)
-      note(try cursor.name, row, row.kind == .delete ? [.rowGoes, .isDeletion] : .rowGoes)
+      note(try cursor.name, row, row.kind == .delete ? [.removeRow, .isDeletion] : .removeRow)
       rows += 1
       isValid = try cursor.step()
     }
@@ -91,7 +94,7 @@ extension StoreWriter {
       let revision = try LogKey.decode(try cursor.name)
       guard revision.main == removal.target else { return true }
       let row = try LogRow(try cursor.record)
-      let fate = try fate(ofRowThatStays: row)
+      let fate = try fate(ofRetainedRow: row)
       if !fate.isEmpty { note(try cursor.name, row, fate) }
       rows += 1
       guard revision.sub < .max else { return true }
@@ -101,18 +104,18 @@ extension StoreWriter {
     return !isValid
   }
 
-  /// A row that has replaced nothing has nothing to give up, or has done so. What the compacted revision itself has made
-  /// and replaced stays: it is the value of an event that a watch may still ask for.
-  private func fate(ofRowThatStays row: LogRow) throws(MVCCError) -> Fate {
+  /// A row without a replaced version has nothing to strip. A version that the compacted revision both created and
+  /// replaced is kept, because it is the value of an event that a watch may still request.
+  private func fate(ofRetainedRow row: LogRow) throws(MVCCError) -> Fate {
     guard let replaced = try row.replacedVersion() else { return [] }
     var fate: Fate = row.kind == .delete ? .isDeletion : []
-    if replaced.revision.main < removal.target { fate.insert(.replacedGoes) }
+    if replaced.revision.main < removal.target { fate.insert(.stripReplaced) }
     return fate
   }
 
   private func note(_ name: UnsafeRawBufferPointer, _ row: LogRow, _ fate: Fate) {
-    if row.replaced == .record, !fate.isDisjoint(with: [.rowGoes, .replacedGoes]) { removedVersions += 1 }
-    if fate.isSuperset(of: [.rowGoes, .isDeletion]) { removedVersions += 1 }
+    if row.replaced == .record, !fate.isDisjoint(with: [.removeRow, .stripReplaced]) { removedVersions += 1 }
+    if fate.isSuperset(of: [.removeRow, .isDeletion]) { removedVersions += 1 }
     victims.append(byte: fate.rawValue)
     victims.append(name)
     victims.reserve(4).storeBytes(of: UInt32(row.key.count), as: UInt32.self)
@@ -130,14 +133,14 @@ extension StoreWriter {
       let keyCount = Int(bytes.loadUnaligned(fromByteOffset: keyStart - 4, as: UInt32.self))
       let key = UnsafeRawBufferPointer(rebasing: bytes[keyStart..<(keyStart + keyCount)])
       if fate.contains(.isDeletion) { try bury(batch, key) }
-      // Out and in again where it stays: only removing merges pages that have become empty.
-      if !fate.isDisjoint(with: [.rowGoes, .replacedGoes]) { try remove(batch, store.log, name) }
-      if fate.contains(.replacedGoes) { try putBareRow(batch, name, fate.contains(.isDeletion) ? .delete : .put, key) }
+      // A stripped row is deleted and reinserted, because only deletion merges underfull pages.
+      if !fate.isDisjoint(with: [.removeRow, .stripReplaced]) { try remove(batch, store.log, name) }
+      if fate.contains(.stripReplaced) { try putBareRow(batch, name, fate.contains(.isDeletion) ? .delete : .put, key) }
       at = keyStart + keyCount
     }
   }
 
-  /// Removes the key's entry in the graveyard unless it is younger than the compaction.
+  /// Removes the key's graveyard entry, unless it is newer than the compacted revision.
   private func bury(_ batch: WriteBatch, _ key: UnsafeRawBufferPointer) throws(MVCCError) {
     guard let entry = try find(batch, store.graveyard, key) else { return }
     guard try Version(tombstone: entry).revision.main <= removal.target else { return }

@@ -1,9 +1,10 @@
-// Deleting a range, in rounds: each copies the next pairs out, since edits move what lies in pages, and then changes one tree
-// after the other. So the log grows at its end without a descent for each row, and living keys go by whole leaves.
+// Deletes a range in rounds. Each round copies the next key-value pairs, because edits invalidate pointers into pages,
+// and then updates one tree at a time. Log rows are thus appended without a descent per row, and live keys are removed
+// a whole leaf at a time.
 import NeedletailBackend
 import NeedletailBytes
 
-/// Pairs to be deleted, as the log's rows will have them, end to end: {length of the row u32, row}.
+/// The pairs to delete, encoded as consecutive log rows: {row length u32, row}.
 private struct Victims: Sequence, IteratorProtocol {
   private let bytes: UnsafeRawBufferPointer
   private var at = 0
@@ -28,7 +29,7 @@ private struct Victims: Sequence, IteratorProtocol {
 }
 
 extension StoreWriter {
-  /// Copies out the next living pairs of the range. False when none is left.
+  /// Copies the next live pairs of the range into `victims`. Returns false if none is left.
   func collectVictims(_ batch: WriteBatch, _ range: KeyRange) throws(MVCCError) -> Bool {
     victims.removeAll()
     var cursor: Cursor
@@ -43,7 +44,7 @@ extension StoreWriter {
     return victims.count > 0
   }
 
-  /// Deletes what was copied out, in key order; returns how many pairs that was.
+  /// Deletes the pairs in `victims` in key order, and returns their number.
   func deleteVictims(_ batch: WriteBatch, main: UInt64, keepsPrevious: Bool) throws(MVCCError) -> UInt64 {
     let first = sub
     var hasLeases = false
@@ -55,7 +56,7 @@ extension StoreWriter {
       try append(batch, bytes, Revision(main: main, sub: sub))
       sub += 1
     }
-    try buryVictims(batch, from: Revision(main: main, sub: first))
+    try writeVictimTombstones(batch, from: Revision(main: main, sub: first))
     try removeVictims(batch, count: UInt64(sub - first))
     if hasLeases { try detachVictims(batch) }
     return UInt64(sub - first)
@@ -69,8 +70,8 @@ extension StoreWriter {
     }
   }
 
-  /// Their entries in the graveyard; `first` is the revision of the first of them.
-  private func buryVictims(_ batch: WriteBatch, from first: Revision) throws(MVCCError) {
+  /// Writes the victims' graveyard entries. `first` is the revision of the first deletion.
+  private func writeVictimTombstones(_ batch: WriteBatch, from first: Revision) throws(MVCCError) {
     var revision = first
     for bytes in Victims(victims.bytes) {
       let row = try LogRow(bytes)
@@ -81,7 +82,7 @@ extension StoreWriter {
     }
   }
 
-  /// They are all there is between the first and the last of them.
+  /// The victims are contiguous in `current`, so one range deletion removes them.
   private func removeVictims(_ batch: WriteBatch, count: UInt64) throws(MVCCError) {
     var (first, last): (UnsafeRawBufferPointer?, UnsafeRawBufferPointer?)
     for bytes in Victims(victims.bytes) {

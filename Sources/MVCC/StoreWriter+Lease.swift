@@ -1,12 +1,12 @@
-// The write side of leases: granting, revoking, checkpointing, and which keys are attached to which.
+// The write side of leases: granting, revoking, checkpointing, and attaching keys.
 import NeedletailBackend
 import NeedletailBytes
 
 extension StoreWriter {
-  /// etcd's bound of a TTL in seconds.
+  /// etcd's maximum TTL in seconds.
   package static let leaseTTLMax: Int64 = 9_000_000_000
 
-  /// Appends a LeaseGrantResponse body to `out`. The id and the TTL are those the proposer has chosen.
+  /// Appends a LeaseGrantResponse body to `out`. The proposer has already chosen the ID and the TTL.
   package func grantLease(
     _ batch: WriteBatch, _ id: Int64, ttl: Int64, term: UInt64, into out: inout OutBuffer
   ) throws(MVCCError) {
@@ -15,7 +15,7 @@ extension StoreWriter {
     guard ttl <= StoreWriter.leaseTTLMax else { throw .leaseTTLTooLarge }
     guard try lease(batch, id) == nil else { throw .leaseExists }
     try putLease(batch, id, LeaseRecord(ttl: ttl))
-    let start = out.reserve(AnswerHeader.maxSize + 22)
+    let start = out.reserve(ResponseHeaderEncoder.maxSize + 22)
     var at = store.header.write(start, revision: revision, term: term)
     at = writeVarint(UInt64(bitPattern: id), writeByte(2 << 3, at))
     if ttl != 0 { at = writeVarint(UInt64(bitPattern: ttl), writeByte(3 << 3, at)) }
@@ -35,11 +35,11 @@ extension StoreWriter {
     try change { () throws(MVCCError) in for key in keys { try delete(batch, leased: key) } }
     LeaseName.build(id, in: &leaseName)
     try remove(batch, store.lease, leaseName.bytes)
-    let start = out.reserve(AnswerHeader.maxSize)
+    let start = out.reserve(ResponseHeaderEncoder.maxSize)
     out.advance(store.header.write(start, revision: revision, term: term) - start)
   }
 
-  /// Deleting takes the attachment away too.
+  /// Deleting a key also detaches it from its lease.
   private func delete(_ batch: WriteBatch, leased key: [UInt8]) throws(MVCCError) {
     try key.withBytes { (key) throws(MVCCError) in
       guard let record = try find(batch, store.current, key) else {
@@ -47,11 +47,11 @@ extension StoreWriter {
       }
       counts.deletes &+= 1
       try delete(batch, key, record, main: revision + 1, keepsPrevious: false)
-      try relieve(batch)
+      try spillIfNeeded(batch)
     }
   }
 
-  /// Notes what is left of a lease, so that a restart goes on from there. A lease that is gone is passed over.
+  /// Records a lease's remaining TTL, so that a restart resumes from it. Ignores a lease that does not exist.
   package func checkpointLease(_ batch: WriteBatch, _ id: Int64, remaining: Int64) throws(MVCCError) {
     guard var record = try lease(batch, id) else { return }
     record.remaining = max(0, min(remaining, record.ttl))
@@ -69,12 +69,12 @@ extension StoreWriter {
     try record.withBytes { (bytes) throws(MVCCError) in try put(batch, store.lease, name, bytes) }
   }
 
-  /// Under the first rules a name had to fit into a page.
+  /// Under version 1 rules, a tree key must fit in a page.
   private var nameMax: Int? { rules < .version2 ? store.database.pageKeyLength : nil }
 
-  // MARK: Attachments. Called after a key's own edits: `key` must not lie in pages.
+  // MARK: Attachments. Called after the key's own edits, so `key` must not point into a page.
 
-  /// Moves a key from one lease to another; 0 is none.
+  /// Moves a key from one lease to another. 0 means no lease.
   func attach(_ batch: WriteBatch, _ key: UnsafeRawBufferPointer, from old: Int64, to new: Int64) throws(MVCCError) {
     guard old != new else { return }
     if old != 0 { try detach(batch, key, from: old) }
@@ -98,7 +98,7 @@ extension StoreWriter {
     throw .corrupt("a lease lacks its key")
   }
 
-  /// `found`: the keys under the name that was built.
+  /// `found` is the long-form value stored under `leaseName`.
   private func detach(
     _ batch: WriteBatch, _ key: UnsafeRawBufferPointer, among found: UnsafeRawBufferPointer
   ) throws(MVCCError) {

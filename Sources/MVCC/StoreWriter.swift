@@ -1,4 +1,4 @@
-// The write side: commands become edits of the store's trees and bytes of an answer. One thread, the only writer, owns it.
+// The write side: turns commands into edits of the store's trees and encoded responses. The single writer owns it.
 import NeedletailBackend
 import NeedletailBytes
 
@@ -15,7 +15,7 @@ package struct PutCommand {
     self.value = value
   }
 
-  /// What can be refused without looking at the store; the same rule before proposing and when applying.
+  /// The checks that do not need the store. They run both before proposing and when applying.
   package func validate(keyLimit: Int) throws(MVCCError) {
     guard key.count > 0 else { throw .keyNotProvided }
     guard !ignoreValue || value.count == 0 else { throw .valueProvided }
@@ -39,40 +39,40 @@ package struct DeleteRangeCommand {
   }
 }
 
-/// Applies commands to a write batch. What comes of one is a function of the store, the command and its rules alone. An error
-/// that is not fatal leaves the batch untouched by that command; a fatal one must discard the batch (throw out of
-/// `Database.write`), after which `begin` starts again from what is published.
+/// Applies commands to a write batch. A command's result depends only on the store, the command and its rules. After a
+/// non-fatal error, the command has not changed the batch. After a fatal error, the caller must discard the batch by
+/// throwing out of `Database.write`. `begin` then restarts from the published state.
 package final class StoreWriter {
   let store: Store
-  // One thread at a time has all of this: nobody need look for overlapping access at each use.
+  // Only one thread at a time uses these fields, so run-time exclusivity checks are disabled.
 
-  /// Those of the command that comes next.
+  /// The rules for the next command.
   @exclusivity(unchecked) package var rules = CommandRules.newest
-  /// Whether anybody waits for its answer. Else what only an answer needs is neither read nor held: a command that took all of
-  /// the memory for its answer doesn't do so again when it is replayed.
-  @exclusivity(unchecked) package var isAnswered = true
+  /// Whether a client waits for the next command's response. If not, data that only the response needs is neither read
+  /// nor held. A command whose response exhausted memory thus does not do so again on replay.
+  @exclusivity(unchecked) package var needsResponse = true
   /// Revision of the last change of the batch.
   @exclusivity(unchecked) package private(set) var revision: UInt64 = 0
   @exclusivity(unchecked) var compacted: UInt64 = 0
   @exclusivity(unchecked) var removal = Removal()
-  /// What is raised, as the batch's edits left it.
+  /// The raised alarms, including the batch's edits.
   @exclusivity(unchecked) var alarms: AlarmKinds = []
-  /// Place of the next edit within the change that is being applied; 0 outside of one.
+  /// The sub-revision of the next edit in the current change. 0 between changes.
   @exclusivity(unchecked) var sub: UInt32 = 0
-  /// Built here before the tree copies them: the log row, the new version, deleted entries, previous values.
+  /// Scratch buffers: the log row, the new version, entries to delete, previous pairs, and `lease` keys and values.
   @exclusivity(unchecked) private var row = OutBuffer()
   @exclusivity(unchecked) var version = OutBuffer()
   @exclusivity(unchecked) var victims = OutBuffer()
   @exclusivity(unchecked) private var previous = OutBuffer()
   @exclusivity(unchecked) var leaseName = OutBuffer()
   @exclusivity(unchecked) var leaseKeys = OutBuffer()
-  /// Pairs that a deletion takes at a time, in bytes.
+  /// The bytes of pairs that one round of a range deletion processes.
   @exclusivity(unchecked) package var roundBytes = 1 << 20
-  /// The batch's changes for watchers; nil while nobody watches.
+  /// The batch's changes for watchers. Nil while there are no watchers.
   @exclusivity(unchecked) package var capture: EventCapture?
   package var isCapturing: Bool { if case .some = capture { true } else { false } }
   package var hasV2Events: Bool { !v2Events.isEmpty }
-  /// What the batch did to the v2 API's keys.
+  /// The batch's changes to v2 keys.
   @exclusivity(unchecked) package internal(set) var v2Events: [V2Event] = []
   /// The batch's operations.
   @exclusivity(unchecked) package internal(set) var counts = OperationCounts()
@@ -93,17 +93,17 @@ package final class StoreWriter {
     capture?.free()
   }
 
-  /// Memory that is kept for the next answers.
+  /// The largest response buffer that is kept for reuse.
   package static let keptBytes = 4 << 20
 
-  /// Reads where the batch starts from. First call of every batch.
+  /// Loads the batch's initial state. Must be the first call for every batch.
   package func begin(_ batch: WriteBatch) throws(MVCCError) {
     revision = batch.word(StoreWord.revision)
     compacted = batch.word(StoreWord.compactedRevision)
     sub = 0
     if hasV2Events { v2Events.removeAll(keepingCapacity: true) }
     counts = OperationCounts()
-    // One deletion may have needed a thousand times of what all others need.
+    // One deletion may have grown the buffer a thousand times larger than other commands need.
     if previous.capacity > StoreWriter.keptBytes { previous.free() }
     try loadAlarms(batch)
   }
@@ -111,10 +111,10 @@ package final class StoreWriter {
   // These are not inlined: another module would check each access to the fields at run time.
 
   @inline(never) package func setNextCommand(rules: CommandRules) { self.rules = rules }
-  @inline(never) package func setNextCommand(isAnswered: Bool) { self.isAnswered = isAnswered }
+  @inline(never) package func setNextCommand(needsResponse: Bool) { self.needsResponse = needsResponse }
   @inline(never) package func totals() -> (revision: UInt64, counts: OperationCounts) { (revision, counts) }
 
-  /// Stores the revision reached and the log position that led to it. Last call of every batch.
+  /// Stores the new revision and the applied index and term. Must be the last call for every batch.
   package func finish(_ batch: WriteBatch, appliedIndex: UInt64, appliedTerm: UInt64) {
     batch.setWord(StoreWord.revision, revision)
     batch.setWord(StoreWord.compactedRevision, compacted)
@@ -122,9 +122,9 @@ package final class StoreWriter {
     batch.setWord(StoreWord.appliedTerm, appliedTerm)
   }
 
-  /// Everything that `body` changes is one revision, the next one; none passes if that is nothing. All of it or nothing: what
-  /// can be refused is to be refused before the first edit. An error behind that one is fatal, whatever it is, since the edits
-  /// before it would otherwise stay without a revision, for the next change to overwrite.
+  /// Applies the edits of `body` atomically as the next revision. If there are none, the revision does not advance. All
+  /// validation must precede the first edit. Any error after it is fatal, because the earlier edits would otherwise
+  /// remain without a revision, and the next change would overwrite them.
   func change(_ body: () throws(MVCCError) -> Void) throws(MVCCError) {
     let operationsBefore = counts.operations
     do { try body() } catch {
@@ -136,7 +136,7 @@ package final class StoreWriter {
     sub = 0
   }
 
-  /// The trees as the edits left them, until the next edit.
+  /// The trees including the batch's edits. Valid until the next edit.
   func state(_ batch: WriteBatch, _ budget: ReadBudget = .unlimited) throws(MVCCError) -> StoreState {
     do {
       return StoreState(
@@ -149,7 +149,7 @@ package final class StoreWriter {
     }
   }
 
-  /// These keys are changed next.
+  /// Prefetches keys that are about to be changed.
   package func expect(_ batch: WriteBatch, _ keys: UnsafeBufferPointer<UnsafeRawBufferPointer>) {
     batch.prefetch(store.current, keys)
   }
@@ -169,27 +169,27 @@ package final class StoreWriter {
     try change { () throws(MVCCError) in try put(batch, command, scope: .whole(term: term), into: &out) }
   }
 
-  /// The put itself; everything that can be refused has been. What it shall keep of a key that isn't there (because an
-  /// earlier operation of its transaction deleted it) is empty.
+  /// Performs a validated put. With `ignoreValue` or `ignoreLease`, the key may still be missing, because an earlier
+  /// operation of the transaction deleted it. The preserved field is then empty.
   func put(
-    _ batch: WriteBatch, _ command: PutCommand, scope: AnswerHeader.Scope, into out: inout OutBuffer
+    _ batch: WriteBatch, _ command: PutCommand, scope: ResponseHeaderEncoder.Scope, into out: inout OutBuffer
   ) throws(MVCCError) {
     let latest: UnsafeRawBufferPointer?
-    let place: EntryPlace?
+    let place: EntryPosition?
     do { (latest, place) = try batch.locate(store.current, command.key) } catch { throw .storage(error) }
     let old = try latest.map { (bytes) throws(MVCCError) in try RecordFields(try Version(record: bytes).fields) }
     let version = old?.version ?? 0
     guard version < StoreCheck.numberMax else { throw .corrupt("key version \(version) is out of range") }
 
-    // The answer first: the old record's bytes are valid until the first edit.
+    // Write the response first, because the first edit invalidates the old record's bytes.
     let main = revision + 1
-    let fieldsAt = try latest.map { (bytes) throws(MVCCError) in try VersionHead.size(of: bytes) } ?? 0
-    let room = AnswerHeader.maxSize + keyValueOverhead + command.key.count + (latest?.count ?? 0)
+    let fieldsAt = try latest.map { (bytes) throws(MVCCError) in try VersionHeader.size(of: bytes) } ?? 0
+    let room = ResponseHeaderEncoder.maxSize + keyValueOverhead + command.key.count + (latest?.count ?? 0)
     let start = out.reserve(room)
     var at = store.header.write(start, revision: main, scope)
     if command.prevKV, let latest {
       let fields = UnsafeRawBufferPointer(rebasing: latest[fieldsAt...])
-      at = writeKeyValue(at, tag: AnswerTag.putPrevKV, key: command.key, fields: fields)
+      at = writeKeyValue(at, tag: ResponseTag.putPrevKV, key: command.key, fields: fields)
     }
     out.advance(at - start)
 
@@ -206,8 +206,8 @@ package final class StoreWriter {
     try attach(batch, command.key, from: oldLease, to: newLease)
   }
 
-  /// Appends a DeleteRangeResponse body to `out`. Deletes in key order; deleting nothing leaves the revision. Rules before
-  /// version 2 delete also where the answer is refused.
+  /// Appends a DeleteRangeResponse body to `out`. Deletes in key order. If nothing is deleted, the revision does not
+  /// advance. Before version 2 rules, the keys are deleted even if the response is too large.
   package func deleteRange(
     _ batch: WriteBatch, _ command: DeleteRangeCommand, term: UInt64, into out: inout OutBuffer
   ) throws(MVCCError) {
@@ -216,14 +216,14 @@ package final class StoreWriter {
     if command.prevKV { try checkPrevious([command], try state(batch)) }
     let mark = out.count
     try change { () throws(MVCCError) in try deleteRange(batch, command, scope: .whole(term: term), into: &out) }
-    guard previous.count <= store.answerLimit else {
+    guard previous.count <= store.responseLimit else {
       out.truncate(to: mark)
-      throw .answerTooLarge(limit: store.answerLimit)
+      throw .responseTooLarge(limit: store.responseLimit)
     }
   }
 
   func deleteRange(
-    _ batch: WriteBatch, _ command: DeleteRangeCommand, scope: AnswerHeader.Scope, into out: inout OutBuffer
+    _ batch: WriteBatch, _ command: DeleteRangeCommand, scope: ResponseHeaderEncoder.Scope, into out: inout OutBuffer
   ) throws(MVCCError) {
     counts.deletes &+= 1
     if command.prevKV { counts.ranges &+= 1 }
@@ -239,13 +239,13 @@ package final class StoreWriter {
     } else if !range.isEmpty {
       while try collectVictims(batch, range) {
         deleted += try deleteVictims(batch, main: main, keepsPrevious: command.prevKV)
-        try relieve(batch)
+        try spillIfNeeded(batch)
       }
     }
 
-    let start = out.reserve(AnswerHeader.maxSize + 11)
+    let start = out.reserve(ResponseHeaderEncoder.maxSize + 11)
     var at = store.header.write(start, revision: sub > 0 ? main : revision, scope)
-    if deleted > 0 { at = writeVarint(deleted, writeByte(AnswerTag.deleted, at)) }
+    if deleted > 0 { at = writeVarint(deleted, writeByte(ResponseTag.deleted, at)) }
     out.advance(at - start)
     out.append(previous.bytes)
   }
@@ -268,15 +268,15 @@ package final class StoreWriter {
     guard existed else { throw .corrupt("a key vanished while it was changed") }
   }
 
-  /// Between edits of a change that may be large.
-  func relieve(_ batch: WriteBatch) throws(MVCCError) {
-    do { try batch.relieve() } catch { throw .storage(error) }
+  /// Lets the batch spill dirty pages. Call it between the edits of a change that may be large.
+  func spillIfNeeded(_ batch: WriteBatch) throws(MVCCError) {
+    do { try batch.spillIfNeeded() } catch { throw .storage(error) }
   }
 
-  /// Makes `fields` the key's latest version. What it replaces, living or dead, moves into the log row.
+  /// Makes `fields` the key's latest version. The record or tombstone that it replaces moves into the log row.
   func replace(
     _ batch: WriteBatch, _ key: UnsafeRawBufferPointer, latest: UnsafeRawBufferPointer?, with fields: RecordFields,
-    main: UInt64, at place: EntryPlace? = nil
+    main: UInt64, at place: EntryPosition? = nil
   ) throws(MVCCError) {
     let tombstone = latest == nil ? try find(batch, store.graveyard, key) : nil
     let replaced: Version?
@@ -287,7 +287,7 @@ package final class StoreWriter {
     }
     let kind: LogRow.Replaced = latest != nil ? .record : tombstone != nil ? .tombstone : .nothing
     buildRow(.put, key, replaced: kind, latest ?? tombstone)
-    let head = HeadBuilder(sub: sub, replacing: replaced, compacted: compacted)
+    let head = VersionHeaderBuilder(sub: sub, replacing: replaced, compacted: compacted)
     version.removeAll()
     let start = version.reserve(head.size + fields.encodedSize(keysOnly: false))
     version.advance(fields.write(head.write(start), keysOnly: false) - start)
@@ -297,14 +297,14 @@ package final class StoreWriter {
       capture?.add(Revision(main: main, sub: sub), isDelete: false, key: key, fields: made, previous: replaced)
     }
 
-    // From the first edit on, nothing that points into pages is used any more.
+    // The first edit invalidates all pointers into pages.
     do { try batch.put(store.current, key, version.bytes, at: place) } catch { throw .storage(error) }
     try appendRow(batch, main)
     if isRevival { try remove(batch, store.graveyard, key) }
     sub += 1
   }
 
-  /// Moves a living key to the graveyard and its last record into the log row.
+  /// Moves a live key to the graveyard and its last record into the log row.
   func delete(
     _ batch: WriteBatch, _ key: UnsafeRawBufferPointer, _ record: UnsafeRawBufferPointer, main: UInt64,
     keepsPrevious: Bool
@@ -317,7 +317,7 @@ package final class StoreWriter {
     sub += 1
   }
 
-  /// The deletion's own edits: its row, and the graveyard's entry in the place of the record.
+  /// Appends the deletion's log row, and replaces the key's record with a graveyard entry.
   func moveToGraveyard(
     _ batch: WriteBatch, _ key: UnsafeRawBufferPointer, _ record: UnsafeRawBufferPointer, _ replaced: Version,
     main: UInt64
@@ -330,12 +330,12 @@ package final class StoreWriter {
     try remove(batch, store.current, key)
   }
 
-  /// Keeps what the answer and watchers are to be told of a key that is deleted next.
+  /// Records a key that is about to be deleted, for the response and for watchers.
   func tell(ofDeleted key: UnsafeRawBufferPointer, _ replaced: Version, main: UInt64, keepsPrevious: Bool) {
-    // Beyond the limit there is no answer: the rest need not be held.
-    if keepsPrevious, isAnswered, previous.count <= store.answerLimit {
+    // Beyond the limit, the response is replaced by an error, so further pairs need not be kept.
+    if keepsPrevious, needsResponse, previous.count <= store.responseLimit {
       let start = previous.reserve(keyValueOverhead + key.count + replaced.fields.count)
-      let end = writeKeyValue(start, tag: AnswerTag.deletePrevKVs, key: key, fields: replaced.fields)
+      let end = writeKeyValue(start, tag: ResponseTag.deletePrevKVs, key: key, fields: replaced.fields)
       previous.advance(end - start)
     }
     if capture != nil {
@@ -345,9 +345,9 @@ package final class StoreWriter {
     }
   }
 
-  /// The graveyard's entry of a key that `revision` deletes.
+  /// Builds, in `version`, the graveyard entry for a key that `revision` deletes.
   func buildTombstone(replacing replaced: Version, _ revision: Revision) {
-    let head = HeadBuilder(sub: revision.sub, replacing: replaced, compacted: compacted)
+    let head = VersionHeaderBuilder(sub: revision.sub, replacing: replaced, compacted: compacted)
     version.removeAll()
     let start = version.reserve(head.size + 8)
     let at = head.write(start)
@@ -366,7 +366,7 @@ package final class StoreWriter {
     if let old { row.append(old) }
   }
 
-  /// Writes a row that has replaced nothing.
+  /// Writes a row without a replaced version.
   func putBareRow(
     _ batch: WriteBatch, _ name: UnsafeRawBufferPointer, _ kind: LogRow.Kind, _ key: UnsafeRawBufferPointer
   ) throws(MVCCError) {
@@ -374,7 +374,7 @@ package final class StoreWriter {
     try put(batch, store.log, name, row.bytes)
   }
 
-  /// Writes the row that was built at (main, sub).
+  /// Appends `row` to the `log` tree at (main, sub).
   private func appendRow(_ batch: WriteBatch, _ main: UInt64) throws(MVCCError) {
     try LogKey(Revision(main: main, sub: sub)).withBytes { (name) throws(MVCCError) in
       do throws(DatabaseError) { try batch.putLast(store.log, name, row.bytes) } catch { throw .storage(error) }

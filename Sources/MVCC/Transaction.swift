@@ -1,4 +1,4 @@
-// A transaction as it was asked for: conditions, and what to do when they hold and when they don't.
+// A decoded transaction request: its comparisons and its success and failure branches.
 import NeedletailBackend
 
 package struct Transaction {
@@ -7,7 +7,7 @@ package struct Transaction {
     case put(PutCommand)
     case deleteRange(DeleteRangeCommand)
     case transaction(Transaction)
-    /// An operation that names none of the four: refused.
+    /// An operation with no request set. Validation rejects it.
     case none
   }
 
@@ -17,10 +17,10 @@ package struct Transaction {
 
   package init() {}
 
-  /// True where neither branch can change anything.
+  /// True if neither branch can write.
   package var isReadOnly: Bool { Transaction.isReadOnly(success) && Transaction.isReadOnly(failure) }
 
-  /// True where it has operations, and all of them are serializable ranges.
+  /// True if there is at least one operation, and all are serializable ranges.
   package var isSerializable: Bool {
     let all = success + failure
     return !all.isEmpty && all.allSatisfy { if case .range(let query) = $0 { query.isSerializable } else { false } }
@@ -36,13 +36,14 @@ package struct Transaction {
     }
   }
 
-  /// What a quota counts of a put: etcd's estimate, and of a value that lies in pages of its own those pages.
+  /// The quota cost of a put. This is etcd's estimate, but a value stored in its own pages is rounded up to whole
+  /// pages.
   package static func cost(of command: PutCommand) -> Int {
     let (size, page) = (command.value.count, 4096)
     return 256 + command.key.count + (size <= page / 2 ? size : (size + 64 + page - 1) / page * page)
   }
 
-  /// The same of the costlier branch. Puts of nested transactions count too, where etcd overlooks them.
+  /// The quota cost of the costlier branch. Unlike etcd, it includes the puts of nested transactions.
   package var putCost: Int { max(Transaction.putCost(success), Transaction.putCost(failure)) }
 
   private static func putCost(_ operations: [Operation]) -> Int {
@@ -55,8 +56,8 @@ package struct Transaction {
     }
   }
 
-  /// What can be refused without looking at the store, in etcd's order: sizes and fields first, then keys that are
-  /// changed twice. `operationsMax` is the budget of the longest list; nested ones share what is left of it.
+  /// The checks that do not need the store, in etcd's order: sizes and fields first, then duplicate keys.
+  /// `operationsMax` limits the longest list. Nested transactions are limited to what that list leaves of it.
   package func validate(operationsMax: Int, keyLimit: Int) throws(MVCCError) {
     try checkFields(operationsMax, keyLimit)
     _ = try ChangedKeys(success)
@@ -83,15 +84,15 @@ package struct Transaction {
   }
 }
 
-/// The keys that a list of operations puts, and those that it deletes; made only where no key is put twice, or put and
-/// deleted. The rules are etcd's: the two branches of one nested transaction exclude each other and may share keys, and
-/// a nested transaction may delete what an earlier one has put, but not put what an earlier one deletes.
+/// The keys that a list of operations puts and deletes. The initializer throws if a key is put twice, or both put and
+/// deleted. The rules are etcd's. The two branches of a nested transaction are mutually exclusive and may share keys. A
+/// nested transaction may delete a key that an earlier one puts, but may not put a key that an earlier one deletes.
 private struct ChangedKeys {
   private(set) var puts: Set<PinnedKey> = []
   private(set) var deletes = DeletedKeys()
 
   init(_ operations: [Transaction.Operation]) throws(MVCCError) {
-    // This level's deletes come first: puts of lower levels must not meet them.
+    // Collect this level's deletes first, because nested puts must not overlap them.
     for case .deleteRange(let command) in operations { deletes.insert(command) }
     deletes.prepare()
     for case .transaction(let nested) in operations {
@@ -110,15 +111,14 @@ private struct ChangedKeys {
   }
 }
 
-/// Intervals of keys, sorted by where they begin; beside each the farthest end of all up to it, so that a lookup is one
-/// binary search.
+/// Key intervals sorted by start. `reach[i]` is the greatest end of intervals 0…i, so a lookup is one binary search.
 private struct DeletedKeys {
   private struct Interval {
     var begin: UnsafeRawBufferPointer
     var end: End
   }
 
-  /// The first key behind, or the last key inside.
+  /// An exclusive end, or an inclusive one if `isInside`.
   private struct End {
     var bytes: UnsafeRawBufferPointer
     var isInside: Bool
@@ -137,8 +137,8 @@ private struct DeletedKeys {
   private var intervals: [Interval] = []
   private var reach: [End] = []
 
-  /// etcd reads the end as plain bytes here: one that stands for "no end" (a zero byte) meets no key, so that such a
-  /// delete goes together with any put.
+  /// etcd compares range_end literally here. The "no end" marker (a zero byte) thus matches no key, and such a delete
+  /// conflicts with no put.
   mutating func insert(_ command: DeleteRangeCommand) {
     let isPoint = command.rangeEnd.count == 0
     guard isPoint || compareBytes(command.key, command.rangeEnd) < 0 else { return }
@@ -147,7 +147,7 @@ private struct DeletedKeys {
         begin: command.key, end: End(bytes: isPoint ? command.key : command.rangeEnd, isInside: isPoint)))
   }
 
-  /// After the last `insert`, before `contains` and `formUnion`.
+  /// Call it after the last `insert`, and before `contains` and `formUnion`.
   mutating func prepare() {
     intervals.sort { compareBytes($0.begin, $1.begin) < 0 }
     findReach()

@@ -1,8 +1,8 @@
-// Which branch each part of a transaction takes, decided for all of it before anything runs: a nested condition sees the
-// store as it was before the transaction, as etcd's do.
+// Chooses the branches of a transaction and its nested transactions before any operation runs. As in etcd, a nested
+// comparison sees the store as it was before the transaction.
 import NeedletailBackend
 
-/// Branches in the order in which a walk along the chosen ones meets them.
+/// The branch choices, in depth-first order along the chosen branches.
 struct TransactionPath {
   private var choices: [Bool] = []
   private var position = 0
@@ -29,7 +29,7 @@ struct TransactionPath {
 
   mutating func rewind() { position = 0 }
 
-  /// The choice of the next transaction of the walk.
+  /// The choice for the next transaction in depth-first order.
   mutating func next() -> Bool {
     defer { position += 1 }
     return choices[position]
@@ -37,7 +37,7 @@ struct TransactionPath {
 }
 
 extension Transaction {
-  /// What only the store can tell, of the operations that will run: etcd looks at all puts first, then at all ranges.
+  /// Validates the chosen operations against the store. As in etcd, all puts are checked first, then all ranges.
   func check(_ path: inout TransactionPath, in state: StoreState, _ store: Store) throws(MVCCError) {
     path.rewind()
     var lookups = 0
@@ -54,7 +54,7 @@ extension Transaction {
     try forEachChosen(&path) { (operation) throws(MVCCError) in
       guard case .range(let query) = operation, query.revision != 0 else { return }
       guard query.revision <= Int64(clamping: state.revision) else { throw .futureRevision }
-      // Before the first compaction, which may be one to 0, etcd has -1 here.
+      // etcd's compacted revision is -1 until the first compaction, which may be to revision 0.
       var first = Int64(clamping: state.compacted)
       if first == 0, try !state.meta.wasCompactedToZero() { first = -1 }
       guard query.revision >= first else { throw .compacted }
@@ -72,7 +72,7 @@ extension Transaction {
     return commands
   }
 
-  /// Whether anything will be read for the answer but deleted pairs.
+  /// Whether the response needs any reads, other than the previous pairs of deletions.
   func choosesReads(_ path: inout TransactionPath) throws(MVCCError) -> Bool {
     var isFound = false
     try forEachChosen(&path) { (operation) throws(MVCCError) in

@@ -8,7 +8,7 @@ func varintSize(_ value: UInt64) -> Int {
   return (bits &* 9 &+ 64) &>> 6
 }
 
-/// Writes `value` at `p`, which has room for 10 bytes, and returns the byte after it.
+/// Writes `value` at `p`, which must have space for 10 bytes, and returns the byte after it.
 @inline(__always)
 func writeVarint(_ value: UInt64, _ p: UnsafeMutableRawPointer) -> UnsafeMutableRawPointer {
   var rest = value
@@ -28,7 +28,7 @@ func writeByte(_ byte: UInt8, _ p: UnsafeMutableRawPointer) -> UnsafeMutableRawP
   return p + 1
 }
 
-/// Reads a varint at `position` and moves it on; nil where the bytes end or an integer of more than 64 bits is met.
+/// Reads a varint at `position` and advances it. Returns nil if the varint is truncated or exceeds 64 bits.
 @inline(__always)
 func readVarint(_ bytes: UnsafeRawBufferPointer, _ position: inout Int) -> UInt64? {
   var value: UInt64 = 0

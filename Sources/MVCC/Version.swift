@@ -1,27 +1,28 @@
-// One version of a key as it lies in a page: a record of `current`, an entry of `graveyard`, or either in a log row.
+// One stored version of a key: a record of `current`, an entry of `graveyard`, or either inside a log row.
 //
-//   record            head · KeyValue fields 2…6 in protobuf: create_revision, mod_revision, version, value, lease
-//   graveyard entry   head · main revision of the deletion, u64 little-endian
+//   record            header · KeyValue fields 2…6 in protobuf: create_revision, mod_revision, version, value, lease
+//   graveyard entry   header · main revision of the deletion, u64 little-endian
 //
-// The fields are in etcd's wire form already, so an answer copies them; only what asks for a single field parses them.
+// The fields are stored in etcd's wire encoding, so a response copies them. They are parsed only to read a single
+// field.
 
-/// A parsed version; all pointers go into the page.
+/// A parsed version. Its pointers refer to the page.
 struct Version {
-  var head: VersionHead
+  var head: VersionHeader
   var revision: Revision
   /// Fields 2…6 of a record; empty for a tombstone.
   var fields: UnsafeRawBufferPointer
   var isTombstone: Bool
 
   init(record bytes: UnsafeRawBufferPointer) throws(MVCCError) {
-    head = try VersionHead(bytes)
+    head = try VersionHeader(bytes)
     fields = UnsafeRawBufferPointer(rebasing: bytes[head.size...])
     revision = Revision(main: try RecordFields.modRevision(fields), sub: head.sub)
     isTombstone = false
   }
 
   init(tombstone bytes: UnsafeRawBufferPointer) throws(MVCCError) {
-    head = try VersionHead(bytes)
+    head = try VersionHeader(bytes)
     guard bytes.count == head.size + 8 else { throw .corrupt("invalid graveyard entry of \(bytes.count) bytes") }
     let main = UInt64(littleEndian: bytes.loadUnaligned(fromByteOffset: head.size, as: UInt64.self))
     revision = Revision(main: main, sub: head.sub)
@@ -75,7 +76,7 @@ package struct RecordFields {
     guard at == fields.count else { throw .corrupt("trailing bytes after a record") }
   }
 
-  /// Only the revision of the last change: the two leading integers.
+  /// Parses only the two leading integers, and returns the mod revision.
   @inline(__always)
   static func modRevision(_ fields: UnsafeRawBufferPointer) throws(MVCCError) -> UInt64 {
     var at = 0

@@ -1,2 +1,2 @@
-// Snapshot files: backups of a database while it is used, restores, and compacted copies. zstd and OpenSSL are needed
-// here alone, so that who embeds the engine needs neither. No server.
+// Snapshot files: hot backups, restores and compacted copies of a database. This is a separate module so that embedding
+// the engine needs neither zstd nor OpenSSL. It contains no server code.

@@ -1,7 +1,7 @@
-// Arrays as bytes, with typed errors: the standard library's calls throw `any Error`.
+// Access to an array's bytes with typed errors. The standard library's methods throw `any Error`.
 
 extension [UInt8] {
-  func withBytes<R, E: Error>(_ body: (UnsafeRawBufferPointer) throws(E) -> R) throws(E) -> R {
+  package func withBytes<R, E: Error>(_ body: (UnsafeRawBufferPointer) throws(E) -> R) throws(E) -> R {
     let result: Result<R, E> = withUnsafeBytes { bytes in
       do throws(E) { return .success(try body(bytes)) } catch { return .failure(error) }
     }

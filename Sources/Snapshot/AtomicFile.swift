@@ -1,22 +1,9 @@
-// A file that is there whole or not at all: written under another name, synced, renamed, the directory synced.
+// Creates a file atomically: writes it under a temporary name, syncs and renames it, and syncs the directory.
 
 import Glibc
 import NeedletailBackend
 
-/// The calls that can fail. A seam, so that tests can make each of them fail.
-package struct FileCalls {
-  package var open: (_ path: String, _ flags: Int32) -> Int32 = { Glibc.open($0, $1, 0o600) }
-  package var write: (_ descriptor: Int32, _ bytes: UnsafeRawBufferPointer) -> Int = {
-    Glibc.write($0, $1.baseAddress, $1.count)
-  }
-  package var sync: (_ descriptor: Int32) -> Int32 = { fsync($0) }
-  package var rename: (_ from: String, _ to: String) -> Int32 = { Glibc.rename($0, $1) }
-  package var unlink: (_ path: String) -> Int32 = { Glibc.unlink($0) }
-
-  package init() {}
-}
-
-/// Used by one thread. Dropped without `commit`, it leaves nothing behind; a crash may leave the temporary file.
+/// Not thread-safe. Releasing it without `commit` removes the temporary file. A crash may leave that file behind.
 package final class AtomicFile {
   package let path: String
   /// etcdctl's name for a snapshot that is being saved.
@@ -25,14 +12,14 @@ package final class AtomicFile {
   private let calls: FileCalls
   private var isOpen = true
 
-  /// Begins anew, or with `resuming` goes on behind what the temporary file holds.
+  /// Creates or truncates the temporary file. With `resuming`, its contents are kept.
   package init(_ path: String, resuming: Bool = false, calls: FileCalls = FileCalls()) throws(SnapshotError) {
     var status = stat()
-    // The rename would put a file in the place of a device or a pipe.
+    // The rename would replace a device or a pipe with a regular file.
     guard lstat(path, &status) != 0 || [S_IFREG, S_IFLNK].contains(status.st_mode & S_IFMT) else {
       throw .exists(path: path)
     }
-    // The system would take what stands before a zero for the name.
+    // The system calls would truncate the path at a NUL byte.
     guard !path.utf8.contains(0) else { throw .io(operation: "create", path: path, errno: EINVAL) }
     self.path = path
     self.calls = calls
@@ -40,7 +27,7 @@ package final class AtomicFile {
     for name in [path, temporaryPath] where FileLock.isInUse(name) { throw .database(.inUse(path: name)) }
     descriptor = calls.open(temporaryPath, O_RDWR | O_CLOEXEC | O_CREAT | (resuming ? 0 : O_TRUNC))
     guard descriptor >= 0 else {
-      // `deinit` runs all the same, and would remove the part that is there to go on with.
+      // `deinit` still runs, and would remove a partial file that could be resumed.
       isOpen = false
       throw Self.error("create", temporaryPath, errno)
     }
@@ -56,13 +43,13 @@ package final class AtomicFile {
         if errno == EINTR { continue }
         throw Self.error("write", temporaryPath, errno)
       }
-      // A file that takes nothing and gives no reason will not take more later.
+      // A write that makes no progress and reports no error would not succeed on retry.
       guard written > 0 else { throw .noSpace(path: temporaryPath) }
       rest = UnsafeRawBufferPointer(rebasing: rest[written...])
     }
   }
 
-  /// Makes what was written durable under its name, replacing a file that has it.
+  /// Makes the file durable under its final name, replacing any existing file.
   package func commit() throws(SnapshotError) {
     guard calls.sync(descriptor) == 0 else { throw Self.error("sync", temporaryPath, errno) }
     guard calls.rename(temporaryPath, path) == 0 else { throw Self.error("rename", temporaryPath, errno) }
@@ -71,7 +58,7 @@ package final class AtomicFile {
     try Self.syncDirectory(of: path, calls)
   }
 
-  /// Gives up and removes the temporary file. Again does nothing.
+  /// Closes and removes the temporary file. Idempotent.
   package func abandon() {
     guard isOpen else { return }
     isOpen = false
@@ -79,20 +66,33 @@ package final class AtomicFile {
     _ = calls.unlink(temporaryPath)
   }
 
-  /// Gives up for now: the temporary file stays, to go on with.
-  package func keepPart() {
+  /// Closes the temporary file but keeps it, so that it can be resumed.
+  package func keepPartialFile() {
     guard isOpen else { return }
     isOpen = false
     _ = calls.sync(descriptor)
     Glibc.close(descriptor)
   }
 
+  /// Durably renames a complete file. Throws `exists` instead of replacing a file that has appeared meanwhile.
+  package static func publish(_ temporary: String, as path: String) throws(SnapshotError) {
+    try syncFile(temporary)
+    if link(temporary, path) == 0 {
+      unlink(temporary)
+    } else {
+      let code = errno
+      var status = stat()
+      guard lstat(path, &status) != 0 else { throw .exists(path: path) }
+      // FAT, SMB and many FUSE file systems have no hard links. There, only the check above protects another file.
+      guard [EPERM, ENOTSUP, ENOSYS].contains(code) else { throw error("link", path, code) }
+      guard rename(temporary, path) == 0 else { throw error("rename", temporary, errno) }
+    }
+    try syncDirectory(of: path)
+  }
+
   package static func syncDirectory(of path: String, _ calls: FileCalls = FileCalls()) throws(SnapshotError) {
-    let directory = path.lastIndex(of: "/").map { $0 == path.startIndex ? "/" : String(path[..<$0]) } ?? "."
-    let descriptor = calls.open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-    guard descriptor >= 0 else { throw error("open", directory, errno) }
-    defer { Glibc.close(descriptor) }
-    guard calls.sync(descriptor) == 0 else { throw error("sync", directory, errno) }
+    let directory = parentDirectory(of: path)
+    if let failure = calls.syncDirectory(directory) { throw error(failure.operation, directory, failure.code) }
   }
 
   package static func syncFile(_ path: String) throws(SnapshotError) {

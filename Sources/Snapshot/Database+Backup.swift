@@ -1,4 +1,4 @@
-// Hot backup: a snapshot file of one moment, taken while reads and writes go on.
+// Hot backup: writes a point-in-time snapshot file while reads and writes continue.
 
 import Glibc
 import NeedletailBackend
@@ -22,8 +22,8 @@ extension Database {
   }
 }
 
-/// Whatever the names, links included.
-private func isSameFile(_ a: String, _ b: String) -> Bool {
+/// Compares device and inode, so it also detects links.
+package func isSameFile(_ a: String, _ b: String) -> Bool {
   var first = stat()
   var second = stat()
   guard stat(a, &first) == 0, stat(b, &second) == 0 else { return false }

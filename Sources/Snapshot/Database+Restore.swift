@@ -1,8 +1,8 @@
-// A new database from a snapshot file, and a compacted copy of a database.
+// Restores a database from a snapshot file, and makes compacted copies of a database.
 
 import NeedletailBackend
 
-/// Judges an entry of a snapshot before it is taken over: its tree's place, key and value.
+/// Validates a snapshot entry before it is loaded. The arguments are the tree number, the key and the value.
 package typealias SnapshotEntryCheck =
   (Int, UnsafeRawBufferPointer, UnsafeRawBufferPointer) throws(SnapshotError) -> Void
 
@@ -12,8 +12,7 @@ extension Database {
   /// The file appears only after the whole snapshot has been verified and the data synced. An existing file is never
   /// replaced. If `pageSize` is nil, the original page size is used.
   ///
-  /// Throws `exists`, `damaged`, `notASnapshot`, `io`, `noSpace`, `cancelled`, or `database` with `keyLength` if a key
-  /// is too long for the requested page size.
+  /// Throws `exists`, `damaged`, `notASnapshot`, `io`, `noSpace`, `cancelled` or `database`.
   @discardableResult
   public static func restore(
     _ snapshot: String, to path: String, pageSize: Int? = nil, progress: ((SnapshotProgress) -> Bool)? = nil
@@ -21,18 +20,18 @@ extension Database {
     try restore(snapshot, to: path, pageSize: pageSize, progress: progress, check: nil) { $0.words }
   }
 
-  /// `words`: the user words of the new database. `check`: gives what judges the entries.
+  /// `words` returns the user words of the new database. `check` returns the validator for the entries.
   package static func restore(
     _ snapshot: String, to path: String, pageSize: Int?, checksDigest: Bool = true,
     progress: ((SnapshotProgress) -> Bool)?,
     check: ((SnapshotHeader) throws(SnapshotError) -> SnapshotEntryCheck)?, words: (SnapshotHeader) -> [UInt64]
   ) throws(SnapshotError) -> SnapshotHeader {
     let reader = try SnapshotReader(snapshot, checksDigest: checksDigest)
-    let judge = try check?(reader.header)
+    let validate = try check?(reader.header)
     let loader = try DatabaseLoader(
       path, pageSize: pageSize ?? reader.header.pageSize, trees: reader.header.trees.map(\.name))
     while try reader.next({ (tree, key, value) throws(SnapshotError) in
-      try judge?(tree, key, value)
+      try validate?(tree, key, value)
       try loader.add(tree: tree, key, value)
     }) {
       if let progress, reader.entries % 4096 == 0, !progress(reader.progress) { throw .cancelled }

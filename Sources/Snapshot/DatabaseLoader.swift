@@ -1,12 +1,12 @@
-// A new database file filled from sorted records: restoring and compacting. It gets its name when it is whole and on
-// disk.
+// Bulk-loads sorted records into a new database file, for restores and compacted copies. The file gets its final name
+// only when it is complete and durable.
 
 import Glibc
 import NeedletailBackend
 
-/// Used by one thread. Dropped without `finish`, it leaves nothing behind.
+/// Not thread-safe. Releasing it without `finish` removes the temporary file.
 package final class DatabaseLoader {
-  /// Records go in as batches of so many bytes: a batch rewrites the few pages at the tree's right edge.
+  /// Records are inserted in batches of this size. Each batch rewrites the few pages at the tree's right edge.
   private static let batchBytes = 4 << 20
   private static let batchEntries = 16384
 
@@ -14,12 +14,12 @@ package final class DatabaseLoader {
   private let temporaryPath: String
   private let database: Database
   private var isOpen = true
-  /// Records of the batch to come: tree, and where key and value end in `bytes`.
+  /// The pending records: each one's tree, and the end offsets of its key and value in `bytes`.
   private var entries: [(tree: Int, keyEnd: Int, valueEnd: Int)] = []
   private var bytes: [UInt8] = []
   private var trees: [TreeID] = []
 
-  /// `trees` are made in this order, so they get the numbers that they had. Throws `exists` where the name is taken.
+  /// Creates the trees in the given order, so that they keep their numbers. Throws `exists` if `path` exists.
   package init(_ path: String, pageSize: Int, trees names: [String]) throws(SnapshotError) {
     self.path = path
     guard access(path, F_OK) != 0 else { throw .exists(path: path) }
@@ -28,12 +28,12 @@ package final class DatabaseLoader {
     var options = DatabaseOptions()
     options.pageSize = pageSize
     options.readersMax = 1
-    // `finish` syncs; what is abandoned goes.
+    // `finish` syncs explicitly, and an abandoned file is removed.
     options.savesAtClose = false
     do throws(DatabaseError) {
       database = try Database.open(temporaryPath, options)
     } catch {
-      // A class whose init throws runs no deinit; a full disk may have left a file.
+      // `deinit` does not run for a partly initialized object, and a full disk may have left a file.
       unlink(temporaryPath)
       throw .database(error)
     }
@@ -44,7 +44,7 @@ package final class DatabaseLoader {
 
   deinit { abandon() }
 
-  /// Trees come one after the other, keys ascending: what does not is `unsorted`.
+  /// Records must arrive tree by tree, in ascending key order. Otherwise the load fails with `unsorted`.
   package func add(
     tree: Int, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer
   ) throws(SnapshotError) {
@@ -55,7 +55,7 @@ package final class DatabaseLoader {
     if bytes.count >= Self.batchBytes || entries.count >= Self.batchEntries { try flush() }
   }
 
-  /// Makes everything durable, then gives the file its name. `words`: the user words.
+  /// Stores the user words, makes the file durable, and gives it its final name.
   package func finish(words: [UInt64]) throws(SnapshotError) {
     try flush()
     try write { batch throws(DatabaseError) in
@@ -64,19 +64,8 @@ package final class DatabaseLoader {
     do { try database.checkpoint() } catch { throw .database(error) }
     database.close()
     isOpen = false
-    do throws(SnapshotError) {
-      // The checkpoint has synced the data; this is for what a file has besides.
-      try AtomicFile.syncFile(temporaryPath)
-      // Unlike a rename, a link never replaces.
-      guard link(temporaryPath, path) == 0 else {
-        throw errno == EEXIST ? .exists(path: path) : AtomicFile.error("link", path, errno)
-      }
-    } catch {
-      unlink(temporaryPath)
-      throw error
-    }
-    unlink(temporaryPath)
-    try AtomicFile.syncDirectory(of: path)
+    defer { unlink(temporaryPath) }
+    try AtomicFile.publish(temporaryPath, as: path)
   }
 
   private func abandon() {

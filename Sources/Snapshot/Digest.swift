@@ -1,10 +1,10 @@
-// SHA-256 by OpenSSL, as something that can be copied midway: a stream that goes on from a point in the middle needs
-// the digest's state at that point.
+// SHA-256 through OpenSSL. The running state can be copied, because a stream that resumes at an earlier point needs the
+// digest's state at that point.
 
 import COpenSSL
 import Glibc
 
-/// One digest under way. Used by one thread at a time.
+/// A running digest. Not thread-safe.
 package final class Digest {
   package static let size = 32
   private let context: OpaquePointer
@@ -30,7 +30,7 @@ package final class Digest {
     guard EVP_DigestUpdate(context, start, bytes.count) == 1 else { throw .library("OpenSSL: SHA-256 failed") }
   }
 
-  /// The digest of everything so far; more may follow.
+  /// The digest of the bytes so far. More bytes may be added afterwards.
   package func value() throws(SnapshotError) -> [UInt8] {
     let last = try copy()
     var bytes = [UInt8](repeating: 0, count: Digest.size)

@@ -1,27 +1,27 @@
-// The SHA-256 that ends a file: Needletail's snapshots have one, and those that etcd's protocol carried.
+// The SHA-256 digest at the end of a file. Both Needletail's snapshots and those sent over etcd's protocol have one.
 import Glibc
 
 package struct FileDigest: Equatable {
   /// The file's last 32 bytes.
   package let expected: [UInt8]
-  /// Of all bytes before them.
+  /// The digest computed over all preceding bytes.
   package let found: [UInt8]
 
-  /// In etcdctl's words, which scripts look for.
+  /// Uses etcdctl's wording, which scripts match.
   package var difference: String { "expected sha256 \(hex(expected)), got \(hex(found))" }
 
   private func hex(_ bytes: [UInt8]) -> String {
     bytes.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
   }
 
-  /// Reads the whole file. Nil where it is shorter than a digest.
+  /// Reads the whole file. Returns nil if it is shorter than a digest.
   package init?(_ path: String) throws(SnapshotError) {
     let descriptor = open(path, O_RDONLY | O_CLOEXEC)
     guard descriptor >= 0 else { throw .io(operation: "open", path: path, errno: errno) }
     defer { close(descriptor) }
     let digest = try Digest()
     var buffer = [UInt8](repeating: 0, count: 1 << 20)
-    // What was read last may be the digest.
+    // Hold back the last bytes read, because they may be the digest.
     var end: [UInt8] = []
     while true {
       let count = read(descriptor, &buffer, buffer.count)

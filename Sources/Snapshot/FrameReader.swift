@@ -1,21 +1,21 @@
-// A snapshot file frame by frame, everything checked that can be without decompressing: headers, checksums, order, the
-// trailer and the digest of the whole.
+// Reads a snapshot file frame by frame. It verifies everything that needs no decompression: headers, checksums, frame
+// order, the trailer and the file's digest.
 
 import Glibc
 import NeedletailBackend
 
-/// Used by one thread. Memory: one frame.
+/// Not thread-safe. Buffers one frame.
 final class FrameReader {
   let header: SnapshotHeader
-  /// The frame read last.
+  /// The last frame read.
   private(set) var frame = SnapshotFrame(
     number: 0, rawLength: 0, storedLength: 0, firstRecord: 0, records: 0, dataChecksum: 0)
-  /// Bytes read and found sound: where the frame read last ends.
+  /// The number of verified bytes, which is the end offset of the last frame read.
   private(set) var position: UInt64
-  /// Where the frame read last begins.
+  /// The start offset of the last frame read, or of the trailer.
   private(set) var frameOffset: UInt64 = 0
   private(set) var frames: UInt32 = 0
-  /// Nil until the end was read.
+  /// Nil until the end has been read.
   private(set) var trailer: SnapshotTrailer?
   private(set) var fileDigest: [UInt8] = []
   private let path: String
@@ -87,7 +87,7 @@ final class FrameReader {
     return filled
   }
 
-  /// The compressed bytes of the next frame, valid until the next call; nil when the whole file was sound.
+  /// The compressed bytes of the next frame, valid until the next call. Returns nil once the whole file is verified.
   func next() throws(SnapshotError) -> UnsafeRawBufferPointer? {
     if trailer != nil { return nil }
     frameOffset = position
@@ -129,7 +129,7 @@ final class FrameReader {
     trailer = found
   }
 
-  /// Behind the trailer is nothing, or the seal of a file that came over etcd's protocol.
+  /// Only a seal may follow the trailer. A file that came over etcd's protocol has one.
   private func checkSeal(_ fileDigest: [UInt8]) throws(SnapshotError) {
     let padding = SnapshotSeal.padding(position)
     var seal = [UInt8](repeating: 0, count: padding + Digest.size + 1)
@@ -145,13 +145,13 @@ final class FrameReader {
   }
 }
 
-/// How much of a file whose saving was cut short is sound.
-package enum SnapshotPart {
-  /// The snapshot it belongs to, and the bytes up to the end of its last whole frame. Nil: nothing to go on with.
+/// Finds the intact prefix of a partly saved snapshot file.
+package enum PartialSnapshot {
+  /// Returns the snapshot's header and the end offset of its last intact frame, or nil if there is nothing to resume.
   package static func sound(_ path: String) -> (header: SnapshotHeader, bytes: UInt64)? {
     guard let reader = try? FrameReader(path) else { return nil }
     while (try? reader.next()) != nil {}
-    // A whole file is no part: what is missing may be only its name, but its frames are sound all the same.
+    // The file may be complete and lack only its rename. It then resumes at its trailer.
     return (reader.header, reader.trailer == nil ? reader.position : reader.frameOffset)
   }
 }

@@ -1,11 +1,12 @@
-// A snapshot file of what a damaged database still holds.
+// Writes the readable entries of a corrupt database to a snapshot file.
 
 import Glibc
 import NeedletailBackend
 
 extension Salvage {
-  /// Writes all entries that can be read to the snapshot file `path`; `losses` says what is missing. A snapshot begins with how
-  /// many entries it has, so they go to a database file beside it first, which takes as much room until this returns.
+  /// Writes all readable entries to the snapshot file `path`. `losses` reports what is missing. A snapshot's header
+  /// holds its entry counts, so the entries first go to a temporary database next to `path`, which needs additional
+  /// disk space until this returns.
   package func backup(
     to path: String, describe: (_ words: [UInt64]) -> StoreInformation,
     progress: ((SnapshotProgress) -> Bool)? = nil

@@ -1,4 +1,4 @@
-// Every way a snapshot can fail to be written or read. A bad file ends here, never in a trap.
+// Errors in writing or reading a snapshot. A malformed file throws; it never traps.
 
 import Glibc
 import NeedletailBackend

@@ -1,12 +1,12 @@
 // Frames and the trailer of a snapshot file.
 //
-// The data is one stream of records; a frame is a piece of it, compressed by itself. Every frame but the last holds
-// exactly `rawMax` bytes, so that neither side ever needs more memory than that for one, whatever a file claims.
+// The data is one stream of records, split into independently compressed frames. Every frame but the last holds exactly
+// `rawMax` bytes, so a frame's memory use is bounded regardless of what a file claims.
 
 import Glibc
 import NeedletailBackend
 
-/// The 32 bytes before a frame's compressed bytes.
+/// The 32-byte header before a frame's compressed bytes.
 struct SnapshotFrame: Equatable {
   static let headerSize = 32
   /// Bytes of a full frame before compression.
@@ -16,19 +16,18 @@ struct SnapshotFrame: Equatable {
   /// "NTFR"
   private static let magic: UInt32 = 0x5246_544E
 
-  /// Counts from 0: a frame in another's place is noticed.
+  /// The sequence number, from 0. It detects misplaced frames.
   var number: UInt32
   var rawLength: Int
   var storedLength: Int
-  /// Offset in the raw bytes of the first record that begins in this frame: where to start reading in the middle of a
-  /// file.
+  /// The uncompressed offset of the first record that begins in this frame, for readers that start in mid-file.
   var firstRecord: UInt32
   /// Records that begin in this frame.
   var records: UInt32
   /// CRC-32C of the compressed bytes.
   var dataChecksum: UInt32
 
-  /// `seed` is the file header's checksum: a frame of another file does not fit.
+  /// `seed` is the file header's checksum, so that a frame from another file does not validate.
   func encode(into out: UnsafeMutableRawBufferPointer, seed: UInt32) {
     out.put(Self.magic, 0)
     out.put(number, 4)
@@ -42,7 +41,7 @@ struct SnapshotFrame: Equatable {
 
   static func isFrame(_ bytes: UnsafeRawBufferPointer) -> Bool { bytes.u32(0) == magic }
 
-  /// Nil where the bytes are no sound header of frame `number`.
+  /// Returns nil unless `bytes` is a valid header for frame `number`.
   init?(_ bytes: UnsafeRawBufferPointer, number: UInt32, seed: UInt32) {
     guard bytes.count >= Self.headerSize, Self.isFrame(bytes), bytes.u32(28) == checksum(bytes[..<28], seed: seed)
     else { return nil }
@@ -82,7 +81,7 @@ struct SnapshotTrailer: Equatable {
   /// Bytes of the file, the trailer included.
   var fileBytes: UInt64
 
-  /// Without the digest.
+  /// The encoded trailer up to the digest.
   func encodedStart() -> [UInt8] {
     var bytes = [UInt8](repeating: 0, count: Self.digestOffset)
     bytes.withUnsafeMutableBytes { out in
@@ -112,9 +111,9 @@ struct SnapshotTrailer: Equatable {
   }
 }
 
-/// What stands before each record's key and value.
-struct RecordHead {
-  /// tree u8 · key length u16 (from the second format on u32) · value length u32
+/// The header before each record's key and value.
+struct SnapshotRecordHeader {
+  /// tree u8 · key length u16 (u32 from format 2 on) · value length u32
   static func size(_ format: UInt32 = SnapshotHeader.firstFormat) -> Int {
     format == SnapshotHeader.firstFormat ? 7 : 9
   }

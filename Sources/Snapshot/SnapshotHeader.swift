@@ -1,4 +1,4 @@
-// What a snapshot file says of itself before the data. docs/internals/format-snapshot.md shows every byte.
+// The header of a snapshot file and its encoding. docs/internals/format-snapshot.md has the layout.
 
 import CNeedletail
 import Glibc
@@ -52,7 +52,7 @@ public struct SnapshotHeader: Sendable, Equatable {
   public var words = [UInt64](repeating: 0, count: wordCount)
   /// The server's metadata.
   public var store = StoreInformation()
-  /// Version of the file's format: the second is for databases whose own format is a later one than the first.
+  /// The format version. It is 2 if the source database has a later format than the first.
   var format = Self.firstFormat
   /// The trees, indexed by the tree numbers in the records. An empty name marks a dropped tree.
   public var trees: [Tree] = []
@@ -69,7 +69,7 @@ public struct SnapshotHeader: Sendable, Equatable {
   static let treeSize = 40
   static let nameMax = 31
   static let treesMax = 49
-  /// Magic number, version and length: enough to know how much to read.
+  /// The size of the magic number, version and length fields, which determine how much more to read.
   static let startSize = 16
   static let sizeMax = fixedSize + treesMax * treeSize + StoreInformation.membershipMax + 4
 }
@@ -111,7 +111,7 @@ extension SnapshotHeader {
     return bytes
   }
 
-  /// The header's length, from its first `startSize` bytes. Nil: these are not the first bytes of a snapshot.
+  /// The header's length, from its first `startSize` bytes. Returns nil if they are not the start of a snapshot.
   static func size(start: UnsafeRawBufferPointer) throws(SnapshotError) -> Int? {
     guard start.count >= startSize, start.u64(0) == magic else { return nil }
     guard firstFormat...newestFormat ~= start.u32(8) else {
@@ -122,7 +122,7 @@ extension SnapshotHeader {
     return size
   }
 
-  /// `bytes` is the whole header, `size(start:)` of it.
+  /// `bytes` must be the whole header, whose length `size(start:)` returns.
   init(decoding bytes: UnsafeRawBufferPointer) throws(SnapshotError) {
     let damaged = SnapshotError.damaged(.header, offset: 0)
     let size = bytes.count
@@ -142,7 +142,7 @@ extension SnapshotHeader {
     store.index = bytes.u64(152)
     store.term = bytes.u64(160)
     let membership = Int(bytes.u32(172))
-    // No database counts that far.
+    // No database reaches such a transaction number.
     guard transaction < 1 << 62, (try? PageGeometry(pageSize: pageSize)) != nil, treeCount <= Self.treesMax,
       bytes.u32(168) == UInt32(SnapshotFrame.rawMax),
       size == Self.fixedSize + treeCount * Self.treeSize + membership + 4
@@ -150,7 +150,8 @@ extension SnapshotHeader {
     for i in 0..<treeCount {
       let at = Self.fixedSize + i * Self.treeSize
       let length = Int(bytes[at])
-      // The second format keeps the places of dropped trees, and the last is for trees that share it: no name leads there.
+      // Format 2 keeps the slots of dropped trees, with empty names. The last slot holds the shared tree. It is never
+      // looked up by name, so its name need not be unique.
       guard length >= 1 || format > Self.firstFormat, length <= Self.nameMax else { throw damaged }
       guard let name = String(validating: bytes[(at + 1)..<(at + 1 + length)], as: UTF8.self),
         length == 0 || i == Self.treesMax - 1 || !trees.contains(where: { $0.name == name })

@@ -1,5 +1,5 @@
-// A snapshot file record by record. Nothing it gives can be trusted to be all there is until it has come to the end:
-// only there are totals and digest compared.
+// Reads a snapshot file record by record. The records are known to be complete only at the end of the file, where the
+// totals and the digest are verified.
 
 import Glibc
 import NeedletailBackend
@@ -23,10 +23,10 @@ public final class SnapshotReader {
   private var rawCount = 0
   private var rawPosition = 0
   private var rawBytes: UInt64 = 0
-  /// Records that began in the frame under way, and where the first did.
+  /// The number of records that began in the current frame, and the offset of the first.
   private var begun: UInt32 = 0
   private var firstRecord = SnapshotFrame.noRecord
-  /// A record that does not lie in one frame is put together here.
+  /// A record that spans frames is assembled here.
   private var assembled: [UInt8] = []
   private var lastKey: [UInt8] = []
   private var lastTree = -1
@@ -37,12 +37,12 @@ public final class SnapshotReader {
   /// Opens the file and reads its header. Throws `notASnapshot`, `unsupportedVersion`, `damaged` or `io`.
   public convenience init(_ path: String) throws(SnapshotError) { try self.init(path, checksDigest: true) }
 
-  /// Without its digest a file is still checked by the checksums of its parts.
+  /// Without `checksDigest`, the checksums of the header and the frames are still verified.
   package init(_ path: String, checksDigest: Bool) throws(SnapshotError) {
     frames = try FrameReader(path, checksDigest: checksDigest)
     decompressor = try Decompressor()
-    headSize = RecordHead.size(frames.header.format)
-    keyMax = RecordHead.keyMax(frames.header.format)
+    headSize = SnapshotRecordHeader.size(frames.header.format)
+    keyMax = SnapshotRecordHeader.keyMax(frames.header.format)
     treeEntries = [UInt64](repeating: 0, count: frames.header.trees.count)
     raw = .allocate(byteCount: SnapshotFrame.rawMax, alignment: 64)
   }
@@ -72,10 +72,10 @@ public final class SnapshotReader {
     }
     if firstRecord == SnapshotFrame.noRecord { firstRecord = UInt32(rawPosition) }
     begun += 1
-    // Mostly the whole record lies in this frame.
+    // Fast path: the whole record is in this frame.
     let left = UnsafeRawBufferPointer(rebasing: raw[rawPosition..<rawCount])
     if left.count >= headSize {
-      let head = RecordHead(left, header.format)
+      let head = SnapshotRecordHeader(left, header.format)
       let size = headSize + head.keyLength + head.valueLength
       if size <= left.count {
         rawPosition += size
@@ -91,14 +91,14 @@ public final class SnapshotReader {
     .damaged(damage, offset: frames.frameOffset)
   }
 
-  /// Puts a record together that goes on in the following frames. It grows with what is there, not with what its head
-  /// claims.
+  /// Assembles a record that continues in later frames. The buffer grows with the bytes actually read, not with the
+  /// length that the record's header claims.
   private func assemble(
     _ body: (Int, UnsafeRawBufferPointer, UnsafeRawBufferPointer) throws(SnapshotError) -> Void
   ) throws(SnapshotError) {
     assembled.removeAll(keepingCapacity: true)
     try gather(headSize)
-    let head = assembled.withUnsafeBytes { RecordHead($0, header.format) }
+    let head = assembled.withUnsafeBytes { SnapshotRecordHeader($0, header.format) }
     try check(head)
     try gather(headSize + head.keyLength + head.valueLength)
     try assembled.withBytes { (bytes) throws(SnapshotError) in try take(head, bytes, body) }
@@ -116,14 +116,14 @@ public final class SnapshotReader {
     }
   }
 
-  private func check(_ head: RecordHead) throws(SnapshotError) {
+  private func check(_ head: SnapshotRecordHeader) throws(SnapshotError) {
     guard head.tree < treeEntries.count, head.tree >= lastTree, head.keyLength >= 1, head.keyLength <= keyMax,
       head.valueLength <= Int(Int32.max)
     else { throw damaged(.records) }
   }
 
   private func take(
-    _ head: RecordHead, _ bytes: UnsafeRawBufferPointer,
+    _ head: SnapshotRecordHeader, _ bytes: UnsafeRawBufferPointer,
     _ body: (Int, UnsafeRawBufferPointer, UnsafeRawBufferPointer) throws(SnapshotError) -> Void
   ) throws(SnapshotError) {
     try check(head)
@@ -140,7 +140,7 @@ public final class SnapshotReader {
     try body(head.tree, key, UnsafeRawBufferPointer(rebasing: bytes[valueAt...]))
   }
 
-  /// False at the end of the file.
+  /// Returns false at the end of the file.
   private func nextFrame() throws(SnapshotError) -> Bool {
     try checkFrame()
     guard let stored = try frames.next() else {
@@ -158,7 +158,7 @@ public final class SnapshotReader {
     return true
   }
 
-  /// What a frame's header says of its records must be so: those who start in the middle rely on it.
+  /// Verifies the frame header's record count and first offset, which a reader that starts in mid-file relies on.
   private func checkFrame() throws(SnapshotError) {
     guard frames.frames > 0 else { return }
     guard frames.frame.records == begun, frames.frame.firstRecord == firstRecord else { throw damaged(.records) }

@@ -1,8 +1,8 @@
-// What etcd's clients want behind a snapshot's file: they look at the length, and some at the digest.
+// The padding and digest that etcd's clients expect after a snapshot. They check the length, and some check the digest.
 
 package enum SnapshotSeal {
   static var block: UInt64 { 512 }
 
-  /// Zeros behind a file of so many bytes, so that with the digest behind them it is as long as a sealed file must be.
+  /// The number of zero bytes between a file of `fileBytes` and the seal's digest, to reach a multiple of `block`.
   package static func padding(_ fileBytes: UInt64) -> Int { Int((block - fileBytes % block) % block) }
 }

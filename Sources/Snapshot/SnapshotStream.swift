@@ -1,9 +1,9 @@
-// A snapshot as a stream of bytes, made from a pinned reader while it is asked for: never more than one frame in memory.
+// Generates a snapshot file on demand from a pinned reader, with at most one frame in memory.
 //
-// The same pinned data gives the same bytes every time (records in the trees' order, frames cut at fixed lengths, one
-// compressor), so the stream can go back: every now and then it notes where a frame begins, how its first record goes
-// on, and the digest so far. Asked for bytes that have gone by, it starts again at the last such point before them. That
-// is how a broken transfer is resumed without the snapshot being kept anywhere.
+// The same pinned data always yields the same bytes: records are in tree order, frames have a fixed length, and the
+// compressor is deterministic. The stream can therefore seek backwards. It periodically records a resume point: a
+// frame's offset, the position in its first record, and the digest's state. To repeat earlier bytes, it restarts at the
+// last such point before them. An interrupted transfer thus resumes without the snapshot being stored anywhere.
 
 import CNeedletail
 import Glibc
@@ -25,13 +25,13 @@ public struct SnapshotProgress: Sendable, Equatable {
     self.bytes = bytes
   }
 
-  /// Of a hundred. Both numbers may be a stranger's.
+  /// Clamped to 100, because both counts may come from an untrusted file.
   package var percent: Int {
     entriesInAll == 0 ? 100 : Int(min(100, Double(entries) / Double(entriesInAll) * 100))
   }
 }
 
-/// Used by one thread at a time. Holds its reader pinned from `init` to `deinit`: the database must stay open as long.
+/// Not thread-safe. Its reader stays pinned from `init` to `deinit`, and the database must stay open that long.
 package final class SnapshotStream {
   package let header: SnapshotHeader
   private let headerBytes: [UInt8]
@@ -43,14 +43,14 @@ package final class SnapshotStream {
   private let raw: UnsafeMutableRawBufferPointer
   private let stored: UnsafeMutableRawBufferPointer
 
-  /// The record under way: what stands before its value, its value, and how much of both is in frames already.
+  /// The current record. `head` is its header and key, and `recordOffset` counts its bytes that are already in frames.
   private var tree = 0
   private var cursor: Cursor
   private var head: [UInt8] = []
   private var value = UnsafeRawBufferPointer(start: nil, count: 0)
   private var recordOffset = 0
 
-  /// What is written: the next piece begins at `position`.
+  /// The number of bytes produced, which is the offset of the next piece.
   package private(set) var position: UInt64 = 0
   private var frames: UInt32 = 0
   private var entries: UInt64 = 0
@@ -58,13 +58,13 @@ package final class SnapshotStream {
   private var digest: Digest
   private enum Stage { case header, frames, trailer, end }
   private var stage = Stage.header
-  /// Invariant: ascending positions; the first is the first frame's.
+  /// Invariant: positions ascend, and the first point is at the first frame.
   private var points: [Point] = []
   private var pointStride: UInt32 = 1
-  /// Resume points in memory: when there are so many, every other one is dropped.
+  /// The limit on resume points. When it is reached, every other point is dropped.
   private static let pointsMax = 1024
 
-  /// Where the stream can start again.
+  /// A resume point.
   private struct Point {
     var position: UInt64
     var frames: UInt32
@@ -72,12 +72,12 @@ package final class SnapshotStream {
     var rawBytes: UInt64
     var digest: Digest
     var tree: Int
-    /// Key of the record that the frame begins in; empty where there is none left.
+    /// The key of the record in which the frame begins. Empty if no record is left.
     var key: [UInt8]
     var recordOffset: Int
   }
 
-  /// Pins the published snapshot of `database`. `describe` says what the user words mean.
+  /// Pins the published snapshot of `database`. `describe` derives the header's server metadata from the user words.
   package init(
     _ database: Database, describe: (_ words: [UInt64]) -> StoreInformation = { _ in StoreInformation() }
   ) throws(SnapshotError) {
@@ -96,7 +96,7 @@ package final class SnapshotStream {
       digest = try Digest()
       compressor = try Compressor()
     } catch {
-      // A class whose init throws runs no deinit.
+      // `deinit` does not run for a partly initialized object.
       raw.deallocate()
       stored.deallocate()
       reader.unpin()
@@ -132,7 +132,7 @@ package final class SnapshotStream {
     SnapshotProgress(entries: entries, entriesInAll: header.entries, bytes: position)
   }
 
-  /// True when everything, the trailer included, has been given.
+  /// True once the trailer has been returned.
   package var isAtEnd: Bool { stage == .end }
 
   // MARK: Pieces
@@ -145,7 +145,7 @@ package final class SnapshotStream {
       try firstRecord()
       return try give(headerBytes)
     case .frames:
-      try notePoint()
+      try recordResumePoint()
       if let frame = try nextFrame() { return frame }
       stage = .trailer
       return try next()
@@ -166,7 +166,7 @@ package final class SnapshotStream {
   }
 
   private func given(_ bytes: [UInt8]) -> UnsafeRawBufferPointer {
-    // A header may be longer than a frame's room only if its membership is; both fit by construction.
+    // The largest file header is smaller than the frame buffer, and so is the trailer.
     precondition(bytes.count <= stored.count)
     stored.copyBytes(from: bytes)
     position += UInt64(bytes.count)
@@ -201,7 +201,7 @@ package final class SnapshotStream {
     return bytes
   }
 
-  /// As much of the record under way as `out` has room for.
+  /// Copies as much of the current record as fits in `out`.
   private func copyRecord(to out: UnsafeMutableRawBufferPointer) -> Int {
     var copied = 0
     if recordOffset < head.count {
@@ -235,7 +235,7 @@ package final class SnapshotStream {
     try take(found)
   }
 
-  /// Takes the record that the cursor found, or the first of the following trees.
+  /// Loads the record at the cursor. If there is none, it loads the first record of the next non-empty tree.
   private func take(_ isFound: Bool) throws(SnapshotError) {
     recordOffset = 0
     do throws(DatabaseError) {
@@ -250,8 +250,8 @@ package final class SnapshotStream {
       guard found else { return }
       value = try cursor.value
       let key = try cursor.key
-      head.append(contentsOf: repeatElement(0, count: RecordHead.size(header.format)))
-      let start = RecordHead(tree: tree, keyLength: key.count, valueLength: value.count)
+      head.append(contentsOf: repeatElement(0, count: SnapshotRecordHeader.size(header.format)))
+      let start = SnapshotRecordHeader(tree: tree, keyLength: key.count, valueLength: value.count)
       head.withUnsafeMutableBytes { start.encode(into: $0, header.format) }
       head.append(contentsOf: key)
     } catch {
@@ -259,20 +259,21 @@ package final class SnapshotStream {
     }
   }
 
-  // MARK: Going back
+  // MARK: Seeking
 
-  private func notePoint() throws(SnapshotError) {
+  private func recordResumePoint() throws(SnapshotError) {
     guard frames % pointStride == 0, frames > (points.last?.frames ?? 0) || points.isEmpty else { return }
     points.append(
       Point(
         position: position, frames: frames, entries: entries, rawBytes: rawBytes, digest: try digest.copy(), tree: tree,
-        key: Array(head.dropFirst(RecordHead.size(header.format))), recordOffset: recordOffset))
+        key: Array(head.dropFirst(SnapshotRecordHeader.size(header.format))), recordOffset: recordOffset))
     guard points.count >= Self.pointsMax else { return }
     pointStride *= 2
     points.removeAll { $0.frames % pointStride != 0 }
   }
 
-  /// Moves so that `next` gives the piece that holds byte `offset`, or one before it. O(frames between two points).
+  /// Seeks so that `next` returns the piece that holds byte `offset`, or an earlier one. Reaching `offset` then costs
+  /// O(frames between two points).
   package func seek(to offset: UInt64) throws(SnapshotError) {
     guard let point = points.last(where: { $0.position <= offset }) else {
       position = 0

@@ -1,9 +1,9 @@
-// zstd contexts, kept for a whole file: making one costs more than a frame.
+// zstd contexts. Each is reused for a whole file, because creating one costs more than a frame.
 
 import CZstd
 
 final class Compressor {
-  /// zstd's own default: three times as fast as level 6 for a few per cent of size.
+  /// zstd's default. It is three times as fast as level 6, and its output is a few percent larger.
   static let level: Int32 = 3
   private let context: OpaquePointer
 
@@ -16,7 +16,7 @@ final class Compressor {
 
   static func bound(_ count: Int) -> Int { ZSTD_compressBound(count) }
 
-  /// Bytes written to `out`, which has `bound(source.count)` of room. The same source gives the same bytes.
+  /// Returns the bytes written to `out`, which must hold `bound(source.count)` bytes. The output is deterministic.
   func compress(
     _ source: UnsafeRawBufferPointer, into out: UnsafeMutableRawBufferPointer
   ) throws(SnapshotError) -> Int {

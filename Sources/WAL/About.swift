@@ -1,2 +1,2 @@
-// The write-ahead log: numbered entries in segments, durable in groups, and read again after a crash. What an entry
-// says is its user's business; the engine is unknown here, and so are sockets.
+// The write-ahead log: indexed entries in segment files, made durable by group commit and replayed after a crash. Entry
+// payloads are opaque. The module does not depend on the engine or on sockets.

@@ -1,10 +1,11 @@
+// The log device for real files.
 import CNeedletail
 import Glibc
 
-/// The log's directory on a real file system. Names are relative to the directory's descriptor.
+/// The log's directory on a real file system. File names are relative to the directory's descriptor.
 ///
-/// `@unchecked Sendable`: the directory descriptor and the summary never change after init; the calls on files and
-/// names are system calls on descriptors their callers own; the group writer is touched by the log thread only.
+/// `@unchecked Sendable`: the directory descriptor and the summary never change after `init`. File operations are
+/// system calls on descriptors that their callers own. Only the thread that owns the `WAL` uses the group writer.
 package final class FileLogDevice: LogDevice, @unchecked Sendable {
   private let directory: String
   private let directoryDescriptor: Int32
@@ -14,14 +15,14 @@ package final class FileLogDevice: LogDevice, @unchecked Sendable {
   package let summary: String
   package let written: WrittenBytes? = WrittenBytes()
 
-  /// Opens the directory, making it (not its parents) when missing, and chooses the path of the group writes.
+  /// Opens the directory, creating it (but not its parents) if it is missing, and chooses the I/O method for groups.
   package init(directory: String, options: WALOptions) throws(WALError) {
     self.directory = directory
     directoryDescriptor = try Self.openDirectory(directory)
     signal = nt_signal_open()
     do throws(WALError) {
       if signal < 0 { throw WALError.failed("eventfd", directory, -signal) }
-      direct = options.direct ? try Self.takesDirect(directoryDescriptor, directory) : false
+      direct = options.direct ? try Self.supportsDirectIO(directoryDescriptor, directory) : false
       writer = try Self.chooseWriter(options, signal: signal)
     } catch {
       if signal >= 0 { Glibc.close(signal) }
@@ -59,7 +60,7 @@ package final class FileLogDevice: LogDevice, @unchecked Sendable {
     let descriptor = nt_openat(AT_FDCWD, path, O_RDONLY | O_DIRECTORY, 0)
     if descriptor < 0 { throw .failed("open", path, -descriptor) }
     guard made else { return descriptor }
-    // The new name lives in the parent.
+    // Sync the parent to make the new directory entry durable.
     let parent = nt_openat(descriptor, "..", O_RDONLY | O_DIRECTORY, 0)
     let code = parent < 0 ? parent : nt_fsync(parent)
     if parent >= 0 { Glibc.close(parent) }
@@ -70,9 +71,9 @@ package final class FileLogDevice: LogDevice, @unchecked Sendable {
     return descriptor
   }
 
-  /// Whether the file system takes O_DIRECT, tried with a block of a scratch file. A full disk is no reason to refuse:
-  /// the log may have all the files it needs.
-  private static func takesDirect(_ directory: Int32, _ path: String) throws(WALError) -> Bool {
+  /// Tests for O_DIRECT support by writing one block to a scratch file. A full disk is not an error, because the log
+  /// may already have all the files it needs.
+  private static func supportsDirectIO(_ directory: Int32, _ path: String) throws(WALError) -> Bool {
     let name = fillName(UInt64.max)
     let descriptor = nt_openat(directory, name, O_RDWR | O_CREAT | O_TRUNC | NT_O_DIRECT, 0o600)
     if [-EINVAL, -EOPNOTSUPP, -ENOSPC, -EDQUOT].contains(descriptor) {
@@ -89,7 +90,7 @@ package final class FileLogDevice: LogDevice, @unchecked Sendable {
     }
     guard let base = block.baseAddress else { return false }
     let written = nt_pwrite_dsync(descriptor, base, blockSize, 0)
-    // Any other failure will meet the log's own writes, which know how to report it.
+    // Any other failure will also hit the log's own writes, which report it.
     return written != -Int(EINVAL) && written != -Int(EOPNOTSUPP)
   }
 
@@ -100,7 +101,7 @@ package final class FileLogDevice: LogDevice, @unchecked Sendable {
   }
 
   package func list() throws(WALError) -> [String] {
-    // A descriptor of its own: reading moves its position, closedir closes it.
+    // Use a separate descriptor, because readdir moves its position and closedir closes it.
     let descriptor = nt_openat(directoryDescriptor, ".", O_RDONLY | O_DIRECTORY, 0)
     try check("open", ".", descriptor)
     guard let stream = fdopendir(descriptor) else {
@@ -108,19 +109,7 @@ package final class FileLogDevice: LogDevice, @unchecked Sendable {
       Glibc.close(descriptor)
       throw .failed("opendir", directory, code)
     }
-    defer { closedir(stream) }
-    var names: [String] = []
-    while true {
-      errno = 0
-      guard let entry = readdir(stream) else {
-        if errno != 0 { throw .failed("readdir", directory, errno) }
-        return names
-      }
-      let name = withUnsafeBytes(of: &entry.pointee.d_name) { bytes in
-        String(decoding: bytes.prefix { $0 != 0 }, as: UTF8.self)
-      }
-      if name != "." && name != ".." { names.append(name) }
-    }
+    return try readNames(stream, of: directory)
   }
 
   package func create(_ name: String) throws(WALError) -> LogFile {
@@ -184,7 +173,7 @@ package final class FileLogDevice: LogDevice, @unchecked Sendable {
     guard let base = bytes.baseAddress else { return }
     self.written?.add(bytes.count)
     var done = 0
-    // A short write tells nothing; the next one says why.
+    // A short write has no error code. The next write reports the cause.
     while done < bytes.count {
       let written = nt_pwrite(file.descriptor, base + done, bytes.count - done, Int64(clamping: offset) + Int64(done))
       if written <= 0 { return try checkWrite(file, offset, bytes.count, written) }

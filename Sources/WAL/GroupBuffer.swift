@@ -1,18 +1,19 @@
+// Assembles and seals the records of one group.
 import Glibc
 
-/// Aligned memory where one group is put together and from where it is written.
+/// An aligned buffer in which one group is assembled, and from which it is written.
 ///
-/// A group is bound to its place only when it is sealed: until then its records lack chain and header checksum, so a
-/// switch of segments in between costs nothing.
+/// A group is bound to its log position only when it is sealed. Until then its records have no chain or header
+/// checksum, so switching segments in between costs nothing.
 final class GroupBuffer {
-  /// Index among the log's buffers, and the number of the write in flight from it.
+  /// The buffer's index among the log's buffers. It also identifies the buffer's write in flight.
   let slot: Int
   let memory: UnsafeMutableRawBufferPointer
-  /// Memory of a group with one record too large for `memory`.
+  /// Replaces `memory` for a group whose single record does not fit in it.
   @exclusivity(unchecked) private var large: UnsafeMutableRawBufferPointer?
   @exclusivity(unchecked) private(set) var used = GroupHeader.size
   @exclusivity(unchecked) private(set) var records = 0
-  /// From here on `memory` is zeros, so that a small group need not clear a whole block of padding.
+  /// `memory` is all zeros from this offset on, so a small group need not clear a whole block of padding.
   @exclusivity(unchecked) private var zerosStart = 0
 
   init(slot: Int, capacity: Int) {
@@ -29,12 +30,12 @@ final class GroupBuffer {
   var isEmpty: Bool { records == 0 }
   var span: Int { roundUp(used, blockSize) }
 
-  /// Whether a record of `size` bytes (header included) goes in without making the group larger than wished.
+  /// Whether a record of `size` bytes, including its header, fits within the configured group size.
   func hasRoom(_ size: Int) -> Bool { used + size <= memory.count }
 
   private var current: UnsafeMutableRawBufferPointer { large ?? memory }
 
-  /// Adds a record. A record over the buffer's room is taken by an empty group only.
+  /// Adds a record. Only an empty group accepts a record that does not fit in the buffer.
   func append(kind: RecordHeader.Kind, index: UInt64, term: UInt64, payload: UnsafeRawBufferPointer) {
     let size = RecordHeader.recordSize(payload.count)
     if !hasRoom(size) {
@@ -53,7 +54,8 @@ final class GroupBuffer {
     records += 1
   }
 
-  /// Fills in what depends on the group's place. Returns the bytes to write and the chain after the last record.
+  /// Fills in the fields that depend on the group's position. Returns the bytes to write and the chain value after the
+  /// last record.
   func seal(at position: LogPosition, durable: LogPosition, last: LogMark, chain: UInt32, salt: UInt32)
     -> (bytes: UnsafeRawBufferPointer, chain: UInt32)
   {
@@ -71,7 +73,7 @@ final class GroupBuffer {
     return (UnsafeRawBufferPointer(start: base, count: span), link)
   }
 
-  /// What `seal` returned, until `reset`.
+  /// The bytes that `seal` returned. Valid until `reset`.
   var sealed: UnsafeRawBufferPointer { UnsafeRawBufferPointer(rebasing: current.prefix(span)) }
 
   func reset() {

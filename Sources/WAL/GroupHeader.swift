@@ -1,4 +1,4 @@
-/// The 72 bytes before the records of one write.
+/// The 72-byte header before the records of one group.
 ///
 ///   0 checksum u32   4 magic "NTLG"   8 generation u64   16 offset in the segment u64
 ///   24 length u32: bytes used, this header included   28 records u32
@@ -6,8 +6,8 @@
 ///   48 last index u64   56 last term u64: of the log after this group
 ///   64 chain u32 before the first record   68 zero u32
 ///
-/// The durable position tells a crash from corruption: a bad group that a later group knows to have been durable has
-/// rotted; any other was in flight.
+/// The durable position distinguishes a torn write from corruption. An invalid group is corrupt if a later group
+/// records it as durable. Otherwise it is taken to have been in flight.
 struct GroupHeader {
   static let size = 72
   static let magic: UInt32 = 0x474C_544E
@@ -19,7 +19,7 @@ struct GroupHeader {
   var last: LogMark
   var chain: UInt32
 
-  /// Bytes the group takes in the segment.
+  /// The group's size in the segment, including padding.
   var span: UInt64 { UInt64(roundUp(length, blockSize)) }
 
   func put(_ p: UnsafeMutableRawPointer, salt: UInt32) {
@@ -37,14 +37,14 @@ struct GroupHeader {
     p.put(checksum(salt, UnsafeRawBufferPointer(start: p + 4, count: Self.size - 4)), 0)
   }
 
-  /// Whether a header that was written for this very place stands at `p`, whatever it says.
+  /// Whether `p` holds a correctly checksummed header for exactly this position. Its other fields are not validated.
   static func isSealed(_ p: UnsafeRawPointer, at place: LogPosition, scan: ScanRules) -> Bool {
     p.u32(4) == magic && p.u64(16) == place.offset
       && checksum(scan.salt, UnsafeRawBufferPointer(start: p + 4, count: size - 4)) == p.u32(0)
       && (p.u64(8) == place.generation || !scan.comparesGenerations)
   }
 
-  /// The header at `p`, nil unless it is sound and belongs to this very place of a segment of `segmentSize` bytes.
+  /// Parses the header at `p`. Returns nil unless it is valid for this position in a segment of `segmentSize` bytes.
   static func read(_ p: UnsafeRawPointer, at place: LogPosition, segmentSize: UInt64, scan: ScanRules) -> GroupHeader? {
     guard isSealed(p, at: place, scan: scan) else { return nil }
     let header = GroupHeader(
@@ -58,14 +58,14 @@ struct GroupHeader {
     return header
   }
 
-  /// Whether a bad block looks like one of ours all the same: two of the three fields that are known beforehand match.
+  /// Whether an invalid block still looks like a group header: two of its three predictable fields match.
   static func resembles(_ p: UnsafeRawPointer, at place: LogPosition) -> Bool {
     let matches = [p.u32(4) == magic, p.u64(8) == place.generation, p.u64(16) == place.offset]
     return matches.filter { $0 }.count >= 2
   }
 }
 
-/// What makes a checksum valid in a segment.
+/// The parameters for validating a segment's checksums.
 struct ScanRules {
   var salt: UInt32
   var comparesGenerations = true

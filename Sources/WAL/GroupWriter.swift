@@ -1,7 +1,8 @@
+// Durable group writes through pwritev2 or io_uring.
 import CNeedletail
 import CUring
 
-/// How group writes reach a real file. Owned by the log thread.
+/// Issues group writes to a real file. Owned by the thread that owns the `WAL`.
 protocol GroupWriter: AnyObject {
   var name: String { get }
   var maximumInFlight: Int { get }
@@ -11,7 +12,8 @@ protocol GroupWriter: AnyObject {
   func shutdown()
 }
 
-/// pwritev2(RWF_DSYNC): the write is over when `begin` returns. Groups still form, from whatever is proposed meanwhile.
+/// Uses pwritev2(RWF_DSYNC), so the write is complete when `begin` returns. Proposals that arrive meanwhile still form
+/// the next group.
 final class SerialGroupWriter: GroupWriter {
   let name: String
   let maximumInFlight = 1
@@ -40,15 +42,15 @@ final class SerialGroupWriter: GroupWriter {
   func shutdown() {}
 }
 
-/// io_uring: several durable writes in flight from registered buffers to a registered file. The ring is enabled by
-/// the first write, so the thread that issues it is the ring's single issuer, whoever opened the log.
+/// Uses io_uring, with several durable writes in flight from registered buffers to a registered file. The first write
+/// enables the ring, so its thread becomes the ring's single issuer, regardless of which thread opened the log.
 final class RingGroupWriter: GroupWriter {
   let name = "io_uring"
   let maximumInFlight: Int
   private let ring: UnsafeMutablePointer<io_uring>
   private var registered: [UnsafeMutableRawBufferPointer] = []
-  /// Name of the file in the ring's slot: nil before the first, and for good when the kernel refuses to register
-  /// files. By name: segment names never come back, descriptors do.
+  /// The name of the registered file. Nil before the first write, and permanently if the kernel rejects registration.
+  /// Files are compared by name, because descriptors are reused and segment names are not.
   private var registeredFile: String?
   private var registersFiles = true
   private var isEnabled = false
@@ -79,7 +81,7 @@ final class RingGroupWriter: GroupWriter {
 
   func adopt(buffers: [UnsafeMutableRawBufferPointer]) {
     let vectors = buffers.map { iovec(iov_base: $0.baseAddress, iov_len: $0.count) }
-    // Refused where the limit of locked memory is small: plain writes do, a little slower.
+    // Registration fails under a low locked-memory limit. Unregistered writes then work, a little more slowly.
     if io_uring_register_buffers(ring, vectors, UInt32(vectors.count)) == 0 { registered = buffers }
   }
 
@@ -102,7 +104,7 @@ final class RingGroupWriter: GroupWriter {
     if code < 0 { throw .failed("write", file.name, -code) }
   }
 
-  /// No write to the previous file is in flight: the log drains before it switches segments.
+  /// No write to the previous file is in flight, because the log drains before it switches segments.
   private func useFile(_ file: LogFile) {
     guard registersFiles, registeredFile != file.name else { return }
     if nt_wal_ring_use_file(ring, file.descriptor, registeredFile == nil ? 1 : 0) == 0 {

@@ -1,43 +1,44 @@
+// The storage interface of the log.
 import Synchronization
 
-/// The seam between the log and the disk: real files (FileLogDevice) or a simulated disk that crashes, tears and
-/// reorders (SimulatedLogDevice).
+/// The interface between the log and the disk: real files (FileLogDevice), or a simulated disk that crashes and that
+/// tears and reorders writes (SimulatedLogDevice).
 ///
-/// Durability contract: bytes are durable after `writeDurable`, after `sync` of the file they were written to, or when
-/// a group write's completion says that every byte was written. Names are durable after `syncDirectory`.
-/// Calls that concern files and names may come from the log's helper thread while the log thread writes groups.
+/// Durability contract: bytes are durable after `writeDurable`, after a `sync` of their file, or when a group write
+/// completes in full. File names are durable after `syncDirectory`. The log's helper thread may call the file and
+/// directory operations while the thread that owns the `WAL` writes groups.
 package protocol LogDevice: AnyObject, Sendable {
-  /// The path chosen, in words for the log line.
+  /// Describes the chosen I/O method for the server's log.
   var summary: String { get }
   /// An eventfd that is signalled when a group write completes, or -1.
   var completionDescriptor: Int32 { get }
-  /// Group writes that may be in flight at once at most.
+  /// The maximum number of group writes in flight.
   var maximumInFlight: Int { get }
 
   /// Whether the files are on tmpfs.
   var isInMemory: Bool { get }
-  /// Nil if the device does not count.
+  /// Nil if the device does not count written bytes.
   var written: WrittenBytes? { get }
 
   /// Names of the files in the directory.
   func list() throws(WALError) -> [String]
-  /// Makes a new, empty file.
+  /// Creates a new, empty file.
   func create(_ name: String) throws(WALError) -> LogFile
   /// Opens for reading and `sync`.
   func open(_ name: String) throws(WALError) -> LogFile
   /// Opens for group writes and `writeDurable` of aligned blocks.
   func openForGroups(_ name: String) throws(WALError) -> LogFile
-  /// From now on whole blocks are written to the file, which nobody will read soon.
+  /// Hints that only whole blocks will be written to the file from now on, and that they will not be read soon.
   func bypassCache(_ file: LogFile)
   func close(_ file: LogFile)
   func size(_ file: LogFile) throws(WALError) -> UInt64
-  /// Allocates the blocks up to `size` and makes the file that long.
+  /// Preallocates the file's blocks and extends it to `size`.
   func reserve(_ file: LogFile, _ size: UInt64) throws(WALError)
   /// Shortens the file; need not be durable.
   func truncate(_ file: LogFile, to size: UInt64) throws(WALError)
-  /// Fills `buffer` from `offset`; fewer bytes only at the end of the file.
+  /// Fills `buffer` from `offset`. Returns fewer bytes only at the end of the file.
   func read(_ file: LogFile, into buffer: UnsafeMutableRawBufferPointer, at offset: UInt64) throws(WALError) -> Int
-  /// The first place at or after `offset` from which on there may be other bytes than zeros.
+  /// Skips holes: the first offset at or after `offset` that may hold non-zero bytes.
   func nextData(_ file: LogFile, from offset: UInt64) -> UInt64
   /// Writes all of `bytes`, durable after the next `sync`.
   func write(_ file: LogFile, _ bytes: UnsafeRawBufferPointer, at offset: UInt64) throws(WALError)
@@ -48,13 +49,15 @@ package protocol LogDevice: AnyObject, Sendable {
   func remove(_ name: String) throws(WALError)
   func syncDirectory() throws(WALError)
 
-  /// Tells the buffers that group writes will come from, one per slot; they live until `shutdown`.
+  /// Registers the buffers for group writes, one per slot. They stay valid until `shutdown`.
   func adopt(buffers: [UnsafeMutableRawBufferPointer])
-  /// Starts a durable write. `bytes` stays untouched until its completion is taken. One that finds no room may be begun again.
+  /// Starts a durable write. `bytes` must not change until its completion is taken. A write that fails for lack of
+  /// space may be retried.
   func beginWrite(_ file: LogFile, _ bytes: UnsafeRawBufferPointer, at offset: UInt64, slot: Int) throws(WALError)
-  /// Takes a completion, in any order; nil when there is none yet (never with `wait` while a write is in flight).
+  /// Returns a completion, in any order, or nil if there is none yet. With `wait`, it blocks while a write is in
+  /// flight.
   func takeCompletion(wait: Bool) throws(WALError) -> WriteCompletion?
-  /// Gives everything back. No group write is in flight.
+  /// Releases the resources for group writes. No group write may be in flight.
   func shutdown()
 }
 
@@ -64,7 +67,7 @@ extension LogDevice {
   package func bypassCache(_ file: LogFile) {}
 }
 
-/// The bytes of all writes to a device, with padding and the zeros of new segments. Any thread reads it.
+/// Counts all bytes written to a device, including padding and the zero fill of new segments. Any thread may read it.
 package final class WrittenBytes: Sendable {
   private let count = Atomic<UInt64>(0)
 
@@ -84,7 +87,7 @@ package struct LogFile: Sendable {
   }
 }
 
-/// The end of a group write: bytes written, or -errno.
+/// The result of a group write: the bytes written, or -errno.
 package struct WriteCompletion: Sendable {
   package var slot: Int
   package var result: Int

@@ -1,17 +1,18 @@
+// Constants, positions and checksums of the on-disk format.
 import CNeedletail
 
-/// Bytes of the log, little-endian; docs/internals/format-wal.md draws them.
+/// The on-disk format, little-endian. docs/internals/format-wal.md has diagrams.
 ///
 ///   segment = block 0: the header group | groups, each starting at a multiple of 4096 | never written space
 ///   group   = group header | records | zeros up to a multiple of 4096
 ///   record  = record header | payload | zeros up to a multiple of 8
 ///
-/// Every header checksum starts from the segment's salt, so bytes of an earlier life of the file never validate.
+/// Every header checksum is seeded with the segment's salt, so stale data in a recycled file never validates.
 let blockSize = 4096
-/// The last block of a segment is kept for the closing mark.
+/// The last block of a segment is reserved for the closing mark.
 let closingReserve = blockSize
 
-/// A place in the log. Generations rise, so places compare.
+/// A position in the log. Generations increase, so positions are ordered.
 package struct LogPosition: Comparable, Sendable {
   package var generation: UInt64
   package var offset: UInt64

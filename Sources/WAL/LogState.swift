@@ -1,4 +1,4 @@
-/// The log's meaning so far, apart from the entries themselves.
+/// The state that the log's records add up to, excluding the entries' payloads.
 struct LogState {
   var hardState: HardState?
   var snapshot: LogMark?
@@ -6,33 +6,33 @@ struct LogState {
   var terms = TermRuns(floor: LogMark())
 }
 
-/// The segment that groups go to.
+/// The segment that groups are appended to.
 struct ActiveSegment {
   var generation: UInt64
   var file: LogFile
   var size: UInt64
   /// Where the next group starts.
   var end: UInt64
-  /// Chain after the last submitted record.
+  /// The chain value after the last submitted record.
   var chain: UInt32
   var salt: UInt32
   /// Highest index of any entry in the segment, superseded ones included.
   var maximumIndex: UInt64
   var isFilled: Bool
-  /// The log was opened on a full disk: this is the last segment of before, and takes nothing more.
+  /// The log was opened on a full disk. This is the previous run's last segment, and accepts no more writes.
   var isComplete = false
-  /// Whether the next segment was asked for.
-  var hasAskedForSpare = false
+  /// Whether a spare has been requested for the next segment.
+  var hasRequestedSpare = false
 
-  /// Bytes a group may take.
+  /// The bytes available for groups.
   var room: UInt64 { isComplete ? 0 : size - UInt64(closingReserve) - end }
 
-  /// Whether a spare should be made: halfway through; of a segment that was only reserved as soon as the log is worth it,
-  /// because a filled one takes its place.
-  var needsSpare: Bool { !hasAskedForSpare && end > (isFilled ? size / 2 : size / 64) }
+  /// Whether to request a spare now. In a zero-filled segment, that is once half is used. In a merely preallocated one
+  /// it is once 1/64 is used, because the log switches to the spare as soon as the spare is ready.
+  var needsSpare: Bool { !hasRequestedSpare && end > (isFilled ? size / 2 : size / 64) }
 }
 
-/// A segment that is complete.
+/// A segment that is no longer appended to.
 struct SealedSegment {
   var generation: UInt64
   var maximumIndex: UInt64
@@ -40,9 +40,9 @@ struct SealedSegment {
 }
 
 extension ActiveSegment {
-  /// Makes a spare the segment `generation`: header durable, then named, then the name durable. Nothing is appended
-  /// before that. Until the file has its name a full disk is harmless (`noSpace`, nothing changed); after, `begun` is true
-  /// and any error must be latched.
+  /// Turns a spare into the segment that `header` describes. It writes the header durably, renames the file and syncs
+  /// the directory, all before anything is appended. Before the rename, a full disk is harmless: it throws `noSpace`
+  /// and nothing has changed. After the rename, `begun` is true and the caller must latch any error.
   static func make(
     _ device: any LogDevice, _ pool: SegmentPool, _ header: SegmentHeader, _ state: LogState,
     begun: inout Bool
@@ -84,7 +84,7 @@ extension ActiveSegment {
     }
   }
 
-  /// The last segment of a log that was opened on a full disk; a new one begins when there is room.
+  /// Reuses the last segment, read-only, for a log opened on a full disk. A new segment begins once there is space.
   static func complete(
     _ device: any LogDevice, _ segment: SealedSegment, end: UInt64, chain: UInt32
   ) throws(WALError) -> ActiveSegment {
@@ -93,13 +93,13 @@ extension ActiveSegment {
       chain: chain, salt: 0, maximumIndex: segment.maximumIndex, isFilled: false, isComplete: true)
   }
 
-  /// Gives back what lies behind the end, once a successor names it. Only space is at stake.
+  /// Frees the space after `end`, once a successor has recorded that end. Errors are ignored: they only waste space.
   static func cut(_ device: any LogDevice, _ file: LogFile, to end: UInt64) {
     let size = (end + UInt64(blockSize) - 1) / UInt64(blockSize) * UInt64(blockSize)
     do { try device.truncate(file, to: size) } catch {}
   }
 
-  /// The header group: whatever a reader must know once the segments before are gone.
+  /// Builds the header group, which holds the state that must survive the recycling of earlier segments.
   private static func append(_ header: SegmentHeader, _ state: LogState, to buffer: GroupBuffer) {
     func record(_ kind: RecordHeader.Kind, _ mark: LogMark, _ payload: [UInt8]) {
       payload.withUnsafeBytes { buffer.append(kind: kind, index: mark.index, term: mark.term, payload: $0) }

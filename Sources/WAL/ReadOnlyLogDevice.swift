@@ -1,10 +1,11 @@
+// Inspects a log without changing it.
 import CNeedletail
 import Glibc
 
-/// The log's directory, to look at and nothing more: what recovery would put in order stays as it is.
+/// A read-only view of the log's directory. Recovery on this device repairs nothing.
 ///
-/// Whoever looks holds the store's lock, so that nobody writes meanwhile. `Sendable`: the path never changes; the calls on
-/// files are system calls on descriptors their callers own.
+/// The caller must hold the store's lock, so that there is no concurrent writer. `Sendable`: the path never changes,
+/// and file operations are system calls on descriptors that their callers own.
 package final class ReadOnlyLogDevice: LogDevice {
   private let directory: String
 
@@ -16,19 +17,7 @@ package final class ReadOnlyLogDevice: LogDevice {
 
   package func list() throws(WALError) -> [String] {
     guard let stream = opendir(directory) else { throw .failed("opendir", directory, errno) }
-    defer { closedir(stream) }
-    var names: [String] = []
-    while true {
-      errno = 0
-      guard let entry = readdir(stream) else {
-        if errno != 0 { throw .failed("readdir", directory, errno) }
-        return names
-      }
-      let name = withUnsafeBytes(of: &entry.pointee.d_name) { bytes in
-        String(decoding: bytes.prefix { $0 != 0 }, as: UTF8.self)
-      }
-      if name != ".", name != ".." { names.append(name) }
-    }
+    return try readNames(stream, of: directory)
   }
 
   package func open(_ name: String) throws(WALError) -> LogFile {
@@ -64,30 +53,30 @@ package final class ReadOnlyLogDevice: LogDevice {
     UInt64(clamping: nt_next_data(file.descriptor, Int64(clamping: offset)))
   }
 
-  // What is read need not be durable, and nothing is tidied up.
+  // Inspection needs neither durability nor cleanup.
   package func sync(_ file: LogFile) throws(WALError) {}
   package func syncDirectory() throws(WALError) {}
   package func remove(_ name: String) throws(WALError) {}
-  package func rename(_ from: String, to: String) throws(WALError) { throw refusal("rename", from) }
-  package func truncate(_ file: LogFile, to size: UInt64) throws(WALError) { throw refusal("truncate", file.name) }
+  package func rename(_ from: String, to: String) throws(WALError) { throw rejection("rename", from) }
+  package func truncate(_ file: LogFile, to size: UInt64) throws(WALError) { throw rejection("truncate", file.name) }
 
-  /// As on a full disk: recovery does without its copy of a torn tail then.
+  /// Reports a full disk, so that recovery skips its copy of a torn tail.
   package func create(_ name: String) throws(WALError) -> LogFile { throw .noSpace(operation: "create", file: name) }
-  package func openForGroups(_ name: String) throws(WALError) -> LogFile { throw refusal("open for writing", name) }
-  package func reserve(_ file: LogFile, _ size: UInt64) throws(WALError) { throw refusal("reserve", file.name) }
+  package func openForGroups(_ name: String) throws(WALError) -> LogFile { throw rejection("open for writing", name) }
+  package func reserve(_ file: LogFile, _ size: UInt64) throws(WALError) { throw rejection("reserve", file.name) }
   package func write(_ file: LogFile, _ bytes: UnsafeRawBufferPointer, at offset: UInt64) throws(WALError) {
-    throw refusal("write", file.name)
+    throw rejection("write", file.name)
   }
   package func writeDurable(_ file: LogFile, _ bytes: UnsafeRawBufferPointer, at offset: UInt64) throws(WALError) {
-    throw refusal("write", file.name)
+    throw rejection("write", file.name)
   }
   package func beginWrite(
     _ file: LogFile, _ bytes: UnsafeRawBufferPointer, at offset: UInt64, slot: Int
   ) throws(WALError) {
-    throw refusal("write", file.name)
+    throw rejection("write", file.name)
   }
 
-  private func refusal(_ operation: String, _ file: String) -> WALError {
+  private func rejection(_ operation: String, _ file: String) -> WALError {
     .system(operation: operation, file: file, code: EROFS)
   }
 
@@ -97,7 +86,7 @@ package final class ReadOnlyLogDevice: LogDevice {
 }
 
 extension WAL {
-  /// What opening the log would find and replay, and nothing of it is changed. Errors as those of `open`.
+  /// Reports what `open` would find and replay, without changing anything. Throws the same errors as `open`.
   package static func inspect(
     device: any LogDevice, options: WALOptions, visit: (RecoveredRecord) -> Void
   ) throws(WALError) -> RecoveryReport {

@@ -1,5 +1,5 @@
-/// The 40 bytes before a record's payload, with a checksum of their own: a torn or rotten payload still tells which
-/// entry it was.
+/// The 40-byte header before a record's payload. It has its own checksum, so that it still identifies the entry if the
+/// payload is torn or corrupt.
 ///
 ///   0 header checksum u32   4 payload checksum u32   8 payload length u32   12 type u8, 3 zeros
 ///   16 index u64   24 term u64   32 chain u32: the previous record's header checksum   36 zero u32
@@ -22,10 +22,10 @@ struct RecordHeader {
   var term: UInt64
   var chain: UInt32
 
-  /// Bytes of a record with that payload.
+  /// The size of a record with `payload` bytes, including header and padding.
   static func recordSize(_ payload: Int) -> Int { roundUp(size + payload, 8) }
 
-  /// Writes all but the chain and the header checksum, which `seal` adds when the record's place is known.
+  /// Writes all fields except the chain and the header checksum, which `seal` adds once the record's position is known.
   static func put(
     _ p: UnsafeMutableRawPointer, kind: Kind, index: UInt64, term: UInt64, payload: UnsafeRawBufferPointer
   ) {
@@ -38,7 +38,7 @@ struct RecordHeader {
     p.put(UInt64(0), 32)
   }
 
-  /// Chains the record to its predecessor; returns its own link of the chain.
+  /// Chains the record to its predecessor. Returns its header checksum, which is the next record's chain value.
   static func seal(_ p: UnsafeMutableRawPointer, chain: UInt32, salt: UInt32) -> UInt32 {
     p.put(chain, 32)
     let sum = NeedletailWAL.checksum(salt, UnsafeRawBufferPointer(start: p + 4, count: size - 4))
@@ -46,7 +46,8 @@ struct RecordHeader {
     return sum
   }
 
-  /// The header at `p` (`size` readable bytes), nil unless its checksum and its fields hold.
+  /// Parses the header at `p`, which must have `size` readable bytes. Returns nil if its checksum or a field is
+  /// invalid.
   static func read(_ p: UnsafeRawPointer, salt: UInt32) -> RecordHeader? {
     let sum = NeedletailWAL.checksum(salt, UnsafeRawBufferPointer(start: p + 4, count: size - 4))
     let type = p.u32(12)

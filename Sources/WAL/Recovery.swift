@@ -1,15 +1,15 @@
-/// Opening a log: sync, read, judge the tail, cut, begin a new segment.
+/// Recovers a log on open: syncs and reads the segments, classifies an invalid tail, and finds where to continue.
 ///
-/// A bad place in the last segment is a torn tail unless a later group knows it to have been durable, or no torn write
-/// can have left it; a bad place in a segment that has a successor is corruption, because the successor was made when all
-/// of it was durable, or by a recovery that found it sound up to the end it names.
+/// Invalid data in the last segment is a torn tail, unless a later group records it as durable or no torn write could
+/// have produced it. Invalid data in a segment with a successor is corruption. The successor was created either when
+/// the whole segment was durable, or by a recovery that found it intact up to the recorded end.
 struct Recovery {
   let device: any LogDevice
   let options: WALOptions
   var state = LogState()
   private(set) var sealed: [SealedSegment] = []
   private var records: UInt64 = 0
-  /// Names of segments that a repair put aside.
+  /// Names of the segments that a repair set aside.
   private var lost: [String] = []
 
   init(_ device: any LogDevice, _ options: WALOptions) {
@@ -17,7 +17,7 @@ struct Recovery {
     self.options = options
   }
 
-  /// What is left to do after reading: the place where the new segment takes up, and what was found.
+  /// The result of reading the log: the position that the new segment continues from, and the report.
   struct Outcome {
     var store: StoreID
     var predecessor: LogPosition
@@ -30,7 +30,7 @@ struct Recovery {
   mutating func run(
     _ replay: (RecoveredRecord) throws(WALError) -> Void
   ) throws(WALError) -> Outcome {
-    // A crash of the process alone leaves names and bytes that are visible but not durable.
+    // A process crash can leave file names and data that are visible but not yet durable.
     if !mutant(.trustsWithoutSync), !mutant(.directoryNotSynced) { try device.syncDirectory() }
     let names = try device.list().sorted()
     let (spares, nextSpare) = try collectSpares(names)
@@ -61,7 +61,7 @@ struct Recovery {
       store: store, predecessor: place, chain: chain, spares: spares, nextSpare: nextSpare, report: report)
   }
 
-  /// A log that does not exist yet.
+  /// The outcome for a log that does not exist yet.
   private func begin(_ spares: [String], _ nextSpare: UInt64) throws(WALError) -> Outcome {
     if options.mustExist || options.generationMin > 0 { throw .missing }
     let store: StoreID
@@ -74,7 +74,7 @@ struct Recovery {
       nextSpare: nextSpare, report: report)
   }
 
-  /// Spares of the right size stay; half-filled files and spares too many go.
+  /// Keeps spares of the right size, and removes unfinished and excess ones.
   private func collectSpares(_ names: [String]) throws(WALError) -> ([String], UInt64) {
     var spares: [String] = []
     var next: UInt64 = 1
@@ -100,12 +100,12 @@ struct Recovery {
     return (spares, next)
   }
 
-  /// Copies of torn tails are for a look soon after the crash: the newest few stay.
+  /// Keeps only the newest few copies of torn tails. They are useful only for diagnosis soon after a crash.
   private func removeOldCopies(_ names: [String]) throws(WALError) {
     for name in names.filter({ $0.hasPrefix("torn-") }).dropLast(8) { try device.remove(name) }
   }
 
-  /// Reads every segment's header first: a segment's true end stands in its successor.
+  /// Reads all segment headers first, because a segment's end is recorded in its successor.
   private func readHeaders(_ generations: [UInt64]) throws(WALError) -> [SegmentHeader] {
     var headers: [SegmentHeader] = []
     for generation in generations {
@@ -122,14 +122,14 @@ struct Recovery {
     return headers
   }
 
-  /// The last segment that begins at or before the entry after the applied one. The floor in its header is the log's last
-  /// entry when it was begun, so whatever the segments before it hold beyond that was superseded by then; block 0 repeats what
-  /// else they say. To read from here on is what recovery does when they have been recycled.
+  /// The first segment to replay: the last one whose floor is applied. A floor is the log's last entry when the segment
+  /// was created, so any later entries in earlier segments had been superseded by then. Block 0 repeats the rest of
+  /// their state. Starting here is therefore equivalent to recovery after those segments have been recycled.
   private func firstNeeded(_ headers: [SegmentHeader]) -> Int {
     headers.lastIndex { $0.floor.index <= options.appliedIndex } ?? 0
   }
 
-  /// A segment that is not read. It goes with the next checkpoint.
+  /// Describes a segment that is skipped. The next checkpoint recycles it.
   private func applied(_ header: SegmentHeader) throws(WALError) -> SealedSegment {
     let isWhole = try isWhole(header)
     return SealedSegment(
@@ -156,7 +156,7 @@ struct Recovery {
     var chain: UInt32 = 0
     let (end, bad) = try reader.scan(from: 0, limit: successor?.predecessor.offset, chain: &chain) {
       record, payload, place throws(WALError) in
-      // Block 0 repeats what the segments before said: news only when they are gone.
+      // Block 0 repeats the state of earlier segments, so it is replayed only for the first segment read.
       guard isFirst || place >= UInt64(blockSize) else { return }
       try apply(record, payload, place, name, isRepeated: place < UInt64(blockSize), replay)
       if record.kind == .entry { segment.maximumIndex = max(segment.maximumIndex, record.index) }
@@ -171,11 +171,11 @@ struct Recovery {
         group: end, offset: end, end: end, mark: nil, reason: "the file is shorter than its allocated size")
     }
     guard let problem else { return (end, chain, nil) }
-    return (end, chain, try judge(&reader, name, problem, end, successors))
+    return (end, chain, try validate(&reader, name, problem, end, successors))
   }
 
-  /// Corruption, a torn tail, or just the end of the log.
-  private mutating func judge(
+  /// Classifies invalid data as corruption, a torn tail, or the normal end of the log.
+  private mutating func validate(
     _ reader: inout SegmentReader, _ name: String, _ bad: SegmentReader.Bad, _ end: UInt64,
     _ successors: ArraySlice<SegmentHeader>
   ) throws(WALError) -> TornTail? {
@@ -187,12 +187,12 @@ struct Recovery {
     if isCorrupt {
       let known = successors.isEmpty ? evidence.last : try lastKnown(successors)
       guard options.repairs, bad.offset >= UInt64(blockSize) else {
-        // A file that was cut short may have had any number of groups more.
+        // A truncated file may have lost any number of later groups.
         let newest = successors.last?.generation ?? reader.generation
         let isEndSeen = try successors.last.map(isWhole) ?? (evidence.found && reader.isWhole)
         throw corruption(name, bad, known, isEnd: isEndSeen && newest >= options.generationMin)
       }
-      try putAside(successors)
+      try setAside(successors)
     }
     guard isCorrupt || bad.nature != .unwritten || evidence.found else { return nil }
     let furthest = max(bad.end, evidence.end)
@@ -203,16 +203,16 @@ struct Recovery {
     do {
       try copyAside(reader.file, bad.group, furthest - bad.group, copy)
     } catch WALError.noSpace where !isCorrupt {
-      // A full disk must not keep a sound log from opening for the sake of bytes that were never acknowledged.
+      // The copy holds only unacknowledged bytes, so a full disk must not prevent an intact log from opening.
       try device.remove(copy)
       tail.copy = ""
     }
     return tail
   }
 
-  /// Repair: what follows a corrupt place can't be used. Newest first, so that a crash in between leaves a log that is
-  /// corrupt at the same place.
-  private mutating func putAside(_ successors: ArraySlice<SegmentHeader>) throws(WALError) {
+  /// For a repair, sets aside the unusable segments after the corruption. It goes newest first, so that a crash in
+  /// between leaves a log that is corrupt at the same position.
+  private mutating func setAside(_ successors: ArraySlice<SegmentHeader>) throws(WALError) {
     for header in successors.reversed() {
       let name = segmentName(header.generation)
       try device.rename(name, to: "lost-" + name)
@@ -221,11 +221,11 @@ struct Recovery {
     }
   }
 
-  /// The last segment read, to be the active one until there is room for another.
+  /// Removes and returns the last segment read, which serves as the active one until there is space for another.
   mutating func takeLast() -> SealedSegment? { sealed.popLast() }
 
-  /// Cuts the last segment read to its end, which its durable successor names now: a log that is reopened many times
-  /// between checkpoints doesn't take a whole segment for each.
+  /// Truncates the last replayed segment at `end`, which its durable successor has recorded. A log that is reopened
+  /// many times between checkpoints thus does not use a whole segment each time.
   mutating func cut(at end: LogPosition) throws(WALError) {
     guard let last = sealed.last, last.generation == end.generation else { return }
     sealed[sealed.count - 1].isReusable = false
@@ -234,7 +234,7 @@ struct Recovery {
     ActiveSegment.cut(device, file, to: end.offset)
   }
 
-  /// The last entry that the segments after a bad one prove the log held.
+  /// The last entry that the segments after a corrupt one prove to have existed.
   private func lastKnown(_ successors: ArraySlice<SegmentHeader>) throws(WALError) -> LogMark {
     guard let last = successors.last else { return LogMark() }
     var reader = try SegmentReader(
@@ -255,7 +255,7 @@ struct Recovery {
         lastTerm: known.term, reason: bad.reason, end: isEnd ? last : nil))
   }
 
-  /// Keeps what is about to be cut, for whoever wants to look at it.
+  /// Copies the bytes that are about to be truncated, for later inspection.
   private func copyAside(_ file: LogFile, _ start: UInt64, _ length: UInt64, _ name: String) throws(WALError) {
     if try device.list().contains(name) { try device.remove(name) }
     let copy = try device.create(name)
@@ -273,12 +273,12 @@ struct Recovery {
     try device.sync(copy)
   }
 
-  /// Takes one sound record into the state and hands it on.
+  /// Applies one intact record to the state and passes it to `replay`.
   private mutating func apply(
     _ record: RecordHeader, _ payload: UnsafeRawBufferPointer, _ place: UInt64, _ name: String, isRepeated: Bool,
     _ replay: (RecoveredRecord) throws(WALError) -> Void
   ) throws(WALError) {
-    func refuse(_ reason: String) -> WALError {
+    func reject(_ reason: String) -> WALError {
       let bad = SegmentReader.Bad(
         group: place, offset: place, end: place, mark: LogMark(index: record.index, term: record.term),
         reason: reason)
@@ -287,14 +287,14 @@ struct Recovery {
     let mark = LogMark(index: record.index, term: record.term)
     switch record.kind {
     case .segmentHeader:
-      guard isRepeated else { throw refuse("unexpected segment header between records") }
+      guard isRepeated else { throw reject("unexpected segment header between records") }
       return
     case .entry:
-      guard state.terms.accepts(mark.index) else { throw refuse("the entry leaves a gap") }
+      guard state.terms.accepts(mark.index) else { throw reject("the entry leaves a gap") }
       state.terms.append(mark)
       try replay(.entry(index: mark.index, term: mark.term, payload: payload))
     case .hardState:
-      guard let hardState = HardState(payload) else { throw refuse("a hard state of the wrong length") }
+      guard let hardState = HardState(payload) else { throw reject("a hard state of the wrong length") }
       state.hardState = hardState
       try replay(.hardState(hardState))
     case .snapshot:
@@ -302,8 +302,8 @@ struct Recovery {
       if !isRepeated { _ = state.terms.snapshot(mark) }
       try replay(.snapshot(mark))
     case .metadata:
-      // The next segment's first block repeats it.
-      guard payload.count <= WAL.maximumMetadata else { throw refuse("metadata of \(payload.count) bytes") }
+      // Metadata must fit in the next segment's first block, which repeats it.
+      guard payload.count <= WAL.maximumMetadata else { throw reject("metadata of \(payload.count) bytes") }
       state.metadata = Array(payload)
       try replay(.metadata(payload))
     }

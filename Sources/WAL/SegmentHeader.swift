@@ -1,7 +1,7 @@
-/// The payload of a segment's first record. It names the predecessor's end, which is the only end that counts: what
-/// lies after it there was cut and can never come back.
+/// The payload of a segment's first record. It records the predecessor's end, which is authoritative: any later bytes
+/// in the predecessor are discarded and can never reappear.
 ///
-///   0 version u32   4 flags u32: bit 0 = zero-filled when made   8 store id 16 bytes   24 generation u64
+///   0 version u32   4 flags u32: bit 0 = zero-filled at creation   8 store id 16 bytes   24 generation u64
 ///   32 segment size u64   40 predecessor generation u64 (0 = none)   48 predecessor end offset u64
 ///   56 predecessor chain u32   60 zero u32   64 floor index u64   72 floor term u64: the log's last entry before
 ///
@@ -37,10 +37,10 @@ struct SegmentHeader {
     return bytes
   }
 
-  /// Where the version stands in a segment file; it never moves.
+  /// The file offset of the version field, which is the same in every format version.
   static let versionOffset = GroupHeader.size + RecordHeader.size
 
-  /// Reads the payload at `p` (`size` readable bytes), whose checksum was verified or is about to be.
+  /// Parses the payload at `p`, which must have `size` readable bytes. The caller verifies its checksum.
   init(_ p: UnsafeRawPointer) {
     filled = p.u32(4) & 1 != 0
     store = StoreID(high: p.u64(8), low: p.u64(16))

@@ -1,8 +1,8 @@
-/// Names in the log's directory:
+/// File names in the log's directory:
 ///   0000000000000007.wal            segment of generation 7
-///   spare-000000000000000c          a segment of full size that holds nothing of worth, to be renamed
+///   spare-000000000000000c          a full-size file without live data, to be renamed to a segment
 ///   fill-000000000000000d.tmp       a spare being filled; removed on open
-///   torn-0000000000000007-8192      what recovery cut from segment 7 at that offset
+///   torn-0000000000000007-8192      the tail that recovery truncated from segment 7 at that offset
 ///   term                            see `TermFile`
 func segmentName(_ generation: UInt64) -> String { hex(generation) + ".wal" }
 func spareName(_ number: UInt64) -> String { "spare-" + hex(number) }

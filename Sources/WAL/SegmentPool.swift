@@ -1,16 +1,18 @@
+// Prepares spare segments and recycles retired ones.
 import Glibc
 import NeedletailThreads
 import Synchronization
 
-/// Spare segments: filled with zeros ahead of need, or retired segments under a new name. Writing into blocks that were
-/// written before costs half of what a fresh extent costs at every sync.
+/// Spare segments: files that were zero-filled in advance, or retired segments under a new name. A sync of previously
+/// written blocks costs half as much as a sync of a fresh extent.
 ///
-/// The log says when it wants a spare (`prepare`), and never waits for it: when none is ready it takes a file whose blocks
-/// are only reserved, and changes over as soon as there is a better one. Retired segments are renamed oldest first, each rename durable before the next and before the file
-/// is written again: so a crash leaves the log a suffix of its segments, and no old name over new bytes.
+/// The log requests a spare with `prepare` and never waits for it. If none is ready, the log uses a merely preallocated
+/// file, and switches as soon as a spare is available. Retired segments are renamed oldest first. Each rename is
+/// durable before the next one and before the file is reused. A crash therefore leaves a suffix of the log's segments,
+/// and never new data under an old name.
 ///
-/// `@unchecked Sendable`: `spares`, `retiring`, `counter`, `failure`, `wanted`, `stopping` are touched under `monitor`
-/// only, the rest never changes after init.
+/// `@unchecked Sendable`: `monitor` protects `spares`, `retiring`, `counter`, `failure`, `wanted` and `stopping`. Only
+/// the log's owner uses `thread`. The rest is atomic or never changes after `init`.
 final class SegmentPool: @unchecked Sendable {
   struct Spare {
     var name: String
@@ -25,16 +27,16 @@ final class SegmentPool: @unchecked Sendable {
   private var spares: [String]
   private var retiring: [(name: String, isReusable: Bool)] = []
   private var counter: UInt64
-  /// A background failure that is no mere lack of space; the log throws it at its next call.
+  /// A failure of the helper thread, other than a full disk while filling. The log throws it on its next call.
   private var failure: WALError?
-  /// Asked for each entry, without the lock.
+  /// Checked on every append, without the lock.
   private let hasFailed = Atomic(false)
-  /// Whether a spare is to be filled where there is none.
+  /// Whether a spare has been requested.
   private var wanted = false
   private var stopping = false
   private var thread: Thread?
 
-  /// Takes over the spares found in the directory.
+  /// Takes ownership of the spares found in the directory.
   init(
     _ device: any LogDevice, segmentSize: Int, sparesMax: Int, background: Bool, spares: [String], nextNumber: UInt64
   ) {
@@ -46,13 +48,13 @@ final class SegmentPool: @unchecked Sendable {
     counter = nextNumber
   }
 
-  /// Starts the helper thread, if there is to be one.
+  /// Starts the helper thread, if `background` is set.
   func start() throws(WALError) {
     guard background, thread == nil else { return }
     do { thread = try Thread("segments") { self.run() } } catch { throw .threadRefused(error.code) }
   }
 
-  /// Stops the helper thread, after what it is doing.
+  /// Stops the helper thread and waits for it to exit.
   func stop() {
     monitor.lock()
     stopping = true
@@ -62,7 +64,7 @@ final class SegmentPool: @unchecked Sendable {
     thread = nil
   }
 
-  /// The failure of the helper thread, if any.
+  /// Throws the helper thread's failure, if any.
   func check() throws(WALError) {
     guard hasFailed.load(ordering: .acquiring) else { return }
     monitor.lock()
@@ -70,14 +72,14 @@ final class SegmentPool: @unchecked Sendable {
     if let failure { throw failure }
   }
 
-  /// Whether `take` would give a filled file.
+  /// Whether `take` would return a zero-filled file.
   var isReady: Bool {
     monitor.lock()
     defer { monitor.unlock() }
     return !spares.isEmpty
   }
 
-  /// Has a spare filled where there is none. Without a helper thread it is there on return, if the disk has room.
+  /// Requests a spare if there is none. Without a helper thread, it is ready on return unless the disk is full.
   func prepare() throws(WALError) {
     guard sparesMax > 0 else { return }
     monitor.lock()
@@ -99,11 +101,11 @@ final class SegmentPool: @unchecked Sendable {
       spares.append(name)
       monitor.unlock()
     } catch WALError.noSpace {
-      // The log asks again with its next segment.
+      // Ignore a full disk. The log requests a spare again in its next segment.
     }
   }
 
-  /// A file of the segment's size that is nobody's: filled if one is ready, else reserved now.
+  /// Returns an unused segment-sized file: a spare if one is ready, otherwise a newly preallocated file.
   func take() throws(WALError) -> Spare {
     monitor.lock()
     let spare = spares.popLast()
@@ -112,10 +114,10 @@ final class SegmentPool: @unchecked Sendable {
     return Spare(name: try make(filled: false), isFilled: false)
   }
 
-  /// Takes back a file that no segment was made of.
+  /// Takes back a file from `take` that did not become a segment.
   func giveBack(_ spare: Spare) {
     guard spare.isFilled else {
-      // It keeps no room from others while the disk is full. What stays goes when the log is opened.
+      // Remove it, so that it holds no space while the disk is full. If that fails, the next open removes it.
       do { try device.remove(spare.name) } catch {}
       return
     }
@@ -124,7 +126,7 @@ final class SegmentPool: @unchecked Sendable {
     monitor.unlock()
   }
 
-  /// Gives segments back, oldest first. Without a helper thread they are retired on return.
+  /// Retires segments, oldest first. Without a helper thread, this is complete on return.
   func retire(_ segments: [(name: String, isReusable: Bool)]) throws(WALError) {
     monitor.lock()
     retiring += segments
@@ -134,7 +136,7 @@ final class SegmentPool: @unchecked Sendable {
     while let next = nextRetired() { try retireOne(next.name, next.isReusable) }
   }
 
-  /// Gives the spares' room to others.
+  /// Removes the spares to free their disk space.
   func drop() throws(WALError) {
     monitor.lock()
     let names = spares
@@ -176,7 +178,7 @@ final class SegmentPool: @unchecked Sendable {
           try fillWanted()
         }
       } catch {
-        // Going on with the next segment would leave a gap in the log.
+        // Stop the thread: retiring later segments while this one remains would leave a gap in the log.
         fail(error)
         return
       }
@@ -196,8 +198,8 @@ final class SegmentPool: @unchecked Sendable {
     return stopping
   }
 
-  /// Makes a file of the segment's size under a temporary name. A filled one is durable before it is called a spare;
-  /// one that is only reserved keeps its temporary name, so that an unused one is not taken for a spare later.
+  /// Creates a segment-sized file under a temporary name. A zero-filled file is synced before it is renamed to a spare.
+  /// A merely preallocated one keeps its temporary name, so that it is never mistaken for a spare.
   private func make(filled: Bool) throws(WALError) -> String {
     monitor.lock()
     let number = counter
@@ -207,22 +209,22 @@ final class SegmentPool: @unchecked Sendable {
     let file = try device.create(temporary)
     do {
       defer { device.close(file) }
-      // In memory, a reservation allocates every page in one long call. The fill does that in steps.
+      // On tmpfs, preallocation allocates every page in one long call. The fill does that in steps.
       if !filled || !device.isInMemory { try device.reserve(file, segmentSize) }
       if filled { try fill(file) }
       try device.sync(file)
       guard filled else { return temporary }
       try device.rename(temporary, to: spareName(number))
     } catch {
-      // Half a segment is of no use, and the disk may be full.
+      // A partial segment is useless, and the disk may be full.
       try? device.remove(temporary)
       throw error
     }
     return spareName(number)
   }
 
-  /// Writes zeros in small pieces. The helper thread pauses after each for as long as it took, so that the log's own writes and
-  /// a reactor on the same CPU do not wait for long.
+  /// Writes zeros in small chunks. After each, the helper thread pauses for as long as the chunk took, so that it does
+  /// not delay the log's own writes or a reactor on the same CPU for long.
   private func fill(_ file: LogFile) throws(WALError) {
     let piece = Int(min(segmentSize, 128 << 10))
     let zeros = UnsafeMutableRawBufferPointer.allocate(byteCount: piece, alignment: blockSize)

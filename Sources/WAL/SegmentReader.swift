@@ -1,36 +1,36 @@
-/// Reads one segment front to back, believing nothing: every length is checked against the file before it is used, and
-/// memory grows only for a group whose header checksum holds.
+/// Reads one segment sequentially and treats it as untrusted. Every length is checked against the file before use, and
+/// the buffer grows only for a group whose header checksum is valid.
 struct SegmentReader: ~Copyable {
-  /// The first place that does not read as it should.
+  /// The first invalid position in a segment.
   struct Bad {
-    /// Start of the group it is in.
+    /// The start of the group that contains it.
     var group: UInt64
     var offset: UInt64
-    /// End of that group as far as known: where the search for later groups begins.
+    /// The end of that group, as far as it is known. The search for later groups begins here.
     var end: UInt64
-    /// From the record's own header where that survived.
+    /// The record's index and term, if its header survived.
     var mark: LogMark?
     var reason: String
-    var nature = Nature.torn
+    var nature = DefectKind.torn
   }
 
-  enum Nature {
-    /// A block that holds nothing of ours: where the log ends.
+  enum DefectKind {
+    /// A block that was not written in this generation: the end of the log.
     case unwritten
-    /// What a write that was cut off can leave.
+    /// Data that an interrupted write can leave.
     case torn
-    /// Sound checksums over parts that don't fit together. They were written so in one piece, or bytes of another place
-    /// of this very segment were written here: no crash does either, since a place is written once in a segment's life.
+    /// Valid checksums over inconsistent contents. Either they were written that way, or a write for another position
+    /// in this segment was misdirected. A crash causes neither, because each position is written once per generation.
     case impossible
   }
 
-  /// What later groups tell about a bad one.
+  /// What the valid groups after an invalid one prove.
   struct Evidence {
     var found = false
-    /// The furthest position a later group knew to be durable.
+    /// The highest offset that a later group records as durable.
     var durable: UInt64 = 0
     var last = LogMark()
-    /// End of the last such group.
+    /// The end of the last valid group found.
     var end: UInt64 = 0
   }
 
@@ -40,7 +40,7 @@ struct SegmentReader: ~Copyable {
   let size: UInt64
   let rules: ScanRules
   let header: SegmentHeader
-  /// Whether the file is as long as it was made. Recovery cuts segments to their end once they have a successor.
+  /// Whether the file still has its original size. A segment may be truncated to its end once it has a successor.
   var isWhole: Bool { size >= header.segmentSize }
   private var window: UnsafeMutableRawBufferPointer
   private var windowOffset: UInt64 = 0
@@ -48,7 +48,8 @@ struct SegmentReader: ~Copyable {
 
   private static let readAhead = 1 << 20
 
-  /// Opens a segment and reads its header. What the page cache shows may not be on disk: the first to read it syncs it.
+  /// Opens a segment and reads its header. With `syncs`, it syncs the file first. Recovery sets that when it first
+  /// opens a segment, because cached data may not be on disk yet.
   init(_ device: any LogDevice, name: String, generation: UInt64, syncs: Bool) throws(WALError) {
     let file = try device.open(name)
     do {
@@ -84,7 +85,7 @@ struct SegmentReader: ~Copyable {
     device.close(file)
   }
 
-  /// A segment gets its name after its header is durable, so a bad header has rotted.
+  /// A segment is named only after its header is durable, so an invalid header is corruption and never a torn write.
   private static func readHeader(
     _ block: UnsafeMutableRawBufferPointer, _ count: Int, _ size: UInt64, _ name: String, _ generation: UInt64
   ) throws(WALError) -> SegmentHeader {
@@ -98,8 +99,9 @@ struct SegmentReader: ~Copyable {
     let payload = base + SegmentHeader.versionOffset
     let header = SegmentHeader(payload)
     guard base.u32(4) == GroupHeader.magic else { throw corrupt("not a log segment") }
-    // Another version may compute its checksums in another way, or keep ours: both are told from a version field that
-    // has rotted, which leaves the group header sound and the record's checksum wrong.
+    // Distinguish another format version from a corrupt version field. Another version has either an invalid group
+    // header, if its checksums differ, or valid checksums throughout. A corrupt version field leaves the group header
+    // valid and the payload checksum wrong.
     let version = payload.u32(0)
     let rules = ScanRules(header.store, generation)
     let group = GroupHeader.read(
@@ -122,8 +124,8 @@ struct SegmentReader: ~Copyable {
     return header
   }
 
-  /// Reads records from `offset` on, up to `limit` or the first bad place. Gives the end of what is sound, and the
-  /// chain there. Records of block 0 and of groups are alike.
+  /// Reads records from `start` up to `limit` or the first invalid position. Returns the end of the intact data, and
+  /// leaves the chain value at that end in `chain`. Records in block 0 are treated like all others.
   mutating func scan(
     from start: UInt64, limit: UInt64?, chain: inout UInt32,
     visit: (RecordHeader, UnsafeRawBufferPointer, UInt64) throws(WALError) -> Void
@@ -131,14 +133,14 @@ struct SegmentReader: ~Copyable {
     var at = start
     let end = min(limit ?? header.segmentSize, header.segmentSize)
     while at < end {
-      // Only the block that a limit cuts through may be shorter than a group.
+      // A whole block is readable even at the limit, because truncation rounds up to a block.
       guard let block = try view(at, blockSize), let group = readGroup(block, at: at) else {
         return (at, try badBlock(at))
       }
       guard group.chain == chain else {
         return (at, bad(at, at, at + group.span, nil, "the group does not follow the one before it", .impossible))
       }
-      // A group that a cut went through may be there up to the cut only.
+      // If the recorded end is inside this group, only the bytes before it are needed.
       let needed = limit.map { Int(min(UInt64(group.length), $0 - at)) } ?? group.length
       guard let bytes = try view(at, max(needed, blockSize)) else {
         return (at, bad(at, at, header.segmentSize, nil, "the file ends within the group"))
@@ -148,27 +150,27 @@ struct SegmentReader: ~Copyable {
         let place = at + UInt64(position)
         if let limit, place >= limit { break }
         if let problem = try record(bytes, needed, &position, group, at, &chain, visit) {
-          // What precedes the bad record in its group is sound: keep it, it may have been acknowledged.
+          // Keep the intact records before the invalid one, because they may have been acknowledged.
           return (place == at + UInt64(GroupHeader.size) ? at : place, problem)
         }
       }
       if let limit, at + group.span > limit {
-        // The log was cut inside this group.
+        // The recorded end is inside this group.
         return (at + UInt64(position), nil)
       }
       guard position == group.length else {
-        // Its records were taken, so the end is behind them: a repair cuts nothing that was replayed.
+        // Its records were replayed, so the end is after them. A repair never truncates replayed records.
         let end = at + UInt64(position)
         return (end, bad(at, end, at + group.span, nil, "the group is longer than its records", .impossible))
       }
       at += group.span
-      // A closing mark: nothing was written after it. Not having to look for more is what makes a clean start fast.
+      // A closing mark, after which nothing was written. Not searching further makes a clean start fast.
       if group.records == 0 { break }
     }
     return (at, nil)
   }
 
-  /// Checks and visits one record; returns what is wrong with it.
+  /// Validates and visits one record. Returns its defect, or nil if it is intact.
   private func record(
     _ bytes: UnsafeRawPointer, _ count: Int, _ position: inout Int, _ group: GroupHeader, _ start: UInt64,
     _ chain: inout UInt32,
@@ -206,7 +208,7 @@ struct SegmentReader: ~Copyable {
   }
 
   private func bad(
-    _ group: UInt64, _ offset: UInt64, _ end: UInt64, _ mark: LogMark?, _ reason: String, _ nature: Nature = .torn
+    _ group: UInt64, _ offset: UInt64, _ end: UInt64, _ mark: LogMark?, _ reason: String, _ nature: DefectKind = .torn
   ) -> Bad {
     Bad(group: group, offset: offset, end: min(end, header.segmentSize), mark: mark, reason: reason, nature: nature)
   }
@@ -222,14 +224,14 @@ struct SegmentReader: ~Copyable {
     if GroupHeader.isSealed(block, at: place, scan: rules) {
       bad.reason = "the group's length and count are impossible"
       bad.nature = .impossible
-    } else if !GroupHeader.resembles(block, at: place) || isSoundInEarlierLife(block, offset) {
+    } else if !GroupHeader.resembles(block, at: place) || isValidInEarlierGeneration(block, offset) {
       bad.nature = .unwritten
     }
     return bad
   }
 
-  /// Whether the block starts a group of an earlier life of the file: what follows the end in a recycled segment.
-  private func isSoundInEarlierLife(_ block: UnsafeRawPointer, _ offset: UInt64) -> Bool {
+  /// Whether the block starts a valid group of an earlier generation, as found after the end of a recycled segment.
+  private func isValidInEarlierGeneration(_ block: UnsafeRawPointer, _ offset: UInt64) -> Bool {
     let earlier = block.u64(8)
     guard earlier < generation else { return false }
     return GroupHeader.read(
@@ -237,8 +239,8 @@ struct SegmentReader: ~Copyable {
       scan: ScanRules(header.store, earlier)) != nil
   }
 
-  /// Looks for sound group headers of this segment after a bad place. They are found by salted checksum and offset,
-  /// not by the chain, which is broken there.
+  /// Searches for valid group headers of this segment after an invalid position. They are identified by salted checksum
+  /// and offset, because the chain is broken there.
   mutating func evidence(after bad: Bad) throws(WALError) -> Evidence {
     var evidence = Evidence()
     var at = bad.end
@@ -257,15 +259,15 @@ struct SegmentReader: ~Copyable {
     return evidence
   }
 
-  /// The block to look at next: a segment that was only reserved has no bytes on disk where nothing was written, and reading
-  /// those zeros took most of a start after a crash. Asked once a window, and only when the bytes are not at hand.
+  /// The next block to examine, skipping holes. A merely preallocated segment is mostly holes, and reading their zeros
+  /// would dominate the startup after a crash. The device is queried only for offsets beyond the buffered window.
   private func next(_ offset: UInt64) -> UInt64 {
     if offset < windowOffset + UInt64(windowCount) { return offset }
     let data = min(device.nextData(file, from: offset), header.segmentSize)
     return data <= offset ? offset : data / UInt64(blockSize) * UInt64(blockSize)
   }
 
-  /// `count` bytes at `offset`, nil when the file ends before. Valid until the next call.
+  /// Returns `count` bytes at `offset`, or nil if the file is too short. Valid until the next call.
   private mutating func view(_ offset: UInt64, _ count: Int) throws(WALError) -> UnsafeRawPointer? {
     let end = offset + UInt64(count)
     if offset >= windowOffset, end <= windowOffset + UInt64(windowCount), let base = window.baseAddress {

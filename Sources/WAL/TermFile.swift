@@ -1,15 +1,16 @@
-/// What a member must still know when its log is damaged: a small file beside the segments, written when the term changes or a
-/// segment begins. A member that has never had peers records only the segment.
+/// The state that a member must retain even if its log is corrupt. It is a small file next to the segments, written
+/// when the term changes or a segment begins. A member that has never had peers records only the segment.
 ///
-/// It has the same record in two blocks, so that one write that tears, or one sector that rots, loses nothing.
+/// The record is stored in two blocks, so that one torn write or one corrupt sector loses nothing.
 package struct TermFile: Equatable, Sendable {
-  /// No vote and no acknowledgement was given in a later one.
+  /// The member has given no vote or acknowledgement in a later term.
   package var term: UInt64 = 0
-  /// The log was given up, and may have reached so far; nil once it does again.
+  /// The last entry that a discarded log may have held. Nil once the new log has caught up.
   package var promised: LogMark?
-  /// The log has a segment of this generation, or a later one: without it, the one before looks like the log's end.
+  /// The log has a segment of at least this generation. Recovery needs this to detect the loss of the newest segment,
+  /// whose predecessor would otherwise look like the log's end.
   package var generation: UInt64 = 0
-  /// Counts writes; 0: there is no file.
+  /// The number of writes. 0 means that the file does not exist.
   private var number: UInt64 = 0
 
   private static let name = "term"
@@ -25,7 +26,7 @@ package struct TermFile: Equatable, Sendable {
     guard try device.list().contains(Self.name) else { return }
     let file = try device.open(Self.name)
     defer { device.close(file) }
-    // A crash of the process alone leaves bytes and names that are visible but not durable.
+    // A process crash can leave file names and data that are visible but not yet durable.
     try device.sync(file)
     try device.syncDirectory()
     let block = UnsafeMutableRawBufferPointer.allocate(byteCount: blockSize, alignment: blockSize)
@@ -45,7 +46,7 @@ package struct TermFile: Equatable, Sendable {
     promised = bytes.u64(32) == 0 ? nil : LogMark(index: bytes.u64(32), term: bytes.u64(24))
   }
 
-  /// Durable on return. Only the first write needs room on the disk.
+  /// Writes the file durably. Only the first write allocates disk space.
   package mutating func write(to device: any LogDevice) throws(WALError) {
     let blocks = UnsafeMutableRawBufferPointer.allocate(byteCount: 2 * blockSize, alignment: blockSize)
     defer { blocks.deallocate() }
@@ -59,7 +60,7 @@ package struct TermFile: Equatable, Sendable {
       let sum = checksum(0, UnsafeRawBufferPointer(rebasing: blocks[start..<start + Self.checkedSize]))
       blocks.storeBytes(of: sum.littleEndian, toByteOffset: start + Self.checkedSize, as: UInt32.self)
     }
-    // The first one gets its name when it is whole.
+    // The first write creates the file atomically, through a rename.
     let temporary = Self.name + ".tmp"
     if !exists, try device.list().contains(temporary) { try device.remove(temporary) }
     let file = exists ? try device.open(Self.name) : try device.create(temporary)
@@ -75,13 +76,14 @@ package struct TermFile: Equatable, Sendable {
 }
 
 extension WAL {
-  /// Gives a damaged log up: the next opening begins a new one. Its segments stay as `lost-…`, in the place of earlier ones.
-  package static func putAside(on device: any LogDevice) throws(WALError) {
+  /// Discards a corrupt log, so that the next `open` creates a new one. Its segments are kept as `lost-…` files, which
+  /// replace any earlier ones.
+  package static func setAside(on device: any LogDevice) throws(WALError) {
     let names = try device.list()
-    // Spares have been segments, whose groups the new log would take for its own.
+    // Remove the spares too. They may be former segments, whose stale groups the new log would accept as its own.
     for name in names where name.hasPrefix("lost-") || spareNumber(name) != nil { try device.remove(name) }
     try device.syncDirectory()
-    // Newest first: a crash in between leaves the log's beginning.
+    // Newest first, so that a crash in between leaves a prefix of the log.
     for generation in names.compactMap(segmentGeneration).sorted(by: >) {
       try device.rename(segmentName(generation), to: "lost-" + segmentName(generation))
       try device.syncDirectory()

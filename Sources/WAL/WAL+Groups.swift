@@ -1,23 +1,23 @@
-/// Groups: from the open one to the acknowledged prefix, and over the border of a segment.
+/// Group submission, completion and acknowledgement, and segment rotation.
 extension WAL {
-  /// Closes the open group and starts its write; with nothing open it does nothing. Waits for the oldest write when as
-  /// many as allowed are in flight, and for all of them when the segment is full. Returns the number of the last group
-  /// submitted.
+  /// Retries the writes that hit a full disk, then seals the open group, if any, and starts its write. Waits for the
+  /// oldest write if the in-flight limit is reached, and for all writes if the segment is full. Returns the number of
+  /// the last group submitted.
   ///
-  /// `noSpace` is not latched: the group stays open, a later call tries again.
+  /// `noSpace` is not latched. The group stays open, and a later call retries it.
   @discardableResult
   package func submit() throws(WALError) -> UInt64 {
     owner.assertHere()
     try check()
-    try writeRefused()
+    try retryFailedWrites()
     if active.isComplete { try rotate() }
     guard !open.isEmpty else { return lastGroup }
     if UInt64(open.span) > active.room { try rotate() }
-    if !active.isFilled, pool.isReady { try changeOver() }
+    if !active.isFilled, pool.isReady { try switchToSpare() }
     while free.isEmpty { try takeCompletions(wait: true) }
     try start(open, last: state.terms.last)
     if active.needsSpare {
-      active.hasAskedForSpare = true
+      active.hasRequestedSpare = true
       do { try pool.prepare() } catch { throw latch(error) }
     }
     open = free.removeLast()
@@ -37,7 +37,7 @@ extension WAL {
       throw latch(error)
     }
     lastGroup += 1
-    noteStretch(length: sealed.bytes.count)
+    recordGroupRun(length: sealed.bytes.count)
     inFlight.append(
       GroupInFlight(
         number: lastGroup, buffer: group, offset: active.end, length: sealed.bytes.count, lastIndex: last.index))
@@ -47,13 +47,13 @@ extension WAL {
     isMarked = false
   }
 
-  /// Writes again what the disk had no room for, oldest first: until all of it is durable nothing behind it counts.
-  private func writeRefused() throws(WALError) {
-    guard inFlight.contains(where: \.isRefused) else { return }
+  /// Retries the writes that hit a full disk, oldest first. No later group is acknowledged until they are durable.
+  private func retryFailedWrites() throws(WALError) {
+    guard inFlight.contains(where: \.isRejected) else { return }
     try settle()
-    while let i = inFlight.firstIndex(where: \.isRefused) {
+    while let i = inFlight.firstIndex(where: \.isRejected) {
       let group = inFlight[i]
-      inFlight[i].isRefused = false
+      inFlight[i].isRejected = false
       inFlight[i].isDone = false
       do {
         try device.beginWrite(active.file, group.buffer.sealed, at: group.offset, slot: group.buffer.slot)
@@ -61,19 +61,19 @@ extension WAL {
         throw latch(error)
       }
       try settle()
-      if inFlight.first?.number == group.number { throw noRoom }
+      if inFlight.first?.number == group.number { throw noSpaceError }
     }
   }
 
-  private var noRoom: WALError { .noSpace(operation: "write", file: active.file.name) }
+  private var noSpaceError: WALError { .noSpace(operation: "write", file: active.file.name) }
 
-  /// Waits until the device has none of the log's writes.
+  /// Waits until every write in flight has completed, successfully or not.
   private func settle() throws(WALError) {
     while inFlight.contains(where: { !$0.isDone }) { try collect(wait: true) }
   }
 
-  /// Tells what is durable. With `wait`, and writes in flight, returns only when the durable prefix has grown; throws
-  /// `noSpace` where it cannot.
+  /// Collects completions and returns the durable prefix. With `wait` and writes in flight, it blocks until that prefix
+  /// has grown, or throws `noSpace` if it cannot grow.
   @discardableResult
   package func reap(wait: Bool) throws(WALError) -> DurablePoint {
     owner.assertHere()
@@ -84,7 +84,7 @@ extension WAL {
     return durable
   }
 
-  /// What is known to be durable without asking the device.
+  /// The durable prefix as of the last collected completion.
   package var durable: DurablePoint {
     if mutant(.acknowledgesAtSubmission) {
       let last = submittedState.terms.last
@@ -93,9 +93,10 @@ extension WAL {
     return DurablePoint(group: durableGroup, index: durableIndex, term: state.terms.term(at: durableIndex) ?? 0)
   }
 
-  /// Takes all completions that are there, with `wait` at least one; throws `noSpace` where there is none to wait for.
+  /// Collects all available completions. With `wait`, it waits for at least one, or throws `noSpace` if only writes
+  /// that hit a full disk remain.
   private func takeCompletions(wait: Bool) throws(WALError) {
-    if wait, !inFlight.isEmpty, inFlight.allSatisfy(\.isDone) { throw noRoom }
+    if wait, !inFlight.isEmpty, inFlight.allSatisfy(\.isDone) { throw noSpaceError }
     try collect(wait: wait)
   }
 
@@ -121,15 +122,15 @@ extension WAL {
     if completion.result < 0, !mutant(.goesOnAfterFailedWrite) {
       let error = WALError.failed("write", active.file.name, Int32(clamping: -completion.result))
       guard case .noSpace = error else { throw error }
-      inFlight[i].isRefused = true
+      inFlight[i].isRejected = true
       return
     }
-    // What ends a write early is a disk that has become full, or a limit: the next try tells.
+    // A short write means a full disk or a size limit. The retry reports the cause.
     guard
       completion.result == group.length || mutant(.ignoresShortWrites)
         || mutant(.goesOnAfterFailedWrite)
     else {
-      inFlight[i].isRefused = true
+      inFlight[i].isRejected = true
       return
     }
     if mutant(.acknowledgesOutOfOrder) {
@@ -139,9 +140,9 @@ extension WAL {
     advance()
   }
 
-  /// Acknowledges the contiguous prefix: a group behind one that is still in flight may be lost with it.
+  /// Acknowledges only the contiguous prefix, because a group after one that is still in flight may be lost with it.
   private func advance() {
-    while let group = inFlight.first, group.isDone, !group.isRefused {
+    while let group = inFlight.first, group.isDone, !group.isRejected {
       durableIndex = group.lastIndex
       durableGroup = group.number
       durablePosition = LogPosition(generation: active.generation, offset: group.offset + UInt64(group.length))
@@ -156,15 +157,14 @@ extension WAL {
     while !inFlight.isEmpty { try takeCompletions(wait: true) }
   }
 
-  /// Leaves a segment whose blocks were only reserved for a spare that was filled. Where the disk is too full for that, the old
-  /// one does.
-  private func changeOver() throws(WALError) {
+  /// Switches from a merely preallocated segment to a zero-filled spare. On a full disk, it stays in the old segment.
+  private func switchToSpare() throws(WALError) {
     do { try rotate() } catch {
       guard case .noSpace = error, failure == nil else { throw error }
     }
   }
 
-  /// Goes on in a new segment. All of the old one is durable then, so a segment with a successor has no torn tail.
+  /// Continues in a new segment. The old one is fully durable first, so a segment with a successor has no torn tail.
   private func rotate() throws(WALError) {
     try drain()
     assert(durablePosition == LogPosition(generation: active.generation, offset: active.end))
@@ -188,25 +188,26 @@ extension WAL {
     }
   }
 
-  /// Gives back the oldest segments that hold no entry above `index`, superseded entries included. To be called when a
-  /// checkpoint that contains everything up to `index` is durable.
+  /// Retires the oldest segments that hold no entry above `index`, including superseded entries. Call it once a
+  /// checkpoint that covers `index` is durable.
   package func recycle(through index: UInt64) throws(WALError) {
     try check()
     let count = mutant(.recyclesTooMuch) ? sealed.count : sealed.prefix { $0.maximumIndex <= index }.count
     guard count > 0 else { return }
     let segments = sealed.prefix(count).map { (name: segmentName($0.generation), isReusable: $0.isReusable) }
-    forgetStretches(through: sealed[count - 1].generation)
+    dropGroupRuns(through: sealed[count - 1].generation)
     sealed.removeFirst(count)
     do { try pool.retire(segments) } catch { throw latch(error) }
   }
 
-  /// Removes the spares: somebody else needs the room on the disk.
+  /// Removes the spares to free disk space for other files.
   package func dropSpares() throws(WALError) {
     try check()
     do { try pool.drop() } catch { throw latch(error) }
   }
 
-  /// An empty group that knows all before it to be durable: after a clean stop no damage passes for a torn tail.
+  /// Writes an empty group that records the whole log as durable. After a clean shutdown, corruption thus cannot be
+  /// mistaken for a torn tail.
   func writeClosingMark() throws(WALError) {
     guard !isMarked, inFlight.isEmpty, active.end + UInt64(blockSize) <= active.size else { return }
     let place = LogPosition(generation: active.generation, offset: active.end)

@@ -1,48 +1,51 @@
+// Opening, appending to and closing the log.
 import NeedletailThreads
 
 /// The write-ahead log: the only point where a write becomes durable.
 ///
-/// Records are gathered in an open group; `submit` closes the group and starts one durable write; up to
-/// `groupsInFlight` such writes run at once, and `reap` acknowledges the contiguous prefix of them that is done. What is
-/// queued while writes are in flight becomes the next group: there is no timer.
+/// Records accumulate in an open group. `submit` seals the group and starts one durable write. Up to `groupsInFlight`
+/// writes run concurrently, and `reap` acknowledges their contiguous completed prefix. Records appended while writes
+/// are in flight form the next group; there is no timer.
 ///
-/// The first failed write is latched: every later call throws that same error. A write that finds the disk full is no such
-/// failure: its bytes are still in memory and are written again, before anything else, when there is room.
+/// The first write error is latched: every later call throws it again. A full disk is the exception. The group's bytes
+/// are still in memory, and are rewritten before anything else once there is space.
 ///
 /// `@unchecked Sendable`: a log belongs to one thread at a time. It may be opened on one thread and handed to another
 /// before the first `submit`; from then on all calls come from that thread, `close` included.
 package final class WAL: @unchecked Sendable {
-  /// Payload bytes that metadata may have: it is repeated in every segment's first block.
+  /// The maximum size of the metadata, which is repeated in every segment's first block.
   package static let maximumMetadata = 2048
 
-  /// What opening found.
+  /// The result of recovery at `open`.
   package let recovery: RecoveryReport
   package let device: any LogDevice
   let options: WALOptions
   let pool: SegmentPool
-  // One thread at a time has all of this, and no call comes back in before another has ended: nobody need look for that at each access.
+  // Only one thread at a time uses these fields and calls are not reentrant, so run-time exclusivity checks are
+  // disabled.
   @exclusivity(unchecked) var active: ActiveSegment
   @exclusivity(unchecked) var sealed: [SealedSegment]
-  /// The state with everything appended.
+  /// The state including all appended records.
   @exclusivity(unchecked) var state: LogState
-  /// The state with everything submitted: what the header of the next segment repeats.
+  /// The state including all submitted records. The next segment's header group repeats it.
   @exclusivity(unchecked) var submittedState: LogState
-  /// The group being gathered, and the buffers at rest.
+  /// The group that is being filled. `free` has the idle buffers.
   @exclusivity(unchecked) var open: GroupBuffer
   @exclusivity(unchecked) var openMaximumIndex: UInt64 = 0
   @exclusivity(unchecked) var free: [GroupBuffer]
   /// Submitted groups that are not acknowledged, oldest first.
   @exclusivity(unchecked) var inFlight: [GroupInFlight] = []
   @exclusivity(unchecked) var lastGroup: UInt64 = 0
-  /// Everything before this place is durable.
+  /// Everything before this position is durable.
   @exclusivity(unchecked) var durablePosition: LogPosition
-  /// Invariant: `durableIndex` ≤ the index of every group in flight's log end ≤ `state.terms.lastIndex`.
+  /// Invariant: `durableIndex` ≤ the `lastIndex` of every group in flight ≤ `state.terms.lastIndex`.
   @exclusivity(unchecked) var durableIndex: UInt64
   @exclusivity(unchecked) var durableGroup: UInt64 = 0
-  /// Where this life's groups lie, oldest first, and the entry behind which they hold all.
-  @exclusivity(unchecked) var stretches: [Stretch] = []
+  /// The positions of the groups written since `open`, oldest first. They hold all entries after `lastUnreadable`.
+  @exclusivity(unchecked) var groupRuns: [GroupRun] = []
   @exclusivity(unchecked) var lastUnreadable: UInt64
-  /// Not inlined: another module would check each access at run time.
+  /// `read` can deliver only entries above this index. Not inlined, because another module would check the exclusivity
+  /// of each access at run time.
   @inline(never) package var readableAfter: UInt64 { lastUnreadable }
   /// Whether the last thing written is a closing mark.
   @exclusivity(unchecked) var isMarked = false
@@ -58,10 +61,10 @@ package final class WAL: @unchecked Sendable {
     var length: Int
     /// The last entry of the log after this group, lowered when later records supersede it.
     var lastIndex: UInt64
-    /// Whether the device is done with it,
+    /// Whether the write has completed, successfully or not.
     var isDone = false
-    /// and had no room: the same bytes must be written again.
-    var isRefused = false
+    /// The write hit a full disk, and the same bytes must be written again.
+    var isRejected = false
   }
 
   init(
@@ -89,11 +92,11 @@ package final class WAL: @unchecked Sendable {
 
   deinit { release() }
 
-  /// Opens the log in `directory`, which is made when missing, and replays what it holds, in log order. On return all
-  /// of it is durable and a new segment has begun.
+  /// Opens the log in `directory`, which is created if missing, and replays its records in order. On return, all of
+  /// them are durable and a new segment has begun, unless the disk is full.
   ///
-  /// Errors: `corrupt` or `missingSegment` when acknowledged records are damaged; a torn tail is no error but reported
-  /// in `recovery`. An error thrown by `replay` becomes `replayRefused` unless it is a `WALError`.
+  /// Throws `corrupt` or `missingSegment` if acknowledged records are lost. A torn tail is not an error, and is
+  /// reported in `recovery`. An error thrown by `replay` becomes `replayRefused` unless it is a `WALError`.
   package static func open(
     directory: String, options: WALOptions = WALOptions(), replay: (RecoveredRecord) throws -> Void
   ) throws(WALError) -> WAL {
@@ -102,7 +105,7 @@ package final class WAL: @unchecked Sendable {
       device: try FileLogDevice(directory: directory, options: options), options: options, replay: replay)
   }
 
-  /// The same over any device.
+  /// Opens the log on any device.
   package static func open(
     device: any LogDevice, options: WALOptions, replay: (RecoveredRecord) throws -> Void
   ) throws(WALError) -> WAL {
@@ -128,7 +131,7 @@ package final class WAL: @unchecked Sendable {
     do {
       active = try ActiveSegment.make(device, pool, header, recovery.state, begun: &begun)
     } catch {
-      // What the log holds is good without another segment: the next `submit` tries again.
+      // The recovered log is usable without a new segment. The next `submit` retries creating it.
       guard case .noSpace = error, !begun, let last = recovery.takeLast() else { throw error }
       active = try .complete(device, last, end: found.predecessor.offset, chain: found.chain)
     }
@@ -143,15 +146,15 @@ package final class WAL: @unchecked Sendable {
     return wal
   }
 
-  // MARK: What the log knows
+  // MARK: State
 
-  /// How groups reach the disk, in words for the log line.
+  /// Describes the I/O method for the server's log.
   package var summary: String { device.summary }
-  /// An eventfd that is signalled when `reap` may have news. The log never reads it: watch it for edges.
+  /// An eventfd that is signalled when `reap` may make progress. The log never reads it, so poll it edge-triggered.
   package var completionDescriptor: Int32 { device.completionDescriptor }
   /// The last appended entry.
   package var last: LogMark { state.terms.last }
-  /// The term of an entry of the present log, appended ones included; nil outside, 0 when unknown.
+  /// The term of an entry, including unsubmitted ones. Nil if `index` is outside the log, and 0 if the term is unknown.
   package func term(at index: UInt64) -> UInt64? { state.terms.term(at: index) }
   /// Groups submitted and not yet acknowledged.
   package var groupsInFlight: Int { inFlight.count }
@@ -159,24 +162,24 @@ package final class WAL: @unchecked Sendable {
   package var canSubmit: Bool { !free.isEmpty }
   /// Whether records wait for `submit`.
   package var hasOpenGroup: Bool { !open.isEmpty }
-  /// Where the durable prefix of the log ends. A group that is submitted now knows it, so that once that group is durable
-  /// too, damage before this place is told from a torn tail.
+  /// The end of the durable prefix. The next submitted group records it. Once that group is durable too, corruption
+  /// before this position can be distinguished from a torn tail.
   package var durableEnd: LogPosition { durablePosition }
   /// The largest payload an entry may have.
   package var maximumPayload: Int {
     options.segmentSize - blockSize - closingReserve - GroupHeader.size - RecordHeader.size - 8
   }
-  /// Whether the disk had no room for a write or a segment. `submit` tries again, and throws `noSpace` while it is so.
-  package var isFull: Bool { active.isComplete || inFlight.contains { $0.isRefused } }
+  /// Whether a write or a new segment hit a full disk. `submit` retries, and throws `noSpace` while the disk is full.
+  package var isFull: Bool { active.isComplete || inFlight.contains { $0.isRejected } }
   /// Segments of the log, the active one included.
   package var segmentCount: Int { sealed.count + 1 }
-  /// What they may take of the disk.
+  /// An upper bound on the segments' disk usage.
   package var segmentBytes: Int { segmentCount * options.segmentSize }
 
   // MARK: Appending
 
-  /// Adds an entry to the open group, copying the bytes; all entries at or above `index` are superseded. Returns the
-  /// number of the group it goes with. When the group is full it is submitted first, which may wait.
+  /// Copies an entry into the open group, superseding all entries at or above `index`. Returns the number of its group.
+  /// If the open group is full, it is submitted first, which may block.
   @discardableResult
   package func append(index: UInt64, term: UInt64, payload: UnsafeRawBufferPointer) throws(WALError) -> UInt64 {
     try check()
@@ -191,8 +194,8 @@ package final class WAL: @unchecked Sendable {
     return group
   }
 
-  /// Adds Raft's hard state. Whether it must be durable before going on is the caller's to know: a change of term or
-  /// vote must, a commit index alone rides with the next group.
+  /// Adds Raft's hard state. The caller decides whether to wait for durability: a new term or vote requires it, while a
+  /// new commit index can go out with the next group.
   @discardableResult
   package func append(_ hardState: HardState) throws(WALError) -> UInt64 {
     try check()
@@ -203,7 +206,7 @@ package final class WAL: @unchecked Sendable {
     return group
   }
 
-  /// Adds the mark of a durable snapshot. If the log does not hold that very entry, it restarts after it.
+  /// Adds the marker of a durable snapshot. Unless the log holds exactly that entry, the log restarts after it.
   @discardableResult
   package func append(snapshot mark: LogMark) throws(WALError) -> UInt64 {
     try check()
@@ -216,7 +219,7 @@ package final class WAL: @unchecked Sendable {
     return group
   }
 
-  /// Adds the caller's metadata (ids), at most `maximumMetadata` bytes; it replaces what was there.
+  /// Adds the caller's metadata (IDs), at most `maximumMetadata` bytes. It replaces any earlier metadata.
   @discardableResult
   package func append(metadata: [UInt8]) throws(WALError) -> UInt64 {
     try check()
@@ -236,7 +239,7 @@ package final class WAL: @unchecked Sendable {
     return lastGroup + 1
   }
 
-  /// Entries from `index` on are no longer what earlier groups made durable.
+  /// The entries from `index` on were superseded, so earlier groups no longer make those indexes durable.
   private func supersede(from index: UInt64) {
     let kept = index - min(index, 1)
     durableIndex = min(durableIndex, kept)
@@ -252,15 +255,15 @@ package final class WAL: @unchecked Sendable {
     do { try pool.check() } catch { throw latch(error) }
   }
 
-  /// Remembers the first error for good.
+  /// Latches the first error, and returns it from then on.
   func latch(_ error: WALError) -> WALError {
     if let failure { return failure }
     failure = error
     return error
   }
 
-  /// Submits what is open, waits for everything in flight and writes a mark that says so. Errors are latched as ever;
-  /// `failure` tells. After it every call throws.
+  /// Submits the open group, waits for all writes and writes the closing mark. Errors are latched in `failure` instead
+  /// of thrown. Every later call throws.
   package func close() {
     guard !isClosed else { return }
     if failure == nil { try? finish() }
@@ -278,7 +281,8 @@ package final class WAL: @unchecked Sendable {
     guard !isClosed else { return }
     isClosed = true
     pool.stop()
-    // The kernel still reads from the buffers of writes in flight.
+    // Wait for the writes in flight, because the kernel still reads from their buffers. If waiting fails, leak the
+    // buffers.
     do {
       while !inFlight.allSatisfy(\.isDone) {
         guard let completion = try device.takeCompletion(wait: true) else { break }

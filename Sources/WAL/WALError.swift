@@ -1,18 +1,18 @@
-/// What can go wrong in the log. A failed write, sync or segment switch is latched: every later call throws the very
-/// same error, because after one failed sync nobody knows what the disk holds.
+/// The log's errors. A failed write, sync or segment switch is latched, because the contents of the disk are then
+/// unknown. Every later call throws the same error. A group write that hits a full disk is not latched.
 package enum WALError: Error, Sendable, Equatable {
   /// A system call failed; `code` is errno.
   case system(operation: String, file: String, code: Int32)
-  /// The file system is full, the file too large for the process's limit, or all descriptors are taken: what was asked for may
-  /// be tried again.
+  /// The file system is full, the file size limit is reached, or no file descriptor is free. The operation may be
+  /// retried.
   case noSpace(operation: String, file: String, code: Int32 = 28)
-  /// A write wrote less than asked: not durable.
+  /// A write was short, so its data is not durable.
   case shortWrite(file: String, offset: UInt64, wanted: Int, written: Int)
-  /// A record that was acknowledged cannot be read any more.
+  /// An acknowledged record is unreadable.
   case corrupt(WALCorruption)
   /// Segment `generation` is absent although segment `successor` follows it.
   case missingSegment(generation: UInt64, successor: UInt64)
-  /// There is no log where there must be one.
+  /// The log must exist, but has no segments.
   case missing
   /// The newest segment is absent.
   case endMissing(generation: UInt64)
@@ -22,45 +22,45 @@ package enum WALError: Error, Sendable, Equatable {
   case unsupportedVersion(file: String, version: UInt32)
   /// A segment of another store.
   case foreignSegment(file: String)
-  /// The record fits no segment.
+  /// The record is too large for a segment.
   case recordTooLarge(length: Int, limit: Int)
-  /// Entry indexes must follow each other or go back (which supersedes).
+  /// An entry's index must follow the last one or supersede an existing entry.
   case indexGap(last: UInt64, index: UInt64)
   case invalidOptions(String)
-  /// The path asked for is refused here.
+  /// The requested I/O method is unavailable on this system.
   case unavailable(path: String, code: Int32)
-  /// The helper thread was not started.
+  /// The helper thread could not be started.
   case threadRefused(Int32)
-  /// The caller's replay refused a recovered record.
+  /// The caller's replay callback rejected a recovered record.
   case replayRefused(String)
   case closed
 }
 
-/// Where a log is corrupt, and what is known of the entries concerned.
+/// The location of corruption in a log, and what is known about the affected entries.
 package struct WALCorruption: Sendable, Equatable {
   package var file: String
   package var offset: UInt64
-  /// The entry at the bad place: from its own header where that survived, else the one expected there.
+  /// The index of the corrupt entry, from its header if that survived. Otherwise the expected index.
   package var index: UInt64
   /// 0 when the record's header did not survive.
   package var term: UInt64
-  /// The last entry the log is known to have held: in a cluster the member must not act as if it held less.
+  /// The last entry that the log is known to have held. A cluster member must not act as if it had held fewer.
   package var lastIndex: UInt64
   package var lastTerm: UInt64
   package var reason: String
-  /// Where the log ended, if sound groups behind the damage show that.
+  /// The log's last entry, if intact groups after the corruption prove it.
   package var end: LogMark?
 }
 
 extension WALError {
   /// The error of a failed system call; `code` is errno, positive.
   package static func failed(_ operation: String, _ file: String, _ code: Int32) -> WALError {
-    passingCodes.contains(code)
+    transientCodes.contains(code)
       ? .noSpace(operation: operation, file: file, code: code) : .system(operation: operation, file: file, code: code)
   }
 
   /// ENOSPC, EDQUOT, EFBIG, ENFILE, EMFILE.
-  private static let passingCodes: [Int32] = [28, 122, 27, 23, 24]
+  private static let transientCodes: [Int32] = [28, 122, 27, 23, 24]
 }
 
 extension WALError: CustomStringConvertible {

@@ -1,8 +1,9 @@
+// The options of a log, and the ID of its store.
 import CNeedletail
 
-/// How a log is laid out and written.
+/// The layout and I/O options of a log.
 package struct WALOptions: Sendable {
-  /// The way group writes reach the disk.
+  /// The I/O method for group writes.
   package enum Path: String, Sendable, CaseIterable {
     /// io_uring where the kernel allows it, else pwritev2.
     case auto
@@ -11,37 +12,38 @@ package struct WALOptions: Sendable {
   }
 
   package var path: Path = .auto
-  /// O_DIRECT where the file system takes it; else (and with false) through the page cache.
+  /// Uses O_DIRECT if the file system supports it. Otherwise, writes go through the page cache.
   package var direct = true
-  /// Bytes of a segment; a multiple of 4096 from 16 KiB to 1 GiB. Existing segments keep theirs.
+  /// The segment size in bytes: a multiple of 4096 from 16 KiB to 1 GiB. Existing segments keep their size.
   package var segmentSize = 64 << 20
-  /// A group is closed when it holds this many bytes; one larger record is allowed. A multiple of 4096.
+  /// The maximum group size in bytes, a multiple of 4096. A single record may exceed it.
   package var groupSize = 1 << 20
-  /// Group writes in flight at most, 1…64. The pwritev2 path has one.
+  /// The maximum number of group writes in flight, 1…64. With pwritev2 there is only one.
   package var groupsInFlight = 4
-  /// Segments filled ahead of need, 0…16. With 0 none is kept for another life either.
+  /// 0…16. With 0, no spare is filled and no retired segment is kept. Otherwise one spare is filled in advance, and
+  /// `sparesMax` limits the number kept.
   package var spareSegments = 1
-  /// Fill and retire segments on a helper thread. Without it both happen in the calls that need them.
+  /// Fills and retires segments on a helper thread. Otherwise both happen synchronously in the calls that need them.
   package var background = true
-  /// Identity of the store whose log this is; drawn at random for a new log when nil, compared when given.
+  /// The ID of the store that owns the log. If set, segments must match it. If nil, a new log gets a random ID.
   package var storeID: StoreID?
-  /// Entries up to this one are durable elsewhere: whole segments of them are neither read nor replayed on opening, so that a
-  /// start takes as long as the rest. Damage in them does not matter any more. 0: everything is read.
+  /// Entries up to this index are durable elsewhere. Segments that hold only such entries are not read on open, so they
+  /// add no startup time and corruption in them is harmless. With 0, everything is read.
   package var appliedIndex: UInt64 = 0
-  /// The log is known to exist: where it is missing it was lost, and no new one begins.
+  /// The log is known to exist. If it is missing, `open` fails instead of creating a new one.
   package var mustExist = false
   /// The log is known to have had a segment of this generation.
   package var generationMin: UInt64 = 0
-  /// Where a log is corrupt, cut it there instead of refusing to open: acknowledged records are lost. What follows the
-  /// place is kept under other names. For a repair that an operator asked for, never by default.
+  /// Truncates a corrupt log at the corruption instead of failing to open it, which loses acknowledged records. The
+  /// removed data is kept under other names. Only for a repair that an operator requested.
   package var repairs = false
 
   package init() {}
 
   static let segmentSizeMax: UInt64 = 1 << 30
 
-  /// Retired segments wait for another life, so that a log that is written all the time fills none: as many as one
-  /// checkpoint gives back, with those that the log needs while the next one runs.
+  /// Retired segments are kept for reuse, so that a continuously written log never has to zero-fill one. The limit
+  /// covers the segments that one checkpoint frees, and those that the log needs during the next.
   var sparesMax: Int { spareSegments == 0 ? 0 : max(spareSegments, 8) }
 
   func validate() throws(WALError) {

@@ -149,7 +149,7 @@ import Testing
     #expect(try fixture.entries(fixture.store.log) == 1)
     var hops = 0
     let fields = try withBytes([7], []) { (key, _) throws(MVCCError) in
-      try fixture.store.pastGet(view, key: key, revision: 20, hops: &hops)
+      try fixture.store.historicalGet(view, key: key, revision: 20, hops: &hops)
     }
     #expect(fields?.modRevision == 20)
   }

@@ -86,14 +86,14 @@ import Testing
   @Test func answersOverTheBoundAreRefused() throws {
     let fixture = try Fixture()
     for i in 0..<20 { _ = try fixture.put([UInt8(i + 1)], Bytes(repeating: 0, count: 1000)) }
-    let store = try Store.open(fixture.database, identity: Fixture.identity, answerLimit: 10_000)
+    let store = try Store.open(fixture.database, identity: Fixture.identity, responseLimit: 10_000)
     let view = fixture.reader.pin()
     defer { fixture.reader.unpin() }
     var out = OutBuffer()
     defer { out.free() }
     out.append(byte: 9)
     for target in [SortTarget.key, .mod] {
-      #expect(throws: MVCCError.answerTooLarge(limit: 10_000)) {
+      #expect(throws: MVCCError.responseTooLarge(limit: 10_000)) {
         try withBytes([0], [0]) { (key, end) throws(MVCCError) in
           var query = RangeQuery(key: key, rangeEnd: end)
           query.target = target

@@ -80,7 +80,7 @@ extension Fixture {
 
   /// One revision's changes, some rows at a time.
   func changesInParts(_ spec: WindowSpec, of main: UInt64, rowsMax: Int) throws -> [WatchedEvent] {
-    let snapshot = HeldSnapshot(try database.makeReader())
+    let snapshot = PinnedSnapshot(try database.makeReader())
     var out = OutBuffer()
     defer { out.free() }
     var place: UInt32? = 0

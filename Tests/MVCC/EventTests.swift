@@ -129,7 +129,7 @@ import Testing
     fixture.writer.capture = EventCapture(bytesMax: 100)
     _ = try fixture.put([97], Bytes(repeating: 1, count: 200))
     _ = try fixture.put([97], [1])
-    #expect(fixture.writer.capture?.isOverflown == true)
+    #expect(fixture.writer.capture?.hasOverflowed == true)
     let none = fixture.writer.capture?.take(after: 1, through: 3)
     #expect(none == nil)
     _ = try fixture.put([98], [2])

@@ -4,12 +4,12 @@ import NeedletailMVCC
 import Testing
 
 @Suite struct HistoryTests {
-  private func pastGet(_ fixture: Fixture, _ key: Bytes, _ revision: UInt64) throws -> (mod: UInt64?, hops: Int) {
+  private func historicalGet(_ fixture: Fixture, _ key: Bytes, _ revision: UInt64) throws -> (mod: UInt64?, hops: Int) {
     let view = fixture.reader.pin()
     defer { fixture.reader.unpin() }
     var hops = 0
     let fields = try withBytes(key, []) { (key, _) throws(MVCCError) in
-      try fixture.store.pastGet(view, key: key, revision: revision, hops: &hops)
+      try fixture.store.historicalGet(view, key: key, revision: revision, hops: &hops)
     }
     return (fields?.modRevision, hops)
   }
@@ -28,13 +28,13 @@ import Testing
     var revisions = (0..<3000).map { _ in UInt64.random(in: 2...60_001, using: &generator) }
     revisions += [2, 3, 5, 6, 60_000, 60_001] + (1...15).map { UInt64(1 << $0) }
     for revision in revisions {
-      let (mod, hops) = try pastGet(fixture, key, revision)
+      let (mod, hops) = try historicalGet(fixture, key, revision)
       #expect(mod == revision)
       most = max(most, hops)
       if hops > 23 { Issue.record("\(hops) hops to revision \(revision)") }
     }
     #expect(most >= 8, "links that never need a hop would mean that the counter does not count")
-    #expect(try pastGet(fixture, key, 1).mod == nil)
+    #expect(try historicalGet(fixture, key, 1).mod == nil)
     #expect(try fixture.get(key, revision: 777)?.value == Bytes("775".utf8))
   }
 
@@ -51,7 +51,7 @@ import Testing
     }
     // Revision 2 creates, 3 deletes, 4 creates, …
     for revision in UInt64(2)...UInt64(2 * rounds + 1) where revision % 7 == 0 || revision < 40 {
-      let (mod, hops) = try pastGet(fixture, key, revision)
+      let (mod, hops) = try historicalGet(fixture, key, revision)
       #expect(mod == (revision % 2 == 0 ? revision : nil))
       #expect(hops <= 21)
     }

@@ -12,7 +12,7 @@ import Testing
     return try fixture.database.write { batch in
       try fixture.writer.begin(batch)
       try edit(batch, &out)
-      let hadTooMuch = try batch.relieve()
+      let hadTooMuch = try batch.spillIfNeeded()
       fixture.writer.finish(batch, appliedIndex: 1, appliedTerm: 7)
       return !hadTooMuch
     }

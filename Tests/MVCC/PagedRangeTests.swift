@@ -64,7 +64,7 @@ import Testing
     reads.inlineRecords = 50
     let store = try Store.open(fixture.database, identity: Fixture.identity, inlineLimit: 1 << 20, reads: reads)
     var spec = RangeSpec(key: key(0), end: Bytes("l".utf8), limit: 10, revision: revision)
-    #expect(throws: MVCCError.tooMuchToRead(limit: 50)) { try range(store, fixture, spec) }
+    #expect(throws: MVCCError.scanLimitExceeded(limit: 50)) { try range(store, fixture, spec) }
     let reader = try fixture.database.makeReader()
     try withBytes(spec.key, spec.end) { (key, end) throws(MVCCError) in
       var query = RangeQuery(key: key, rangeEnd: end)
@@ -78,7 +78,7 @@ import Testing
     }
     store.pageCounts.willInstall(appliedIndex: fixture.index)
     spec.key = key(10)
-    #expect(throws: MVCCError.tooMuchToRead(limit: 50)) { try range(store, fixture, spec) }
+    #expect(throws: MVCCError.scanLimitExceeded(limit: 50)) { try range(store, fixture, spec) }
   }
 
   /// The first values are large and the rest tiny, so only a projection finds this range too large.
@@ -88,7 +88,9 @@ import Testing
     let store = try Store.open(fixture.database, identity: Fixture.identity, inlineLimit: 64 << 10)
     var spec = RangeSpec(key: key(0), end: [0])
     #expect(try range(store, fixture, spec).kvs.count == 200)
-    #expect(throws: MVCCError.answerTooLarge(limit: 64 << 10)) { try range(store, fixture, spec, prefersStream: true) }
+    #expect(throws: MVCCError.responseTooLarge(limit: 64 << 10)) {
+      try range(store, fixture, spec, prefersStream: true)
+    }
     spec.limit = 50
     #expect(try range(store, fixture, spec, prefersStream: true).kvs.count == 50)
   }

@@ -124,7 +124,7 @@ import Testing
     let txn = transaction.transaction(
       TxnSpec(success: [OperationSpec](repeating: .range(RangeSpec(key: [0], end: [0], minMod: 1_000)), count: 1)))
     out.removeAll()
-    #expect(throws: MVCCError.tooMuchToRead(limit: 100)) {
+    #expect(throws: MVCCError.scanLimitExceeded(limit: 100)) {
       _ = try store.readTransaction(view, txn, term: 7, .inline(bytesMax: .max), into: &out)
     }
     #expect(out.count == 0)
@@ -140,18 +140,18 @@ import Testing
 
   /// Each looks at more than 200 keys, or answers with more than 5,000 bytes.
   private static let large: [(TxnSpec, MVCCError)] = [
-    (TxnSpec(compares: [CompareSpec(key: [0], end: [0], relation: 1)], success: [put]), .tooMuchToRead(limit: 200)),
-    (TxnSpec(success: [put, .range(RangeSpec(key: [0], end: [0], minMod: 1_000))]), .tooMuchToRead(limit: 200)),
+    (TxnSpec(compares: [CompareSpec(key: [0], end: [0], relation: 1)], success: [put]), .scanLimitExceeded(limit: 200)),
+    (TxnSpec(success: [put, .range(RangeSpec(key: [0], end: [0], minMod: 1_000))]), .scanLimitExceeded(limit: 200)),
     (
       TxnSpec(success: [put, .range(RangeSpec(key: [0], end: [0], revision: 290, countOnly: true))]),
-      .tooMuchToRead(limit: 200)
+      .scanLimitExceeded(limit: 200)
     ),
     (
       TxnSpec(success: [
         put, .txn(TxnSpec(success: [OperationSpec](repeating: .range(part), count: 2))),
-      ]), .tooMuchToRead(limit: 200)
+      ]), .scanLimitExceeded(limit: 200)
     ),
-    (TxnSpec(success: [put, .range(RangeSpec(key: [0], end: [0], limit: 90))]), .answerTooLarge(limit: 5_000)),
+    (TxnSpec(success: [put, .range(RangeSpec(key: [0], end: [0], limit: 90))]), .responseTooLarge(limit: 5_000)),
     (TxnSpec(success: [put, .delete(DeleteSpec(key: [0], end: [0], prevKV: true))]), .deletedTooLarge(limit: 5_000)),
   ]
 
@@ -161,7 +161,7 @@ import Testing
     let fixture = try Fixture()
     for i in 0..<300 { _ = try fixture.put(Bytes("key\(i)".utf8), Bytes(repeating: 7, count: 50)) }
     var limits = ReadLimits()
-    (limits.appliedRecords, limits.wholeAnswerBytes) = (200, 5_000)
+    (limits.appliedRecords, limits.bufferedResponseBytes) = (200, 5_000)
     let store = try Store.open(fixture.database, identity: Fixture.identity, reads: limits)
     let writer = StoreWriter(store)
     let arena = Arena()

@@ -137,7 +137,7 @@ import Testing
   @Test func anAnswerOverTheBoundIsAnErrorAndTheChangesStand() throws {
     let fixture = try Fixture()
     for i in 0..<20 { _ = try fixture.put([UInt8(i + 1)], Bytes(repeating: 0, count: 1000)) }
-    let store = try Store.open(fixture.database, identity: Fixture.identity, answerLimit: 10_000)
+    let store = try Store.open(fixture.database, identity: Fixture.identity, responseLimit: 10_000)
     let writer = StoreWriter(store)
     writer.rules = .version2
     let arena = Arena()
@@ -147,7 +147,7 @@ import Testing
     defer { out.free() }
     try fixture.database.write { batch in
       try writer.begin(batch)
-      #expect(throws: MVCCError.answerTooLarge(limit: 10_000)) {
+      #expect(throws: MVCCError.responseTooLarge(limit: 10_000)) {
         try writer.transaction(batch, transaction, term: 7, into: &out)
       }
       writer.finish(batch, appliedIndex: 99, appliedTerm: 7)

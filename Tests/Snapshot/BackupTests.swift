@@ -365,7 +365,7 @@ struct BackupTests {
     let part = try AtomicFile(path)
     let bytes: [UInt8] = [1, 2, 3]
     try bytes.withUnsafeBytes { try part.write($0) }
-    part.keepPart()
+    part.keepPartialFile()
     var calls = FileCalls()
     calls.open = { _, _ in
       errno = EMFILE

@@ -75,7 +75,7 @@ struct FormatTests {
     return failure { () throws(SnapshotError) in try SnapshotReader(path).verify() }
   }
 
-  private func isDamage(_ error: SnapshotError?) -> Bool {
+  private func isCorruption(_ error: SnapshotError?) -> Bool {
     switch error {
     case .damaged, .notASnapshot, .unsupportedVersion: true
     default: false
@@ -93,10 +93,10 @@ struct FormatTests {
         var damaged = whole
         damaged[at] ^= mask
         let error = try verify(damaged, path)
-        #expect(isDamage(error), "byte \(at) ^ \(mask): \(String(describing: error))")
+        #expect(isCorruption(error), "byte \(at) ^ \(mask): \(String(describing: error))")
       }
       let error = try verify(Array(whole[..<at]), path)
-      #expect(isDamage(error), "cut at \(at): \(String(describing: error))")
+      #expect(isCorruption(error), "cut at \(at): \(String(describing: error))")
     }
     #expect(try verify(whole + [0], path) == .damaged(.trailingBytes, offset: UInt64(whole.count)))
   }
@@ -122,17 +122,17 @@ struct FormatTests {
     #expect(try verify(swapped.reduce([], +), path) == .damaged(.frameHeader, offset: UInt64(pieces[0].count)))
     var missing = pieces
     missing.remove(at: 2)
-    #expect(isDamage(try verify(missing.reduce([], +), path)))
+    #expect(isCorruption(try verify(missing.reduce([], +), path)))
     var twice = pieces
     twice.insert(pieces[1], at: 2)
-    #expect(isDamage(try verify(twice.reduce([], +), path)))
+    #expect(isCorruption(try verify(twice.reduce([], +), path)))
     // A frame of another snapshot of the same data, in its right place.
     let other = try SnapshotStream(database)
     var others: [[UInt8]] = []
     while let piece = try other.next() { others.append([UInt8](piece)) }
     var mixed = pieces
     mixed[2] = others[2]
-    #expect(isDamage(try verify(mixed.reduce([], +), path)))
+    #expect(isCorruption(try verify(mixed.reduce([], +), path)))
     mixed = pieces
     mixed[pieces.count - 1] = others[pieces.count - 1]
     #expect(
@@ -152,7 +152,7 @@ struct FormatTests {
     let crc = bytes.withUnsafeBytes { checksum($0[..<(size - 4)]) }
     bytes.withUnsafeMutableBytes { $0.put(crc, size - 4) }
     let error = try verify(bytes, directory.file("damaged"))
-    #expect(isDamage(error), "seed \(seed): \(String(describing: error))")
+    #expect(isCorruption(error), "seed \(seed): \(String(describing: error))")
   }
 
   /// A file of these frames of records, every checksum right.
@@ -185,8 +185,8 @@ struct FormatTests {
   }
 
   private func record(_ tree: Int, _ key: [UInt8], _ value: [UInt8], valueLength: Int? = nil) -> [UInt8] {
-    var head = [UInt8](repeating: 0, count: RecordHead.size())
-    let made = RecordHead(tree: tree, keyLength: key.count, valueLength: valueLength ?? value.count)
+    var head = [UInt8](repeating: 0, count: SnapshotRecordHeader.size())
+    let made = SnapshotRecordHeader(tree: tree, keyLength: key.count, valueLength: valueLength ?? value.count)
     head.withUnsafeMutableBytes { made.encode(into: $0) }
     return head + key + value
   }
@@ -215,15 +215,15 @@ struct FormatTests {
     ]
     for (what, raw) in wrong {
       let error = try verify(forge(header, [(raw, 0, 3)]), path)
-      #expect(isDamage(error), "\(what): \(String(describing: error))")
+      #expect(isCorruption(error), "\(what): \(String(describing: error))")
     }
-    #expect(isDamage(try verify(forge(header, [(good, 0, 2)]), path)), "records miscounted")
-    #expect(isDamage(try verify(forge(header, [(good, 9, 3)]), path)), "the first record elsewhere")
-    #expect(isDamage(try verify(forge(header, [(good, 0, 3)], entries: 4), path)), "totals")
-    #expect(isDamage(try verify(forge(header, []), path)), "no records at all")
+    #expect(isCorruption(try verify(forge(header, [(good, 0, 2)]), path)), "records miscounted")
+    #expect(isCorruption(try verify(forge(header, [(good, 9, 3)]), path)), "the first record elsewhere")
+    #expect(isCorruption(try verify(forge(header, [(good, 0, 3)], entries: 4), path)), "totals")
+    #expect(isCorruption(try verify(forge(header, []), path)), "no records at all")
     // Only the last frame may be short.
     let split = [(Array(good[..<9]), UInt32(0), UInt32(1)), (Array(good[9...]), UInt32(0), UInt32(2))]
-    #expect(isDamage(try verify(forge(header, split), path)), "two short frames")
+    #expect(isCorruption(try verify(forge(header, split), path)), "two short frames")
   }
 
   @Test func noSnapshot() throws {

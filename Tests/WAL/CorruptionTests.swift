@@ -168,7 +168,7 @@ import Testing
     options.groupSize = 8 << 10
     for (clean, holes) in [(true, false), (false, true), (false, false)] {
       let device = SimulatedLogDevice()
-      device.tellsHoles = holes
+      device.reportsHoles = holes
       let wal = try WAL.open(device: device, options: options) { _ in }
       try wal.append(Entry(index: 1, term: 1, payload: [1]))
       try wal.submit()

@@ -111,14 +111,14 @@ import Testing
       let random = SharedRandom(seed ^ 0xF011)
       try driver.open()
       for _ in 0..<150 {
-        if random.chance(20) { device.refusesWrites.toggle() }
+        if random.chance(20) { device.rejectsWrites.toggle() }
         do { try driver.step() } catch WALError.noSpace { refusals += 1 }
         guard random.chance(10) else { continue }
         let found = try replay(device.crashImage { _ in random.chance(50) }, smallOptions())
         #expect(driver.model.prefix(of: found.log, last: found.report.last) != nil, "seed \(seed): \(found.report)")
       }
       let wal = try #require(driver.wal)
-      device.refusesWrites = false
+      device.rejectsWrites = false
       try wal.submit()
       while wal.groupsInFlight > 0 { try driver.reap(wal, wait: true) }
       #expect(!wal.isFull && wal.failure == nil && wal.durable.index == driver.model.last.index)
@@ -131,7 +131,7 @@ import Testing
 
   /// What a killed process left is read on a disk without room for another segment, and goes on when there is room. Crashes
   /// meanwhile change nothing.
-  @Test(arguments: [false, true]) func startsOnAFullDisk(_ refusesWrites: Bool) throws {
+  @Test(arguments: [false, true]) func startsOnAFullDisk(_ rejectsWrites: Bool) throws {
     var options = smallOptions()
     options.spareSegments = 0
     for seed in 1...20 as ClosedRange<UInt64> {
@@ -142,8 +142,8 @@ import Testing
       let random = SharedRandom(seed)
       let device = driver.device.crashImage { _ in random.chance(50) }
       let expected = try replay(device.crashImage { _ in true }, options)
-      device.refusesWrites = refusesWrites
-      device.capacity = refusesWrites ? .max : 0
+      device.rejectsWrites = rejectsWrites
+      device.capacity = rejectsWrites ? .max : 0
       for _ in 0..<2 {
         var log = Collected()
         let wal = try WAL.open(device: device, options: options) { log.take($0) }
@@ -152,7 +152,7 @@ import Testing
         #expect(wal.failure == nil)
         wal.close()
         let image = device.crashImage { _ in random.chance(50) }
-        image.refusesWrites = false
+        image.rejectsWrites = false
         #expect(try replay(image, options).log == expected.log, "seed \(seed)")
       }
       var log = Collected()
@@ -161,7 +161,7 @@ import Testing
       log.take(next)
       try wal.append(next)
       #expect(throws: WALError.self) { try wal.submit() }
-      device.refusesWrites = false
+      device.rejectsWrites = false
       device.capacity = .max
       try wal.submit()
       #expect(try wal.reap(wait: true).index == next.index && !wal.isFull)

@@ -1,11 +1,11 @@
-// What the v2 API reads.
+// The read side of the v2 API.
 import NeedletailBackend
 import NeedletailBytes
 
 package struct V2Query: Sendable {
   package var path: V2Path
   package var isRecursive = false
-  /// What is left of a key's time is counted from here.
+  /// The time from which remaining TTLs are computed.
   package var now_ns: Int64
 
   package init(_ path: V2Path, isRecursive: Bool = false, now_ns: Int64) {
@@ -20,10 +20,11 @@ extension Store {
     V2View(tree: view.tree(named: V2Row.treeName).map { view.tree($0) })
   }
 
-  /// Appends the answer to a get. Throws `tooMuchToRead` where a directory has more than `nodesMax` nodes, and
+  /// Appends the response to a get. Throws `scanLimitExceeded` if the listing has more than `nodesMax` nodes, and
   /// `answerTooLarge` beyond about `bytesMax`.
   package func getV2(
-    _ view: SnapshotView, _ query: V2Query, nodesMax: Int, bytesMax: Int = .max, goesOn: @escaping GoesOn = { true },
+    _ view: SnapshotView, _ query: V2Query, nodesMax: Int, bytesMax: Int = .max,
+    goesOn: @escaping ContinuationCheck = { true },
     into out: inout OutBuffer
   ) throws(MVCCError) {
     let v2 = v2(view)
@@ -31,8 +32,8 @@ extension Store {
       let node = try v2.existing(query.path)
       var listing = V2Listing(
         view: v2, isRecursive: query.isRecursive, now_ns: query.now_ns, nodesLeft: nodesMax, nodesMax: nodesMax,
-        bytesMax: min(bytesMax, wholeAnswerLimit), goesOn: goesOn)
-      V2Answer(status: 200, index: try v2.index).append(to: &out)
+        bytesMax: min(bytesMax, bufferedResponseLimit), goesOn: goesOn)
+      V2ResponseHeader(status: 200, index: try v2.index).append(to: &out)
       out.append("{\"action\":\"get\",\"node\":")
       try listing.append(node, query.path, to: &out)
       out.append("}\n")
@@ -47,10 +48,11 @@ extension Store {
 
   package func v2Index(_ view: SnapshotView) throws(MVCCError) -> UInt64 { try v2(view).index }
 
-  /// When the next key expires, in nanoseconds since 1970; nil where none does.
+  /// The next expiry time in nanoseconds since 1970, or nil if no key has a TTL.
   package func nextV2Expiry(_ view: SnapshotView) throws(MVCCError) -> Int64? { try v2(view).nextExpiry()?.time_ns }
 
-  /// The changes from `index` on, oldest first, until `body` has enough. Throws etcd's error where they are kept no more.
+  /// Calls `body` with the events from `index` on, oldest first, until it returns false. Throws etcd's error if the
+  /// event at `index` is no longer retained.
   package func forEachV2Event(
     _ view: SnapshotView, from index: UInt64, _ body: (V2Event) -> Bool
   ) throws {

@@ -1,10 +1,10 @@
-// The write side of the v2 API: etcd's store of release 3.4, whose every rule about what is refused first, which indexes a
-// node has afterwards and what an event shows is followed. What is refused is an answer like any other.
+// The write side of the v2 API. It follows etcd 3.4's store in the order of its checks, the resulting node indexes and
+// the contents of events. A rejection is an ordinary response, not a thrown error.
 import NeedletailBackend
 import NeedletailBytes
 
 extension StoreWriter {
-  /// Applies a command and appends its answer. Its changes are added to `v2Events`.
+  /// Applies a command and appends its response. Its changes are added to `v2Events`.
   package func applyV2(
     _ batch: WriteBatch, _ command: V2Command, into out: inout OutBuffer
   ) throws(MVCCError) {
@@ -14,24 +14,20 @@ extension StoreWriter {
       defer { v2Events += change.events }
       if command.action == .sync { return try change.expire() }
       guard let (event, status) = try change.apply(command) else { return }
-      V2Answer(status: status, index: event.index).append(to: &out)
+      V2ResponseHeader(status: status, index: event.index).append(to: &out)
       event.text.withUnsafeBytes { out.append($0) }
       out.append("\n")
     } catch let failure as V2Failure {
       failure.append(to: &out)
-    } catch let error as DatabaseError {
-      throw .storage(error)
-    } catch let error as MVCCError {
-      throw error
     } catch {
-      throw .corrupt("a v2 command: \(error)")
+      throw MVCCError(error, context: "a v2 command")
     }
   }
 }
 
-/// What one command does.
+/// Executes one command.
 private struct V2Change {
-  /// Keys that one command takes away because of their time; the next one goes on.
+  /// The maximum number of keys that one command expires. The next command continues.
   private static let expiredMax = 1_000
 
   let batch: WriteBatch
@@ -47,7 +43,7 @@ private struct V2Change {
 
   typealias Outcome = (event: V2Event, status: UInt16)
 
-  /// As the edits so far left it.
+  /// Includes the edits so far.
   private var view: V2View { get throws { V2View(tree: try batch.view(tree)) } }
 
   mutating func apply(_ command: V2Command) throws -> Outcome? {
@@ -69,7 +65,7 @@ private struct V2Change {
     }
   }
 
-  // MARK: - Making and changing
+  // MARK: - Creating and updating
 
   private mutating func set(_ command: V2Command) throws -> Outcome {
     var command = command
@@ -81,7 +77,7 @@ private struct V2Change {
     return (try make(command, command.path, "set", replacing: old), old == nil ? 201 : 200)
   }
 
-  /// `replacing`: a file that may be there; what is there otherwise is in the way.
+  /// `old` is the existing node to replace, which must be a file. Without it, an existing node is an error.
   private mutating func make(
     _ command: V2Command, _ path: V2Path, _ action: String, replacing old: V2Node? = nil
   ) throws -> V2Event {
@@ -90,7 +86,7 @@ private struct V2Change {
     try makeParents(of: path, index: index)
     if let old {
       guard !old.isDirectory else { throw V2Failure(.notAFile, path.text, index: index) }
-      try forgetExpiry(of: old, path)
+      try removeExpiry(of: old, path)
     } else if try view.node(path) != nil {
       throw V2Failure(.keyExists, path.text, index: index)
     }
@@ -111,9 +107,9 @@ private struct V2Change {
     }
   }
 
-  /// A directory's own modified index stays, though the event shows the new one.
+  /// A directory keeps its stored modified index, although the event shows the new one.
   private mutating func update(_ command: V2Command) throws -> V2Event {
-    let old = try changeable(command.path)
+    let old = try existingNonRoot(command.path)
     let index = try view.index
     guard !old.isDirectory || command.value.isEmpty else {
       throw V2Failure(.notAFile, command.path.text, index: index)
@@ -122,7 +118,7 @@ private struct V2Change {
   }
 
   private mutating func compareAndSwap(_ command: V2Command) throws -> V2Event {
-    let old = try changeable(command.path)
+    let old = try existingNonRoot(command.path)
     let index = try view.index
     try compare(old, command, index: index)
     return try replace(old, command, "compareAndSwap", index: index)
@@ -135,18 +131,18 @@ private struct V2Change {
     if !old.isDirectory, !command.isRefresh { node.value = command.value }
     node.expiration_ns = expiration(of: command)
     if !old.isDirectory { node.modified = index + 1 }
-    try forgetExpiry(of: old, command.path)
+    try removeExpiry(of: old, command.path)
     try put(node, command.path)
     node.modified = index + 1
     return try tell(action, node, command.path, old, isRefresh: command.isRefresh)
   }
 
-  private func changeable(_ path: V2Path) throws -> V2Node {
+  private func existingNonRoot(_ path: V2Path) throws -> V2Node {
     guard !path.isRoot else { throw V2Failure(.rootIsReadOnly, "/", index: try view.index) }
     return try view.existing(path)
   }
 
-  /// etcd's texts; what is not asked for is equal.
+  /// Uses etcd's error texts. An unset condition always matches.
   private func compare(_ node: V2Node, _ command: V2Command, index: UInt64) throws {
     guard !node.isDirectory else { throw V2Failure(.notAFile, command.path.text, index: index) }
     var differences: [String] = []
@@ -168,11 +164,11 @@ private struct V2Change {
     return time
   }
 
-  // MARK: - Taking away
+  // MARK: - Deleting
 
   private mutating func delete(_ command: V2Command) throws -> V2Event {
     let path = command.path
-    let old = try changeable(path)
+    let old = try existingNonRoot(path)
     if old.isDirectory {
       guard command.isDirectory || command.isRecursive else {
         throw V2Failure(.notAFile, path.text, index: try view.index)
@@ -190,22 +186,22 @@ private struct V2Change {
     return try remove(old, command.path, "compareAndDelete")
   }
 
-  /// What has expired by the command's time, each in a change of its own, the earliest first.
+  /// Deletes the nodes that have expired by the command's time, earliest first, with one event each.
   mutating func expire() throws {
     for _ in 0..<V2Change.expiredMax {
       guard let next = try view.nextExpiry(), next.time_ns <= now_ns else { return }
       if let node = try view.node(next.path), node.expiration_ns == next.time_ns {
         _ = try remove(node, next.path, "expire")
       } else {
-        // It went with its directory.
+        // The node was deleted with its directory.
         _ = try drop(next.row)
       }
-      try batch.relieve()
+      try batch.spillIfNeeded()
     }
   }
 
   private mutating func remove(_ old: V2Node, _ path: V2Path, _ action: String) throws -> V2Event {
-    try forgetExpiry(of: old, path)
+    try removeExpiry(of: old, path)
     _ = try drop(V2Row.node(path))
     if old.isDirectory { try removeAll(below: path) }
     var gone = V2Node(isDirectory: old.isDirectory, created: old.created)
@@ -213,11 +209,11 @@ private struct V2Change {
     return try tell(action, gone, path, old, isRemoval: true)
   }
 
-  /// Level by level, each of which is one range. Their expiries stay, and find nothing when they are due.
+  /// Deletes one level at a time, since each level is one key range. The expiry rows stay, and are dropped when due.
   private func removeAll(below path: V2Path) throws {
     for levels in 1...V2Path.depthMax where path.depth + levels <= V2Path.depthMax {
       let first = V2Row.below(path, levels: levels)
-      // The byte behind "/".
+      // "0" is the byte after "/".
       let end = first.dropLast() + [UInt8(ascii: "0")]
       let removed = try first.withUnsafeBytes { first in
         try end.withUnsafeBytes { try batch.delete(tree, from: first, to: $0) }
@@ -239,11 +235,11 @@ private struct V2Change {
     if node.expiration_ns != 0 { try put(V2Row.expiry(node.expiration_ns, path), []) }
   }
 
-  private func forgetExpiry(of node: V2Node, _ path: V2Path) throws {
+  private func removeExpiry(of node: V2Node, _ path: V2Path) throws {
     if node.expiration_ns != 0 { _ = try drop(V2Row.expiry(node.expiration_ns, path)) }
   }
 
-  /// The change is whole: it takes the next index, and its place in the history.
+  /// Completes a change: assigns it the next index and adds its event to the history.
   private mutating func tell(
     _ action: String, _ node: V2Node, _ path: V2Path, _ old: V2Node?, isRefresh: Bool = false, isRemoval: Bool = false
   ) throws -> V2Event {

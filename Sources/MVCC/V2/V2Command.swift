@@ -1,5 +1,5 @@
-// A change of the v2 API's keys as the log has it: a protobuf message of its own. Its time is the proposer's, and the
-// only one that applying knows.
+// A v2 API write as stored in the Raft log, in its own protobuf message. It carries the proposer's time, which is the
+// only time used when it is applied.
 import NeedletailBytes
 import NeedletailMessages
 
@@ -7,13 +7,13 @@ package struct V2Command: Equatable, Sendable {
   package enum Action: UInt64, Sendable {
     case set = 1
     case create = 2
-    /// Under a name of the next index.
+    /// Creates a node named after the next index.
     case createInOrder = 3
     case update = 4
     case compareAndSwap = 5
     case delete = 6
     case compareAndDelete = 7
-    /// Takes away what has expired at the command's time.
+    /// Deletes the nodes that have expired by the command's time.
     case sync = 8
   }
 
@@ -28,7 +28,7 @@ package struct V2Command: Equatable, Sendable {
   package var prevIndex: UInt64 = 0
   /// When the key expires; nil = never.
   package var expiration_ns: Int64?
-  /// Only the time changes.
+  /// Updates only the TTL.
   package var isRefresh = false
   package var now_ns: Int64
 

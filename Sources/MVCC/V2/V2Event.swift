@@ -1,14 +1,14 @@
-// A change of the v2 API's keys, as the history keeps it and watchers are told it.
+// A v2 API event, as stored in the history and sent to watchers.
 //
 //   offset  size
-//   0       1     1 = a refresh: nobody is told; 2 = a directory went, with all in it; 4 = by its time
+//   0       1     flags: 1 = refresh (not sent to watchers); 2 = a directory was deleted with its contents; 4 = expiry
 //   1       4     length of the path
 //   5       n     path
 //   5 + n   rest  the event's JSON
 import NeedletailBackend
 
 package struct V2Event: Equatable, Sendable {
-  /// Events that are kept for those who ask for the past.
+  /// The number of events retained for watches that start in the past.
   package static let kept: UInt64 = 1_000
   private static let headSize = 5
 
@@ -43,7 +43,7 @@ package struct V2Event: Equatable, Sendable {
     return bytes + path.bytes + text
   }
 
-  /// Whether it is told to who watches `watched`.
+  /// Whether a watcher of `watched` receives this event.
   package func concerns(_ watched: V2Path, isRecursive: Bool) -> Bool {
     if isRefresh { return false }
     if path == watched { return true }

@@ -24,7 +24,7 @@ package struct V2Failure: Error, Equatable, Sendable {
 
   package let code: Code
   package let cause: String
-  /// The store's; 0 where it was not asked.
+  /// The store's index, or 0 if the request did not reach the store.
   package let index: UInt64
 
   package init(_ code: Code, _ cause: String, index: UInt64 = 0) {
@@ -64,9 +64,9 @@ package struct V2Failure: Error, Equatable, Sendable {
     }
   }
 
-  /// Appends the whole answer.
+  /// Appends the complete response.
   package func append(to out: inout OutBuffer) {
-    V2Answer(status: status, index: index).append(to: &out)
+    V2ResponseHeader(status: status, index: index).append(to: &out)
     out.append("{\"errorCode\":\(code.rawValue),\"message\":")
     JSONText.append(message, to: &out)
     if !cause.isEmpty {
@@ -77,13 +77,13 @@ package struct V2Failure: Error, Equatable, Sendable {
   }
 }
 
-/// What stands before the text of each of the v2 API's answers on its way to the client's connection.
-package struct V2Answer: Equatable, Sendable {
+/// The internal header that precedes the body of each v2 response on its way to the client's connection.
+package struct V2ResponseHeader: Equatable, Sendable {
   package static let size = 11
 
-  /// HTTP's.
+  /// The HTTP status.
   package var status: UInt16
-  /// Of a watch: nothing follows. Other answers are always the last.
+  /// False only for a watch response that is followed by others.
   package var isLast = true
   package var index: UInt64
 
@@ -93,9 +93,9 @@ package struct V2Answer: Equatable, Sendable {
     self.index = index
   }
 
-  /// Nil where the bytes are none.
+  /// Returns nil if `bytes` is too short.
   package init?(_ bytes: UnsafeRawBufferPointer) {
-    guard bytes.count >= V2Answer.size else { return nil }
+    guard bytes.count >= V2ResponseHeader.size else { return nil }
     status = bytes.loadUnaligned(as: UInt16.self)
     isLast = bytes[2] != 0
     index = bytes.loadUnaligned(fromByteOffset: 3, as: UInt64.self)

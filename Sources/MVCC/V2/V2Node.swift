@@ -2,9 +2,9 @@
 //
 //   offset  size
 //   0       1     1 = directory, 0 = file
-//   1       8     index that made it
-//   9       8     index that changed it last
-//   17      8     when it expires, in nanoseconds since 1970; 0 = never
+//   1       8     created index
+//   9       8     modified index
+//   17      8     expiry time in nanoseconds since 1970; 0 = never
 //   25      rest  a file's value
 
 struct V2Node: Equatable {
@@ -16,7 +16,7 @@ struct V2Node: Equatable {
   var expiration_ns: Int64 = 0
   var value: [UInt8] = []
 
-  /// It is always there and has no row.
+  /// The root always exists and has no row.
   static let root = V2Node(isDirectory: true)
 }
 

@@ -1,8 +1,9 @@
-// Keys of the v2 API: paths whose parts are any bytes but "/".
+// Keys of the v2 API: paths whose segments may contain any byte except "/".
 
 /// A clean path: the root is empty, all others begin with "/" and don't end with it.
 package struct V2Path: Hashable, Sendable {
-  /// Parts that a key may have. Each directory's row holds its whole path, and one request may make all on the way.
+  /// The limit on a key's segments. Each directory's row holds its whole path, and one request may create all
+  /// ancestors.
   package static let depthMax = 128
   private static let slash = UInt8(ascii: "/")
 
@@ -16,8 +17,8 @@ package struct V2Path: Hashable, Sendable {
     self.depth = depth
   }
 
-  /// As Go's path.Clean takes "/" and the text behind it: empty parts and "." vanish, ".." takes the part before it, and
-  /// nothing is above the root.
+  /// Cleans "/" + `text` like Go's path.Clean: empty segments and "." are dropped, and ".." drops the preceding
+  /// segment, if any.
   package init(cleaning text: [UInt8]) {
     var parts: [ArraySlice<UInt8>] = []
     for part in text.split(separator: V2Path.slash) {
@@ -28,7 +29,7 @@ package struct V2Path: Hashable, Sendable {
     depth = parts.count
   }
 
-  /// One that was clean when it was stored.
+  /// For a stored path, which is already clean.
   init(stored bytes: some Sequence<UInt8>) {
     self.bytes = Array(bytes)
     depth = self.bytes.count(where: { $0 == V2Path.slash })
@@ -38,7 +39,7 @@ package struct V2Path: Hashable, Sendable {
 
   func appending(_ name: String) -> V2Path { V2Path(bytes: bytes + [V2Path.slash] + name.utf8, depth: depth + 1) }
 
-  /// The root, all directories on the way, and the path itself.
+  /// The root, each ancestor directory, and the path itself.
   package var beginnings: [V2Path] {
     var found = [V2Path.root]
     for at in bytes.indices.dropFirst() where bytes[at] == V2Path.slash {
@@ -52,7 +53,7 @@ package struct V2Path: Hashable, Sendable {
     bytes.count > other.bytes.count && bytes[other.bytes.count] == V2Path.slash && bytes.starts(with: other.bytes)
   }
 
-  /// Whether a part behind `other`, which it is below, begins with "_": who watches `other` does not hear of it.
+  /// Whether a segment after the ancestor `other` begins with "_". Watchers of `other` get no events for such a path.
   func isHidden(below other: V2Path) -> Bool {
     zip(bytes[other.bytes.count...], bytes[other.bytes.count...].dropFirst()).contains {
       $0 == V2Path.slash && $1 == UInt8(ascii: "_")

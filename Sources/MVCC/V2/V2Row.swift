@@ -9,18 +9,18 @@ enum V2Row {
     [kind.asciiValue ?? 0] + withUnsafeBytes(of: number.bigEndian) { Array($0) }
   }
 
-  // MARK: Nodes: by their depth first, so that a directory's children lie side by side
+  // MARK: Nodes, ordered by depth first so that a directory's children are adjacent
 
   static let nodePrefix = 2
 
   static func node(_ path: V2Path) -> [UInt8] { [UInt8(ascii: "n"), UInt8(clamping: path.depth)] + path.bytes }
 
-  /// What begins the keys of all that is `levels` below a directory.
+  /// The key prefix of all nodes that are `levels` below a directory.
   static func below(_ path: V2Path, levels: Int = 1) -> [UInt8] {
     [UInt8(ascii: "n"), UInt8(clamping: path.depth + levels)] + path.bytes + [UInt8(ascii: "/")]
   }
 
-  // MARK: Expiries, the next one first
+  // MARK: Expiries, earliest first
 
   static let expiryPrefix = 9
   static let expiries = [UInt8(ascii: "x")]

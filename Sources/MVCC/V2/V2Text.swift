@@ -2,7 +2,7 @@
 import NeedletailBytes
 import NeedletailMessages
 
-/// An object that is being written: it knows whether a comma is due.
+/// Writes the fields of a JSON object, with commas between them.
 struct V2Fields {
   private var isFirst = true
 
@@ -28,7 +28,7 @@ struct V2Fields {
 }
 
 extension V2Node {
-  /// The fields before a directory's nodes. `now_ns`: what is left of its time is counted from there.
+  /// Appends the fields that precede a directory's children. The remaining TTL is computed from `now_ns`.
   func appendHead(
     _ path: V2Path, showsValue: Bool = true, now_ns: Int64, _ fields: inout V2Fields, _ out: inout OutBuffer
   ) {
@@ -49,14 +49,14 @@ extension V2Node {
     out.append(String(seconds))
   }
 
-  /// Those behind them.
+  /// Appends the fields that follow a directory's children.
   func appendTail(_ fields: inout V2Fields, _ out: inout OutBuffer) {
     fields.add("modifiedIndex", modified, &out)
     fields.add("createdIndex", created, &out)
     fields.end(&out)
   }
 
-  /// Without a directory's nodes.
+  /// Appends the node without its children.
   func append(_ path: V2Path, showsValue: Bool = true, now_ns: Int64, to out: inout OutBuffer) {
     var fields = V2Fields(&out)
     appendHead(path, showsValue: showsValue, now_ns: now_ns, &fields, &out)
@@ -66,7 +66,7 @@ extension V2Node {
 
 package enum V2Time {
   static let second_ns: Int64 = 1_000_000_000
-  /// The year 2000: what expires earlier never does, as in etcd.
+  /// The year 2000. As in etcd, an earlier expiry time means that the key never expires.
   static let earliest_ns: Int64 = 946_684_800 * second_ns
 
   /// RFC 3339 in UTC, without zeros at the end of the fraction.
@@ -90,7 +90,7 @@ package enum V2Time {
     return String(repeating: "0", count: max(0, width - digits.count)) + digits
   }
 
-  /// Of a day since 1970. Years are taken to begin in March, so that a leap day is their last.
+  /// Converts days since 1970 to a date. Years are counted from March, so that a leap day is the last day of its year.
   private static func date(day: Int64) -> (year: Int64, month: Int64, day: Int64) {
     let days = day + 719_468
     let era = (days >= 0 ? days : days - 146_096) / 146_097

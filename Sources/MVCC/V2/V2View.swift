@@ -1,14 +1,14 @@
-// Reading the v2 API's keys: one look at their tree, from a reader's snapshot or from a batch.
+// Reads the v2 API's tree, from a reader's snapshot or from a batch.
 import NeedletailBackend
 import NeedletailBytes
 
 struct V2View {
-  /// Nil: no v2 command was ever applied.
+  /// Nil if no v2 command was ever applied.
   let tree: TreeView?
 
   func find(_ row: [UInt8]) throws(MVCCError) -> UnsafeRawBufferPointer? {
     guard let tree else { return nil }
-    // Rows' names are never empty.
+    // Row keys are never empty.
     return try row.span.withUnsafeBytes { (name) throws(MVCCError) in try tree.find(name) }
   }
 
@@ -20,14 +20,13 @@ struct V2View {
     }
   }
 
-  /// Nil where there is none.
   func node(_ path: V2Path) throws(MVCCError) -> V2Node? {
     if path.isRoot { return .root }
     guard path.depth <= V2Path.depthMax, let row = try find(V2Row.node(path)) else { return nil }
     return try V2Node(row: row)
   }
 
-  /// Throws a `V2Failure` that names the first part that is missing, or a file on the way.
+  /// Throws a `V2Failure` that names the first missing segment, or an ancestor that is a file.
   func existing(_ path: V2Path) throws -> V2Node {
     if let node = try node(path) { return node }
     for beginning in path.beginnings {
@@ -43,7 +42,7 @@ struct V2View {
     try first(V2Row.below(path)) != nil
   }
 
-  /// The first row whose name begins so.
+  /// The key of the first row that has `prefix`.
   func first(_ prefix: [UInt8]) throws(MVCCError) -> [UInt8]? {
     guard let tree else { return nil }
     var cursor = tree.cursor()
@@ -53,7 +52,7 @@ struct V2View {
     return name.starts(with: prefix) ? Array(name) : nil
   }
 
-  /// What expires next, or nothing.
+  /// The earliest expiry row, if any.
   func nextExpiry() throws(MVCCError) -> (time_ns: Int64, path: V2Path, row: [UInt8])? {
     guard let row = try first(V2Row.expiries) else { return nil }
     guard row.count >= V2Row.expiryPrefix else { throw .corrupt("malformed v2 expiry record") }
@@ -62,16 +61,16 @@ struct V2View {
   }
 }
 
-/// A directory's answer, built by descending into it. Where it grows beyond its bounds it ends.
+/// Builds the response for a directory by recursive descent. Throws if it exceeds its limits.
 struct V2Listing {
   let view: V2View
   let isRecursive: Bool
   let now_ns: Int64
-  /// Nodes that may still be looked at.
+  /// The number of nodes that may still be visited.
   var nodesLeft: Int
   let nodesMax: Int
   let bytesMax: Int
-  let goesOn: GoesOn
+  let goesOn: ContinuationCheck
 
   mutating func append(_ node: V2Node, _ path: V2Path, isTop: Bool = true, to out: inout OutBuffer) throws(MVCCError) {
     var fields = V2Fields(&out)
@@ -80,7 +79,8 @@ struct V2Listing {
     node.appendTail(&fields, &out)
   }
 
-  /// Those whose name begins with "_" are left out. No more than `V2Path.depthMax` levels deep: applying makes no others.
+  /// Omits nodes whose name begins with "_". Descends at most `V2Path.depthMax` levels; no command creates deeper
+  /// nodes.
   private mutating func appendNodes(
     of path: V2Path, _ fields: inout V2Fields, _ out: inout OutBuffer
   ) throws(MVCCError) {
@@ -107,8 +107,8 @@ struct V2Listing {
 
   private mutating func count(_ out: OutBuffer) throws(MVCCError) {
     nodesLeft -= 1
-    guard nodesLeft >= 0 else { throw .tooMuchToRead(limit: nodesMax) }
-    guard out.count <= bytesMax else { throw .answerTooLarge(limit: bytesMax) }
+    guard nodesLeft >= 0 else { throw .scanLimitExceeded(limit: nodesMax) }
+    guard out.count <= bytesMax else { throw .responseTooLarge(limit: bytesMax) }
     guard nodesLeft % 1_024 != 0 || goesOn() else { throw .givenUp }
   }
 }

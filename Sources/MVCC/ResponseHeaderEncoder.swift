@@ -1,8 +1,8 @@
-// The ResponseHeader in front of every answer: cluster_id 1, member_id 2, revision 3, raft_term 4.
-// The ids never change, so their bytes are made once and stored as three words per answer.
+// Encodes the ResponseHeader that starts every response: cluster_id 1, member_id 2, revision 3, raft_term 4. The IDs
+// never change, so they are encoded once and copied into each response as three words.
 
-struct AnswerHeader: Sendable {
-  /// Tag, length, ids, revision and term at their longest; `write` may touch this many bytes.
+struct ResponseHeaderEncoder: Sendable {
+  /// The maximum size of the tag, length, IDs, revision and term. `write` may touch this many bytes.
   static let maxSize = 2 + 24 + 11 + 11
 
   private var ids: (UInt64, UInt64, UInt64) = (0, 0, 0)
@@ -20,11 +20,11 @@ struct AnswerHeader: Sendable {
     idsCount = count
   }
 
-  /// What an answer's header says.
+  /// Selects the fields of the header.
   enum Scope {
-    /// The answer of a request: ids, revision and term.
+    /// A top-level response: IDs, revision and term.
     case whole(term: UInt64)
-    /// A part of a transaction's answer: the revision alone.
+    /// A response inside a TxnResponse: only the revision.
     case part
   }
 
@@ -32,18 +32,18 @@ struct AnswerHeader: Sendable {
   func write(_ p: UnsafeMutableRawPointer, revision: UInt64, _ scope: Scope) -> UnsafeMutableRawPointer {
     guard case .whole(let term) = scope else {
       let at = writeVarint(revision, writeByte(3 << 3, p + 2))
-      p.storeBytes(of: AnswerTag.header, as: UInt8.self)
+      p.storeBytes(of: ResponseTag.header, as: UInt8.self)
       p.storeBytes(of: UInt8(truncatingIfNeeded: at - p - 2), toByteOffset: 1, as: UInt8.self)
       return at
     }
     return write(p, revision: revision, term: term)
   }
 
-  /// Writes field 1 of an answer at `p`, which has room for `maxSize` bytes; returns the byte after it.
+  /// Writes field 1 of a response at `p`, which must have space for `maxSize` bytes. Returns the end of the field.
   @inline(__always)
   func write(_ p: UnsafeMutableRawPointer, revision: UInt64, term: UInt64) -> UnsafeMutableRawPointer {
-    // At most 22 + 11 + 11 bytes: the length takes one.
-    p.storeBytes(of: AnswerTag.header, as: UInt8.self)
+    // The body has at most 22 + 11 + 11 bytes, so its length fits in one byte.
+    p.storeBytes(of: ResponseTag.header, as: UInt8.self)
     let body = p + 2
     body.storeBytes(of: ids.0, as: UInt64.self)
     body.storeBytes(of: ids.1, toByteOffset: 8, as: UInt64.self)
@@ -56,8 +56,8 @@ struct AnswerHeader: Sendable {
   }
 }
 
-/// Tags of the answers' other fields.
-enum AnswerTag {
+/// Protobuf tags of response fields.
+enum ResponseTag {
   static let header: UInt8 = 1 << 3 | 2
   static let rangeKVs: UInt8 = 2 << 3 | 2
   static let rangeMore: UInt8 = 3 << 3
@@ -68,7 +68,7 @@ enum AnswerTag {
   static let keyValueKey: UInt8 = 1 << 3 | 2
 }
 
-/// Most bytes that a KeyValue takes beside its key and fields: two tags and two lengths.
+/// The maximum size of a KeyValue, excluding its key and fields: two tags and two lengths.
 let keyValueOverhead = 2 + 10 + 10
 
 /// Bytes that `writeKeyValue` writes.
@@ -78,8 +78,8 @@ func keyValueSize(key: Int, fields: Int) -> Int {
   return 1 &+ varintSize(UInt64(size)) &+ size
 }
 
-/// Writes a KeyValue message under `tag`: the key, then the fields as they lie in the record. Room needed:
-/// `keyValueOverhead + key.count + fields.count`.
+/// Writes a KeyValue message under `tag`: the key, then the record's fields verbatim. `p` must have space for
+/// `keyValueOverhead + key.count + fields.count` bytes.
 @inline(__always)
 func writeKeyValue(
   _ p: UnsafeMutableRawPointer, tag: UInt8, key: UnsafeRawBufferPointer, fields: UnsafeRawBufferPointer
@@ -90,14 +90,14 @@ func writeKeyValue(
   return at
 }
 
-/// The beginning of a KeyValue message, up to where `fieldsSize` bytes of fields 2…6 follow.
+/// Writes a KeyValue message up to the end of its key. The caller appends `fieldsSize` bytes of fields 2…6.
 @inline(__always)
 func writeKey(
   _ p: UnsafeMutableRawPointer, tag: UInt8, key: UnsafeRawBufferPointer, fieldsSize: Int
 ) -> UnsafeMutableRawPointer {
   let size = 1 &+ varintSize(UInt64(key.count)) &+ key.count &+ fieldsSize
   var at = writeVarint(UInt64(size), writeByte(tag, p))
-  at = writeVarint(UInt64(key.count), writeByte(AnswerTag.keyValueKey, at))
+  at = writeVarint(UInt64(key.count), writeByte(ResponseTag.keyValueKey, at))
   if let source = key.baseAddress { at.copyMemory(from: source, byteCount: key.count) }
   return at + key.count
 }

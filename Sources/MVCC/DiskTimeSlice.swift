@@ -1,16 +1,17 @@
-// Ends a slice of a range that waits for the disk. A count of records bounds the time of a slice only while the records are in memory.
+// Ends a time slice of a range scan that waits for the disk. A record count bounds the duration of a slice only while
+// the records are in memory.
 import CNeedletail
 import Glibc
 
-struct DiskPace {
-  /// Records between two looks at the clock. A slice reads at least so many, so a range always makes progress.
+struct DiskTimeSlice {
+  /// Records read between clock checks. A slice reads at least this many, so a range always makes progress.
   static var records: Int { 8 }
   private static var slice_ns: UInt64 { 200_000 }
 
-  private var deadline_ns = nt_nanoseconds() + DiskPace.slice_ns
+  private var deadline_ns = nt_nanoseconds() + DiskTimeSlice.slice_ns
   private let blocks = blocksReadByThread()
 
-  /// True if the slice has had its time and has read from the disk. A slice that is only busy continues.
+  /// True if the slice has used up its time and has read from the disk. A CPU-bound slice continues.
   mutating func isOver() -> Bool {
     let now = nt_nanoseconds()
     guard now >= deadline_ns else { return false }

@@ -1,21 +1,19 @@
-// Taking over another server's store as it was: changes with revisions of their own, and leases with the keys that have
-// them.
+// Imports another server's store, preserving the revisions of its changes and the keys of its leases.
 //
-// Changes come in the order of their revisions, from the compacted one on, each key's oldest version first. What is not
-// above the compacted revision has no past: a row of the log only where a watch may begin, at the compacted revision
-// itself.
+// Changes must arrive in revision order. Those at or below the compacted revision keep no history. They get a log row
+// only at the compacted revision itself, where a watch may start.
 import NeedletailBackend
 import NeedletailBytes
 
 extension StoreWriter {
-  /// Where the history to come begins. Before the first change, in a batch of its own.
-  package func adoptHistory(_ batch: WriteBatch, from compacted: UInt64) {
+  /// Sets the revision at which the imported history starts. Call it before the first change, in a separate batch.
+  package func beginImport(_ batch: WriteBatch, from compacted: UInt64) {
     batch.setWord(StoreWord.compactedRevision, compacted)
     batch.setWord(StoreWord.removedRevision, compacted)
   }
 
-  /// Where it goes on from, and what can be read of it. Last of all.
-  package func finishAdoption(_ batch: WriteBatch, at revision: UInt64, compacted: UInt64) {
+  /// Sets the current and compacted revisions. Call it last.
+  package func finishImport(_ batch: WriteBatch, at revision: UInt64, compacted: UInt64) {
     batch.setWord(StoreWord.revision, revision)
     batch.setWord(StoreWord.compactedRevision, compacted)
   }
@@ -27,16 +25,16 @@ extension StoreWriter {
     try putLease(batch, id, lease)
   }
 
-  /// Takes over a put, or without `pair` a deletion.
+  /// Imports a put, or a deletion if `pair` is nil.
   package func adopt(
     _ batch: WriteBatch, _ key: UnsafeRawBufferPointer, at revision: Revision, _ pair: RecordFields?
   ) throws(MVCCError) {
-    try judge(key, revision, pair)
+    try validate(key, revision, pair)
     sub = revision.sub
     defer { sub = 0 }
     let latest = try find(batch, store.current, key)
     guard revision.main > compacted else {
-      return try adoptOldest(batch, key, at: revision, pair, exists: latest != nil)
+      return try importCompacted(batch, key, at: revision, pair, exists: latest != nil)
     }
     if let pair {
       try replace(batch, key, latest: latest, with: pair, main: revision.main)
@@ -47,7 +45,7 @@ extension StoreWriter {
     }
   }
 
-  private func judge(_ key: UnsafeRawBufferPointer, _ revision: Revision, _ pair: RecordFields?) throws(MVCCError) {
+  func validate(_ key: UnsafeRawBufferPointer, _ revision: Revision, _ pair: RecordFields?) throws(MVCCError) {
     guard key.count > 0, key.count <= store.keyLimit else { throw .corrupt("invalid key of \(key.count) bytes") }
     guard revision.main > Store.firstRevision, revision.main <= StoreCheck.numberMax, revision.sub < UInt32.max else {
       throw .corrupt("invalid change at revision \(revision.main)")
@@ -62,14 +60,19 @@ extension StoreWriter {
     }
   }
 
-  private func adoptOldest(
+  /// Builds, in `version`, a record that has no history.
+  func buildFirstVersion(_ pair: RecordFields, sub: UInt32) {
+    let head = VersionHeaderBuilder(sub: sub, replacing: nil, compacted: compacted)
+    version.removeAll()
+    let start = version.reserve(head.size + pair.encodedSize(keysOnly: false))
+    version.advance(pair.write(head.write(start), keysOnly: false) - start)
+  }
+
+  private func importCompacted(
     _ batch: WriteBatch, _ key: UnsafeRawBufferPointer, at revision: Revision, _ pair: RecordFields?, exists: Bool
   ) throws(MVCCError) {
     if let pair {
-      let head = HeadBuilder(sub: revision.sub, replacing: nil, compacted: compacted)
-      version.removeAll()
-      let start = version.reserve(head.size + pair.encodedSize(keysOnly: false))
-      version.advance(pair.write(head.write(start), keysOnly: false) - start)
+      buildFirstVersion(pair, sub: revision.sub)
       try put(batch, store.current, key, version.bytes)
     } else if exists {
       try remove(batch, store.current, key)
@@ -81,13 +84,13 @@ extension StoreWriter {
   }
 }
 
-// Which keys are attached to which lease is told by the keys alone.
+// Lease attachments are rebuilt from the keys' lease fields.
 extension StoreWriter {
   private static let attachedBytes = 1 << 20
 
-  /// Attaches the next living keys behind `last` to their leases. Returns the last one looked at, nil at the end. A key
-  /// whose lease is gone loses it: nothing would ever delete it.
-  package func attachAdopted(_ batch: WriteBatch, after last: [UInt8]?) throws(MVCCError) -> [UInt8]? {
+  /// Attaches the next live keys after `last` to their leases. Returns the key to resume after, or nil at the end. If a
+  /// key's lease does not exist, its lease field is cleared, because that lease could never expire.
+  package func attachImportedKeys(_ batch: WriteBatch, after last: [UInt8]?) throws(MVCCError) -> [UInt8]? {
     var found: [(key: [UInt8], lease: Int64)] = []
     var next: [UInt8]?
     var cursor: Cursor
@@ -119,7 +122,7 @@ extension StoreWriter {
 
   private func dropLease(_ batch: WriteBatch, _ key: UnsafeRawBufferPointer) throws(MVCCError) {
     guard let record = try find(batch, store.current, key) else { return }
-    let headSize = try VersionHead.size(of: record)
+    let headSize = try VersionHeader.size(of: record)
     var fields = try RecordFields(UnsafeRawBufferPointer(rebasing: record[headSize...]))
     fields.lease = 0
     version.removeAll()

@@ -1,9 +1,9 @@
-// The internal head in front of every version: which place in its transaction it has, how deep its history is, and the
-// links by which a read of the past skips over versions.
+// The internal header of every version: its sub-revision, the depth of its history, and the skip links that a read at a
+// past revision follows.
 //
 //   offset  size
-//   0       1     n: 0 = the short form, and the head ends here; else 0x80 | number of links (0…17)
-//   1       4     sub         place within the transaction of revision `main`
+//   0       1     n: 0 = the short form, and the header ends here; else 0x80 | number of links (0…17)
+//   1       4     sub         position within the transaction of revision `main`
 //   5       4     depth       older versions in the chain of links
 //   9       12 each           links, level 0 first: main u64, sub u32
 //
@@ -11,8 +11,8 @@
 // `links[k]` is the nearest older version whose depth is divisible by 4^k, so that each level reaches four times as far
 // as the one before. Links are ordered from newest to oldest.
 
-/// A parsed head; `links` points into the page and is valid as long as the page is.
-struct VersionHead {
+/// A parsed header. `links` points into the page and is valid as long as the page is.
+struct VersionHeader {
   static let linkSize = 12
   static let fixedSize = 9
   /// Depth is a u32, and 4^16 = 2^32: levels 0…16.
@@ -25,7 +25,7 @@ struct VersionHead {
   var linkCount: Int
   private var links: UnsafeRawPointer?
 
-  /// Length of the head at the start of `bytes`, checked to lie inside; all that a read of the latest version needs.
+  /// The bounds-checked size of the header at the start of `bytes`. A read of the latest version needs nothing else.
   @inline(__always)
   static func size(of bytes: UnsafeRawBufferPointer) throws(MVCCError) -> Int {
     guard bytes.count > 0 else { throw .corrupt("an empty version") }
@@ -38,7 +38,7 @@ struct VersionHead {
   }
 
   init(_ bytes: UnsafeRawBufferPointer) throws(MVCCError) {
-    size = try VersionHead.size(of: bytes)
+    size = try VersionHeader.size(of: bytes)
     guard size > 1 else {
       sub = 0
       depth = 0
@@ -49,30 +49,29 @@ struct VersionHead {
     linkCount = Int(bytes[0] & 0x7f)
     sub = UInt32(littleEndian: bytes.loadUnaligned(fromByteOffset: 1, as: UInt32.self))
     depth = UInt32(littleEndian: bytes.loadUnaligned(fromByteOffset: 5, as: UInt32.self))
-    links = bytes.baseAddress.map { $0 + VersionHead.fixedSize }
+    links = bytes.baseAddress.map { $0 + VersionHeader.fixedSize }
   }
 
   /// Link of level `k`, 0 ≤ k < linkCount.
   func link(_ k: Int) -> Revision? {
     guard k >= 0, k < linkCount, let links else { return nil }
-    let at = links + k * VersionHead.linkSize
+    let at = links + k * VersionHeader.linkSize
     return Revision(
       main: UInt64(littleEndian: at.loadUnaligned(as: UInt64.self)),
       sub: UInt32(littleEndian: at.loadUnaligned(fromByteOffset: 8, as: UInt32.self)))
   }
 }
 
-/// The head of a version about to be written, built from the one it replaces without reading any further version.
-struct HeadBuilder {
+/// Builds the header of a new version from the version it replaces, without reading any other version.
+struct VersionHeaderBuilder {
   private(set) var sub: UInt32 = 0
   private(set) var depth: UInt32 = 0
   private(set) var linkCount = 0
   private var links = InlineArray<17, Revision>(repeating: Revision(main: 0, sub: 0))
 
-  /// `replaced` is nil for a key that never was, or whose history ended at or below `compacted`: the chain restarts.
-  /// Reads never go below `compacted`, so neither restarting nor cutting links at or below it loses anything that can be
-  /// asked for; a chain that restarts at full depth is just as correct, since a read may always step to the direct
-  /// predecessor.
+  /// The chain restarts if `replaced` is nil, or at or below `compacted`. Reads never go below `compacted`, so neither
+  /// restarting nor dropping links at or below it loses a readable version. The chain also restarts at the maximum
+  /// depth, which is safe because a read can always step to the direct predecessor.
   init(sub: UInt32, replacing replaced: Version?, compacted: UInt64) {
     self.sub = sub
     guard let replaced, replaced.revision.main > compacted, replaced.head.depth < UInt32.max else { return }
@@ -83,7 +82,7 @@ struct HeadBuilder {
 
     // The replaced version becomes the nearest one on every level whose step divides its depth.
     let levels = old.depth == 0 ? 1 : old.depth.trailingZeroBitCount / 2 + 1
-    for k in 0..<min(levels, VersionHead.maxLinks) {
+    for k in 0..<min(levels, VersionHeader.maxLinks) {
       links[k] = replaced.revision
       linkCount = max(linkCount, k + 1)
     }
@@ -91,7 +90,7 @@ struct HeadBuilder {
   }
 
   var size: Int {
-    sub == 0 && depth == 0 && linkCount == 0 ? 1 : VersionHead.fixedSize + linkCount * VersionHead.linkSize
+    sub == 0 && depth == 0 && linkCount == 0 ? 1 : VersionHeader.fixedSize + linkCount * VersionHeader.linkSize
   }
 
   /// Writes `size` bytes and returns the byte after them.
@@ -107,7 +106,7 @@ struct HeadBuilder {
       let link = withUnsafeMutablePointer(to: &links[k]) { $0.pointee }
       at.storeBytes(of: link.main.littleEndian, as: UInt64.self)
       at.storeBytes(of: link.sub.littleEndian, toByteOffset: 8, as: UInt32.self)
-      at += VersionHead.linkSize
+      at += VersionHeader.linkSize
     }
     return at
   }

@@ -1,7 +1,7 @@
-// The bytes of a TxnResponse: parts are written as they come, and what must stand before them is put there afterwards.
+// Encodes a TxnResponse. Each operation's response is written first, and its tags and lengths are inserted afterwards.
 import NeedletailBytes
 
-enum TransactionAnswer {
+enum TransactionResponseEncoder {
   /// Field of a ResponseOp.
   enum Part: UInt8 {
     case range = 1
@@ -19,19 +19,19 @@ enum TransactionAnswer {
     out.append(byte: 1)
   }
 
-  /// The header of a nested transaction: there, and empty, as etcd's is.
+  /// As in etcd, a nested transaction's header is present but empty.
   static func appendEmptyHeader(to out: inout OutBuffer) {
-    out.append(byte: AnswerTag.header)
+    out.append(byte: ResponseTag.header)
     out.append(byte: 0)
   }
 
-  /// Makes the bytes from `start` on a ResponseOp in the list of responses.
+  /// Wraps the bytes from `start` on as a ResponseOp in the `responses` field.
   static func wrap(_ part: Part, from start: Int, in out: inout OutBuffer) {
     let bodySize = out.count - start
     insert(headSize(bodySize), at: start, in: &out) { _ = writeHead(part, bodySize, $0) }
   }
 
-  /// Bytes that stand before a part's body.
+  /// The size of the tags and lengths before a part's body.
   static func headSize(_ bodySize: Int) -> Int {
     let inner = 1 &+ varintSize(UInt64(bodySize))
     return 1 &+ varintSize(UInt64(inner &+ bodySize)) &+ inner
@@ -42,7 +42,7 @@ enum TransactionAnswer {
     return writeVarint(UInt64(bodySize), writeByte(part.rawValue << 3 | 2, at))
   }
 
-  /// Moves what lies from `start` on `size` bytes back and has `write` fill the gap.
+  /// Opens a gap of `size` bytes at `start`, and calls `write` to fill it.
   static func insert(_ size: Int, at start: Int, in out: inout OutBuffer, _ write: (UnsafeMutableRawPointer) -> Void) {
     _ = out.reserve(size)
     let count = out.count - start
