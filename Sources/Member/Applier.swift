@@ -1,28 +1,32 @@
-// One member's state machine: durable entries go into the tree, a whole list in one commit, and out come answers and
-// what others must hear of. No thread, socket or clock: the apply thread drives it, a replay does, and so does the
-// cluster simulator, so that all of them come to the same.
+// The member's state machine. It applies a list of committed entries to the database in one commit, and produces
+// responses and change notifications. It uses no thread, socket or clock, so the apply thread, WAL replay and the
+// cluster simulator all get the same results.
 import NeedletailBackend
 import NeedletailBytes
 import NeedletailMVCC
 import NeedletailMessages
 import NeedletailRaft
 
-/// Owned by one thread at a time: recovery first, then the apply thread. Answers of a commit are held back until it is
-/// published; nothing is answered for a commit that was discarded.
+/// Owned by one thread at a time: recovery first, then the apply thread. A commit's responses are held until it is
+/// published. A discarded commit produces no responses.
 package final class Applier {
   private let store: Store
   private let writer: StoreWriter
-  // One thread at a time has all of this: nobody need look for overlapping access at each use.
+  private let isReplica: Bool
+  // Only one thread at a time uses these fields, so run-time exclusivity checks are disabled.
 
-  /// Answers of the commit under way: bodies end to end, and whose they are.
-  @exclusivity(unchecked) private var answers = OutBuffer()
+  /// The responses of the current commit: their concatenated bodies, and their reply addresses.
+  @exclusivity(unchecked) private var responses = OutBuffer()
   @exclusivity(unchecked) private var replies: [Reply] = []
   /// One for each command of the commit, for the metrics.
   @exclusivity(unchecked) private var outcomes: [(operation: AppliedOperation?, succeeded: Bool)] = []
-  /// What the entries applied since the last call of `takeAppliedBytes` brought in.
+  /// Bytes applied since the last call of `takeAppliedBytes`.
   @exclusivity(unchecked) private var appliedBytes = 0
-  /// The entry that made the last commit fail; 0 where none did.
+  /// The index of the entry that made the last commit fail, or 0.
   @exclusivity(unchecked) package private(set) var failedIndex: UInt64 = 0
+
+  /// Once a replica's store has diverged, it accepts no entry until a base copy is installed.
+  private var divergence: Divergence?
 
   private struct Reply {
     var address: ReplyAddress
@@ -32,45 +36,46 @@ package final class Applier {
     var physicalRevision: UInt64?
   }
 
-  /// `status` 0: `body` is the answer's message; else the error's text. The bytes are valid until the next commit.
-  package struct Answer {
+  /// If `status` is 0, `body` is the response message. Otherwise it is the error text. The bytes are valid until the
+  /// next commit.
+  package struct Response {
     package var address: ReplyAddress
     package var status: UInt32
     package var body: UnsafeRawBufferPointer
-    /// Of a compaction that was asked to wait: the answer is due when nothing below this revision is left to remove.
+    /// Set for a physical compaction: the response is due once all compacted rows below this revision are removed.
     package var physicalRevision: UInt64?
   }
 
-  /// Whether the last commit held a compaction.
+  /// Whether the last commit contained a compaction.
   @exclusivity(unchecked) package private(set) var hasCompacted = false
-  /// Whether the last commit held an alarm.
+  /// Whether the last commit contained an alarm command.
   @exclusivity(unchecked) package private(set) var hasChangedAlarms = false
   /// The members as of the last commit.
   @exclusivity(unchecked) package private(set) var members: MemberTable
-  /// As they were before the commit under way, if that has a command about them.
+  /// The members before the current commit. Set only if the commit contains a command that concerns them.
   @exclusivity(unchecked) private var membersBefore: MemberTable?
   @exclusivity(unchecked) package private(set) var hasChangedMembers = false
-  /// What the last commit changed of them, for Raft: entries in their order, without a change where none was made.
+  /// The membership entries of the last commit, in log order, for Raft. `change` is nil if the entry was rejected.
   @exclusivity(unchecked) package private(set) var memberChanges: [(index: UInt64, change: ConfigChange?)] = []
-  /// Users and roles as of the last commit; nil until somebody asks for them.
+  /// Users and roles as of the last commit. Loaded on first use.
   @exclusivity(unchecked) private var knownUsers: UserTable?
-  /// The same as they are looked at for each command, while users are asked for.
-  @exclusivity(unchecked) private var rights: RightsBook?
-  /// As they were before the commit under way, if that has changed them.
+  /// The permission cache that authorizes each command. Nil while authentication is disabled.
+  @exclusivity(unchecked) private var rights: PermissionCache?
+  /// Users and roles before the current commit. Set only if the commit has changed them.
   @exclusivity(unchecked) private var usersBefore: UserTable?
   @exclusivity(unchecked) package private(set) var hasChangedUsers = false
-  /// Who has logged in by the last commit.
+  /// The logins of the last commit.
   @exclusivity(unchecked) package private(set) var logins: [Login] = []
-  /// Is shown users and roles that a commit has changed, before readers see anything of that commit: nobody reads what came later by
-  /// rights of earlier.
-  package var showUsers: (UserTable) -> Void = { _ in }
-  /// What the last commit did to leases.
+  /// Receives changed users and roles before their commit is published, so new data is never read under old
+  /// permissions.
+  package var publishUsers: (UserTable) -> Void = { _ in }
+  /// The lease changes of the last commit.
   @exclusivity(unchecked) package private(set) var leaseEvents: [LeaseEvent] = []
-  /// What the last commit did to the v2 API's keys.
+  /// The last commit's changes to keys of the v2 API.
   package var v2Events: [V2Event] { writer.v2Events }
-  /// The revisions between which the last commit led.
+  /// The store's revision before and after the last commit.
   @exclusivity(unchecked) package private(set) var revisions: (after: UInt64, through: UInt64) = (0, 0)
-  /// The changes of commits, while somebody wants them.
+  /// Captures each commit's changes while there are watchers.
   package var capture: EventCapture? {
     get { writer.capture }
     _modify { yield &writer.capture }
@@ -78,32 +83,33 @@ package final class Applier {
 
   package var isCapturing: Bool { writer.isCapturing }
 
-  /// What the last commit has changed besides keys. Not inlined: another module would check each access at run time.
+  /// Which kinds of changes the last commit made, besides those to v3 keys. It is not inlined, because inlined code in
+  /// another module would check exclusivity at each field access.
   @inline(never) package func changes() -> (compaction: Bool, members: Bool, users: Bool, v2: Bool) {
     (hasCompacted, !memberChanges.isEmpty, hasChangedUsers, writer.hasV2Events)
   }
 
-  /// Takes another table of members than the log has made, which the tree has already.
+  /// Replaces the member table outside the log. The caller has already written `table` to the database.
   package func replace(_ table: MemberTable) { members = table }
 
   package init(_ store: Store, _ members: MemberTable = MemberTable()) {
     self.store = store
     self.members = members
-    writer = StoreWriter(store)
+    (writer, isReplica) = (StoreWriter(store), store.isReplica)
   }
 
-  deinit { answers.free() }
+  deinit { responses.free() }
 
-  /// Applies the list's entries, in order, in one commit; then readers see them. Throws only what is fatal or, with
-  /// `DatabaseError.noSpace` inside, what may pass: in both cases nothing of the list is applied.
+  /// Applies the list's entries in order in one commit, and publishes it. Throws only fatal errors and
+  /// `DatabaseError.noSpace`, which may be temporary. After an error, no entry of the list is applied.
   ///
-  /// Applies no more when it has so many bytes of answers: all are held until the commit is published. Returns how many of the
-  /// entries it has applied, which is one at least. `also` edits trees of its caller's in the same commit.
+  /// Stops once the responses reach `responseBytesMax` bytes, because all are held until the commit is published. Returns the
+  /// number of entries applied, which is at least one. `also` edits the caller's own trees in the same commit.
   @discardableResult
   package func commit(
-    _ list: ProposalList, answersMax: Int = .max, also: ((WriteBatch) throws(DatabaseError) -> Void)? = nil
+    _ list: ProposalList, responseBytesMax: Int = .max, also: ((WriteBatch) throws(DatabaseError) -> Void)? = nil
   ) throws(MVCCError) -> Int {
-    if answers.capacity > StoreWriter.keptBytes { answers.free() } else { answers.removeAll() }
+    if responses.capacity > StoreWriter.keptBytes { responses.free() } else { responses.removeAll() }
     replies.removeAll(keepingCapacity: true)
     outcomes.removeAll(keepingCapacity: true)
     hasCompacted = false
@@ -123,10 +129,10 @@ package final class Applier {
         var next = list.first
         var last: (index: UInt64, term: UInt64) = (0, 0)
         (count, byteCount) = (0, 0)
-        while let entry = next, count == 0 || answers.count < answersMax {
+        while let entry = next, count == 0 || responses.count < responseBytesMax {
           if count % Applier.expectedMax == 0, entry.pointee.next != nil { expect(from: entry, batch) }
-          if !mutant(.refusalEndsCommit) || !wasRefused { try apply(entry, batch) }
-          try batch.relieve()
+          if !mutant(.refusalEndsCommit) || !wasRejected { try apply(entry, batch) }
+          try batch.spillIfNeeded()
           last = (entry.pointee.index, entry.pointee.term)
           count += 1
           byteCount += entry.pointee.byteCount
@@ -138,15 +144,11 @@ package final class Applier {
           try members.save(batch, replacing: membersBefore)
         }
         try also?(batch)
-        if case .some = usersBefore, let knownUsers { showUsers(knownUsers) }
+        if case .some = usersBefore, let knownUsers { publishUsers(knownUsers) }
         if list.count > 0 { writer.finish(batch, appliedIndex: last.index, appliedTerm: last.term) }
       }
-    } catch let error as MVCCError {
-      throw error
-    } catch let error as DatabaseError {
-      throw .storage(error)
     } catch {
-      throw .corrupt("applying: \(error)")
+      throw MVCCError(error, context: "applying")
     }
     isPublished = true
     revisions.through = writer.totals().revision
@@ -154,7 +156,7 @@ package final class Applier {
     return count
   }
 
-  /// Adds the last commit to the metrics. Its commands are not timed one by one: each gets an equal share of `took_ns`.
+  /// Adds the last commit to the metrics. Commands are not timed individually: each gets an equal share of `took_ns`.
   package func recordCommit(took_ns: UInt64, in status: NodeStatus) {
     status.commits.record(took_ns, times: 1)
     status.appliedOperations.add(writer.totals().counts)
@@ -169,7 +171,7 @@ package final class Applier {
 
   private static var expectedMax: Int { 16 }
 
-  /// Has the pages of the next puts fetched together.
+  /// Prefetches the pages of the next puts as a group.
   private func expect(from first: UnsafeMutablePointer<Proposal>, _ batch: WriteBatch) {
     withUnsafeTemporaryAllocation(of: UnsafeRawBufferPointer.self, capacity: Applier.expectedMax) { keys in
       var count = 0
@@ -190,18 +192,18 @@ package final class Applier {
     self.usersBefore = nil
   }
 
-  /// Puts another member's store in the place of this one's, in one commit. Where it throws, nothing has changed.
+  /// Replaces the store with another member's, in one commit. If it throws, nothing has changed.
   package func install(_ copy: StoreCopy) throws {
     let (before, diskID) = (try users(), members.diskID)
     var isPublished = false
-    defer { if !isPublished { showUsers(before) } }
+    defer { if !isPublished { publishUsers(before) } }
     let (newMembers, newUsers) = try store.database.write { batch in
       let after = batch.word(StoreWord.revision)
       let members = try copy.write(to: batch, diskID: diskID)
       let users = try UserTable(try batch.tree(named: UserTable.treeName).map(batch.view))
       revisions = (after, batch.word(StoreWord.revision))
       store.pageCounts.willInstall(appliedIndex: batch.word(StoreWord.appliedIndex))
-      showUsers(users)
+      publishUsers(users)
       return (members, users)
     }
     isPublished = true
@@ -210,12 +212,42 @@ package final class Applier {
     writer.restartRemoval()
   }
 
-  /// The last entry that the tree holds.
+  /// Replaces a replica's store with a base copy, in one commit. If it throws, nothing has changed.
+  package func install(baseCopyAt base: UInt64, nextPage: () throws -> [UInt8]?) throws {
+    revisions = try store.database.write { batch in
+      let after = batch.word(StoreWord.revision)
+      try writer.installBaseCopy(batch, at: base, nextPage: nextPage)
+      store.pageCounts.willInstall(appliedIndex: base)
+      return (after, base)
+    }
+    divergence = nil
+    writer.restartRemoval()
+  }
+
+  @inline(never)
+  private func replicate(_ entry: UnsafeMutablePointer<Proposal>, _ batch: WriteBatch) throws(MVCCError) {
+    do {
+      if let divergence { throw divergence }
+      if try ReplicaEntry.apply(entry.bytes, writer, batch) == .compaction { hasCompacted = true }
+    } catch {
+      divergence = error as? Divergence
+      throw MVCCError(error, context: "applying the upstream's events")
+    }
+  }
+
+  /// The revisions of the published store.
+  package func replicaPosition() throws(MVCCError) -> ReplicaPosition {
+    try reading {
+      ReplicaPosition(applied: $0.word(StoreWord.appliedIndex), compacted: $0.word(StoreWord.compactedRevision))
+    }
+  }
+
+  /// The last entry applied to the database.
   package func applied() throws(MVCCError) -> EntryID {
     try reading { EntryID(term: $0.word(StoreWord.appliedTerm), index: $0.word(StoreWord.appliedIndex)) }
   }
 
-  /// It reads every lease.
+  /// Reads every lease.
   package func summary() throws(MVCCError) -> StoreSummary {
     var leases = LeaseTable()
     let revision = try reading { (view) throws(MVCCError) in
@@ -227,7 +259,7 @@ package final class Applier {
     )
   }
 
-  /// See `PeerHello.origin`. It reads the whole store. Every release must compute the same.
+  /// See `PeerHello.origin`. Reads the whole store. Every release must compute the same hash.
   func originHash() throws(MVCCError) -> UInt64 {
     guard let found = try reading({ (view) throws(MVCCError) in try store.hashAll(view) }) else { return 0 }
     return UInt64(found.hash) << 32 | (found.revision &+ (try users().revision) &* 1_000_003) & 0x7fff_ffff | 1 << 31
@@ -253,42 +285,43 @@ package final class Applier {
 
   private func know(_ table: UserTable) {
     knownUsers = table
-    rights = table.isEnabled ? RightsBook(table) : nil
+    rights = table.isEnabled ? PermissionCache(table) : nil
   }
 
-  /// Whether whoever proposed it may do it now: the first question about every command, before all that it may be refused for
-  /// besides. What is decided by comes from the log alone.
-  private func judge(_ command: Command, _ batch: WriteBatch) throws(MVCCError) {
-    if command.proposer == .server || command.tag.isOfServers { return }
+  /// Authorizes the command's proposer. This precedes every other check of the command. The result depends only on the
+  /// log.
+  private func authorize(_ command: Command, _ batch: WriteBatch) throws(MVCCError) {
+    if command.proposer == .server || command.tag.isInternal { return }
     do throws(StatusError) {
-      // None of the calls that are judged leads to it.
+      // No authorized RPC proposes this command.
       guard let rpc = command.tag.rpc else { throw StatusError.permissionDenied }
-      var standing: UserStanding?
+      var standing: CallerPermissions?
       if case .user(let caller) = command.proposer { standing = try rights?.standing(of: caller) }
-      try RequestJudge(standing, .batch(writer, batch)).judge(rpc, command.request)
+      try RequestAuthorizer(standing, .batch(writer, batch)).authorize(rpc, command.request)
     } catch {
       throw .refused(code: error.code.rawValue, error.message)
     }
   }
 
-  private var wasRefused: Bool { replies.last.map { $0.status != 0 } ?? false }
+  private var wasRejected: Bool { replies.last.map { $0.status != 0 } ?? false }
 
   private func apply(_ entry: UnsafeMutablePointer<Proposal>, _ batch: WriteBatch) throws(MVCCError) {
-    // Without bytes it only takes a place in the log.
+    // An empty entry is a no-op.
     guard entry.pointee.byteCount > 0 else { return }
-    let mark = answers.count
+    if _slowPath(isReplica) { return try replicate(entry, batch) }
+    let mark = responses.count
     var status: UInt32 = 0
     var physicalRevision: UInt64?
     do throws(MVCCError) {
       let command = try Command(entry.bytes)
       outcomes.append((AppliedOperation(command), true))
-      writer.setNextCommand(isAnswered: entry.pointee.reply != nil)
+      writer.setNextCommand(needsResponse: entry.pointee.reply != nil)
       if mutant(.quotaWhenApplied), command.tag == .put, bytesInUse > 20_000 { throw .noSpace }
-      if rights != nil { try judge(command, batch) }
+      if rights != nil { try authorize(command, batch) }
       if command.tag.concernsMembers { return changeMembers(command, entry) }
       if command.tag.concernsUsers { return try changeUsers(command, entry, batch) }
       if command.tag == .alarm || command.tag == .noSpace { hasChangedAlarms = true }
-      try command.apply(writer, batch, term: entry.pointee.term, into: &answers)
+      try command.apply(writer, batch, term: entry.pointee.term, into: &responses)
       physicalRevision = command.physicalRevision
       if command.tag == .compact { hasCompacted = true }
       if command.tag.rawValue >= CommandTag.leaseGrant.rawValue { leaseEvents += try command.leaseEvents() }
@@ -299,27 +332,27 @@ package final class Applier {
       }
       // etcd counts a request for a compacted revision as a success.
       if error != .compacted { noteFailure() }
-      answers.truncate(to: mark)
-      answers.append(error.message)
+      responses.truncate(to: mark)
+      responses.append(error.message)
       status = error.code
     }
     reply(to: entry, status, from: mark, physicalRevision)
   }
 
-  /// Keeps what was appended to the answers since `mark`, if anybody waits for it.
+  /// Keeps the response that was appended after `mark` if a client waits for it, and discards it otherwise.
   private func reply(
     to entry: UnsafeMutablePointer<Proposal>, _ status: UInt32, from mark: Int, _ physicalRevision: UInt64? = nil
   ) {
-    guard let address = entry.pointee.reply else { return answers.truncate(to: mark) }
+    guard let address = entry.pointee.reply else { return responses.truncate(to: mark) }
     replies.append(
       Reply(
-        address: address, status: status, offset: mark, count: answers.count - mark,
+        address: address, status: status, offset: mark, count: responses.count - mark,
         physicalRevision: physicalRevision))
   }
 
-  /// The table's rows are saved with the commit: they change seldom.
+  /// Changes the table in memory. `commit` then saves all its rows, which is acceptable because they rarely change.
   private func changeMembers(_ command: Command, _ entry: UnsafeMutablePointer<Proposal>) {
-    let mark = answers.count
+    let mark = responses.count
     membersBefore = membersBefore ?? members
     guard command.tag != .memberAttributes else {
       if let record = MemberRecord(bytes: command.request) { members.publish(record) }
@@ -335,10 +368,10 @@ package final class Applier {
       try changed.apply(change)
       members = changed
       memberChanges.append((entry.pointee.index, change))
-      answer(change, term: entry.pointee.term)
+      respond(change, term: entry.pointee.term)
     } catch {
       memberChanges.append((entry.pointee.index, nil))
-      answers.append(error.message)
+      responses.append(error.message)
       status = error.code.rawValue
     }
     reply(to: entry, status, from: mark)
@@ -347,7 +380,7 @@ package final class Applier {
   private func changeUsers(
     _ command: Command, _ entry: UnsafeMutablePointer<Proposal>, _ batch: WriteBatch
   ) throws(MVCCError) {
-    let mark = answers.count
+    let mark = responses.count
     guard var changed = knownUsers else { return }
     var rows: Set<UserTable.Row> = []
     do throws(StatusError) {
@@ -359,7 +392,7 @@ package final class Applier {
       }
     } catch {
       noteFailure()
-      answers.append(error.message)
+      responses.append(error.message)
       return reply(to: entry, error.code.rawValue, from: mark)
     }
     if !rows.isEmpty {
@@ -367,11 +400,11 @@ package final class Applier {
       if usersBefore == nil { usersBefore = knownUsers }
       know(changed)
     }
-    HeaderResponse(header(term: entry.pointee.term)).encode(to: &answers)
+    HeaderResponse(header(term: entry.pointee.term)).encode(to: &responses)
     reply(to: entry, 0, from: mark)
   }
 
-  /// Who answers, and the store's revision, which changes of users leave alone.
+  /// The header has the store's current revision: changes of users do not advance it.
   private func header(term: UInt64) -> ResponseHeader {
     ResponseHeader(
       clusterID: store.identity.clusterID, memberID: store.identity.memberID,
@@ -379,56 +412,52 @@ package final class Applier {
       raftTerm: term)
   }
 
-  private func answer(_ change: ConfigChange, term: UInt64) {
-    var answer = MemberResponse()
-    answer.header = ResponseHeader(
+  private func respond(_ change: ConfigChange, term: UInt64) {
+    var response = MemberResponse()
+    response.header = ResponseHeader(
       clusterID: store.identity.clusterID, memberID: store.identity.memberID, raftTerm: term)
-    answer.members = members.members
+    response.members = members.members
     let isAdded = change.changes.first.map { $0.kind == .addVoter || $0.kind == .addLearner } ?? false
     if isAdded, MemberChange(change)?.isPromotion == false {
-      answer.added = answer.members.first { $0.id == change.changes[0].node }
+      response.added = response.members.first { $0.id == change.changes[0].node }
     }
-    answer.encode(to: &answers)
+    response.encode(to: &responses)
   }
 
-  /// The answers of the last commit, in the order of its entries.
-  package func forEachAnswer(_ body: (Answer) -> Void) {
-    let bytes = answers.bytes
+  /// Calls `body` with each response of the last commit, in log order.
+  package func forEachResponse(_ body: (Response) -> Void) {
+    let bytes = responses.bytes
     for reply in replies {
       body(
-        Answer(
+        Response(
           address: reply.address, status: reply.status,
           body: UnsafeRawBufferPointer(rebasing: bytes[reply.offset..<(reply.offset + reply.count)]),
           physicalRevision: reply.physicalRevision))
     }
   }
 
-  /// Removes a part of what compactions have given up, in a commit of its own. False when nothing is left.
+  /// Removes up to `rowsMax` compacted rows in a commit of their own. Returns false if none are left.
   package func removeCompacted(rowsMax: Int) throws(MVCCError) -> Bool {
     var isPublished = false
     defer { if !isPublished { writer.restartRemoval() } }
     do {
       let bytes = try store.database.write { batch in try writer.removeCompacted(batch, rowsMax: rowsMax) }
       isPublished = true
-      // A row that goes is a change of pages, as a command's is.
+      // Removing rows dirties pages, as applying commands does.
       appliedBytes += bytes ?? 0
       return bytes != nil
-    } catch let error as MVCCError {
-      throw error
-    } catch let error as DatabaseError {
-      throw .storage(error)
     } catch {
-      throw .corrupt("removing compacted revisions: \(error)")
+      throw MVCCError(error, context: "removing compacted revisions")
     }
   }
 
-  /// Versions of keys that the last call of `removeCompacted` removed.
+  /// The number of key versions that the last call of `removeCompacted` removed.
   package var removedVersions: UInt64 { writer.removedVersions }
 
   /// Pages that hold live data, in bytes.
   package var bytesInUse: UInt64 { store.database.sizes.liveBytes }
 
-  /// What is raised now.
+  /// The active alarms.
   package func alarms() throws(MVCCError) -> [Alarm] {
     try reading { (view) throws(MVCCError) in try store.alarms(view) }
   }

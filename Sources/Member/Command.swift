@@ -1,18 +1,18 @@
-// What an entry of the log says: the rules that it is applied by, a tag, and the request's protobuf bytes as they came.
-// An entry without bytes says nothing: it only takes a place in the log.
+// The format of a log entry: the version of the rules that apply to it, a tag, and the request's original protobuf
+// bytes. An empty entry is a no-op.
 //
 //   offset  size
-//   0       1     version of the rules, see CommandRules; 128 more where the proposal is named
+//   0       1     version of the rules, see CommandRules; plus 128 if a proposal ID follows
 //   1       1     tag: 1 = put, 2 = delete range, 3 = transaction, 4 = compaction, 5 = lease grant, 6 = lease revoke,
-//                 7 = lease checkpoint, 8 = alarm, 9 = the NOSPACE alarm in a refused request's place,
-//                 10 = what a member says of itself, 12 = a change of the v2 API's keys,
-//                 14 and 15 = a change of the membership, in Raft's older and newer encoding,
-//                 16 to 26 = a change of users and roles, by etcd's requests in the order of the cases below,
-//                 27 = a user has logged in, 28 = another command, and whose it is: see Caller.swift
-//   2       16    the proposal's name, if it has one: see ProposalName
+//                 7 = lease checkpoint, 8 = alarm, 9 = the NOSPACE alarm that replaces a rejected request,
+//                 10 = a member's published attributes, 12 = a change of the v2 API's keys,
+//                 14 and 15 = a membership change, in Raft's older and newer encoding,
+//                 16 to 26 = etcd's requests that change users and roles, in the order of the cases below,
+//                 27 = a login, 28 = another command together with its proposer: see Caller.swift
+//   2       16    the proposal ID, if any: see `ProposalID`
 //   rest          the request message
 //
-// Releases before the first cluster named no proposal: a lone server answers in the order of its log.
+// Releases without clustering wrote no proposal IDs: a single member responds in log order.
 import NeedletailBackend
 import NeedletailBytes
 import NeedletailMVCC
@@ -46,13 +46,13 @@ package enum CommandTag: UInt8, Sendable {
   case authenticate = 27
   case called = 28
 
-  /// These change the table of members, and none of the store's keys.
+  /// Whether the command changes the member table. Such a command changes no key.
   var concernsMembers: Bool { self == .memberAttributes || self == .configChange || self == .configChangeV2 }
 
-  /// These change users and roles, and none of the store's keys.
+  /// Whether the command concerns users and roles. Such a command changes no key.
   var concernsUsers: Bool { rawValue >= CommandTag.authEnable.rawValue }
 
-  /// Of calls that change users and roles.
+  /// The tag of an RPC that changes users or roles. Nil for other RPCs.
   package init?(changingUsers rpc: RPC) {
     let tags = (CommandTag.authEnable.rawValue...CommandTag.roleRevokePermission.rawValue).compactMap(CommandTag.init)
     guard let tag = tags.first(where: { $0.rpc == rpc }) else { return nil }
@@ -60,13 +60,13 @@ package enum CommandTag: UInt8, Sendable {
   }
 }
 
-/// Who proposed an entry, so that its answer finds who waits, whichever member's log it came by.
-package struct ProposalName: Equatable, Sendable {
+/// A proposal's ID. It matches an applied entry to the waiting client, whichever member appended the entry to the log.
+package struct ProposalID: Equatable, Sendable {
   package static let size = 16
 
-  /// Drawn at random for each life of a process.
+  /// Random for each incarnation of a process.
   package var origin: UInt64
-  /// Its number among that process's proposals.
+  /// The sequence number among that process's proposals.
   package var sequence: UInt64
 
   package init(origin: UInt64, sequence: UInt64) {
@@ -74,7 +74,7 @@ package struct ProposalName: Equatable, Sendable {
     self.sequence = sequence
   }
 
-  /// `bytes`: `size` of them at least.
+  /// `bytes` must have at least `size` bytes.
   init(_ bytes: UnsafeRawBufferPointer) {
     origin = UInt64(littleEndian: bytes.loadUnaligned(as: UInt64.self))
     sequence = UInt64(littleEndian: bytes.loadUnaligned(fromByteOffset: 8, as: UInt64.self))
@@ -88,31 +88,31 @@ package struct ProposalName: Equatable, Sendable {
 
 /// A parsed command; `request` points into the entry.
 package struct Command {
-  /// Without the proposal's name.
+  /// The size of the header without the proposal ID.
   package static let headSize = 2
-  static let namedSize = headSize + ProposalName.size
-  static let namedBit: UInt8 = 128
+  static let headerSizeWithID = headSize + ProposalID.size
+  static let proposalIDBit: UInt8 = 128
 
   package var rules: CommandRules
   package var tag: CommandTag
-  package var name: ProposalName?
-  /// Whose it is; entries say so where users were asked for when they were proposed.
+  package var name: ProposalID?
+  /// An entry records its proposer only if authentication was enabled when it was proposed.
   package private(set) var proposer = Proposer.nobody
   package var request: UnsafeRawBufferPointer
 
   package init(_ bytes: UnsafeRawBufferPointer) throws(MVCCError) {
-    guard bytes.count >= Command.headSize, bytes[0] & ~Command.namedBit > 0, bytes[1] > 0 else {
+    guard bytes.count >= Command.headSize, bytes[0] & ~Command.proposalIDBit > 0, bytes[1] > 0 else {
       throw .corrupt("invalid command header")
     }
-    let version = bytes[0] & ~Command.namedBit
+    let version = bytes[0] & ~Command.proposalIDBit
     guard let rules = CommandRules(rawValue: version) else { throw .unknownCommand("command version \(version)") }
     guard let tag = CommandTag(rawValue: bytes[1]) else { throw .unknownCommand("command kind \(bytes[1])") }
     self.rules = rules
     self.tag = tag
-    let isNamed = bytes[0] & Command.namedBit != 0
-    guard !isNamed || bytes.count >= Command.namedSize else { throw .corrupt("truncated proposal ID") }
-    name = isNamed ? ProposalName(UnsafeRawBufferPointer(rebasing: bytes[Command.headSize...])) : nil
-    request = UnsafeRawBufferPointer(rebasing: bytes[(isNamed ? Command.namedSize : Command.headSize)...])
+    let isNamed = bytes[0] & Command.proposalIDBit != 0
+    guard !isNamed || bytes.count >= Command.headerSizeWithID else { throw .corrupt("truncated proposal ID") }
+    name = isNamed ? ProposalID(UnsafeRawBufferPointer(rebasing: bytes[Command.headSize...])) : nil
+    request = UnsafeRawBufferPointer(rebasing: bytes[(isNamed ? Command.headerSizeWithID : Command.headSize)...])
     guard tag == .called else { return }
     guard let (proposer, tag, request) = Proposer.read(request) else {
       throw .corrupt("malformed proposer of a command")
@@ -120,16 +120,16 @@ package struct Command {
     (self.proposer, self.tag, self.request) = (proposer, tag, request)
   }
 
-  /// Of an entry's bytes; nil where they have none.
-  package static func name(of bytes: UnsafeRawBufferPointer) -> ProposalName? {
-    guard bytes.count >= namedSize, bytes[0] & namedBit != 0 else { return nil }
-    return ProposalName(UnsafeRawBufferPointer(rebasing: bytes[headSize...]))
+  /// The proposal ID in an entry's bytes, or nil if they have none.
+  package static func name(of bytes: UnsafeRawBufferPointer) -> ProposalID? {
+    guard bytes.count >= headerSizeWithID, bytes[0] & proposalIDBit != 0 else { return nil }
+    return ProposalID(UnsafeRawBufferPointer(rebasing: bytes[headSize...]))
   }
 
-  /// Without decoding the entry; nil where it is no put, or not one as clients' encoders write it.
+  /// Returns a put's key without decoding the entry. Nil if the entry is not a put, or has an unusual encoding.
   package static func key(ofPut bytes: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
-    guard bytes.count > namedSize, bytes[0] & namedBit != 0 else { return nil }
-    var (tag, request) = (bytes[1], UnsafeRawBufferPointer(rebasing: bytes[namedSize...]))
+    guard bytes.count > headerSizeWithID, bytes[0] & proposalIDBit != 0 else { return nil }
+    var (tag, request) = (bytes[1], UnsafeRawBufferPointer(rebasing: bytes[headerSizeWithID...]))
     if tag == CommandTag.called.rawValue, let (_, inner, rest) = Proposer.read(request) {
       (tag, request) = (inner.rawValue, rest)
     }
@@ -145,8 +145,8 @@ package struct Command {
     return try? command.leaseEvents().first?.id
   }
 
-  /// Applies it and appends the answer's body. The outcome is a function of the store and the bytes alone: every
-  /// member, and every replay, comes to the same.
+  /// Applies the command and appends the response body. The result depends only on the store and the command's bytes,
+  /// so it is the same on every member and in every replay.
   package func apply(
     _ writer: StoreWriter, _ batch: WriteBatch, term: UInt64, into out: inout OutBuffer
   ) throws(MVCCError) {
@@ -185,7 +185,7 @@ package struct Command {
       let member: AlarmMember
       do { member = try AlarmMember(request) } catch { throw .corrupt("malformed alarm command") }
       if !mutant(.noSpaceOnlyRefuses) { try writer.raise(batch, Alarm(.noSpace, member: member.memberID)) }
-      // The alarm stands; this is the answer of the request that it took the place of.
+      // The alarm stays raised. The error is the response to the request that this command replaced.
       throw .noSpace
     case .v2: try writer.applyV2(batch, try V2Command(parsing: request), into: &out)
     case .memberAttributes, .configChange, .configChangeV2:
@@ -206,7 +206,7 @@ extension Command {
       let action = AlarmRequest.Action(rawValue: request.rawAction), action != .get
     else { throw .corrupt("malformed alarm command") }
     guard let kind = Alarm.Kind(rawValue: UInt32(bitPattern: request.member.alarm)) else {
-      return writer.raiseNothing(term: term, into: &out)
+      return writer.appendEmptyAlarmResponse(term: term, into: &out)
     }
     let alarm = Alarm(kind, member: request.member.memberID)
     if action == .activate {
@@ -218,7 +218,7 @@ extension Command {
 }
 
 extension Command {
-  /// For a compaction whose answer shall wait until the space is free: its revision.
+  /// The revision of a physical compaction, whose response waits until the rows are removed.
   var physicalRevision: UInt64? {
     guard tag == .compact, let request = try? CompactionRequest(request), request.physical, request.revision > 0
     else { return nil }
@@ -241,7 +241,7 @@ extension Command {
     do { return try LeaseCheckpointRequest(request).checkpoints } catch { throw Command.brokenLease }
   }
 
-  /// What `Leases` must know of it once it is visible.
+  /// The events that `Leases` needs once the command is published.
   func leaseEvents() throws(MVCCError) -> [LeaseEvent] {
     switch tag {
     case .leaseGrant:
@@ -255,7 +255,7 @@ extension Command {
   }
 }
 
-/// A change of a lease, for whoever keeps the deadlines.
+/// A change of a lease, for the code that tracks lease deadlines.
 package struct LeaseEvent: Sendable {
   package enum Kind: Sendable {
     case granted, revoked, checkpointed
@@ -263,7 +263,7 @@ package struct LeaseEvent: Sendable {
 
   package var kind: Kind
   package var id: Int64
-  /// Seconds: the TTL, or what is left of it.
+  /// The TTL or the remaining TTL, in seconds.
   package var number: Int64
 }
 

@@ -1,5 +1,6 @@
-// Bugs to switch on, one at a time, to see that a test notices. Compiled only with the package trait `Mutants`; without
-// it `mutant` is the constant false and all its branches vanish. docs/internals/raft-mutants.md says what catches each.
+// Deliberate bugs, enabled one at a time to verify that a test detects them. They require the package trait `Mutants`.
+// Without it, `mutant` is constant false and its branches are compiled out. docs/internals/raft-mutants.md lists the
+// test that catches each.
 
 #if Mutants
   import Glibc
@@ -29,6 +30,17 @@ enum Mutant: String, CaseIterable, Sendable {
   case envelopeForOldPeer
   case joinerGetsFirstEntry
   case soleVoterIgnoresPendingChange
+  case emptiedFirstMemberServes
+  case forceKeepsHistory
+  case rescueTrustsAnyPeer
+  case obeysAnyRejection
+  case changeAppliedBeforeDurable
+  case replicaIgnoresRestore
+  case replicaPublishesUnprobed
+  case replicaGrantsAtProbe
+  case replicaRespondsAtOnce
+  case replicaResendsWrite
+  case replicaTrustsAnyCluster
 }
 
 #if Mutants

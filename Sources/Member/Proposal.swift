@@ -1,39 +1,40 @@
-// A proposal on its way from a reactor through the log to the apply thread: one malloc'd record, passed on by pointer,
-// never copied.
+// A proposal travels from a reactor through the log to the apply thread as one malloc'd record. It is passed by pointer
+// and never copied.
 import Glibc
 import NeedletailMVCC
 import NeedletailMessages
 
-/// `byteCount` bytes of the command follow in the same allocation. Owned by whoever holds the list it is in.
+/// `byteCount` bytes of the command follow in the same allocation. The holder of its list owns it.
 package struct Proposal {
-  /// First, where the queue of proposals has its link.
+  /// Must be the first field: the proposal queue links records through their first word.
   package var next: UnsafeMutablePointer<Proposal>?
-  /// Nil for an entry replayed from the log: nobody waits for its answer.
+  /// Nil if no client waits for the response, as for an entry replayed from the log.
   package var reply: ReplyAddress?
   package var index: UInt64
   package var term: UInt64
   package var byteCount: Int
-  /// What it has claimed of the quota.
+  /// The quota bytes that it has claimed.
   package var claim = 0
   /// When it was admitted. Its deadline is the request timeout later.
   package var since_ns: UInt64 = 0
   /// Its client has stopped waiting, so it must not be proposed again after a leader change.
   package var isAbandoned = false
 
-  /// A new command. It is named when it gets its place among others.
+  /// A new command. Its proposal ID is assigned later, with `setName`.
   package static func make(
     _ tag: CommandTag, _ request: UnsafeRawBufferPointer, reply: ReplyAddress?
   ) -> UnsafeMutablePointer<Proposal>? {
-    guard let proposal = allocate(Command.namedSize + request.count, reply: reply) else { return nil }
+    guard let proposal = allocate(Command.headerSizeWithID + request.count, reply: reply) else { return nil }
     let bytes = proposal.payload
-    bytes.storeBytes(of: CommandRules.newest.rawValue | Command.namedBit, as: UInt8.self)
+    bytes.storeBytes(of: CommandRules.newest.rawValue | Command.proposalIDBit, as: UInt8.self)
     bytes.storeBytes(of: tag.rawValue, toByteOffset: 1, as: UInt8.self)
-    proposal.setName(ProposalName(origin: 0, sequence: 0))
-    if let source = request.baseAddress { memcpy(bytes + Command.namedSize, source, request.count) }
+    proposal.setName(ProposalID(origin: 0, sequence: 0))
+    if let source = request.baseAddress { memcpy(bytes + Command.headerSizeWithID, source, request.count) }
     return proposal
   }
 
-  /// A proposal that holds a recovered entry.
+  /// A proposal for an entry that already has an index and a term, such as a replayed one or one that another member
+  /// proposed. It has no reply address.
   package static func make(
     index: UInt64, term: UInt64, _ payload: UnsafeRawBufferPointer
   ) -> UnsafeMutablePointer<Proposal>? {
@@ -57,11 +58,11 @@ extension UnsafeMutablePointer where Pointee == Proposal {
 
   package var bytes: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: payload, count: pointee.byteCount) }
 
-  /// Of a new command, which has room for it.
-  package func setName(_ name: ProposalName) { name.store(to: payload + Command.headSize) }
+  /// Sets the proposal ID of a new command, which has space reserved for it.
+  package func setName(_ name: ProposalID) { name.store(to: payload + Command.headSize) }
 }
 
-/// A list with its end at hand. A plain value: one thread holds it at a time.
+/// A linked list with a tail pointer. It is not synchronized: one thread holds it at a time.
 package struct ProposalList: Sequence {
   package struct Iterator: IteratorProtocol {
     fileprivate var following: UnsafeMutablePointer<Proposal>?
@@ -76,7 +77,7 @@ package struct ProposalList: Sequence {
   private var last: UnsafeMutablePointer<Proposal>?
   package private(set) var count = 0
   package private(set) var byteCount = 0
-  /// What all of them have claimed of the quota.
+  /// The sum of the proposals' quota claims.
   package private(set) var claims = 0
 
   package init() {}
@@ -85,7 +86,7 @@ package struct ProposalList: Sequence {
 
   package var isEmpty: Bool { first == nil }
 
-  /// Index of the last entry; 0 where there is none.
+  /// The index of the last entry, or 0 if the list is empty.
   package var lastIndex: UInt64 { last?.pointee.index ?? 0 }
 
   package mutating func append(_ proposal: UnsafeMutablePointer<Proposal>) {
@@ -117,7 +118,7 @@ package struct ProposalList: Sequence {
     return head
   }
 
-  /// Takes away, and gives, what lies behind the first `count`.
+  /// Removes and returns all proposals after the first `count`.
   package mutating func removeAll(after count: Int) -> ProposalList {
     var kept = ProposalList()
     while kept.count < count, let proposal = removeFirst() { kept.append(proposal) }

@@ -1,38 +1,37 @@
-// The quota on the database: how many bytes may be in use before nothing that needs more is taken.
+// The database quota: the number of bytes in use at which requests that need more space are rejected.
 //
-// What counts is the bytes of pages that hold live data, not the file's size as in etcd: what is deleted and compacted
-// makes room at once, and no defragmentation is needed. A request that would go beyond the quota raises the NOSPACE
-// alarm through the log and is refused by it; from then on the alarm decides, on every member alike, until it is
-// disarmed.
+// The quota counts pages that hold live data, not the file size as in etcd. Deleting and compacting therefore frees
+// quota at once, without defragmentation. A request that would exceed the quota raises the NOSPACE alarm through the
+// log, and fails with it. Until the alarm is disarmed, every member rejects the same requests.
 //
-// Many requests may be on their way at once, each of which would fit by itself. So each claims what it is estimated to
-// cost, from its admission until its commit shows what it has cost, or until it is refused.
+// Many requests may be in flight that would each fit alone. So each claims its estimated cost, from admission until its
+// commit shows the real cost or it is rejected.
 import NeedletailMVCC
 import Synchronization
 
 package struct QuotaOptions: Sendable, Equatable {
-  /// etcd's default, and the most that it suggests.
+  /// etcd's default quota, and its suggested maximum.
   package static let standardBytes: Int64 = 2 << 30
   package static let suggestedBytesMax: Int64 = 8 << 30
 
-  /// Below 0: none; 0: etcd's default.
+  /// A negative value disables the quota. 0 selects etcd's default.
   package var configuredBytes: Int64 = 0
 
   package init() {}
 
-  /// Nil: none.
+  /// Nil if there is no quota.
   package var bytes: UInt64? {
     configuredBytes < 0 ? nil : UInt64(configuredBytes == 0 ? QuotaOptions.standardBytes : configuredBytes)
   }
 }
 
 package final class Quota: Sendable {
-  /// Nil: none.
+  /// Nil if there is no quota.
   package let bytes: UInt64?
-  /// Bytes of live data as of the last commit, and the claims of what is on its way. One number, so that no request is
-  /// admitted, or refused, for having seen one of them without the other.
+  /// Bytes of live data as of the last commit, plus the claims of requests in flight. They share one atomic so that
+  /// admission never sees an update of one without the other.
   private let taken: Atomic<Int>
-  /// The first part of it; the apply thread's alone.
+  /// The live data in `taken`. Only the apply thread writes it.
   private let used: Atomic<Int>
 
   package init(_ options: QuotaOptions, used: UInt64) {
@@ -41,19 +40,19 @@ package final class Quota: Sendable {
     taken = Atomic(Int(clamping: used))
   }
 
-  /// Whether a request that may cost so many bytes goes ahead; then it has claimed them. False: it would go beyond the
-  /// quota, and the command `noSpace` is to be proposed in its place. Throws what an alarm refuses already, before it
-  /// costs room in the log; applying, which alone knows, refuses what slips through.
+  /// Claims `cost` bytes and returns true if the request may proceed. Returns false if it would exceed the quota: the
+  /// caller then proposes `noSpace` instead. Throws if an active alarm rejects the request, which saves log space. That
+  /// check is only an optimization: the authoritative one is at apply time.
   package func admit(_ cost: Int, alarms: AlarmKinds, isRemoving: Bool) throws(MVCCError) -> Bool {
     try alarms.check(needsSpace: cost > 0)
     guard !claim(cost) else { return true }
-    // What a compaction is still removing makes room in a moment: no alarm, which would have to be taken back by hand.
+    // A compaction in progress will free space shortly. Raise no alarm, because an operator would have to disarm it.
     guard !isRemoving else { throw .noSpace }
     return false
   }
 
-  /// Claims what a request is estimated to cost; one that costs nothing always may go ahead. False, and nothing is
-  /// claimed, where that reaches the quota: etcd's comparison.
+  /// Claims a request's estimated cost. A request that costs nothing always succeeds. Returns false and claims nothing
+  /// if the total would reach the quota, as in etcd.
   package func claim(_ cost: Int) -> Bool {
     guard let bytes, cost > 0, !mutant(.admitsBeyondQuota) else { return true }
     var seen = taken.load(ordering: .relaxed)
@@ -69,18 +68,18 @@ package final class Quota: Sendable {
   /// What requests in flight have claimed. Exact only while no commit is being settled.
   package var claimedBytes: Int { taken.load(ordering: .relaxed) - used.load(ordering: .relaxed) }
 
-  /// Takes claims back that nothing will come of.
+  /// Releases the claims of requests that will not be applied.
   package func release(_ claims: Int) {
     if bytes != nil, claims > 0 { taken.wrappingSubtract(claims, ordering: .relaxed) }
   }
 
-  /// A commit has shown what is in use; `claims` were those of its requests.
+  /// Records the bytes in use after a commit, and releases the `claims` of its requests.
   package func settle(_ claims: Int, used now: UInt64) {
     guard bytes != nil else { return }
     let now = Int(clamping: now)
     taken.wrappingAdd(now - used.exchange(now, ordering: .relaxed) - claims, ordering: .relaxed)
   }
 
-  /// etcd's estimate of a lease.
+  /// etcd's estimate of a lease's size, in bytes.
   package static let leaseCost = 64
 }

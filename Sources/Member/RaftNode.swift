@@ -1,6 +1,6 @@
-// Raft over the write-ahead log. It writes the log itself, and says what to send and what to apply.
+// Raft on top of the WAL. The node writes the log itself, and outputs the messages to send and the entries to apply.
 //
-// Only `MemberCore` changes it. Any call may leave something in `output`, which the core takes after `work`.
+// Only `MemberCore` mutates it. Any call may add to `output`, which the core takes after `work`.
 import NeedletailRaft
 import NeedletailWAL
 
@@ -16,50 +16,54 @@ package final class RaftNode {
     let responseCount: Int
   }
 
-  // One thread has it all, and no call comes back in before another has ended: nobody need look for that at each access, which was a
-  // fifth of what a write cost here.
+  // One thread owns these fields and no call re-enters, so run-time exclusivity checks are disabled. They accounted for
+  // a fifth of this class's cost per write.
   @exclusivity(unchecked) package private(set) var raft: Raft
-  /// As of the last call.
+  /// Raft's role, term, leader and indexes, as of the last call into Raft that can change them.
   @exclusivity(unchecked) package private(set) var standing: Standing
   package let entries: EntryLog
   package let log: WAL
   private let retained: RetainedLog
   @exclusivity(unchecked) var output = RaftNodeOutput()
 
-  /// What Raft wants written, oldest first; of the first, entries before `taken` are in the log.
+  /// Raft's pending writes, oldest first. The first `taken` entries of the first write are already appended to the WAL.
   @exclusivity(unchecked) private var unwritten: [Unwritten] = []
   @exclusivity(unchecked) private var taken = 0
-  /// What is to be released when a group of the log is durable.
+  /// Writes whose responses are released when their WAL group is durable.
   @exclusivity(unchecked) private var storing: [Storing] = []
-  /// Of `storing`, then of `unwritten`.
+  /// The responses of `storing`, followed by those of `unwritten`.
   @exclusivity(unchecked) private var responses: [Message] = []
-  /// The last group with anything that answers rest on.
+  /// The last WAL group with a record that responses depend on.
   @exclusivity(unchecked) private var group: UInt64 = 0
   @exclusivity(unchecked) private var hasToSubmit = false
-  /// The last entry whose write was surely begun.
+  /// The last entry whose write is known to be submitted.
   @exclusivity(unchecked) package private(set) var submittedIndex: UInt64
-  /// The last group that was, and how many there were.
+  /// The number of the last submitted WAL group, which is also the count of submitted groups.
   @exclusivity(unchecked) package private(set) var submittedGroup: UInt64 = 0
   @exclusivity(unchecked) private var stored: NeedletailRaft.HardState
   /// The term in which the last proposal was made.
   @exclusivity(unchecked) private var proposedTerm: UInt64 = 0
-  /// Handed out for applying, and not reported yet.
+  /// Handed out for applying, and not yet reported as applied.
   @exclusivity(unchecked) private var applying: [ApplyReceipt] = []
   /// The last entry that was reported as applied.
   @exclusivity(unchecked) private var reported: UInt64
   private let logs = RaftLogs()
   private var options: RaftOptions
   @exclusivity(unchecked) package private(set) var termFile: TermFile
-  /// Or has had, in this life.
+  /// Whether the cluster has other members, or has had any since this process started.
   @exclusivity(unchecked) private var hasOthers: Bool
   /// See `Raft.isUnfit`.
   @exclusivity(unchecked) var isUnfit = false { didSet { raft.isUnfit = isUnfit } }
-  /// The tree is being replaced: the leader hears that this member lives, and nothing else happens.
-  @exclusivity(unchecked) package private(set) var isInstalling = false
+  /// The database is being replaced. Raft is paused, except that it responds to the leader's heartbeats.
+  @exclusivity(unchecked) package private(set) var isInstalling: Bool
+  /// See `LogOpener.Opened.rescuedCommit`. Nil once a database is installed.
+  @exclusivity(unchecked) private var rescuedCommit: UInt64?
+  @exclusivity(unchecked) private var barrier = CommitBarrier()
 
-  /// `options`: storage and the way of writing are set here.
+  /// Overrides the storage and the write mode in `options`.
   init(_ options: RaftOptions, _ opened: LogOpener.Opened) throws(RaftError) {
     (log, entries, termFile) = (opened.log, opened.entries, opened.termFile)
+    (rescuedCommit, isInstalling) = (opened.rescuedCommit, opened.rescuedCommit != nil)
     var options = options
     retained = RetainedLog(entries, log)
     options.storage = retained
@@ -70,14 +74,14 @@ package final class RaftNode {
       logs.records.append(LogRecord(level == .info || level == .debug ? .debug : .warning, text))
     }
     hasOthers = entries.members.everybody != [options.id]
-    // Who was told to go on alone has nobody to keep a promise to.
+    // A member that was forced to continue alone owes its lost entries to no other member.
     options.promised = entries.members.isAlone(options.id) ? nil : termFile.promised.map(EntryID.init)
     self.options = options
     stored = entries.hardState
     submittedIndex = log.last.index
     raft = try Raft(options)
     standing = raft.standing()
-    // The log was opened behind a snapshot: as in `endInstall`.
+    // Opening the WAL appended a snapshot marker. Responses must wait for it, as in `endInstall`.
     if hasOthers, log.hasOpenGroup { (group, hasToSubmit) = (log.durable.group + 1, true) }
     // An offer only names an entry: the follower fetches a snapshot that is at least as new.
     entries.makeSnapshot = { [unowned self] () throws(StorageError) in
@@ -85,7 +89,7 @@ package final class RaftNode {
     }
   }
 
-  /// Nil if there is none.
+  /// Nil if there is no output.
   func takeOutput() -> RaftNodeOutput? {
     if !logs.records.isEmpty { swap(&output.logs, &logs.records) }
     guard !output.isEmpty else { return nil }
@@ -96,7 +100,7 @@ package final class RaftNode {
 
   private func look() { standing = raft.standing() }
 
-  // MARK: What happened
+  // MARK: Inputs
 
   func tick() {
     guard !isInstalling else { return }
@@ -110,7 +114,8 @@ package final class RaftNode {
     defer { look() }
     guard !isInstalling else { return try stepWhileInstalling(message) }
     guard message.type == .propose else { return try raft.step(message) }
-    // Whoever sent it will propose it again when it hears of a later term: it must not enter the log of one by this way, too.
+    // Accept a forwarded proposal only in the term in which it was made, which `logTerm` carries. The sender proposes
+    // again in a later term, so accepting this copy there would duplicate the entry.
     guard leads(message.logTerm) || mutant(.proposalsOfOtherTerms) else { throw .proposalDropped }
     var message = message
     message.logTerm = 0
@@ -119,8 +124,8 @@ package final class RaftNode {
 
   func leads(_ term: UInt64) -> Bool { standing.role == .leader && standing.term == term }
 
-  /// Whether a proposal that was made in one term, and is not among what was committed up to an entry of another, will never be: the
-  /// logs of later terms begin with what was committed then.
+  /// Whether a proposal from `term` can never commit, given that it is not among the committed entries up to one of
+  /// term `committed`. The logs of all later terms begin with those entries.
   static func isLost(proposedIn term: UInt64, committed: UInt64) -> Bool { committed > term }
 
   func propose(_ entries: consuming [Entry]) throws(RaftError) {
@@ -146,7 +151,7 @@ package final class RaftNode {
 
   func reportUnreachable(_ other: NodeID) { raft.reportUnreachable(other) }
 
-  /// A follower was given a snapshot, or may have one now: it is asked.
+  /// Reports that a follower has received a snapshot, or may have one by now. Raft then probes it.
   func reportSnapshot(_ other: NodeID, isSent: Bool) { raft.reportSnapshot(other, isSent: isSent) }
 
   func forgetLeader() {
@@ -154,7 +159,7 @@ package final class RaftNode {
     look()
   }
 
-  /// Entries up to `index` are applied, and have made these changes to the membership.
+  /// Reports that the entries up to `index` are applied, and have made the membership `changes`.
   func applied(to index: UInt64, changes: [ConfigChange]) throws(RaftError) {
     reported = index
     guard !changes.isEmpty || !applying.isEmpty else { return }
@@ -169,18 +174,36 @@ package final class RaftNode {
   /// The last entry that was handed out for applying.
   package var lastHanded: UInt64 { applying.last?.lastIndex ?? standing.applied }
 
-  /// The first entry that a follower can be sent, and how many were read from disk for followers.
+  /// The first entry that can be sent to a follower, and the number of entries read from disk for followers.
   package var firstIndex: UInt64 { retained.firstIndex }
   package var entriesRead: Int { retained.readCount }
 
   package var isWriting: Bool { !unwritten.isEmpty || !storing.isEmpty }
+  var holdsCommitted: Bool { barrier.isHolding }
 
-  // MARK: Another member's snapshot
+  // MARK: Installing a peer's snapshot
 
-  /// False where a snapshot of the entries up to `index` is of no use. Else nothing more is handed out for applying until `endInstall`.
+  /// Raft is paused from the start, until a peer's database is installed.
+  package var isRescuing: Bool { rescuedCommit != nil }
+
+  /// Why the log cannot continue a snapshot that ends with `last`, or nil if it can. The log must be kept, because
+  /// other members rely on its entries.
+  func objection(toRescueWith last: EntryID) -> String? {
+    guard let rescuedCommit else { return nil }
+    guard last.index >= max(entries.base.index, 1) else {
+      return
+        "the peer's data ends at entry \(last.index), but this member's log begins after entry \(entries.base.index)"
+    }
+    guard last.index > entries.base.index, last.index <= rescuedCommit, (try? entries.term(at: last.index)) != last.term
+    else { return nil }
+    return "the peer has committed another entry \(last.index) than this member, so it belongs to another history"
+  }
+
+  /// Returns false if a snapshot up to `index` is not needed. Otherwise no more entries are handed out for applying
+  /// until `endInstall`.
   func beginInstall(of index: UInt64) -> Bool {
-    guard !isInstalling, standing.role != .leader, index > standing.committed else { return false }
-    isInstalling = true
+    guard isRescuing || (!isInstalling && standing.role != .leader && index > standing.committed) else { return false }
+    (isInstalling, barrier) = (true, CommitBarrier())
     return true
   }
 
@@ -191,14 +214,16 @@ package final class RaftNode {
     try raft.step(sign)
   }
 
-  /// Raft begins anew behind the tree, as at a start, whether or not that was replaced; a new tree is durable. False: writes of the log
-  /// are under way, and it is to be called again.
+  /// Restarts Raft at the database's applied entry, whether or not the database was replaced. A new database must be
+  /// durable by now. Returns false while WAL writes are in flight: call it again later.
   ///
-  /// What was proposed before may be in the snapshot: nobody will know, and it must not be proposed again.
+  /// An earlier proposal may or may not be in the snapshot, so it must not be proposed again.
   func endInstall(applied: EntryID, members: ConfigState) throws(RaftNodeError) -> Bool {
     guard !isWriting, !raft.hasWork() else { return false }
+    if isRescuing, applied.index == entries.base.index { entries.setBase(term: applied.term) }
     if (try? entries.term(at: applied.index)) != applied.term {
-      // Acknowledgements wait for it: a tree whose newest checkpoint rots goes back to the one before, and only the log can tell.
+      // Append a snapshot marker, and make acknowledgements wait for it. If the newest checkpoint is later corrupted,
+      // the database falls back to the previous one, and only the marker reveals the lost install.
       do { group = try log.append(snapshot: LogMark(applied)) } catch { throw .log(error) }
       hasToSubmit = true
       entries.restart(after: applied)
@@ -207,7 +232,10 @@ package final class RaftNode {
     if applied.term > entries.hardState.term {
       entries.hardState = .init(term: applied.term, vote: Node.none, commit: 0)
     }
-    entries.hardState.commit = applied.index
+    // Restore the commit index from before a rescue. Raft then does not campaign until it has again applied the
+    // membership changes that this member had applied.
+    let logged = min(rescuedCommit.take() ?? 0, entries.lastIndex)
+    (entries.hardState.commit, stored.commit) = (max(applied.index, logged), max(stored.commit, logged))
     entries.members = members
     (options.applied, reported) = (applied.index, applied.index)
     do { raft = try Raft(options) } catch { throw .raft(error) }
@@ -220,8 +248,8 @@ package final class RaftNode {
 
   // MARK: Work
 
-  /// All that follows from what happened, until something has to be waited for. Throws `noSpace` where the log has no room:
-  /// then what it did not take is tried again by the next call.
+  /// Runs Raft until all further work waits for I/O. Throws `noSpace` if the WAL's disk is full. The next call then
+  /// retries the records that were not appended.
   func work() throws(RaftNodeError) {
     defer { look() }
     retained.readsLeft = RetainedLog.readsMax
@@ -243,6 +271,8 @@ package final class RaftNode {
     do { committed = try raft.takeCommitted() } catch { throw .raft(error) }
     guard let committed, !isInstalling, let receipt = ApplyReceipt(committed) else { return }
     applying.append(receipt)
+    // A single member needs no barrier: it applies its whole log at startup.
+    if hasOthers, !mutant(.changeAppliedBeforeDurable), barrier.holds(committed) { return }
     if output.committed.isEmpty { output.committed = committed } else { output.committed += committed }
   }
 
@@ -253,33 +283,41 @@ package final class RaftNode {
     }
   }
 
-  /// Has the log take what waits, begins the write, and releases what is durable already.
+  /// Appends pending writes to the WAL, submits them, and releases the responses of writes that are already durable.
   private func write() throws(RaftNodeError) {
     do throws(WALError) {
       while !unwritten.isEmpty, log.canSubmit {
-        // The term file is waited for: not on a disk that has yet to show that it answers.
+        // Writing the term file blocks. Defer it while WAL writes are in flight, because the disk may be stalled.
         if hasOthers, unwritten[0].write.hardState.term > termFile.term, log.groupsInFlight > 0 { break }
         try append(unwritten[0].write.entries, unwritten[0].write.hardState)
         let written = unwritten.takeFirst()
         storing.append(Storing(group: group, receipt: written.write.receipt, responseCount: written.responseCount))
         taken = 0
       }
+      if barrier.needsWrite(of: stored.commit), log.canSubmit { try storeCommit() }
       if hasToSubmit, log.canSubmit {
         submittedGroup = try log.submit()
         submittedIndex = log.last.index
         hasToSubmit = false
       }
-      if hasOthers || termFile.exists { try keepTerm(stored.term) }
+      if hasOthers || termFile.exists { try updateTermFile(stored.term) }
     } catch {
       throw .log(error)
     }
     try releaseDurable()
+    if barrier.isHolding { output.committed += barrier.release(durableGroup: log.durable.group) }
+  }
+
+  private func storeCommit() throws(WALError) {
+    barrier.writing(stored.commit, in: try store(stored))
+    hasToSubmit = true
   }
 
   private func append(_ new: [Entry], _ state: NeedletailRaft.HardState) throws(WALError) {
-    // Before the entries: of a log that says nothing of terms, as release 0.1.0 wrote them, all counts as committed.
+    // The hard state precedes the entries: in a log without one, as release 0.1.0 wrote it, every entry counts as
+    // committed.
     if !state.isEmpty, state.term != stored.term || state.vote != stored.vote {
-      if recordsTerms { try keepTerm(state.term) }
+      if recordsTerms { try updateTermFile(state.term) }
       group = try store(NeedletailRaft.HardState(term: state.term, vote: state.vote, commit: stored.commit))
       hasToSubmit = true
     }
@@ -292,16 +330,16 @@ package final class RaftNode {
       taken += 1
       entries.append(entry)
     }
-    // Behind them: when the word of a commit is read again, the entries that it means have been. Alone it goes with the next
-    // group, whenever that is.
+    // The commit index follows the entries, so replay has read them when it reads the index. A commit index alone is
+    // not submitted: it goes with the next group.
     if !state.isEmpty, state != stored { _ = try store(state) }
   }
 
   private var recordsTerms: Bool { hasOthers || termFile.hasHadPeers }
 
-  /// Has the term file say what a damaged log could not: before the log has the term, and so before anything is promised in it. It waits
-  /// for the disk, once an election and once a segment.
-  private func keepTerm(_ term: UInt64) throws(WALError) {
+  /// Updates the term file with the facts that a corrupt WAL would lose. A term is recorded there before it is in the
+  /// WAL, and so before any vote or acknowledgement in it. Blocks on the disk, once per election and once per segment.
+  private func updateTermFile(_ term: UInt64) throws(WALError) {
     let generation = log.durableEnd.generation
     if generation == termFile.generation, case .none = termFile.promised, term <= termFile.term || !recordsTerms {
       return
@@ -326,7 +364,7 @@ package final class RaftNode {
     return group
   }
 
-  /// The log's writes have come on. `log.reap` was called.
+  /// Releases the responses of WAL groups that have become durable. `log.reap` has been called.
   private func releaseDurable() throws(RaftNodeError) {
     guard !storing.isEmpty else { return }
     let durable = log.durable.group
@@ -339,11 +377,11 @@ package final class RaftNode {
 
   private func release(_ response: Message) throws(RaftNodeError) {
     guard response.to == raft.id else { return output.send(response) }
-    // A member that was removed meanwhile does not count.
+    // Ignore the response if this member has been removed in the meantime.
     do { try raft.step(fromStorage: response) } catch .unknownPeer {} catch { throw .raft(error) }
   }
 
-  /// Forgets entries that nobody will ask for: of a member that decides alone all that are applied, else the last few stay.
+  /// Drops applied entries up to `index` from memory. A single member drops all of them, and others keep the last few.
   func forget(through index: UInt64) { entries.compact(to: min(index, standing.applied)) }
 }
 
@@ -357,10 +395,11 @@ extension RaftNode {
     raft.checkQuorum = true
     raft.preVote = options.preVote
     raft.stepDownOnRemoval = true
-    raft.sparesReadRounds = true
+    raft.minimizesReadRounds = true
     raft.repeatsProbesEmpty = true
     raft.readMode = options.readsByLease ? .leaseBased : .safe
-    // A tick that is due may be taken late, here and by followers; and clocks may differ by a tenth.
+    // Shorten the read lease: the leader and its followers may each process a tick late, and clock rates may differ by
+    // a tenth.
     raft.leaseDriftTicks = 2 + (raft.electionTicks + 9) / 10
     raft.applyingSizeMax = 64 << 20
     raft.messageSizeMax = options.messageBytesMax
@@ -380,7 +419,7 @@ private final class RaftLogs {
 
 package enum RaftNodeError: Error, CustomStringConvertible {
   case log(WALError)
-  /// Raft's storage or this program are broken.
+  /// Raft's storage is corrupt, or the server has a bug.
   case raft(RaftError)
 
   package var description: String {

@@ -1,18 +1,18 @@
 import NeedletailRaft
 
-/// What is to be done outside.
+/// The work that `RaftNode` leaves to its caller.
 struct RaftNodeOutput {
   /// For other members.
   var messages: [Message] = []
-  /// To apply, in order. `RaftNode.applied` is told of each.
+  /// Entries to apply, in order. The caller reports progress with `RaftNode.applied`.
   var committed: [Entry] = []
-  /// Reads that may be answered when their index is applied.
+  /// Reads that may be served once their index is applied.
   var reads: [ReadState] = []
   var logs: [LogRecord] = []
 
   var isEmpty: Bool { messages.isEmpty && committed.isEmpty && reads.isEmpty && logs.isEmpty }
 
-  /// Takes the place of the last message to that member, where that says nothing else.
+  /// Queues a message. It replaces the last queued message to the same member if it subsumes that message.
   mutating func send(_ message: consuming Message) {
     let to = message.to
     guard let last = messages.lastIndex(where: { $0.to == to }), message.contains(messages[last]) else {

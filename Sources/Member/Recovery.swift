@@ -1,4 +1,5 @@
-// From what a member's last run left behind to its store and log. The server and the simulator both start with it.
+// Startup recovery: opens a member's store and log from the files of its last run. The server and the simulator both
+// use it.
 //
 // A first start checkpoints the member table, creates the term file, and only then marks the directory complete. An incomplete
 // directory repeats the bootstrap; a complete one ignores the bootstrap flags.
@@ -8,7 +9,7 @@ import NeedletailMessages
 import NeedletailRaft
 import NeedletailWAL
 
-/// What a start needs of the data directory besides the database and the log.
+/// The parts of the data directory that startup needs, besides the database and the log.
 package protocol MemberDirectory: AnyObject {
   var path: String { get }
   var databasePath: String { get }
@@ -17,14 +18,17 @@ package protocol MemberDirectory: AnyObject {
   /// See `PeerHello.origin`. Nil if none is stored.
   var origin: UInt64? { get }
   func store(origin: UInt64)
+  /// Nil if none is stored.
+  var history: HistoryRecord? { get }
+  func store(history: HistoryRecord) throws(RecoveryError)
   func markComplete() throws(RecoveryError)
 }
 
-package struct Recovered {
+package struct Recovered: OpenedStore {
   package let store: Store
   package let applier: Applier
   package let opened: LogOpener.Opened
-  /// Where the tree stood, and how many entries came on top.
+  /// The database's applied entry before the replay, and the number of replayed entries.
   package let start: LogMark
   package let replayed: UInt64
   /// Entries that wait for space in the database.
@@ -32,17 +36,24 @@ package struct Recovered {
   let summary: StoreSummary
   let ownRecord: MemberRecord
   let origin: UInt64
+  let history: HistoryRecord
 
-  var applied: UInt64 { rest.first.map { $0.pointee.index - 1 } ?? opened.handed }
+  package var applied: UInt64 { rest.first.map { $0.pointee.index - 1 } ?? opened.handed }
+  package var revision: UInt64 { summary.revision }
+  package var log: WAL? { opened.log }
+  package var hasHistoryID: Bool { history.id != 0 }
 
   /// The initial members of a cluster start at index 1, with data only if they were restored from a snapshot.
-  var hasState: Bool { opened.handed > 1 || summary.revision > Store.firstRevision }
+  var hasState: Bool { opened.rescuedCommit ?? opened.handed > 1 || summary.revision > Store.firstRevision }
 
-  /// Nil for the only voter: it has applied its whole log.
+  /// What this member must apply before it trusts its auth state. Nil if there is nothing, as for the only voter, which
+  /// has applied its whole log.
   var authRecovery: AuthRecovery? {
     guard !summary.members.config.isAlone(store.identity.memberID), !mutant(.servesUnknownAuth) else { return nil }
-    return AuthRecovery(
-      opened.entries, handed: opened.handed, discarded: opened.termFile.promised.map(EntryID.init), hasState: hasState)
+    // A rescued member also waits until its data is as new as a replay would have made it.
+    let committed = opened.rescuedCommit.map { EntryID(term: (try? opened.entries.term(at: $0)) ?? 0, index: $0) }
+    let lost = [opened.termFile.promised.map(EntryID.init), committed].compactMap { $0 }.max()
+    return AuthRecovery(opened.entries, handed: opened.handed, discarded: lost, hasState: hasState)
   }
 }
 
@@ -51,11 +62,13 @@ package struct Recovery {
   private let store: Store
   private let bootstrap: Bootstrap
   private let log: (LogRecord) -> Void
-  /// The quorum is lost for good: this member continues alone, with the data that it has.
+  /// Set by --force-new-cluster: the quorum is permanently lost, and this member continues alone with its data.
   package var forcesNewCluster = false
   package var logOptions = WALOptions()
   package var makeLogDevice: LogDeviceMaker?
   package var catchUpEntries: UInt64 = 0
+  /// The ID to use if this start begins a new history. The simulator derives it from its seed.
+  package var newHistoryID = UInt64.random(in: 1 ... .max)
   /// Applies replayed entries. The simulator checks their results.
   package var commit: Replayer.Commit = { (applier, list) throws(MVCCError) in try applier.commit(list) }
 
@@ -63,16 +76,21 @@ package struct Recovery {
     _ directory: any MemberDirectory, _ store: Store, _ plan: ClusterPlan, log: @escaping (LogRecord) -> Void
   ) {
     (self.directory, self.store, self.log) = (directory, store, log)
-    bootstrap = Bootstrap(file: directory.identityFile, plan: plan, path: directory.path)
+    bootstrap = Bootstrap(
+      file: directory.identityFile, plan: plan, path: directory.path,
+      hasJoined: directory.history?.members.isEmpty == false)
   }
 
   private var id: NodeID { store.identity.memberID }
   private var diskID: UInt64 { bootstrap.file.diskID }
 
-  /// Opens the log and replays what the tree lacks. Afterwards reads see every write that this member has acknowledged.
+  /// Opens the WAL and replays the entries that the database lacks. Afterwards reads see every write that this member
+  /// has acknowledged.
   package func run() throws(RecoveryError) -> Recovered {
+    guard forcesNewCluster || directory.history?.isSuperseded != true else { throw .superseded(path: directory.path) }
+    if let invitation = bootstrap.plan.joined { try directory.store(history: invitation.history) }
     let (members, isTableNew) = try members()
-    let applier = Applier(store, forcesNewCluster ? try leftAlone(members) : members)
+    let applier = Applier(store, forcesNewCluster ? try withoutOtherMembers(members) : members)
     let start = try reading { () throws(MVCCError) in LogMark(try applier.applied()) }
     let origin = try origin(applier, at: start)
     var replayer = Replayer(applier, store.database, commit: commit)
@@ -86,9 +104,11 @@ package struct Recovery {
       let rest = try replayer.finish()
       try complete(applier, &opened, rest, isTableNew: isTableNew)
       report(opened, rest)
+      let isTrusting = members.awaitsRescue && mutant(.rescueTrustsAnyPeer)
       return Recovered(
         store: store, applier: applier, opened: opened, start: start, replayed: replayer.count, rest: rest,
-        summary: try reading(applier.summary), ownRecord: ownRecord, origin: origin)
+        summary: try reading(applier.summary), ownRecord: ownRecord, origin: isTrusting ? 0 : origin,
+        history: isTrusting ? HistoryRecord() : try history(applier.members))
     } catch {
       opened.log.close()
       throw error
@@ -99,14 +119,15 @@ package struct Recovery {
     _ applier: Applier, _ opened: inout LogOpener.Opened, _ rest: ProposalList, isTableNew: Bool
   ) throws(RecoveryError) {
     if forcesNewCluster {
-      // A membership change that the log had and the tree had not may have brought a member back. No later start may repeat it.
+      // A replayed membership change may have added a member again. Checkpoint, so that no later start replays it.
       guard rest.isEmpty else { throw .database(.noSpace(bytes: UInt64(rest.byteCount))) }
-      applier.replace(try leftAlone(applier.members))
+      applier.replace(try withoutOtherMembers(applier.members))
       do throws(DatabaseError) { try store.database.checkpoint() } catch { throw .database(error) }
     } else if bootstrap.lacksPeers(applier.members, isNew: isTableNew, opened.termFile) {
       throw .membersUnknown
     }
-    // After the replay, which on a full disk needs the pages that a checkpoint would pin.
+    // Checkpoint a new table only after the replay. On a full disk, the replay needs the pages that a checkpoint would
+    // pin.
     let isTableDurable = isTableNew && !mutant(.joinNotDurable) ? try checkpointTable() : true
     if isTableDurable { try opened.createTermFile() }
     try directory.markComplete()
@@ -118,13 +139,35 @@ package struct Recovery {
     return MemberRecord(member, diskID: diskID)
   }
 
-  /// Only an initial member that has applied nothing yet can compute it.
+  /// Only an initial member that has applied nothing yet can compute the origin hash.
   private func origin(_ applier: Applier, at start: LogMark) throws(RecoveryError) -> UInt64 {
     if let stored = directory.origin { return stored }
     guard start.index == 1, applier.members.logBegin == 1, applier.members.records.count > 1 else { return 0 }
     let origin = try reading(applier.originHash)
     directory.store(origin: origin)
     return origin
+  }
+
+  /// Loads the history record, and updates it if necessary. A single member chooses the ID without agreement. A crash
+  /// after --force-new-cluster has saved the member table, but not the record, leaves an outdated record.
+  private func history(_ table: MemberTable) throws(RecoveryError) -> HistoryRecord {
+    let stored = directory.history ?? HistoryRecord()
+    let isNew = forcesNewCluster || stored.isOutdated(by: table, of: id)
+    var record = isNew ? HistoryRecord() : stored
+    if isNew, mutant(.forceKeepsHistory) { record.id = stored.id }
+    if forcesNewCluster { record.isForced = true }
+    if table.awaitsRescue, record.members.isEmpty, bootstrap.plan.identity == store.identity {
+      // The flags are the next best list of peers. Members that were added later dial this one.
+      record.members = MemberTable(bootstrapping: bootstrap.plan, store.identity, diskID: diskID).listed
+    }
+    let unnamed = record
+    if record.id == 0, table.config.everybody == [id] { record.id = newHistoryID }
+    do throws(RecoveryError) { if record != stored { try directory.store(history: record) } } catch {
+      // Continue without the new ID, because a single member's data must stay readable on a full disk.
+      guard !forcesNewCluster else { throw error }
+      return unnamed
+    }
+    return record
   }
 
   private func report(_ opened: LogOpener.Opened, _ rest: ProposalList) {
@@ -144,23 +187,22 @@ package struct Recovery {
 
   // MARK: The log
 
-  /// A corrupt log is discarded if other members vote: they have its entries.
+  /// A corrupt WAL is discarded if there are other voters, because they have its entries.
   private func openLog(_ applier: Applier, _ replayer: inout Replayer) throws(RecoveryError) -> LogOpener.Opened {
-    var options = logOptions
-    (options.storeID, options.mustExist) = (bootstrap.file.logID, bootstrap.file.parts.contains(.log))
-    let opener = LogOpener(directory: directory.logPath, options: options, makeDevice: makeLogDevice)
+    let opener = LogOpener(directory, logOptions, makeDevice: makeLogDevice)
     func isAlone() throws(RecoveryError) -> Bool {
       try replayer.settle()
       return forcesNewCluster || applier.members.config.isAlone(id)
     }
     func open() throws(RecoveryError) -> LogOpener.Opened {
-      let tree = LogOpener.Tree(
+      var tree = LogOpener.Tree(
         applied: LogMark(try reading(applier.applied)), logBegin: applier.members.logBegin,
         catchUp: applier.members.config.everybody.count > 1 ? catchUpEntries : 0)
+      if applier.members.awaitsRescue { (tree.applied.index, tree.isLost) = (try opener.firstContinuedIndex(), true) }
       return try opener.open(tree, isAlone: isAlone) { (entry) throws(RecoveryError) in try replayer.take(entry) }
     }
     do throws(RecoveryError) { return try open() } catch {
-      guard error.isOfLog, try !isAlone() || (forcesNewCluster && error.isOfLogsEnd), !replayer.isStuck else {
+      guard error.isLogFailure, try !isAlone() || (forcesNewCluster && error.isLogTailLost), !replayer.isStuck else {
         throw error
       }
       do throws(DatabaseError) { try applier.checkpoint() } catch { throw .database(error) }
@@ -170,7 +212,7 @@ package struct Recovery {
         ? "writes that were not yet applied to the database are lost"
         : "this member cannot become leader until a leader has sent it the missing entries. If the other members "
           + "cannot elect a leader without it, start one of them with --force-new-cluster"
-      log(LogRecord(.error, "the write-ahead log is corrupt and was moved aside: \(outlook)", ["why": "\(error)"]))
+      log(LogRecord(.error, "the write-ahead log is corrupt and was moved aside: \(outlook)", ["why": error.problem]))
     }
     return try open()
   }
@@ -181,7 +223,7 @@ package struct Recovery {
   private func members() throws(RecoveryError) -> (table: MemberTable, isNew: Bool) {
     let found = try readTable()
     if found.diskID == diskID { return (found, false) }
-    // Release 0.1.0 had no table, and a restored one names no directory.
+    // Release 0.1.0 had no table, and a restored table has no disk ID.
     guard found.diskID == 0 else {
       throw .badIdentity(
         path: directory.databasePath,
@@ -204,14 +246,15 @@ package struct Recovery {
     return try readTable().diskID == diskID
   }
 
-  /// A single member's existing data must stay readable on a full disk.
+  /// Whether startup continues after `error`. Only a single member's full disk is tolerated, so that its data stays
+  /// readable.
   private func tolerates(_ error: DatabaseError) -> Bool {
     guard case .noSpace = error else { return false }
     return bootstrap.file.beganAsSingleMember
   }
 
-  private func leftAlone(_ table: MemberTable) throws(RecoveryError) -> MemberTable {
-    let alone = try bootstrap.leftAlone(table)
+  private func withoutOtherMembers(_ table: MemberTable) throws(RecoveryError) -> MemberTable {
+    let alone = try bootstrap.withoutOtherMembers(table)
     do { if alone != table { try save(alone, replacing: table) } } catch { throw .database(error) }
     return alone
   }
@@ -230,5 +273,13 @@ package struct Recovery {
       try store.database.write { batch in try table.save(batch, replacing: old) }
     }
     if case .failure(let error as DatabaseError) = result { throw error }
+  }
+}
+
+extension LogOpener {
+  package init(_ directory: any MemberDirectory, _ options: WALOptions, makeDevice: LogDeviceMaker?) {
+    var options = options
+    (options.storeID, options.mustExist) = (directory.identityFile.logID, directory.identityFile.parts.contains(.log))
+    self.init(directory: directory.logPath, options: options, makeDevice: makeDevice)
   }
 }

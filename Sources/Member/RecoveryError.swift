@@ -1,4 +1,4 @@
-// Why what a run left behind can't be opened, or no data directory be made.
+// The reasons why a data directory cannot be opened or created.
 import Glibc
 import NeedletailBackend
 import NeedletailMVCC
@@ -11,15 +11,15 @@ package enum RecoveryError: Error, Equatable, Sendable {
   case store(MVCCError)
   case snapshot(SnapshotError)
   case system(operation: String, path: String, code: Int32)
-  /// Another server has the directory.
+  /// Another server has locked the directory.
   case directoryInUse(path: String)
-  /// A file of the directory that this program did not write, or of another version.
+  /// A file in the directory was not written by Needletail, or has an unsupported version.
   case badIdentity(path: String, why: String)
-  /// --wal-dir names another place than the one that the log is in.
+  /// --wal-dir differs from the directory that holds the WAL.
   case logElsewhere(log: String, wanted: String)
-  /// A restore never touches what is there.
+  /// A restore never overwrites existing data.
   case directoryNotEmpty(path: String)
-  /// The cluster is said to exist, and the directory has nothing of it.
+  /// --initial-cluster-state is `existing`, but the directory is empty and the flags name no other member.
   case nothingToJoin(path: String)
   /// The first start ended before the member table was durable, and the flags do not match the directory's identity.
   case bootstrapInterrupted(path: String)
@@ -27,25 +27,30 @@ package enum RecoveryError: Error, Equatable, Sendable {
   case neverJoined(path: String)
   /// --force-new-cluster on a member that was removed from its cluster.
   case memberWasRemoved(path: String)
-  /// The directory's store was complete, and its tree is gone.
+  /// The directory held a complete store, and its database file is missing.
   case treeLost(path: String)
-  /// The directory's store was complete, and its log is gone.
+  /// The directory held a complete store, and its WAL is missing.
   case logLost(path: String)
-  /// The log begins after what the tree has applied: entries between are lost.
+  /// The WAL begins after the database's applied index, so the entries in between are lost.
   case logGap(applied: UInt64, found: UInt64)
-  /// The log ends before what the tree has applied: its end is lost.
+  /// The WAL ends before the database's applied index, so its tail is lost.
   case logEndsEarly(applied: UInt64, last: UInt64)
   /// The term file shows that the member has been in a cluster, but the database and the log name no other voter.
   case membersUnknown
-  /// An entry of the log that this program cannot apply.
+  /// See `HistoryRecord.isSuperseded`.
+  case superseded(path: String)
+  /// --force-new-cluster on a member whose database is a placeholder.
+  case rescueUnfinished(path: String)
+  /// A log entry that this release cannot apply.
   case badEntry(index: UInt64, why: String)
 }
 
 extension RecoveryError {
-  /// The tree is gone or damaged, and nothing is said of the log: another member's data can take its place.
-  package var isOfTree: Bool {
+  /// Whether the database, as opposed to the WAL, is missing or corrupt. Another member's data can replace it.
+  package var isDatabaseFailure: Bool {
     switch self {
-    case .treeLost, .database(.corrupt), .database(.noValidMeta), .database(.notADatabase), .store(.corrupt): true
+    case .treeLost, .database(.corrupt), .database(.noValidMeta), .database(.notADatabase): true
+    case .store(.corrupt), .store(.storage(.corrupt)): true
     default: false
     }
   }
@@ -54,7 +59,13 @@ extension RecoveryError {
 extension RecoveryError: CustomStringConvertible {
   package var description: String {
     switch self {
+    case .database(let error) where isDatabaseFailure, .store(.storage(let error)) where isDatabaseFailure:
+      "database: \(error). \(RecoveryError.remedy)"
     case .database(let error): "database: \(error)"
+    case .log(.corrupt(let place)):
+      "\(WALError.corrupt(place)). `needletail wal check` shows what a repair would lose. \(RecoveryError.remedy)"
+    case .log(let error) where error.losesSegment:
+      "\(error). Restore the log's files if you can. \(RecoveryError.remedy)"
     case .log(let error): "\(error)"
     case .store(.corrupt(let what)):
       "the database is corrupt, or was modified by another program: \(what). \(RecoveryError.remedy)"
@@ -100,13 +111,41 @@ extension RecoveryError: CustomStringConvertible {
       "this member has been in a cluster, but its database and log no longer name the other members. If they are "
         + "running, remove this member and add it again with an empty data directory; if it is the only member, start "
         + "it once with --force-new-cluster"
-    case .badEntry(let index, let why): "entry \(index) of the write-ahead log cannot be applied: \(why)"
+    case .superseded(let path):
+      "\(path) was stopped when a member of a cluster contacted it. \(RecoveryError.supersededAdvice)"
+    case .rescueUnfinished(let path):
+      "\(path) has lost its database and has not received a peer's yet, so it holds no data. Use another member, or "
+        + "restore a snapshot. If the database was corrupt, it was kept as member/db.damaged"
+    case .badEntry(let index, let why):
+      "entry \(index) of the write-ahead log cannot be applied: \(why). If a newer release wrote the entry, start that "
+        + "release. Otherwise the data is corrupt. \(RecoveryError.remedy)"
     }
   }
+
+  /// The description without `remedy`, for a member that repairs itself.
+  package var problem: String {
+    let text = description
+    return text.hasSuffix(Self.remedy) ? String(text.dropLast(Self.remedy.count + 1)) : text
+  }
+
+  static let supersededAdvice =
+    "That member's cluster has this member's ID, but this data directory has never been in a cluster: the original was lost or "
+    + "replaced. To rejoin, remove this member from that cluster and add it again with an empty data directory; "
+    + "`needletail db backup` saves the writes that it has accepted. To keep this data instead, stop the other members and "
+    + "start this one once with --force-new-cluster"
 
   /// A restored member begins a new cluster, so a restore must never be advised for one member of several.
   package static let remedy =
     "Keep a copy of the data directory. If the other members of its cluster are running, remove this member and add it "
     + "again with an empty data directory. If it is the only member, restore a snapshot to a new directory: "
     + "needletailctl snapshot restore FILE --data-dir DIR"
+}
+
+extension WALError {
+  fileprivate var losesSegment: Bool {
+    switch self {
+    case .missingSegment, .foreignSegment: true
+    default: false
+    }
+  }
 }

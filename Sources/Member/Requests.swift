@@ -1,4 +1,4 @@
-// etcd's requests, read out of their bytes, as what the store is asked for. Keys and values stay where they lie.
+// Converts etcd's requests to the store's commands and queries. Keys and values are not copied.
 import NeedletailMVCC
 import NeedletailMessages
 
@@ -20,7 +20,7 @@ extension DeleteRangeCommand {
 }
 
 extension RangeQuery {
-  /// Nil where the sort options are not etcd's.
+  /// Nil if the sort options are invalid.
   package init?(_ request: RangeRequestView) {
     guard let order = request.sortOrder, let target = request.sortTarget else { return nil }
     self.init(key: request.key, rangeEnd: request.rangeEnd)
@@ -39,11 +39,11 @@ extension RangeQuery {
 }
 
 extension Transaction {
-  /// Deeper nesting is refused while it is read: the stack must not depend on the request.
+  /// The parser rejects deeper nesting, so that a request cannot overflow the stack.
   private static let depthMax = 256
 
-  /// The bytes must outlive it. `partsMax`: conditions and operations, those of nested transactions too. An empty one takes four
-  /// bytes in a request and some hundred here, so that they are counted before there is memory for them.
+  /// `body` must outlive the transaction. `partsMax` limits comparisons and operations, including nested ones. An empty
+  /// part takes four bytes in the request but hundreds once parsed, so parts are counted before they are allocated.
   package init(parsing body: UnsafeRawBufferPointer, partsMax: Int = .max) throws(ProtoError) {
     var partsLeft = partsMax
     try self.init(body, depth: 1, &partsLeft)
@@ -67,7 +67,7 @@ extension Transaction {
     }
   }
 
-  /// A RequestOp: of the four it may hold, the last one counts.
+  /// Parses a RequestOp. It is a oneof of four requests, so the last one wins.
   private static func operation(
     _ body: UnsafeRawBufferPointer, depth: Int, _ partsLeft: inout Int
   ) throws(ProtoError) -> Operation {
@@ -87,7 +87,7 @@ extension Transaction {
 }
 
 extension Comparison {
-  /// etcd's Compare. The constant is a oneof: only the last one given counts, and only if it is the target's.
+  /// Parses etcd's Compare. The operand is a oneof: the last one wins, and it is used only if it matches the target.
   init(parsing body: UnsafeRawBufferPointer) throws(ProtoError) {
     self.init(key: UnsafeRawBufferPointer(start: nil, count: 0))
     var given: CompareTarget?
@@ -116,7 +116,7 @@ extension Comparison {
 }
 
 extension RangeQuery {
-  /// A range inside a transaction: bad sort options are for validation to refuse.
+  /// A range inside a transaction. Invalid sort options are rejected later, by validation.
   init(part request: RangeRequestView) {
     if let query = RangeQuery(request) {
       self = query

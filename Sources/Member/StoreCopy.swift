@@ -1,33 +1,33 @@
-// Another member's store in the place of this one's, for a member that is too far behind for the log of the others.
+// Replaces this member's store with a copy of another's, when the member is too far behind to catch up from the log.
 //
-// It is one commit of any size: its pages go to the file while it is open, readers go on with what they had, and a crash or an error
-// leaves the store as it was.
+// The replacement is one commit of any size, whose pages spill to the file while it is open. Readers keep their
+// snapshots. A crash or an error leaves the store unchanged.
 import NeedletailBackend
 import NeedletailMVCC
 import NeedletailSnapshot
 
 package struct StoreCopy {
-  /// Is given a tree's place among `trees`, a key and its value.
-  package typealias Taker = (Int, UnsafeRawBufferPointer, UnsafeRawBufferPointer) throws(DatabaseError) -> Void
+  /// Receives a tree's index in `trees`, a key and its value.
+  package typealias RecordHandler = (Int, UnsafeRawBufferPointer, UnsafeRawBufferPointer) throws(DatabaseError) -> Void
 
   private let trees: [String]
   private let words: [UInt64]
-  private let forEachRecord: (Taker) throws -> Void
+  private let forEachRecord: (RecordHandler) throws -> Void
 
-  /// `forEachRecord` gives each tree's records in the order of their keys.
-  package init(trees: [String], words: [UInt64], forEachRecord: @escaping (Taker) throws -> Void) {
+  /// `forEachRecord` must produce each tree's records in key order.
+  package init(trees: [String], words: [UInt64], forEachRecord: @escaping (RecordHandler) throws -> Void) {
     self.trees = trees
     self.words = words
     self.forEachRecord = forEachRecord
   }
 
-  /// What a snapshot file holds, judged as it is read.
-  package init(file path: String, goesOn: @escaping GoesOn) throws(SnapshotError) {
+  /// The content of a snapshot file, validated as it is read.
+  package init(file path: String, goesOn: @escaping ContinuationCheck) throws(SnapshotError) {
     let reader = try SnapshotReader(path)
-    let judge = try StoreJudge.entryCheck(reader.header)
+    let validate = try StoreValidator.entryCheck(reader.header)
     self.init(trees: reader.header.trees.map(\.name), words: reader.header.words) { take in
       while try reader.next({ (tree, key, value) throws(SnapshotError) in
-        try judge(tree, key, value)
+        try validate(tree, key, value)
         do throws(DatabaseError) { try take(tree, key, value) } catch { throw .database(error) }
       }) {
         guard goesOn() else { throw SnapshotError.cancelled }
@@ -35,7 +35,7 @@ package struct StoreCopy {
     }
   }
 
-  /// Has the batch hold this and nothing else, but for who the member is. Returns its members.
+  /// Replaces the batch's content with the copy, but keeps this member's ID and disk ID. Returns the new member table.
   func write(to batch: WriteBatch, diskID: UInt64) throws -> MemberTable {
     guard [StoreWord.clusterID, StoreWord.format].allSatisfy({ words[$0] == batch.word($0) }),
       words[StoreWord.appliedIndex] > batch.word(StoreWord.appliedIndex)
@@ -46,13 +46,13 @@ package struct StoreCopy {
     let ids = try trees.map { try batch.openTree($0) }
     try forEachRecord { (tree, key, value) throws(DatabaseError) in
       try batch.append(ids[tree], key, value)
-      try batch.relieve()
+      try batch.spillIfNeeded()
     }
     for i in 0..<StoreWord.count where i != StoreWord.memberID { batch.setWord(i, words[i]) }
     let theirs = try MemberTable(try batch.view(try batch.openTree(MemberTable.treeName)))
     var table = theirs
     table.diskID = diskID
-    // A start that finds the tree ahead of its log knows by this that nothing was lost.
+    // This tells a start that finds the database ahead of the WAL that no entries were lost.
     if !mutant(.installWithoutLogBegin) { table.logBegin = words[StoreWord.appliedIndex] }
     try table.save(batch, replacing: theirs)
     return table

@@ -1,2 +1,2 @@
-// What client and server say to each other: messages, frames, status codes with etcd's texts, the JSON form, the table
-// of calls. Much of it is generated from proto/. Nothing is sent, stored or decided here.
+// The data that clients and servers exchange: messages, frames, status codes with etcd's texts, the JSON mapping and
+// the RPC table. Much of it is generated from proto/. This module has no I/O, storage or policy.

@@ -1,4 +1,4 @@
-// What the messages of Maintenance.Alarm have beside their fields.
+// Extensions of the generated Maintenance.Alarm messages.
 
 extension AlarmMember: CustomStringConvertible {
   /// etcd's name of the alarm: NONE, NOSPACE, CORRUPT, or the number of one that this release does not know.
@@ -25,6 +25,6 @@ extension AlarmRequest {
     alarm = member.alarm
   }
 
-  /// What is asked about.
+  /// The member and alarm type that the request names.
   package var member: AlarmMember { AlarmMember(memberID: memberID, alarm: alarm) }
 }

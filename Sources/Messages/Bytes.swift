@@ -1,2 +1,2 @@
-// The buffer that messages are written to lies below them, where the storage can write to it, too.
+// Re-exports the output buffer. It is in a lower module, so that storage can also write to it.
 @_exported import NeedletailBytes

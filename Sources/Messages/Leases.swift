@@ -1,4 +1,4 @@
-// The answer to Lease.Leases, which is a list of messages with an id each: here they are ids.
+// The response to Lease.Leases. Its list of single-field messages is flattened to IDs.
 
 /// The response to a request that lists all leases.
 public struct LeaseListResponse: Equatable, Sendable {

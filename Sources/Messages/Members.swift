@@ -1,8 +1,8 @@
-// One answer for all calls of the Cluster service, which differ in little.
+// One response type for all RPCs of the Cluster service, whose responses are nearly identical.
 
 /// The response to a membership request.
 public struct MemberResponse: Equatable, Sendable {
-  /// The responding member, and the store's revision at the time of the response.
+  /// The responding member. As in etcd, the header has no store revision.
   public var header = ResponseHeader()
   /// The new member, if the request added one.
   public var added: Member?
@@ -12,7 +12,7 @@ public struct MemberResponse: Equatable, Sendable {
   /// Creates an empty response.
   public init() {}
 
-  /// MemberAddResponse has the new member before the list; the others have the list alone.
+  /// MemberAddResponse has the new member before the list. The other responses have only the list.
   package init(_ message: UnsafeRawBufferPointer, isAdd: Bool = false) throws(ProtoError) {
     var reader = ProtoReader(message)
     while let tag = try reader.nextTag() {

@@ -1,7 +1,8 @@
-// Requests for the newest values of single keys, told by their bytes without decoding them. Several are looked up together.
-// Whatever is not written as clients' encoders write it is left to the general decoders, which give the same answers.
+// Recognizes requests for the current values of single keys by their bytes, without decoding, so that several can be
+// looked up together. Any encoding that clients do not usually produce goes to the general decoders, which give the
+// same responses.
 
-/// A RangeRequest with a key of less than 16 KiB, and at most a small limit and `serializable` behind it.
+/// A RangeRequest with a key shorter than 16 KiB, optionally followed by a small limit and `serializable`.
 package struct PlainGet {
   package let key: UnsafeRawBufferPointer
   package let isSerializable: Bool
@@ -10,7 +11,7 @@ package struct PlainGet {
   package init?(_ body: UnsafeRawBufferPointer) {
     var rest = body
     guard let key = rest.takeShortField(1), !key.isEmpty else { return nil }
-    // No limit changes what one key gives.
+    // A limit does not affect the result for a single key.
     let at = rest.count >= 2 && rest[0] == 3 << 3 && rest[1] < 0x80 ? 2 : 0
     isSerializable = rest.count == at &+ 2 && rest[at] == 7 << 3 && rest[at &+ 1] == 1
     guard isSerializable || rest.count == at else { return nil }
@@ -18,7 +19,7 @@ package struct PlainGet {
   }
 }
 
-/// A TxnRequest without conditions whose operations are all plain gets: etcd's way to ask for several keys at one revision.
+/// A TxnRequest with no comparisons and only plain gets. This is etcd's way to read several keys at one revision.
 package struct MultiGet {
   private var rest: UnsafeRawBufferPointer
   package private(set) var isSerializable = true
@@ -43,7 +44,7 @@ package struct MultiGet {
 }
 
 extension UnsafeRawBufferPointer {
-  /// Takes the field with this number from the front, if it stands there with a length of one or two bytes.
+  /// Removes and returns the leading length-delimited field, if it has this number and a length of one or two bytes.
   @inlinable @inline(__always)
   package mutating func takeShortField(_ number: UInt8) -> UnsafeRawBufferPointer? {
     guard count > 2, let bytes = baseAddress, self[0] == number &<< 3 | 2 else { return nil }

@@ -1,9 +1,9 @@
-// Reads protobuf's wire format straight out of received bytes.
+// Reads protobuf's wire format directly from received bytes.
 //
-// The one idea: every load is preceded by a comparison with `end`, every length by a comparison with what is left, so
-// that no input, however broken, can make it read outside the bytes or trap. Nothing is copied; nothing allocates.
+// Every load is checked against `end`, and every length against the remaining bytes. No input can therefore cause an
+// out-of-bounds read or a trap. Bytes fields are returned in place, without a copy or an allocation.
 
-/// What can be wrong with a message's bytes.
+/// An error in a message's encoding.
 package enum ProtoError: Error, Equatable, Sendable, CustomStringConvertible {
   /// The message ends inside a field.
   case truncated
@@ -13,16 +13,16 @@ package enum ProtoError: Error, Equatable, Sendable, CustomStringConvertible {
   case invalidFieldNumber
   /// A wire type that protobuf does not define, or an end of group without its start.
   case invalidWireType
-  /// A known field came with a wire type that is not its own.
+  /// A known field has the wrong wire type.
   case mismatchedWireType(field: Int)
-  /// Groups nest deeper than any honest message.
+  /// Groups or messages are nested deeper than in any legitimate message.
   case nestedTooDeeply
-  /// A list has more parts than its reader takes.
+  /// A list has more elements than its reader accepts.
   case tooManyParts
   /// A text field holds bytes that are not UTF-8.
   case invalidText(field: Int)
 
-  /// What is wrong, in a few words.
+  /// A short description of the error.
   public var description: String {
     switch self {
     case .truncated: "message ends inside a field"
@@ -71,7 +71,7 @@ package struct ProtoReader {
       cursor = start
       end = start + message.count
     } else {
-      // No bytes at all: any equal pair of pointers does, it is never dereferenced.
+      // For an empty message, any equal pair of pointers works. They are never dereferenced.
       cursor = UnsafeRawPointer(bitPattern: 1).unsafelyUnwrapped
       end = cursor
     }
@@ -154,13 +154,13 @@ package struct ProtoReader {
     Int64(bitPattern: try uint64(tag))
   }
 
-  /// uint32: higher bits are cut, as every protobuf implementation does.
+  /// Discards the high bits, as every protobuf implementation does.
   @inlinable @inline(__always)
   package mutating func uint32(_ tag: ProtoTag) throws(ProtoError) -> UInt32 {
     UInt32(truncatingIfNeeded: try uint64(tag))
   }
 
-  /// An enumeration's number: int32, higher bits cut; unknown numbers are kept for the caller to judge.
+  /// An enumeration's number, truncated to int32. The caller validates unknown numbers.
   @inlinable @inline(__always)
   package mutating func enumeration(_ tag: ProtoTag) throws(ProtoError) -> Int32 {
     Int32(truncatingIfNeeded: try uint64(tag))
@@ -178,7 +178,7 @@ package struct ProtoReader {
     return text
   }
 
-  /// Steps over a field that this build does not know.
+  /// Skips an unknown field.
   package mutating func skip(_ tag: ProtoTag) throws(ProtoError) {
     switch tag.wireType {
     case .varint: _ = try varint()
@@ -195,8 +195,7 @@ package struct ProtoReader {
     cursor += size
   }
 
-  /// Steps over a group. The open groups' numbers are checked against their ends; the depth is bounded, and no
-  /// recursion is driven by input.
+  /// Skips a group. Each end tag must match its start tag. The depth is bounded, and input causes no recursion.
   private mutating func skipGroup(_ field: Int) throws(ProtoError) {
     var open = [field]
     while let innermost = open.last {

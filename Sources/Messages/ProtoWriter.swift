@@ -1,7 +1,7 @@
-// Writes protobuf's wire format into memory that was reserved beforehand.
+// Writes protobuf's wire format into reserved memory.
 //
-// The one idea: a message first says its exact size (`encodedSize`), the buffer grows once, and then everything is plain
-// stores. Fields at their default value are left out, as proto3 wants.
+// A message first reports its exact size (`encodedSize`), so the buffer grows once and encoding is plain stores. Fields
+// with default values are omitted, as in proto3.
 
 /// A write cursor into reserved memory. A trivial struct; the caller has reserved at least what will be written.
 package struct ProtoWriter {
@@ -20,7 +20,7 @@ package struct ProtoWriter {
     (70 &- (value | 1).leadingZeroBitCount) / 7
   }
 
-  /// Bytes of a whole varint field with a number below 16; 0 where the default is left out.
+  /// The size of a varint field with a number below 16, including its tag. 0 for the default value, which is omitted.
   @inlinable @inline(__always)
   package static func size(field value: UInt64) -> Int { value == 0 ? 0 : 1 &+ size(varint: value) }
 
@@ -36,7 +36,7 @@ package struct ProtoWriter {
     1 &+ size(varint: UInt64(truncatingIfNeeded: count)) &+ count
   }
 
-  /// The same for a bytes or text field: 0 where it is empty.
+  /// The size of a bytes or string field. 0 if it is empty.
   @inlinable @inline(__always)
   package static func size(bytes count: Int) -> Int { count == 0 ? 0 : size(delimited: count) }
 
@@ -107,7 +107,7 @@ package struct ProtoWriter {
   }
 }
 
-// MARK: Fields of every kind, so that generated encoders are a line for each
+// MARK: Overloads for every field type, so that generated encoders need one line per field
 
 extension ProtoWriter {
   static func size(field value: UInt32) -> Int { size(field: UInt64(value)) }
@@ -118,7 +118,7 @@ extension ProtoWriter {
   static func size(field values: [[UInt8]]) -> Int { values.reduce(0) { $0 + size(delimited: $1.count) } }
   static func size(field values: [String]) -> Int { values.reduce(0) { $0 + size(delimited: $1.utf8.count) } }
 
-  /// A message is there even if it is empty; left out where it is nil.
+  /// An empty message is encoded. Only nil is omitted.
   static func size(field message: (some ProtoEncodable)?) -> Int {
     guard let message else { return 0 }
     return size(delimited: message.encodedSize)
@@ -155,7 +155,7 @@ extension ProtoWriter {
 extension ProtoWriter {
   /// An array of the `size` bytes that `body` writes.
   package static func bytes(_ size: Int, _ body: (inout ProtoWriter) -> Void) -> [UInt8] {
-    // Asked for no bytes, the standard library writes to the empty array that all threads share.
+    // For a capacity of 0, the standard library writes to the empty array storage that all threads share.
     guard size > 0 else { return [] }
     return [UInt8](unsafeUninitializedCapacity: size) { buffer, count in
       if let start = buffer.baseAddress {
@@ -187,7 +187,7 @@ extension ProtoEncodable {
     out.advance(size)
   }
 
-  /// The message's bytes as an array, where speed is no matter.
+  /// The message's bytes as an array. Not for hot paths.
   package func encoded() -> [UInt8] {
     ProtoWriter.bytes(encodedSize) { encode(to: &$0) }
   }

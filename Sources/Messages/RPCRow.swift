@@ -1,29 +1,29 @@
-// What the table of calls (Generated/RPC.swift) says of each in words: for routes, labels and logs.
+// The names of each RPC in the table (Generated/RPC.swift), for routes, labels and logs.
 
 package struct RPCRow: Sendable {
-  /// What etcd's metrics call the kind of a call.
+  /// The RPC's type, as etcd's metrics label it.
   package enum Form: String, Sendable {
     case unary
     case serverStream = "server_stream"
     case bidiStream = "bidi_stream"
   }
 
-  /// gRPC's names: the service with its package, the method, and the messages without theirs.
+  /// gRPC's names. The service name includes its package, and the message names do not.
   package let service: String
   package let name: String
   package let request: String
-  package let answer: String
+  package let response: String
   package let form: Form
-  /// Where the JSON gateway has it, behind the version.
+  /// The JSON gateway's paths, without the version prefix.
   package let paths: [String]
 
   init(
-    _ service: String, _ name: String, _ request: String, _ answer: String, _ form: Form, _ paths: [String] = []
+    _ service: String, _ name: String, _ request: String, _ response: String, _ form: Form, _ paths: [String] = []
   ) {
     self.service = service
     self.name = name
     self.request = request
-    self.answer = answer
+    self.response = response
     self.form = form
     self.paths = paths
   }
@@ -39,14 +39,22 @@ extension RPC {
   package var path: String { "/\(service)/\(name)" }
 }
 
-/// Who may make a call while users are asked for.
+/// The permission that an RPC requires when authentication is enabled.
 package enum RPCAccess: Sendable {
-  /// Whoever connects.
+  /// None: any client may call it.
   case nobody
-  /// Every user.
+  /// Any authenticated user.
   case user
-  /// Users with the role root.
+  /// A user with the root role.
   case root
-  /// What the request says decides.
+  /// Depends on the request's content.
   case request
+}
+
+/// How a read replica handles an RPC.
+package enum ReplicaHandling: Sendable {
+  case local
+  /// The upstream executes it. A read-only transaction is local nevertheless.
+  case forwarded
+  case rejected
 }

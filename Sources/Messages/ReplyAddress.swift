@@ -1,24 +1,25 @@
-// Where a deferred answer goes: which reactor, which connection of it, which request on that connection.
+// The destination of a deferred response: a reactor, one of its connections, and a request on that connection.
 
-/// Travels with a proposal through the log and apply threads and comes back in the reactor's mailbox. Trivial.
+/// A trivial struct that travels with a proposal through the consensus and apply threads, and returns in the reactor's
+/// mailbox.
 @usableFromInline
 package struct ReplyAddress: Sendable {
-  /// Index of the reactor whose mailbox takes the answer.
+  /// The index of the reactor whose mailbox receives the response.
   package var reactor: UInt16
-  /// Method of the request, for the answer's header and the metrics.
+  /// The request's method, for the response header and the metrics.
   package var method: UInt16
-  /// The connection's place in the reactor's table, and which of its occupants: an answer for a connection that has
-  /// closed since finds another generation and is dropped.
+  /// The connection's slot in the reactor's table, and the slot's generation. If the connection has closed, the
+  /// generation differs and the response is dropped.
   package var slot: UInt32
   package var generation: UInt32
   /// The request on that connection.
   package var stream: UInt32
-  /// The answer is one of a stream's: others may follow.
+  /// The response belongs to a stream, so more may follow.
   package var isStreamed = false
-  /// The call lasts until somebody else does something, a lock for instance: it is counted by `beginPatientCall`, and its
-  /// connection does not wait for its answer when it ends.
+  /// The call waits for another client, for example to release a lock. `beginPatientCall` counts it, and a closing
+  /// connection does not wait for its response.
   package var isPatient = false
-  /// The reactor's note of the call's deadline; 0 = none.
+  /// The reactor's handle for the call's deadline, or 0 if there is none.
   package var ticket: UInt32 = 0
   /// Bytes of the request message, for the logs.
   package var requestBytes: UInt32

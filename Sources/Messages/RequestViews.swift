@@ -1,17 +1,18 @@
-// Requests as they lie in a received frame: trivial structs of pointers into its bytes, valid as long as the frame is.
+// Views of requests in a received frame: trivial structs that point into its bytes and are valid as long as the frame.
 //
-// Fields and numbers are etcd's (proto/rpc.proto). A field that comes twice: the last one counts. Unknown fields are
-// stepped over. The bytes are checked here; what they mean (an empty key, a future revision) is the handler's to judge.
+// Fields and numbers are etcd's (proto/rpc.proto). If a field repeats, the last value wins. Unknown fields are skipped.
+// Only the encoding is checked here. The handler validates the values, such as an empty key or a future revision.
 
-/// KV.Range: one key, or [key, rangeEnd). `rangeEnd` empty: just the key; one zero byte: everything from the key on.
+/// KV.Range: one key, or [key, rangeEnd). An empty `rangeEnd` selects only the key, and one zero byte selects all keys
+/// from `key` on.
 package struct RangeRequestView {
   package var key = UnsafeRawBufferPointer(start: nil, count: 0)
   package var rangeEnd = UnsafeRawBufferPointer(start: nil, count: 0)
-  /// Most pairs wanted; 0 = all.
+  /// The maximum number of key-value pairs; 0 = no limit.
   package var limit: Int64 = 0
   /// Revision to read at; ≤ 0 = the newest.
   package var revision: Int64 = 0
-  /// Raw enumeration numbers: unknown ones are the handler's to refuse.
+  /// Raw enumeration numbers. The handler rejects unknown ones.
   package var rawSortOrder: Int32 = 0
   package var rawSortTarget: Int32 = 0
   package var serializable = false
@@ -102,7 +103,7 @@ package struct DeleteRangeRequestView {
   }
 }
 
-// MARK: Encoders, for whoever sends requests
+// MARK: Encoders, for clients
 
 extension RangeRequestView: ProtoEncodable {
   @inlinable

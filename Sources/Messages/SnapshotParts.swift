@@ -1,10 +1,10 @@
-// A native answer of Maintenance.Snapshot as etcd's messages, and what is asked for after it.
+// Converts a native Maintenance.Snapshot response to etcd's messages, and computes the next request.
 
 extension SnapshotResponseView {
   /// etcd's largest blob.
   private static var blobMax: Int { 32 << 10 }
 
-  /// The bytes as etcd's messages have them.
+  /// Splits the bytes into etcd's messages.
   package func forEachPart(_ body: (SealedSnapshotPart) -> Void) {
     var rest = blob
     while !rest.isEmpty {
@@ -20,7 +20,7 @@ extension SnapshotResponseView {
     }
   }
 
-  /// What is asked for next; nil behind the last byte, with which the server lets the snapshot go.
+  /// The next request. Nil after the last byte, at which the server releases the snapshot.
   package var following: SnapshotRequest? {
     var next = SnapshotRequest()
     next.snapshotID = snapshotID

@@ -1,4 +1,4 @@
-// The answer to a transaction: which branch ran, and what each of its operations answered.
+// The response to a transaction: which branch ran, and the response of each of its operations.
 
 /// The response to one operation of a transaction.
 public enum TxnAnswer: Equatable, Sendable {
@@ -27,31 +27,31 @@ public struct TxnResponse: Equatable, Sendable {
   }
 
   private init(_ message: UnsafeRawBufferPointer, depth: Int) throws(ProtoError) {
-    // No server answers deeper than it lets requests nest.
+    // A response is never nested deeper than the server allows for requests.
     guard depth <= 256 else { throw .nestedTooDeeply }
     var reader = ProtoReader(message)
     while let tag = try reader.nextTag() {
       switch tag.field {
       case 1: header = try ResponseHeader(reader.bytes(tag))
       case 2: succeeded = try reader.bool(tag)
-      case 3: responses.append(try TxnResponse.answer(reader.bytes(tag), depth: depth))
+      case 3: responses.append(try TxnResponse.decodeResponse(reader.bytes(tag), depth: depth))
       default: try reader.skip(tag)
       }
     }
   }
 
-  private static func answer(_ message: UnsafeRawBufferPointer, depth: Int) throws(ProtoError) -> TxnAnswer {
-    var answer = TxnAnswer.unknown
+  private static func decodeResponse(_ message: UnsafeRawBufferPointer, depth: Int) throws(ProtoError) -> TxnAnswer {
+    var response = TxnAnswer.unknown
     var reader = ProtoReader(message)
     while let tag = try reader.nextTag() {
       switch tag.field {
-      case 1: answer = .range(try RangeResponse(reader.bytes(tag)))
-      case 2: answer = .put(try PutResponse(reader.bytes(tag)))
-      case 3: answer = .deleteRange(try DeleteRangeResponse(reader.bytes(tag)))
-      case 4: answer = .txn(try TxnResponse(reader.bytes(tag), depth: depth + 1))
+      case 1: response = .range(try RangeResponse(reader.bytes(tag)))
+      case 2: response = .put(try PutResponse(reader.bytes(tag)))
+      case 3: response = .deleteRange(try DeleteRangeResponse(reader.bytes(tag)))
+      case 4: response = .txn(try TxnResponse(reader.bytes(tag), depth: depth + 1))
       default: try reader.skip(tag)
       }
     }
-    return answer
+    return response
   }
 }

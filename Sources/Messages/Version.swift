@@ -1,13 +1,13 @@
 /// Versions as clients and operators see them.
 package enum Version {
-  /// This package's: the server's and its tools'.
+  /// The version of Needletail's server and tools.
   package static let program = "0.4.0"
   /// The etcd release whose client-visible behaviour the server follows. kubeadm requires 3.5.24. From 3.5.13 on,
   /// kube-apiserver trusts that watch progress never overtakes an event, which the simulator checks.
   package static let compatible = "3.5.30"
-  /// The same, as a cluster version.
+  /// `compatible` as a cluster version.
   package static let cluster = "3.5.0"
-  /// As metrics show it.
+  /// The cluster version as a metric label.
   package static let clusterLabel = "3.5"
   /// The release whose command line client, `etcdctl`, needletailctl follows.
   package static let tool = "3.4"

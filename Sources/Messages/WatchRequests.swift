@@ -1,10 +1,10 @@
-// What a client says on a Watch stream: one of three messages, and filters, which are two switches here.
+// The three requests of a Watch stream. The list of filters is decoded as two flags.
 
 /// WatchCreateRequest, in place.
 package struct WatchCreateView {
   package var key = UnsafeRawBufferPointer(start: nil, count: 0)
   package var rangeEnd = UnsafeRawBufferPointer(start: nil, count: 0)
-  /// The first revision wanted; 0 = what comes next.
+  /// The first revision to report; 0 = the next one.
   package var startRevision: Int64 = 0
   package var progressNotify = false
   package var skipsPuts = false
@@ -33,7 +33,7 @@ package struct WatchCreateView {
     }
   }
 
-  /// Packed or not: readers take both. Numbers that are no filter are stepped over.
+  /// Accepts both the packed and the unpacked encoding. Unknown filters are skipped.
   private mutating func readFilters(_ tag: ProtoTag, _ reader: inout ProtoReader) throws(ProtoError) {
     guard tag.wireType == .bytes else { return addFilter(try reader.uint64(tag)) }
     var packed = ProtoReader(try reader.bytes(tag))
@@ -77,7 +77,7 @@ package enum WatchRequestView {
   case create(WatchCreateView)
   case cancel(watchID: Int64)
   case progress
-  /// None of them: etcd steps over it.
+  /// An empty request, which etcd ignores.
   case none
 
   package init(_ body: UnsafeRawBufferPointer) throws(ProtoError) {
@@ -117,7 +117,7 @@ extension WatchRequestView: ProtoEncodable {
 }
 
 extension ProtoReader {
-  /// Throws where the bytes are no message.
+  /// Throws if the bytes are not a well-formed message.
   static func check(_ message: UnsafeRawBufferPointer) throws(ProtoError) {
     var reader = ProtoReader(message)
     while let tag = try reader.nextTag() { try reader.skip(tag) }

@@ -1,2 +1,2 @@
-// Consensus, one member of it: told what happened, it says what to store, send and apply. Imports nothing, not even
-// Glibc's clock: whoever drives it has disks, network and time.
+// One Raft member as a deterministic state machine: it takes inputs and returns what to store, send and apply. The
+// module imports nothing, not even Glibc's clock. The caller provides storage, network and time.

@@ -64,7 +64,7 @@ import Testing
 
   /// What a leader sends first when it is asked by a member that was so many terms behind it.
   private func firstWord(voters: [NodeID], askedBy asker: NodeID, behind: UInt64 = 0) throws -> MessageType? {
-    var (raft, storage) = try makeRaft(voters: voters, learners: [9], terms: [1, 1]) { $0.sparesReadRounds = true }
+    var (raft, storage) = try makeRaft(voters: voters, learners: [9], terms: [1, 1]) { $0.minimizesReadRounds = true }
     try elect(&raft, storage)
     var question = Message(.readIndex, to: 1, from: asker, entries: [Entry(data: [7])])
     question.logTerm = raft.term - behind
@@ -79,7 +79,7 @@ import Testing
     #expect(try firstWord(voters: [1, 2, 3], askedBy: 2, behind: 1) == .heartbeat)
     #expect(try firstWord(voters: [1, 2, 3], askedBy: 2, behind: 2) == .heartbeat, "earlier programs name no term")
 
-    var (follower, storage) = try makeRaft(2) { $0.sparesReadRounds = true }
+    var (follower, storage) = try makeRaft(2) { $0.minimizesReadRounds = true }
     try follower.step(Message(.heartbeat, to: 2, from: 1, term: 5))
     try follower.readIndex([7])
     #expect(try settle(&follower, storage).messages.first { $0.type == .readIndex }?.logTerm == 5)

@@ -9,26 +9,26 @@ package struct AbandonedCalls {
     case connection(ReplyAddress)
   }
 
-  private var calls: Set<CallName> = []
-  private var connections: Set<CallName.Connection> = []
+  private var calls: Set<CallID> = []
+  private var connections: Set<CallID.Connection> = []
 
   var isEmpty: Bool { calls.isEmpty && connections.isEmpty }
 
   mutating func add(_ notice: Notice) {
     switch notice {
-    case .call(let address): calls.insert(CallName(address))
-    case .connection(let address): connections.insert(CallName(address).connection)
+    case .call(let address): calls.insert(CallID(address))
+    case .connection(let address): connections.insert(CallID(address).connection)
     }
   }
 
   func contains(_ address: ReplyAddress?) -> Bool {
-    guard let name = address.map(CallName.init) else { return false }
+    guard let name = address.map(CallID.init) else { return false }
     return calls.contains(name) || connections.contains(name.connection)
   }
 }
 
-/// Names a call from outside: an answer's address without what only answers need.
-package struct CallName: Hashable, Sendable {
+/// Identifies a call: its reply address without the fields that only a response needs.
+package struct CallID: Hashable, Sendable {
   package struct Connection: Hashable, Sendable {
     let reactor: UInt16
     let slot: UInt32

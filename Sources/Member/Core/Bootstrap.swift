@@ -1,7 +1,7 @@
-// What a start decides about the membership. `Recovery` reads and writes what these decisions need.
+// The membership decisions made at startup. `Recovery` does the I/O that they need.
 //
-// The identity file is written first and says whether the directory began as a single member. So a missing member table never
-// turns a member of a cluster into a cluster of its own, whatever flags a later start is given.
+// The identity file is written first and records whether the directory began as a single member. So a missing member
+// table never turns a member of a cluster into a cluster of its own, whatever flags a later start is given.
 import NeedletailMVCC
 import NeedletailMessages
 import NeedletailRaft
@@ -10,29 +10,35 @@ import NeedletailWAL
 package struct Bootstrap {
   let file: IdentityFile
   let plan: ClusterPlan
-  /// Of the data directory, for errors.
+  /// The data directory's path, for errors.
   let path: String
+  /// Whether the history record lists other members. If the database has no member table, only a join's probe can have
+  /// recorded them.
+  let hasJoined: Bool
 
   private var id: NodeID { file.store.memberID }
 
-  /// For a database without a table. The flags only supply the other members, and must agree with the identity.
+  /// Creates the member table for a database that has none. The flags only supply the other members, and must agree
+  /// with the identity file.
   func initialTable() throws(RecoveryError) -> MemberTable {
+    if hasJoined, !file.parts.contains(.tree), !mutant(.joinNotDurable) { return MemberTable() }
     let joins = plan.joins || plan.joined != nil
     if file.beganAsSingleMember {
-      // Flags of a cluster are ignored only once the directory may hold data.
-      guard file.parts.contains(.tree) || (plan.founders.count <= 1 && !joins) else {
+      // Cluster flags are ignored only once the directory may hold data.
+      guard file.parts.contains(.tree) || (plan.initialMembers.count <= 1 && !joins) else {
         throw .bootstrapInterrupted(path: path)
       }
-    } else if plan.founders.count <= 1 || plan.identity != file.store || plan.joined != nil {
+    } else if plan.initialMembers.count <= 1 || plan.identity != file.store || plan.joined != nil {
       guard joins else { throw .bootstrapInterrupted(path: path) }
       // A joining member knows no members until it has installed a snapshot.
       guard mutant(.joinNotDurable), plan.joined == nil else { return MemberTable() }
     }
-    return MemberTable(founding: plan, file.store, diskID: file.diskID)
+    return MemberTable(bootstrapping: plan, file.store, diskID: file.diskID)
   }
 
   /// For --force-new-cluster: the table without all other members, none of which can ever return.
-  func leftAlone(_ table: MemberTable) throws(RecoveryError) -> MemberTable {
+  func withoutOtherMembers(_ table: MemberTable) throws(RecoveryError) -> MemberTable {
+    guard !table.awaitsRescue else { throw .rescueUnfinished(path: path) }
     guard !table.removed.contains(id) else { throw .memberWasRemoved(path: path) }
     guard let own = table[id] else { throw .neverJoined(path: path) }
     var alone = table
@@ -48,41 +54,45 @@ package struct Bootstrap {
     return termFile.promised != nil || (isNew && termFile.hasHadPeers && table.records.count + table.removed.count == 1)
   }
 
-  /// The IDs that a running cluster has for a new member. `hello` is a member's response to a probe.
-  package static func identity(of plan: ClusterPlan, in hello: PeerHello) throws(PeerError) -> StoreIdentity {
-    guard let members = hello.members.withUnsafeBytes({ try? MemberResponse($0) })?.members else {
-      throw PeerError("the response has no member list")
-    }
-    guard let own = members.first(where: { Set($0.peerURLs) == Set(plan.peerURLs) }) else {
+  /// Extracts a joining member's IDs and history from `hello`, a running member's response to its probe.
+  package static func invitation(for plan: ClusterPlan, in hello: PeerHello) throws(PeerError) -> ClusterPlan.Invitation
+  {
+    var history = HistoryRecord()
+    (history.id, history.members) = (hello.history.id, hello.listed)
+    guard !history.members.isEmpty else { throw PeerError("the response has no member list") }
+    guard let own = history.members.first(where: { Set($0.member.peerURLs) == Set(plan.peerURLs) }) else {
       throw PeerError(
         "no member has the peer URLs \(plan.peerURLs.joined(separator: ",")): add the member with needletailctl "
           + "member add, or correct --initial-advertise-peer-urls")
     }
-    guard own.name.isEmpty else {
+    // A disk ID or client URLs show that the member has started before. A name does not, because initial members have
+    // one from the bootstrap. The disk ID alone is not enough, because release 0.3.0 lists none.
+    guard own.diskID == 0, own.member.clientURLs.isEmpty else {
       throw PeerError(
-        "member \(hex(own.id)) has started before, but its data directory is empty: remove the member, and add it again"
-      )
+        "member \(hex(own.member.id)) has started before, but its data directory is empty: remove the member, and add "
+          + "it again")
     }
-    return StoreIdentity(clusterID: hello.clusterID, memberID: own.id)
+    return ClusterPlan.Invitation(
+      identity: StoreIdentity(clusterID: hello.clusterID, memberID: own.member.id), history: history)
   }
 }
 
 extension MemberTable {
-  /// As the plan has it. A store whose IDs are not the plan's is a single member.
-  init(founding plan: ClusterPlan, _ identity: StoreIdentity, diskID: UInt64) {
-    guard plan.founders.count > 1, identity == plan.identity else {
+  /// The initial table from the plan. A store whose IDs differ from the plan's is a single member.
+  init(bootstrapping plan: ClusterPlan, _ identity: StoreIdentity, diskID: UInt64) {
+    guard plan.initialMembers.count > 1, identity == plan.identity else {
       var member = Member()
       (member.id, member.name) = (identity.memberID, plan.name)
       (member.peerURLs, member.clientURLs) = (plan.peerURLs, plan.clientURLs)
-      self.init(founders: [MemberRecord(member, diskID: diskID)])
+      self.init(initialMembers: [MemberRecord(member, diskID: diskID)])
       return
     }
-    let founders = plan.founders.map { founder in
+    let initialMembers = plan.initialMembers.map { founder in
       var member = Member()
       member.id = MemberID.of(founder.peerURLs, salt: plan.token)
       (member.name, member.peerURLs) = (founder.name, founder.peerURLs)
       return MemberRecord(member)
     }
-    self.init(founders: founders, logBegin: 1)
+    self.init(initialMembers: initialMembers, logBegin: 1)
   }
 }

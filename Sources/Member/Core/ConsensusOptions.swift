@@ -1,9 +1,9 @@
 package struct ConsensusOptions: Sendable {
   /// Proposals are rejected while this many committed entries wait to be applied.
   package var applyLagLimit: UInt64 = 5_000
-  /// Proposals are rejected while this many bytes of others wait for the log or to be applied.
+  /// Proposals are rejected while this many bytes of proposals wait to be logged or applied.
   package var pendingBytesLimit = 256 << 20
-  /// The pause before a full log is tried again.
+  /// The delay before a write to a full WAL is retried.
   package var fullRetry_ms = 1_000
   /// etcd's 5 s plus two election timeouts.
   package var requestTimeout_ms = 7_000
@@ -17,10 +17,10 @@ package struct ConsensusOptions: Sendable {
   /// Rejects membership changes that would lose the quorum.
   package var checksReconfiguration = true
   package var learnersMax = 1
-  /// Applied entries that stay in memory for lagging members: more than an outage of a second misses.
+  /// The number of applied entries kept in memory for lagging members. It covers an outage of more than a second.
   package var catchUpEntries: UInt64 = 100_000
   package var catchUpBytes = 64 << 20
-  /// How large the log on disk may grow for members that are further behind.
+  /// The size to which the WAL may grow to serve members that lag further.
   package var retainedBytes = 1 << 30
   /// See `RaftOptions`.
   package var messageBytesMax: UInt64 = 1 << 20
@@ -47,7 +47,7 @@ package struct LeaseOptions: Sendable {
   package var revocationsPerTick = 500
   /// Longer lists are sorted on the thread for long reads.
   package var listedAtOnce = 1 << 14
-  /// The remaining TTL of leases that are longer than this is logged at this interval.
+  /// The interval of lease checkpoints, which log the remaining TTL of each lease that is longer than this.
   package var checkpoint_ms: UInt64 = 300_000
 
   package init() {}

@@ -7,6 +7,8 @@ struct Forwarding {
     let request: MemberRequest
     let member: NodeID
     let connection: ConnectionID
+    /// The leader's response to a membership change, held until this member has applied the change too.
+    var heldResponse: [UInt8]?
   }
 
   private static var requestsMax: Int { 16_384 }
@@ -14,10 +16,10 @@ struct Forwarding {
   private static var changesMax: Int { 16 }
 
   private let id: NodeID
-  /// There is no leader, or no connection to the member.
+  /// Requests that wait for a leader, or for a connection to their target.
   private var unsent: [MemberRequest] = []
   private var sent: [UInt64: Sent] = [:]
-  /// Recounted in each turn; in between, it may be too high.
+  /// The number of membership changes. It is recounted in each turn, and may be too high in between.
   private var changeCount = 0
   private var lastNumber: UInt64 = 0
   private var leader = Node.none
@@ -40,8 +42,11 @@ struct Forwarding {
     unsent.append(request)
   }
 
-  /// Sends what can be sent. Returns the requests that this member is to execute, because it has become the leader.
-  mutating func dispatch(now_ns: UInt64, _ effects: inout Effects, route: (NodeID) -> PeerRoute?) -> [MemberRequest] {
+  /// Sends the requests that have a route. Returns those that this member must execute, because it has become the
+  /// leader.
+  mutating func dispatch(now_ns: UInt64, _ effects: inout Effects, route: (NodeID, PeerHello.Channel) -> PeerRoute?)
+    -> [MemberRequest]
+  {
     var own: [MemberRequest] = []
     let requests = unsent
     unsent = []
@@ -51,7 +56,7 @@ struct Forwarding {
         effects.reject(request.reply, timeout(of: request))
       } else if member == id {
         own.append(request)
-      } else if let route = route(member) {
+      } else if let route = route(member, request.channel) {
         send(request, to: member, route, now_ns, &effects)
       } else {
         unsent.append(request)
@@ -73,15 +78,33 @@ struct Forwarding {
     sent[lastNumber] = Sent(request: request, member: member, connection: route.connection)
   }
 
-  mutating func receive(_ response: PeerResponse, on connection: ConnectionID, _ effects: inout Effects) {
-    guard sent[response.number]?.connection == connection, let entry = sent.removeValue(forKey: response.number) else {
+  /// Passes a peer's response to the client. The response to a membership change is held until this member has applied
+  /// the change, so that the client finds it here.
+  mutating func receive(
+    _ response: PeerResponse, on connection: ConnectionID, _ table: MemberTable, _ effects: inout Effects
+  ) {
+    guard let entry = sent[response.number], entry.connection == connection else { return }
+    let body = response.status == 0 ? withOwnHeader(response.body) : response.body
+    guard response.status != 0 || entry.request.isApplied(in: table, of: id, response: body) else {
+      sent[response.number]?.heldResponse = body
       return
     }
-    let body = response.status == 0 ? withOwnHeader(response.body) : response.body
+    sent[response.number] = nil
     effects.respond(to: entry.request.reply, status: response.status, body)
   }
 
-  /// Clients expect the header to name the member that they have asked.
+  mutating func confirmChanges(in table: MemberTable, _ effects: inout Effects) {
+    guard changeCount > 0 else { return }
+    for number in sent.filter({ $0.value.heldResponse != nil }).keys.sorted() {
+      guard let request = sent[number]?.request, let body = sent[number]?.heldResponse,
+        request.isApplied(in: table, of: id, response: body)
+      else { continue }
+      sent[number] = nil
+      effects.respond(to: request.reply, body)
+    }
+  }
+
+  /// Puts this member's ID in the response header, because clients expect the ID of the member that they called.
   private func withOwnHeader(_ body: [UInt8]) -> [UInt8] {
     body.withUnsafeBytes { bytes in
       var reader = ProtoReader(bytes)
@@ -90,7 +113,7 @@ struct Forwarding {
       else { return body }
       header.memberID = id
       let new = header.encoded()
-      // A header has fewer than 128 bytes.
+      // A header has fewer than 128 bytes, so its length takes one byte.
       return [1 << 3 | 2, UInt8(new.count)] + new + bytes[(2 + field.count)...]
     }
   }
@@ -106,17 +129,18 @@ struct Forwarding {
     guard new != leader else { return }
     leader = new
     guard new != Node.none else { return }
-    for request in takeSent(where: { $0.request.target == nil && $0.member != new }) {
+    for request in takeSent(where: { $0.request.target == nil && $0.member != new && $0.heldResponse == nil }) {
       if request.isIdempotent { unsent.append(request) } else { effects.reject(request.reply, .leaderFailed) }
     }
   }
 
-  /// A membership change stays: see `confirmRemovals`.
+  /// Queues idempotent requests again. A membership change keeps waiting: see `confirmRemovals`.
   mutating func connectionClosed(_ connection: ConnectionID) {
     unsent += takeSent { $0.connection == connection && $0.request.isIdempotent }
   }
 
-  /// Removing the leader, or this member, closes the connection that the response would come by. `removed` shows that it was done.
+  /// Responds to forwarded removals of the leader or of this member, once `removed` shows that they have succeeded.
+  /// Either removal closes the connection that would carry the leader's response.
   mutating func confirmRemovals(of removed: [NodeID], response: (NodeID) -> MemberResponse, _ effects: inout Effects) {
     func member(_ request: MemberRequest) -> NodeID? {
       request.rpc == .memberRemove ? try? request.parsed { try MemberUpdateRequest($0).id } : nil
@@ -127,14 +151,14 @@ struct Forwarding {
     for request in done { effects.respond(to: request.reply, response(member(request) ?? id).encoded()) }
   }
 
-  /// In the order in which they were sent.
+  /// Removes the matching requests from `sent`, and returns them in the order in which they were sent.
   private mutating func takeSent(where isTaken: (Sent) -> Bool) -> [MemberRequest] {
     guard !sent.isEmpty else { return [] }
     let numbers = sent.filter { isTaken($0.value) }.keys.sorted()
     return numbers.compactMap { sent.removeValue(forKey: $0)?.request }
   }
 
-  // MARK: Ends
+  // MARK: Timeouts and cancellation
 
   private func timeout(of request: MemberRequest) -> StatusError {
     request.isAboutLease && leader == Node.none ? .noLeader : .timedOut
@@ -161,6 +185,26 @@ struct Forwarding {
   func checkInvariants() {
     precondition(unsent.count + sent.count <= Self.requestsMax)
     precondition(isIdle || scan.due_ns != nil, "a request has no deadline")
+  }
+}
+
+extension MemberRequest {
+  /// Whether the table of member `own` shows the change that this request has made. True for all other requests.
+  fileprivate func isApplied(in table: MemberTable, of own: NodeID, response: [UInt8]) -> Bool {
+    guard !isIdempotent else { return true }
+    if rpc == .memberAdd {
+      guard let added = response.withUnsafeBytes({ try? MemberResponse($0, isAdd: true) })?.added else { return true }
+      return table[added.id] != nil || table.removed.contains(added.id)
+    }
+    guard let change = try? parsed({ try MemberUpdateRequest($0) }), !table.removed.contains(change.id) else {
+      return true
+    }
+    switch rpc {
+    // A member's own removal counts as applied, because no leader sends it that entry.
+    case .memberRemove: return change.id == own
+    case .memberPromote: return table.config.voters.contains(change.id)
+    default: return table[change.id]?.member.peerURLs == change.peerURLs
+    }
   }
 }
 

@@ -1,4 +1,4 @@
-// Time as the core is told it.
+// The clock readings that the driver passes to the core.
 
 package struct Instant: Sendable {
   package var monotonic_ns: UInt64
@@ -23,7 +23,7 @@ struct ExpiryScan {
 
   mutating func cancel() { due_ns = nil }
 
-  /// True if the caller is to search now. It then calls `keep` for each request that stays.
+  /// True if the caller must search now. It then calls `keep` for each request that stays.
   mutating func begin(_ now_ns: UInt64) -> Bool {
     guard let due_ns, due_ns <= now_ns else { return false }
     self.due_ns = nil

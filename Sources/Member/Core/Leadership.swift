@@ -1,4 +1,4 @@
-// Raft's ticks, who leads, and when a leader hands over.
+// Raft's ticks, the current leader, and leadership transfers.
 import NeedletailRaft
 
 struct Leadership {
@@ -9,12 +9,13 @@ struct Leadership {
   /// The term that this member leads, once it has applied all entries of earlier terms.
   private(set) var ledTerm: UInt64?
   private var leaderlessSince_ns: UInt64?
-  /// The last election that this member has heard of.
+  /// When this member last learned of a new leader.
   private(set) var elected_ns: UInt64 = 0
   private(set) var isResigning = false
   private var nextTransfer_ns: UInt64 = 0
   /// This member has missed a tick as the leader, and has not recorded that yet.
   private var isLate = false
+  private var nextAdvice_ns: UInt64 = 0
 
   init(_ options: ConsensusOptions, now: Instant) {
     self.options = options
@@ -23,7 +24,8 @@ struct Leadership {
 
   // MARK: Ticks
 
-  /// Tells Raft of all ticks that are due but one. It must precede every read and message: no lease may outlive a pause.
+  /// Reports all due ticks but one to Raft as missed. It must precede every read and message, so that no read lease
+  /// outlives a pause.
   mutating func skipPause(_ node: RaftNode, now: Instant) {
     guard now.boot_ns >= tick_ns + 2 * options.heartbeat_ns else { return }
     let missed = (now.boot_ns - tick_ns) / options.heartbeat_ns - 1
@@ -39,13 +41,13 @@ struct Leadership {
     node.tick()
   }
 
-  /// In monotonic time.
+  /// When the next tick is due, in monotonic time.
   func nextTick_ns(now: Instant) -> UInt64 {
     let due_ns = tick_ns + options.heartbeat_ns
     return now.monotonic_ns + (due_ns - min(due_ns, now.boot_ns))
   }
 
-  /// In boot time; 0 without a lease.
+  /// When the read lease ends, in boot time. 0 without a lease.
   func leaseEnd_ns(_ node: RaftNode) -> UInt64 {
     let ticks = options.readsByLease ? node.raft.leaseTicks : 0
     return ticks == 0 ? 0 : tick_ns + ticks * options.heartbeat_ns
@@ -75,11 +77,18 @@ struct Leadership {
     leaderlessSince_ns.map { now_ns >= $0 + 3 * options.election_ns } ?? false
   }
 
+  /// True once a minute while no leader is known.
+  mutating func isAdviceDue(now_ns: UInt64) -> Bool {
+    guard isLeaderless(now_ns: now_ns), now_ns >= nextAdvice_ns else { return false }
+    nextAdvice_ns = now_ns + 60 * options.second_ns
+    return true
+  }
+
   // MARK: Transfers
 
   mutating func beginResigning() { isResigning = true }
 
-  /// Asks `successor` to lead, again after each heartbeat interval, until this member no longer does.
+  /// Requests a transfer to `successor` once per heartbeat interval, until this member no longer leads.
   mutating func resign(_ node: RaftNode, to successor: NodeID?, now_ns: UInt64, _ effects: inout Effects) {
     guard node.standing.role == .leader, let successor else {
       isResigning = false

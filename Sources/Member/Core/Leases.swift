@@ -1,7 +1,8 @@
 // Lease deadlines. Every member keeps the table; the leader renews leases and proposes their revocation.
 //
-// The leader confirms its leadership before it responds to a renewal, so that no successor gives the lease an earlier end than the
-// client was promised. It does the same before it revokes a lease, and serves the renewals that arrived in time first.
+// The leader confirms its leadership before it responds to a renewal, so that no successor gives the lease an earlier
+// end than the client was promised. It also confirms its leadership before it revokes a lease. Renewals that arrived in
+// time are served before the revocation.
 import NeedletailMVCC
 import NeedletailMessages
 
@@ -29,10 +30,11 @@ struct Leases {
   private var table: LeaseTable
   private var waiting: [Waiter] = []
   private var scan = ExpiryScan()
-  /// Leases with a grant or revocation that is committed and not yet reported as applied, by its index. Clients may already
-  /// have seen its result. `undoing` stands for the entry that undoes a checkpoint, whose index is not known.
+  /// Maps a lease to the index of its grant or revocation that is committed but not yet reported as applied. Clients
+  /// may already have seen that entry's result. The value is `undoing` for an entry that undoes a checkpoint, because
+  /// its index is unknown.
   private var unsettled: [Int64: UInt64] = [:]
-  /// When the requests were received whose callers are being checked.
+  /// The arrival times of the requests that are being authorized.
   private var authorizing: [UInt64] = []
   private var listing: [ReplyAddress] = []
   private var expiry = Expiry.idle(until_ns: 0)
@@ -50,10 +52,11 @@ struct Leases {
   /// Without leases and requests, a turn has nothing to do here.
   var isUnused: Bool { isIdle && table.count == 0 }
   var hasWaiting: Bool { !waiting.isEmpty }
-  /// Neither an earlier request nor an entry stands before a new request.
+  /// A new request need not wait for an earlier request or an unapplied entry.
   var isSettled: Bool { waiting.isEmpty && unsettled.isEmpty }
 
-  /// Mutating, because the compiler would copy the whole struct for the call.
+  /// When the next request timeout, lease expiry or lease checkpoint is due. It is `mutating` only to keep the compiler
+  /// from copying the whole struct for the call.
   mutating func nextDeadline_ns(isLeading: Bool) -> UInt64? {
     let requests_ns = waiting.isEmpty ? nil : scan.due_ns
     guard isLeading, let first_ns = table.firstDeadline_ns else { return requests_ns }
@@ -67,7 +70,7 @@ struct Leases {
 
   // MARK: The log
 
-  /// Every lease gets its time anew: what an earlier leader has renewed is not known here.
+  /// Restarts every lease's deadline, because this member does not know the renewals of an earlier leader.
   mutating func restart(with loaded: LeaseTable? = nil, now_ns: UInt64) {
     if let loaded { (table, unsettled) = (loaded, [:]) }
     table.restart(from_ns: now_ns + options.leases.grace_ms * 1_000_000)
@@ -124,7 +127,8 @@ struct Leases {
 
   mutating func endAuthorizing() { authorizing.removeFirst() }
 
-  /// Responds to a keep-alive or time-to-live request, or returns a command to propose first. `canPropose`: the disk has space.
+  /// Responds to a keep-alive or time-to-live request, or returns a command to propose first. `canPropose` is false if
+  /// the disk is full.
   mutating func serve(
     _ request: MemberRequest, _ header: ResponseHeader, canPropose: Bool, now_ns: UInt64, _ effects: inout Effects
   ) -> LeaseCheckpointRequest? {
@@ -144,14 +148,16 @@ struct Leases {
     // A lease that has expired, or is being revoked, gets a TTL of 0.
     let renewal = table.renew(asked.id, received_ns: request.received_ns, now_ns: now_ns)
     response.ttl = renewal?.ttl ?? 0
-    // The store keeps the checkpoint until the entry that undoes it is applied.
+    // `renew` has cleared the checkpoint. Mark it again, because the store keeps it until the entry that undoes it is
+    // applied.
     if renewal?.hadCheckpoint == true { table.checkpointed(asked.id, remaining: response.ttl) }
     guard renewal?.hadCheckpoint == true, canPropose else {
       if renewal != nil { effects.append(.record(.leaseRenewed)) }
       effects.respond(to: request.reply, response.encoded())
       return nil
     }
-    // The response waits for that entry: until then, a successor would give the lease only the checkpoint's remaining time.
+    // The response waits for the returned command, which undoes the checkpoint. Until it is applied, a new leader would
+    // give the lease only the checkpoint's remaining time.
     unsettled[asked.id] = Self.undoing
     add(request, round: 0, &effects)
     return LeaseCheckpointRequest([LeaseCheckpoint(id: asked.id, remainingTTL: 0)])
@@ -159,7 +165,7 @@ struct Leases {
 
   mutating func addListing(_ reply: ReplyAddress) { listing.append(reply) }
 
-  /// All requests of a turn share one copy of the table.
+  /// Serves the waiting requests for the list of leases. All requests of a turn share one copy of the table.
   mutating func list(_ header: ResponseHeader, _ effects: inout Effects) {
     guard !listing.isEmpty else { return }
     effects.append(.serve(.leaseList(listing, table.expiries, header)))
@@ -185,7 +191,7 @@ struct Leases {
     return table.mayHaveExpired(now_ns: now_ns)
   }
 
-  /// `round` has not begun yet.
+  /// Defers revocations until the ReadIndex round `round` is granted. That round must not have begun yet.
   mutating func awaitConfirmation(round: UInt64, now_ns: UInt64) {
     expiry = .confirming(round: mutant(.revokesUnconfirmed) ? 0 : round, since_ns: now_ns)
   }
@@ -193,21 +199,22 @@ struct Leases {
   /// The leases to revoke. From here on they cannot be renewed.
   mutating func takeExpired(round granted: UInt64, now_ns: UInt64) -> [Int64] {
     guard case .confirming(let round, let since_ns) = expiry, round <= granted else { return [] }
-    // A request that waits for its own lease's entry does not hold up other leases.
+    // Revoke nothing while a request that arrived in time waits for its authorization or its round. A request that
+    // waits only for an entry about its lease does not delay the revocations.
     let hasTimelyRequest =
       authorizing.contains { $0 <= since_ns }
       || waiting.contains { $0.request.received_ns <= since_ns && $0.round > granted }
     guard !hasTimelyRequest || mutant(.revokesUnconfirmed) else { return [] }
     let most = options.leases.revocationsPerTick
     let expired = table.expired(now_ns: since_ns, most: most, stepsMax: Self.heapStepsMax)
-    // Renewed leases alone may have used up the steps.
+    // Continue without a pause if the search ran out of steps, which renewed leases alone can cause.
     let goesOn = expired.count < most && table.mayHaveExpired(now_ns: since_ns)
     expiry = .idle(until_ns: goesOn ? now_ns : now_ns + options.leases.tick_ms * 1_000_000)
     return expired
   }
 
-  /// The revocation could not be proposed. It is tried again later.
-  mutating func keep(_ lease: Int64) { table.notRevoked(lease) }
+  /// Keeps a lease whose revocation could not be proposed. The revocation is retried later.
+  mutating func keep(_ lease: Int64) { table.revocationFailed(lease) }
 
   /// The next part of the periodic checkpoint of remaining TTLs.
   mutating func nextCheckpoint(now_ns: UInt64) -> LeaseCheckpointRequest? {
@@ -221,7 +228,7 @@ struct Leases {
     for _ in 0..<Self.checkpointsMax {
       guard let id = uncheckpointed.popLast() else { break }
       guard let remaining = table.remaining(id, longerThan: longerThan, now_ns: now_ns) else { continue }
-      // Noted before it is applied, so that a renewal in between undoes it.
+      // Record the checkpoint before it is applied, so that a renewal in between undoes it.
       table.checkpointed(id, remaining: remaining)
       checkpoints.append(LeaseCheckpoint(id: id, remainingTTL: remaining))
     }

@@ -1,4 +1,4 @@
-// Which state a member is in, and whether it decides alone.
+// The member's lifecycle state, and whether it is the sole voter.
 import NeedletailRaft
 
 struct Lifecycle {
@@ -7,13 +7,15 @@ struct Lifecycle {
   /// Nil once the auth state can be trusted.
   private var authRecovery: AuthRecovery?
   private let startedWithState: Bool
+  private var isRescuing: Bool
   private var hasVote = false
   private(set) var isLearner = false
-  /// Whether any other member exists, with a vote or without.
+  /// Whether any other member exists, voter or learner.
   private(set) var hasOthers = false
-  /// Being the only voter is not enough: see `update`.
+  /// Whether reads need no confirmation. This member must be the only voter, and must have applied all entries that a
+  /// former voter may have acknowledged. See `update`.
   private(set) var isSoleVoter: Bool
-  /// Of the only voter: the entry that it must apply before its reads need no confirmation.
+  /// The entry that the only voter must apply before its reads need no confirmation.
   private var soleVoterAfter: UInt64?
   private(set) var stopBy_ns: UInt64?
 
@@ -21,7 +23,7 @@ struct Lifecycle {
   init(_ id: NodeID, _ table: MemberTable, authRecovery: AuthRecovery?, hasState: Bool) {
     self.id = id
     self.authRecovery = authRecovery
-    startedWithState = hasState
+    (startedWithState, isRescuing) = (hasState, table.awaitsRescue)
     isSoleVoter = table.config.isAlone(id)
     take(table)
     enter(table.removed.contains(id) ? .removed : servingState)
@@ -31,6 +33,7 @@ struct Lifecycle {
   var awaitsApply: Bool { authRecovery != nil || soleVoterAfter != nil }
 
   private var servingState: MemberState {
+    guard !isRescuing else { return .rescuing }
     guard authRecovery == nil else { return startedWithState ? .recovering : .joining }
     return hasVote ? .voter : .learner
   }
@@ -61,13 +64,15 @@ struct Lifecycle {
     if node.standing.role != .leader, node.raft.isPromotable { try? node.campaign() }
   }
 
-  /// The entry at `index` may add a voter, which may apply it first and acknowledge writes that this member has not applied yet.
+  /// Makes reads need confirmation until the membership change at `index` is applied. The change may add a voter, which
+  /// may apply it first and acknowledge writes that this member has not applied yet.
   mutating func proposedChange(at index: UInt64) {
     guard isSoleVoter || soleVoterAfter != nil, !mutant(.soleVoterIgnoresPendingChange) else { return }
     (isSoleVoter, soleVoterAfter) = (false, index)
   }
 
-  /// A heartbeat does not count: its commit index stops at what this member has acknowledged.
+  /// Passes the leader's commit index from an append or a snapshot offer to `authRecovery`. Heartbeats are ignored,
+  /// because their commit index stops at what this member has acknowledged.
   mutating func noteLeaderCommit(in message: Message, leader: NodeID) {
     guard authRecovery != nil, message.from == leader else { return }
     if message.type == .append { authRecovery?.leaderHasCommitted(message.commit) }
@@ -76,6 +81,8 @@ struct Lifecycle {
 
   /// `hasConfirmedRead`: a ReadIndex round has just completed, so this member has applied all that was committed before it started.
   mutating func update(_ node: RaftNode, isLeading: Bool, hasConfirmedRead: Bool, _ effects: inout Effects) {
+    isRescuing = node.isRescuing
+    guard !isRescuing else { return }
     // Reads need no confirmation once this member leads, and has applied all that a former voter may have acknowledged.
     if let last = soleVoterAfter, isLeading, node.standing.applied >= last {
       (isSoleVoter, soleVoterAfter) = (true, nil)
@@ -95,7 +102,7 @@ struct Lifecycle {
     return authRecovery?.isComplete(applied: EntryID(term: term, index: index)) == true
   }
 
-  // MARK: The end
+  // MARK: Exit
 
   mutating func beginStop(by_ns: UInt64) {
     stopBy_ns = stopBy_ns ?? by_ns
@@ -107,10 +114,7 @@ struct Lifecycle {
     effects.append(.exit(.removed(why)))
   }
 
-  mutating func fail(_ why: String, _ effects: inout Effects) {
-    enter(.failed)
-    effects.append(.exit(.failed(why)))
-  }
+  mutating func fail() { enter(.failed) }
 
   func checkInvariants() {
     precondition(!isSoleVoter || (hasVote && soleVoterAfter == nil && authRecovery == nil))

@@ -1,4 +1,4 @@
-// A full or stalled disk beneath the log. What the log has taken stays there and is written again; reads continue.
+// Handles a full or stalled WAL disk. Records that the WAL has accepted are kept and written again. Reads continue.
 import Glibc
 import NeedletailWAL
 
@@ -7,7 +7,7 @@ struct LogHealth {
   /// Groups that are not durable yet, and when each was submitted.
   private var submissions: [(group: UInt64, at_ns: UInt64)] = []
   private var lastSubmitted: UInt64 = 0
-  /// While the log is full: when to try again.
+  /// When to retry. Set only while the WAL is full.
   private var retry_ns: UInt64?
 
   init(_ options: ConsensusOptions, isFull: Bool) {
@@ -20,7 +20,7 @@ struct LogHealth {
   /// How long the oldest write in flight has taken.
   func stall_ns(now_ns: UInt64) -> UInt64 { submissions.first.map { now_ns - min(now_ns, $0.at_ns) } ?? 0 }
 
-  /// While a write is in flight, its age is published twice a second.
+  /// When to retry a full WAL, or to publish the age of a write in flight. The age is published twice a second.
   func nextDeadline_ns(now_ns: UInt64) -> UInt64? {
     earlier(retry_ns, submissions.isEmpty ? nil : now_ns + options.second_ns / 2)
   }
@@ -43,14 +43,14 @@ struct LogHealth {
       lastSubmitted = node.submittedGroup
     }
     do throws(RaftNodeError) {
-      // Writes that found no space are begun again.
+      // Resubmit the writes that failed for lack of space.
       if isFull { do throws(WALError) { try node.log.submit() } catch { throw .log(error) } }
       try work(node)
     } catch {
       guard case .log(.noSpace(let operation, let file, let code)) = error else { throw error }
       return try becomeFull(node, "\(operation) of \(file)", code, now_ns, &effects)
     }
-    // Nothing after a write that found no space counts until that is written again.
+    // The log stays full until the write that failed for lack of space has succeeded, even if later writes succeed.
     if node.log.isFull { return try becomeFull(node, "a write", ENOSPC, now_ns, &effects) }
     if retry_ns.take() != nil { effects.log(.notice, "the write-ahead log is writable again: accepting writes") }
     return false

@@ -1,4 +1,4 @@
-// What peers send, and what Raft sends to them.
+// Routes the messages from peers, and Raft's messages to them.
 import NeedletailMessages
 import NeedletailRaft
 
@@ -16,24 +16,14 @@ extension MemberCore {
       case .request(let request): receive(request, on: connection, &effects)
       case .response(let response) where SnapshotTransfer.isOwn(response):
         snapshots.receive(response, now_ns: now_ns, &effects)
-      case .response(let response): forwarding.receive(response, on: connection, &effects)
+      case .response(let response): forwarding.receive(response, on: connection, membership.table, &effects)
       case .met(let peer):
-        // It may have installed the snapshot that it was offered.
+        // Have Raft probe the peer again, because it may have installed the snapshot that it was offered.
         if node.raft.progress[peer]?.state == .snapshot { node.reportSnapshot(peer, isSent: true) }
-      case .rejected(let rejection): rejected(rejection, &effects)
+      case .rejected(let rejection, let historyMatch): rejected(rejection, by: historyMatch, &effects)
+      case .superseded(let peer): superseded(by: peer, &effects)
       case nil: break
       }
-    }
-  }
-
-  private mutating func rejected(_ rejection: PeerRejection, _ effects: inout Effects) {
-    switch rejection.code {
-    case .removed:
-      confirmRemovals(of: [identity.memberID], &effects)
-      lifecycle.remove(rejection.text, &effects)
-    case .wiped, .copied: fail(rejection.text, &effects)
-    case .otherOrigin: if peers.isOutvoted { fail(rejection.text, &effects) }
-    case .other, .otherCluster: break
     }
   }
 
@@ -53,15 +43,18 @@ extension MemberCore {
   // MARK: Raft
 
   private mutating func receive(_ message: Message, _ effects: inout Effects) {
+    // Without its member table, a member can neither vote nor follow.
+    guard !node.isRescuing else { return }
     leadership.skipPause(node, now: now)
-    // A leader that cannot be answered counts as lost. Following it would look healthy while this member falls behind.
+    // A leader that this member cannot respond to counts as lost. Following it would look healthy while this member
+    // falls behind.
     let isFromLeader = message.type == .append || message.type == .heartbeat || message.type == .snapshot
     if isFromLeader, !peers.canRespond(to: message.from, now_ns: now_ns) {
       if node.standing.leader == message.from, !options.readsByLease { node.forgetLeader() }
       return
     }
     switch message.type {
-    // It only says that there is a snapshot: the follower fetches it.
+    // The message only offers a snapshot. The follower fetches it.
     case .snapshot where message.snapshot?.index ?? 0 > node.standing.committed:
       snapshots.offered(by: message.from, now_ns: now_ns, &effects)
     case .snapshot: break
@@ -75,7 +68,8 @@ extension MemberCore {
       let remaining_ns = min(message.remaining_ns ?? .max, options.requestTimeout_ns)
       return proposals.postpone(message, until: now_ns + remaining_ns, node)
     }
-    // A leader names no commit beyond what this member has acknowledged.
+    // A heartbeat's commit index never exceeds what this member has acknowledged. If it is beyond the log's end,
+    // acknowledged entries were lost.
     if message.type == .heartbeat, message.commit > node.standing.lastIndex, membership.table[message.from] != nil {
       return fail(
         "this member has acknowledged entry \(message.commit), but its log ends at \(node.standing.lastIndex): "
@@ -87,14 +81,15 @@ extension MemberCore {
   }
 
   mutating func send(_ messages: [Message], _ effects: inout Effects) {
-    // Raft passes on what was meant for a leader. No member speaks in another's name: the sender tries again.
+    // Raft relays messages that were meant for a leader. Drop them: no member sends in another's name, and the sender
+    // retries.
     for var message in messages where message.from == identity.memberID {
       if let index = message.snapshot?.index { retention.noteOffer(of: index, to: message.to, node) }
       guard let connection = peers.connection(for: message) else {
         sendFailed(message, &effects)
         continue
       }
-      if message.type == .propose, peers.route(to: message.to)?.version ?? .first >= .envelopes {
+      if message.type == .propose, peers.route(to: message.to, .data)?.version ?? .first >= .envelopes {
         message.remaining_ns = proposals.deadline_ns(of: message.entries).map { $0 - min($0, now_ns) }
       }
       effects.send(.raft(message), on: connection)

@@ -1,4 +1,4 @@
-// Where requests about leases and members go: to this member's parts if it leads, and otherwise to the leader.
+// Routes requests about leases and members: to this member's parts if it leads, and otherwise to the leader.
 import NeedletailMessages
 import NeedletailRaft
 
@@ -7,7 +7,8 @@ extension MemberCore {
     let isLeader = node.standing.role == .leader
     switch request.rpc {
     case _ where request.target != nil && request.target != identity.memberID: forwarding.add(request, &effects)
-    case .hashKV, .snapshot: effects.append(.serve(.peerRequest(request)))
+    case .hashKV: effects.append(.serve(.peerRequest(request)))
+    case .snapshot: serveSnapshot(request, &effects)
     case .leaseLeases: leases.addListing(request.reply)
     case .leaseKeepAlive, .leaseTimeToLive:
       if lifecycle.isSoleVoter, leases.isSettled { return serveLease(request, &effects) }
@@ -117,7 +118,7 @@ extension MemberCore {
     }
   }
 
-  /// Its round is granted, or this member has stopped leading.
+  /// Called when the request's round is granted, or when this member has stopped leading.
   private mutating func serveLease(_ request: MemberRequest, _ effects: inout Effects) {
     guard isLeading || lifecycle.isSoleVoter else {
       needsTurn = true
@@ -131,7 +132,8 @@ extension MemberCore {
     _ = proposeAsLeader(.leaseCheckpoint, undo, &effects)
   }
 
-  /// The command is bound to this term: a successor may have renewed the lease. False on a full disk.
+  /// Proposes a lease command that is dropped if this member's leadership ends, because a successor may have renewed
+  /// the lease. False on a full disk.
   private mutating func proposeAsLeader(
     _ tag: CommandTag, _ request: some ProtoEncodable, _ effects: inout Effects
   ) -> Bool {

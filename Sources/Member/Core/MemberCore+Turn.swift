@@ -1,4 +1,4 @@
-// The end of a turn: what waits goes to Raft, Raft runs once, and its results become effects.
+// The end of a turn: pending work goes to Raft, Raft runs once, and its results become effects.
 import NeedletailRaft
 import NeedletailWAL
 
@@ -27,7 +27,8 @@ extension MemberCore {
       for read in output.reads { reads.confirm(read) }
     }
     let grantedTicket = updateState(&effects)
-    // Before anything leaves. A message can tell of a commit or start an election, and a response's header has the term.
+    // Publish before anything is sent. A message can announce a commit or start an election, and a response's header
+    // has the term.
     publish(&effects)
     if let output {
       if !output.committed.isEmpty { try apply(output.committed, &effects) }
@@ -38,15 +39,15 @@ extension MemberCore {
     try maintain(&effects)
     if reads.canBegin { needsTurn = true }
     forwarding.recountChanges()
-    if lifecycle.state == .removed, !proposals.isEmpty {
-      // No leader will tell this member of another commit.
+    if lifecycle.state == .removed, !proposals.isEmpty, !node.holdsCommitted {
+      // No leader will send this member another commit.
       proposals.forgetWaiting(&effects)
       proposals.rejectHeld(.timedOut, &effects)
     }
     finishStop(&effects)
   }
 
-  /// Gives Raft what has arrived, and what has waited for it.
+  /// Passes new and postponed work to Raft.
   private mutating func submit(_ effects: inout Effects) {
     dropAbandoned(&effects)
     forward(&effects)
@@ -62,15 +63,16 @@ extension MemberCore {
       let round = reads.begin(leader: standing.leader, term: standing.term, now_ns: now_ns, &effects)
     {
       effects.append(.record(.readRound(isRetry: round.isRetry)))
-      // If Raft drops it, it is repeated as a lost one is.
+      // If Raft drops the request, it is retried like a lost one.
       try? node.readIndex(round.context)
     }
     if leadership.isResigning { leadership.resign(node, to: successor(), now_ns: now_ns, &effects) }
   }
 
-  /// A pause ends with one of Raft's ticks.
+  /// Whether the leader is reachable and the pause after a failed send has ended. The pause needs no timer, because
+  /// Raft's next tick starts a turn.
   private var canForwardProposals: Bool {
-    now_ns >= proposals.pausedUntil_ns && peers.route(to: node.standing.leader) != nil
+    now_ns >= proposals.pausedUntil_ns && peers.route(to: node.standing.leader, .data) != nil
   }
 
   private mutating func runRaft(_ effects: inout Effects) throws(RaftNodeError) {
@@ -108,7 +110,7 @@ extension MemberCore {
       membership.follow(leader: leadership.leader, &effects)
       needsTurn = true
     }
-    // Until a new store is durable, reactors may have to reject the requests that a grant would release.
+    // Grant no reads during an install. Until the new store is durable, reactors may have to reject them.
     let hasConfirmedRead = !node.isInstalling && reads.grant(applied: store.applied)
     lifecycle.update(node, isLeading: isLeading, hasConfirmedRead: hasConfirmedRead, &effects)
     if lifecycle.isSoleVoter { reads.grantAll() }
@@ -120,7 +122,8 @@ extension MemberCore {
     return MemberView(
       state: lifecycle.state, term: max(1, node.standing.term), leader: leadership.leader,
       isLeaderless: leadership.isLeaderless(now_ns: now_ns), isLearner: lifecycle.isLearner,
-      isSoleVoter: lifecycle.isSoleVoter, isLogFull: log.isFull, logStall_ns: log.stall_ns(now_ns: now_ns),
+      isSoleVoter: lifecycle.isSoleVoter && lifecycle.state != .failed, isLogFull: log.isFull,
+      logStall_ns: log.stall_ns(now_ns: now_ns),
       leaseEnd_ns: leaseEnd_ns, leaseCommitted: leaseEnd_ns == 0 ? 0 : node.standing.committed)
   }
 
@@ -133,7 +136,8 @@ extension MemberCore {
 
   private mutating func apply(_ entries: [Entry], _ effects: inout Effects) throws(RaftNodeError) {
     let list = try proposals.commit(entries, &effects)
-    // With other voters, a lease request's ReadIndex round covers these entries.
+    // A lease request must see the grants and revocations among these entries. With other voters, its ReadIndex round
+    // ensures that. A sole voter runs no rounds, so `leases` tracks the entries itself.
     if lifecycle.isSoleVoter { leases.willApply(list) }
     effects.append(.storage(.apply(list, mayBlock: !lifecycle.hasOthers)))
     if proposals.retryLost(before: entries.last?.term ?? 0, &effects) { needsTurn = true }
@@ -145,16 +149,20 @@ extension MemberCore {
       for peer in retention.offersToRepeat(node, now_ns: now_ns) where peers.isActive(peer) {
         node.reportSnapshot(peer, isSent: true)
       }
+      if history.needsID { agreeOnHistory(&effects) }
+      if node.isRescuing, lifecycle.stopBy_ns == nil { continueRescue(&effects) }
+      advise(&effects)
     }
+    history.write(now_ns: now_ns, &effects)
     if lifecycle.hasOthers || node.isUnfit { checkDisk(isShortOfSpace: isShortOfSpace, &effects) }
     try retention.trim(node, hasOthers: lifecycle.hasOthers, isShortOfSpace: isShortOfSpace, &effects)
     do { if store.isStalled { try node.log.dropSpares() } } catch { throw .log(error) }
     peers.maintain(now_ns: now_ns, &effects)
-    if snapshots.isFetching { snapshots.request(now_ns: now_ns, &effects, route: peers.route) }
+    if snapshots.isFetching { snapshots.request(now_ns: now_ns, &effects) { [peers] in peers.route(to: $0, .data) } }
   }
 
-  /// A member whose disk is full or does not respond can apply nothing. It does not campaign, and as the leader it hands over to a
-  /// member that is better off.
+  /// A member whose disk is full or stalled can apply nothing. It does not campaign, and a leader transfers leadership
+  /// to a healthier member.
   private mutating func checkDisk(isShortOfSpace: Bool, _ effects: inout Effects) {
     let stall_ns = log.stall_ns(now_ns: now_ns)
     let isUnfit =
@@ -167,11 +175,11 @@ extension MemberCore {
     guard isUnfit, node.standing.role == .leader, let successor = successor(),
       isShortOfSpace || node.raft.progress[successor]?.match ?? 0 > node.log.durable.index
     else { return }
-    // No write is accepted during an attempt, which lasts for an election timeout.
+    // Pause between transfer attempts, because each blocks writes for up to an election timeout.
     if leadership.transfer(node, to: successor, pause_ns: 3 * options.election_ns, now_ns: now_ns) { needsTurn = true }
   }
 
-  /// The connected voter that has most of the log.
+  /// The connected voter with the highest match index.
   private func successor() -> NodeID? {
     let progress = node.raft.progress
     return node.raft.config.voters.incoming.ids.filter(peers.isActive)

@@ -2,19 +2,20 @@
 // simulator are its two drivers. It has no thread, clock, socket, lock or logger; `.ci/core` checks that.
 //
 // Each part owns its state and knows no other part. The core routes between them: this file takes events, `+Requests` and
-// `+Peers` route what clients and peers send, and `+Turn` ends a turn.
+// `+Peers` route what clients and peers send, `+Recovery` guards the member's history, and `+Turn` ends a turn.
 import Glibc
 import NeedletailMVCC
 import NeedletailMessages
 import NeedletailRaft
 
-/// The compiler would copy all of it for each question of a turn. So it is not copyable, and those questions are `mutating`.
+/// The struct is not copyable, and the queries that a turn makes are `mutating`. Otherwise the compiler would copy the
+/// whole struct for each query.
 package struct MemberCore: ~Copyable {
   let identity: StoreIdentity
   let options: ConsensusOptions
-  /// Drivers only read it.
+  /// Drivers may read the node, but must not mutate it.
   package let node: RaftNode
-  /// Of the current event.
+  /// The time of the current event.
   private(set) var now: Instant
 
   var lifecycle: Lifecycle
@@ -28,21 +29,22 @@ package struct MemberCore: ~Copyable {
   var snapshots: SnapshotTransfer
   var retention: Retention
   var peers: PeerTable
+  var history: History
 
   /// The store, as of the last report.
   var store: (applied: UInt64, revision: UInt64, isAuthEnabled: Bool, isStalled: Bool)
-  /// A snapshot is installed, and Raft is to continue after it.
+  /// A snapshot is installed, and Raft must restart after it.
   var installed: StoreSummary?
-  /// Collected, so that each queue is searched once for all notices.
+  /// Notices of abandoned calls. They are collected so that each queue is searched once for all of them.
   var abandoned = AbandonedCalls()
-  /// Requests that are with the driver for `authorize`. None is added while the member stops.
+  /// The number of `authorize` effects without a result. None is added while the member stops.
   var authorizations = 0
   var published: MemberView?
   /// The last turn has left work that Raft has not seen.
   var needsTurn = true
   package internal(set) var hasExited = false
 
-  /// `incarnation` tells this process from all others of the cluster, past and present. It is not 0.
+  /// `incarnation` distinguishes this process from all others in the cluster, past and present. It is not 0.
   init(
     _ recovered: Recovered, _ options: ConsensusOptions, incarnation: UInt64, seed: UInt64, now: Instant
   ) throws(RecoveryError) {
@@ -50,6 +52,7 @@ package struct MemberCore: ~Copyable {
     (identity, self.options, self.now) = (recovered.store.identity, options, now)
     lifecycle = Lifecycle(
       identity.memberID, summary.members, authRecovery: recovered.authRecovery, hasState: recovered.hasState)
+    history = History(recovered.history, options)
     node = try RaftNode(recovered, options, seed: seed)
     leadership = Leadership(options, now: now)
     log = LogHealth(options, isFull: node.log.isFull)
@@ -62,7 +65,7 @@ package struct MemberCore: ~Copyable {
     retention = Retention(options)
     let handshake = Handshake(
       identity: identity, incarnation: incarnation, diskID: recovered.ownRecord.diskID, origin: recovered.origin,
-      versions: options.versions)
+      versions: options.versions, history: history.claim(appliedTerm: 0))
     peers = PeerTable(handshake, options, seed: seed)
     store = (recovered.applied, summary.revision, summary.isAuthEnabled, !recovered.rest.isEmpty)
   }
@@ -79,7 +82,7 @@ package struct MemberCore: ~Copyable {
     switch consume event {
     case .start:
       if log.isFull { LogHealth.logFull(at: "a new segment", ENOSPC, &effects) }
-      if lifecycle.state.isCatchingUp {
+      if lifecycle.state.isCatchingUp, !node.isRescuing {
         effects.log(.info, "client requests wait until this member has the cluster's authentication state")
       }
       publish(&effects)
@@ -87,7 +90,7 @@ package struct MemberCore: ~Copyable {
     case .resign: leadership.beginResigning()
     case .stop: beginStop(&effects)
     case .proposals(let list):
-      // First: a client may use a stream's number again.
+      // Drop abandoned calls first, because a client may reuse a stream's number.
       dropAbandoned(&effects)
       proposals.hold(list)
     case .readsWanted(let ticket): reads.want(ticket: ticket, now_ns: now_ns)
@@ -103,8 +106,11 @@ package struct MemberCore: ~Copyable {
     case .chunkWritten(let id, let failure): snapshots.chunkWritten(id, failure: failure, now_ns: now_ns, &effects)
     case .verified(let id, let result): snapshots.verified(id, result, node, now_ns: now_ns, &effects)
     case .installed(let summary):
-      installed = summary
+      // After a failed rescue, Raft still has no store to continue.
+      if !summary.members.awaitsRescue { installed = summary }
       snapshots.installed(applied: summary.applied.index, now_ns: now_ns, &effects)
+    case .historySaved(let failure):
+      if history.saved(failure: failure, now_ns: now_ns, &effects) { announceHistory(&effects) }
     case .timer: expire(&effects)
     case .flush: try flush(&effects)
     }
@@ -114,7 +120,7 @@ package struct MemberCore: ~Copyable {
     if case .proposals(var list) = event { list.freeAll() }
   }
 
-  // MARK: What the driver waits for
+  // MARK: Wake-ups
 
   /// When the next `timer` event is due, in monotonic time.
   package mutating func nextDeadline_ns() -> UInt64? {
@@ -124,11 +130,12 @@ package struct MemberCore: ~Copyable {
     if needsTicks { due_ns = earlier(due_ns, leadership.nextTick_ns(now: now)) }
     due_ns = earlier(due_ns, earlier(reads.nextDeadline_ns, forwarding.nextDeadline_ns))
     due_ns = earlier(due_ns, earlier(membership.nextDeadline_ns, leases.nextDeadline_ns(isLeading: isLeading)))
+    due_ns = earlier(due_ns, history.nextDeadline_ns)
     return earlier(due_ns, earlier(snapshots.nextDeadline_ns, peers.nextDeadline_ns))
   }
 
-  /// The entry whose application something waits for. Other reports may come with the next turn, so a single member's
-  /// commits wake nobody.
+  /// The entry whose application must wake the core. Other reports can wait for the next turn, so a single member's
+  /// commits cause no wake-up.
   package mutating func awaitedIndex() -> UInt64? {
     guard !node.isInstalling else { return nil }
     let (standing, handed) = (node.standing, node.lastHanded)
@@ -171,28 +178,35 @@ package struct MemberCore: ~Copyable {
   }
 
   mutating func membersChanged(_ effects: inout Effects) {
-    confirmRemovals(of: membership.table.removed, &effects)
-    peers.follow(membership.table, now_ns: now_ns, &effects)
-    lifecycle.membersChanged(membership.table, node, &effects)
+    let table = membership.table
+    forwarding.confirmChanges(in: table, &effects)
+    confirmRemovals(of: table.removed, &effects)
+    history.follow(table)
+    peers.follow(
+      table.records.isEmpty ? MemberTable(listed: history.lastKnownMembers) : table, now_ns: now_ns, &effects)
+    lifecycle.membersChanged(table, node, &effects)
   }
 
-  /// Raft has restarted after the snapshot. What was proposed before may be in it, and must not be proposed again.
+  /// Adopts the installed store's state once Raft has restarted after the snapshot. Waiting proposals time out and are
+  /// not proposed again, because the snapshot may contain them.
   mutating func adopt(_ summary: StoreSummary, _ effects: inout Effects) {
     (store.applied, store.revision, store.isAuthEnabled) = (
       summary.applied.index, summary.revision, summary.isAuthEnabled
     )
     proposals.forgetWaiting(&effects)
     leases.restart(with: summary.leases, now_ns: now_ns)
-    // A joining member whose install has failed knows the others only from their handshakes.
+    // Ignore the empty member table of a joining member whose install has failed. It would replace the members learned
+    // from handshakes.
     guard summary.applied.index > 0 else { return }
     membership.take(summary.members, changes: [], &effects)
     membersChanged(&effects)
   }
 
-  // MARK: The end
+  // MARK: Shutdown
 
   private mutating func beginStop(_ effects: inout Effects) {
-    // A single member waits only for its disk, and for as long as its clients do.
+    // A cluster member stops within an election timeout. A single member waits only for its disk, up to the request
+    // timeout.
     lifecycle.beginStop(by_ns: now_ns + (lifecycle.hasOthers ? options.election_ns : options.requestTimeout_ns))
     if lifecycle.hasOthers { leadership.beginResigning() }
   }
@@ -213,14 +227,17 @@ package struct MemberCore: ~Copyable {
     effects.append(.exit(.stopped))
   }
 
-  /// Nothing is acknowledged after a failure.
-  mutating func fail(_ why: String, _ effects: inout Effects) {
-    lifecycle.fail(why, &effects)
+  /// Exits at once. Nothing is acknowledged after a failure.
+  mutating func fail(_ why: String, _ effects: inout Effects) { fail(.failed(why), &effects) }
+
+  mutating func fail(_ exit: MemberExit, _ effects: inout Effects) {
+    lifecycle.fail()
     publish(&effects)
+    effects.append(.exit(exit))
     hasExited = true
   }
 
-  /// Frees what a failure or a crash has left.
+  /// Frees the proposals that a failure or a crash has left.
   mutating func free() { proposals.freeAll() }
 
   // MARK: Checks
@@ -245,5 +262,6 @@ package struct MemberCore: ~Copyable {
     snapshots.checkInvariants()
     retention.checkInvariants()
     peers.checkInvariants()
+    history.checkInvariants()
   }
 }

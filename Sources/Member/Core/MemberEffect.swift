@@ -1,13 +1,13 @@
-// Everything that a member can ask of its driver. Effects start in their order, and none calls back into the core.
+// The effects that the core can request of its driver. They start in order, and none calls back into the core.
 import NeedletailMVCC
 import NeedletailMessages
 import NeedletailRaft
 
 package enum MemberEffect {
   case publish(MemberView)
-  /// `status` 0: `body` is the response message; otherwise the error's text.
+  /// If `status` is 0, `body` is the response message. Otherwise it is the error text.
   case respond(ReplyAddress, status: UInt32, body: [UInt8])
-  /// Proposals that the core has created count as pending, as those of clients do from their admission.
+  /// Counts proposals that the core has created as pending. Clients' proposals are counted at their admission.
   case charge(count: Int, bytes: Int)
   case release(count: Int, bytes: Int, quota: Int)
   case grantReads(ticket: UInt64)
@@ -17,7 +17,7 @@ package enum MemberEffect {
   case storage(StorageEffect)
   case record(Measurement)
   case log(LogRecord)
-  /// This member does not lead, or no other can.
+  /// This member no longer leads, or no other member can.
   case resigned
   case exit(MemberExit)
 }
@@ -27,7 +27,7 @@ package enum PeerEffect {
   /// The handshake has succeeded, so large frames are allowed.
   case accept(ConnectionID, peer: NodeID)
   case send(ConnectionID, PeerMessage)
-  /// Closes the connection after what is queued has been sent, and reports that.
+  /// Closes the connection after its queued frames are sent, and reports the close.
   case finish(ConnectionID)
   case close(ConnectionID)
 }
@@ -42,6 +42,8 @@ package enum StorageEffect {
   /// Installs the verified file after all entries of earlier effects, and deletes it.
   case install
   case discard
+  /// Writes the history file. Only one write is in flight at a time.
+  indirect case saveHistory(HistoryRecord)
 }
 
 /// Reads of the store. The response goes directly to the request's origin.
@@ -54,23 +56,27 @@ package enum ServiceWork {
 }
 
 package enum MemberExit {
-  /// The core takes no more events.
+  /// The core accepts no more events.
   case stopped
   case failed(String)
-  /// The process is to stop. The core runs until it is told to.
+  /// As `failed`, after the driver has saved the record.
+  indirect case superseded(String, HistoryRecord)
+  /// The process must stop. The core runs until it receives `stop`.
   case removed(String)
 }
 
 package enum Measurement {
   case proposalFailed
   case readRound(isRetry: Bool)
-  /// The leader changed during a round, or the round was given up.
+  /// The leader changed during a round, or the round was abandoned.
   case readRoundFailed
   case leaseRenewed
   case leaseExpired
   /// The leader has sent its peers no heartbeat for two intervals.
   case heartbeatsLate
   case learnerPromoted
+  /// The history's ID is durable.
+  case historyKnown
   case logWrite(ns: UInt64)
   case peers([NodeID])
   case peerActive(NodeID, Bool)
@@ -78,7 +84,7 @@ package enum Measurement {
   case roundTrip(NodeID, ns: UInt64)
 }
 
-/// What other threads may know of the core.
+/// The part of the core's state that other threads can read.
 package struct MemberView: Equatable {
   package internal(set) var state: MemberState
   var term: UInt64
@@ -106,7 +112,7 @@ package struct LogRecord: Sendable {
   }
 }
 
-/// The driver reuses the buffer.
+/// The effects of one turn, in order. The driver reuses the buffer.
 package struct Effects {
   package var list: [MemberEffect] = []
 

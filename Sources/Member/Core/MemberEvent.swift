@@ -1,4 +1,4 @@
-// Everything that can happen to a member.
+// The events that a driver can deliver to the core.
 import NeedletailMVCC
 import NeedletailMessages
 import NeedletailRaft
@@ -43,17 +43,18 @@ package enum MemberEvent: @unchecked Sendable {
   /// Writes of the log may have completed.
   case logReady
   case applied(ApplyReport)
-  /// The database cannot grow, or can again.
+  /// The database's disk has become full, or has space again.
   case applyStalled(Bool)
   case checkpointed(index: UInt64)
 
   case chunkWritten(TransferID, failure: String?)
-  /// The snapshot file is whole. The result is its last entry's index.
-  case verified(TransferID, Result<UInt64, PeerError>)
-  /// The store is durable and holds this, whether or not it was replaced.
+  /// The snapshot file is verified. The result is its last entry.
+  case verified(TransferID, Result<EntryID, PeerError>)
+  /// The install has ended. The store is durable and has this summary, whether or not it was replaced.
   case installed(StoreSummary)
+  case historySaved(failure: String?)
 
-  /// `nextDeadline_ns` has come.
+  /// `nextDeadline_ns` has passed.
   case timer
   /// Ends a turn. Raft runs once for all events of a turn, so that their entries share a write.
   case flush
@@ -72,7 +73,7 @@ package enum PeerEvent: Sendable {
   case sendFailed(Message)
 }
 
-/// What has been applied since the last report.
+/// The changes applied since the last report.
 package struct ApplyReport: Sendable {
   package enum Change: Sendable {
     case members(MemberTable, changes: [ConfigChange])
@@ -85,7 +86,7 @@ package struct ApplyReport: Sendable {
   var changes: [Change] = []
 }
 
-/// What the core keeps of a store. It is read at a start and after an install; reports keep it current.
+/// The core's view of a store. It is read at startup and after an install, and reports keep it current.
 package struct StoreSummary: Sendable {
   package let applied: EntryID
   let revision: UInt64

@@ -1,4 +1,4 @@
-// Which changes of the membership the leader takes: etcd's rules, and its words.
+// The leader's validation of membership changes, with etcd's rules and error texts.
 import NeedletailMessages
 import NeedletailRaft
 
@@ -8,11 +8,11 @@ struct MemberRules {
   let live: Set<UInt64>
   /// The live members that have also been connected for a while.
   let stable: Set<UInt64>
-  /// How far each has come with the log.
+  /// Each member's replication progress.
   let progress: ProgressMap
   let leader: UInt64
   let learnersMax: Int
-  /// Changes that would cost the majority are refused.
+  /// Rejects changes that would lose the quorum.
   let isStrict: Bool
 
   static let unhealthy = StatusError(.unavailable, "etcdserver: unhealthy cluster")
@@ -25,7 +25,8 @@ struct MemberRules {
 
   private func isStarted(_ id: UInt64) -> Bool { table[id]?.member.name.isEmpty == false }
 
-  /// The id is made of the URLs and the time in seconds; a member that is replaced within one second needs another.
+  /// A new member's ID, derived from its URLs and the time in seconds. If that ID was ever used, as when a member is
+  /// replaced within one second, the following seconds are tried.
   func unusedID(_ peerURLs: [String], now_s: Int) -> UInt64 {
     var second = now_s
     while true {
@@ -52,7 +53,7 @@ struct MemberRules {
     guard isStrict else { return }
     let started = voters.count(where: isStarted)
     let all = voters.count + 1
-    // One that is added to one is not there yet, and the first can't wait for it.
+    // Growing from one member to two is exempt, because the new member cannot start before it is added.
     guard started >= all / 2 + 1 || (started == 1 && all == 2) else { throw StatusError.notEnoughStarted }
     guard voters.count == 1 || stable.intersection(voters).count >= all / 2 + 1 else { throw MemberRules.unhealthy }
   }
@@ -75,7 +76,7 @@ struct MemberRules {
     let (mine, its) = (progress[leader]?.match ?? 0, progress[id]?.match ?? 0)
     guard its > 0, its >= mine / 10 * 9 else { throw MemberRules.learnerNotReady }
     guard isStrict else { return }
-    // In an idle cluster, a learner that is down still matches the leader's log.
+    // Also require the learner to be live. In an idle cluster, one that is down still matches the leader's log.
     guard live.contains(id) else { throw MemberRules.learnerNotReady }
     let all = voters + [id]
     guard all.count(where: isStarted) >= all.count / 2 + 1 else { throw StatusError.notEnoughStarted }

@@ -1,4 +1,4 @@
-// A member's lifecycle, and what it serves in each state.
+// A member's lifecycle states, and the requests that each serves.
 import NeedletailMessages
 
 @usableFromInline
@@ -7,38 +7,44 @@ package enum MemberState: UInt8, CaseIterable, Sendable {
   case bootstrapping
   /// The member has no state from the cluster yet.
   case joining
+  /// It has lost its database, and fetches a peer's. See `Rescue`.
+  case rescuing
   /// Its auth state may be older than one that it has enforced before.
   case recovering
   case learner
+  /// Also the state of a replica that serves.
   case voter
   /// It is stopping: it transfers leadership and completes the requests in flight, within a deadline.
   case draining
   case removed
   case failed
+  /// The upstream denies this replica's identity. A member is never in this state.
+  case denied
 
-  /// Its auth state is unknown, which never means that auth is disabled.
-  @inlinable package var isCatchingUp: Bool { self == .joining || self == .recovering }
+  /// Whether the member's auth state is unknown. Callers must not treat that as auth being disabled.
+  @inlinable package var isCatchingUp: Bool { self == .joining || self == .rescuing || self == .recovering }
 
   package var successors: [MemberState] {
     switch self {
-    case .bootstrapping: [.joining, .recovering, .learner, .voter, .removed]
+    case .bootstrapping: [.joining, .rescuing, .recovering, .learner, .voter, .removed]
+    case .rescuing: [.joining, .recovering, .learner, .voter, .draining, .removed, .failed]
     case .joining, .recovering: [.learner, .voter, .draining, .removed, .failed]
     case .learner: [.voter, .draining, .removed, .failed]
     case .voter: [.draining, .removed, .failed]
     case .draining: [.removed, .failed]
-    case .removed, .failed: []
+    case .removed, .failed, .denied: []
     }
   }
 
   package func admission(of request: RequestClass) -> Admission {
-    switch (self, request) {
-    case (.bootstrapping, _): .reject(.catchingUp)
-    case (.joining, .unauthenticated), (.recovering, .unauthenticated): .serve
-    case (.joining, .local), (.joining, .other), (.recovering, .local), (.recovering, .other): .wait(.catchingUp)
-    case (.learner, .local): .serve
-    case (.learner, .unauthenticated), (.learner, .other): .reject(.notForLearners)
-    case (.voter, _): .serve
-    case (.draining, _), (.removed, _), (.failed, _): .reject(.stopped)
+    switch self {
+    case .bootstrapping: .reject(.catchingUp)
+    case .joining, .rescuing, .recovering:
+      request == .unauthenticated || request == .status ? .serve : .wait(.catchingUp)
+    case .learner: request == .local || request == .status ? .serve : .reject(.notForLearners)
+    case .voter: .serve
+    case .draining, .removed, .failed: .reject(.stopped)
+    case .denied: request == .unauthenticated ? .serve : .reject(.permissionDenied)
     }
   }
 }
@@ -46,13 +52,17 @@ package enum MemberState: UInt8, CaseIterable, Sendable {
 package enum RequestClass: CaseIterable, Sendable {
   /// Needs no user, such as a health check.
   case unauthenticated
-  /// Status, Snapshot and serializable reads: what a member can serve from its own data, however old.
+  /// The Status RPC. It is served while catching up, when operators need it most. It reveals no more than /metrics,
+  /// which needs no user.
+  case status
+  /// Snapshot and serializable reads, which a member can serve from its own data, however old.
   case local
   case other
 
   package init(_ rpc: RPC, _ body: UnsafeRawBufferPointer) {
     switch rpc {
-    case .status, .snapshot: self = .local
+    case .status: self = .status
+    case .snapshot: self = .local
     // A malformed request gets the error of its handler.
     case .range, .rangeStream: self = (try? RangeRequestView(body))?.serializable ?? true ? .local : .other
     default: self = rpc.access == .nobody ? .unauthenticated : .other
@@ -62,7 +72,8 @@ package enum RequestClass: CaseIterable, Sendable {
 
 package enum Admission: Equatable, Sendable {
   case serve
-  /// A ReadIndex round ends the state. The error is for a request that has waited already, or cannot wait.
+  /// The request waits for a ReadIndex round, after which the member has caught up. The error is for a request that has
+  /// waited already, or cannot wait.
   case wait(StatusError)
   case reject(StatusError)
 }
@@ -70,4 +81,5 @@ package enum Admission: Equatable, Sendable {
 extension StatusError {
   package static let catchingUp = StatusError(
     .unavailable, "needletail: this member is catching up with the cluster: retry, or use another endpoint")
+  package static let notOnReplica = StatusError(.failedPrecondition, "needletail: not supported on a replica")
 }

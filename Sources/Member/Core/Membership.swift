@@ -3,7 +3,7 @@ import NeedletailMessages
 import NeedletailRaft
 
 struct Membership {
-  /// What the core is to do next.
+  /// The core's next action.
   enum Step {
     case forward(MemberRequest)
     case authorize(MemberRequest)
@@ -14,8 +14,8 @@ struct Membership {
   struct Context {
     let node: RaftNode
     let peers: PeerLiveness
-    /// The name that the change's entry would get.
-    let name: ProposalName
+    /// The proposal ID that the change's entry would get.
+    let name: ProposalID
     let isLeading: Bool
     let isAuthEnabled: Bool
     let now: Instant
@@ -24,10 +24,10 @@ struct Membership {
   private static var requestsMax: Int { 16 }
 
   private let options: ConsensusOptions
-  /// What this member says of itself.
+  /// The attributes that this member publishes.
   private let ownRecord: MemberRecord
   private(set) var table: MemberTable
-  /// Each with the commit index at its arrival: the auth state up to there decides about its caller.
+  /// Each request has the commit index at its arrival. It is authorized only once that index is applied.
   private var queue: [(request: MemberRequest, committed: UInt64)] = []
   private var transfer: (request: MemberRequest, target: NodeID)?
   /// When `ownRecord` may be proposed again; nil once the table has it.
@@ -91,8 +91,9 @@ struct Membership {
     return nil
   }
 
-  /// A hung member's connections stay open for seconds, so only a message received after the request shows that a member is
-  /// live. Members respond to each heartbeat; a silent one is given an election timeout.
+  /// Whether the request must wait until every connected peer has sent a message since it arrived. Only such a message
+  /// shows that a peer is live, because a hung member's connections stay open for seconds. Live members respond to each
+  /// heartbeat, so the wait ends after an election timeout at the latest.
   private func awaitsLiveness(_ request: MemberRequest, _ context: Context) -> Bool {
     let now_ns = context.now.monotonic_ns
     guard options.checksReconfiguration, [.memberAdd, .memberRemove, .memberPromote].contains(request.rpc),
@@ -104,7 +105,7 @@ struct Membership {
   private func change(for request: MemberRequest, _ context: Context) throws(StatusError) -> ConfigChange {
     let (member, kind) = try validated(request, rules(for: request, context), now_s: context.now.wall_s)
     let change = MemberChange(context.name, member).proposal(kind)
-    // Raft would replace an impossible change with an empty entry, which responds to nobody.
+    // Reject an invalid change here. Raft would replace it with an empty entry, and the client would get no response.
     do { if kind != .update { _ = try table.config.applying(change) } } catch {
       throw StatusError(.unavailable, "etcdserver: \(error)")
     }
@@ -113,7 +114,7 @@ struct Membership {
 
   private func rules(for request: MemberRequest, _ context: Context) -> MemberRules {
     let live = context.peers.live(since_ns: request.received_ns)
-    // etcd's: a member counts as healthy after five seconds of being connected.
+    // As in etcd, a member counts as healthy after it has been connected for five seconds.
     let now_ns = context.now.monotonic_ns
     let stable = context.peers.connected(since_ns: now_ns - min(now_ns, 5 * options.second_ns))
     return MemberRules(
@@ -176,7 +177,7 @@ struct Membership {
 
   var isPublished: Bool { publishDue_ns == nil }
 
-  /// The command that tells the cluster this member's name and client URLs, if it is to be proposed now.
+  /// The command that publishes this member's name and client URLs, if it must be proposed now.
   mutating func publication(logs: Bool, now_ns: UInt64, _ effects: inout Effects) -> [UInt8]? {
     guard let due_ns = publishDue_ns, let known = table[id] else { return nil }
     let own = ownRecord.member
@@ -187,7 +188,7 @@ struct Membership {
       return ownRecord.bytes
     }
     publishDue_ns = nil
-    // People and scripts wait for this line.
+    // Operators and scripts wait for the log message below.
     guard logs else { return nil }
     effects.log(
       .info, "published local member to cluster",
@@ -195,7 +196,7 @@ struct Membership {
     return nil
   }
 
-  // MARK: Ends
+  // MARK: Timeouts and cancellation
 
   mutating func expire(now_ns: UInt64, _ effects: inout Effects) {
     guard !isIdle else { return }

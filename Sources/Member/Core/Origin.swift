@@ -1,4 +1,4 @@
-// Who has made a request, and so receives its response.
+// The origin of a request, which receives its response.
 import NeedletailMessages
 import NeedletailRaft
 
@@ -22,7 +22,7 @@ package enum Origin: Equatable, Sendable {
 extension ReplyAddress {
   package var origin: Origin { Origin(reactor: reactor) }
 
-  /// `number` is the service's own for the request.
+  /// `number` is the service's own request number.
   package init(_ service: Origin.Service, method: UInt16, number: UInt32, startedAt_ns: UInt64 = 0) {
     self.init(
       reactor: service.rawValue, method: method, slot: 0, generation: 0, stream: number, startedAt_ns: startedAt_ns)
@@ -45,7 +45,8 @@ package struct MemberRequest: Sendable {
   package let rpc: RPC
   package let body: [UInt8]
   package let reply: ReplyAddress
-  /// `.server` is not checked. It also stands for a caller that a peer of version 1 has checked and cannot name.
+  /// If this is `.server`, the request needs no authorization. That value is also used for requests from a peer of
+  /// protocol version 1, which has authorized the caller but cannot send its identity.
   package let caller: Proposer
   /// Nil if the leader is to execute it.
   let target: NodeID?
@@ -56,8 +57,15 @@ package struct MemberRequest: Sendable {
 
   var isAboutLease: Bool { rpc == .leaseKeepAlive || rpc == .leaseTimeToLive }
 
-  /// Only these are sent again when their response does not come.
+  /// Only idempotent requests are resent when their response is lost.
   var isIdempotent: Bool { isAboutLease || rpc == .hashKV }
+
+  /// Small requests use the control connection, because behind bulk data on a slow link they would miss their deadline.
+  /// A request for a lease's keys uses the data connection, because its response may be large.
+  var channel: PeerHello.Channel {
+    let listsKeys = rpc == .leaseTimeToLive && (try? parsed { try LeaseRequest($0).keys }) == true
+    return body.count > 512 || listsKeys ? .data : .control
+  }
 
   func needsAuthorization(isAuthEnabled: Bool) -> Bool { isAuthEnabled && !isAuthorized && caller != .server }
 

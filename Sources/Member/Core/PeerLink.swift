@@ -1,5 +1,5 @@
-// The two connections that a member dials to a peer: one for entries, and one for all that must not wait behind them. A member
-// sends messages only on connections that it has dialed, so two connections are never in each other's way.
+// The two connections that a member dials to a peer: one for entries, and one for messages that must not wait behind
+// them. A member sends messages only on connections that it has dialed, so simultaneous dials never conflict.
 import NeedletailRaft
 
 struct PeerLink {
@@ -9,7 +9,7 @@ struct PeerLink {
     var isOpen = false
     var isDialing = false
     var dialed_ns: UInt64 = 0
-    /// Between the last attempt and the next.
+    /// The delay between the last attempt and the next.
     var pause_ns: UInt64 = 0
     /// Selects the next URL.
     var attempts = 0
@@ -17,25 +17,26 @@ struct PeerLink {
 
   let peer: NodeID
   var urls: [String]
-  /// Where the peer has said that it is, which may be newer than this member's table.
+  /// The URLs that the peer has announced, which may be newer than this member's table.
   var announcedURLs: [String] = []
-  /// By `PeerHello.Channel`.
+  /// Indexed by `PeerHello.Channel`.
   private(set) var lines = [Line(), Line()]
   var version = PeerVersion.first
-  /// Since when both lines are open.
+  /// The time since which both lines have been open.
   private(set) var activeSince_ns: UInt64?
-  /// Since when the control line is not open.
+  /// The time since which the control line has been closed.
   private(set) var muteSince_ns: UInt64?
-  /// Logged once, until the link works again.
+  /// The last logged error. It is not logged again until the link has worked.
   var complaint = ""
-  /// Another process than the one that was reached claims this member ID, since that time.
+  /// A process other than the connected one that claims the peer's ID, and the time of its first claim.
   var rival: (incarnation: UInt64, since_ns: UInt64)?
-  /// The peer has rejected this member because they began with different data.
-  var hasOtherOrigin = false
+  /// See `PeerRejection.isOpposition`.
+  var isOpposed = false
 
   init(_ peer: NodeID, _ urls: [String], now_ns: UInt64) { (self.peer, self.urls, muteSince_ns) = (peer, urls, now_ns) }
 
-  /// An append without entries must not overtake those with entries: the follower would reject it, and receive them all again.
+  /// Proposals and all appends use the data connection. If an empty append overtook those with entries, the follower
+  /// would reject it, and the leader would send the entries again.
   static func channel(of message: Message) -> PeerHello.Channel {
     message.type == .append || message.type == .propose ? .data : .control
   }
@@ -60,7 +61,7 @@ struct PeerLink {
     return all[lines[i].attempts % all.count]
   }
 
-  /// False if the line has not asked for the connection.
+  /// False if the line is not being dialed.
   mutating func connected(_ channel: PeerHello.Channel, _ connection: ConnectionID) -> Bool {
     let i = Int(channel.rawValue)
     guard lines[i].isDialing else { return false }
@@ -71,14 +72,14 @@ struct PeerLink {
   /// True if the link has become active.
   mutating func opened(_ channel: PeerHello.Channel, now_ns: UInt64) -> Bool {
     let i = Int(channel.rawValue)
-    (lines[i].isOpen, lines[i].pause_ns, hasOtherOrigin) = (true, 0, false)
+    (lines[i].isOpen, lines[i].pause_ns, isOpposed) = (true, 0, false)
     if channel == .control { muteSince_ns = nil }
     guard activeSince_ns == nil, lines.allSatisfy(\.isOpen) else { return false }
     (activeSince_ns, complaint) = (now_ns, "")
     return true
   }
 
-  /// The pause grows from 50 ms to a second. `noise` keeps members from dialing in step. True if the link was active.
+  /// The backoff grows from 50 ms to a second, with `noise` as jitter. Returns true if the link was active.
   mutating func lost(_ channel: PeerHello.Channel, second_ns: UInt64, noise: UInt64, now_ns: UInt64) -> Bool {
     let i = Int(channel.rawValue)
     (lines[i].connection, lines[i].isOpen, lines[i].isDialing) = (nil, false, false)
@@ -87,17 +88,17 @@ struct PeerLink {
     return activeSince_ns.take() != nil
   }
 
-  /// The peer has just reached this member, so it is up.
+  /// Cancels the dial backoff. Called when the peer has connected to this member, which shows that it is up.
   mutating func dialSoon() { for i in lines.indices { lines[i].pause_ns = 0 } }
 }
 
-/// Where requests for a peer go.
+/// The connection and protocol version for requests to a peer.
 struct PeerRoute {
   let connection: ConnectionID
   let version: PeerVersion
 }
 
-/// Which members this one is connected to, at one moment. Every set includes the member itself.
+/// The members that this one is connected to, at one moment. Every set includes the member itself.
 struct PeerLiveness {
   let id: NodeID
   let peers: [(id: NodeID, activeSince_ns: UInt64, heard_ns: UInt64)]
@@ -106,6 +107,6 @@ struct PeerLiveness {
     Set(peers.filter { $0.activeSince_ns <= since_ns }.map(\.id) + [id])
   }
 
-  /// Those that are connected and have sent something after that time.
+  /// The connected members that have sent something after `since_ns`.
   func live(since_ns: UInt64) -> Set<NodeID> { Set(peers.filter { $0.heard_ns > since_ns }.map(\.id) + [id]) }
 }

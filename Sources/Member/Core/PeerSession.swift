@@ -1,8 +1,8 @@
 // One peer connection, and whether it is still alive.
 //
-// Any byte that arrives counts, so a connection is not closed because its ping is queued behind entries on a slow link. The dialer
-// pings once a second. The other side then responds, or, if the pings have not reached it yet, shows that it receives by sending
-// pings of its own.
+// Any byte that arrives counts, so a connection is not closed because its ping is queued behind entries on a slow link.
+// The dialer pings once a second, and the accepting side responds with pongs. If the accepting side receives data but
+// no pings, it sends pings of its own to show that it is alive.
 import NeedletailRaft
 
 struct PeerSession {
@@ -15,40 +15,42 @@ struct PeerSession {
   let line: PeerLine?
   var phase = Phase.handshake
   var peer: NodeID
-  /// Of the peer's process, on a dialed connection.
-  var incarnation: UInt64 = 0
+  /// The peer's latest hello, once the connection is open.
+  var hello: PeerHello?
   private(set) var heard_ns: UInt64
   /// When this side last sent a ping or a pong.
   private var signaled_ns: UInt64
-  /// The first ping since anything was heard. A paused process has sent none, and so blames no connection for its own pause.
-  private var unanswered_ns: UInt64?
+  /// The time of the first ping since data last arrived. A paused process sends none, so its pause closes no
+  /// connection.
+  private var firstUnackedPing_ns: UInt64?
   /// When the last ping that got its pong was sent.
-  var answeredPing_ns: UInt64 = 0
+  var ackedPing_ns: UInt64 = 0
 
   init(_ id: ConnectionID, line: PeerLine?, now_ns: UInt64) {
     (self.id, self.line, peer) = (id, line, line?.peer ?? Node.none)
     (heard_ns, signaled_ns) = (now_ns, now_ns)
   }
 
-  mutating func heard(now_ns: UInt64) { (heard_ns, unanswered_ns) = (now_ns, nil) }
+  mutating func heard(now_ns: UInt64) { (heard_ns, firstUnackedPing_ns) = (now_ns, nil) }
 
   mutating func signaled(now_ns: UInt64) { signaled_ns = now_ns }
 
   /// Called at least once a second.
   mutating func check(_ options: ConsensusOptions, now_ns: UInt64) -> Action? {
     let limit_ns = max(5 * options.second_ns, options.election_ns)
-    // Measured from the start, so that a trickle of bytes cannot keep an unidentified client connected.
+    // The handshake's timeout counts from the connection's start, so that a trickle of bytes cannot keep an
+    // unidentified client connected.
     guard phase == .open else { return now_ns >= signaled_ns + limit_ns ? .close : nil }
     guard line != nil else {
       guard now_ns < heard_ns + 3 * limit_ns else { return .close }
       guard heard_ns >= signaled_ns + 2 * options.second_ns else { return nil }
       signaled_ns = now_ns
-      // No time: the pong would measure the queue.
+      // Send no timestamp, because the pong would measure the queue.
       return .ping(0)
     }
-    if let unanswered_ns, now_ns >= unanswered_ns + limit_ns { return .close }
+    if let firstUnackedPing_ns, now_ns >= firstUnackedPing_ns + limit_ns { return .close }
     guard now_ns >= signaled_ns + options.second_ns else { return nil }
-    (signaled_ns, unanswered_ns) = (now_ns, unanswered_ns ?? now_ns)
+    (signaled_ns, firstUnackedPing_ns) = (now_ns, firstUnackedPing_ns ?? now_ns)
     return .ping(now_ns)
   }
 }

@@ -3,33 +3,37 @@ import NeedletailMessages
 import NeedletailRaft
 
 struct PeerTable {
-  /// What the rest of the core has to act on.
+  /// An input that the rest of the core must handle.
   enum Delivery {
     case message(Message)
     case request(PeerRequest)
     case response(PeerResponse)
     /// The peer has connected, perhaps as a new process.
     case met(NodeID)
-    case rejected(PeerRejection)
+    case rejected(PeerRejection, by: Handshake.HistoryMatch)
+    /// See `Handshake.isSuperseded`.
+    case superseded(by: NodeID)
   }
 
-  /// Links to members that are not in the table yet.
-  private static var strangersMax: Int { 8 }
+  /// The limit on links to members that are not in the table yet.
+  private static var unknownPeersMax: Int { 8 }
   private static let channels = [PeerHello.Channel.control, .data]
 
-  private let handshake: Handshake
+  private var handshake: Handshake
   private let options: ConsensusOptions
-  /// Until a joining member has a table of its own, the one that a peer has sent.
+  /// The member table. Until this member has its own, it holds the last known members or those that a peer has listed.
   private var table = MemberTable()
   private var links: [PeerLink] = []
   private var sessions: [PeerSession] = []
   private var noise: UInt64
-  /// Connections that have closed since the core last asked.
+  private var rejections: RejectionLog
+  /// Connections that have closed since the last call of `takeClosed`.
   private var closed: [ConnectionID] = []
   private(set) var nextDeadline_ns: UInt64?
 
   init(_ handshake: Handshake, _ options: ConsensusOptions, seed: UInt64) {
     (self.handshake, self.options, noise) = (handshake, options, seed)
+    rejections = RejectionLog(options)
   }
 
   private var id: NodeID { handshake.identity.memberID }
@@ -38,16 +42,19 @@ struct PeerTable {
 
   private func session(_ connection: ConnectionID) -> Int? { sessions.firstIndex { $0.id == connection } }
 
-  // MARK: What the core asks
+  // MARK: Queries
 
   func connection(for message: Message) -> ConnectionID? {
     link(to: message.to).flatMap { links[$0].connection(PeerLink.channel(of: message)) }
   }
 
-  func route(to peer: NodeID) -> PeerRoute? {
-    guard let i = link(to: peer), let connection = links[i].connection(.data) else { return nil }
+  func route(to peer: NodeID, _ channel: PeerHello.Channel) -> PeerRoute? {
+    guard let i = link(to: peer), let connection = links[i].connection(channel) else { return nil }
     return PeerRoute(connection: connection, version: links[i].version)
   }
+
+  /// The peers that can be sent bulk requests.
+  var routedPeers: [NodeID] { links.filter { $0.connection(.data) != nil }.map(\.peer) }
 
   func isActive(_ peer: NodeID) -> Bool { link(to: peer).map { links[$0].activeSince_ns != nil } ?? false }
 
@@ -65,19 +72,60 @@ struct PeerTable {
     return PeerLiveness(id: id, peers: peers)
   }
 
-  /// Whether the voters that began with this member's data are too few for a quorum.
+  /// Whether the voters that do not oppose this member are too few for a quorum.
   var isOutvoted: Bool {
     let voters = table.config.voters
-    return voters.count - links.count { $0.hasOtherOrigin && voters.contains($0.peer) } <= voters.count / 2
+    return voters.count - links.count { $0.isOpposed && voters.contains($0.peer) } <= voters.count / 2
   }
 
   mutating func takeClosed() -> [ConnectionID] { closed.isEmpty ? [] : closed.remove { _ in true } }
+
+  // MARK: Histories
+
+  var incarnation: UInt64 { handshake.incarnation }
+
+  /// The peer's latest hello on the control connection that this member has dialed. Only a dialer receives updated
+  /// hellos.
+  private func hello(of peer: NodeID) -> PeerHello? {
+    link(to: peer).flatMap { links[$0].connection(.control) }.flatMap(session).flatMap { sessions[$0].hello }
+  }
+
+  /// The history ID announced by the leader, or by a peer whose disk ID matches the published one.
+  func inheritedHistory(leader: NodeID) -> UInt64? {
+    for link in links {
+      guard let hello = hello(of: link.peer), hello.history.id != 0 else { continue }
+      if link.peer == leader || handshake.historyMatch(of: link.peer, hello, table) == .own { return hello.history.id }
+    }
+    return nil
+  }
+
+  /// Whether every other member announces an unknown history in this term. False until all disk IDs are published,
+  /// because without them a member could not tell its peers from restored ones.
+  func allLackHistory(in term: UInt64) -> Bool {
+    table.records.allSatisfy {
+      $0.diskID != 0 && ($0.member.id == id || hello(of: $0.member.id)?.history == HistoryClaim(id: 0, term: term))
+    }
+  }
+
+  mutating func announce(_ claim: HistoryClaim, now_ns: UInt64, _ effects: inout Effects) {
+    guard claim != handshake.history else { return }
+    handshake.history = claim
+    for session in sessions {
+      guard session.phase == .open, let hello = session.hello else { continue }
+      if handshake.contradicts(hello.history) {
+        close(session.id, why: handshake.otherHistory(session.peer).text, now_ns, &effects)
+      } else if session.line == nil, handshake.version(with: hello) >= .histories {
+        effects.send(.hello(handshake.hello(to: session.peer, hello.channel, members: nil)), on: session.id)
+      }
+    }
+  }
 
   // MARK: Members
 
   mutating func follow(_ table: MemberTable, now_ns: UInt64, _ effects: inout Effects) {
     self.table = table
-    // A removed member that is behind never gets the entry. It dials again, and the handshake tells it.
+    // Close the connections of removed members. One that lags never gets the entry that removes it, but it dials again,
+    // and the handshake reports its removal.
     let gone = links.filter { table[$0.peer] == nil && !$0.urls.isEmpty }.map(\.peer) + table.removed
     for session in sessions where gone.contains(session.peer) && session.phase != .closing {
       close(session.id, why: nil, now_ns, &effects)
@@ -98,16 +146,14 @@ struct PeerTable {
     nextDeadline_ns = now_ns
   }
 
-  /// A member that has no table yet, or was down while the leader joined or moved, cannot catch up before it knows where to respond.
+  /// Learns peer URLs from a hello. A member needs them to respond, and thus to catch up, if it has no member table yet
+  /// or was down while the leader joined or changed its URLs.
   private mutating func learn(from hello: PeerHello, _ now_ns: UInt64, _ effects: inout Effects) {
-    guard let list = hello.members.withUnsafeBytes({ try? MemberResponse($0) })?.members, hello.from != id else {
-      return
-    }
-    if table.records.isEmpty {
-      return follow(MemberTable(founders: list.map { MemberRecord($0) }), now_ns: now_ns, &effects)
-    }
-    guard let sender = list.first(where: { $0.id == hello.from }) else { return }
-    if link(to: sender.id) == nil, links.count < table.records.count + Self.strangersMax {
+    let listed = MemberTable(listed: hello.listed)
+    guard hello.from != id else { return }
+    if table.records.isEmpty { return follow(listed, now_ns: now_ns, &effects) }
+    guard let sender = listed[hello.from]?.member else { return }
+    if link(to: sender.id) == nil, links.count < table.records.count + Self.unknownPeersMax {
       links.append(PeerLink(sender.id, [], now_ns: now_ns))
       linksChanged(now_ns, &effects)
     }
@@ -116,7 +162,7 @@ struct PeerTable {
 
   // MARK: Connections
 
-  /// Dials what is missing, sends pings, and closes what is dead.
+  /// Dials missing connections, sends pings, and closes dead connections.
   mutating func maintain(now_ns: UInt64, _ effects: inout Effects) {
     guard let due_ns = nextDeadline_ns, due_ns <= now_ns else { return }
     var dead: [ConnectionID] = []
@@ -162,7 +208,7 @@ struct PeerTable {
     if let i = session(connection) { sessions[i].heard(now_ns: now_ns) }
   }
 
-  /// The driver has closed it.
+  /// Called when the connection has been closed.
   mutating func forget(_ connection: ConnectionID, why: String?, now_ns: UInt64, _ effects: inout Effects) {
     guard let i = session(connection), let line = sessions.remove(at: i).line else { return }
     closed.append(connection)
@@ -210,10 +256,14 @@ struct PeerTable {
       if !isDialed { sessions[i].signaled(now_ns: now_ns) }
       effects.send(.pong(sent_ns), on: connection)
     case .pong(let sent_ns) where isOpen:
-      sessions[i].answeredPing_ns = sent_ns
+      sessions[i].ackedPing_ns = sent_ns
       if sent_ns != 0 { effects.append(.record(.roundTrip(peer, ns: now_ns - min(now_ns, sent_ns)))) }
     case .hello(let hello) where !isOpen:
       return isDialed ? completeDial(i, hello, now_ns, &effects) : accept(i, hello, now_ns, &effects)
+    case .hello(let hello) where isDialed && hello.knowsHistories && hello.from == peer:
+      sessions[i].hello = hello
+      guard handshake.contradicts(hello.history) else { break }
+      close(connection, why: handshake.otherHistory(peer).text, now_ns, &effects)
     case .rejection(let rejection) where isDialed: return rejected(i, rejection, now_ns, &effects)
     default:
       effects.log(.warning, "closed a peer connection", ["why": frame.violation(isOpen: isOpen), "peer": hex(peer)])
@@ -225,12 +275,13 @@ struct PeerTable {
   private mutating func completeDial(
     _ i: Int, _ hello: PeerHello, _ now_ns: UInt64, _ effects: inout Effects
   ) -> Delivery? {
-    // What is wrong with the other side is no reason for this member to exit.
+    // Report this member's objection with the code `other`, so that a problem with the peer cannot make this member
+    // exit.
     if let objection = handshake.objection(to: hello, table) {
       return rejected(i, PeerRejection(.other, objection.text), now_ns, &effects)
     }
     guard let line = sessions[i].line, let link = link(to: line.peer) else { return nil }
-    (sessions[i].phase, sessions[i].incarnation) = (.open, hello.incarnation)
+    (sessions[i].phase, sessions[i].hello) = (.open, hello)
     links[link].version = handshake.version(with: hello)
     effects.append(.peer(.accept(sessions[i].id, peer: line.peer)))
     guard links[link].opened(line.channel, now_ns: now_ns) else { return nil }
@@ -243,13 +294,15 @@ struct PeerTable {
   private mutating func accept(_ i: Int, _ hello: PeerHello, _ now_ns: UInt64, _ effects: inout Effects) -> Delivery? {
     let connection = sessions[i].id
     guard hello.channel != .probe else {
-      return finish(i, with: .hello(handshake.hello(to: Node.none, .probe, members: table)), &effects)
+      finish(i, with: .hello(handshake.hello(to: Node.none, .probe, members: table)), &effects)
+      return nil
     }
     if let rejection = handshake.objection(to: hello, table) ?? objection(toProcess: hello, now_ns, &effects) {
-      effects.log(.warning, "rejected a peer", ["remote-peer-id": hex(hello.from), "why": rejection.text])
-      return finish(i, with: .rejection(rejection), &effects)
+      rejections.log(rejection, of: hello.from, now_ns: now_ns, &effects)
+      finish(i, with: .rejection(handshake.signed(rejection, for: hello)), &effects)
+      return handshake.isSuperseded(by: hello, table) ? .superseded(by: hello.from) : nil
     }
-    (sessions[i].phase, sessions[i].peer) = (.open, hello.from)
+    (sessions[i].phase, sessions[i].peer, sessions[i].hello) = (.open, hello.from, hello)
     learn(from: hello, now_ns, &effects)
     effects.append(.peer(.accept(connection, peer: hello.from)))
     effects.send(.hello(handshake.hello(to: hello.from, hello.channel, members: nil)), on: connection)
@@ -258,23 +311,22 @@ struct PeerTable {
     return hello.channel == .data ? .met(hello.from) : nil
   }
 
-  private mutating func finish(_ i: Int, with last: PeerMessage, _ effects: inout Effects) -> Delivery? {
+  private mutating func finish(_ i: Int, with last: PeerMessage, _ effects: inout Effects) {
     sessions[i].phase = .closing
     effects.send(last, on: sessions[i].id)
     effects.append(.peer(.finish(sessions[i].id)))
-    return nil
   }
 
-  /// Another process was reached at this member's URL. It may have died without closing the connection, so the new one is rejected
-  /// for good only when the old one still responds.
+  /// Rejects the sender if this member is connected to another process with the same member ID. That process may have
+  /// died without closing the connection, so the rejection is permanent only once it has responded to a new ping.
   private mutating func objection(toProcess hello: PeerHello, _ now_ns: UInt64, _ effects: inout Effects)
     -> PeerRejection?
   {
     guard hello.incarnation != 0, let link = link(to: hello.from), let connection = links[link].connection(.control),
-      let i = session(connection), sessions[i].incarnation != hello.incarnation
+      let i = session(connection), sessions[i].hello?.incarnation != hello.incarnation
     else { return nil }
     if links[link].rival?.incarnation != hello.incarnation { links[link].rival = (hello.incarnation, now_ns) }
-    guard sessions[i].answeredPing_ns > links[link].rival?.since_ns ?? now_ns else {
+    guard sessions[i].ackedPing_ns > links[link].rival?.since_ns ?? now_ns else {
       effects.send(.ping(now_ns), on: connection)
       return PeerRejection(.other, "another process with this member ID is still connected")
     }
@@ -287,12 +339,13 @@ struct PeerTable {
   private mutating func rejected(
     _ i: Int, _ rejection: PeerRejection, _ now_ns: UInt64, _ effects: inout Effects
   ) -> Delivery {
+    let historyMatch = handshake.historyMatch(of: sessions[i].peer, rejection.sender, table)
     if let link = link(to: sessions[i].peer) {
-      links[link].hasOtherOrigin = rejection.code == .otherOrigin
+      links[link].isOpposed = rejection.isOpposition(by: historyMatch)
       complain(link, .error, "a peer rejected this member", rejection.text, &effects)
     }
     close(sessions[i].id, why: nil, now_ns, &effects)
-    return .rejected(rejection)
+    return .rejected(rejection, by: historyMatch)
   }
 
   func checkInvariants() {

@@ -1,14 +1,14 @@
-// What becomes of a proposal between its admission and its commit.
+// Tracks proposals from admission to commit.
 //
-// A proposal belongs to the term in which it was given to Raft: the leader of another term does not accept it. So when an entry of
-// a later term is committed and the proposal was not, it never will be, and it is proposed again. The outcome of one that is lost
-// within a term stays unknown, and its client gets a timeout.
+// A proposal belongs to the term in which it was given to Raft: the leader of another term does not accept it. If an
+// entry of a later term commits first, the proposal can never commit, so it is proposed again. If a proposal is lost
+// within a term, its outcome stays unknown, and its client gets a timeout.
 import Glibc
 import NeedletailMessages
 import NeedletailRaft
 
 struct Proposals {
-  /// Bytes of entries that Raft is given at a time: one message to a follower.
+  /// The bytes of entries that are passed to Raft at a time: one message to a follower.
   private static var batchBytes: Int { 1 << 20 }
   private static var turnBytes: Int { 8 << 20 }
 
@@ -18,10 +18,11 @@ struct Proposals {
   private var held = ProposalList()
   private var waiting = WaitingProposals()
   private var postponed = PostponedProposals()
-  /// Of the last committed entry.
+  /// The term of the last committed entry.
   private var committedTerm: UInt64 = 0
   private var scan = ExpiryScan()
-  /// A send to the leader has failed. Trying again at once would spin while its connection is backed up.
+  /// After a failed send to the leader, no proposals are forwarded until this time. Retrying at once would spin while
+  /// the connection is backed up.
   private(set) var pausedUntil_ns: UInt64 = 0
 
   init(incarnation: UInt64, timeout_ns: UInt64) { (self.incarnation, self.timeout_ns) = (incarnation, timeout_ns) }
@@ -30,8 +31,8 @@ struct Proposals {
   var isHolding: Bool { !held.isEmpty }
   var isIdle: Bool { isEmpty && postponed.isEmpty }
   var nextDeadline_ns: UInt64? { scan.due_ns }
-  /// The name of the next proposal that Raft is given.
-  var nextName: ProposalName { ProposalName(origin: incarnation, sequence: waiting.next) }
+  /// The ID of the next proposal that is passed to Raft.
+  var nextName: ProposalID { ProposalID(origin: incarnation, sequence: waiting.next) }
 
   // MARK: Admission
 
@@ -41,7 +42,7 @@ struct Proposals {
     held.append(list)
   }
 
-  /// A command of the member's own. With a `term`, only this member proposes it, and only as the leader of that term.
+  /// Holds an internal command. With a `term`, only this member proposes it, and only as the leader of that term.
   mutating func hold(_ tag: CommandTag, _ body: [UInt8], term: UInt64 = 0, now_ns: UInt64, _ effects: inout Effects) {
     guard let proposal = body.withUnsafeBytes({ Proposal.make(tag, $0, reply: nil) }) else { return }
     (proposal.pointee.term, proposal.pointee.since_ns) = (term, now_ns)
@@ -51,7 +52,8 @@ struct Proposals {
     hold(list)
   }
 
-  /// `change` carries `nextName`. Its response comes from applying it, as a put's does.
+  /// Proposes a membership change, whose proposal ID must be `nextName`. The client's response is produced when the
+  /// entry is applied, as for a put.
   mutating func propose(
     _ change: ConfigChange, for request: MemberRequest, _ node: RaftNode, _ effects: inout Effects
   ) {
@@ -72,8 +74,8 @@ struct Proposals {
 
   // MARK: Raft
 
-  /// Gives Raft as many as it takes. The caller has checked that the leader can be reached. True if the rest needs
-  /// another turn: copying a burst of large requests in one would delay heartbeats.
+  /// Passes as many proposals to Raft as it accepts. The caller has checked that the leader is reachable. Returns true
+  /// if the rest needs another turn: copying a burst of large requests in one would delay heartbeats.
   mutating func submit(to node: RaftNode, now_ns: UInt64, _ effects: inout Effects) -> Bool {
     var bytesLeft = Self.turnBytes
     while !held.isEmpty {
@@ -97,11 +99,11 @@ struct Proposals {
     return false
   }
 
-  /// Gives the proposals consecutive names.
-  private static func entries(of batch: ProposalList, from first: ProposalName) -> [Entry] {
+  /// Assigns consecutive proposal IDs.
+  private static func entries(of batch: ProposalList, from first: ProposalID) -> [Entry] {
     var sequence = first.sequence
     func entry(_ proposal: UnsafeMutablePointer<Proposal>) -> Entry {
-      proposal.setName(ProposalName(origin: first.origin, sequence: sequence))
+      proposal.setName(ProposalID(origin: first.origin, sequence: sequence))
       sequence += 1
       return Entry(data: [UInt8](proposal.bytes))
     }
@@ -112,7 +114,8 @@ struct Proposals {
     return entries
   }
 
-  /// An expired write is never proposed: it could overwrite its client's later writes.
+  /// Takes the next batch from `held`, and drops proposals that have expired or are bound to another term. An expired
+  /// write could overwrite its client's later writes.
   private mutating func nextBatch(leading term: UInt64?, _ now_ns: UInt64, _ effects: inout Effects) -> ProposalList {
     var (batch, dropped) = (ProposalList(), ProposalList())
     while let next = held.first, batch.isEmpty || batch.byteCount + next.pointee.byteCount <= Self.batchBytes {
@@ -125,7 +128,7 @@ struct Proposals {
     return batch
   }
 
-  /// The entries as proposals to apply. This process's own are the very ones that were admitted.
+  /// Converts committed entries to proposals to apply. This process's own entries reuse their admitted proposals.
   mutating func commit(_ entries: [Entry], _ effects: inout Effects) throws(RaftNodeError) -> ProposalList {
     var list = ProposalList()
     var (count, bytes) = (0, 0)
@@ -145,19 +148,20 @@ struct Proposals {
     return list
   }
 
-  /// An entry of `term` has been committed. True if proposals are held again.
+  /// Called when an entry of `term` has been committed. Holds the waiting proposals of earlier terms again, because
+  /// they are lost. True if any are held again.
   mutating func retryLost(before term: UInt64, _ effects: inout Effects) -> Bool {
     guard term > committedTerm else { return false }
     committedTerm = term
     var lost = waiting.takeAll(before: term)
-    // A membership change was validated against the configuration of its time.
+    // A membership change is not retried, because it was validated against an earlier configuration.
     var over = lost.remove { $0.pointee.reply == nil || $0.pointee.isAbandoned || $0.isMemberChange }
     Proposals.release(&over, .leaderFailed, &effects)
     holdAgain(lost)
     return !lost.isEmpty
   }
 
-  /// The message with these entries was not sent.
+  /// Holds the proposals of an unsent message again.
   mutating func takeBack(_ entries: [Entry], until_ns: UInt64, _ effects: inout Effects) {
     pausedUntil_ns = until_ns
     var back = ProposalList()
@@ -171,7 +175,7 @@ struct Proposals {
     holdAgain(back)
   }
 
-  /// Merges them by age, which keeps the order of a client's pipelined writes.
+  /// Merges `list` into `held` by age, which keeps the order of a client's pipelined writes.
   private mutating func holdAgain(_ list: ProposalList) {
     var (again, merged) = (list, ProposalList())
     while let proposal = again.removeFirst() {
@@ -193,7 +197,8 @@ struct Proposals {
 
   // MARK: Other members' proposals
 
-  /// A leader that is transferring leadership, or has too much in flight, takes no proposals. Those of others wait as its own do.
+  /// Queues another member's proposal that Raft has dropped, if this member still leads the proposal's term. Raft drops
+  /// proposals during a leadership transfer and while too much is in flight.
   mutating func postpone(_ message: Message, until deadline_ns: UInt64, _ node: RaftNode) {
     if node.leads(message.logTerm) { postponed.append(message, deadline_ns: deadline_ns) }
   }
@@ -205,11 +210,12 @@ struct Proposals {
     }
   }
 
-  // MARK: Ends
+  // MARK: Timeouts and cancellation
 
   func isExpiryDue(now_ns: UInt64) -> Bool { scan.due_ns.map { $0 <= now_ns } ?? false }
 
-  /// One that is in this member's log after `handed` stays, without a client: it may still be committed.
+  /// Times out expired proposals. One that is in this member's log after `handed` is kept without a client, because it
+  /// may still commit.
   mutating func expire(handed: UInt64, _ cause: TimeoutCause, now_ns: UInt64, _ effects: inout Effects) {
     guard scan.begin(now_ns) else { return }
     var lost: [UInt64] = []
@@ -245,7 +251,8 @@ struct Proposals {
 
   mutating func rejectHeld(_ error: StatusError, _ effects: inout Effects) { Proposals.release(&held, error, &effects) }
 
-  /// The log is full. The entries after `index` will be written when there is space, so their outcome is unknown.
+  /// Times out the clients of the entries after `index`, when the log has become full. Those entries will be written
+  /// when there is space, so their outcome is unknown.
   func timeOut(after index: UInt64, _ effects: inout Effects) {
     waiting.forEach { _, proposal in
       if proposal.pointee.index > index { Proposals.reject(proposal, .timedOut, &effects) }
@@ -253,19 +260,20 @@ struct Proposals {
     }
   }
 
-  /// Their outcome will never be known here: the member stops, or a snapshot may contain them.
+  /// Times out the proposals whose outcome this member will never learn: it is stopping, or a snapshot may contain
+  /// them.
   mutating func forgetWaiting(_ effects: inout Effects) {
     var unknown = waiting.takeAll()
     Proposals.release(&unknown, .timedOut, &effects)
   }
 
-  /// Without responses, after a failure.
+  /// Frees all proposals without responding, after a failure.
   mutating func freeAll() {
     held.append(waiting.takeAll())
     held.freeAll()
   }
 
-  /// A proposal gets one response: afterwards nobody waits for it.
+  /// Clears the reply address, so that a proposal gets only one response.
   private static func reject(_ proposal: UnsafeMutablePointer<Proposal>, _ error: StatusError, _ effects: inout Effects)
   {
     guard let address = proposal.pointee.reply.take() else { return }
@@ -273,7 +281,7 @@ struct Proposals {
     effects.reject(address, error)
   }
 
-  /// The only way out besides `commit`: responds, and releases the bytes and the quota.
+  /// The only exit for a proposal besides `commit`. It responds, and releases the bytes and the quota.
   private static func release(_ list: inout ProposalList, _ error: StatusError, _ effects: inout Effects) {
     guard !list.isEmpty else { return }
     effects.append(.release(count: list.count, bytes: list.byteCount, quota: list.claims))

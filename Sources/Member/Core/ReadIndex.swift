@@ -1,11 +1,11 @@
-// ReadIndex rounds: when the leader is asked whether reads may be served, and when they may.
+// ReadIndex rounds: when to send a request to the leader, and when its reads may be served.
 //
-// A response confirms only what was wanted before its round began. A round without a response is repeated, and the earlier
-// attempts stay valid, so a round trip may take longer than the retry interval.
+// A response confirms only the reads that were wanted before its round began. A round without a response is retried,
+// and the earlier attempts stay valid, so a round trip may take longer than the retry interval.
 import NeedletailRaft
 
 struct ReadIndex {
-  /// All tickets of the `ReadGate` and all rounds up to these.
+  /// Covers all `ReadGate` tickets and all rounds up to these.
   struct Grant: Equatable {
     var ticket: UInt64 = 0
     var round: UInt64 = 0
@@ -16,24 +16,24 @@ struct ReadIndex {
     let begun_ns: UInt64
   }
 
-  /// Reactors keep the number low: see `ReadPacing`.
+  /// The limit on rounds in flight. Reactors keep the actual number low: see `ReadPacing`.
   private static var inFlightMax: Int { 8 }
   private static var retriedMax: Int { 64 }
 
-  /// Tells this process's rounds from those of an earlier one.
+  /// Distinguishes this process's rounds from those of an earlier one.
   private let incarnation: UInt64
   private let options: ConsensusOptions
   /// The last closed ticket and the last round.
   private var last = Grant()
   private var isWanted = false
-  /// By then every request that waits has expired.
+  /// By this time every waiting request has expired.
   private var wantedUntil_ns: UInt64 = 0
   private var inFlight: [Round] = []
   /// Earlier attempts, oldest first.
   private var retried: [Round] = []
-  /// May be granted when the entry is applied.
+  /// Each may be granted once its index is applied.
   private var confirmed: [(grant: Grant, index: UInt64)] = []
-  private var askedLeader = (id: Node.none, term: UInt64(0))
+  private var lastLeader = (id: Node.none, term: UInt64(0))
   private(set) var granted = Grant()
 
   init(incarnation: UInt64, _ options: ConsensusOptions) { (self.incarnation, self.options) = (incarnation, options) }
@@ -41,7 +41,7 @@ struct ReadIndex {
   var isIdle: Bool { !isWanted && inFlight.isEmpty && retried.isEmpty && confirmed.isEmpty }
   var canBegin: Bool { isWanted && inFlight.count < Self.inFlightMax }
 
-  /// When the newest round is repeated.
+  /// When to retry the newest round.
   var nextDeadline_ns: UInt64? {
     inFlight.last.map { $0.begun_ns + (mutant(.retryForgetsRounds) ? options.second_ns : options.election_ns) / 2 }
   }
@@ -60,14 +60,14 @@ struct ReadIndex {
     return last.round + 1
   }
 
-  /// The context for Raft, if a round is to begin now.
+  /// The context for Raft, if a round must begin now.
   mutating func begin(
     leader: NodeID, term: UInt64, now_ns: UInt64, _ effects: inout Effects
   ) -> (context: [UInt8], isRetry: Bool)? {
-    // A new leader knows nothing of what its predecessor was asked.
-    let isNewLeader = leader != Node.none && (leader, term) != askedLeader
-    let hasLostLeader = isNewLeader && askedLeader.id != Node.none
-    if isNewLeader { askedLeader = (leader, term) }
+    // Retry at once under a new leader, which does not know the requests that its predecessor received.
+    let isNewLeader = leader != Node.none && (leader, term) != lastLeader
+    let hasLostLeader = isNewLeader && lastLeader.id != Node.none
+    if isNewLeader { lastLeader = (leader, term) }
     let isRetry = nextDeadline_ns.map { isNewLeader || $0 <= now_ns } ?? false
     if isRetry {
       retried = mutant(.retryForgetsRounds) ? [] : (retried + inFlight).suffix(Self.retriedMax)
@@ -97,14 +97,14 @@ struct ReadIndex {
     guard origin == incarnation || mutant(.readsOfFormerLife),
       var grant = (inFlight.last(where: isConfirmed) ?? retried.last(where: isConfirmed))?.grant
     else { return }
-    // It began after all earlier rounds, and so confirms them too.
+    // The confirmed round began after all earlier rounds, so it confirms them too.
     inFlight.removeAll(where: isConfirmed)
     if !retried.isEmpty { retried.removeAll(where: isConfirmed) }
     if mutant(.grantsLaterTickets) { grant.ticket += 1 }
     confirmed.append((grant, read.index))
   }
 
-  /// Advances `granted`. False if nothing more may be granted when `applied` is.
+  /// Advances `granted` for the applied index. Returns false if it did not advance.
   mutating func grant(applied: UInt64) -> Bool {
     guard let place = confirmed.lastIndex(where: { $0.index <= applied }) else { return false }
     granted = confirmed[place].grant
@@ -112,7 +112,7 @@ struct ReadIndex {
     return true
   }
 
-  /// The only voter needs no confirmation.
+  /// Grants all tickets and rounds. For the only voter, which needs no confirmation.
   mutating func grantAll() {
     guard !isIdle else { return }
     (isWanted, inFlight, retried, confirmed) = (false, [], [], [])

@@ -1,4 +1,4 @@
-// What the log keeps on disk and in memory: what other members may still need, within a bound.
+// Decides which log entries to keep on disk and in memory: those that other members may still need, within a limit.
 import NeedletailRaft
 import NeedletailWAL
 
@@ -21,12 +21,13 @@ struct Retention {
 
   // MARK: Snapshot offers
 
-  /// From now on the log keeps the entries after the snapshot.
+  /// Records a snapshot offer, so that the log keeps the entries after `index` for the peer.
   mutating func noteOffer(of index: UInt64, to peer: NodeID, _ node: RaftNode) {
     if (fetching[peer] ?? 0) + 1 < node.firstIndex { fetching[peer] = index }
   }
 
-  /// A member that is too far behind is offered a snapshot repeatedly: it may have installed the last one, or lost it.
+  /// The peers whose snapshot offer is due to be repeated. Such a peer may have installed the last snapshot, or lost
+  /// the offer.
   mutating func offersToRepeat(_ node: RaftNode, now_ns: UInt64) -> [NodeID] {
     guard node.standing.role == .leader else {
       if !fetching.isEmpty { fetching = [:] }
@@ -45,31 +46,33 @@ struct Retention {
   mutating func trim(
     _ node: RaftNode, hasOthers: Bool, isShortOfSpace: Bool, _ effects: inout Effects
   ) throws(RaftNodeError) {
-    // The first entry always goes. A joining member must get a snapshot, because no entry names the initial members.
+    // Always drop the first entry. A joining member must get a snapshot, because no entry names the initial members.
     node.forget(
-      through: hasOthers ? max(dispensable(node), mutant(.joinerGetsFirstEntry) ? 0 : 1) : node.standing.applied)
+      through: hasOthers ? max(lastEvictableIndex(node), mutant(.joinerGetsFirstEntry) ? 0 : 1) : node.standing.applied)
     if checkpointed > recycled {
-      let index = hasOthers ? min(checkpointed, unwanted(node, isShortOfSpace: isShortOfSpace)) : checkpointed
+      let index =
+        hasOthers ? min(checkpointed, lastRecyclableIndex(node, isShortOfSpace: isShortOfSpace)) : checkpointed
       do { if index > recycled { try node.log.recycle(through: index) } } catch { throw .log(error) }
       recycled = max(recycled, index)
     }
-    // A checkpoint frees segments before the log takes more space than it is worth.
+    // Request a checkpoint, which frees segments, before the WAL grows too large.
     let bytes = node.log.segmentBytes
     if bytes > max(Self.segmentBytesMax, segmentBytes) { effects.append(.storage(.checkpoint)) }
     segmentBytes = bytes
   }
 
   /// The last entry that need not stay in memory.
-  private func dispensable(_ node: RaftNode) -> UInt64 {
+  private func lastEvictableIndex(_ node: RaftNode) -> UInt64 {
     let applied = node.standing.applied
     guard node.entries.byteCount > options.catchUpBytes else { return applied - min(applied, options.catchUpEntries) }
     let first = node.entries.base.index
     return first + (applied - min(applied, first)) / 4 + 1
   }
 
-  /// The last entry that need not stay on disk for others. While there is space, a leader keeps what a follower lacks, or will lack
-  /// after the snapshot that it fetches. A follower that is further behind gets a snapshot.
-  private func unwanted(_ node: RaftNode, isShortOfSpace: Bool) -> UInt64 {
+  /// The last entry that need not stay on disk for others. While there is space, a leader keeps the entries that a
+  /// follower lacks, or will lack after the snapshot that it fetches. A follower that is further behind gets a
+  /// snapshot.
+  private func lastRecyclableIndex(_ node: RaftNode, isShortOfSpace: Bool) -> UInt64 {
     let kept = node.entries.base.index
     guard node.standing.role == .leader, node.log.segmentBytes <= options.retainedBytes, !isShortOfSpace else {
       return kept

@@ -33,7 +33,7 @@ package struct SnapshotDownload {
   private var lastNumber: UInt64
   /// The source assigns it in its first response.
   private var snapshotID: UInt64 = 0
-  /// The source knows it only when it has produced the end.
+  /// The source knows the size only when it has produced the last chunk.
   private var fileBytes: UInt64?
   private var nextOffset: UInt64 = 0
   /// Offsets to request again.
@@ -41,7 +41,7 @@ package struct SnapshotDownload {
   private var inFlight: [Request] = []
   private var window = 1
   private var roundTripMin_ns = UInt64.max
-  /// After a rejection: when to continue.
+  /// When to resume after a rejection.
   private var resume_ns: UInt64 = 0
 
   /// Requests are numbered from `lastNumber + 1`.
@@ -56,7 +56,7 @@ package struct SnapshotDownload {
     return nextOffset >= fileBytes && missing.isEmpty && inFlight.allSatisfy { $0.offset >= fileBytes }
   }
 
-  /// The next request, if the window has room for one.
+  /// The next request, if the window allows one.
   package mutating func next(now_ns: UInt64) -> PeerRequest? {
     guard now_ns >= resume_ns, inFlight.count < window, !missing.isEmpty || nextOffset < fileBytes ?? .max else {
       return nil
@@ -71,7 +71,8 @@ package struct SnapshotDownload {
     return PeerRequest(number: lastNumber, .snapshot, request.encoded())
   }
 
-  /// The request that lets the source release the snapshot, for which it keeps every page that is replaced.
+  /// The request that lets the source release the snapshot. Until then, the snapshot's pin keeps the source from
+  /// reusing pages.
   package mutating func release() -> PeerRequest? {
     guard snapshotID != 0 else { return nil }
     var request = SnapshotRequest()

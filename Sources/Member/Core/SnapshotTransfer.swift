@@ -1,10 +1,10 @@
-// Fetches and installs a peer's snapshot, for a member that is too far behind for the leader's log. The member keeps serving its
-// old store meanwhile. Raft pauses only for the install.
+// Fetches and installs a peer's snapshot, for a member that is too far behind for the leader's log or has lost its database. A
+// lagging member keeps serving its old store meanwhile, and Raft pauses only for the install.
 import NeedletailRaft
 
 struct SnapshotTransfer {
   private enum Phase: Equatable {
-    /// No offer is taken before that time.
+    /// No offer is accepted before that time.
     case idle(until_ns: UInt64)
     case fetching
     case verifying
@@ -15,25 +15,26 @@ struct SnapshotTransfer {
   private var phase = Phase.idle(until_ns: 0)
   private var id = TransferID(rawValue: 0)
   private var source = Node.none
-  /// Of the requests in flight.
+  /// The connection of the requests in flight.
   private var connection: ConnectionID?
   private var download: SnapshotDownload?
   private var unwrittenChunks = 0
   /// When the last chunk arrived.
   private var progress_ns: UInt64 = 0
-  /// Local failures in a row.
+  /// The number of consecutive local failures.
   private var failures = 0
 
   init(_ options: ConsensusOptions) { self.options = options }
 
   var isIdle: Bool { if case .idle = phase { true } else { false } }
   var isFetching: Bool { phase == .fetching }
-  /// A pause after a rejection ends with one of Raft's ticks.
+  /// When the download times out. A pause after a rejection needs no timer, because Raft's next tick starts a turn.
   var nextDeadline_ns: UInt64? { isFetching ? stalled_ns : nil }
 
   private var stalled_ns: UInt64 { progress_ns + 2 * options.requestTimeout_ns }
 
-  /// Their numbers differ from those of forwarded requests, and between attempts.
+  /// Whether the response is to a snapshot request. Their numbers have the top bit set, unlike those of forwarded
+  /// requests, and differ between attempts.
   static func isOwn(_ response: PeerResponse) -> Bool { response.number >> 63 == 1 }
 
   // MARK: Fetching
@@ -42,7 +43,7 @@ struct SnapshotTransfer {
     switch phase {
     case .idle(let until_ns): guard now_ns >= until_ns else { return }
     case .fetching:
-      // The source has stopped responding, and another member leads.
+      // Switch to `peer` only if the current source has sent no chunk for an election timeout.
       guard peer != source, now_ns >= progress_ns + options.election_ns else { return }
       end(now_ns: now_ns, &effects)
     case .verifying, .installing: return
@@ -53,13 +54,21 @@ struct SnapshotTransfer {
     effects.log(.info, "fetching a snapshot from a peer", ["remote-peer-id": hex(peer)])
   }
 
+  /// A rescue needs no leader. It tries the peers in turn, and stays with one while that is connected.
+  mutating func fetch(fromOneOf peers: [NodeID], now_ns: UInt64, _ effects: inout Effects) {
+    guard isIdle || !peers.contains(source), let next = peers.filter({ $0 > source }).min() ?? peers.min() else {
+      return
+    }
+    offered(by: next, now_ns: now_ns, &effects)
+  }
+
   mutating func request(now_ns: UInt64, _ effects: inout Effects, route: (NodeID) -> PeerRoute?) {
     guard now_ns < stalled_ns else { return abort("no progress", now_ns, &effects) }
     let current = route(source)?.connection
     if current != connection { download?.repeatInFlight() }
     connection = current
     guard let connection else { return }
-    // A slow disk holds back requests as a slow link does.
+    // Unwritten chunks count against the window's limit, so that a slow disk holds back requests as a slow link does.
     while let inFlight = download?.requestsInFlight, inFlight + unwrittenChunks < SnapshotDownload.windowMax,
       let request = download?.next(now_ns: now_ns)
     {
@@ -92,7 +101,7 @@ struct SnapshotTransfer {
   // MARK: Installing
 
   mutating func verified(
-    _ transfer: TransferID, _ result: Result<UInt64, PeerError>, _ node: RaftNode, now_ns: UInt64,
+    _ transfer: TransferID, _ result: Result<EntryID, PeerError>, _ node: RaftNode, now_ns: UInt64,
     _ effects: inout Effects
   ) {
     guard transfer == id, phase == .verifying else { return }
@@ -100,10 +109,11 @@ struct SnapshotTransfer {
     case .failure(let error):
       effects.log(.error, "cannot read a peer's snapshot", ["why": error.description])
       end(now_ns: now_ns, &effects)
-    case .success(let index):
-      effects.log(.info, "fetched a snapshot", ["index": "\(index)"])
-      guard node.beginInstall(of: index) else { return end(now_ns: now_ns, &effects) }
-      phase = .installing(index: index)
+    case .success(let last):
+      effects.log(.info, "fetched a snapshot", ["index": "\(last.index)"])
+      if let why = node.objection(toRescueWith: last) { return abort(why, now_ns, &effects) }
+      guard node.beginInstall(of: last.index) else { return end(now_ns: now_ns, &effects) }
+      phase = .installing(index: last.index)
       effects.append(.storage(.install))
     }
   }
@@ -113,15 +123,15 @@ struct SnapshotTransfer {
     end(hasFailed: applied < index, now_ns: now_ns, &effects)
   }
 
-  // MARK: Ends
+  // MARK: Ending a transfer
 
   private mutating func abort(_ why: String, _ now_ns: UInt64, _ effects: inout Effects) {
-    effects.log(.warning, "failed to fetch a peer's snapshot", ["why": why])
+    effects.log(.warning, "failed to fetch a peer's snapshot", ["remote-peer-id": hex(source), "why": why])
     end(now_ns: now_ns, &effects)
   }
 
-  /// `hasFailed`: on this member, as for lack of space. The next attempt is likely to fail too, and each costs the source a read
-  /// of its whole store.
+  /// `hasFailed` marks a local failure, such as a full disk, and increases the backoff. The next attempt is likely to
+  /// fail too, and each makes the source read its whole store.
   private mutating func end(hasFailed: Bool = false, now_ns: UInt64, _ effects: inout Effects) {
     releaseSource(&effects)
     effects.append(.storage(.discard))
@@ -134,7 +144,7 @@ struct SnapshotTransfer {
     download = nil
   }
 
-  /// An install in progress deletes the file itself.
+  /// Ends a download at shutdown. An install in progress is left alone, and deletes the snapshot file itself.
   mutating func stop(now_ns: UInt64, _ effects: inout Effects) {
     if phase == .fetching || phase == .verifying { end(now_ns: now_ns, &effects) }
   }

@@ -1,16 +1,16 @@
-// Proposals of this process that Raft was given, until they come back to be applied: mostly in the order in which they were made.
+// This process's proposals that were passed to Raft and are not committed yet. They usually commit in order.
 
 struct WaitingProposals {
-  /// By their numbers, from `first` on; nil for those that are gone. What lies before `start` is forgotten.
+  /// Indexed by sequence number, with nil for removed proposals. The slots before `start` are unused.
   private var slots: [UnsafeMutablePointer<Proposal>?] = []
   private var start = 0
-  /// The number of the one at `start`.
+  /// The sequence number of the slot at `start`.
   private var first: UInt64 = 1
   private(set) var count = 0
 
   var isEmpty: Bool { count == 0 }
 
-  /// The number that the next one gets.
+  /// The sequence number of the next proposal.
   var next: UInt64 { first + UInt64(slots.count - start) }
 
   mutating func add(_ proposal: UnsafeMutablePointer<Proposal>) {
@@ -22,7 +22,7 @@ struct WaitingProposals {
     number >= first && number < next ? slots[start + Int(number - first)] : nil
   }
 
-  /// Takes one out; nil where it is there no more.
+  /// Removes and returns a proposal. Nil if it was already removed.
   mutating func take(_ number: UInt64) -> UnsafeMutablePointer<Proposal>? {
     guard let proposal = self[number] else { return nil }
     slots[start + Int(number - first)] = nil
@@ -38,7 +38,7 @@ struct WaitingProposals {
     return proposal
   }
 
-  /// In their order, until `body` has had enough.
+  /// Calls `body` with each proposal in order, until it returns false.
   func forEach(_ body: (UInt64, UnsafeMutablePointer<Proposal>) -> Bool) {
     for place in start..<slots.count {
       guard let proposal = slots[place] else { continue }
@@ -46,7 +46,7 @@ struct WaitingProposals {
     }
   }
 
-  /// Takes those that are lost once an entry of this term is committed. They stand in front.
+  /// Removes the proposals that are lost once an entry of `term` is committed. They form a prefix of the queue.
   mutating func takeAll(before term: UInt64) -> ProposalList {
     var list = ProposalList()
     var numbers: [UInt64] = []
@@ -59,7 +59,7 @@ struct WaitingProposals {
     return list
   }
 
-  /// Takes all that are left.
+  /// Removes and returns all proposals.
   mutating func takeAll() -> ProposalList {
     var list = ProposalList()
     for place in start..<slots.count { if let proposal = slots[place] { list.append(proposal) } }

@@ -1,15 +1,19 @@
-// The data directory: who owns it and where its files lie.
+// The data directory: its locks and its layout.
 //
 //   D/member/lock       held with flock by the running server
-//   D/member/identity   whose it is and what is complete in it: IdentityFile.swift
-//   D/member/origin     of an initial member of a cluster, a hash of the data that it began with: OriginFile.swift
-//   D/member/db         the tree
-//   D/member/wal/       segments of the write-ahead log; held with flock, too, since a copy of D may link to the same one
+//   D/member/identity   the directory's IDs and its complete parts: IdentityFile.swift
+//   D/member/origin     a hash of the data that an initial member began with: OriginFile.swift
+//   D/member/history    the history's ID and the last known members: HistoryFile.swift
+//   D/member/db         the database
+//   D/member/wal/       WAL segments; also held with flock, because a copy of D may link to the same directory
+//
+// A replica has no origin, history or WAL. ReplicaFiles.swift describes its own files.
 import Glibc
 import NeedletailBackend
 import NeedletailMVCC
+import NeedletailSnapshot
 
-/// Owned by the node; the lock is held until `close`.
+/// Owned by the node. The lock is held until `close`.
 package final class DataDirectory: MemberDirectory {
   package let path: String
   package private(set) var identityFile: IdentityFile
@@ -19,23 +23,31 @@ package final class DataDirectory: MemberDirectory {
   private var lock: Int32
   private var logLock: Int32 = -1
 
-  /// Opens the directory, making it where it is missing, and takes its lock. `log` is where the log shall lie, if not
-  /// here. `identity`: what a new directory is to be.
+  /// Opens and locks the directory, and creates it if it is missing. `log` is a separate directory for the WAL.
+  /// `identity` is used only for a new directory.
   package init(
-    _ path: String, log: String? = nil, identity: StoreIdentity = ClusterPlan().identity
+    _ path: String, log: String? = nil, identity: StoreIdentity = ClusterPlan().identity, isReplica: Bool = false
   ) throws(RecoveryError) {
     self.path = path
     try DataDirectory.makeDirectory(path)
     try DataDirectory.makeDirectory(path + "/member")
     lock = try DataDirectory.takeLock(path + "/member/lock", O_RDWR | O_CREAT, of: path)
     do throws(RecoveryError) {
-      identityFile = try DataDirectory.loadIdentity(path + "/member", identity)
+      identityFile = try DataDirectory.loadIdentity(path + "/member", identity, isReplica: isReplica)
+      guard identityFile.isReplica == isReplica else {
+        throw .badIdentity(
+          path: path,
+          why: isReplica
+            ? "this is a member's data directory: choose another --data-dir for the replica"
+            : "this is a replica's data directory: start with --replica-of, or choose another --data-dir")
+      }
+      if isReplica { return }
       if let log { try DataDirectory.place(log: path + "/member/wal", in: log) }
       try DataDirectory.makeDirectory(logPath)
       logLock = try DataDirectory.takeLock(logPath, O_RDONLY | O_DIRECTORY, of: logPath)
     } catch {
       Glibc.close(lock)
-      // `deinit` runs where everything was set already.
+      // `deinit` runs if all properties were already initialized, and must not close the descriptor again.
       lock = -1
       throw error
     }
@@ -48,13 +60,20 @@ package final class DataDirectory: MemberDirectory {
 
   deinit { close() }
 
-  /// Whether a server, or a restore, has made a store there.
+  /// Whether a server or a restore has created a store in `path`.
   package static func isMade(_ path: String) -> Bool {
     ["identity", "db"].contains { access("\(path)/member/\($0)", F_OK) == 0 }
   }
 
-  /// Makes a directory, with those above it, and its name durable; one that exists already is fine.
-  static func makeDirectory(_ path: String) throws(RecoveryError) {
+  /// The path and its ancestors that do not exist, deepest first.
+  package static func missing(_ path: String) -> [String] {
+    let parent = parent(of: path)
+    guard access(path, F_OK) != 0, errno == ENOENT, parent != path else { return [] }
+    return [path] + missing(parent)
+  }
+
+  /// Durably creates a directory and its missing ancestors. Succeeds if the directory exists.
+  package static func makeDirectory(_ path: String) throws(RecoveryError) {
     var made = mkdir(path, 0o700)
     let parent = parent(of: path)
     if made != 0, errno == ENOENT, parent != path, parent != "." {
@@ -69,8 +88,8 @@ package final class DataDirectory: MemberDirectory {
     }
   }
 
-  /// Has the log lie in another directory, by a link: whoever opens the data directory later finds it there, told of it
-  /// or not. A log that lies elsewhere already is not left behind.
+  /// Places the WAL in another directory through a symbolic link, so later starts find it with or without --wal-dir.
+  /// Throws if a WAL already exists elsewhere.
   static func place(log link: String, in directory: String) throws(RecoveryError) {
     try makeDirectory(directory)
     guard let resolved = realpath(directory, nil) else {
@@ -80,7 +99,7 @@ package final class DataDirectory: MemberDirectory {
     if let there = realpath(link, nil) {
       defer { free(there) }
       if strcmp(there, resolved) == 0 { return }
-      // Empty, or with a log in it.
+      // This fails unless the old directory is empty.
       guard rmdir(link) == 0 else {
         throw .logElsewhere(log: String(cString: there), wanted: String(cString: resolved))
       }
@@ -104,31 +123,52 @@ package final class DataDirectory: MemberDirectory {
     return descriptor
   }
 
-  static func parent(of path: String) -> String {
-    path.lastIndex(of: "/").map { $0 == path.startIndex ? "/" : String(path[..<$0]) } ?? "."
+  package static func parent(of path: String) -> String { parentDirectory(of: path) }
+
+  /// Replaces a small file atomically. It is durable on return.
+  static func replace(_ name: String, in directory: String, with bytes: [UInt8]) throws(RecoveryError) {
+    let (file, temporary) = ("\(directory)/\(name)", "\(directory)/\(name).tmp")
+    let descriptor = open(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
+    guard descriptor >= 0 else { throw .system(operation: "create", path: temporary, code: errno) }
+    let written = write(descriptor, bytes, bytes.count)
+    let code = written < 0 ? errno : written < bytes.count ? ENOSPC : fsync(descriptor) != 0 ? errno : 0
+    Glibc.close(descriptor)
+    guard code == 0 else { throw .system(operation: "write", path: temporary, code: code) }
+    guard rename(temporary, file) == 0 else { throw .system(operation: "rename", path: file, code: errno) }
+    try syncDirectory(directory)
+  }
+
+  /// The words of the last checkpoint in the database file at `path`.
+  static func durableWords(of path: String) throws(RecoveryError) -> [UInt64] {
+    var options = DatabaseOptions()
+    options.readOnly = true
+    options.create = false
+    let database: Database
+    do { database = try Database.open(path, options) } catch { throw .database(error) }
+    defer { database.close() }
+    return database.durableWords
   }
 
   static func syncDirectory(_ path: String) throws(RecoveryError) {
-    let descriptor = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-    guard descriptor >= 0 else { throw .system(operation: "open", path: path, code: errno) }
-    defer { Glibc.close(descriptor) }
-    guard fsync(descriptor) == 0 else { throw .system(operation: "sync", path: path, code: errno) }
+    guard let failure = FileCalls().syncDirectory(path) else { return }
+    throw .system(operation: failure.operation, path: path, code: failure.code)
   }
 }
 
 extension DataDirectory {
   private static func loadIdentity(
-    _ directory: String, _ identity: StoreIdentity
+    _ directory: String, _ identity: StoreIdentity, isReplica: Bool
   ) throws(RecoveryError) -> IdentityFile {
     if let file = try IdentityFile.load(directory) { return file }
-    // What else is there belongs to a store that lost this file: a new identity would hide that.
+    // An existing database or WAL belongs to a store that lost its identity file. A new identity would hide that.
     let found = access(directory + "/db", F_OK) == 0 ? "a database" : holdsLog(directory + "/wal") ? "a log" : nil
     if let found {
       throw .badIdentity(
         path: directory + "/identity",
         why: "missing, although the directory holds \(found): restore the file, or restore the directory from a backup")
     }
-    let file = IdentityFile(identity, parts: [])
+    var file = IdentityFile(identity, parts: [])
+    file.isReplica = isReplica
     try file.save(directory)
     return file
   }
@@ -145,9 +185,9 @@ extension DataDirectory {
     return false
   }
 
-  /// Release 0.1.0 did not say of a directory that it restored that its log is still to be made. Such a one has no log,
-  /// its database was opened once, to fill it, and has revisions without an entry. Written down before the database is
-  /// opened, so that a start that is killed may begin again.
+  /// Records in the identity file that a directory restored by release 0.1.0 has no WAL yet, which that release did not
+  /// do. Such a directory is recognized by a database that was opened only once and has revisions but no applied entry.
+  /// Call this before the database is opened again, so that a killed start can be repeated.
   package func upgradeRestored() throws(RecoveryError) {
     guard identityFile.version == 1, !DataDirectory.holdsLog(logPath), access(databasePath, F_OK) == 0 else { return }
     var options = DatabaseOptions()
@@ -161,11 +201,11 @@ extension DataDirectory {
     try save(parts: .tree)
   }
 
-  /// Tree and log are on disk: from now on neither is made again.
+  /// Records that the database and the WAL exist on disk. Neither is ever created again.
   package func markComplete() throws(RecoveryError) {
     guard identityFile.parts != .all || identityFile.version != IdentityFile.version else { return }
     do throws(RecoveryError) { try save(parts: .all) } catch {
-      // An upgrade can wait for a start with room on the disk.
+      // On a full disk, the upgrade can wait for a later start.
       if identityFile.version == 1, case .system(_, _, ENOSPC) = error { return }
       throw error
     }

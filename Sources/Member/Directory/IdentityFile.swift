@@ -1,9 +1,8 @@
-// The identity file: whose data directory this is, and which parts of the store are complete in it. docs/internals/format-mvcc.md
-// has its bytes.
+// The identity file: the IDs of the data directory, and which parts of its store are complete.
+// docs/internals/format-mvcc.md specifies the format.
 //
-// A part that is known to be complete is never made again: where it is missing it was lost, and a server that began
-// anew would serve an empty store as if nothing had happened. Until then nothing was acknowledged, so a first start
-// that was killed may begin again.
+// A part that is marked complete is never created again. If it is missing it was lost, and recreating it would silently
+// serve an empty store. No write is acknowledged before the mark, so a killed first start can be repeated.
 import CNeedletail
 import Glibc
 import NeedletailMVCC
@@ -21,18 +20,21 @@ package struct IdentityFile: Sendable {
   }
 
   package let store: StoreIdentity
-  /// What the log's checksums begin with.
+  /// Seeds the WAL's checksums.
   internal(set) package var logID: StoreID
-  /// One for each directory that was ever made, also of one member.
+  /// Unique to each data directory, even among directories of the same member.
   internal(set) package var diskID: UInt64
-  /// Complete in this directory.
+  /// The parts that are complete in this directory.
   package var parts: Parts
-  /// Of the file that this was read from. Version 1 says nothing of parts: it has all of them, or lost them.
+  /// The format version of the file that was read. Version 1 does not record parts, and implies that all are complete.
   var version: Int
+  /// A replica's file has its own magic number, so that no release opens its directory as a member's.
+  var isReplica = false
 
   static let version = 2
 
-  /// A new directory's. The ids of its store may be those of many: its log and its disk have their own.
+  /// The identity of a new directory. Many directories may share the store's IDs, but the log ID and the disk ID are
+  /// random.
   init(_ store: StoreIdentity, parts: Parts) {
     self.store = store
     logID = StoreID(high: UInt64.random(in: 1...UInt64.max), low: UInt64.random(in: 1...UInt64.max))
@@ -41,13 +43,13 @@ package struct IdentityFile: Sendable {
     version = IdentityFile.version
   }
 
-  /// The same with IDs that the caller has drawn.
+  /// The identity of a new directory, with IDs that the caller has generated.
   package init(_ store: StoreIdentity, logID: StoreID, diskID: UInt64) {
     (self.store, self.logID, self.diskID, parts, version) = (store, logID, diskID, [], IdentityFile.version)
   }
 
-  /// What release 0.1.0, whose stores all had ids of their own, had in the place of the others.
-  mutating func takeFirstIDs() {
+  /// Derives the log ID and the disk ID as release 0.1.0 did, whose store IDs were unique.
+  mutating func deriveVersion1IDs() {
     logID = StoreID(high: store.clusterID, low: store.memberID)
     diskID = max(1, store.clusterID ^ store.memberID)
   }
@@ -60,10 +62,11 @@ package struct IdentityFile: Sendable {
   }
 }
 
-// Bytes.
+// Encoding.
 extension IdentityFile {
   private static let magic: UInt64 = 0x3254_4E45_4449_544E  // "NTIDENT2"
   private static let magicOfVersion1: UInt64 = 0x3154_4E45_4449_544E
+  private static let magicOfReplica: UInt64 = 0x3149_4C50_4552_544E  // "NTREPLI1"
   private static let sizes = [1: 28, 2: 64]
 
   init(_ bytes: [UInt8]) throws(BadFile) {
@@ -74,6 +77,7 @@ extension IdentityFile {
     switch word(0) {
     case IdentityFile.magic: version = 2
     case IdentityFile.magicOfVersion1: version = 1
+    case IdentityFile.magicOfReplica: (version, isReplica) = (2, true)
     default: throw BadFile(why: "not an identity file in a format that this release supports")
     }
     let size = IdentityFile.sizes[version] ?? 0
@@ -86,7 +90,7 @@ extension IdentityFile {
     if version == 1 {
       (logID, diskID) = (StoreID(high: 0, low: 0), 0)
       parts = .all
-      takeFirstIDs()
+      deriveVersion1IDs()
     } else {
       logID = StoreID(high: word(24), low: word(32))
       diskID = word(40)
@@ -95,9 +99,8 @@ extension IdentityFile {
   }
 
   var bytes: [UInt8] {
-    let words = [
-      IdentityFile.magic, store.clusterID, store.memberID, logID.high, logID.low, diskID, UInt64(parts.rawValue),
-    ]
+    let magic = isReplica ? IdentityFile.magicOfReplica : IdentityFile.magic
+    let words = [magic, store.clusterID, store.memberID, logID.high, logID.low, diskID, UInt64(parts.rawValue)]
     var bytes = words.flatMap { word in (0..<8).map { UInt8(truncatingIfNeeded: word >> (8 * UInt64($0))) } }
     bytes += [0, 0, 0, 0]
     let sum = IdentityFile.checksum(bytes[...])
@@ -113,9 +116,9 @@ extension IdentityFile {
   }
 }
 
-// Files.
+// File I/O.
 extension IdentityFile {
-  /// Nil where there is none.
+  /// Nil if the file does not exist.
   static func load(_ directory: String) throws(RecoveryError) -> IdentityFile? {
     let file = directory + "/identity"
     let descriptor = open(file, O_RDONLY | O_CLOEXEC)
@@ -132,18 +135,7 @@ extension IdentityFile {
     }
   }
 
-  /// Written whole to another name, synced, renamed, and the directory synced: it is there in full or not at all.
   func save(_ directory: String) throws(RecoveryError) {
-    let temporary = directory + "/identity.tmp"
-    let descriptor = open(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
-    guard descriptor >= 0 else { throw .system(operation: "create", path: temporary, code: errno) }
-    let bytes = bytes
-    let written = write(descriptor, bytes, bytes.count)
-    let code = written < 0 ? errno : written < bytes.count ? ENOSPC : fsync(descriptor) != 0 ? errno : 0
-    Glibc.close(descriptor)
-    guard code == 0 else { throw .system(operation: "write", path: temporary, code: code) }
-    let file = directory + "/identity"
-    guard rename(temporary, file) == 0 else { throw .system(operation: "rename", path: file, code: errno) }
-    try DataDirectory.syncDirectory(directory)
+    try DataDirectory.replace("identity", in: directory, with: bytes)
   }
 }

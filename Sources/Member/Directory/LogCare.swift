@@ -1,32 +1,31 @@
-// Looking after the write-ahead log of a stopped server: what it holds, and cutting it where it is corrupt, when an
-// operator asks for that.
+// Inspects the WAL of a stopped server, and truncates a corrupt one at an operator's request.
 //
-// The tree and the log overlap: entries up to the tree's applied index are in both. So what a corrupt log loses are the
-// entries behind the damage that the tree has not applied. A log that was cut before the tree's index gets a marker
-// that says that it goes on behind it, as after a snapshot.
+// The database and the WAL overlap: entries up to the applied index are in both. A corrupt WAL therefore loses only the
+// unapplied entries after the corruption. A WAL that is truncated below the applied index gets a marker that continues
+// it from that index, as after a snapshot.
 import Glibc
 import NeedletailBackend
 import NeedletailMVCC
 import NeedletailWAL
 
-package struct LogFindings: Sendable {
-  /// Nil where the log could not be read to its end.
+package struct LogInspection: Sendable {
+  /// Nil if the log could not be read to its end.
   package var report: RecoveryReport?
-  /// Why not.
+  /// The error that stopped the read.
   package var failure: WALError?
-  /// Entries read, and the first and last of them.
+  /// The number of entries read, and the first and last of them.
   package var entries: UInt64 = 0
   package var first = LogMark()
   package var last = LogMark()
-  /// The last entry that the tree's file holds.
+  /// The last entry applied to the database file.
   package var applied: LogMark
 
-  /// The damage that a repair would cut away.
+  /// The corruption at which a repair would truncate the log.
   package var corruption: WALCorruption? {
     if case .corrupt(let place)? = failure { place } else { nil }
   }
 
-  /// Entries that a cut loses: those behind the damage that the tree has not. Nil: none.
+  /// The entries that a truncation would lose: the unapplied ones after the corruption. Nil if there are none.
   package var lost: ClosedRange<UInt64>? {
     guard let corruption else { return nil }
     let held = max(last.index, applied.index)
@@ -40,10 +39,13 @@ package final class LogCare {
   private let applied: LogMark
   private let options: WALOptions
 
-  /// A directory that no server has ever used is refused, not made.
+  /// Fails if no server has ever used the directory, rather than creating it.
   package init(_ path: String) throws(RecoveryError) {
     guard access(path + "/member/identity", F_OK) == 0 else {
       throw .system(operation: "open", path: path + "/member/identity", code: errno)
+    }
+    guard try IdentityFile.load(path + "/member")?.isReplica != true else {
+      throw .badIdentity(path: path, why: "this is a replica's data directory, which has no write-ahead log")
     }
     directory = try DataDirectory(path)
     do throws(RecoveryError) {
@@ -55,7 +57,7 @@ package final class LogCare {
     var options = WALOptions()
     options.storeID = directory.identityFile.logID
     options.mustExist = directory.identityFile.parts.contains(.log)
-    // Only what is asked for happens to the directory.
+    // No background work: only the requested operation may change the directory.
     options.background = false
     self.options = options
   }
@@ -63,15 +65,9 @@ package final class LogCare {
   package func close() { directory.close() }
 
   private static func applied(_ path: String) throws(RecoveryError) -> LogMark {
-    // A crash before the first checkpoint leaves no tree to speak of.
+    // A crash before the first checkpoint can leave no database.
     guard access(path, F_OK) == 0 else { return LogMark() }
-    var options = DatabaseOptions()
-    options.readOnly = true
-    options.create = false
-    let database: Database
-    do { database = try Database.open(path, options) } catch { throw .database(error) }
-    defer { database.close() }
-    let words = database.durableWords
+    let words = try DataDirectory.durableWords(of: path)
     if words[StoreWord.format] != 0 {
       do { _ = try StoreCheck(words: words) } catch { throw .store(error) }
     }
@@ -79,8 +75,8 @@ package final class LogCare {
   }
 
   /// Reads the whole log and changes nothing.
-  package func look() -> LogFindings {
-    var findings = LogFindings(applied: applied)
+  package func look() -> LogInspection {
+    var findings = LogInspection(applied: applied)
     do throws(WALError) {
       let device = ReadOnlyLogDevice(directory.logPath)
       var options = options
@@ -97,8 +93,8 @@ package final class LogCare {
     return findings
   }
 
-  /// Cuts a corrupt log where the damage is; entries behind it that the tree has not are lost. What is cut away stays
-  /// in the log's directory under other names, which the report tells.
+  /// Truncates a corrupt log at the corruption. Later entries that the database has not applied are lost. The removed
+  /// data stays in the WAL directory, under the names in the report.
   package func cut() throws(RecoveryError) -> RecoveryReport {
     if let damage = look().failure {
       try LogOpener(directory: directory.logPath, options: options).prepareRepair(of: .log(damage))

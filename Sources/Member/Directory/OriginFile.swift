@@ -1,6 +1,6 @@
 // The origin file: "NTORIGN1", the hash of `PeerHello.origin`, and its complement, little-endian.
 //
-// It only enables a check. A file that is missing, damaged or cannot be written means that the origin is unknown, which no peer
+// The file only enables a check. If it is missing, corrupt or cannot be written, the origin is unknown, which no peer
 // rejects.
 import Glibc
 
@@ -20,7 +20,7 @@ extension DataDirectory {
     return UInt64(littleEndian: words[1])
   }
 
-  /// The name becomes durable with the identity file's next change.
+  /// The directory entry becomes durable with the identity file's next change.
   package func store(origin: UInt64) {
     let descriptor = open(originPath, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
     guard descriptor >= 0 else { return }

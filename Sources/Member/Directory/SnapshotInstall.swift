@@ -1,57 +1,41 @@
-// Another member's snapshot in the place of a tree that is damaged or gone, before the member starts.
-//
-// The new tree gets its name when it is whole and on disk. The next start puts it in the old one's place; its table of members says
-// where the log begins then. A crash at any moment leaves the one or the other.
+// The files with which a peer's data replaces this member's database.
 import Glibc
 import NeedletailBackend
 import NeedletailMVCC
-import NeedletailSnapshot
-import NeedletailWAL
 
 package struct SnapshotInstall: Sendable {
   private let member: String
-  private let store: StoreIdentity
-  private let diskID: UInt64
+  private let file: IdentityFile
 
   package init(_ directory: DataDirectory) {
     member = directory.path + "/member"
-    store = directory.identity
-    diskID = directory.identityFile.diskID
+    file = directory.identityFile
   }
 
-  /// Where the snapshot's bytes go as they come.
+  /// The file to which a snapshot is downloaded.
   package var downloadPath: String { member + "/incoming.snapshot" }
+  package var damagedPath: String { databasePath + ".damaged" }
   private var incomingPath: String { member + "/incoming.db" }
   private var readyPath: String { member + "/installed.db" }
   private var databasePath: String { member + "/db" }
 
-  /// Makes a tree of what was downloaded. Durable on return: the next start takes it.
-  package func prepare() throws(RecoveryError) {
+  /// See `Rescue`. A crash leaves the old database, none, or the placeholder.
+  package func beginRescue(_ options: DatabaseOptions) throws(RecoveryError) {
     unlink(incomingPath)
-    do throws(SnapshotError) {
-      _ = try Database.restore(
-        downloadPath, to: incomingPath, pageSize: nil, progress: nil, check: StoreJudge.entryCheck
-      ) { header in
-        var words = header.words
-        words[StoreWord.memberID] = store.memberID
-        return words
-      }
-    } catch {
-      throw .snapshot(error)
+    let database: Database
+    do { database = try Database.open(incomingPath, options) } catch { throw .database(error) }
+    do {
+      defer { database.close() }
+      try Rescue.mark(database, file)
     }
-    let applied = try SnapshotInstall.applied(incomingPath)
-    try MemberTable.rewrite(incomingPath) { table in
-      table.logBegin = applied
-      table.diskID = diskID
-    }
-    guard rename(incomingPath, readyPath) == 0 else {
+    try moveDatabaseAside()
+    guard rename(incomingPath, databasePath) == 0 else {
       throw .system(operation: "rename", path: incomingPath, code: errno)
     }
     try DataDirectory.syncDirectory(member)
-    unlink(downloadPath)
   }
 
-  /// At a start, before the tree is opened: puts a tree that is ready in its place. One that the log has overtaken goes.
+  /// Runs before the database is opened. Removes unfinished files, and completes a rescue that release 0.3.0 has prepared.
   package func finish() throws(RecoveryError) {
     for path in [downloadPath, incomingPath] { unlink(path) }
     guard access(readyPath, F_OK) == 0 else { return }
@@ -63,32 +47,25 @@ package struct SnapshotInstall: Sendable {
     try DataDirectory.syncDirectory(member)
   }
 
-  /// Of the tree that is there; 0 where it is gone, or damaged, and so to be replaced.
+  /// The applied index of the current database. 0 if it is missing or corrupt, and must therefore be replaced.
   private func currentApplied() throws(RecoveryError) -> UInt64 {
     guard access(databasePath, F_OK) == 0 else { return 0 }
     do throws(RecoveryError) { return try SnapshotInstall.applied(databasePath) } catch {
-      guard error.isOfTree else { throw error }
-      try setTreeAside()
+      guard error.isDatabaseFailure else { throw error }
+      try moveDatabaseAside()
       return 0
     }
   }
 
-  /// Keeps a damaged tree for whoever wants to look at it. What `prepare` made takes its place at the next start.
-  package func setTreeAside() throws(RecoveryError) {
-    let path = databasePath + ".damaged"
-    guard rename(databasePath, path) == 0 || errno == ENOENT else {
+  /// Keeps a corrupt database, because it may be the last copy of some data.
+  package func moveDatabaseAside() throws(RecoveryError) {
+    guard rename(databasePath, damagedPath) == 0 || errno == ENOENT else {
       throw .system(operation: "rename", path: databasePath, code: errno)
     }
     try DataDirectory.syncDirectory(member)
   }
 
   private static func applied(_ path: String) throws(RecoveryError) -> UInt64 {
-    var options = DatabaseOptions()
-    options.readOnly = true
-    options.create = false
-    let database: Database
-    do { database = try Database.open(path, options) } catch { throw .database(error) }
-    defer { database.close() }
-    return database.durableWords[StoreWord.appliedIndex]
+    try DataDirectory.durableWords(of: path)[StoreWord.appliedIndex]
   }
 }

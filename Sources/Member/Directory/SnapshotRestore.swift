@@ -1,8 +1,8 @@
-// A data directory of a snapshot file: whole and on disk before it gets its name.
+// Restores a snapshot file into a data directory, which is complete and durable before it gets its name.
 //
-// It becomes a cluster of its own, with new ids and a log that begins at its first entry: what the snapshot's cluster
-// has written since must never be taken for a continuation of this one. Data, history and revision are the snapshot's,
-// which may be one of etcd's.
+// The directory begins a new cluster, with its own IDs and a new log. Later writes of the snapshot's cluster must never
+// be mistaken for a continuation of that log. Keys, history and revision come from the snapshot, which may be in etcd's
+// format.
 import Glibc
 import NeedletailBackend
 import NeedletailBytes
@@ -10,28 +10,28 @@ import NeedletailMVCC
 import NeedletailSnapshot
 
 package struct RestoreOptions: Sendable {
-  /// The file's SHA-256 is not compared; that of an etcd snapshot need not be there.
+  /// Skips the check of the file's SHA-256. An etcd snapshot may then lack one.
   package var skipsHashCheck = false
-  /// So many revisions are passed over, and all before them are compacted. Whoever has seen later ones than the
-  /// snapshot has is told then, and never takes a new change for one that he knows.
-  package var revisionsPassed: UInt64 = 0
-  /// Where the log shall lie, if not in the data directory: a directory that does not exist, or is empty.
+  /// Bumps the revision by this amount, and marks all earlier revisions as compacted. A client that has seen revisions
+  /// newer than the snapshot then gets an error, and never mistakes a new change for one that it has seen.
+  package var revisionBump: UInt64 = 0
+  /// A separate directory for the WAL. It must be empty or not exist.
   package var log: String?
-  /// The member that it becomes, and with whom.
+  /// The restored member and its initial cluster.
   package var cluster = ClusterPlan()
 
   package init() {}
 
-  /// Where a store goes on from that was at `found`.
-  func revision(after found: UInt64) -> UInt64 { min(found.addingClamped(revisionsPassed), StoreCheck.numberMax) }
+  /// The restored revision of a snapshot whose revision is `found`.
+  func revision(after found: UInt64) -> UInt64 { min(found.addingClamped(revisionBump), StoreCheck.numberMax) }
 }
 
 package enum SnapshotRestore {
   /// Where a restore into an existing directory keeps its unfinished work.
   private static let stagingName = "member.restoring"
 
-  /// Makes the data directory `path`, which must not exist, or be empty. `progress` stops it by answering false.
-  /// Returns the revision that the store is at.
+  /// Creates the data directory `path`, which must be empty or not exist. `progress` returns false to cancel. Returns
+  /// the restored store's revision.
   package static func run(
     _ snapshot: String, to path: String, _ options: RestoreOptions = RestoreOptions(),
     progress: ((SnapshotProgress) -> Bool)? = nil
@@ -40,24 +40,28 @@ package enum SnapshotRestore {
     var options = options
     if let log = options.log, log.isEmpty || withoutTrailingSlashes(log) == target + "/member/wal" { options.log = nil }
     try requireEmpty(path, log: options.log)
+    let owner = DirectoryOwner(of: target)
     if let log = options.log {
       try requireEmpty(log, log: nil)
       // This also creates the data directory if the log is inside it.
-      try DataDirectory.makeDirectory(withoutTrailingSlashes(log))
+      try DirectoryOwner.makeDirectory(withoutTrailingSlashes(log), for: owner ?? DirectoryOwner(of: log))
     }
     func fill(_ directory: String) throws(RecoveryError) -> UInt64 {
-      try SnapshotRestore.fill(directory, snapshot, options, progress)
+      let revision = try SnapshotRestore.fill(directory, snapshot, options, progress)
+      try owner?.take(tree: directory)
+      return revision
     }
     guard access(target, F_OK) == 0 else {
       let parent = DataDirectory.parent(of: target)
-      if parent != "." { try DataDirectory.makeDirectory(parent) }
+      if parent != "." { try DirectoryOwner.makeDirectory(parent, for: owner) }
       return try stage(in: "\(target).restoring-\(getpid())", moving: "", to: target, fill)
     }
-    // A mount point or a symbolic link cannot be replaced, and its parent may be read-only or on another file system.
+    // Stage inside the existing directory. It may be a mount point or a symbolic link, which cannot be replaced, and
+    // its parent may be read-only or on another file system.
     let lock = try DataDirectory.takeLock(target, O_RDONLY | O_DIRECTORY, of: path)
     defer { close(lock) }
     let staging = target + "/" + stagingName
-    // The lock proves that this is left from a restore that was killed.
+    // The lock proves that an existing staging directory was left by a killed restore.
     remove(staging)
     return try stage(in: staging, moving: "/member", to: target, fill)
   }
@@ -87,16 +91,16 @@ package enum SnapshotRestore {
       guard mkdir(path, 0o700) == 0 else { throw .system(operation: "create directory", path: path, code: errno) }
     }
     if let log = options.log { try DataDirectory.place(log: member + "/wal", in: log) }
-    // Its log is the first start's to make.
+    // The first start creates the WAL.
     let file = IdentityFile(options.cluster.identity, parts: .tree)
     try file.save(member)
     let revision =
       EtcdSnapshot.isOne(snapshot)
       ? try fillFromEtcd(member + "/db", snapshot, file.store, options, progress)
       : try fill(member + "/db", snapshot, file.store, options, progress)
-    // Whoever was a member of the snapshot's cluster is none of this one.
+    // The members of the snapshot's cluster do not belong to the new one.
     try MemberTable.rewrite(member + "/db") { table in
-      table = MemberTable(founding: options.cluster, file.store, diskID: file.diskID)
+      table = MemberTable(bootstrapping: options.cluster, file.store, diskID: file.diskID)
     }
     for path in [member + "/wal", member, directory] { try DataDirectory.syncDirectory(path) }
     return revision
@@ -115,7 +119,7 @@ package enum SnapshotRestore {
       let words = words(found, identity, options)
       _ = try Database.restore(
         snapshot, to: database, pageSize: nil, checksDigest: !options.skipsHashCheck, progress: progress,
-        check: StoreJudge.entryCheck
+        check: StoreValidator.entryCheck
       ) { _ in words }
       return words[StoreWord.revision]
     } catch {
@@ -137,15 +141,15 @@ package enum SnapshotRestore {
     return work.revision
   }
 
-  /// The snapshot's words, but for whose they are and where the log stands.
+  /// The snapshot's user words, with the new IDs and without an applied entry.
   private static func words(_ found: [UInt64], _ identity: StoreIdentity, _ options: RestoreOptions) -> [UInt64] {
     var words = found
     words[StoreWord.clusterID] = identity.clusterID
     words[StoreWord.memberID] = identity.memberID
     words[StoreWord.appliedIndex] = 0
     words[StoreWord.appliedTerm] = 0
-    if options.revisionsPassed > 0 {
-      // What cannot be read any more, the first start removes.
+    if options.revisionBump > 0 {
+      // The first start removes the compacted rows.
       words[StoreWord.revision] = options.revision(after: words[StoreWord.revision])
       words[StoreWord.compactedRevision] = words[StoreWord.revision]
     }
@@ -175,13 +179,8 @@ package enum SnapshotRestore {
     }
   }
 
-  private static func isSameFile(_ first: String, _ second: String) -> Bool {
-    var (a, b) = (stat(), stat())
-    return stat(first, &a) == 0 && stat(second, &b) == 0 && a.st_dev == b.st_dev && a.st_ino == b.st_ino
-  }
-
   /// Skips "." and "..".
-  private static func nextName(in directory: OpaquePointer) -> String? {
+  static func nextName(in directory: OpaquePointer) -> String? {
     while let entry = readdir(directory) {
       let name = withUnsafeBytes(of: &entry.pointee.d_name) { String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self) }
       if name != ".", name != ".." { return name }
@@ -189,7 +188,8 @@ package enum SnapshotRestore {
     return nil
   }
 
-  /// Removes what `fill` may have made. Follows no symbolic link, because that could lead to a member's data.
+  /// Removes the files that `fill` may have created. Follows no symbolic link, because that could lead to a member's
+  /// data.
   private static func remove(_ staging: String) {
     let member = staging + "/member"
     func isDirectory(_ path: String) -> Bool {

@@ -1,11 +1,10 @@
-// What a snapshot's header says of the server's store, from the user words that it carries; and whether a server can
-// have written what is in it.
+// Describes the store in a snapshot from the user words in its header, and validates the snapshot's content.
 import NeedletailBackend
 import NeedletailMVCC
 import NeedletailSnapshot
 
 package enum StoreFields {
-  /// All zero where the words are not those of a store.
+  /// All fields are zero if the words do not belong to a server's store.
   package static func describe(_ words: [UInt64]) -> StoreInformation {
     var store = StoreInformation()
     guard words.count > StoreWord.format, words[StoreWord.format] != 0 else { return store }
@@ -19,29 +18,29 @@ package enum StoreFields {
   }
 }
 
-package enum StoreJudge {
-  /// Why the database file is none that a server wrote, beyond what the engine checks; nil where it is sound, or no
+package enum StoreValidator {
+  /// Checks the store's content, beyond the engine's own checks. Nil if it is intact, or if the database is not a
   /// server's.
   package static func problem(of database: Database) -> String? { database.storeProblem().map(text) }
 
-  /// Reads a snapshot to its end, and judges all that is in it.
+  /// Reads a snapshot to its end, and validates all its content.
   package static func verify(_ reader: SnapshotReader) throws(SnapshotError) {
     let check = try entryCheck(reader.header)
     while try reader.next(check) {}
   }
 
-  /// Judges the header, and gives what judges the entries.
+  /// Validates the header, and returns a function that validates the entries.
   package static func entryCheck(_ header: SnapshotHeader) throws(SnapshotError) -> SnapshotEntryCheck {
     guard header.words[StoreWord.format] != 0 else { return { (_, _, _) throws(SnapshotError) in } }
     let check: StoreCheck
-    do { check = try StoreCheck(words: header.words) } catch { throw refusal(error) }
+    do { check = try StoreCheck(words: header.words) } catch { throw rejection(error) }
     let names = header.trees.map(\.name)
     return { (tree, key, value) throws(SnapshotError) in
-      do throws(MVCCError) { try check.check(tree: names[tree], key, value) } catch { throw refusal(error) }
+      do throws(MVCCError) { try check.check(tree: names[tree], key, value) } catch { throw rejection(error) }
     }
   }
 
-  private static func refusal(_ error: MVCCError) -> SnapshotError {
+  private static func rejection(_ error: MVCCError) -> SnapshotError {
     .library("the snapshot's checksums match, but its content is invalid: \(text(error)); take another one")
   }
 

@@ -26,7 +26,7 @@ package final class EtcdExport {
   /// Returns false to cancel the export.
   package typealias Progress = (Stage, SnapshotProgress) -> Bool
 
-  /// Bytes between two reports of progress.
+  /// The number of bytes between progress reports.
   private static let stepSize = 1 << 20
 
   private let reader: SnapshotReader
@@ -103,7 +103,7 @@ package final class EtcdExport {
 
   /// Writes the leases, which are already in etcd's order, and collects the users and the versions.
   private func readSnapshot() throws -> RevisionSorter {
-    let check = try StoreJudge.entryCheck(reader.header)
+    let check = try StoreValidator.entryCheck(reader.header)
     let trees = reader.header.trees.map(\.name)
     let sorter = RevisionSorter(try ExportFile(for: output.destination))
     try writer.begin(bucket: "lease")
@@ -131,7 +131,9 @@ package final class EtcdExport {
     case .deletion(let key, let revision):
       try sorter.add(revision, isDeletion: true, keyField(key), UnsafeRawBufferPointer(start: nil, count: 0))
     case .lease(let id, let lease):
-      let fields = [id, lease.ttl, lease.remaining]
+      // Omit the remaining TTL. Without lease checkpoints, etcd never clears it, and would renew the lease only to that
+      // time.
+      let fields = [id, lease.ttl]
       let message = ProtoWriter.bytes(fields.reduce(0) { $0 + ProtoWriter.size(field: $1) }) { message in
         for (index, field) in fields.enumerated() { message.field(index + 1, field) }
       }
@@ -153,7 +155,8 @@ package final class EtcdExport {
       unreportedBytes += value.count
       try report(.writing, done)
     }
-    // etcdutl takes the revision from the last row. Its own --bump-revision also adds a row without a key.
+    // etcdutl takes the revision from the last row, so add a row without a key at the current revision. etcdutl's
+    // --bump-revision does the same.
     if last.main < summary.revision {
       try writer.add(EtcdRevision.name(Revision(main: summary.revision, sub: 0)), [])
     }

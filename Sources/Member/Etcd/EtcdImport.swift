@@ -1,5 +1,5 @@
-// The store that an etcd snapshot holds, as a database of a server: keys with their revisions, versions and leases, and
-// their history as far as the file has it, users and roles. Members and alarms stay behind.
+// Converts an etcd snapshot to a server's database. It imports keys with their revisions, versions, leases and retained
+// history, and users and roles. Members and alarms are not imported.
 import Glibc
 import NeedletailBackend
 import NeedletailBolt
@@ -7,7 +7,7 @@ import NeedletailMVCC
 import NeedletailMessages
 import NeedletailSnapshot
 
-/// Used by one thread, once. Memory: one batch, whatever the file's size.
+/// Used by one thread, once. It holds one batch in memory, whatever the file's size.
 final class EtcdImport {
   private static let batchBytes = 4 << 20
   private static let batchRows = 16384
@@ -17,11 +17,11 @@ final class EtcdImport {
   private let database: Database
   private let writer: StoreWriter
   private let progress: ((SnapshotProgress) -> Bool)?
-  /// The newest revision of the file.
+  /// The newest revision in the file.
   private(set) var revision = Store.firstRevision
   private var hasLeasedKeys = false
 
-  /// Makes the database `path`. Whoever calls removes it after an error.
+  /// Creates the database at `path`. The caller removes it after an error.
   init(
     _ snapshot: EtcdSnapshot, to path: String, _ identity: StoreIdentity, _ progress: ((SnapshotProgress) -> Bool)?
   ) throws(RecoveryError) {
@@ -43,15 +43,15 @@ final class EtcdImport {
   func run(_ options: RestoreOptions) throws(RecoveryError) {
     let compacted = try compactedRevision()
     revision = max(revision, compacted)
-    try write { (batch) throws in self.writer.adoptHistory(batch, from: compacted) }
+    try write { (batch) throws in self.writer.beginImport(batch, from: compacted) }
     try addLeases()
     try addRows()
     if hasLeasedKeys { try attachKeys() }
     try addUsers()
     revision = options.revision(after: revision)
     try write { (batch) throws in
-      let isNew = options.revisionsPassed > 0
-      self.writer.finishAdoption(batch, at: self.revision, compacted: isNew ? self.revision : compacted)
+      let isNew = options.revisionBump > 0
+      self.writer.finishImport(batch, at: self.revision, compacted: isNew ? self.revision : compacted)
     }
     do {
       try database.checkpoint()
@@ -59,7 +59,7 @@ final class EtcdImport {
     } catch { throw EtcdImport.error(error) }
   }
 
-  /// A compaction that has begun counts: etcd goes on with it when it starts.
+  /// The revision of the last compaction. A scheduled compaction counts, because etcd resumes it at startup.
   private func compactedRevision() throws(RecoveryError) -> UInt64 {
     var compacted: UInt64 = 0
     do throws(SnapshotError) {
@@ -99,7 +99,7 @@ final class EtcdImport {
       let at = try EtcdRevision(item.key, self.snapshot.path)
       guard at.main <= StoreCheck.numberMax else { throw MVCCError.corrupt("revision \(at.main) is out of range") }
       self.revision = max(self.revision, at.main)
-      // A restore that raised the revision left a row without a key.
+      // A restore with --bump-revision leaves a row without a key.
       guard !item.value.isEmpty else { return }
       let (key, pair) = try EtcdImport.pair(item.value)
       if pair.lease != 0 { self.hasLeasedKeys = true }
@@ -139,11 +139,11 @@ final class EtcdImport {
   private func attachKeys() throws(RecoveryError) {
     var last: [UInt8]?
     repeat {
-      try write { (batch) throws in last = try self.writer.attachAdopted(batch, after: last) }
+      try write { (batch) throws in last = try self.writer.attachImportedKeys(batch, after: last) }
     } while last != nil
   }
 
-  /// Gives each pair of a bucket to `body`, many to a batch.
+  /// Calls `body` with each key-value pair of a bucket, many pairs per write batch.
   private func addAll(of bucket: String, _ body: (WriteBatch, BoltItem) throws -> Void) throws(RecoveryError) {
     var rows: BoltCursor
     do throws(SnapshotError) {

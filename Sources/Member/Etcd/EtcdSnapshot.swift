@@ -1,5 +1,4 @@
-// A snapshot file of etcd 3.4 to 3.6, or a copy of its database: bbolt pages, and behind them mostly the SHA-256 of all
-// of them.
+// Reads a snapshot file of etcd 3.4 to 3.6, or a copy of its database: bbolt pages, usually followed by their SHA-256.
 //
 //   bucket  name                                              value
 //   key     revision i64, "_", sub i64, and "t" where deleted  mvccpb.KeyValue
@@ -22,7 +21,7 @@ package struct EtcdSnapshot {
   let file: BoltFile
   private let buckets: [BoltBucket]
 
-  /// Whether the file is bbolt's, sound or not.
+  /// Whether the file is in bbolt's format, even if it is corrupt.
   package static func isOne(_ path: String) -> Bool {
     do throws(BoltError) { _ = try BoltFile(path) } catch {
       guard case .damaged = error else { return false }
@@ -45,8 +44,8 @@ package struct EtcdSnapshot {
       && isOne(path)
   }
 
-  /// `etcdctl snapshot save` puts a digest behind the pages. A copy of etcd's database has none, and may be one of a
-  /// moment when it was written to.
+  /// `etcdctl snapshot save` appends a digest to the pages. A copy of etcd's database has none, and may have been taken
+  /// during a write.
   package static func checkDigest(_ path: String) throws(SnapshotError) {
     var status = stat()
     guard stat(path, &status) == 0 else { throw .io(operation: "read", path: path, errno: errno) }
@@ -67,7 +66,7 @@ package struct EtcdSnapshot {
     }
   }
 
-  /// Gives all pairs of a bucket to `body`, in order; a bucket that isn't there has none.
+  /// Calls `body` with each key-value pair of a bucket, in order. A missing bucket counts as empty.
   func forEach(
     _ bucket: String, _ body: (UnsafeRawBufferPointer, UnsafeRawBufferPointer) throws(SnapshotError) -> Void
   ) throws(SnapshotError) {
@@ -86,17 +85,17 @@ package struct EtcdSnapshot {
   }
 }
 
-// What `etcdctl snapshot status` says of it.
+// The values that `etcdctl snapshot status` prints.
 extension EtcdSnapshot {
   package struct Status {
     package var hash: UInt32 = 0
     package var revision: UInt64 = 0
-    /// Of all buckets.
+    /// The total of all buckets.
     package var entries: UInt64 = 0
     package var size: UInt64 = 0
   }
 
-  /// Reads all of it.
+  /// Reads the whole file.
   package func status() throws(SnapshotError) -> Status {
     var status = Status(size: file.size)
     func add(_ bytes: UnsafeRawBufferPointer) {
@@ -116,7 +115,7 @@ extension EtcdSnapshot {
   }
 }
 
-/// The name of a row in `key`.
+/// The key of a row in the bucket `key`.
 struct EtcdRevision {
   let main: UInt64
   let sub: UInt64

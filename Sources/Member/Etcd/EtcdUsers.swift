@@ -1,10 +1,10 @@
-// Users and roles of an etcd snapshot, as our store has them.
+// Converts the users and roles of an etcd snapshot.
 import NeedletailMVCC
 import NeedletailMessages
 import NeedletailSnapshot
 
 extension UserTable {
-  /// Nobody where the snapshot has none. Passwords are bcrypt's in both, and go on being good.
+  /// The table is empty if the snapshot has no users or roles. Both systems use bcrypt, so passwords stay valid.
   init(_ snapshot: EtcdSnapshot) throws(SnapshotError) {
     try snapshot.forEach("auth") { (name, value) throws(SnapshotError) in
       if name.elementsEqual("authEnabled".utf8) { isEnabled = value.elementsEqual([1]) }
@@ -62,7 +62,7 @@ extension UserTable {
       }
       let bytes = try reader.bytes(tag)
       let permission = try Permission(bytes)
-      // Of another kind, or for no key, it lets nobody do anything.
+      // A permission of an unknown type, or for an empty range, grants nothing.
       if try hasKnownKind(permission: bytes), isRange(permission.key, permission.rangeEnd) {
         role.permissions.append(permission)
       }

@@ -17,7 +17,7 @@ final class RevisionSorter {
 
   private static let headerSize = MemoryLayout<Header>.size
   private static let writeSize = 1 << 20
-  /// The bound of the unsorted rows in memory, and later of all read buffers together.
+  /// The memory limit for unsorted rows, and later for all read buffers together.
   private static let memory = 32 << 20
 
   private let file: ExportFile

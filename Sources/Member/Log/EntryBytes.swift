@@ -1,10 +1,10 @@
-// Raft's entries as the log and the state machine have them: plain bytes, in which a change of the membership is a command
-// among others.
+// Converts between Raft's entries and the bytes that the WAL and the state machine use. In those bytes, a membership
+// change is an ordinary command.
 import NeedletailMessages
 import NeedletailRaft
 
 extension Entry {
-  /// What stands in the log.
+  /// Decodes an entry from its bytes in the WAL.
   package init(term: UInt64, index: UInt64, bytes: UnsafeRawBufferPointer) {
     let kind = Entry.kind(of: bytes)
     let data = kind == .normal ? bytes : UnsafeRawBufferPointer(rebasing: bytes[Command.headSize...])
@@ -20,7 +20,7 @@ extension Entry {
     }
   }
 
-  /// What is to stand there. The bytes are valid during the call.
+  /// Calls `body` with the entry's bytes for the WAL. They are valid only during the call.
   package func withBytes<R, E: Error>(_ body: (UnsafeRawBufferPointer) throws(E) -> R) throws(E) -> R {
     let tag: CommandTag
     switch kind {
@@ -35,8 +35,8 @@ extension Entry {
     return try result.get()
   }
 
-  /// Who proposed it; nil where that is not said.
-  package var name: ProposalName? {
+  /// The proposal ID, or nil if the entry has none.
+  package var name: ProposalID? {
     guard isConfigChange else { return data.withUnsafeBytes { Command.name(of: $0) } }
     guard let change = try? ConfigChange.decode(self) else { return nil }
     return MemberChange(change)?.name

@@ -1,19 +1,19 @@
-// The end of the log in memory, which Raft reads: what is not applied yet, and what followers may still ask for. The
-// write-ahead log has it too, durable; whoever drives Raft puts entries there first.
+// The in-memory tail of the log, which Raft reads: unapplied entries, and those that followers may still need. Raft's
+// driver appends each entry to the WAL first.
 import NeedletailRaft
 
 package final class EntryLog: LogStorage {
   /// The entry before the first.
   @exclusivity(unchecked) package private(set) var base: EntryID
-  /// Entries from `start` on; what lies before is forgotten, and goes when it is half of all.
+  /// Entries before `start` are compacted. Their slots are removed once they exceed half of the array.
   @exclusivity(unchecked) private var entries: [Entry] = []
   @exclusivity(unchecked) private var start = 0
   @exclusivity(unchecked) package private(set) var byteCount = 0
 
   @exclusivity(unchecked) package var hardState = NeedletailRaft.HardState()
-  /// As of what was applied when the process began.
+  /// The applied membership as of startup or the last snapshot install.
   @exclusivity(unchecked) package var members = ConfigState()
-  /// What a follower is told whose entries are gone.
+  /// Creates the snapshot offer for a follower whose entries are compacted.
   @exclusivity(unchecked) package var makeSnapshot: (() throws(StorageError) -> NeedletailRaft.Snapshot)?
 
   package init(after base: EntryID = EntryID(term: 0, index: 0)) { self.base = base }
@@ -46,7 +46,7 @@ package final class EntryLog: LogStorage {
 
   // MARK: Writing
 
-  /// Takes the place of all from its index on. The caller sees to it that there is no gap.
+  /// Overwrites all entries at or after the entry's index. The caller must not leave a gap.
   package func append(_ entry: Entry) {
     precondition(entry.index > base.index && entry.index <= lastIndex + 1, "an entry behind a gap")
     while entry.index <= lastIndex, let last = entries.popLast() { byteCount -= last.data.count }
@@ -54,7 +54,7 @@ package final class EntryLog: LogStorage {
     byteCount += entry.data.count
   }
 
-  /// Forgets entries up to and including `index`, which must be there.
+  /// Drops the entries up to and including `index`. Does nothing if that entry is not in memory.
   package func compact(to index: UInt64) {
     guard index > base.index, index <= lastIndex else { return }
     let next = place(of: index) + 1
@@ -69,10 +69,10 @@ package final class EntryLog: LogStorage {
     start = 0
   }
 
-  /// The term of the entry before the first, where it was not known.
+  /// Sets the term of `base`, which was unknown.
   func setBase(term: UInt64) { base.term = term }
 
-  /// Begins anew behind `mark`.
+  /// Drops all entries, and continues the log after `mark`.
   package func restart(after mark: EntryID) {
     base = mark
     entries = []

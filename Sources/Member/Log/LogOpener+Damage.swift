@@ -1,22 +1,23 @@
-// A damaged log in a cluster, where others have the same entries. It is given up, and a new one begins behind the tree.
+// Recovery from a corrupt WAL in a cluster, where other members have the same entries. The WAL is discarded, and a new
+// one begins after the database's applied entry. The member keeps three guarantees of the old WAL:
 //
-// Three things were promised by the old one. Its votes: the member goes on in a term later than any that it knew, which the term file
-// has. What it acknowledged to the leader: that later term ends the leader's, and the next one asks anew. And commits that rest on its
-// entries: it votes for no log that is shorter (`RaftOptions.promised`).
+// - Votes: it resumes in a term later than any that it knew, which the term file records.
+// - Acknowledgements: that later term deposes the leader, and the next leader probes the log again.
+// - Commits that depend on its entries: it votes for no shorter log (`RaftOptions.promised`).
 import NeedletailRaft
 import NeedletailWAL
 
 extension RecoveryError {
-  /// The log is gone or damaged.
-  package var isOfLog: Bool {
+  /// Whether the WAL is missing or corrupt.
+  package var isLogFailure: Bool {
     switch self {
     case .log(.corrupt), .log(.missingSegment): true
-    default: isOfLogsEnd
+    default: isLogTailLost
     }
   }
 
-  /// Its end is gone, and all that there is of it could be read.
-  package var isOfLogsEnd: Bool {
+  /// Whether the WAL has lost its tail, and the rest is readable.
+  package var isLogTailLost: Bool {
     switch self {
     case .logLost, .logEndsEarly, .log(.endMissing): true
     default: false
@@ -25,13 +26,14 @@ extension RecoveryError {
 }
 
 extension LogOpener {
-  /// `error`: why it can't be opened. The tree is durable. False, and nothing has changed, where the member's term is not known.
+  /// Discards a WAL that failed to open with `error`. The database must be durable. Returns false and changes nothing
+  /// if the member's term is unknown.
   package func giveUp(for error: RecoveryError) throws(RecoveryError) -> Bool {
-    guard try keepPromises(despite: error) else { return false }
+    guard try recordLostLog(despite: error) else { return false }
     do throws(WALError) {
       let device = try device()
       defer { device.shutdown() }
-      try WAL.putAside(on: device)
+      try WAL.setAside(on: device)
     } catch {
       throw .log(error)
     }
@@ -52,17 +54,18 @@ extension LogOpener {
       throw .log(error)
     }
     // In a cluster, the truncated entries were acknowledged to other members.
-    _ = try keepPromises(despite: error)
+    _ = try recordLostLog(despite: error)
   }
 
-  /// Has the term file say what the log promised, before anything of the log goes. False where there is none.
-  private func keepPromises(despite error: RecoveryError) throws(RecoveryError) -> Bool {
+  /// Records the WAL's term and last entry in the term file, before any of the WAL is removed. Returns false if there
+  /// is no term file.
+  private func recordLostLog(despite error: RecoveryError) throws(RecoveryError) -> Bool {
     do throws(WALError) {
       let device = try device()
       defer { device.shutdown() }
       var file = try TermFile(device)
       guard file.exists else { return false }
-      // Where its end is not known, only an entry of a later term is surely beyond it.
+      // If the log's end is unknown, only an entry of a later term is certain to be beyond it.
       var end = EntryID(term: file.term, index: .max)
       if case .log(.corrupt(let damage)) = error, let seen = damage.end, seen.index > 0 { end = EntryID(seen) }
       file.promised = LogMark(max(end, file.promised.map(EntryID.init) ?? end))

@@ -1,4 +1,4 @@
-// Opening what a run left behind: the tree stands at its last durable checkpoint, the log holds everything since.
+// Opens the WAL at startup. The database is at its last durable checkpoint, and the WAL holds all later entries.
 import NeedletailBackend
 import NeedletailMVCC
 import NeedletailRaft
@@ -6,20 +6,22 @@ import NeedletailWAL
 
 package typealias LogDeviceMaker = @Sendable () throws(WALError) -> any LogDevice
 
-/// How the log of one data directory is opened.
+/// Opens the WAL of one data directory.
 package struct LogOpener: Sendable {
   package var directory: String
   package var options: WALOptions
-  /// Another disk beneath the log, in tests.
+  /// Substitutes the WAL's device, for tests.
   package var makeDevice: LogDeviceMaker?
 
-  /// What the tree holds.
+  /// The state of the database.
   package struct Tree {
     package var applied: LogMark
     /// See `MemberTable.logBegin`.
     package var logBegin: UInt64
-    /// Entries that are kept for followers although the tree has them.
+    /// The number of applied entries that are kept for followers.
     package var catchUp: UInt64
+    /// The database is lost. `applied` is then the start of the log, and no entry is handed out.
+    var isLost = false
 
     package init(applied: LogMark, logBegin: UInt64 = 0, catchUp: UInt64 = 0) {
       self.applied = applied
@@ -31,12 +33,15 @@ package struct LogOpener: Sendable {
   package struct Opened {
     package var log: WAL
     package var entries: EntryLog
-    /// The last entry that was given to `take`, or is in the tree.
+    /// The last entry that was passed to `take` or is in the database.
     package var handed: UInt64
     package var report: RecoveryReport
     package var termFile: TermFile
+    /// Set only if the database is lost: the last entry that the log knows to be committed.
+    var rescuedCommit: UInt64?
 
-    /// Without a term file, a log that has lost its newest segment looks complete. On a full disk the next start creates it.
+    /// Creates the term file if it is missing. Without it, a log that has lost its newest segment looks complete. On a
+    /// full disk, the creation is left to the next start.
     package mutating func createTermFile() throws(RecoveryError) {
       guard !termFile.exists else { return }
       do { try termFile.write(to: log.device) } catch .noSpace {} catch { throw .log(error) }
@@ -49,9 +54,9 @@ package struct LogOpener: Sendable {
     self.makeDevice = makeDevice
   }
 
-  /// Opens the log and gives `take` the entries beyond the tree's that are committed, in order and without a gap. `take` owns
-  /// them. Of a member that decides alone these are all; `isAlone` is asked again after each change of the membership. A log
-  /// that cannot be the continuation of the tree is refused: acknowledged writes would be missing.
+  /// Opens the WAL and passes the committed entries that the database lacks to `take`, in order and without gaps.
+  /// `take` owns them. For a sole voter, all entries count as committed, and `isAlone` is called again after each
+  /// membership change. Throws if the WAL cannot continue the database, because acknowledged writes would be missing.
   package func open(
     _ tree: Tree, isAlone: () throws(RecoveryError) -> Bool,
     take: (UnsafeMutablePointer<Proposal>) throws(RecoveryError) -> Void
@@ -59,7 +64,7 @@ package struct LogOpener: Sendable {
     var options = options
     options.appliedIndex = tree.applied.index - min(tree.applied.index, tree.catchUp)
     var replay = LogReplay(tree)
-    var refusal: RecoveryError?
+    var rejection: RecoveryError?
     let log: WAL
     let termFile: TermFile
     do throws(WALError) {
@@ -69,17 +74,18 @@ package struct LogOpener: Sendable {
       if termFile.promised != nil { options.mustExist = false }
       log = try WAL.open(device: device, options: options) { record in
         do throws(RecoveryError) { try replay.read(record, take) } catch {
-          refusal = error
+          rejection = error
           throw error
         }
       }
     } catch {
       if error == .missing { throw .logLost(path: directory) }
-      throw refusal ?? .log(error)
+      throw rejection ?? .log(error)
     }
     do throws(RecoveryError) {
-      // It is written with the first group, which the log's own thread begins: nothing behind it is durable before it.
-      if try replay.mustBegin(log.recovery, wasGivenUp: termFile.promised != nil) {
+      // The marker goes with the first group, which the WAL's owning thread submits. No later record is durable before
+      // it.
+      if try replay.mustBegin(log.recovery, wasDiscarded: termFile.promised != nil) {
         do throws(WALError) { try log.append(snapshot: tree.applied) } catch { throw .log(error) }
       }
       while replay.hasMore, try isAlone() || mutant(.uncommittedTailApplied) { try replay.handToNextChange(take) }
@@ -89,18 +95,33 @@ package struct LogOpener: Sendable {
       log.close()
       throw error
     }
-    return Opened(log: log, entries: replay.entries, handed: replay.handed, report: log.recovery, termFile: termFile)
+    return Opened(
+      log: log, entries: replay.entries, handed: replay.handed, report: log.recovery, termFile: termFile,
+      rescuedCommit: tree.isLost ? min(replay.committed, replay.entries.lastIndex) : nil)
   }
 
-  /// The least applied index of a tree that this log can continue. 0 if the log cannot be read: it is then discarded.
-  package func firstContinuedIndex() -> UInt64 {
-    guard let device = makeDevice == nil ? ReadOnlyLogDevice(directory) : try? device(),
-      let report = try? WAL.inspect(device: device, options: options, visit: { _ in })
-    else { return 0 }
-    return max(report.floor.index, report.snapshot?.index ?? 0)
+  /// The lowest applied index of a database that this log can continue.
+  package func firstContinuedIndex() throws(RecoveryError) -> UInt64 {
+    do throws(WALError) {
+      let report = try WAL.inspect(device: try readOnlyDevice(), options: options) { _ in }
+      return max(report.floor.index, report.snapshot?.index ?? 0)
+    } catch .missing {
+      // `open` decides whether a missing WAL is an error.
+      return 0
+    } catch {
+      throw .log(error)
+    }
   }
 
-  /// The term file is written first. No vote has left in a term that the log does not have.
+  /// False if the term file cannot be read.
+  var hasHadPeers: Bool { (try? TermFile(try readOnlyDevice()))?.hasHadPeers == true }
+
+  private func readOnlyDevice() throws(WALError) -> any LogDevice {
+    makeDevice == nil ? ReadOnlyLogDevice(directory) : try device()
+  }
+
+  /// Raises the WAL's term to that of the term file, which is written first. No vote was sent in a term that the WAL
+  /// lacks.
   private func raiseTerm(to term: UInt64, _ log: WAL, _ entries: EntryLog) throws(RecoveryError) {
     guard term > entries.hardState.term else { return }
     (entries.hardState.term, entries.hardState.vote) = (term, Node.none)

@@ -1,5 +1,5 @@
-// The records of a log as it is opened: which entries are committed, which may yet be replaced, and whether the log goes on
-// where the tree ends.
+// Processes the WAL's records at startup. It determines which entries are committed, which may still be overwritten,
+// and whether the WAL continues the database.
 import NeedletailMVCC
 import NeedletailRaft
 import NeedletailWAL
@@ -7,9 +7,9 @@ import NeedletailWAL
 struct LogReplay {
   private let tree: LogOpener.Tree
   let entries = EntryLog()
-  /// The last entry that was given away, or is in the tree.
+  /// The last entry that was handed out or is in the database.
   private(set) var handed: UInt64
-  private var committed: UInt64
+  private(set) var committed: UInt64
   private var state: NeedletailWAL.HardState?
   private var hasBegun = false
   private var marker = LogMark()
@@ -21,7 +21,7 @@ struct LogReplay {
     entries.restart(after: EntryID(term: tree.applied.term, index: tree.applied.index))
   }
 
-  var hasMore: Bool { handed < entries.lastIndex }
+  var hasMore: Bool { !tree.isLost && handed < entries.lastIndex }
 
   mutating func read(
     _ record: RecoveredRecord, _ take: (UnsafeMutablePointer<Proposal>) throws(RecoveryError) -> Void
@@ -29,7 +29,7 @@ struct LogReplay {
     switch record {
     case .entry(let index, let term, let payload):
       try add(index, term, payload)
-      // Releases before the first cluster kept no state of votes: what a lone server has written is committed.
+      // Releases without clustering wrote no hard state. Every entry of such a single member is committed.
       if state == nil { committed = max(committed, index) }
     case .hardState(let new):
       state = new
@@ -45,7 +45,7 @@ struct LogReplay {
   ) throws(RecoveryError) {
     let applied = tree.applied.index
     guard term <= StoreCheck.numberMax else { throw .badEntry(index: index, why: "term \(term) is out of range") }
-    // Nobody will ask for it.
+    // The entry is applied, and too old to be kept for followers.
     if index <= applied, index + tree.catchUp <= applied {
       hasBegun = true
       return entries.restart(after: EntryID(term: term, index: index))
@@ -64,8 +64,8 @@ struct LogReplay {
     entries.append(Entry(term: term, index: index, bytes: payload))
   }
 
-  /// Where the tree came from elsewhere, the log goes on behind that. Every segment repeats it: then it says nothing of the
-  /// entries that were read before.
+  /// Handles a snapshot marker: the log continues after a database that was installed. Every segment repeats the
+  /// marker, and a repetition does not invalidate the entries that were already read.
   private mutating func restart(after mark: LogMark) throws(RecoveryError) {
     let term = try? entries.term(at: mark.index)
     guard mark.index <= tree.applied.index || term == mark.term else {
@@ -78,11 +78,11 @@ struct LogReplay {
     hasBegun = true
   }
 
-  /// Gives away what is committed.
+  /// Hands out the committed entries.
   private mutating func hand(
     _ take: (UnsafeMutablePointer<Proposal>) throws(RecoveryError) -> Void
   ) throws(RecoveryError) {
-    while handed < min(committed, entries.lastIndex) {
+    while !tree.isLost, handed < min(committed, entries.lastIndex) {
       guard let entry = try? entries.entries(handed + 1..<handed + 2, encodedSizeMax: .max).first else { return }
       let proposal = entry.withBytes { Proposal.make(index: entry.index, term: entry.term, $0) }
       guard let proposal else {
@@ -94,7 +94,7 @@ struct LogReplay {
     }
   }
 
-  /// All up to the next change of the membership: a member that decides alone commits whatever its log has.
+  /// Hands out the entries up to and including the next membership change. A sole voter commits every entry in its log.
   mutating func handToNextChange(
     _ take: (UnsafeMutablePointer<Proposal>) throws(RecoveryError) -> Void
   ) throws(RecoveryError) {
@@ -103,11 +103,11 @@ struct LogReplay {
     try hand(take)
   }
 
-  /// Whether the log is to begin anew behind the tree, which came from elsewhere or has outlived a log. Throws where it is no
-  /// continuation of the tree otherwise.
-  mutating func mustBegin(_ report: RecoveryReport, wasGivenUp: Bool) throws(RecoveryError) -> Bool {
+  /// Whether the log must restart after the database's applied entry, because the database was installed or the old WAL
+  /// was discarded. Throws if the log fails to continue the database for any other reason.
+  mutating func mustBegin(_ report: RecoveryReport, wasDiscarded: Bool) throws(RecoveryError) -> Bool {
     let applied = tree.applied
-    // The entry itself may lie in a segment that was not read.
+    // The applied entry may be in a segment that was not read.
     if report.floor.index == applied.index, report.floor.term != 0, entries.base.index == applied.index,
       entries.base.term == 0 || !hasBegun
     {
@@ -116,8 +116,8 @@ struct LogReplay {
     let term = try? entries.term(at: applied.index)
     let isContinued = report.last.index >= applied.index && (!report.created || applied.index == 0)
     if isContinued, term == nil || term == 0 || term == applied.term || applied.term == 0 { return false }
-    guard tree.logBegin == applied.index || wasGivenUp, applied.index > 0 else {
-      // The tree's entries were durable in the log before they were applied: a log that ends before them lost its tail.
+    guard tree.logBegin == applied.index || wasDiscarded, applied.index > 0 else {
+      // Applied entries were durable in the WAL first, so a WAL that ends before them has lost its tail.
       guard isContinued else { throw .logEndsEarly(applied: applied.index, last: report.last.index) }
       throw .badEntry(
         index: applied.index, why: "it has term \(term ?? 0), but the database applied it with term \(applied.term)")
@@ -126,11 +126,11 @@ struct LogReplay {
     return true
   }
 
-  /// What Raft begins with.
+  /// Sets the state with which Raft starts.
   func end(_ report: RecoveryReport) {
     if entries.base.term == 0, entries.base.index == report.floor.index { entries.setBase(term: report.floor.term) }
     if entries.base.term == 0, entries.base.index == tree.applied.index { entries.setBase(term: tree.applied.term) }
-    // A crash may have kept a term's first entry and not the word of the term; then there was no vote in it, either.
+    // A crash may have kept a term's first entry but lost its hard state. The member then cast no vote in that term.
     let term = max(state?.term ?? 0, entries.last.term)
     let vote = term == state?.term ? state?.vote ?? Node.none : Node.none
     entries.hardState = NeedletailRaft.HardState(term: term, vote: vote, commit: handed)

@@ -1,4 +1,4 @@
-// What the log has and the tree lacks, applied at a start.
+// Applies the WAL entries that the database lacks, at startup.
 import NeedletailBackend
 import NeedletailMVCC
 
@@ -11,7 +11,7 @@ package struct Replayer: ~Copyable {
   private let database: Database
   private let apply: Commit
   private var list = ProposalList()
-  /// The disk is full: what is left of the log waits in `list`.
+  /// The disk is full, and the remaining entries wait in `list`.
   package private(set) var isStuck = false
   package private(set) var count: UInt64 = 0
 
@@ -32,7 +32,7 @@ package struct Replayer: ~Copyable {
     if list.byteCount >= Replayer.listBytes || list.count >= 4096 { try flush() }
   }
 
-  /// Applies what was taken so far.
+  /// Applies the entries taken so far.
   package mutating func settle() throws(RecoveryError) { try flush() }
 
   private mutating func flush() throws(RecoveryError) {
@@ -41,8 +41,9 @@ package struct Replayer: ~Copyable {
     try flushSingly()
   }
 
-  /// The file is as large as the last run made it: so what that run had applied fits again, if it needs no more room on
-  /// the way. One entry at a time needs the least, and a checkpoint gives back the pages that the last one held.
+  /// Applies one entry per commit, after the whole list did not fit on disk. The file has kept its size, so the entries
+  /// that the last run applied fit again unless they need more temporary space. Single entries need the least. If one
+  /// still does not fit, it is retried after a checkpoint, which frees the pages that the previous checkpoint held.
   private mutating func flushSingly() throws(RecoveryError) {
     while !isStuck, let entry = list.removeFirst() {
       var one = ProposalList()
@@ -59,7 +60,7 @@ package struct Replayer: ~Copyable {
     }
   }
 
-  /// Ends the replay. What is returned found no room: nobody was ever told that it was written, and it is applied
+  /// Ends the replay. Returns the entries that did not fit on disk. They were never acknowledged, and are applied
   /// later.
   package mutating func finish() throws(RecoveryError) -> ProposalList {
     try flush()
@@ -70,11 +71,11 @@ package struct Replayer: ~Copyable {
   /// False on a full disk.
   private func commit(_ list: ProposalList) throws(RecoveryError) -> Bool {
     do { try apply(applier, list) } catch .storage(.noSpace(let bytes)) {
-      // Where even an overwrite needs room, acknowledged entries may be among those that find none.
-      guard !database.refusesOverwrites else { throw .store(.storage(.noSpace(bytes: bytes))) }
+      // If even overwrites need free space, the entries that do not fit may include acknowledged ones.
+      guard !database.rejectsOverwrites else { throw .store(.storage(.noSpace(bytes: bytes))) }
       return false
     } catch {
-      // What storage refuses is no fault of the entry's.
+      // A storage error is not the entry's fault.
       if case .storage = error { throw .store(error) }
       throw applier.failedIndex > 0 ? .badEntry(index: applier.failedIndex, why: "\(error)") : .store(error)
     }

@@ -1,15 +1,15 @@
-// The log as Raft reads it: its end from memory, and before that, for followers that are further behind, what segments still hold.
+// The log as Raft reads it. The tail comes from memory. Older entries, for lagging followers, come from WAL segments.
 import NeedletailRaft
 import NeedletailWAL
 
 final class RetainedLog: LogStorage {
-  /// Reads of the disk between two pieces of work: the thread that waits for them sends heartbeats, too.
+  /// The limit of disk reads per call of `RaftNode.work`. The thread that waits for them also sends heartbeats.
   static let readsMax = 2
 
   private let end: EntryLog
   private let log: WAL
   @exclusivity(unchecked) var readsLeft = readsMax
-  /// Entries that were read from disk.
+  /// The number of entries read from disk.
   private(set) var readCount = 0
 
   init(_ end: EntryLog, _ log: WAL) {
@@ -18,7 +18,7 @@ final class RetainedLog: LogStorage {
   }
 
   var initialState: (hardState: NeedletailRaft.HardState, members: ConfigState) { end.initialState }
-  /// Never the very first entry: who joins needs a snapshot, because no entry says who the founders are.
+  /// Never entry 1: a joining member needs a snapshot, because no entry lists the initial members.
   var firstIndex: UInt64 { min(end.base.index, max(log.readableAfter, 1)) + 1 }
   var lastIndex: UInt64 { end.lastIndex }
 

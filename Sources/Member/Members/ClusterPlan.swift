@@ -1,10 +1,10 @@
-// Who founds a cluster, or joins one, as whoever starts a member says it.
+// The bootstrap flags: the initial members of a new cluster, or the cluster to join.
 import NeedletailMVCC
 import NeedletailMessages
 
-/// What a start is told of the cluster.
+/// The cluster configuration with which a member is started.
 package struct ClusterPlan: Sendable, Equatable {
-  package struct Founder: Sendable, Equatable {
+  package struct InitialMember: Sendable, Equatable {
     package var name: String
     package var peerURLs: [String]
 
@@ -14,64 +14,70 @@ package struct ClusterPlan: Sendable, Equatable {
     }
   }
 
+  /// The data that a running cluster has sent to a joining member.
+  package struct Invitation: Sendable, Equatable {
+    package let identity: StoreIdentity
+    let history: HistoryRecord
+  }
+
   /// This member.
   package var name = "default"
   package var peerURLs = ["http://localhost:2380"]
   package var clientURLs: [String] = []
   package var token = "etcd-cluster"
-  /// All founders, this member among them. Empty: it is alone.
-  package var founders: [Founder] = []
+  /// All initial members, including this one. Empty for a single member.
+  package var initialMembers: [InitialMember] = []
   /// `--initial-cluster-state existing`.
   package var joins = false
-  /// Ids that others have given this member: it joins them.
-  package var joined: StoreIdentity?
+  /// Set only for the first start of a joining member.
+  package var joined: Invitation?
 
   package init() {}
 
-  /// The founders, also where this member is the only one.
-  package var everybody: [Founder] {
-    founders.isEmpty ? [Founder(name: name, peerURLs: peerURLs)] : founders
+  /// The initial members. Unlike `initialMembers`, it also lists a single member.
+  package var everybody: [InitialMember] {
+    initialMembers.isEmpty ? [InitialMember(name: name, peerURLs: peerURLs)] : initialMembers
   }
 
-  /// What a new directory is to be.
+  /// The IDs for a new data directory.
   package var identity: StoreIdentity {
-    if let joined { return joined }
+    if let joined { return joined.identity }
     return StoreIdentity(
       clusterID: MemberID.ofCluster(everybody.map { MemberID.of($0.peerURLs, salt: token) }),
       memberID: MemberID.of(everybody.first { $0.name == name }?.peerURLs ?? peerURLs, salt: token))
   }
 
-  // MARK: As people write it
+  // MARK: Parsing and validation
 
-  /// `name=URL` parts; a name that comes twice has two addresses.
-  package static func founders(_ parts: [String]) throws(ClusterPlanError) -> [Founder] {
-    var founders: [Founder] = []
+  /// Parses `name=URL` parts. A repeated name has several URLs. `member add` prints no name for a member that has not
+  /// started.
+  package static func initialMembers(_ parts: [String]) throws(ClusterPlanError) -> [InitialMember] {
+    var initialMembers: [InitialMember] = []
     for part in parts {
-      let words = part.split(separator: "=", maxSplits: 1).map(String.init)
+      let words = part.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false).map(String.init)
       guard words.count == 2, PeerURL.isOne(words[1]) else {
         throw ClusterPlanError(description: "'\(part)' is not name=http://host:port")
       }
-      if founders.contains(where: { $0.peerURLs.contains(words[1]) }) {
+      if initialMembers.contains(where: { $0.peerURLs.contains(words[1]) }) {
         throw ClusterPlanError(description: "\(words[1]) has duplicate url")
       }
-      if let place = founders.firstIndex(where: { $0.name == words[0] }) {
-        founders[place].peerURLs.append(words[1])
+      if let place = initialMembers.firstIndex(where: { $0.name == words[0] }) {
+        initialMembers[place].peerURLs.append(words[1])
       } else {
-        founders.append(Founder(name: words[0], peerURLs: [words[1]]))
+        initialMembers.append(InitialMember(name: words[0], peerURLs: [words[1]]))
       }
     }
-    return founders
+    return initialMembers
   }
 
-  /// Takes the spelling of this member's URLs from `founders`, if both name the same endpoints. IDs derive from that spelling.
-  package mutating func adoptFounderURLs(_ resolve: PeerURL.Resolver) {
-    adoptURLs(from: founders.filter { $0.name == name }.map(\.peerURLs), resolve)
+  /// Takes the spelling of this member's URLs from `initialMembers`, if both name the same endpoints. IDs derive from that spelling.
+  package mutating func adoptInitialMemberURLs(_ resolve: PeerURL.Resolver) {
+    adoptURLs(from: initialMembers.filter { $0.name == name }.map(\.peerURLs), resolve)
   }
 
   /// Takes the spelling of this member's URLs from the member list in a running cluster's response to a probe.
   package mutating func adoptMemberURLs(in hello: PeerHello, _ resolve: PeerURL.Resolver) {
-    let members = hello.members.withUnsafeBytes { try? MemberResponse($0) }?.members ?? []
-    adoptURLs(from: members.map(\.peerURLs), resolve)
+    adoptURLs(from: hello.listed.map(\.member.peerURLs), resolve)
   }
 
   /// A name with several addresses may match several members. Then none is chosen.
@@ -81,13 +87,13 @@ package struct ClusterPlan: Sendable, Equatable {
     if matches.count == 1 { peerURLs = matches[0] }
   }
 
-  /// Why nobody could found a cluster or join one with this.
+  /// Why the plan can neither bootstrap nor join a cluster. Nil if it is valid.
   package var objection: String? {
     for url in peerURLs where !PeerURL.isOne(url) {
       return "--initial-advertise-peer-urls: '\(url)' is not http://host:port"
     }
-    guard !founders.isEmpty else { return nil }
-    guard let own = founders.first(where: { $0.name == name }) else {
+    guard !initialMembers.isEmpty else { return nil }
+    guard let own = initialMembers.first(where: { $0.name == name }) else {
       return "couldn't find local name \"\(name)\" in the initial cluster configuration: "
         + "set --name to one of the names in --initial-cluster"
     }

@@ -1,9 +1,8 @@
-// The membership that votes are counted by, as the tree keeps it.
+// The stored encoding of Raft's membership configuration.
 import NeedletailRaft
 
 extension ConfigState {
-  /// Numbers of eight bytes, the greatest first: the counts of the four lists, then their members, then whether a joint
-  /// membership is left by itself.
+  /// Big-endian 64-bit numbers: the lengths of the four lists, then their member IDs, then the `autoLeave` flag.
   package var bytes: [UInt8] {
     let lists = [voters, votersOutgoing, learners, learnersNext]
     return (lists.map { UInt64($0.count) } + lists.flatMap { $0 } + [autoLeave ? 1 : 0]).flatMap { number in
@@ -11,7 +10,7 @@ extension ConfigState {
     }
   }
 
-  /// Nil for what `bytes` does not make.
+  /// Nil if the bytes are malformed.
   package init?(bytes: UnsafeRawBufferPointer) {
     guard bytes.count % 8 == 0, bytes.count >= 40 else { return nil }
     var numbers = stride(from: 0, to: bytes.count, by: 8).map { start in

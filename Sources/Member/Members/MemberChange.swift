@@ -1,40 +1,40 @@
-// A change of the membership: what Raft is told of it, and what the members' table becomes.
+// Membership changes: their encoding for Raft, and their effect on the member table.
 import NeedletailMessages
 import NeedletailRaft
 
-/// What a change carries besides its part for Raft: who asked for it, and what is known of the member.
+/// The context of a Raft configuration change: the proposal ID and the member's attributes.
 package struct MemberChange: Equatable, Sendable {
-  package var name: ProposalName
+  package var name: ProposalID
   package var member: Member
 
-  package init(_ name: ProposalName, _ member: Member) {
+  package init(_ name: ProposalID, _ member: Member) {
     self.name = name
     self.member = member
   }
 
-  /// A learner gets a vote: nothing else of it changes, and nothing else is said of it.
+  /// Whether the change promotes a learner. A promotion changes no attributes, and so carries no peer URLs.
   package var isPromotion: Bool { member.peerURLs.isEmpty }
 
-  /// Nil where the change has no such part: Raft makes some itself.
+  /// Nil if the change has no context, as for those that Raft generates itself.
   package init?(_ change: ConfigChange) {
     let context = change.context
-    guard context.count >= ProposalName.size else { return nil }
-    let member = context[ProposalName.size...].withUnsafeBytes { try? Member($0) }
+    guard context.count >= ProposalID.size else { return nil }
+    let member = context[ProposalID.size...].withUnsafeBytes { try? Member($0) }
     guard let member else { return nil }
     self.member = member
-    name = context.withUnsafeBytes { ProposalName($0) }
+    name = context.withUnsafeBytes { ProposalID($0) }
   }
 
-  /// One change for Raft, in the encoding that has room for the rest.
+  /// A single configuration change for Raft, with this value as its context.
   package func proposal(_ kind: ConfigChangeKind) -> ConfigChange {
-    var context = [UInt8](repeating: 0, count: ProposalName.size)
+    var context = [UInt8](repeating: 0, count: ProposalID.size)
     context.withUnsafeMutableBytes { bytes in if let start = bytes.baseAddress { name.store(to: start) } }
     return ConfigChange(changes: [SingleChange(kind, member.id)], context: context + member.encoded(), isV1: true)
   }
 }
 
 extension MemberTable {
-  /// Makes a change that the log has. What it throws is thrown at every member alike: then nothing changed.
+  /// Applies a committed change. An error is the same on every member, and leaves the table unchanged.
   mutating func apply(_ change: ConfigChange) throws(StatusError) {
     let about = MemberChange(change)?.member
     for one in change.changes where one.node != Node.none { try check(one, about) }
@@ -72,7 +72,7 @@ extension MemberTable {
     }
   }
 
-  /// What a member says of itself when it starts. Of one that is gone nothing is kept.
+  /// Stores the attributes that a member publishes at startup. Ignores a removed member.
   mutating func publish(_ record: MemberRecord) {
     guard let place = records.firstIndex(where: { $0.member.id == record.member.id }) else { return }
     records[place].member.name = record.member.name

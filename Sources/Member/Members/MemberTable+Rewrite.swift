@@ -3,7 +3,7 @@ import NeedletailBackend
 import NeedletailMVCC
 
 extension MemberTable {
-  /// Has a database file that nobody uses hold another table. It is durable on return.
+  /// Edits the table in a database file that is not open. The change is durable on return.
   static func rewrite(_ path: String, _ edit: (inout MemberTable) -> Void) throws(RecoveryError) {
     var options = DatabaseOptions()
     options.create = false
@@ -13,7 +13,7 @@ extension MemberTable {
     try rewrite(database, edit)
   }
 
-  /// The same of one that is open, and has no other writer.
+  /// Edits the table in an open database that has no other writer.
   package static func rewrite(_ database: Database, _ edit: (inout MemberTable) -> Void) throws(RecoveryError) {
     do {
       let reader = try database.makeReader()

@@ -1,13 +1,13 @@
-// The members of the cluster, as the log has made them up to what is applied. They lie beside the data and change with it, in
-// the tree `members`:
+// The cluster's members as of the applied index. They are stored in the tree `members` and committed with the data:
 //
 //   name                    value
-//   1, id u64 big-endian    a member: its disk's id u64 little-endian, then etcd's message Member
-//   2, id u64 big-endian    nothing: this member was removed, and never comes back
-//   3                       the membership that votes are counted by: see ConfigState.bytes
-//   4                       u64 little-endian: the log begins behind this entry, because the tree came from elsewhere
-//   5                       u64 little-endian: the disk that the tree is on, as its data directory has it. Ids of stores are
-//                           often alike; this one is not
+//   1, id u64 big-endian    a member: its disk ID as u64 little-endian, then etcd's message Member
+//   2, id u64 big-endian    empty: this member was removed, and can never return
+//   3                       Raft's membership configuration: see ConfigState.bytes
+//   4                       u64 little-endian: the log begins after this entry, because the data did not come from it
+//   5                       u64 little-endian: the disk ID of the data directory that holds the database. Unlike
+//                           cluster and member IDs, it is unique
+//   6                       empty: the database is a placeholder, see `Rescue`. Release 0.3.0 treats it as corrupt
 import NeedletailBackend
 import NeedletailMVCC
 import NeedletailMessages
@@ -15,7 +15,7 @@ import NeedletailRaft
 
 package struct MemberRecord: Equatable, Sendable {
   package var member: Member
-  /// Of the data directory that it runs on; 0 until it has said so.
+  /// The ID of the member's data directory. 0 until the member has published it.
   package var diskID: UInt64
 
   package init(_ member: Member, diskID: UInt64 = 0) {
@@ -23,7 +23,7 @@ package struct MemberRecord: Equatable, Sendable {
     self.diskID = diskID
   }
 
-  /// As a row of the table and an entry of the log have it: the disk's id, then the message.
+  /// The encoding in a table row and in a log entry: the disk ID, then the message.
   package var bytes: [UInt8] {
     (0..<8).map { UInt8(truncatingIfNeeded: diskID >> (8 * UInt64($0))) } + member.encoded()
   }
@@ -35,27 +35,40 @@ package struct MemberRecord: Equatable, Sendable {
 }
 
 package struct MemberTable: Equatable, Sendable {
-  /// In ascending order of their ids.
+  /// Sorted by member ID.
   package internal(set) var records: [MemberRecord] = []
   package internal(set) var removed: [UInt64] = []
   package internal(set) var config = ConfigState()
-  /// 0: the log has all entries since the first.
+  /// The entry after which the log begins. 0 if the log has all entries from the first.
   package var logBegin: UInt64 = 0
-  /// Where this copy of the table is. 0: nobody has said so yet.
+  /// The ID of the data directory that holds this copy of the table. 0 if it is not set yet.
   package var diskID: UInt64 = 0
+  /// See `Rescue`.
+  package internal(set) var awaitsRescue = false
 
   package init() {}
 
-  /// A cluster's first members, all with a vote. `logBegin`: where each has the same beginning, which no log has.
-  package init(founders: [MemberRecord], logBegin: UInt64 = 0) {
-    records = founders.sorted { $0.member.id < $1.member.id }
+  /// A cluster's initial members, all voters. `logBegin` is the index of their common initial state, which is in no
+  /// log.
+  package init(initialMembers: [MemberRecord], logBegin: UInt64 = 0) {
+    records = initialMembers.sorted { $0.member.id < $1.member.id }
     config = ConfigState(voters: records.map(\.member.id))
     self.logBegin = logBegin
   }
 
+  /// For a member that has no table of its own. `listed` comes from a peer or from the history record.
+  init(listed: [MemberRecord]) {
+    self.init(initialMembers: listed)
+    let learners = records.filter(\.member.isLearner).map(\.member.id)
+    config = ConfigState(voters: config.voters.filter { !learners.contains($0) }, learners: learners)
+  }
+
+  /// The records, with `isLearner` set.
+  var listed: [MemberRecord] { zip(members, records).map { MemberRecord($0, diskID: $1.diskID) } }
+
   package subscript(id: UInt64) -> MemberRecord? { records.first { $0.member.id == id } }
 
-  /// As clients are told: who learns is Raft's matter.
+  /// The members as clients see them. `isLearner` comes from Raft's configuration.
   package var members: [Member] {
     records.map { record in
       var member = record.member
@@ -65,7 +78,7 @@ package struct MemberTable: Equatable, Sendable {
   }
 }
 
-// Rows.
+// Storage.
 extension MemberTable {
   package static let treeName = "members"
 
@@ -75,19 +88,21 @@ extension MemberTable {
     static let config: [UInt8] = [3]
     static let logBegin: [UInt8] = [4]
     static let diskID: [UInt8] = [5]
+    static let awaitsRescue: [UInt8] = [6]
 
     static func name(_ kind: UInt8, _ id: UInt64) -> [UInt8] {
       [kind] + (0..<8).map { UInt8(truncatingIfNeeded: id >> (56 - 8 * UInt64($0))) }
     }
   }
 
-  /// All of them, in the order of their names.
+  /// All rows, in key order.
   private var rows: [(name: [UInt8], value: [UInt8])] {
     var rows = records.map { (Row.name(Row.member, $0.member.id), $0.bytes) }
     rows += removed.sorted().map { (Row.name(Row.removed, $0), []) }
     rows.append((Row.config, config.bytes))
     if logBegin > 0 { rows.append((Row.logBegin, MemberTable.bytes(logBegin))) }
     if diskID > 0 { rows.append((Row.diskID, MemberTable.bytes(diskID))) }
+    if awaitsRescue { rows.append((Row.awaitsRescue, [])) }
     return rows
   }
 
@@ -99,27 +114,13 @@ extension MemberTable {
     bytes.reversed().reduce(0) { $0 << 8 | UInt64($1) }
   }
 
-  /// What the tree has; an empty table where it has none.
+  /// Loads the table. It is empty if the database has none.
   package init(_ database: Database, _ view: SnapshotView) throws(MVCCError) {
     try self.init(database.tree(named: MemberTable.treeName).map(view.tree))
   }
 
   init(_ tree: TreeView?) throws(MVCCError) {
-    guard let tree else { return }
-    do {
-      var cursor = tree.cursor()
-      var isValid = try cursor.first()
-      while isValid {
-        try take([UInt8](try cursor.key), [UInt8](try cursor.value))
-        isValid = try cursor.next()
-      }
-    } catch let error as MVCCError {
-      throw error
-    } catch let error as DatabaseError {
-      throw .storage(error)
-    } catch {
-      throw .corrupt("members: \(error)")
-    }
+    try tree?.forEachRow(of: "members") { try take($0, [UInt8]($1)) }
   }
 
   private mutating func take(_ name: [UInt8], _ value: [UInt8]) throws(MVCCError) {
@@ -137,12 +138,13 @@ extension MemberTable {
       config = state
     case 4 where value.count == 8: logBegin = MemberTable.number(value)
     case 5 where value.count == 8: diskID = MemberTable.number(value)
+    case 6 where value.isEmpty: awaitsRescue = true
     default: throw .corrupt("unknown row in the member table")
     }
   }
 
-  /// Has the tree hold this in place of `old`. Founders begin behind an entry that none of their logs has, so that whoever joins
-  /// later gets a snapshot first.
+  /// Replaces `old` in the database with this table. Initial members start after an entry that is in no log, so a
+  /// member that joins later first gets a snapshot.
   package func save(_ batch: WriteBatch, replacing old: MemberTable) throws(DatabaseError) {
     if logBegin > 0, batch.word(StoreWord.appliedIndex) == 0 {
       batch.setWord(StoreWord.appliedIndex, logBegin)
@@ -151,7 +153,7 @@ extension MemberTable {
     let tree = try batch.openTree(MemberTable.treeName)
     let rows = rows
     let oldRows = old.rows
-    // Unchanged rows too: after a start on a full disk the tree may not have `old`.
+    // Write unchanged rows too: after a start on a full disk, the database may not contain `old`.
     for row in rows {
       if mutant(.membersWithoutConfig), row.name == Row.config, !old.records.isEmpty { continue }
       try MemberTable.with(row.name, row.value) { (name, value) throws(DatabaseError) in

@@ -1,6 +1,6 @@
-// Where members reach each other.
+// Validates and compares peer URLs.
 
-/// etcd's rule for URLs of peers: http or https with a host, a port and no path, or unix or unixs with a socket's path.
+/// etcd's rule for peer URLs: http or https with a host, a port and no path, or unix or unixs with a socket path.
 package enum PeerURL {
   /// Returns the addresses of a host. The caller supplies it, because this module does no name resolution.
   package typealias Resolver = (_ host: String) -> [String]

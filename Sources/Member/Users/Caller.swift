@@ -1,19 +1,19 @@
-// Who makes a call.
+// The identity of a request's caller, and its encoding in the log.
 
-/// A user who has proven who he is.
+/// An authenticated user.
 package struct Caller: Hashable, Sendable {
   package enum Proof: UInt8, Sendable {
-    /// A token that the server remembers.
+    /// A simple token, which the server stores.
     case token = 1
     /// The common name of a certificate.
     case certificate = 2
-    /// A token that says by itself whose it is.
+    /// A self-contained JSON Web Token.
     case jwt = 3
   }
 
   package var proof: Proof
   package var name: UserTable.Name
-  /// That of users and roles when he proved it.
+  /// The auth revision at which the user authenticated.
   package var revision: UInt64
 
   package init(_ proof: Proof, _ name: UserTable.Name, revision: UInt64) {
@@ -23,26 +23,26 @@ package struct Caller: Hashable, Sendable {
   }
 }
 
-/// Whose a token is.
+/// A token and its owner.
 package struct Login: Equatable, Sendable {
   /// SHA-256 of the token.
   package let digest: [UInt8]
   package let caller: Caller
 }
 
-/// Who had a command put into the log.
+/// The identity on whose behalf a command was proposed.
 package enum Proposer: Equatable, Sendable {
-  /// Somebody who has not said who he is.
+  /// An unauthenticated client.
   case nobody
-  /// A member, for reasons of its own.
+  /// A member, for an internal command.
   case server
   case user(Caller)
 }
 
-// A command that says whose it is, as the log has it: tag 28, and behind the head
+// The log format of a command with its proposer: tag 28, and after the header
 //
 //   offset  size
-//   0       1     the caller's proof; 0 = a member, for reasons of its own
+//   0       1     the caller's proof; 0 = a member, for an internal command
 //   1       1     the command's tag
 //   2       2     length of the name, little-endian
 //   4       8     the caller's revision, little-endian
@@ -51,7 +51,7 @@ package enum Proposer: Equatable, Sendable {
 extension Proposer {
   private static let headSize = 12
 
-  /// What goes into the log under the tag `called`.
+  /// Encodes the proposer and the command as the body of a `called` command.
   package func signed(_ tag: CommandTag, _ request: UnsafeRawBufferPointer) -> [UInt8] {
     var (proof, name, revision): (UInt8, UserTable.Name, UInt64) = (0, [], 0)
     if case .user(let caller) = self { (proof, name, revision) = (caller.proof.rawValue, caller.name, caller.revision) }
@@ -64,7 +64,7 @@ extension Proposer {
     return bytes
   }
 
-  /// Nil for what `signed` does not make.
+  /// Decodes the output of `signed`. Nil if the bytes are malformed.
   static func read(
     _ bytes: UnsafeRawBufferPointer
   ) -> (Proposer, CommandTag, UnsafeRawBufferPointer)? {

@@ -1,15 +1,15 @@
-// What each change of users and roles does, and what it is refused for: etcd's rules, in the order in which it looks at them.
+// Applies changes of users and roles. The checks are etcd's, in etcd's order.
 import NeedletailMVCC
 import NeedletailMessages
 
 extension UserTable {
-  /// A name is a key of the tree, and stands in tokens and in entries of the log.
+  /// The maximum length of a name. Names are tree keys, and appear in tokens and log entries.
   package static let nameMax = 255
-  /// Permissions of one role.
+  /// The maximum number of permissions per role.
   private static let permissionsMax = 16_384
 
-  /// Makes a change that the log has, and says which rows it changed. What it throws is thrown at every member alike: then
-  /// nothing has changed.
+  /// Applies a committed change and returns the changed rows. An error is the same on every member, and leaves the
+  /// table unchanged.
   mutating func apply(_ command: Command) throws(StatusError) -> Set<Row> {
     let request = command.request
     do {
@@ -56,7 +56,7 @@ extension UserTable {
 
   // MARK: Users
 
-  /// A user has logged in. His password was right a moment ago: it must be the same still.
+  /// Applies a login. The password was verified before the proposal, and must not have changed since.
   func logIn(_ login: LoginRecord) throws(StatusError) -> Login {
     guard isEnabled else { throw StatusError.authenticationNotEnabled }
     guard let user = users[login.name], !user.password.isEmpty, user.validFrom == login.validFrom else {
@@ -127,7 +127,7 @@ extension UserTable {
     return rise(.role(name))
   }
 
-  /// It leaves every user, too.
+  /// Also revokes the role from every user.
   private mutating func deleteRole(_ name: Name) throws(StatusError) -> Set<Row> {
     guard !isEnabled || name != UserTable.root else { throw StatusError.invalidAuthManagement }
     guard roles.removeValue(forKey: name) != nil else { throw StatusError.roleNotFound }
@@ -173,7 +173,7 @@ extension UserTable {
     return rise(.role(name))
   }
 
-  // MARK: What is judged by itself
+  // MARK: Stateless checks
 
   private static func checkLength(_ name: Name) throws(StatusError) {
     guard name.count <= nameMax else {
@@ -181,7 +181,7 @@ extension UserTable {
     }
   }
 
-  /// Whether there can be keys that a permission is for.
+  /// Whether the range can contain a key.
   static func isRange(_ key: [UInt8], _ end: [UInt8]) -> Bool {
     !key.isEmpty && (end.isEmpty || end == [0] || key.lexicographicallyPrecedes(end))
   }
@@ -190,7 +190,7 @@ extension UserTable {
     a.key == b.key ? a.rangeEnd.lexicographicallyPrecedes(b.rangeEnd) : a.key.lexicographicallyPrecedes(b.key)
   }
 
-  /// Decoding makes another kind of one that it doesn't know.
+  /// Checks the raw bytes, because decoding turns an unknown permission type into a known one.
   static func hasKnownKind(_ body: UnsafeRawBufferPointer) throws(ProtoError) -> Bool {
     var isKnown = true
     var reader = ProtoReader(body)

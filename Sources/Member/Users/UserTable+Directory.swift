@@ -1,4 +1,4 @@
-// Users and roles of a data directory that no server has open.
+// Reads the users and roles of a data directory that no server has open.
 import NeedletailBackend
 
 extension UserTable {

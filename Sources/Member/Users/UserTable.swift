@@ -1,5 +1,5 @@
-// Users and roles, as the log has made them up to what is applied. They lie beside the data and change with it, in the tree
-// `auth`, which is there once anything was changed:
+// Users and roles as of the applied index. They are stored in the tree `auth` and committed with the data. The first
+// change creates the tree:
 //
 //   name            value
 //   0               needletail.AuthRecord
@@ -13,15 +13,15 @@ package struct UserTable: Equatable, Sendable {
   /// Compared byte by byte.
   package typealias Name = [UInt8]
 
-  /// The user and the role that may do everything.
+  /// The name of the superuser and of its role.
   package static let root = Name("root".utf8)
   package static let treeName = "auth"
 
-  /// Whether calls need a user.
+  /// Whether authentication is enabled.
   package var isEnabled = false
-  /// It rises with each change of users, roles and permissions.
+  /// The auth revision. It increases with each change of users, roles or permissions.
   package var revision: UInt64 = 1
-  /// The one that last ended their being asked for: tokens of before count no more.
+  /// The auth revision at which authentication was last disabled. Earlier tokens are invalid.
   package var validFrom: UInt64 = 0
   package var users: [Name: UserRecord] = [:]
   package var roles: [Name: RoleRecord] = [:]
@@ -29,7 +29,7 @@ package struct UserTable: Equatable, Sendable {
   package init() {}
 }
 
-// Rows.
+// Storage.
 extension UserTable {
   enum Row: Hashable {
     case state
@@ -45,27 +45,13 @@ extension UserTable {
     }
   }
 
-  /// What the tree has; nobody where there is none.
+  /// Loads the table. It is empty if the database has none.
   package init(_ view: SnapshotView) throws(MVCCError) {
     try self.init(view.tree(named: UserTable.treeName).map(view.tree))
   }
 
   init(_ tree: TreeView?) throws(MVCCError) {
-    guard let tree else { return }
-    do {
-      var cursor = tree.cursor()
-      var isValid = try cursor.first()
-      while isValid {
-        try take([UInt8](try cursor.key), try cursor.value)
-        isValid = try cursor.next()
-      }
-    } catch let error as MVCCError {
-      throw error
-    } catch let error as DatabaseError {
-      throw .storage(error)
-    } catch {
-      throw .corrupt("users: \(error)")
-    }
+    try tree?.forEachRow(of: "users") { try take($0, $1) }
   }
 
   mutating func take(_ row: [UInt8], _ value: UnsafeRawBufferPointer) throws {
@@ -83,10 +69,10 @@ extension UserTable {
     }
   }
 
-  /// Has the tree hold some rows as they are here.
+  /// Writes the current values of `rows` to the database.
   func save(_ rows: Set<Row>, _ batch: WriteBatch) throws(DatabaseError) {
     let tree = try batch.openTree(UserTable.treeName)
-    // In one order, so that a simulated run does not depend on hashing.
+    // Sort the rows, so that a simulated run does not depend on hash order.
     for row in rows.sorted(by: { $0.name.lexicographicallyPrecedes($1.name) }) {
       let value: [UInt8]?
       switch row {

@@ -1,10 +1,10 @@
-// The framing of the peer protocol. A connection begins with eight bytes that name the protocol, then come frames:
+// The framing of the peer protocol. A connection begins with eight bytes that identify the protocol. Frames follow:
 //
 //   offset  size
 //   0       4     length of the body
 //   4       1     kind: see PeerFrame.Kind
 //   5       3     zeros
-//   8       4     CRC-32C of the body, so that no bit that flips on the way becomes an entry
+//   8       4     CRC-32C of the body, so that a bit flipped in transit never reaches the log
 //   12      4     the frame's number on its connection, from 1
 //   16      …     the body
 //
@@ -31,9 +31,9 @@ package enum PeerFrame {
 
   package static let preface: [UInt8] = Array("NEEDPR".utf8) + [0, 1]
   static let headSize = 16
-  /// An entry of the log in a message, with some room.
+  /// Large enough for a message with one log entry, with a margin.
   package static let bodyMax = 80 << 20
-  /// Before the other side has said who it is.
+  /// The limit on a frame's body before the handshake has identified the peer.
   package static let helloMax = 64 << 10
 
   /// Appends a frame whose body `write` appends.
@@ -58,7 +58,7 @@ package enum PeerFrame {
     }
   }
 
-  /// The frame that begins at `start`; nil where it is not whole.
+  /// Parses the frame at `start`. Nil if it is incomplete.
   package static func next(
     _ bytes: [UInt8], at start: Int, number: UInt32, bodyMax: Int
   ) throws(PeerError) -> (kind: Kind, body: Range<Int>)? {
@@ -80,7 +80,7 @@ package enum PeerFrame {
   }
 }
 
-/// Reads a body from its start.
+/// Reads a frame's body sequentially.
 struct PeerReader {
   private let bytes: ArraySlice<UInt8>
   private var at: Int
@@ -109,7 +109,7 @@ struct PeerReader {
 
   mutating func number() throws(PeerError) -> UInt64 { try integer() }
 
-  /// A length, and so many bytes.
+  /// Reads a length-prefixed field.
   mutating func field() throws(PeerError) -> ArraySlice<UInt8> { try take(Int(try integer() as UInt32)) }
 
   mutating func rest() -> [UInt8] {
@@ -154,7 +154,7 @@ extension PeerFrame {
     out.appendNumber(snapshot.term)
   }
 
-  /// What a message says of a snapshot is only that one is to be had: its members come with it.
+  /// A snapshot message only offers a snapshot. The membership comes with the download.
   static func readMessage(_ body: ArraySlice<UInt8>) throws(PeerError) -> Message {
     var reader = PeerReader(body)
     let rawType = try reader.byte()
@@ -170,7 +170,7 @@ extension PeerFrame {
     message.rejectHint = try reader.number()
     message.context = Array(try reader.field())
     let count = try reader.number()
-    // Each takes more than twenty bytes.
+    // Each entry takes more than 20 bytes.
     guard count <= UInt64(body.count / 20) else {
       throw PeerError("\(count) entries do not fit in \(body.count) bytes")
     }

@@ -1,43 +1,74 @@
 // The handshake between two members, and why one rejects the other.
+import NeedletailMessages
 
 /// What a member may send to a peer. Release 0.2.0 speaks `first`.
 package enum PeerVersion: UInt8, Comparable, Sendable {
   case first = 1
   /// Forwarded requests carry their caller, and forwarded requests and proposals their remaining time.
   case envelopes = 2
+  /// Hellos name the sender's history and the members' disks, and a rejection carries its sender's hello.
+  case histories = 3
 
-  package static let supported = first.rawValue...envelopes.rawValue
+  package static let supported = first.rawValue...histories.rawValue
 
   package static func < (left: Self, right: Self) -> Bool { left.rawValue < right.rawValue }
 }
 
+/// What a member announces of its history. See `History`.
+struct HistoryClaim: Equatable, Sendable {
+  /// 0 if unknown.
+  var id: UInt64 = 0
+  /// While the history is unknown: the term of the last entry that the member has applied.
+  var term: UInt64 = 0
+}
+
+/// Since `PeerVersion.histories`, the accepting side repeats its hello when `history` changes.
 package struct PeerHello: Equatable, Sendable {
-  /// Messages that must not wait behind entries have a connection of their own.
+  /// Messages that must not wait behind entries have their own connection.
   package enum Channel: UInt8, CaseIterable, Sendable {
     case control = 0
     case data = 1
-    /// Asks who the members are, and closes.
+    /// Requests the member list, and closes.
     case probe = 2
   }
 
   package var clusterID: UInt64
   package var from: UInt64
-  /// 0: any member.
+  /// 0 means any member.
   package var to: UInt64
   package var channel = Channel.control
-  /// Of the sender's process, and of its data directory.
+  /// The IDs of the sender's process and of its data directory.
   package var incarnation: UInt64 = 0
   package var diskID: UInt64 = 0
-  /// etcd's message with all members, from a dialer and in the response to a probe.
+  /// etcd's message with the member list. A dialer sends it, and so does the response to a probe.
   var members: [UInt8] = []
   /// This field and the next follow the members, where release 0.2.0 ignores them.
   var versions = PeerVersion.first.rawValue...PeerVersion.first.rawValue
   /// A hash of the data that an initial member began with; 0 if unknown. Logs cannot show that two members were restored from
   /// different snapshots, because every restored log begins at the same entry.
   var origin: UInt64 = 0
+  /// This field and the next are sent since `PeerVersion.histories`.
+  var history = HistoryClaim()
+  /// The disk ID of each of `members`.
+  var disks: [UInt64] = []
 
   package init(clusterID: UInt64, from: UInt64, to: UInt64) {
     (self.clusterID, self.from, self.to) = (clusterID, from, to)
+  }
+
+  var knowsHistories: Bool { versions.upperBound >= PeerVersion.histories.rawValue }
+
+  /// Empty if the hello lists no members.
+  var listed: [MemberRecord] {
+    get {
+      let list = members.withUnsafeBytes { try? MemberResponse($0) }?.members ?? []
+      return list.enumerated().map { MemberRecord($1, diskID: $0 < disks.count ? disks[$0] : 0) }
+    }
+    set {
+      var list = MemberResponse()
+      list.members = newValue.map(\.member)
+      (members, disks) = (list.encoded(), newValue.map(\.diskID))
+    }
   }
 
   func write(to out: inout [UInt8]) {
@@ -47,9 +78,11 @@ package struct PeerHello: Equatable, Sendable {
     guard versions.upperBound > PeerVersion.first.rawValue else { return }
     out += [versions.lowerBound, versions.upperBound]
     out.appendNumber(origin)
+    guard knowsHistories else { return }
+    for number in [history.id, history.term, UInt64(disks.count)] + disks { out.appendNumber(number) }
   }
 
-  /// Further bytes belong to later releases.
+  /// Ignores trailing bytes, so that later releases can add fields.
   init(_ reader: inout PeerReader) throws(PeerError) {
     let rawChannel = try reader.byte()
     guard let channel = Channel(rawValue: rawChannel) else { throw PeerError("unknown connection kind \(rawChannel)") }
@@ -61,6 +94,9 @@ package struct PeerHello: Equatable, Sendable {
     let (lowest, highest) = (try reader.byte(), try reader.byte())
     guard 0 < lowest, lowest <= highest else { throw PeerError("invalid version range \(lowest) to \(highest)") }
     (versions, origin) = (lowest...highest, try reader.number())
+    guard knowsHistories, !reader.isAtEnd else { return }
+    history = HistoryClaim(id: try reader.number(), term: try reader.number())
+    for _ in 0..<(try reader.number()) { disks.append(try reader.number()) }
   }
 }
 
@@ -69,30 +105,38 @@ package struct PeerRejection: Equatable, Sendable {
   enum Code: UInt8 {
     case other = 0
     case otherCluster = 1
-    /// The member was removed: it stops for good.
+    /// The member was removed, and stops permanently.
     case removed = 2
-    /// Its data directory is not the one that it had.
+    /// The member's data directory was wiped or replaced.
     case wiped = 3
     /// Another process runs on a copy of its data directory, at the member's URL.
     case copied = 4
     /// See `PeerHello.origin`.
     case otherOrigin = 5
+    case otherHistory = 6
+
+    /// Whether a member exits on this rejection, provided that it comes from its own history.
+    var isFatal: Bool { self == .removed || self == .wiped || self == .copied }
   }
 
   let code: Code
   package let text: String
+  /// Since `PeerVersion.histories`. Earlier releases ignore it.
+  var sender: PeerHello?
 
   init(_ code: Code, _ text: String) { (self.code, self.text) = (code, text) }
 
-  /// For a reason that the driver has found.
+  /// A rejection for a reason that the driver has found.
   package init(_ text: String) { self.init(.other, text) }
 
   func write(to out: inout [UInt8]) {
     out.append(code.rawValue)
     out.appendField(Array(text.utf8))
+    sender?.write(to: &out)
   }
 
   init(_ reader: inout PeerReader) throws(PeerError) {
     (code, text) = (Code(rawValue: try reader.byte()) ?? .other, try reader.text())
+    if !reader.isAtEnd { sender = try PeerHello(&reader) }
   }
 }

@@ -25,10 +25,11 @@ package indirect enum PeerMessage: Equatable, Sendable {
     }
   }
 
-  /// Whether a driver may queue it behind so many bytes. Raft bounds the entries in flight itself.
+  /// Whether a driver may queue the message behind `backlog` bytes. Raft itself bounds the entries in flight.
   package func fits(behind backlog: Int) -> Bool {
     if backlog < 4 << 20 { return true }
-    // Raft repeats what it cannot send. Any other frame closes the connection, so it must fit behind all that Raft can queue.
+    // Raft resends dropped messages. Dropping any other frame closes the connection, so it must fit behind all that
+    // Raft can queue.
     guard case .raft(let message) = self else { return backlog < (96 << 20) + 2 * PeerFrame.bodyMax }
     return PeerLink.channel(of: message) == .data && backlog < 96 << 20
   }
@@ -132,13 +133,14 @@ package struct PeerRequest: Equatable, Sendable {
 
 package struct PeerResponse: Equatable, Sendable {
   let number: UInt64
-  /// 0: `body` is the response message; otherwise the error's text.
+  /// If 0, `body` is the response message. Otherwise it is the error text.
   let status: UInt32
   let body: [UInt8]
 }
 
 extension Message {
-  /// How long the clients of a forwarded proposal still wait, since `PeerVersion.envelopes`. Raft does not use the field in a proposal.
+  /// How long the clients of a forwarded proposal still wait, since `PeerVersion.envelopes`. It travels in
+  /// `rejectHint`, which Raft does not use in a proposal.
   package internal(set) var remaining_ns: UInt64? {
     get { type == .propose && rejectHint != 0 ? rejectHint : nil }
     set { rejectHint = newValue.map { max($0, 1) } ?? 0 }

@@ -1,9 +1,9 @@
-// The 16 bytes before every body of the native protocol. docs/reference/protocol.md shows each of them.
+// The 16-byte frame header of the native protocol, specified in docs/reference/protocol.md.
 
 /// Bits of a header's flags.
 package enum FrameFlags {
-  /// The frame is an answer: it comes from the server.
-  @inlinable package static var answer: UInt16 { 1 }
+  /// The frame is a response from the server.
+  @inlinable package static var response: UInt16 { 1 }
   /// No frame follows on this stream.
   @inlinable package static var endOfStream: UInt16 { 2 }
   /// All bits that this version of the protocol defines.
@@ -14,12 +14,12 @@ package enum FrameFlags {
 package struct FrameHeader: Equatable, Sendable {
   /// Bytes of the body.
   package var length: UInt32
-  /// Raw, because an unknown method must be answered on its stream.
+  /// Raw, because an unknown method must get an error response on its stream.
   package var rawMethod: UInt16
   package var flags: UInt16
   /// Chosen by the client, unique among its requests in flight; 0 is the connection itself.
   package var stream: UInt32
-  /// In a request the deadline in ms (0 = none), in an answer the status code (0 = OK).
+  /// In a request, the deadline in ms (0 = none). In a response, the status code (0 = OK).
   package var status: UInt32
 
   @inlinable package static var byteCount: Int { 16 }
@@ -54,7 +54,7 @@ package struct FrameHeader: Equatable, Sendable {
   }
 
   @inlinable package var method: Method? { Method(rawValue: rawMethod) }
-  @inlinable package var isAnswer: Bool { flags & FrameFlags.answer != 0 }
+  @inlinable package var isResponse: Bool { flags & FrameFlags.response != 0 }
   @inlinable package var isEndOfStream: Bool { flags & FrameFlags.endOfStream != 0 }
 }
 
@@ -67,8 +67,8 @@ extension OutBuffer {
     return at
   }
 
-  /// Completes the frame opened at `at` with everything appended since as its body. False where that is longer than a header
-  /// can say: then it is forgotten, and there is no frame.
+  /// Completes the frame opened at `at`, with everything appended since as its body. If the body is too long for the
+  /// header's length field, discards the frame and returns false.
   @discardableResult
   package mutating func closeFrame(
     at: Int, rawMethod: UInt16, flags: UInt16, stream: UInt32, status: UInt32
@@ -80,17 +80,17 @@ extension OutBuffer {
       return false
     }
     let header = FrameHeader(length: length, rawMethod: rawMethod, flags: flags, stream: stream, status: status)
-    // Without memory there is no frame.
+    // `start` is nil after an allocation failure.
     if let start { header.store(to: start + at) }
     return true
   }
 
-  /// Appends a whole answer that reports an error: its body is the message's text.
+  /// Appends a complete error response, whose body is the message text.
   package mutating func appendErrorFrame(rawMethod: UInt16, stream: UInt32, code: StatusCode, message: String) {
     let at = openFrame()
     append(message)
     closeFrame(
-      at: at, rawMethod: rawMethod, flags: FrameFlags.answer | FrameFlags.endOfStream, stream: stream,
+      at: at, rawMethod: rawMethod, flags: FrameFlags.response | FrameFlags.endOfStream, stream: stream,
       status: code.rawValue)
   }
 }

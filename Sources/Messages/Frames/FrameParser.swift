@@ -1,28 +1,28 @@
-// Cuts received bytes into frames, in place.
+// Splits received bytes into frames, in place.
 //
-// A length over the limit is refused from the header alone, before any of the body is waited for: a peer can't make the
-// other side hold more than the limit.
+// A length over the limit is rejected as soon as the header arrives, so a sender cannot make the receiver buffer more
+// than the limit.
 
-/// Why a connection's bytes are no frames. It ends the connection: what follows can't be told apart any more.
+/// A framing error. It closes the connection, because later frame boundaries are unknown.
 package enum FrameError: Error, Equatable, Sendable, CustomStringConvertible {
   case bodyTooLarge(length: UInt32, limit: Int)
-  case answerFromClient
+  case responseFromClient
   case requestFromServer
   case unknownFlags(UInt16)
   case reservedStream
 
-  /// The code for the error answer on stream 0.
+  /// The code for the error response on stream 0.
   package var code: StatusCode {
     switch self {
     case .bodyTooLarge: .resourceExhausted
-    case .answerFromClient, .requestFromServer, .unknownFlags, .reservedStream: .invalidArgument
+    case .responseFromClient, .requestFromServer, .unknownFlags, .reservedStream: .invalidArgument
     }
   }
 
   package var description: String {
     switch self {
     case .bodyTooLarge(let length, let limit): "frame body of \(length) bytes is over the limit of \(limit)"
-    case .answerFromClient: "a client's frame has the answer flag"
+    case .responseFromClient: "a client's frame has the answer flag"
     case .requestFromServer: "a server's frame lacks the answer flag"
     case .unknownFlags(let flags): "frame has unknown flags 0x\(String(flags, radix: 16))"
     case .reservedStream: "stream 0 carries no requests"
@@ -48,14 +48,14 @@ package struct FrameParser {
   package enum Side: Sendable {
     /// Receives requests.
     case server
-    /// Receives answers.
+    /// Receives responses.
     case client
   }
 
   @usableFromInline let bytes: UnsafeRawBufferPointer
   @usableFromInline let side: Side
   @usableFromInline let bodyLimit: Int
-  /// Bytes of the frames returned so far; the rest is the start of a frame that isn't whole yet.
+  /// The size of the frames returned so far. The remaining bytes are not yet parsed.
   package private(set) var consumed = 0
 
   @inlinable
@@ -80,10 +80,10 @@ package struct FrameParser {
     return Frame(header: header, body: body)
   }
 
-  /// True where another frame may follow.
+  /// Whether another complete header follows.
   @inlinable package var hasMore: Bool { bytes.count &- consumed >= FrameHeader.byteCount }
 
-  /// Gives back what `next` returned from there on: it comes again.
+  /// Moves the cursor back, so that `next` returns the frames from `offset` again.
   @inlinable @inline(__always)
   package mutating func rewind(to offset: Int) {
     assert(offset >= 0 && offset <= consumed)
@@ -96,15 +96,15 @@ package struct FrameParser {
     if _slowPath(header.flags & ~FrameFlags.known != 0) { throw .unknownFlags(header.flags) }
     switch side {
     case .server:
-      if _slowPath(header.isAnswer) { throw .answerFromClient }
+      if _slowPath(header.isResponse) { throw .responseFromClient }
       if _slowPath(header.stream == 0) { throw .reservedStream }
     case .client:
-      if _slowPath(!header.isAnswer) { throw .requestFromServer }
+      if _slowPath(!header.isResponse) { throw .requestFromServer }
     }
   }
 
-  /// Bytes that the frame at the cursor has in all, header included, as far as they tell; 16 while the header isn't
-  /// whole. For sizing the receive buffer; meaningful after `next()` returned nil.
+  /// The size of the frame at the cursor, including its header, or 16 while the header is incomplete. For sizing the
+  /// receive buffer after `next()` returned nil.
   package var wanted: Int {
     guard bytes.count &- consumed >= FrameHeader.byteCount, let start = bytes.baseAddress else {
       return FrameHeader.byteCount

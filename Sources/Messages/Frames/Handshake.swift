@@ -1,10 +1,10 @@
 // How a connection starts: the client's 8-byte preface, then the server's Hello frame.
 
-/// The client's first bytes: "NEEDLE", a zero byte, the protocol's version. The first seven tell this protocol from the
-/// others on the same port (no HTTP method begins like it).
+/// The client's first bytes: "NEEDLE", a zero byte and the protocol version. The first seven distinguish this protocol
+/// from the others on the same port. No HTTP method starts with them.
 package enum Preface {
   @inlinable package static var byteCount: Int { 8 }
-  /// Bytes that tell the protocol; the version follows.
+  /// The number of bytes that identify the protocol. The version follows them.
   @inlinable package static var magicByteCount: Int { 7 }
   /// The version that this build speaks.
   @inlinable package static var version: UInt8 { 1 }
@@ -18,15 +18,15 @@ package enum Preface {
   }
 
   package enum Match: Equatable, Sendable {
-    /// All 8 bytes are there; the client speaks this version.
+    /// The preface is complete, and names this version.
     case matched(version: UInt8)
-    /// A start of the preface; more bytes are needed.
+    /// A prefix of the preface. More bytes are needed.
     case incomplete
     /// Another protocol.
     case mismatched
   }
 
-  /// Whether a connection's first bytes are the preface. No bytes at all are `incomplete`.
+  /// Whether a connection's first bytes are the preface. Empty input is `incomplete`.
   package static func match(_ bytes: UnsafeRawBufferPointer) -> Match {
     var expected = magic.littleEndian
     let same = withUnsafeBytes(of: &expected) { expected in
@@ -38,22 +38,22 @@ package enum Preface {
   }
 }
 
-/// What the server can do beyond the base protocol, as bits. Unknown bits are ignored.
+/// Flags for the server's optional features. Unknown bits are ignored.
 package struct ProtocolFeatures: OptionSet, Sendable {
   package let rawValue: UInt64
   package init(rawValue: UInt64) { self.rawValue = rawValue }
 }
 
-/// The server's first frame (method 0, stream 0). A client needs not wait for it before it sends requests.
+/// The server's first frame (method 0, stream 0). A client need not wait for it before it sends requests.
 package struct Hello: Equatable, Sendable {
-  /// The protocol's version that the server speaks on this connection.
+  /// The protocol version that the server uses on this connection.
   package var version: UInt32 = UInt32(Preface.version)
   package var features = ProtocolFeatures()
-  /// Largest request body the server takes, in bytes.
+  /// The largest request body that the server accepts, in bytes.
   package var maxBodyBytes: UInt64 = UInt64(FrameLimits.requestBodyBytes)
-  /// Most requests in flight on one connection.
+  /// The maximum number of requests in flight on one connection.
   package var maxStreams: UInt32 = FrameLimits.streams
-  /// The program's version, for people.
+  /// The server's release, for display.
   package var serverVersion = ""
 
   package init() {}
@@ -95,16 +95,16 @@ extension Hello: ProtoEncodable {
   package func appendFrame(to out: inout OutBuffer) {
     let at = out.openFrame()
     encode(to: &out)
-    out.closeFrame(at: at, rawMethod: Method.hello.rawValue, flags: FrameFlags.answer, stream: 0, status: 0)
+    out.closeFrame(at: at, rawMethod: Method.hello.rawValue, flags: FrameFlags.response, stream: 0, status: 0)
   }
 }
 
-/// Limits of the protocol by default.
+/// The protocol's default limits.
 package enum FrameLimits {
-  /// etcd's 1.5 MiB for a request, and half a MiB for what goes around it.
+  /// etcd's request limit of 1.5 MiB, plus 0.5 MiB of overhead.
   @inlinable package static var requestBodyBytes: Int { 2 << 20 }
-  /// What a client is ready to take: as etcd's clients.
-  @inlinable package static var answerBodyBytes: Int { Int(Int32.max) }
+  /// The largest response that a client accepts, as in etcd's clients.
+  @inlinable package static var responseBodyBytes: Int { Int(Int32.max) }
   /// Requests in flight on one connection. A server stops reading beyond it instead of failing.
   @inlinable package static var streams: UInt32 { 1024 }
 }

@@ -1,4 +1,4 @@
-// gRPC's status codes, which the native protocol uses too, and etcd's errors: clients tell them by code and text.
+// gRPC's status codes, which the native protocol also uses, and etcd's errors, which clients identify by code and text.
 
 /// The result of a request.
 public enum StatusCode: UInt32, Sendable, CaseIterable {
@@ -91,17 +91,17 @@ extension StatusError {
   /// Too many large range responses are in flight. Retry later.
   public static let tooManyLargeRanges = StatusError(
     .resourceExhausted, "needletail: too many large ranges are being sent")
-  /// A large answer that was not taken has lost its place to somebody else's.
-  package static let answerNotTaken = StatusError(
+  /// An unread large response was evicted for another request.
+  package static let responseNotRead = StatusError(
     .resourceExhausted, "needletail: the client did not read a large response while other requests were waiting")
-  /// Untaken answers fill the memory for them.
-  package static let tooManyAnswers = StatusError(
+  /// Unread responses have exhausted the clients' memory budget.
+  package static let tooManyUnreadResponses = StatusError(
     .resourceExhausted,
     "needletail: unread responses fill --max-client-buffer-bytes; if this request was a write, it was applied")
-  /// grpc-go's words.
-  package static func answerTooLarge(_ size: Int) -> StatusError {
+  /// The text is grpc-go's.
+  package static func responseTooLarge(_ size: Int) -> StatusError {
     StatusError(
-      .resourceExhausted, "trying to send message larger than max (\(size) vs. \(FrameLimits.answerBodyBytes))")
+      .resourceExhausted, "trying to send message larger than max (\(size) vs. \(FrameLimits.responseBodyBytes))")
   }
   /// The server could not allocate memory for the response.
   public static let outOfMemory = StatusError(.resourceExhausted, "needletail: out of memory")
@@ -136,7 +136,7 @@ extension StatusError {
   /// The request's deadline passed on the server. A write may still be executed.
   public static let deadlineExceeded = StatusError(.deadlineExceeded, "context deadline exceeded")
 
-  // Of users and roles.
+  // Errors of users and roles.
   /// The request requires authentication and has no credentials, or its user name is empty.
   public static let emptyUserName = StatusError(.invalidArgument, "etcdserver: user name is empty")
   /// The user lacks the required permission.
@@ -179,7 +179,7 @@ extension StatusError {
   public static let permissionNotGranted = StatusError(
     .failedPrecondition, "etcdserver: permission is not granted to the role")
 
-  // Of the recipes that etcd's server runs with a client of its own: all of them are Unknown.
+  // Lock and election errors. etcd's server runs these recipes through an internal client, so their code is Unknown.
   /// The session's lease expired while it was waiting for a lock.
   public static let sessionExpired = StatusError(.unknown, "mutex: session is expired")
   /// The caller is no longer the leader of the election.
@@ -188,4 +188,9 @@ extension StatusError {
   public static let noElectionLeader = StatusError(.unknown, "election: no leader")
   /// An election request has no leader key.
   public static let missingLeaderKey = StatusError(.unknown, "\"leader\" field must be provided")
+}
+
+extension StatusError {
+  /// The gRPC client's response to a request that certainly had no effect. Even a write can be sent again.
+  package static let notProcessed = StatusError(.unavailable, "the server refused the stream without processing it")
 }

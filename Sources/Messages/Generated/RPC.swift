@@ -295,6 +295,21 @@ package enum RPC: UInt8, CaseIterable, Sendable {
     }
   }
 
+  /// How a read replica handles the call.
+  package var onReplica: ReplicaHandling {
+    switch self {
+    case .range, .rangeStream, .watch, .status, .alarm, .defragment, .memberList, .lock, .unlock, .campaign, .proclaim,
+      .leader, .observe, .resign, .authStatus, .authenticate, .health, .healthWatch, .reflect, .reflectAlpha:
+      .local
+    case .put, .deleteRange, .txn, .compact, .leaseGrant, .leaseRevoke, .leaseKeepAlive, .leaseTimeToLive, .leaseLeases:
+      .forwarded
+    case .snapshot, .hash, .hashKV, .moveLeader, .downgrade, .memberAdd, .memberRemove, .memberUpdate, .memberPromote,
+      .authEnable, .authDisable, .userAdd, .userGet, .userList, .userDelete, .userChangePassword, .userGrantRole,
+      .userRevokeRole, .roleAdd, .roleGet, .roleList, .roleDelete, .roleGrantPermission, .roleRevokePermission:
+      .rejected
+    }
+  }
+
   static let rows: [RPCRow] = [
     RPCRow("etcdserverpb.KV", "Range", "RangeRequest", "RangeResponse", .unary, ["kv/range"]),
     RPCRow("etcdserverpb.KV", "Put", "PutRequest", "PutResponse", .unary, ["kv/put"]),

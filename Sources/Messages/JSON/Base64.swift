@@ -1,10 +1,11 @@
-// Base64 as protobuf's JSON has bytes: RFC 4648's standard alphabet with padding, line ends stepped over. Errors name the
-// byte that Go names.
+// Base64 for bytes fields in protobuf's JSON mapping: RFC 4648's standard alphabet with padding. Line breaks are
+// skipped. Errors report the same byte offset as Go.
 
 package enum Base64 {
   private static let digits: StaticString = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/"
 
-  private static func value(_ byte: UInt8) -> UInt32? {
+  /// The six bits that `byte` encodes, or nil if it is not in the standard alphabet.
+  package static func value(_ byte: UInt8) -> UInt32? {
     switch byte {
     case UInt8(ascii: "A")...UInt8(ascii: "Z"): UInt32(byte - UInt8(ascii: "A"))
     case UInt8(ascii: "a")...UInt8(ascii: "z"): UInt32(byte - UInt8(ascii: "a") + 26)
@@ -19,7 +20,7 @@ package enum Base64 {
 
   private static func illegal(_ at: Int) -> JSONError { JSONError("illegal base64 data at input byte \(at)") }
 
-  /// Appends what the text stands for.
+  /// Appends the decoded bytes.
   package static func decode(_ text: UnsafeRawBufferPointer, into out: inout OutBuffer) throws(JSONError) {
     _ = out.reserve(text.count / 4 * 3 + 3)
     var at = 0
@@ -51,7 +52,8 @@ package enum Base64 {
     }
   }
 
-  /// Behind a first `=`, which stood where the quantum had `count` digits: nothing but what completes it may follow.
+  /// Call after the first `=` of a quantum with `count` digits. Only the rest of the padding and line breaks may
+  /// follow.
   private static func takePadding(
     _ text: UnsafeRawBufferPointer, _ at: inout Int, after count: Int
   ) throws(JSONError) {

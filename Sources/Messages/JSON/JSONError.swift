@@ -1,4 +1,4 @@
-// What is wrong with a JSON text, in the words of Go's decoder: that is what etcd's clients read.
+// JSON errors. The texts are those of Go's decoder, which etcd's clients expect.
 
 package struct JSONError: Error, Equatable, Sendable, CustomStringConvertible {
   package let description: String

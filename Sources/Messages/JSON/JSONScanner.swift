@@ -1,21 +1,21 @@
-// Finds the end of a JSON value and judges its syntax: what reads the value afterwards may rely on both. No recursion is
-// driven by input; depth is bounded.
+// Finds the end of a JSON value and validates its syntax, so that later readers can rely on both. The scanner does not
+// recurse, and nesting depth is bounded.
 
 package struct JSONScanner {
   package enum Outcome: Equatable {
-    /// One value, white space before it included, ends here.
+    /// A complete value ends at this offset, which counts leading whitespace.
     case value(end: Int)
-    /// Nothing but white space.
+    /// The input is only whitespace.
     case nothing
     /// The bytes end within a value.
     case incomplete
     case malformed(JSONError)
   }
 
-  /// Three levels for each nested transaction: far more than any of those is allowed to have.
+  /// A nested transaction takes three levels, so this is far more than any valid request needs.
   package static let depthMax = 1_000
 
-  /// Objects and arrays of at least so many bytes are remembered with their ends.
+  /// The end offset is recorded for objects and arrays of at least this size.
   static let longBytes = 256
 
   struct LongContainer {
@@ -26,15 +26,15 @@ package struct JSONScanner {
   private struct Open {
     let isObject: Bool
     let start: Int
-    /// Of its entry in `long`.
+    /// The index of its entry in `long`.
     let index: Int
   }
 
   private let bytes: UnsafeRawBufferPointer
   private var at = 0
   private var open: [Open] = []
-  /// In the order of their starts: whoever reads the value steps over one without looking through it again, so that deep
-  /// nesting costs no more than its bytes.
+  /// Sorted by start. A reader skips these containers without scanning them again, so deep nesting stays linear in the
+  /// input size.
   private(set) var long: [LongContainer] = []
 
   init(_ bytes: UnsafeRawBufferPointer) { self.bytes = bytes }
@@ -73,14 +73,14 @@ package struct JSONScanner {
 
   static func isSpace(_ byte: UInt8) -> Bool { byte == 0x20 || byte == 0x0a || byte == 0x0d || byte == 0x09 }
 
-  /// One value with everything in it.
+  /// Scans one value, including all nested values.
   private mutating func values() throws(Stop) {
     while true {
       // Before a value.
       skipSpace()
       guard at < bytes.count else { throw .incomplete }
       if try beginsContainer() { continue }
-      // Behind a value: close what ends here, or go on to the next in it.
+      // After a value: close the containers that end here, or continue with the next element.
       while true {
         guard let isObject = open.last?.isObject else { return }
         skipSpace()
@@ -100,7 +100,7 @@ package struct JSONScanner {
     }
   }
 
-  /// Takes a value that holds none, or an empty container: false. True where a value inside comes next.
+  /// Consumes a scalar or an empty container and returns false, or opens a container and returns true.
   private mutating func beginsContainer() throws(Stop) -> Bool {
     let byte = bytes[at]
     switch byte {
@@ -129,7 +129,7 @@ package struct JSONScanner {
     return false
   }
 
-  /// What is in a short one is shorter still and forgotten already: it is the last entry itself.
+  /// A short container's entry is the last in `long`: its children are shorter still, and were already removed.
   private mutating func close() {
     let container = open.removeLast()
     if at - container.start < JSONScanner.longBytes {

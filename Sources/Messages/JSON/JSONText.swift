@@ -1,4 +1,4 @@
-// JSON strings: unescaping what came, escaping what goes, as Go does both.
+// Escapes and unescapes JSON strings, as Go does.
 
 package enum JSONText {
   package static func hexValue(_ byte: UInt8) -> UInt32? {
@@ -10,7 +10,8 @@ package enum JSONText {
     }
   }
 
-  /// A string's content between its quotes, judged by the scanner. Broken UTF-8 and lone surrogates become U+FFFD.
+  /// `bytes` is a string's content without quotes, validated by the scanner. Invalid UTF-8 and unpaired surrogates
+  /// become U+FFFD.
   package static func unescaped(_ bytes: UnsafeRawBufferPointer) -> String {
     guard bytes.contains(UInt8(ascii: "\\")) else { return String(decoding: bytes, as: UTF8.self) }
     var out: [UInt8] = []
@@ -61,26 +62,8 @@ package enum JSONText {
     out += Array(String(Unicode.Scalar(value) ?? "\u{fffd}").utf8)
   }
 
-  /// Appends the text as a JSON string: with quotes, and what a web page could mistake escaped.
+  /// Appends the text as a quoted JSON string. Characters that are unsafe in HTML are also escaped.
   package static func append(_ text: String, to out: inout OutBuffer) {
-    out.append(byte: UInt8(ascii: "\""))
-    for scalar in text.unicodeScalars {
-      switch scalar {
-      case "\"": out.append("\\\"")
-      case "\\": out.append("\\\\")
-      case "\n": out.append("\\n")
-      case "\r": out.append("\\r")
-      case "\t": out.append("\\t")
-      case "<", ">", "&", "\u{2028}", "\u{2029}": appendEscaped(scalar, to: &out)
-      case _ where scalar.value < 0x20: appendEscaped(scalar, to: &out)
-      default: for byte in String(scalar).utf8 { out.append(byte: byte) }
-      }
-    }
-    out.append(byte: UInt8(ascii: "\""))
-  }
-
-  private static func appendEscaped(_ scalar: Unicode.Scalar, to out: inout OutBuffer) {
-    let digits = String(scalar.value, radix: 16)
-    out.append("\\u" + String(repeating: "0", count: max(0, 4 - digits.count)) + digits)
+    out.appendJSONString(Array(text.utf8), escapingHTML: true)
   }
 }

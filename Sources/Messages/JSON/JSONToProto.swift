@@ -1,6 +1,6 @@
-// A JSON value made the wire form of a message, as protobuf's JSON mapping reads it: names as declared or in camel case,
-// 64-bit numbers with or without quotes, bytes as base64, enumerations by name or number, null for what is not set. Unknown
-// names are stepped over, as etcd's gateway does; the last of two equal names counts.
+// Converts a JSON value to a message's wire format, by protobuf's JSON mapping: names as declared or in camel case,
+// 64-bit numbers with or without quotes, bytes as base64, enumerations by name or number, and null for unset fields.
+// Unknown names are skipped, as in etcd's gateway. If a name repeats, the last value wins.
 
 package struct JSONToProto {
   private let table: MessageTable
@@ -8,17 +8,18 @@ package struct JSONToProto {
   private let long: [JSONScanner.LongContainer]
 
   package enum Outcome: Equatable {
-    /// A message was appended; its text ends here.
+    /// A message was appended. Its JSON text ends at this offset.
     case message(end: Int)
-    /// Nothing but white space.
+    /// The input is only whitespace.
     case nothing
     /// The text ends within a value.
     case incomplete
   }
 
-  /// Appends the message that the first value of `json` stands for.
+  /// Converts the first value of `json` and appends the message.
   package static func convert(
-    _ json: UnsafeRawBufferPointer, _ shape: MessageShape, _ table: MessageTable = .services, into out: inout OutBuffer
+    _ json: UnsafeRawBufferPointer, _ shape: MessageDescriptor, _ table: MessageTable = .services,
+    into out: inout OutBuffer
   ) throws(JSONError) -> Outcome {
     var scanner = JSONScanner(json)
     switch scanner.scan() {
@@ -34,7 +35,7 @@ package struct JSONToProto {
     }
   }
 
-  // MARK: - Cutting
+  // MARK: - Tokenizing
 
   private enum Kind: String {
     case object
@@ -62,7 +63,8 @@ package struct JSONToProto {
     at = min(at + 1, bytes.count)
   }
 
-  /// The value at `at`, which moves behind it. The syntax was judged; still nothing is read beyond the bytes.
+  /// Returns the value at `at` and advances past it. The syntax is already validated, but reads are still
+  /// bounds-checked.
   private func value(_ at: inout Int) -> Value {
     skipSpace(&at)
     guard at < bytes.count else { return Value(kind: .null, start: at, end: at) }
@@ -130,9 +132,9 @@ package struct JSONToProto {
 
   // MARK: - Messages
 
-  private func message(_ value: Value, _ shape: MessageShape, into out: inout OutBuffer) throws(JSONError) {
+  private func message(_ value: Value, _ shape: MessageDescriptor, into out: inout OutBuffer) throws(JSONError) {
     guard value.kind == .object else { throw .mismatch(value.kind.rawValue, "map[string]json.RawMessage") }
-    // The last of each name; of a field that has both of its names, the one in camel case.
+    // The last value of each name. If a field appears under both of its names, the camel-case one wins.
     var found = [Value?](repeating: nil, count: shape.fields.count * 2)
     var at = value.start + 1
     while true {
@@ -197,18 +199,18 @@ package struct JSONToProto {
     let content = content(value)
     guard content.contains(UInt8(ascii: "\\")) else { return try Base64.decode(content, into: &out) }
     var plain = Array(JSONText.unescaped(content).utf8)
-    let refusal: JSONError? = plain.withUnsafeMutableBytes { bytes in
+    let rejection: JSONError? = plain.withUnsafeMutableBytes { bytes in
       do throws(JSONError) {
         try Base64.decode(UnsafeRawBufferPointer(bytes), into: &out)
         return nil
       } catch { return error }
     }
-    if let refusal { throw refusal }
+    if let rejection { throw rejection }
   }
 
-  /// Zeros are left out where nobody can tell.
+  /// Omits a zero, unless it is a list element or a oneof member.
   private func number(_ value: UInt64, _ field: MessageField, _ isElement: Bool, into out: inout OutBuffer) {
-    guard value != 0 || isElement || field.isChoice else { return }
+    guard value != 0 || isElement || field.isOneof else { return }
     out.appendVarint(UInt64(field.number) << 3)
     out.appendVarint(value)
   }
@@ -239,7 +241,7 @@ package struct JSONToProto {
     return number
   }
 
-  private func choice(_ value: Value, _ shape: EnumShape) throws(JSONError) -> Int32 {
+  private func choice(_ value: Value, _ shape: EnumDescriptor) throws(JSONError) -> Int32 {
     guard value.kind == .string else { return try integer(value, "int32") }
     let name = text(value)
     guard let number = shape.names.firstIndex(of: name) else {
@@ -266,7 +268,7 @@ extension OutBuffer {
     return count
   }
 
-  /// Writes the length before what was appended since `open`, moving that aside where one byte is too few.
+  /// Writes the length of the bytes appended since `open`. They are moved if the length needs more than one byte.
   fileprivate mutating func close(_ begun: Int) {
     let size = count - begun
     let more = ProtoWriter.size(varint: UInt64(size)) - 1

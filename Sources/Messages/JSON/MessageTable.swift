@@ -1,11 +1,11 @@
-// The shapes of messages: names, numbers and kinds of their fields. The JSON gateway translates by them; a test compares
+// Message descriptors: the names, numbers and types of fields. The JSON gateway converts by them, and a test compares
 // them with proto/*.proto.
 
 /// A message's fields in the order of its declaration.
-package struct MessageShape: Sendable {
+package struct MessageDescriptor: Sendable {
   package let name: String
   package let fields: [MessageField]
-  /// By a field's own name and by its name in camel case: place in `fields`.
+  /// The index in `fields`, by declared name and by camel-case name.
   let places: [String: Place]
 
   struct Place {
@@ -22,7 +22,7 @@ package struct MessageField: Equatable, Sendable {
     case int64
     case uint64
     case uint32
-    /// Places in the table.
+    /// The values are indexes into the table's `messages` and `enums`.
     case message(Int)
     case enumeration(Int)
   }
@@ -31,28 +31,28 @@ package struct MessageField: Equatable, Sendable {
   package let number: Int
   package let kind: Kind
   package let isRepeated: Bool
-  /// One of several of which one is set: it goes over the wire even if it is zero.
-  package let isChoice: Bool
+  /// A oneof member, which is encoded even if it is zero.
+  package let isOneof: Bool
 }
 
-package struct EnumShape: Sendable {
+package struct EnumDescriptor: Sendable {
   package let name: String
-  /// By their numbers.
+  /// Indexed by enumeration number.
   package let names: [String]
 }
 
 package struct MessageTable: Sendable {
-  package private(set) var messages: [MessageShape] = []
-  package private(set) var enums: [EnumShape] = []
+  package private(set) var messages: [MessageDescriptor] = []
+  package private(set) var enums: [EnumDescriptor] = []
   private var places: [String: Int] = [:]
 
-  /// Of the services' messages. Made when it is first wanted.
+  /// The messages of all services. Built on first use.
   package static let services = MessageTable(text)
 
-  package func message(_ name: String) -> MessageShape? { places[name].map { messages[$0] } }
+  package func message(_ name: String) -> MessageDescriptor? { places[name].map { messages[$0] } }
 
-  /// Reads lines `Name: kind name number, …` and `enum Name: NAME NAME …`. A kind is a plain one, a message or an
-  /// enumeration; `repeated` or `oneof` may stand before it.
+  /// Parses lines of the form `Name: kind name number, …` and `enum Name: NAME NAME …`. A kind is a scalar type, a
+  /// message or an enumeration, optionally preceded by `repeated` or `oneof`.
   package init(_ text: String) {
     let lines = text.split(separator: "\n").compactMap { line -> (name: Substring, rest: Substring)? in
       guard let colon = line.firstIndex(of: ":") else { return nil }
@@ -63,9 +63,9 @@ package struct MessageTable: Sendable {
     for line in lines {
       let words = line.name.split(separator: " ")
       if words.count == 2, words[0] == "enum" {
-        // Fields name it without its package.
+        // Fields refer to an enumeration without its package.
         enumPlaces[String(words[1].split(separator: ".").last ?? "")] = enums.count
-        enums.append(EnumShape(name: String(words[1]), names: line.rest.split(separator: " ").map(String.init)))
+        enums.append(EnumDescriptor(name: String(words[1]), names: line.rest.split(separator: " ").map(String.init)))
       } else {
         let name = line.name.filter { $0 != " " }
         places[name] = bodies.count
@@ -77,24 +77,24 @@ package struct MessageTable: Sendable {
 
   private static func shape(
     _ name: String, _ text: Substring, _ messages: [String: Int], _ enums: [String: Int]
-  ) -> MessageShape {
+  ) -> MessageDescriptor {
     var fields: [MessageField] = []
-    var places: [String: MessageShape.Place] = [:]
+    var places: [String: MessageDescriptor.Place] = [:]
     for part in text.split(separator: ",") {
       var words = part.split(separator: " ")[...]
       let isRepeated = words.first == "repeated"
-      let isChoice = words.first == "oneof"
-      if isRepeated || isChoice { words = words.dropFirst() }
+      let isOneof = words.first == "oneof"
+      if isRepeated || isOneof { words = words.dropFirst() }
       guard words.count == 3, let kindName = words.first, let numberText = words.last, let number = Int(numberText),
         let kind = kind(String(kindName), messages, enums)
       else { continue }
       let fieldName = String(words[words.startIndex + 1])
-      places[camelCase(fieldName)] = MessageShape.Place(index: fields.count, isCamelCase: true)
-      places[fieldName] = MessageShape.Place(index: fields.count, isCamelCase: false)
+      places[camelCase(fieldName)] = MessageDescriptor.Place(index: fields.count, isCamelCase: true)
+      places[fieldName] = MessageDescriptor.Place(index: fields.count, isCamelCase: false)
       fields.append(
-        MessageField(name: fieldName, number: number, kind: kind, isRepeated: isRepeated, isChoice: isChoice))
+        MessageField(name: fieldName, number: number, kind: kind, isRepeated: isRepeated, isOneof: isOneof))
     }
-    return MessageShape(name: name, fields: fields, places: places)
+    return MessageDescriptor(name: name, fields: fields, places: places)
   }
 
   private static func kind(
@@ -111,7 +111,7 @@ package struct MessageTable: Sendable {
     }
   }
 
-  /// range_end → rangeEnd, as protobuf's JSON has it.
+  /// range_end → rangeEnd, as in protobuf's JSON mapping.
   package static func camelCase(_ name: String) -> String {
     var out = ""
     var raises = false

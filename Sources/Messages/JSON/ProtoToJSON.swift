@@ -1,10 +1,10 @@
-// A message's wire form made JSON, as etcd's gateway has it: declared names, 64-bit numbers in quotes, bytes as base64,
-// enumerations by name; what is at its default is left out.
+// Converts a message's wire format to JSON, as etcd's gateway does: declared names, 64-bit numbers in quotes, bytes as
+// base64, and enumerations by name. Fields with default values are omitted.
 
 package enum ProtoToJSON {
   /// Appends the message as an object.
   package static func convert(
-    _ message: UnsafeRawBufferPointer, _ shape: MessageShape, _ table: MessageTable = .services,
+    _ message: UnsafeRawBufferPointer, _ shape: MessageDescriptor, _ table: MessageTable = .services,
     into out: inout OutBuffer
   ) throws(ProtoError) {
     out.append(byte: UInt8(ascii: "{"))
@@ -13,9 +13,9 @@ package enum ProtoToJSON {
     out.append(byte: UInt8(ascii: "}"))
   }
 
-  /// Appends the fields of the message but one, without braces.
+  /// Appends all fields other than number `except`, without braces.
   package static func append(
-    _ message: UnsafeRawBufferPointer, _ shape: MessageShape, _ table: MessageTable = .services, except: Int,
+    _ message: UnsafeRawBufferPointer, _ shape: MessageDescriptor, _ table: MessageTable = .services, except: Int,
     _ isFirst: inout Bool, into out: inout OutBuffer
   ) throws(ProtoError) {
     let present = try numbers(message)
@@ -28,7 +28,7 @@ package enum ProtoToJSON {
     }
   }
 
-  /// Appends the elements of one repeated field of messages, with commas before each but the first of all.
+  /// Appends the comma-separated elements of one repeated field. `isFirst` lets a list continue across calls.
   package static func appendElements(
     _ message: UnsafeRawBufferPointer, of field: MessageField, _ isFirst: inout Bool, _ table: MessageTable = .services,
     into out: inout OutBuffer
@@ -73,7 +73,7 @@ package enum ProtoToJSON {
     out.append(byte: UInt8(ascii: "]"))
   }
 
-  /// The last one counts, as in any reader.
+  /// If the field repeats, the last value wins, as in any protobuf reader.
   private static func single(
     _ message: UnsafeRawBufferPointer, _ field: MessageField, _ table: MessageTable, _ isFirst: inout Bool,
     into out: inout OutBuffer
@@ -88,7 +88,7 @@ package enum ProtoToJSON {
       out.truncate(to: outBefore)
       isFirst = wasFirst
       var ahead = reader
-      if !field.isChoice, try isDefault(tag, &ahead, field) {
+      if !field.isOneof, try isDefault(tag, &ahead, field) {
         reader = ahead
         continue
       }
@@ -97,7 +97,7 @@ package enum ProtoToJSON {
     }
   }
 
-  /// A message is never at its default: it is there or not.
+  /// A message field that is present never counts as default, even if it is empty.
   private static func isDefault(
     _ tag: ProtoTag, _ reader: inout ProtoReader, _ field: MessageField
   ) throws(ProtoError) -> Bool {

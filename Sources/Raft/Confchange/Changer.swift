@@ -1,32 +1,32 @@
-// From one membership to the next, refusing what would break the rules of joint consensus.
+// Computes the next configuration, and rejects changes that would violate the rules of joint consensus.
 
 package struct Membership: Equatable, Sendable {
   package var config: MemberConfig
   package var progress: ProgressMap
 }
 
-/// Works on copies: what it refuses has changed nothing.
+/// Works on copies, so a rejected change has no effect.
 package struct Changer {
   private var config: MemberConfig
   private var progress: ProgressMap
-  private let noInflights: Inflights
+  private let emptyInflights: Inflights
   private let lastIndex: UInt64
 
   package init(_ tracker: Tracker, lastIndex: UInt64) {
     config = tracker.config
     progress = tracker.progress
-    noInflights = tracker.noInflights
+    emptyInflights = tracker.emptyInflights
     self.lastIndex = lastIndex
   }
 
-  /// The membership after a change of any kind.
+  /// The membership after a simple or joint change.
   package func applying(_ change: ConfigChange) throws(RaftError) -> Membership {
     if change.leavesJoint { return try leavingJoint() }
     if let autoLeave = change.entersJoint { return try enteringJoint(autoLeave: autoLeave, change.changes) }
     return try simple(change.changes)
   }
 
-  /// Changes that together add or remove at most one voter: any two majorities then still meet.
+  /// Applies changes that together add or remove at most one voter, so that old and new majorities always overlap.
   package func simple(_ changes: [SingleChange]) throws(RaftError) -> Membership {
     var new = self
     try new.checkInvariants()
@@ -97,7 +97,7 @@ package struct Changer {
     remove(id)
     progress[id] = kept
     if config.voters.outgoing.contains(id) {
-      // Still a voter of the outgoing half: a learner only once that is left.
+      // It is still an outgoing voter, and becomes a learner only when the joint configuration is left.
       config.learnersNext.insert(id)
     } else {
       progress.update(id) { $0.isLearner = true }
@@ -115,9 +115,9 @@ package struct Changer {
 
   private mutating func track(_ id: NodeID, isLearner: Bool) {
     if isLearner { config.learners.insert(id) } else { config.voters.incoming.insert(id) }
-    // Probed from the last entry. Active at first, or a check of the quorum right after would miss it.
+    // Probe from the last entry. Start as active, or an immediate quorum check would count the new member as down.
     progress[id] = Progress(
-      next: max(lastIndex, 1), inflights: noInflights, isLearner: isLearner, isRecentlyActive: true)
+      next: max(lastIndex, 1), inflights: emptyInflights, isLearner: isLearner, isRecentlyActive: true)
   }
 
   // MARK: Invariants
@@ -153,7 +153,7 @@ package struct Changer {
 }
 
 extension Changer {
-  /// The membership that a snapshot or the storage names, built from none.
+  /// Builds the membership that a snapshot or the storage describes, starting from an empty configuration.
   static func restore(
     _ state: ConfigState, inflightsOf tracker: Tracker, lastIndex: UInt64
   ) throws(RaftError) -> Membership {
@@ -167,11 +167,11 @@ extension Changer {
     if state.votersOutgoing.isEmpty {
       for change in voters + learners { built.adopt(try changer().simple([change])) }
     } else {
-      // First the half that goes, then from it into the joint membership.
+      // Build the outgoing half first, then enter the joint configuration from it.
       for id in state.votersOutgoing { built.adopt(try changer().simple([SingleChange(.addVoter, id)])) }
       built.adopt(try changer().enteringJoint(autoLeave: state.autoLeave, removed + voters + learners))
     }
-    // Whoever names a member twice, or as voter and learner, gets something else than was asked for.
+    // A state that lists a member twice, or as both voter and learner, does not round-trip.
     guard built.configState.isEquivalent(to: state) else { throw .badConfigChange("contradictory membership") }
     return Membership(config: built.config, progress: built.progress)
   }

@@ -1,4 +1,5 @@
-// Changes of membership as bytes: etcd's protocol buffers, by hand, since there are three messages of integers.
+// Encodes configuration changes in etcd's protobuf format. The codec is handwritten, since there are only three small
+// messages.
 
 extension ConfigChange {
   /// The entry that proposes this change.
@@ -9,7 +10,7 @@ extension ConfigChange {
   private var encoded: [UInt8] {
     var out = FieldWriter()
     if isV1 {
-      // Callers give one change; without any there is nothing that the older encoding could say.
+      // Callers pass exactly one change. V1 cannot encode an empty list, so that becomes a no-op update.
       let change = changes.first ?? SingleChange(.update, Node.none)
       out.field(2, change.kind.rawValue)
       out.field(3, change.node)
@@ -27,7 +28,7 @@ extension ConfigChange {
     return out.bytes
   }
 
-  /// The change that an entry carries; no data is the change that leaves a joint membership. Nil for normal entries.
+  /// Decodes an entry's change, or returns nil for a normal entry. An empty V2 entry leaves the joint configuration.
   package static func decode(_ entry: Entry) throws(RaftError) -> ConfigChange? {
     switch entry.kind {
     case .normal: nil

@@ -1,16 +1,16 @@
-// A proposed change of the membership.
+// A proposed configuration change.
 
 package enum ConfigChangeKind: UInt64, Sendable {
   case addVoter = 0
   case remove = 1
-  /// Changes nothing here; a way for programs to pass something on together with a membership.
+  /// A no-op for Raft. It lets the application replicate its own data as a configuration change.
   case update = 2
   case addLearner = 3
 }
 
 package struct SingleChange: Equatable, Sendable {
   package var kind: ConfigChangeKind
-  /// Zero: this change was withdrawn and is skipped.
+  /// Zero marks a canceled change, which is skipped.
   package var node: NodeID
 
   package init(_ kind: ConfigChangeKind, _ node: NodeID) {
@@ -20,11 +20,11 @@ package struct SingleChange: Equatable, Sendable {
 }
 
 package enum ConfigTransition: UInt64, Sendable {
-  /// Through a joint membership where there is more than one change, and out of it by itself.
+  /// Uses a joint configuration only if there is more than one change, and leaves it automatically.
   case auto = 0
-  /// Through a joint membership, and out of it by itself.
+  /// Always uses a joint configuration, and leaves it automatically.
   case jointImplicit = 1
-  /// Through a joint membership, which the program proposes to leave.
+  /// Always uses a joint configuration. The application must propose to leave it.
   case jointExplicit = 2
 }
 
@@ -32,7 +32,7 @@ package struct ConfigChange: Equatable, Sendable {
   package var transition: ConfigTransition
   package var changes: [SingleChange]
   package var context: [UInt8]
-  /// Travels in the older encoding, which holds one change and no transition.
+  /// Encoded as etcd's older ConfChange, which holds one change and no transition.
   package var isV1: Bool
 
   package init(
@@ -44,10 +44,10 @@ package struct ConfigChange: Equatable, Sendable {
     self.isV1 = isV1
   }
 
-  /// Leaves a joint membership.
+  /// Whether the change leaves a joint configuration.
   package var leavesJoint: Bool { transition == .auto && changes.isEmpty }
 
-  /// Enters a joint membership. Nil: it doesn't. Else whether that is left by itself.
+  /// Nil unless the change enters a joint configuration. Otherwise, whether that is left automatically.
   package var entersJoint: Bool? {
     if transition == .auto && changes.count <= 1 { return nil }
     return transition != .jointExplicit

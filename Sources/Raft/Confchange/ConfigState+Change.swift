@@ -1,7 +1,7 @@
-// What a change of the membership leads to, for whoever keeps the membership beside the data that it belongs to.
+// Applies configuration changes to a `ConfigState`, for applications that store it with their state machine.
 
 extension ConfigState {
-  /// Throws `.badConfigChange` where `Raft.apply` would: such an entry is applied as nothing.
+  /// Throws `.badConfigChange` exactly when `Raft.apply` would. Such an entry is applied as a no-op.
   package func applying(_ change: ConfigChange) throws(RaftError) -> ConfigState {
     var tracker = Tracker(inflightMessagesMax: 1, inflightBytesMax: 0)
     tracker.adopt(try Changer.restore(self, inflightsOf: tracker, lastIndex: 0))
@@ -9,9 +9,9 @@ extension ConfigState {
     return tracker.configState
   }
 
-  /// All that have a part in it, in ascending order.
+  /// All voters and learners, in ascending order.
   package var everybody: [NodeID] { MemberSet(voters + votersOutgoing + learners + learnersNext).ids }
 
-  /// Whether this member decides alone. Learners have no say.
+  /// Whether `id` is the only voter. There may be learners.
   package func isAlone(_ id: NodeID) -> Bool { voters == [id] && votersOutgoing.isEmpty }
 }

@@ -1,4 +1,4 @@
-// What the state machine says about itself. It writes nowhere: its program gives it a listener, or doesn't.
+// Raft's log output. The module performs no I/O: lines go to an optional listener.
 
 package enum LogLevel: Int, Comparable, Sendable {
   case debug, info, warning, error
@@ -6,8 +6,8 @@ package enum LogLevel: Int, Comparable, Sendable {
   package static func < (one: LogLevel, other: LogLevel) -> Bool { one.rawValue < other.rawValue }
 }
 
-/// Called with complete lines, within the calls that cause them.
+/// Called synchronously with complete lines.
 package typealias LogListener = (LogLevel, String) -> Void
 
-/// Members are logged in hexadecimal, as etcd does.
+/// As in etcd, member IDs are logged in hexadecimal.
 func hex(_ id: NodeID) -> String { String(id, radix: 16) }

@@ -1,5 +1,6 @@
-// Bugs to switch on, one at a time, to see that a test notices. Compiled only with the package trait `Mutants`; without
-// it `mutant` is the constant false and all its branches vanish. docs/internals/raft-mutants.md says what catches each.
+// Deliberate bugs, enabled one at a time to verify that a test detects each. They are compiled only with the package
+// trait `Mutants`. Without it, `mutant` is constant false and its branches are optimized away.
+// docs/internals/raft-mutants.md lists the test that catches each.
 
 #if Mutants
   import Glibc
@@ -38,7 +39,7 @@ package enum Mutant: String, CaseIterable, Sendable {
 }
 
 #if Mutants
-  /// The one bug that is on, by its name: every program of such a build obeys, and the module still takes no other input.
+  /// The enabled mutant. It comes from the environment, so that it works in every binary and needs no API.
   private let activeMutant = getenv("NEEDLETAIL_MUTANT").flatMap { Mutant(rawValue: String(cString: $0)) }
 
   func mutant(_ which: Mutant) -> Bool { activeMutant == which }

@@ -1,59 +1,59 @@
-// How a member behaves. All members of a cluster should be given the same.
+// The options of a member. All members of a cluster should use the same timing and protocol options.
 
 package enum ReadMode: Sendable {
-  /// A round of heartbeats confirms that the leader still leads.
+  /// A round of heartbeats confirms leadership for each batch of reads.
   case safe
-  /// A lease stands in for the round while it lasts; see `ReadRounds`. Needs `checkQuorum`, and clocks that tick at
-  /// nearly the same rate: `leaseDriftTicks` is all that they may differ by within an election timeout.
+  /// A valid leader lease replaces the round; see `ReadRounds`. Requires `checkQuorum`, and clocks that drift apart by
+  /// at most `leaseDriftTicks` per election timeout.
   case leaseBased
 }
 
 package struct RaftOptions {
-  /// This member. Not zero, nor a storage thread's.
+  /// This member's ID. It must not be zero or the ID of a storage thread.
   package var id: NodeID
-  /// Where the log is kept.
   package var storage: any LogStorage
-  /// A follower that hears nothing for this many ticks, or up to twice as many, campaigns.
+  /// The election timeout. A follower campaigns after a random time between one and two timeouts without a leader.
   package var electionTicks = 10
   package var heartbeatTicks = 1
-  /// What the state machine has applied already: entries up to here are not given again.
+  /// The state machine's applied index. Entries up to it are not delivered again.
   package var applied: UInt64 = 0
-  /// `Ready` holds messages to the storage threads, whose answers are stepped, instead of being advanced.
+  /// `Ready` holds messages for the storage threads. The caller steps their responses instead of calling `advance`.
   package var asyncStorageWrites = false
-  /// Encoded bytes of entries in one append. One entry may exceed it.
+  /// The maximum encoded size of the entries in one append. A single entry may exceed it.
   package var messageSizeMax: UInt64 = 1 << 20
-  /// Encoded bytes of entries given for applying and not yet applied. 0: as `messageSizeMax`.
+  /// The maximum encoded size of the entries that are handed out but not yet applied. 0 means `messageSizeMax`.
   package var applyingSizeMax: UInt64 = 0
-  /// Bytes of data in the leader's uncommitted entries; beyond it proposals are dropped. 0: no limit.
+  /// The maximum payload size of the leader's uncommitted entries. Proposals beyond it are dropped. 0 means no limit.
   package var uncommittedSizeMax: UInt64 = 0
-  /// Appends on their way to a follower.
+  /// The maximum number of appends in flight to one follower.
   package var inflightMessagesMax = 256
-  /// Bytes of data on their way to a follower. 0: no limit.
+  /// The maximum payload bytes in flight to one follower. 0 means no limit.
   package var inflightBytesMax: UInt64 = 0
-  /// Reads that wait, here or at the leader; beyond it they are dropped.
+  /// The maximum number of pending ReadIndex requests on this member. Further ones are dropped.
   package var waitingReadsMax = 1 << 16
-  /// A leader that hears of no quorum for an election timeout steps down, and members that hear a leader grant no votes.
+  /// A leader steps down after an election timeout without a quorum. Members that hear from a leader grant no votes.
   package var checkQuorum = false
-  /// Campaigns ask first whether they could win, and disturb nobody if not.
+  /// Runs a pre-vote before each election, so that a member that cannot win does not disrupt the cluster.
   package var preVote = false
   package var readMode = ReadMode.safe
-  /// Rounds for reads ask no more followers than a quorum needs. Should one of them be gone, the next heartbeat asks all.
-  /// A follower that is a quorum with its leader gets its answer without one.
-  package var sparesReadRounds = false
+  /// A ReadIndex round contacts only as many followers as a quorum needs. If one is down, the next heartbeat reaches
+  /// all. A follower that forms a quorum with the leader gets its response without a round.
+  package var minimizesReadRounds = false
   /// A probe that is repeated carries no entries. On a slow link, each heartbeat would queue another copy of them.
   package var repeatsProbesEmpty = false
-  /// Ticks that a lease ends early, for clocks that differ.
+  /// The lease ends this many ticks early, to allow for clock drift.
   package var leaseDriftTicks = 2
-  /// Followers drop proposals instead of handing them to the leader.
+  /// Followers drop proposals instead of forwarding them to the leader.
   package var disableProposalForwarding = false
-  /// Membership changes are not checked against the membership in force when proposed.
+  /// Configuration changes are not validated against the current configuration when they are proposed.
   package var disableConfigChangeValidation = false
-  /// A leader that is removed or demoted becomes a follower when it applies that.
+  /// A leader steps down when it applies its own removal or demotion.
   package var stepDownOnRemoval = false
-  /// The log was lost, and may have reached so far. Until it does again the member does not campaign, and votes only for logs that do: a
-  /// commit may rest on what it had. It must begin in a term later than any that it knew, so that no leader counts on the old log.
+  /// For a member that lost its log, the last entry that the log may have held. A commit may depend on the lost
+  /// entries. Until its log reaches that entry again, the member does not campaign, and votes only for candidates whose
+  /// logs reach it. It must start in a later term than any it knew, so that no leader relies on the old log.
   package var promised: EntryID?
-  /// Where election timeouts come from; differs by member, or they all campaign at once.
+  /// Seeds the randomized election timeouts. It must differ between members, or they all campaign at once.
   package var electionSeed: UInt64
   package var listener: LogListener?
 

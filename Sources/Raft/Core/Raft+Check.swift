@@ -1,12 +1,12 @@
-// Messages from outside are believed only as far as no correct member could have been lied to by them.
+// Validates incoming messages, and rejects those that no correct member could have sent.
 //
-// Everything that the rest of this module takes for granted about a message is checked here, before anything changes:
-// what passes cannot trip an assertion, overflow a number or grow memory without bound.
+// Every assumption that the rest of the module makes about a message is checked here, before any state changes. A
+// message that passes cannot trip an assertion, overflow a number or cause unbounded memory use.
 
 extension Raft {
   func check(_ m: Message) throws(RaftError) {
     if m.type.isLocal { throw .localMessage }
-    // Leadership is handed to whoever the message is from, which may be us.
+    // In a transfer request, `from` is the transferee, which may be this member.
     let isOwn = m.from == id && m.type != .transferLeader
     if m.from == Node.none || Node.isLocalThread(m.from) || isOwn { throw .malformed("\(m.type) from \(m.from)") }
     if m.to != id { throw .malformed("\(m.type) to \(m.to)") }
@@ -72,8 +72,8 @@ extension Raft {
     _ = try Changer.restore(members, inflightsOf: tracker, lastIndex: snapshot.index)
   }
 
-  /// Answers that our own storage threads give, or release. Wrong ones would be the program's mistake, which is no reason
-  /// to trap either.
+  /// Validates responses that the local storage threads send or release. An invalid one is a bug in the caller, but
+  /// still must not trap.
   @inline(__always) func check(fromStorage m: Message) throws(RaftError) {
     guard options.asyncStorageWrites else { throw .misuse("storage answers without asynchronous storage writes") }
     // A pre-vote is for the next term.

@@ -3,10 +3,10 @@
 enum Campaign {
   case preElection
   case election
-  /// Asked for by the leader: no pre-vote, and members that hear a leader grant it all the same.
+  /// Requested by the leader. It skips the pre-vote, and members vote even if they have heard from a leader.
   case transfer
 
-  /// What a vote request of a transfer carries.
+  /// The context of a vote request that is part of a leadership transfer.
   static let transferContext = Array("CampaignTransfer".utf8)
 }
 
@@ -22,11 +22,11 @@ extension Raft {
     campaign(kind)
   }
 
-  /// A member whose membership is out of date might count the wrong votes.
+  /// A member with a stale configuration might count the wrong voters.
   private var hasUnappliedConfigChanges: Bool {
     var next = log.applied + 1
     while next <= log.committed {
-      // In pages, so that memory stays bounded.
+      // Scan in pages to bound memory use.
       guard let page = try? log.slice(next..<log.committed + 1, encodedSizeMax: log.applyingSizeMax), !page.isEmpty
       else { return true }
       if page.contains(where: \.isConfigChange) { return true }
@@ -50,7 +50,7 @@ extension Raft {
     let last = log.lastID
     for voter in tracker.config.voters.all.ids {
       if voter == id {
-        // Counts when it is durable, as everyone's.
+        // Like any other vote, this member's own counts only once it is durable.
         send(Message(request.voteResponse, to: voter, term: asked))
         continue
       }
@@ -64,18 +64,18 @@ extension Raft {
     }
   }
 
-  /// A request for a vote, of our term or, before an election, of the next.
+  /// Handles a vote request of the current term, or a pre-vote request, which may be for a later term.
   mutating func handleVoteRequest(_ m: Message) {
     let last = log.lastID
     let candidate = EntryID(term: m.logTerm, index: m.index)
     let mayVote =
       vote == m.from || (vote == Node.none && leader == Node.none) || (m.type == .preVote && m.term > term)
     // Learners vote too: a member that was promoted may not know it yet, and its vote may be needed.
-    if mayVote, log.isUpToDate(candidate), keepsPromise(candidate) {
+    if mayVote, log.isUpToDate(candidate), coversLostLog(candidate) {
       info(
         "\(hex(id)) \(position(last)) cast \(m.type) for \(hex(m.from)) [logterm: \(m.logTerm), index: \(m.index)] at "
           + "term \(term)")
-      // With the request's term: a candidate of a later term ignores answers of our earlier one.
+      // Respond with the request's term, because a candidate ignores responses from an earlier term.
       send(Message(m.type.voteResponse, to: m.from, term: m.term))
       if m.type == .vote {
         electionElapsed = 0
@@ -90,11 +90,11 @@ extension Raft {
     }
   }
 
-  /// Whether a leader was heard of so lately that nobody else may be elected.
-  var isLeaderFresh: Bool {
+  /// Whether this member heard from a leader so recently that it must not vote for another.
+  var hasRecentLeader: Bool {
     guard options.checkQuorum, electionElapsed < options.electionTicks else { return false }
     if leader != Node.none { return true }
-    // A restarted member has forgotten whom it followed; that leader's lease may still hold.
+    // A restarted member has forgotten its leader, whose lease may still be valid.
     return options.readMode == .leaseBased && isRestart && now < UInt64(options.electionTicks)
   }
 

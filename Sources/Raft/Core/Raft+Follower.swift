@@ -1,4 +1,4 @@
-// What a follower does.
+// Message handling on a follower.
 
 extension Raft {
   mutating func stepFollower(_ m: Message) throws(RaftError) {
@@ -29,7 +29,7 @@ extension Raft {
       info(
         "\(hex(id)) [term \(term)] received MsgTimeoutNow from \(hex(m.from)) and starts an election to get leadership."
       )
-      // Never a pre-vote: the leader asked for this.
+      // A leadership transfer never uses a pre-vote.
       campaignIfAllowed(.transfer)
     case .readIndex:
       if leader == Node.none {
@@ -69,7 +69,7 @@ extension Raft {
 
   mutating func handleAppend(_ m: Message) {
     if m.index < log.committed {
-      // All of that is here already.
+      // The append starts below the commit index. Tell the leader to continue from there.
       return send(Message(.appendResponse, to: m.from, index: log.committed, context: m.context))
     }
     let previous = EntryID(term: m.logTerm, index: m.index)
@@ -79,7 +79,8 @@ extension Raft {
     debug(
       "\(hex(id)) [logterm: \(log.termOrZero(at: m.index)), index: \(m.index)] rejected MsgApp [logterm: \(m.logTerm), "
         + "index: \(m.index)] from \(hex(m.from))")
-    // Where the logs may agree: the leader's log has no term above `logTerm` up to there, so ours beyond that can't.
+    // Hint at where the logs may match. The leader's terms up to `m.index` are at most `m.logTerm`, so local entries
+    // with higher terms cannot match.
     let hint = log.conflict(upTo: min(m.index, log.lastIndex), term: m.logTerm)
     send(
       Message(
@@ -101,7 +102,7 @@ extension Raft {
     send(Message(.appendResponse, to: m.from, index: isRestored ? log.lastIndex : log.committed))
   }
 
-  /// False: nothing in the snapshot is news.
+  /// Returns false if the snapshot was not installed.
   private mutating func restore(_ snapshot: Snapshot) throws(RaftError) -> Bool {
     if snapshot.index <= log.committed { return false }
     let members = snapshot.members
@@ -112,7 +113,7 @@ extension Raft {
       return false
     }
     if log.has(EntryID(term: snapshot.term, index: snapshot.index)), !mutant(.snapshotOverNewerLog) {
-      // The log has all of it, and perhaps more, which may be acknowledged.
+      // Keep the log. It covers the snapshot, and may have later entries that were acknowledged.
       let last = log.lastID
       info(
         "\(hex(id)) [commit: \(log.committed), lastindex: \(last.index), lastterm: \(last.term)] fast-forwarded commit "

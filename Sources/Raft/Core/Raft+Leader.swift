@@ -1,12 +1,12 @@
-// What a leader does.
+// Message handling on a leader.
 
 extension Raft {
   mutating func stepLeader(_ m: Message) throws(RaftError) {
     switch m.type {
     case .beat: return broadcastHeartbeat()
     case .checkQuorum: return checkQuorum()
-    case .propose: return try takeProposal(m.entries)
-    case .readIndex: return takeRead(m)
+    case .propose: return try handleProposal(m.entries)
+    case .readIndex: return handleReadIndex(m)
     case .forgetLeader: return
     default: break
     }
@@ -20,7 +20,7 @@ extension Raft {
     case .heartbeatResponse: handleHeartbeatResponse(m)
     case .snapshotStatus: handleSnapshotStatus(m)
     case .unreachable:
-      // Appends sent ahead are probably lost.
+      // The pipelined appends were probably lost.
       tracker.progress.update(m.from) { if $0.state == .replicate { $0.becomeProbe() } }
       debug("\(hex(id)) failed to send message to \(hex(m.from)) because it is unreachable [\(progressText(m.from))]")
     case .transferLeader: startTransfer(to: m.from)
@@ -41,8 +41,8 @@ extension Raft {
 
   // MARK: Proposals
 
-  mutating func takeProposal(_ entries: consuming [Entry]) throws(RaftError) {
-    // Removed while leading: what is proposed now might never be acknowledged to anyone.
+  mutating func handleProposal(_ entries: consuming [Entry]) throws(RaftError) {
+    // This leader was removed from the cluster, so it might never learn a proposal's outcome.
     if !tracker.progress.contains(id) { throw .proposalDropped }
     if transferee != Node.none {
       debug(
@@ -62,8 +62,8 @@ extension Raft {
     broadcastAppend()
   }
 
-  /// Why a membership change may not enter the log now. One at a time: two that are both not applied could each be
-  /// decided by a quorum that doesn't meet the other's.
+  /// The reason to reject a configuration change, or nil. Only one change may be unapplied at a time. Otherwise, two
+  /// configurations could be active whose quorums do not overlap.
   private func objection(to change: ConfigChange) -> String? {
     if pendingConfigIndex > log.applied, !mutant(.secondConfigChange) {
       return "possible unapplied conf change at index \(pendingConfigIndex) (applied to \(log.applied))"
@@ -71,14 +71,14 @@ extension Raft {
     let isJoint = tracker.config.voters.isJoint
     if isJoint, !change.changes.isEmpty { return "must transition out of joint config first" }
     if !isJoint, change.changes.isEmpty { return "not in joint state; refusing empty conf change" }
-    // Nothing is pending, so the membership that the change will meet is this one.
+    // No change is pending, so this one will be applied to the current configuration.
     do { _ = try Changer(tracker, lastIndex: log.lastIndex).applying(change) } catch {
       return mutant(.secondConfigChange) ? nil : error.description
     }
     return nil
   }
 
-  /// False: too much is uncommitted already, and nothing was appended.
+  /// Returns false and appends nothing if the uncommitted entries would exceed their size limit.
   mutating func append(_ entries: consuming [Entry]) -> Bool {
     var index = log.lastIndex
     for i in entries.indices {
@@ -88,7 +88,8 @@ extension Raft {
     }
     let size = entries.payloadSize
     let limit = options.uncommittedSizeMax == 0 ? Limits.unlimited : options.uncommittedSizeMax
-    // Any one proposal is taken where nothing is uncommitted, and empty ones always: a term could not begin without.
+    // A proposal of any size is accepted if nothing is uncommitted. Empty entries always are: each term starts with
+    // one.
     let isTooMuch = uncommittedSize > 0 && size > 0 && uncommittedSize + size > limit
     if isTooMuch {
       warn(
@@ -97,12 +98,12 @@ extension Raft {
     }
     uncommittedSize += size
     log.appendAtEnd(consume entries)
-    // Counts for the quorum when it is durable here, as everyone's.
+    // Like a follower, the leader counts toward the quorum only once the entries are durable.
     send(Message(.appendResponse, to: id, index: log.lastIndex))
     return !isTooMuch
   }
 
-  // MARK: Answers to appends
+  // MARK: Append responses
 
   private mutating func handleRejectedAppend(_ m: Message) {
     tracker.progress.update(m.from) { $0.isRecentlyActive = true }
@@ -110,24 +111,24 @@ extension Raft {
       "\(hex(id)) received MsgAppResp(rejected, hint: (index \(m.rejectHint), term \(m.logTerm))) from \(hex(m.from)) "
         + "for index \(m.index)")
     if mutant(.matchAdvancedByReject) { tracker.progress.update(m.from) { _ = $0.acknowledge(m.rejectHint) } }
-    // The follower's log has `logTerm` at the hint. Where ours has larger terms up to there, they can't agree: skip all
-    // of these at once, so that there is at most one probe per term.
+    // The follower's entry at the hint has `logTerm`, so the leader's entries up to there with higher terms cannot
+    // match. Skip them all, so that there is at most one probe per term.
     let probe = m.logTerm > 0 ? log.conflict(upTo: m.rejectHint, term: m.logTerm).index : m.rejectHint
-    let isNews = tracker.progress.update(m.from) { $0.refuse(m.index, hint: probe) } ?? false
-    guard isNews else { return }
+    let isFresh = tracker.progress.update(m.from) { $0.reject(m.index, hint: probe) } ?? false
+    guard isFresh else { return }
     debug("\(hex(id)) decreased progress of \(hex(m.from)) to [\(progressText(m.from))]")
     tracker.progress.update(m.from) { if $0.state == .replicate { $0.becomeProbe() } }
     sendAppend(to: m.from)
   }
 
   private mutating func handleAcknowledgedAppend(_ m: Message) {
-    let isNews =
+    let isFresh =
       tracker.progress.update(m.from) { progress in
         progress.isRecentlyActive = true
-        // A probe that tells nothing new still shows that the logs agree: back to replicating.
+        // A probe response that does not advance `match` still shows that the logs match, so resume replication.
         return progress.acknowledge(m.index) || (progress.match == m.index && progress.state == .probe)
       } ?? false
-    guard isNews else { return }
+    guard isFresh else { return }
     leaveProbeOrSnapshot(m)
     if maybeCommit() {
       releaseReadsBeforeCommit()
@@ -136,7 +137,7 @@ extension Raft {
       sendAppend(to: m.from)
     }
     if id != m.from {
-      // The window has room again.
+      // The in-flight window may have space again.
       while sendAppend(to: m.from, evenIfEmpty: false) {}
     }
     if m.from == transferee, tracker.progress[m.from]?.match == log.lastIndex {
@@ -151,7 +152,7 @@ extension Raft {
     case .probe: tracker.progress.update(m.from) { $0.becomeReplicate() }
     case .snapshot:
       guard let progress = tracker.progress[m.from] else { return }
-      // Whatever snapshot it was that the follower has, and wherever from: our log goes on after it.
+      // Resume once the log can continue from the follower's position, regardless of which snapshot got it there.
       if progress.match + 1 < log.firstIndex || mutant(.snapshotPeerNeverResumed) { return }
       debug(
         "\(hex(id)) recovered from needing snapshot, resumed sending replication messages to \(hex(m.from)) "
@@ -164,7 +165,7 @@ extension Raft {
     }
   }
 
-  /// True: more is committed than was.
+  /// Returns true if the commit index advanced.
   mutating func maybeCommit() -> Bool {
     var quorum = tracker.committedIndex()
     if mutant(.removedLeaderCountsItself), !tracker.progress.contains(id) {
@@ -175,7 +176,7 @@ extension Raft {
     return log.commitIfCurrent(quorum, term: term)
   }
 
-  // MARK: Other answers and reports
+  // MARK: Other responses and reports
 
   private mutating func handleHeartbeatResponse(_ m: Message) {
     guard let progress = tracker.progress[m.from] else { return }
@@ -183,7 +184,7 @@ extension Raft {
       $0.isRecentlyActive = true
       if !mutant(.pausedPeerNeverResumed) { $0.isFlowPaused = false }
     }
-    // Whatever filled the window may have been lost: an append, perhaps empty, finds out.
+    // The appends in flight may all have been lost. Another append, possibly empty, detects that.
     if options.repeatsProbesEmpty, progress.state == .probe, progress.isFlowPaused {
       sendAppend(to: m.from, evenIfEmpty: true, withEntries: false)
       tracker.progress.update(m.from) { if $0.state == .probe { $0.isFlowPaused = true } }
@@ -202,11 +203,11 @@ extension Raft {
     debug(
       "\(hex(id)) snapshot \(m.reject ? "failed" : "succeeded"), resumed sending replication messages to "
         + "\(hex(m.from)) [\(progressText(m.from))]")
-    // Sent: its answer comes first. Failed: not again at once.
+    // After a success, wait for the follower's response. After a failure, wait for a heartbeat before retrying.
     tracker.progress.update(m.from) { $0.isFlowPaused = true }
   }
 
-  // MARK: Handing over leadership
+  // MARK: Leadership transfer
 
   private mutating func startTransfer(to other: NodeID) {
     guard let progress = tracker.progress[other] else { return }
@@ -225,7 +226,7 @@ extension Raft {
       return debug("\(hex(id)) is already leader. Ignored transferring leadership to self")
     }
     info("\(hex(id)) [term \(term)] starts to transfer leadership to \(hex(other))")
-    // It has one election timeout.
+    // The transfer must finish within one election timeout.
     electionElapsed = 0
     transferee = other
     if progress.match == log.lastIndex {
@@ -238,7 +239,7 @@ extension Raft {
   }
 
   private mutating func sendTimeoutNow(to other: NodeID) {
-    // Whenever this arrives, the other may be elected at once: nothing is leased from here on.
+    // The transferee may be elected as soon as this arrives, however late, so the lease is void for this term.
     if !mutant(.leaseKeptThroughTransfer) { isLeaseVoid = true }
     send(Message(.timeoutNow, to: other))
   }

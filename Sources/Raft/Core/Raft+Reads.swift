@@ -5,21 +5,21 @@ extension Raft {
     log.termOrZero(at: log.committed) == term || mutant(.readsBeforeTermCommits)
   }
 
-  /// What goes out with appends and heartbeats so that their answers confirm reads, and renew the lease.
+  /// The context for appends and heartbeats. Responses echo it, which confirms reads and renews the lease.
   var readContext: [UInt8] {
     if reads.waiting.isEmpty, options.readMode != .leaseBased { return [] }
     return ReadRounds.Position(read: reads.latest, tick: now).context
   }
 
-  /// Contexts of reads that were not answered yet.
+  /// The number of pending read contexts.
   var waitingReads: Int { reads.contexts + readsToForward.count }
 
-  /// A read arrived at the leader.
-  mutating func takeRead(_ m: Message) {
+  /// Handles a ReadIndex request on the leader.
+  mutating func handleReadIndex(_ m: Message) {
     if waitingReads + m.entries.count > options.waitingReadsMax {
       return warn("\(hex(id)) too many reads wait; dropping \(m.entries.count)")
     }
-    // Before the term's first commit it isn't known what earlier terms committed.
+    // Until it commits an entry of its own term, the leader does not know what earlier terms committed.
     if hasCommittedInTerm { startRead(m) } else { reads.postpone(m) }
   }
 
@@ -29,28 +29,28 @@ extension Raft {
   }
 
   private mutating func startRead(_ m: Message) {
-    if options.readMode == .leaseBased, holdsLease { return answerRead(m, index: log.committed) }
-    if makesQuorum(m) { return answerRead(m, index: log.committed) }
+    if options.readMode == .leaseBased, holdsLease { return respondToRead(m, index: log.committed) }
+    if formsQuorumWithLeader(m) { return respondToRead(m, index: log.committed) }
     reads.add(m, commit: log.committed)
-    answerConfirmedReads()
+    respondToConfirmedReads()
   }
 
-  /// A follower's question says in which term it was after its reads arrived: all that its answer in a round would say. Where it and this
-  /// leader are a quorum, no round is needed.
-  private func makesQuorum(_ m: Message) -> Bool {
-    guard options.sparesReadRounds, m.from != id, m.logTerm == term || mutant(.askerOfOtherTermCounted) else {
+  /// A follower sends its ReadIndex request, with its term, after its reads have arrived. That proves as much as its
+  /// response in a round would. If that follower and the leader form a quorum, no round is needed.
+  private func formsQuorumWithLeader(_ m: Message) -> Bool {
+    guard options.minimizesReadRounds, m.from != id, m.logTerm == term || mutant(.askerOfOtherTermCounted) else {
       return false
     }
     return tracker.config.voters.voteResult { $0 == id || $0 == m.from } == .won || mutant(.askerIsQuorum)
   }
 
-  /// Whether nobody else can have been elected yet, as far as clocks can be trusted.
+  /// Whether no other leader can have been elected yet, assuming bounded clock drift.
   ///
-  /// A quorum grants no vote for `electionTicks` of its own ticks after it heard of us. Two of these may be no time at
-  /// all, one on either side, since ticks fall anywhere; the rest of the margin is the caller's.
+  /// A quorum grants no vote for `electionTicks` of its own ticks after it heard from this leader. The members' ticks
+  /// are not aligned, so up to one tick at either end may take no real time. `leaseDriftTicks` is the remaining margin.
   package var holdsLease: Bool { leaseTicks > 0 }
 
-  /// For how many ticks that is so, the present one included.
+  /// The number of ticks for which the lease remains valid, including the current one.
   package var leaseTicks: UInt64 {
     guard role == .leader, !isLeaseVoid, hasCommittedInTerm,
       let start = reads.leaseStart(tracker.config.voters, leader: id, now: now)
@@ -59,20 +59,20 @@ extension Raft {
     return end - min(end, now + 1 + UInt64(options.leaseDriftTicks))
   }
 
-  /// A follower answered something of this term.
+  /// Records the read context that a follower echoed in a response of this term.
   mutating func acknowledgeReads(_ m: Message) {
     guard let position = ReadRounds.Position(m.context) else { return }
     reads.acknowledge(m.from, position, now: now)
-    answerConfirmedReads()
+    respondToConfirmedReads()
   }
 
-  private mutating func answerConfirmedReads() {
+  private mutating func respondToConfirmedReads() {
     for read in reads.takeConfirmed(tracker.config.voters, leader: id) {
-      answerRead(read.request, index: read.index)
+      respondToRead(read.request, index: read.index)
     }
   }
 
-  private mutating func answerRead(_ request: Message, index: UInt64) {
+  private mutating func respondToRead(_ request: Message, index: UInt64) {
     if request.from == Node.none || request.from == id {
       readStates += request.entries.map { ReadState(index: index, context: $0.data) }
     } else {
@@ -82,15 +82,17 @@ extension Raft {
 
   private mutating func beginRound() {
     let voters = tracker.config.voters
-    guard options.sparesReadRounds, !voters.isJoint, voters.incoming.contains(id) else { return broadcastHeartbeat() }
+    guard options.minimizesReadRounds, !voters.isJoint, voters.incoming.contains(id) else {
+      return broadcastHeartbeat()
+    }
     let needed = voters.incoming.ids.count / 2
-    let others = reads.quickest(needed, of: voters.incoming, leader: id)
+    let others = reads.mostRecentlyConfirming(needed, of: voters.incoming, leader: id)
     if others.count == needed { sendHeartbeats(to: others) } else { broadcastHeartbeat() }
   }
 
   // MARK: Batches
 
-  /// Reads that arrived since the last batch leave together: one round on the leader, one message on a follower.
+  /// Sends the reads that arrived since the last batch: as one round on the leader, or as one message on a follower.
   mutating func flushReads() {
     if role == .leader {
       if reads.needsRound {
@@ -99,7 +101,7 @@ extension Raft {
       if !readsToForward.isEmpty {
         let own = readsToForward
         readsToForward = []
-        takeRead(Message(.readIndex, from: id, entries: own))
+        handleReadIndex(Message(.readIndex, from: id, entries: own))
         if reads.needsRound { flushReads() }
       }
     } else if !readsToForward.isEmpty {
@@ -109,7 +111,7 @@ extension Raft {
         info("\(hex(id)) no leader at term \(term); dropping index reading msg")
       } else {
         var question = Message(.readIndex, to: leader, entries: entries)
-        if options.sparesReadRounds { question.logTerm = term }
+        if options.minimizesReadRounds { question.logTerm = term }
         send(question)
       }
     }

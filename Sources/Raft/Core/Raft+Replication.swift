@@ -1,4 +1,4 @@
-// What a leader sends its followers.
+// Sends appends, snapshots and heartbeats to followers.
 
 extension Raft {
   mutating func broadcastAppend() {
@@ -7,20 +7,20 @@ extension Raft {
 
   mutating func sendAppend(to other: NodeID) { sendAppend(to: other, evenIfEmpty: true) }
 
-  /// Sends what the follower needs next: entries, a snapshot where they are compacted away, or, if asked for, an append
-  /// without entries that tells the commit index. False: nothing was sent.
+  /// Sends the follower its next entries, or a snapshot if they are compacted. With `evenIfEmpty`, it also sends an
+  /// append without entries, which carries the commit index. Returns false if nothing was sent.
   @discardableResult
   mutating func sendAppend(to other: NodeID, evenIfEmpty: Bool, withEntries: Bool = true) -> Bool {
     guard let progress = tracker.progress[other], !progress.isPaused else { return false }
     let previous = progress.next - 1
     guard let previousTerm = try? log.term(at: previous) else { return sendSnapshot(to: other) }
     var entries: [Entry] = []
-    // With the window full an empty append goes out: were all in the window lost, its answer is how to learn of it.
+    // If the window is full, send an empty append. Its response reveals whether the appends in flight were all lost.
     if withEntries, progress.state != .replicate || !progress.inflights.isFull {
       do {
         entries = try log.entries(from: progress.next, encodedSizeMax: options.messageSizeMax)
       } catch .temporarilyUnavailable {
-        // The follower's next answer asks again.
+        // The follower's next response triggers a retry.
         return false
       } catch {
         return sendSnapshot(to: other)
@@ -64,7 +64,7 @@ extension Raft {
     let context = readContext
     for other in others {
       guard let progress = tracker.progress[other] else { continue }
-      // Never more than the follower is known to have: it could not tell whose entries would be committed.
+      // Cap the commit index at `match`. Beyond it, the follower's entries may differ from the leader's.
       let commit = min(progress.match, log.committed)
       send(Message(.heartbeat, to: other, commit: commit, context: context))
       tracker.progress.update(other) { $0.sent(commit: commit) }

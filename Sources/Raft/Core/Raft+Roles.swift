@@ -1,19 +1,19 @@
-// Becoming follower, candidate or leader.
+// Role transitions and timers.
 
 extension Raft {
-  /// Can stand for election: a voter whose state is whole.
+  /// Whether this member may campaign: it is a voter, and its state is complete.
   package var isPromotable: Bool {
     guard let own = tracker.progress[id] else { return false }
-    return !own.isLearner && !log.hasSnapshotPending && !isUnfit && keepsPromise(log.lastID)
+    return !own.isLearner && !log.hasSnapshotPending && !isUnfit && coversLostLog(log.lastID)
   }
 
-  /// Whether a log that ends there has all that this member may have acknowledged and lost.
-  func keepsPromise(_ last: EntryID) -> Bool {
+  /// Whether a log that ends at `last` covers all entries that this member may have acknowledged and then lost.
+  func coversLostLog(_ last: EntryID) -> Bool {
     guard let promised, !mutant(.promiseIgnored) else { return true }
     return last >= promised
   }
 
-  /// What every change of role begins with.
+  /// The common part of becoming follower, candidate or leader.
   private mutating func reset(term new: UInt64) {
     if term != new {
       term = new
@@ -25,7 +25,7 @@ extension Raft {
     randomizeElectionTicks()
     transferee = Node.none
     tracker.resetVotes()
-    let (own, last, none) = (id, log.lastIndex, tracker.noInflights)
+    let (own, last, none) = (id, log.lastIndex, tracker.emptyInflights)
     tracker.progress.updateAll { id, progress in
       progress = Progress(
         match: id == own ? last : 0, next: last + 1, inflights: none, isLearner: progress.isLearner)
@@ -51,7 +51,7 @@ extension Raft {
     info("\(hex(id)) became candidate at term \(term)")
   }
 
-  /// Neither term nor vote change: nobody is disturbed until it is known that the election could be won.
+  /// Changes neither term nor vote, so the cluster is not disrupted unless the election can be won.
   mutating func becomePreCandidate() {
     precondition(role != .leader, "invalid transition [leader -> pre-candidate]")
     tracker.resetVotes()
@@ -69,9 +69,9 @@ extension Raft {
       $0.becomeReplicate()
       $0.isRecentlyActive = true
     }
-    // There may be a membership change among the entries that are not committed; none is taken before all these are.
+    // The uncommitted entries may include a configuration change, so accept no other until all of them are applied.
     pendingConfigIndex = log.lastIndex
-    // No limit refuses an empty entry.
+    // An empty entry is exempt from the size limit.
     _ = append([Entry()])
     info("\(hex(id)) became leader at term \(term)")
   }
@@ -107,7 +107,7 @@ extension Raft {
           try raft.handle(Message(.checkQuorum, from: raft.id))
         }
       }
-      // A transfer that took an election timeout has failed: proposals are taken again.
+      // Abort a transfer that has taken an election timeout, and accept proposals again.
       if role == .leader { transferee = Node.none }
     }
     if role != .leader { return }

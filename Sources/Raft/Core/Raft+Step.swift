@@ -1,7 +1,7 @@
-// A message arrives: terms first, then the role.
+// Dispatches a message: first by its term, then by this member's role.
 
 extension Raft {
-  /// The message was checked, or is our own.
+  /// `m` must be validated or locally generated.
   mutating func handle(_ m: Message) throws(RaftError) {
     if m.term > term {
       if !handleHigherTerm(m) { return }
@@ -24,9 +24,9 @@ extension Raft {
     }
   }
 
-  /// False: the message is not for us.
+  /// Returns false if the message must be ignored.
   private mutating func handleHigherTerm(_ m: Message) -> Bool {
-    if m.type == .vote || m.type == .preVote, m.context != Campaign.transferContext, isLeaderFresh {
+    if m.type == .vote || m.type == .preVote, m.context != Campaign.transferContext, hasRecentLeader {
       info(
         "\(hex(id)) \(position(log.lastID)) ignored \(m.type) from \(hex(m.from)) [logterm: \(m.logTerm), index: "
           + "\(m.index)] at term \(term): lease is not expired (remaining ticks: "
@@ -35,7 +35,7 @@ extension Raft {
     }
     switch m.type {
     case .preVote where !mutant(.preVoteBumpsTerm): break
-    // We asked with a term that is not ours yet, and take it once a quorum grants it.
+    // A granted pre-vote carries the future term. This member moves to it only when a quorum has granted.
     case .preVoteResponse where !m.reject: break
     default:
       info(
@@ -49,25 +49,26 @@ extension Raft {
 
   private mutating func handleLowerTerm(_ m: Message) throws(RaftError) {
     if mutant(.timerResetByStaleAppend), m.type == .append { electionElapsed = 0 }
-    let mustAnswer = options.checkQuorum || options.preVote || promised != nil
+    let mustRespond = options.checkQuorum || options.preVote || promised != nil
     switch m.type {
-    case .heartbeat where mustAnswer, .append where mustAnswer:
-      // A leader that we outran while we were cut off: our votes are ignored, so this answer is what moves it on.
+    case .heartbeat where mustRespond, .append where mustRespond:
+      // This member's term advanced while it was partitioned. The stale leader ignores its vote requests, so this
+      // response is what makes that leader step down.
       send(Message(.appendResponse, to: m.from))
     case .preVote:
-      // Dropped, it could deadlock a cluster that begins to use pre-votes.
+      // Dropping the request could deadlock a cluster that is enabling pre-vote.
       info(
         "\(hex(id)) \(position(log.lastID)) rejected \(m.type) from \(hex(m.from)) [logterm: \(m.logTerm), index: "
           + "\(m.index)] at term \(term)")
       send(Message(.preVoteResponse, to: m.from, term: term, reject: true))
     case .storageAppendResponse:
-      // What was written may since have been replaced, and a later write that replaces it back be still under way:
-      // storage can't be read yet. The first write of the new term attests it again.
+      // The entries may have been replaced since, and a write that restores them may still be in flight (the ABA
+      // problem). They must stay unstable. The first write of the new term confirms them again.
       if m.index != 0 {
         info(
           "\(hex(id)) [term: \(term)] ignored entry appends from a \(m.type) message with lower term [term: \(m.term)]")
       }
-      // A snapshot holds what is committed, in whatever term.
+      // A snapshot holds only committed state, so it is valid in any term.
       if let snapshot = m.snapshot { appliedSnapshot(snapshot) }
     default:
       info(
@@ -75,7 +76,7 @@ extension Raft {
     }
   }
 
-  /// Queues a message. Votes and acknowledgements wait until all that is unstable now is durable.
+  /// Queues a message. Vote responses and append responses wait until all currently unstable state is durable.
   mutating func send(_ m: consuming Message) {
     if m.from == Node.none { m.from = id }
     switch m.type {

@@ -1,9 +1,10 @@
-// One member of a cluster, as a state machine: calls go in, `Ready` batches come out, and nothing else happens.
+// One cluster member as a state machine. It takes calls and produces `Ready` batches, and has no other effects.
 //
-// No clock, no thread, no file, no socket and no randomness of its own: the same calls in the same order give the same
-// batches, on every machine. The messages and their order are etcd-raft's, so that its published scripts replay.
-// Where to look: `Raft+Inputs` is what a program calls, `Raft+Ready` what it gets, `Raft+Step` what a message does,
-// then a file for each role. docs/internals/raft.md tells the whole story.
+// It has no clock, thread, file or socket, and its randomness is seeded. The same sequence of calls produces the same
+// batches on every machine. Messages and their order match etcd-raft's, so that its published scripts replay.
+//
+// `Raft+Inputs` has the inputs, `Raft+Ready` the outputs, and `Raft+Step` the message dispatch. Each role has its own
+// file. See docs/internals/raft.md.
 
 package struct Raft {
   package let id: NodeID
@@ -16,50 +17,51 @@ package struct Raft {
   package internal(set) var isLearner = false
 
   var log: RaftLog
-  /// The program could not do a leader's work now: the member does not campaign.
+  /// Set while the application cannot do a leader's work. The member then does not campaign.
   package var isUnfit = false
-  /// See `RaftOptions.promised`. The program clears it when as much is durable again.
+  /// See `RaftOptions.promised`. The application clears it once the durable log reaches that entry again.
   package var promised: EntryID?
   package internal(set) var tracker: Tracker
 
-  /// To leave at once.
+  /// Messages that can be sent immediately.
   var messages: [Message] = []
-  /// To leave when all that is unstable now is durable: votes and acknowledgements, for others or for this member.
+  /// Vote and append responses, including those to this member. They wait until all currently unstable state is
+  /// durable.
   var messagesAfterAppend: [Message] = []
 
-  /// Who leadership is being handed to.
+  /// The target of the leadership transfer in progress.
   package internal(set) var transferee = Node.none
-  /// At least the index of the last membership change in the log; another is taken only when this is applied.
+  /// At least the index of the last configuration change in the log. No other is accepted until this index is applied.
   var pendingConfigIndex: UInt64 = 0
-  /// Bytes of data in uncommitted entries, on the leader.
+  /// The payload size of the leader's uncommitted entries.
   var uncommittedSize: UInt64 = 0
 
   // Reads.
   var readStates: [ReadState] = []
   var reads = ReadRounds()
-  /// Reads of a follower, to leave in one message.
+  /// Local reads since the last batch. A follower forwards them in one message.
   var readsToForward: [Entry] = []
-  /// Leadership was offered to another in this term: it may come to lead at any time, so no lease holds any more.
+  /// TimeoutNow was sent in this term. Its recipient may become leader at any time, so no lease is valid.
   var isLeaseVoid = false
 
   // Time.
   /// Ticks since the start.
   var now: UInt64 = 0
-  /// Ticks since a leader was heard of; on the leader, since the quorum was checked.
+  /// Ticks since the leader was last heard from. On the leader, ticks since the last quorum check.
   var electionElapsed = 0
   var heartbeatElapsed = 0
   package internal(set) var randomizedElectionTicks = 0
   var random: UInt64
-  /// Started with a term: before that it may have followed a leader whose lease still holds.
+  /// The member started with a stored term, so it may have followed a leader whose lease is still valid.
   let isRestart: Bool
 
-  // What the last `Ready` said.
+  // The state as of the last `Ready`.
   var previousSoftState: SoftState
   var previousHardState: HardState
   var stepsOnAdvance: [Message] = []
-  var isReadyOut = false
+  var isAwaitingAdvance = false
 
-  /// From what storage holds.
+  /// Restores the member from its storage.
   package init(_ options: RaftOptions) throws(RaftError) {
     try options.validate()
     self.options = options
@@ -84,7 +86,7 @@ package struct Raft {
         throw .badState(
           "applied(\(options.applied)) is out of range [prevApplied(\(log.applied)), lastIndex(\(log.lastIndex))]")
       }
-      // What is applied was committed, though the word of that may not have been stored.
+      // Applied entries are committed, even if the stored commit index is older.
       log.commit(to: options.applied)
       log.applied(to: options.applied, size: 0)
     }
@@ -119,6 +121,6 @@ package struct Raft {
   func warn(_ text: @autoclosure () -> String) { log.log(.warning, text()) }
   func error(_ text: @autoclosure () -> String) { log.log(.error, text()) }
 
-  /// `[logterm: 1, index: 10, vote: 2]`, the way votes are logged.
+  /// Formats `[logterm: 1, index: 10, vote: 2]` for log lines about votes.
   func position(_ last: EntryID) -> String { "[logterm: \(last.term), index: \(last.index), vote: \(hex(vote))]" }
 }

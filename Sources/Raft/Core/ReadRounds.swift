@@ -1,9 +1,9 @@
-// Reads that wait until it is sure that this leader still led when they arrived.
+// ReadIndex requests that wait for confirmation that this member was still the leader when they arrived.
 //
-// Reads are numbered as they arrive. Whatever leaves for a follower carries the number of the latest, and the answer
-// brings it back: a number that a quorum brought back confirms all reads up to it, since all of these members still
-// followed this leader at a moment after those reads arrived. Nothing is remembered about rounds, so any number may be
-// under way. Numbers begin anew with each term, and answers of other terms never reach this place.
+// Reads are numbered as they arrive. Appends and heartbeats carry the latest number, and responses echo it. A number
+// that a quorum has echoed confirms all reads up to it, because those members still followed this leader after the
+// reads arrived. There is no state per round, so any number of rounds may be in flight. Numbering restarts with each
+// term, and responses from other terms never get here.
 
 struct ReadRounds {
   struct Waiting {
@@ -12,7 +12,7 @@ struct ReadRounds {
     var index: UInt64
   }
 
-  /// What travels: the latest read's number, and the tick at which the message left.
+  /// The message context: the latest read's number, and the tick at which the message was sent.
   struct Position: Equatable {
     var read: UInt64
     var tick: UInt64
@@ -35,9 +35,9 @@ struct ReadRounds {
 
   private struct Ack {
     var id: NodeID
-    /// The largest number that the member brought back.
+    /// The highest read number that the member echoed.
     var read: UInt64
-    /// One more than the latest tick at which a message left that the member answered.
+    /// The latest send tick that the member echoed, plus one.
     var tickAfter: UInt64
   }
 
@@ -45,11 +45,11 @@ struct ReadRounds {
   /// The number of the last read that was confirmed; `waiting` begins after it.
   private var confirmed: UInt64 = 0
   private var acks: [Ack] = []
-  /// Reads that arrived before this term committed anything.
+  /// Reads that arrived before the first commit of this term.
   private var postponed: [Message] = []
-  /// Contexts in `waiting` and `postponed`.
+  /// The number of contexts in `waiting` and `postponed`.
   private(set) var contexts = 0
-  /// A read arrived since the last message to all left.
+  /// A read has arrived since the last round of heartbeats was sent.
   var needsRound = false
 
   var latest: UInt64 { confirmed + UInt64(waiting.count) }
@@ -72,9 +72,9 @@ struct ReadRounds {
     return taken
   }
 
-  /// A member brought back what a message of this term carried.
+  /// Records the position that a member echoed in this term.
   mutating func acknowledge(_ id: NodeID, _ position: Position, now: UInt64) {
-    // Numbers and ticks are ours: larger ones than we gave out are nobody's.
+    // Clamp the values, because this leader never sent larger ones.
     var read = min(position.read, latest)
     var tickAfter = min(position.tick, now) + 1
     if mutant(.readPositionReused) { read = latest }
@@ -87,8 +87,8 @@ struct ReadRounds {
     }
   }
 
-  /// Those who have confirmed the latest reads.
-  func quickest(_ count: Int, of voters: MemberSet, leader: NodeID) -> [NodeID] {
+  /// Up to `count` voters, preferring those that confirmed the most recent reads.
+  func mostRecentlyConfirming(_ count: Int, of voters: MemberSet, leader: NodeID) -> [NodeID] {
     var chosen: [NodeID] = []
     for _ in 0..<count {
       var best: Ack?
@@ -100,7 +100,7 @@ struct ReadRounds {
     return chosen
   }
 
-  /// Takes out what a quorum confirms. `leader` is this member, which confirms its own.
+  /// Removes and returns the reads that a quorum has confirmed. `leader` is this member, which confirms all reads.
   mutating func takeConfirmed(_ voters: JointQuorum, leader: NodeID) -> [Waiting] {
     let (latest, acks) = (latest, acks)
     let quorum = voters.committedIndex { id in
@@ -117,10 +117,10 @@ struct ReadRounds {
     return taken
   }
 
-  /// The last tick at which a quorum is known to have followed this leader. Nil: none is known.
+  /// The last tick at which a quorum is known to have followed this leader, or nil if there is none.
   ///
-  /// That is where the lease starts: when the messages left that a quorum answered, not when the answers came. Each of
-  /// these members grants nobody a vote for an election timeout after it received its message, which was later still.
+  /// The lease starts when the messages that a quorum acknowledged were sent, not when the responses arrived. Each of
+  /// those members received its message after that tick, and grants no vote for an election timeout from then on.
   func leaseStart(_ voters: JointQuorum, leader: NodeID, now: UInt64) -> UInt64? {
     let quorum = voters.committedIndex { id in
       id == leader ? now + 1 : acks.first { $0.id == id }?.tickAfter

@@ -1,17 +1,17 @@
-// What the state machine reads of the log that its program keeps.
+// The interface through which Raft reads the log that the application stores.
 
 package enum StorageError: Error, Equatable, Sendable, CustomStringConvertible {
-  /// The entry was compacted away: a snapshot has it.
+  /// The entry was compacted, and is covered by a snapshot.
   case compacted
-  /// The entry is not there.
+  /// The entry does not exist.
   case unavailable
-  /// Entries that are applied already have to be read from disk first; ask again.
+  /// Already applied entries must be read from disk first. Retry later.
   case temporarilyUnavailable
-  /// A snapshot is being made; ask again.
+  /// A snapshot is being created. Retry later.
   case snapshotTemporarilyUnavailable
   /// There is a newer snapshot than the one given.
   case snapshotOutOfDate
-  /// The device failed. Nothing may be believed of it any more.
+  /// The device failed, and its contents can no longer be trusted.
   case failed(String)
 
   package var description: String {
@@ -26,12 +26,12 @@ package enum StorageError: Error, Equatable, Sendable, CustomStringConvertible {
   }
 }
 
-/// Written by the program as `Ready` tells it to, read by the state machine between the program's calls, on its thread.
+/// The application writes the storage as `Ready` directs. Raft reads it only on the caller's thread, during its calls.
 package protocol LogStorage: AnyObject {
-  /// What was stored last: read once, at start.
+  /// The last stored state. Read once, at startup.
   var initialState: (hardState: HardState, members: ConfigState) { get }
 
-  /// The first entry that is not compacted away; one more than `lastIndex` if there is none.
+  /// The first entry that is not compacted, or `lastIndex + 1` if there is none.
   var firstIndex: UInt64 { get }
 
   var lastIndex: UInt64 { get }
@@ -39,7 +39,7 @@ package protocol LogStorage: AnyObject {
   /// The term of an entry of `firstIndex - 1 ... lastIndex`.
   func term(at index: UInt64) throws(StorageError) -> UInt64
 
-  /// A prefix of the entries of `range`, of at most `bytes` encoded bytes, and of one entry at least.
+  /// A prefix of `range` with at most `bytes` encoded bytes, but at least one entry.
   func entries(_ range: Range<UInt64>, encodedSizeMax bytes: UInt64) throws(StorageError) -> [Entry]
 
   func snapshot() throws(StorageError) -> Snapshot

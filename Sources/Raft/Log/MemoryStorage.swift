@@ -1,14 +1,14 @@
-// A log in memory, for tests and scripts, and as the smallest example of what a storage must do.
+// An in-memory log for tests and scripts. It is also the minimal example of a `LogStorage`.
 
 package final class MemoryStorage: LogStorage {
   package private(set) var hardState = HardState()
   package private(set) var latestSnapshot = Snapshot()
-  /// What the log begins after: compacted entries, or a snapshot's.
+  /// The entry before the first: the last compacted one, or the last one that a snapshot covers.
   private var base = EntryID(term: 0, index: 0)
   package private(set) var log: [Entry] = []
-  /// Asked for a snapshot instead of `latestSnapshot`, where set.
+  /// If set, it provides the snapshot instead of `latestSnapshot`.
   package var makeSnapshot: (() throws(StorageError) -> Snapshot)?
-  /// The membership as of what the program has applied, where that is kept apart from snapshots.
+  /// The configuration as of the applied index, if the application stores it separately from snapshots.
   package var members: ConfigState?
 
   package init() {}
@@ -42,7 +42,7 @@ package final class MemoryStorage: LogStorage {
 
   package func set(_ state: HardState) { hardState = state }
 
-  /// The log begins anew after the snapshot.
+  /// Discards the log, which restarts after the snapshot.
   package func apply(_ snapshot: Snapshot) throws(StorageError) {
     if latestSnapshot.index != 0, latestSnapshot.index >= snapshot.index { throw .snapshotOutOfDate }
     latestSnapshot = snapshot
@@ -50,12 +50,12 @@ package final class MemoryStorage: LogStorage {
     log = []
   }
 
-  /// The snapshot of what was applied, for compaction.
+  /// Records a snapshot of the applied state, so that the log can be compacted.
   package func remember(_ snapshot: Snapshot) {
     if snapshot.index > latestSnapshot.index { latestSnapshot = snapshot }
   }
 
-  /// Forgets entries up to and including `index`.
+  /// Discards the entries up to and including `index`.
   package func compact(to index: UInt64) throws(StorageError) {
     if index <= base.index { throw .compacted }
     if index > lastIndex { throw .unavailable }
@@ -64,7 +64,7 @@ package final class MemoryStorage: LogStorage {
     base = EntryID(term: term, index: index)
   }
 
-  /// Entries replace all from the first one's index on.
+  /// Replaces all entries from the first new one's index on.
   package func append(_ entries: [Entry]) throws(StorageError) {
     let new = entries.drop { $0.index < firstIndex }
     guard let first = new.first else { return }

@@ -1,16 +1,16 @@
-// The log: what storage has, then what is on its way there, and how far it is committed and applied.
+// The Raft log: the stored entries, the unstable tail, and the commit and applied indexes.
 
 struct RaftLog {
   let storage: any LogStorage
   private(set) var unstable: UnstableLog
   /// Invariant: `applied <= applying <= committed <= lastIndex`.
   private(set) var committed: UInt64
-  /// The program was told to apply up to here.
+  /// The last index that was handed to the application to apply.
   private(set) var applying: UInt64
-  /// The program has applied up to here.
+  /// The last index that the application has applied.
   private(set) var applied: UInt64
 
-  /// At most so many bytes are given for applying and not yet applied; one entry may exceed it.
+  /// The maximum size of the entries that are handed out but not yet applied. A single entry may exceed it.
   let applyingSizeMax: UInt64
   private var applyingSize: UInt64 = 0
   private var isApplyingPaused = false
@@ -44,7 +44,7 @@ struct RaftLog {
 
   func term(at index: UInt64) throws(StorageError) -> UInt64 {
     if let term = unstable.term(at: index) { return term }
-    // The entry before the first is compacted away, but its term is known: appends after it are matched by it.
+    // The entry before the first is compacted, but its term is kept to match appends that follow it.
     if index < firstIndex - 1 { throw .compacted }
     if index > lastIndex { throw .unavailable }
     return try storage.term(at: index)
@@ -63,7 +63,7 @@ struct RaftLog {
     return term == id.term
   }
 
-  /// A log that ends with `id` has all that this one has committed, or may have.
+  /// Whether a log that ends with `id` is at least as up to date as this one.
   func isUpToDate(_ id: EntryID) -> Bool { id >= lastID }
 
   /// Entries from `index` to the end, as many as fit.
@@ -72,7 +72,7 @@ struct RaftLog {
     return try slice(index..<lastIndex + 1, encodedSizeMax: bytes)
   }
 
-  /// A prefix of `range`, of at most so many bytes and at least one entry.
+  /// A prefix of `range` with at most `bytes` encoded bytes, but at least one entry.
   func slice(_ range: Range<UInt64>, encodedSizeMax bytes: UInt64) throws(StorageError) -> [Entry] {
     if range.isEmpty { return [] }
     if range.lowerBound < firstIndex { throw .compacted }
@@ -86,7 +86,7 @@ struct RaftLog {
     let size = found.encodedSize
     if size >= bytes { return found }
     let more = unstable.slice(unstable.offset..<range.upperBound).prefix(encodedSizeMax: bytes - size)
-    // The prefix has one entry at least; only then can it be too large.
+    // `prefix` returns at least one entry, so only a single entry can exceed the limit.
     if more.count == 1, size + more.encodedSize > bytes { return found }
     found += more
     return found
@@ -97,13 +97,13 @@ struct RaftLog {
     return try storage.snapshot()
   }
 
-  /// The best guess where this log and one whose entry at some index has `term` still agree: the largest index up to
-  /// `index` whose term is not larger, or is unknown (then 0).
+  /// The best guess at where this log matches another whose entry at `index` has `term`. That is the largest index up
+  /// to `index` whose term is at most `term` or unknown. An unknown term is returned as 0.
   ///
-  /// Terms never decrease along a log, so that halving finds it, however long the log.
+  /// Terms never decrease along a log, so a binary search finds it.
   func conflict(upTo index: UInt64, term: UInt64) -> EntryID {
     if index > lastIndex { return EntryID(term: 0, index: index) }
-    // Invariant: entries from `high` on have larger terms; `low` is before all whose term is known, or hasn't a larger.
+    // Invariant: terms from `high` on exceed `term`. The term at `low` is unknown or at most `term`.
     let first = firstIndex - 1
     var low = first == 0 ? 0 : first - 1
     if index <= low { return EntryID(term: 0, index: index) }
@@ -117,8 +117,9 @@ struct RaftLog {
 
   // MARK: Appending
 
-  /// Follows `previous` with `entries`, which are consecutive, and commits as far as both logs are known to agree. Nil:
-  /// there is no such previous entry here. The caller has checked that no committed entry would be replaced.
+  /// Appends the consecutive `entries` after `previous`, and commits as far as both logs are known to match. Returns
+  /// the last matching index, or nil if the log lacks `previous`. The caller must have checked that no committed entry
+  /// would be replaced.
   mutating func append(after previous: EntryID, _ entries: [Entry], leaderCommit: UInt64) -> UInt64? {
     guard has(previous) else { return nil }
     let last = previous.index + UInt64(entries.count)
@@ -131,7 +132,7 @@ struct RaftLog {
     return mutant(.acknowledgesOwnLastIndex) ? lastIndex : last
   }
 
-  /// Position of the first entry that is not here, or is here with another term.
+  /// The position of the first entry that the log lacks or has with a different term.
   private func firstConflict(_ entries: [Entry]) -> Int? {
     for (position, entry) in entries.enumerated() where !has(entry.id) {
       if entry.index <= lastIndex {
@@ -153,13 +154,13 @@ struct RaftLog {
     unstable.truncateAndAppend(entries) { level, text in listener?(level, text()) }
   }
 
-  /// For a leader's entries, which replace none.
+  /// For a leader's own entries, which never truncate the log.
   mutating func appendAtEnd(_ entries: consuming [Entry]) {
     assert(entries.first?.index == lastIndex + 1 && unstable.offset + UInt64(unstable.entries.count) == lastIndex + 1)
     unstable.append(entries)
   }
 
-  /// The log begins anew after a snapshot.
+  /// Discards the log, which restarts after the snapshot.
   mutating func restore(_ snapshot: Snapshot) {
     log(
       .info,
@@ -170,15 +171,15 @@ struct RaftLog {
 
   // MARK: Committing
 
-  /// Never goes back. The caller has checked that the log reaches so far.
+  /// The commit index never decreases. The caller must have checked that the log reaches `index`.
   mutating func commit(to index: UInt64) {
     if index <= committed { return }
     precondition(index <= lastIndex, "a commit beyond the log")
     committed = index
   }
 
-  /// A quorum has `index`. It commits only where its term is the leader's own: an entry of an earlier term that a quorum
-  /// has may still be replaced by a leader that doesn't have it.
+  /// Commits `index`, which a quorum has, only if its entry is of the leader's own term. An entry of an earlier term
+  /// can be overwritten by a later leader even if a quorum has it.
   mutating func commitIfCurrent(_ index: UInt64, term: UInt64) -> Bool {
     if index <= committed || term == 0 { return false }
     let termThere = termOrZero(at: index)
@@ -193,7 +194,7 @@ struct RaftLog {
 
   var hasSnapshotPending: Bool { unstable.snapshot != nil }
 
-  /// Committed entries may be applied before they are durable here only where writing and applying are one step.
+  /// Committed entries may be applied before they are locally durable only if storage writes are synchronous.
   private func appliableIndex(allowUnstable: Bool) -> UInt64 {
     allowUnstable ? committed : min(committed, unstable.offset - 1)
   }
@@ -212,7 +213,7 @@ struct RaftLog {
     precondition(index <= committed, "applying what is not committed")
     applying = index
     applyingSize += size
-    // Not everything fitted: the next entry would exceed the limit, so wait.
+    // If not all entries were handed out, the next one would exceed the limit, so pause.
     isApplyingPaused =
       applyingSize >= applyingSizeMax || index < appliableIndex(allowUnstable: allowUnstable)
   }

@@ -1,13 +1,14 @@
-// The end of the log that storage does not yet surely have.
+// The tail of the log that is not yet known to be durable.
 
-/// Entries, and perhaps a snapshot before them, that were not yet handed over for writing, or were and are not yet known
-/// to be durable. Until they are, this is where they are read: storage might still hold what they replace.
+/// Entries, and possibly a snapshot before them, whose write has not started or not finished. They must be read from
+/// here, because storage may still hold the entries that they replace.
 struct UnstableLog {
   private(set) var snapshot: Snapshot?
   private(set) var entries: [Entry] = []
-  /// The index of `entries[0]`. May lie before storage's last entry: writing then truncates storage.
+  /// The index of `entries[0]`. If storage has an entry at this index, the next write truncates storage.
   private(set) var offset: UInt64
-  /// Entries before this were handed over. Invariant: `offset <= offsetInProgress <= offset + entries.count`.
+  /// Writes of the entries before this index have started. Invariant:
+  /// `offset <= offsetInProgress <= offset + entries.count`.
   private(set) var offsetInProgress: UInt64
   private var isSnapshotInProgress = false
 
@@ -28,12 +29,12 @@ struct UnstableLog {
     return entries[Int(index - offset)].term
   }
 
-  /// The caller keeps within bounds.
+  /// `range` must be within bounds.
   func slice(_ range: Range<UInt64>) -> ArraySlice<Entry> {
     entries[Int(range.lowerBound - offset)..<Int(range.upperBound - offset)]
   }
 
-  // MARK: Handing over
+  // MARK: Starting writes
 
   var nextEntries: [Entry] { offsetInProgress == offset ? entries : Array(entries[Int(offsetInProgress - offset)...]) }
 
@@ -46,9 +47,10 @@ struct UnstableLog {
     isSnapshotInProgress = snapshot != nil
   }
 
-  // MARK: Durable
+  // MARK: Completing writes
 
-  /// Entries up to `id` are durable, and no write under way can replace them: the caller knows that by the term.
+  /// Marks the entries up to `id` as durable. The caller has checked by the term that no write in flight can replace
+  /// them.
   mutating func stable(to id: EntryID, log: (LogLevel, @autoclosure () -> String) -> Void) {
     guard let term = term(at: id.index) else {
       log(.info, "entry at index \(id.index) missing from unstable log; ignoring")
@@ -87,10 +89,10 @@ struct UnstableLog {
     offsetInProgress = offset
   }
 
-  /// `new` follows the last entry. An empty log adopts its memory.
+  /// `new` must follow the last entry. An empty log takes the array without copying it.
   mutating func append(_ new: consuming [Entry]) { if entries.isEmpty { entries = new } else { entries += new } }
 
-  /// The first of `new` follows, or replaces, an entry that is here or in storage.
+  /// The first of `new` must follow or replace an entry that is here or in storage.
   mutating func truncateAndAppend(
     _ new: ArraySlice<Entry>, log: (LogLevel, @autoclosure () -> String) -> Void
   ) {

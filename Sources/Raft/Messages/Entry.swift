@@ -2,7 +2,7 @@
 
 package enum EntryKind: UInt8, Sendable {
   case normal = 0
-  /// One change, in the older encoding.
+  /// A single change, in etcd's V1 encoding.
   case configChange = 1
   case configChangeV2 = 2
 }
@@ -24,18 +24,18 @@ package struct Entry: Equatable, Sendable {
 
   package var isConfigChange: Bool { kind != .normal }
 
-  /// Bytes that the limits on messages and on applying count: those of etcd's encoding.
+  /// The size in etcd's encoding, which the limits on messages and on applying use.
   package var encodedSize: UInt64 {
     var size = 4 &+ varintSize(term) &+ varintSize(index)
     if !data.isEmpty { size &+= 1 &+ varintSize(UInt64(data.count)) &+ data.count }
     return UInt64(size)
   }
 
-  /// Bytes of data. Zero for the entry that begins a term, which no limit may refuse.
+  /// The size of `data`. Zero for a term's first entry, which no limit may reject.
   package var payloadSize: UInt64 { UInt64(data.count) }
 }
 
-/// Where an entry stands: no two entries of one log, nor of two logs of one cluster, share it and differ.
+/// Identifies an entry. Within a cluster, entries with the same term and index are identical.
 package struct EntryID: Comparable, Sendable {
   package var term: UInt64
   package var index: UInt64
@@ -45,7 +45,7 @@ package struct EntryID: Comparable, Sendable {
     self.index = index
   }
 
-  /// The order in which logs that end there are up to date.
+  /// Orders the logs that end with these entries by how up to date they are.
   package static func < (a: EntryID, b: EntryID) -> Bool { (a.term, a.index) < (b.term, b.index) }
 }
 
@@ -55,7 +55,7 @@ extension RandomAccessCollection where Element == Entry {
 }
 
 extension ArraySlice<Entry> {
-  /// The longest prefix of at most `bytes` encoded bytes, and of one entry at least.
+  /// The longest prefix with at most `bytes` encoded bytes, but at least one entry.
   package func prefix(encodedSizeMax bytes: UInt64) -> ArraySlice {
     if bytes == Limits.unlimited { return self[...] }
     var size: UInt64 = 0
@@ -69,5 +69,5 @@ extension ArraySlice<Entry> {
   }
 }
 
-/// A byte for seven bits: 9/64 is near enough to 1/7.
+/// One byte per seven bits. 9/64 is close enough to 1/7.
 func varintSize(_ value: UInt64) -> Int { ((64 &- (value | 1).leadingZeroBitCount) &* 9 &+ 64) &>> 6 }

@@ -1,6 +1,6 @@
-// What members say to each other, to their own storage threads, and to themselves.
+// Messages between members, to and from the local storage threads, and from a member to itself.
 
-/// The numbers are etcd's.
+/// The raw values are etcd's.
 package enum MessageType: UInt8, CaseIterable, Sendable {
   case hup = 0
   case beat
@@ -27,7 +27,7 @@ package enum MessageType: UInt8, CaseIterable, Sendable {
   case storageApplyResponse
   case forgetLeader
 
-  /// Never from another member: said by the program to its own state machine, or by its storage threads.
+  /// Local messages come from the application or its storage threads, never from another member.
   package var isLocal: Bool {
     switch self {
     case .hup, .beat, .unreachable, .snapshotStatus, .checkQuorum, .forgetLeader, .storageAppend,
@@ -37,7 +37,7 @@ package enum MessageType: UInt8, CaseIterable, Sendable {
     }
   }
 
-  /// Answers, which only a member that is known may give.
+  /// Responses are accepted only from known members.
   package var isResponse: Bool {
     switch self {
     case .appendResponse, .voteResponse, .heartbeatResponse, .unreachable, .readIndexResponse, .preVoteResponse,
@@ -47,10 +47,10 @@ package enum MessageType: UInt8, CaseIterable, Sendable {
     }
   }
 
-  /// Requests that followers hand on to the leader. They belong to no term.
+  /// Requests that followers forward to the leader. They carry no term.
   var isForwarded: Bool { self == .propose || self == .readIndex }
 
-  /// The answer to a vote of this kind.
+  /// The response type for a vote or pre-vote request.
   var voteResponse: MessageType { self == .preVote ? .preVoteResponse : .voteResponse }
 }
 
@@ -58,7 +58,7 @@ package struct Message: Equatable, Sendable {
   package var type: MessageType
   package var to: NodeID
   package var from: NodeID
-  /// Zero for what belongs to no term.
+  /// Zero for local and forwarded messages.
   package var term: UInt64
   /// The term of the entry at `index`.
   package var logTerm: UInt64
@@ -69,11 +69,11 @@ package struct Message: Equatable, Sendable {
   package var vote: NodeID
   package var snapshot: Snapshot?
   package var reject: Bool
-  /// Where the logs may still agree, in a rejected append.
+  /// In a rejected append, the index at which the logs may still match.
   package var rejectHint: UInt64
-  /// Comes back unchanged in the answer.
+  /// Echoed unchanged in the response.
   package var context: [UInt8]
-  /// What a storage thread says once the rest of its message is durable.
+  /// The messages that a storage thread delivers once it has finished this message's work.
   package var responses: [Message]
 
   package init(

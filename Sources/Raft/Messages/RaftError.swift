@@ -1,25 +1,25 @@
-// What can go wrong. None of it traps: a bad message changes nothing.
+// Raft's errors. An invalid message throws and changes nothing; it never traps.
 
 package enum RaftError: Error, Equatable, Sendable {
-  /// The options given at start contradict each other.
+  /// The options are invalid or inconsistent.
   case badOptions(String)
-  /// What storage says of itself cannot be a member's state.
+  /// The state in storage is invalid.
   case badState(String)
-  /// The proposal was not taken: no leader, a transfer under way, or too much uncommitted. It will never commit.
+  /// There is no leader, a transfer is in progress, or too much is uncommitted. The proposal will never commit.
   case proposalDropped
-  /// Too many reads wait for their confirmation.
+  /// Too many reads are waiting for confirmation, or the context is too long.
   case readDropped
-  /// A message that only this member's own program may give.
+  /// A local message type arrived from another member.
   case localMessage
-  /// An answer from somebody who is no member.
+  /// A response from a peer that is not a member.
   case unknownPeer
   /// A message that no correct member sends. It changed nothing.
   case malformed(String)
-  /// A change of membership that cannot be made. Members agree on that, so it is applied as nothing.
+  /// An invalid configuration change. Every member rejects it, so it is applied as a no-op.
   case badConfigChange(String)
   /// The log's storage failed.
   case storage(StorageError)
-  /// A call that the mode of storage writes, or its order, forbids.
+  /// A call that is out of order, or not allowed in this mode of storage writes.
   case misuse(String)
 }
 

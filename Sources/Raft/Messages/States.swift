@@ -1,6 +1,6 @@
-// What a member stores beside its log, and what it tells its program.
+// The state that a member stores with its log, and the state that it reports to the application.
 
-/// Durable before any answer that rests on it. `commit` alone may be behind after a crash: it is learned again.
+/// Must be durable before any response that depends on it. Only `commit` may lag after a crash, since it is relearned.
 package struct HardState: Equatable, Sendable {
   package var term: UInt64
   package var vote: NodeID
@@ -19,13 +19,13 @@ package enum Role: Sendable {
   case follower, candidate, leader, preCandidate
 }
 
-/// Useful to know, needs no storing.
+/// Volatile state, which need not be stored.
 package struct SoftState: Equatable, Sendable {
   package var leader: NodeID
   package var role: Role
 }
 
-/// A read that may be answered once `index` is applied here.
+/// A read that may be served once `index` is applied locally.
 package struct ReadState: Equatable, Sendable {
   package var index: UInt64
   package var context: [UInt8]
@@ -36,7 +36,7 @@ package struct ReadState: Equatable, Sendable {
   }
 }
 
-/// A membership, as snapshots carry it.
+/// A configuration, as stored in snapshots.
 package struct ConfigState: Equatable, Sendable {
   package var voters: [NodeID]
   package var votersOutgoing: [NodeID]
@@ -55,7 +55,7 @@ package struct ConfigState: Equatable, Sendable {
     self.autoLeave = autoLeave
   }
 
-  /// Equal but for the order of the members.
+  /// Equality that ignores the order of the members.
   func isEquivalent(to other: ConfigState) -> Bool {
     voters.sorted() == other.voters.sorted() && votersOutgoing.sorted() == other.votersOutgoing.sorted()
       && learners.sorted() == other.learners.sorted() && learnersNext.sorted() == other.learnersNext.sorted()
@@ -63,7 +63,7 @@ package struct ConfigState: Equatable, Sendable {
   }
 }
 
-/// The state machine as of `index`; what `data` means is the program's business.
+/// The state machine as of `index`. `data` is opaque to Raft.
 package struct Snapshot: Equatable, Sendable {
   private struct Fields: Equatable, Sendable {
     var index: UInt64 = 0
@@ -78,8 +78,8 @@ package struct Snapshot: Equatable, Sendable {
     init(_ fields: Fields) { self.fields = fields }
   }
 
-  /// Nil: all fields are empty. Apart, because every message has room for a snapshot, hardly any has one, and messages are copied a
-  /// lot.
+  /// Nil if all fields are empty. The fields are boxed because every message has a snapshot field, few use it, and
+  /// messages are copied often.
   private var box: Box?
   private var fields: Fields {
     get { box?.fields ?? Fields() }
@@ -117,7 +117,7 @@ package struct Snapshot: Equatable, Sendable {
   package var isEmpty: Bool { index == 0 }
 }
 
-/// What a program looks at all the time.
+/// The state that the application polls frequently.
 package struct Standing: Equatable, Sendable {
   package var role: Role
   package var leader: NodeID
@@ -125,6 +125,6 @@ package struct Standing: Equatable, Sendable {
   package var committed: UInt64
   package var applied: UInt64
   package var lastIndex: UInt64
-  /// On the leader: a change of the membership may be under way.
+  /// Whether this leader may have a configuration change in flight.
   package var isChangingMembers: Bool
 }

@@ -1,9 +1,9 @@
-// Two majorities that must both agree, while the membership changes from one to the other.
+// A joint quorum: during a configuration change, the majorities of both the old and the new voters must agree.
 
 package struct JointQuorum: Equatable, Sendable {
-  /// The voters to be; all voters where the membership is not joint.
+  /// The new voters, or all voters if the configuration is not joint.
   package var incoming: MemberSet
-  /// The voters that were; empty where the membership is not joint.
+  /// The old voters. Empty if the configuration is not joint.
   package var outgoing: MemberSet
 
   package init(incoming: MemberSet = MemberSet(), outgoing: MemberSet = MemberSet()) {

@@ -4,7 +4,7 @@ package enum VoteResult: Sendable {
   case pending, lost, won
 }
 
-/// Ascending and without repetition, so that whoever walks it walks it in the same order on every machine.
+/// Sorted and without duplicates, so that iteration is deterministic.
 package struct MemberSet: Equatable, Sendable {
   package private(set) var ids: [NodeID]
 
@@ -32,13 +32,13 @@ package struct MemberSet: Equatable, Sendable {
     return all
   }
 
-  /// How many are in one set and not in the other.
+  /// The size of the symmetric difference.
   func differences(from other: MemberSet) -> Int {
     ids.count { !other.contains($0) } + other.ids.count { !contains($0) }
   }
 
-  /// The largest index that a majority has acknowledged; `.max` for the empty set, which objects to nothing and so
-  /// leaves a joint decision to the other half. `acked` is nil for who has said nothing yet.
+  /// The largest index that a majority has acknowledged. The empty set returns `.max`, so that the other half of a
+  /// joint quorum decides. `acked` returns nil for a member that has not responded.
   package func committedIndex(_ acked: (NodeID) -> UInt64?) -> UInt64 {
     if ids.isEmpty { return .max }
     return withUnsafeTemporaryAllocation(of: UInt64.self, capacity: ids.count) { indexes in
@@ -49,7 +49,7 @@ package struct MemberSet: Equatable, Sendable {
     }
   }
 
-  /// What the votes so far decide. The empty set has won.
+  /// The result of the votes so far. The empty set returns `.won`.
   package func voteResult(_ vote: (NodeID) -> Bool?) -> VoteResult {
     if ids.isEmpty { return .won }
     var yes = 0

@@ -1,13 +1,13 @@
-// All work in one batch, in the form that etcd-raft's scripts expect.
+// Returns all pending work as one `Ready` batch, in the form that etcd-raft's scripts expect.
 
 extension Raft {
   package var hasReady: Bool { softState != previousSoftState || isWorkPending }
 
-  /// All that is to be done since the last batch. Without asynchronous storage writes, `advance` comes before the next.
+  /// The work since the last batch. With synchronous storage writes, `advance` must be called before the next batch.
   package mutating func ready() throws(RaftError) -> Ready {
-    if isReadyOut { throw .misuse("two accepted Ready structs without call to Advance") }
+    if isAwaitingAdvance { throw .misuse("two accepted Ready structs without call to Advance") }
     var ready = Ready()
-    // First, because nothing may have been taken if it throws.
+    // This comes first, so that no other work has been consumed if it throws.
     ready.committedEntries = try takeCommitted() ?? []
     ready.messages = takeMessages() ?? []
     ready.readStates = takeReadStates() ?? []
@@ -28,16 +28,17 @@ extension Raft {
     return ready
   }
 
-  /// The program did what the last batch said.
+  /// Reports that the application has processed the last batch.
   package mutating func advance() throws(RaftError) {
     if options.asyncStorageWrites { throw .misuse("Advance must not be called when using AsyncStorageWrites") }
     let steps = stepsOnAdvance
     stepsOnAdvance = []
-    isReadyOut = false
+    isAwaitingAdvance = false
     for step in steps { try? handle(step) }
   }
 
-  /// Everything is durable when the program sends: responses go to others as they are, and to this member on `advance`.
+  /// With synchronous writes, everything is durable before the application sends. Responses to peers therefore go out
+  /// with the other messages, and those to this member are stepped in `advance`.
   private mutating func addResponses(_ ready: inout Ready, _ write: LogWrite?, _ responses: [Message]) {
     ready.messages += responses.filter { $0.to != id }
     stepsOnAdvance += responses.filter { $0.to == id }
@@ -45,7 +46,7 @@ extension Raft {
     if !ready.committedEntries.isEmpty {
       stepsOnAdvance.append(appliedMessage(ready.committedEntries))
     }
-    isReadyOut = true
+    isAwaitingAdvance = true
   }
 
   private func addStorageMessages(_ ready: inout Ready, _ write: LogWrite?, _ responses: [Message]) {

@@ -1,19 +1,20 @@
-// The kinds of work that Raft hands out, one by one. `Ready` bundles them as etcd-raft does. A program with asynchronous storage
-// writes may take them directly instead, which saves it the nested messages and their allocations.
+// Hands out each kind of pending work separately. `Ready` bundles them as etcd-raft does. An application with
+// asynchronous storage writes may take them directly instead, which avoids the nested messages and their allocations.
 
-/// What to store, and to report with `Raft.didStore` when it and all earlier writes are durable.
+/// State to store. Pass its receipt to `Raft.didStore` once this write and all earlier ones are durable.
 package struct LogWrite {
-  /// Empty: unchanged.
+  /// Empty if unchanged.
   package let hardState: HardState
-  /// They replace all entries from the first one's index on.
+  /// These replace all stored entries from the first one's index on.
   package let entries: [Entry]
   package let receipt: WriteReceipt
 }
 
-/// Names the last entry at the time of a write, and the term of that time.
+/// Identifies a write by the log's last entry and the member's term at the time of the write.
 ///
-/// A receipt that returns in a later term is ignored. The entry may have been replaced meanwhile, and then replaced by its equal,
-/// with those writes still in flight. Every write attests all unstable entries again, so that none stays in memory for ever.
+/// A receipt that returns in a later term does not mark entries as stable. The entry may have been replaced and then
+/// restored, with those writes still in flight. Every receipt covers all unstable entries, so that none stays in memory
+/// forever.
 package struct WriteReceipt {
   let term: UInt64
   /// Nil if no entry was unstable.
@@ -22,7 +23,7 @@ package struct WriteReceipt {
   let snapshot: Snapshot?
 }
 
-/// To report with `Raft.didApply`.
+/// Pass it to `Raft.didApply` once the entries are applied.
 package struct ApplyReceipt {
   package let lastIndex: UInt64
   let encodedSize: UInt64
@@ -35,7 +36,7 @@ package struct ApplyReceipt {
 }
 
 extension Raft {
-  /// Whether one of the four `take` methods has something. Mutating for the same reason as `standing()`.
+  /// Whether any of the four `take` methods has work. Mutating for the same reason as `standing()`.
   package mutating func hasWork() -> Bool { isWorkPending }
 
   @inline(__always) var isWorkPending: Bool {
@@ -48,10 +49,11 @@ extension Raft {
       || !messagesAfterAppend.isEmpty
   }
 
-  /// Writing and applying are one step of the program: nothing is applied that isn't written.
+  /// With synchronous writes, the application stores a batch before it applies it, so unstable entries may be handed
+  /// out.
   private var appliesUnstable: Bool { !options.asyncStorageWrites }
 
-  /// Messages that may leave at once. Call this first: it begins the pending ReadIndex round.
+  /// The messages that can be sent immediately. Call this first, because it starts the pending ReadIndex round.
   package mutating func takeMessages() -> [Message]? {
     flushReads()
     guard !messages.isEmpty else { return nil }
@@ -95,7 +97,7 @@ extension Raft {
   }
 
   package mutating func didStore(_ receipt: WriteReceipt) {
-    // The usual case needs none of the rules for other terms.
+    // The common case needs none of the handling of other terms.
     if receipt.term == term, case .none = receipt.snapshot, let last = receipt.last { return log.stable(to: last) }
     if let message = storedMessage(receipt) { try? handle(message) }
   }

@@ -1,22 +1,23 @@
-// What a program has to do next.
+// A batch of work for the application.
 
-/// In this order, where storage writes are not asynchronous: store the hard state, the snapshot and the entries, durably
-/// if `mustSync`; then send the messages; then apply the committed entries; then call `advance`. Where they are, the
-/// messages to `Node.appendThread` and `Node.applyThread` say all that, and what to do after.
+/// With synchronous storage writes, the application does the following in order. It stores the hard state, the snapshot
+/// and the entries, durably if `mustSync`. It sends the messages, applies the committed entries, and calls `advance`.
+/// With asynchronous writes, the messages to `Node.appendThread` and `Node.applyThread` carry that work and its
+/// responses.
 package struct Ready: Equatable, Sendable {
-  /// Nil: as it was.
+  /// Nil if unchanged.
   package var softState: SoftState?
-  /// Empty: as it was.
+  /// Empty if unchanged.
   package var hardState = HardState()
   package var readStates: [ReadState] = []
-  /// To append to storage, where they replace all from the first one's index on.
+  /// Entries to store. They replace all stored entries from the first one's index on.
   package var entries: [Entry] = []
-  /// Replaces storage's log and the state machine. Empty: none.
+  /// If not empty, it replaces the stored log and the state machine.
   package var snapshot = Snapshot()
-  /// To apply to the state machine.
+  /// Entries to apply to the state machine.
   package var committedEntries: [Entry] = []
   package var messages: [Message] = []
-  /// Messages may leave only when the hard state and the entries are durable.
+  /// The hard state and the entries must be durable before the messages are sent.
   package var mustSync = false
 
   package init() {}

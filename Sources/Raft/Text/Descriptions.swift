@@ -1,4 +1,4 @@
-// Messages, entries and batches as text, in the form of etcd's scripts.
+// Text forms of messages, entries and batches, matching etcd-raft's scripts.
 
 extension HardState: CustomStringConvertible {
   package var description: String { "Term:\(term)" + (vote == 0 ? "" : " Vote:\(vote)") + " Commit:\(commit)" }
@@ -43,7 +43,7 @@ extension ConfigChange {
     return (["transition:\(transition)"] + changes.map { "changes:{\(fields($0))}" } + tail).joined(separator: " ")
   }
 
-  /// `v1 l2 r3 u4`.
+  /// The changes in script notation, such as `v1 l2 r3 u4`.
   package var operations: String {
     changes.map { change in
       switch change.kind {
@@ -69,7 +69,7 @@ extension Entry: CustomStringConvertible {
   }
 }
 
-/// In double quotes, with what isn't printable escaped, as Go's `%q` has it.
+/// Quotes `bytes` and escapes unprintable characters, like Go's `%q`.
 package func quoted(_ bytes: [UInt8]) -> String {
   var out = "\""
   var parser = Unicode.UTF8.ForwardParser()
@@ -140,7 +140,7 @@ extension Message: CustomStringConvertible {
 }
 
 extension Ready: CustomStringConvertible {
-  /// Lines, each ended; `<empty Ready>` if there is nothing to do.
+  /// Newline-terminated lines, or `<empty Ready>` if there is no work.
   package var description: String {
     var text = ""
     if let softState { text += "\(softState)\n" }

@@ -1,4 +1,4 @@
-// etcd's names, which its scripts and its users know.
+// Descriptions that use etcd's names, as its scripts and logs do.
 
 extension MessageType: CustomStringConvertible {
   package var description: String {

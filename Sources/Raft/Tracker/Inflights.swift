@@ -1,14 +1,14 @@
-// The appends on their way to one follower.
+// The appends in flight to one follower.
 
-/// A window over the messages sent and not yet acknowledged, bounded in messages and in bytes. Each is known by the
-/// index of its last entry; they are added and freed in ascending order.
+/// A window of sent but unacknowledged messages, bounded in count and in bytes. Each message is identified by the index
+/// of its last entry. Messages are added and freed in ascending order.
 package struct Inflights: Equatable, Sendable {
   private struct Sent: Equatable, Sendable {
     var index: UInt64
     var bytes: UInt64
   }
 
-  /// Live are `[start, start + count)` modulo the capacity, which grows by doubling up to `messagesMax`.
+  /// The live slots are `[start, start + count)` modulo the capacity, which doubles up to `messagesMax`.
   private var ring: [Sent] = []
   private var start = 0
   package private(set) var count = 0
@@ -16,7 +16,7 @@ package struct Inflights: Equatable, Sendable {
   private let messagesMax: Int
   private let bytesMax: UInt64
 
-  /// `bytesMax` 0: no limit. One message may exceed it, else a large entry could never be sent.
+  /// A `bytesMax` of 0 means no limit. One message may exceed the limit, or a large entry could never be sent.
   package init(messagesMax: Int, bytesMax: UInt64) {
     self.messagesMax = messagesMax
     self.bytesMax = bytesMax
@@ -24,7 +24,7 @@ package struct Inflights: Equatable, Sendable {
 
   package var isFull: Bool { count >= messagesMax || (bytesMax != 0 && bytes >= bytesMax) }
 
-  /// The caller sees to it that the window is not full.
+  /// The window must not be full.
   package mutating func add(lastIndex: UInt64, bytes sent: UInt64) {
     precondition(!isFull, "an append beyond the window")
     if count == ring.count { grow() }
@@ -33,7 +33,7 @@ package struct Inflights: Equatable, Sendable {
     bytes += sent
   }
 
-  /// Frees all up to and including the one that ends at `index`.
+  /// Frees all messages that end at or before `index`.
   package mutating func free(through index: UInt64) {
     while count > 0, ring[start].index <= index {
       bytes -= ring[start].bytes

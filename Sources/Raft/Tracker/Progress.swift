@@ -1,27 +1,27 @@
-// What the leader knows of one follower's log, and how it sends to it.
+// The leader's view of one follower's log, and the flow control for that follower.
 
 package enum ProgressState: Sendable {
   /// At most one append per heartbeat, to find out where the logs agree.
   case probe
-  /// Appends are sent before earlier ones are answered.
+  /// Appends are pipelined.
   case replicate
   /// A snapshot was sent; no appends until it is known to have arrived or failed.
   case snapshot
 }
 
 package struct Progress: Equatable, Sendable {
-  /// The follower's log equals ours up to here. Never goes back.
+  /// The follower's log matches the leader's up to this index. It never decreases.
   package internal(set) var match: UInt64
-  /// The next entry to send. Invariant: `match < next`; all between are under way.
-  /// In `.snapshot`: `next == pendingSnapshot + 1`.
+  /// The next entry to send. Invariant: `match < next`, and the entries in between are in flight. In `.snapshot`,
+  /// `next == pendingSnapshot + 1`.
   package internal(set) var next: UInt64
-  /// The largest commit index under way to the follower.
+  /// The highest commit index sent to the follower.
   package private(set) var sentCommit: UInt64 = 0
   package private(set) var state: ProgressState = .probe
   package internal(set) var pendingSnapshot: UInt64 = 0
-  /// Heard of since the last check of the quorum.
+  /// The follower has responded since the last quorum check.
   package internal(set) var isRecentlyActive = false
-  /// No more appends until a heartbeat is answered: a probe is under way, or the window is full.
+  /// Appends are paused until a heartbeat response, because a probe is in flight or the window is full.
   package internal(set) var isFlowPaused = false
   package internal(set) var inflights: Inflights
   package internal(set) var isLearner: Bool
@@ -63,7 +63,7 @@ package struct Progress: Equatable, Sendable {
     sentCommit = index
   }
 
-  /// An append with so many entries and bytes left for the follower.
+  /// Records that an append was sent.
   mutating func sent(entries: Int, bytes: UInt64) {
     switch state {
     case .replicate:
@@ -71,10 +71,10 @@ package struct Progress: Equatable, Sendable {
         next += UInt64(entries)
         inflights.add(lastIndex: next - 1, bytes: bytes)
       }
-      // With the window full this message was a probe; the next waits for a heartbeat's answer.
+      // If the window is full, this message acts as a probe, and the next one waits for a heartbeat response.
       isFlowPaused = inflights.isFull
     case .probe:
-      // An empty probe doesn't pause: etcd's sequence has it so.
+      // As in etcd, an empty probe does not pause the flow.
       if entries > 0 { isFlowPaused = true }
     case .snapshot:
       preconditionFailure("an append to a follower that waits for a snapshot")
@@ -83,10 +83,10 @@ package struct Progress: Equatable, Sendable {
 
   mutating func sent(commit: UInt64) { sentCommit = commit }
 
-  /// Sending `commit` may move the follower's.
+  /// Whether sending `commit` could advance the follower's commit index.
   func canRaiseCommit(to commit: UInt64) -> Bool { commit > sentCommit && sentCommit < next - 1 }
 
-  /// The follower acknowledged `index`. False: it is old news.
+  /// Records that the follower acknowledged `index`. Returns false if the response is stale.
   mutating func acknowledge(_ index: UInt64) -> Bool {
     if index <= match { return false }
     match = index
@@ -95,15 +95,16 @@ package struct Progress: Equatable, Sendable {
     return true
   }
 
-  /// The follower refused an append after `rejected` and suggests that logs agree at `hint`. False: it is old news.
-  mutating func refuse(_ rejected: UInt64, hint: UInt64) -> Bool {
+  /// Records that the follower rejected the append after index `rejected`, and that the logs may match at `hint`.
+  /// Returns false if the response is stale.
+  mutating func reject(_ rejected: UInt64, hint: UInt64) -> Bool {
     if state == .replicate {
       if rejected <= match { return false }
       next = match + 1
       sentCommit = min(sentCommit, next - 1)
       return true
     }
-    // A follower that is probed gets one append at a time: another index is an earlier one's answer.
+    // Probes are sent one at a time, so a different index belongs to an earlier probe.
     if next - 1 != rejected { return false }
     next = max(min(rejected, hint + 1), match + 1)
     sentCommit = min(sentCommit, next - 1)

@@ -1,4 +1,4 @@
-// Progress by member, in ascending order of members.
+// The progress of each member, sorted by member ID.
 
 package struct ProgressMap: Equatable, Sendable {
   package private(set) var ids: [NodeID] = []
@@ -32,7 +32,7 @@ package struct ProgressMap: Equatable, Sendable {
     }
   }
 
-  /// Changes a progress in place. Nil if there is none.
+  /// Modifies a member's progress in place. Returns nil for an unknown member.
   @discardableResult
   mutating func update<Result>(_ id: NodeID, _ body: (inout Progress) -> Result) -> Result? {
     guard let at = position(of: id) else { return nil }

@@ -1,12 +1,12 @@
-// The membership in force, the progress of each member, and the votes of an election.
+// The active configuration, the progress of each member, and the votes of an election.
 
 package struct MemberConfig: Equatable, Sendable {
   package var voters = JointQuorum()
-  /// A joint membership that is left as soon as its change is applied.
+  /// The joint configuration is left automatically once it is applied.
   package var autoLeave = false
   /// Invariant: no learner is a voter, in either half.
   package var learners = MemberSet()
-  /// Voters of the outgoing half that become learners when it is left.
+  /// Outgoing voters that become learners when the joint configuration is left.
   package var learnersNext = MemberSet()
 
   package init() {}
@@ -29,7 +29,7 @@ package struct Tracker: Equatable, Sendable {
       && one.votes.elementsEqual(other.votes) { $0.id == $1.id && $0.granted == $1.granted }
   }
 
-  var noInflights: Inflights { Inflights(messagesMax: inflightMessagesMax, bytesMax: inflightBytesMax) }
+  var emptyInflights: Inflights { Inflights(messagesMax: inflightMessagesMax, bytesMax: inflightBytesMax) }
 
   package var configState: ConfigState {
     ConfigState(
@@ -37,8 +37,8 @@ package struct Tracker: Equatable, Sendable {
       learnersNext: config.learnersNext.ids, autoLeave: config.autoLeave)
   }
 
-  /// The largest index that the voters' logs share, by what they acknowledged. Mutating, so that the compiler
-  /// does not copy the tracker for the closure.
+  /// The largest index that a quorum of voters has acknowledged. Mutating, so that the compiler does not copy the
+  /// tracker for the closure.
   mutating func committedIndex() -> UInt64 {
     if mutant(.learnersCounted) {
       return config.voters.incoming.union(config.learners).committedIndex { progress[$0]?.match }
@@ -46,7 +46,7 @@ package struct Tracker: Equatable, Sendable {
     return config.voters.committedIndex { progress.match(of: $0) }
   }
 
-  /// A quorum of voters was heard of lately.
+  /// Whether a quorum of voters has responded since the last quorum check.
   var isQuorumActive: Bool {
     config.voters.voteResult { id in
       guard let progress = progress[id], !progress.isLearner else { return nil }
@@ -56,7 +56,7 @@ package struct Tracker: Equatable, Sendable {
 
   mutating func resetVotes() { votes.removeAll(keepingCapacity: true) }
 
-  /// The first vote of a member counts, and no other.
+  /// Only a member's first vote counts.
   mutating func recordVote(_ id: NodeID, granted: Bool) {
     if votes.contains(where: { $0.id == id }) { return }
     votes.append((id, granted))
@@ -77,7 +77,7 @@ package struct Tracker: Equatable, Sendable {
 }
 
 extension Tracker {
-  /// Takes over what a `Changer` made.
+  /// Installs the result of a `Changer`.
   package mutating func adopt(_ membership: Membership) {
     config = membership.config
     progress = membership.progress

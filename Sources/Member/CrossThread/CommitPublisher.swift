@@ -1,0 +1,104 @@
+// The order in which the results of a commit or an install are published. The apply thread and the simulator both use
+// it.
+//
+// Permissions are published before the data that they protect. Everything else follows the data, and precedes the responses: a
+// client that has a response sees its effect everywhere.
+import NeedletailMVCC
+
+package struct CommitPublisher {
+  package let applier: Applier
+  private let status: NodeStatus
+  private let inbox: MemberInbox
+  private let quota: Quota
+  private let log: (LogRecord) -> Void
+
+  package init(_ applier: Applier, _ inbox: MemberInbox, _ quota: Quota, log: @escaping (LogRecord) -> Void) {
+    (self.applier, status, self.inbox, self.quota, self.log) = (applier, inbox.status, inbox, quota, log)
+    applier.publishUsers = { [status] in status.users.show($0) }
+  }
+
+  /// `part` holds the entries that the applier has just committed.
+  package func publish(_ part: ProposalList) throws(MVCCError) {
+    var report = ApplyReport(index: part.lastIndex, revision: applier.revisions.through)
+    // Publish tokens and members first: a read that has waited for this entry may need them.
+    if !applier.logins.isEmpty { status.tokens.add(applier.logins) }
+    if applier.hasChangedMembers || !applier.memberChanges.isEmpty {
+      status.members.show(applier.members)
+      report.changes.append(.members(applier.members, changes: applier.memberChanges.compactMap(\.change)))
+    }
+    if applier.hasCompacted { status.isRemoving.store(true, ordering: .releasing) }
+    status.applied.store(part.lastIndex, ordering: .releasing)
+    status.addPending(count: -part.count, bytes: -part.byteCount)
+    quota.settle(part.claims, used: applier.bytesInUse)
+    if applier.hasChangedAlarms { try publishAlarms() }
+    if !applier.leaseEvents.isEmpty { report.changes.append(.leases(applier.leaseEvents)) }
+    if applier.hasChangedUsers {
+      let table = status.users.table
+      report.changes.append(.auth(isEnabled: table.isEnabled))
+      let (isEnabled, revision) = ("\(table.isEnabled)", "\(table.revision)")
+      log(LogRecord(.info, "users or roles have changed", ["auth-enabled": isEnabled, "auth-revision": revision]))
+    }
+    if inbox.reports.post(report) { inbox.wake() }
+  }
+
+  private func publishAlarms() throws(MVCCError) {
+    let (before, now) = (status.alarms.list, try applier.alarms())
+    status.alarms.show(now)
+    for alarm in before + now where before.contains(alarm) != now.contains(alarm) {
+      let message = now.contains(alarm) ? "alarm raised" : "alarm disarmed"
+      log(LogRecord(.warning, message, ["alarm": alarm.kind.name, "member": hex(alarm.member)]))
+    }
+  }
+
+  // MARK: Replicas
+
+  /// Reports a commit to a replica's core. Call after its events are posted, because the core then responds to writes.
+  package func reportToReplica() throws(MVCCError) {
+    let position = try applier.replicaPosition()
+    status.committed.store(position.applied, ordering: .releasing)
+    inbox.report(.applied(position))
+  }
+
+  /// Reports that the store has rejected `part`.
+  package func reportDivergence(_ part: ProposalList, why: String) {
+    status.addPending(count: -part.count, bytes: -part.byteCount)
+    inbox.report(.diverged(why: why))
+  }
+
+  // MARK: Installs
+
+  /// Replaces the store while reads continue. If it throws, nothing has changed. The caller then takes a checkpoint, and calls
+  /// `finishInstall` in either case.
+  package func install(_ copy: StoreCopy) throws {
+    let show = applier.publishUsers
+    defer { applier.publishUsers = show }
+    applier.publishUsers = { [users = status.users] table in
+      if table != users.table { users.isProvisional.store(true, ordering: .sequentiallyConsistent) }
+      show(table)
+    }
+    try applier.install(copy)
+  }
+
+  /// Call after a successful `install`.
+  package func publishInstall() throws(MVCCError) {
+    let index = try applier.applied().index
+    status.members.show(applier.members)
+    status.committed.store(index, ordering: .releasing)
+    status.applied.store(index, ordering: .releasing)
+    status.isRemoving.store(true, ordering: .releasing)
+    quota.settle(0, used: applier.bytesInUse)
+    try publishAlarms()
+    guard status.replica == nil else { return }
+    log(LogRecord(.info, "applied snapshot", ["index": "\(index)", "revision": "\(applier.revisions.through)"]))
+  }
+
+  /// Reports the end of the install to the core. If the store was replaced, it must be durable by now, because the log
+  /// will continue after its last entry.
+  package func finishInstall(succeeded: Bool = true) throws(MVCCError) {
+    guard status.replica == nil else {
+      return inbox.report(.installed(succeeded ? try applier.replicaPosition() : nil))
+    }
+    status.users.isProvisional.store(false, ordering: .releasing)
+    inbox.deliver(.installed(try applier.summary()))
+  }
+}

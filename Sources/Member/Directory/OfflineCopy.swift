@@ -1,0 +1,68 @@
+// Which acknowledged writes a copy of a stopped member's database may lack. The database ends at its last checkpoint.
+import NeedletailBackend
+import NeedletailWAL
+
+package struct OfflineCopy {
+  private let member: String
+  private let file: IdentityFile
+
+  /// Nil unless `database` is the file member/db or member/db.damaged of a data directory.
+  package init?(of database: String) {
+    let member = DataDirectory.parent(of: database)
+    guard let name = database.split(separator: "/").last, name == "db" || name == "db.damaged",
+      let file = try? IdentityFile.load(member)
+    else { return nil }
+    (self.member, self.file) = (member, file)
+  }
+
+  /// Throws if the database is a replica's, from which no member can be restored.
+  package func requireMember() throws(RecoveryError) {
+    guard file.isReplica else { return }
+    throw .badIdentity(path: member, why: "a replica stores no leases and no users: back up its upstream instead")
+  }
+
+  /// Throws if the database is the placeholder of a rescue.
+  package func requireData(in database: Database) throws(RecoveryError) {
+    let reader: ReaderHandle
+    do { reader = try database.makeReader() } catch { throw .database(error) }
+    defer { reader.free() }
+    defer { reader.unpin() }
+    if (try? MemberTable(database, reader.pin()))?.awaitsRescue == true { throw .rescueUnfinished(path: member) }
+  }
+
+  /// Nil if a copy that ends with entry `applied` has every acknowledged write.
+  package func warning(applied: UInt64) -> String? {
+    let device = ReadOnlyLogDevice(member + "/wal")
+    let hasPeers =
+      HistoryFile(memberDirectory: member).load().map { !$0.members.isEmpty }
+      ?? ((try? TermFile(device))?.hasHadPeers == true)
+    let start = "the copy ends with log entry \(applied)."
+    let peers = hasPeers ? " Other members may have acknowledged later writes that this member has not received." : ""
+    let last: UInt64
+    do { last = try lastWrite(on: device) } catch {
+      return "\(start) Later writes are missing from it, and the write-ahead log cannot be read: \(error).\(peers)"
+    }
+    guard last > applied else { return hasPeers ? start + peers : nil }
+    let remedy =
+      hasPeers
+      ? "use needletailctl snapshot save while the cluster has a quorum. If the quorum is lost for good, start this member "
+        + "with --force-new-cluster, stop it, and repeat this command"
+      : "start and stop the server, and repeat this command"
+    return
+      "\(start) It lacks entries of the write-ahead log, up to entry \(last), which may be acknowledged writes. "
+      + "To include them, \(remedy).\(peers)"
+  }
+
+  /// The index of the last entry that is not empty.
+  private func lastWrite(on device: any LogDevice) throws(WALError) -> UInt64 {
+    var (options, last) = (WALOptions(), UInt64(0))
+    (options.storeID, options.mustExist) = (file.logID, file.parts.contains(.log))
+    options.generationMin = try TermFile(device).generation
+    _ = try WAL.inspect(device: device, options: options) { record in
+      guard case .entry(let index, _, let payload) = record else { return }
+      // An entry overwrites all earlier ones at or after its index.
+      last = payload.isEmpty ? min(last, index - 1) : index
+    }
+    return last
+  }
+}

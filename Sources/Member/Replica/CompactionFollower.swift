@@ -1,0 +1,62 @@
+// Follows the upstream's compactions, which no RPC reports. A read at the replica's compacted revision shows whether there
+// has been one. A watch from that revision is then canceled with the new compacted revision.
+import NeedletailMVCC
+import NeedletailMessages
+
+struct CompactionFollower {
+  private static let interval_ns = 5 * ReplicaTime.second
+
+  /// The store's compacted revision, and what it will be once the apply thread is idle.
+  private(set) var applied: UInt64
+  private var handed: UInt64
+  /// The upstream's compacted revision, as far as it is known.
+  private var wanted: UInt64
+  private var call: UpstreamCall?
+  private(set) var due_ns: UInt64
+
+  init(compacted: UInt64, now_ns: UInt64) {
+    (applied, handed, wanted, due_ns) = (compacted, compacted, compacted, now_ns + Self.interval_ns)
+  }
+
+  private var oldest: UInt64 { max(wanted, Store.firstRevision) }
+
+  mutating func want(_ revision: UInt64) { wanted = max(wanted, revision) }
+
+  mutating func published(_ compacted: UInt64) { applied = compacted }
+
+  /// Starts the next check, and abandons one that is still running.
+  mutating func checkIfDue(now_ns: UInt64, _ effects: inout ReplicaEffects) {
+    guard due_ns <= now_ns else { return }
+    stopCheck(&effects)
+    (call, due_ns) = (
+      effects.send(.compactionRead, .range, UpstreamRequest.read(at: oldest)), now_ns + Self.interval_ns
+    )
+  }
+
+  mutating func stopCheck(_ effects: inout ReplicaEffects) {
+    if let call = call.take() { effects.append(.cancel(call)) }
+  }
+
+  /// Any other error ends the check, and the next one repeats it.
+  mutating func receive(_ call: UpstreamCall, _ result: Result<[UInt8], StatusError>, _ effects: inout ReplicaEffects) {
+    guard call == self.call else { return }
+    switch (call.kind, result) {
+    case (.compactionRead, .failure(.compacted)):
+      self.call = effects.send(.compactionWatch, .watch, UpstreamRequest.watch(from: oldest, allKeys: false))
+    case (.compactionWatch, .success(let body)):
+      let outcome = try? WatchOutcome(body)
+      want(outcome?.compactRevision ?? 0)
+      if outcome?.isCanceled != false || outcome?.hasEvents == true { stopCheck(&effects) }
+    default: self.call = nil
+    }
+  }
+
+  /// Compacts the store once it has reached the upstream's compacted revision. `index` is the last revision handed.
+  mutating func flush(index: UInt64, _ effects: inout ReplicaEffects) {
+    guard wanted > handed, wanted <= index else { return }
+    handed = wanted
+    effects.append(.apply([ReplicaEntry(compactingTo: wanted, index: index)]))
+  }
+
+  func checkInvariants() { precondition(applied <= handed && handed <= wanted) }
+}
