@@ -1,2 +1,2 @@
-// The protocols that clients speak, each a `Frontend` behind one `Router`, and what every call passes on its way.
-// Requests are answered by the services; nothing here touches a disk or waits for another thread.
+// The client protocols, each a `Frontend` behind one `Router`, and the interceptors that every call passes through. The
+// services handle the requests. Nothing here does file I/O or waits for another thread.

@@ -1,24 +1,23 @@
-// The seam between the router and the protocols: a new protocol is one more type that conforms, one case of
-// `ConnectionPayload`, and the first bytes by which `Router` tells it.
+// The interface between the router and the protocols. A new protocol needs a conforming type, a case of
+// `ConnectionPayload`, and first bytes by which `Router` can detect it.
 import NeedletailMember
 import NeedletailServices
 import NeedletailTransport
 
-/// Serves the connections of one reactor that speak one protocol. It cuts requests out of bytes, has `calls` answer
-/// them, and puts the answers into the protocol's framing. Its state is that of its own protocol; `calls` is what all
-/// frontends share. The router calls it by its concrete type. What each method is for, `Handler` says of the one with
-/// the same name.
+/// Serves one protocol on one reactor. It parses requests, dispatches them through `calls`, and frames the responses. A
+/// frontend holds only its protocol's state, and `calls` holds the shared state. The router calls it by its concrete
+/// type. `Handler` documents the methods of the same name.
 protocol Frontend {
   mutating func receive(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ bytes: UnsafeRawBufferPointer
   ) -> Int
 
-  /// A read that has waited for word from the leader: it is served now, or told why not.
+  /// Serves a call that has waited for ReadIndex or the disk, or fails it with `failure`.
   mutating func resume(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ call: WaitingCall, of batch: WaitingBatch,
     _ failure: StatusError?)
 
-  /// A deferred answer. The connection is still there.
+  /// Delivers a deferred response to a connection that still exists.
   mutating func complete(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ reply: UnsafeMutablePointer<Mail>)
 
@@ -30,13 +29,13 @@ protocol Frontend {
   mutating func drained(_ calls: inout Calls, _ connection: ConnectionPointer)
   mutating func turn(_ calls: inout Calls, _ table: inout ConnectionTable)
   mutating func stopping(_ calls: inout Calls, _ connection: ConnectionPointer) -> Bool
-  mutating func timeIsUp(_ calls: inout Calls, _ connection: ConnectionPointer)
+  mutating func gracePeriodExpired(_ calls: inout Calls, _ connection: ConnectionPointer)
   mutating func abandoned(_ calls: inout Calls, _ connection: ConnectionPointer, _ reason: AbandonReason)
 
-  /// The connection's record is about to go: the frontend frees what it kept with it.
+  /// The connection's record is about to be freed. The frontend frees its state for the connection.
   mutating func closed(_ calls: inout Calls, _ connection: ConnectionPointer)
 
-  /// All connections are closed.
+  /// Called after all connections have closed.
   mutating func free()
 }
 

@@ -1,5 +1,5 @@
-// One reactor's handler: tells a connection's protocol from its first bytes, once, and gives whatever happens to the
-// connection to the frontend of that protocol.
+// A reactor's handler. It detects each connection's protocol from the first bytes, and passes the connection's events
+// to that protocol's frontend.
 import CNeedletail
 import Glibc
 import Logging
@@ -15,7 +15,7 @@ package struct Router: Handler {
   private var tunnels = HTTPTunnels()
   private var deliveries = DeliveryQueue()
 
-  /// On the reactor's thread, where `close` must be called, too.
+  /// Call this and `close` on the reactor's thread.
   package init(_ context: FrontendContext, reactor: Int, metrics: ThreadMetrics) throws(ReactorError) {
     var grpc = GRPCFrontend(context.http2, context.memory)
     do throws(ReactorError) { calls = try Calls(context, reactor: reactor, metrics: metrics) } catch {
@@ -27,8 +27,8 @@ package struct Router: Handler {
     http = HTTPFrontend(context)
   }
 
-  /// Serves one reactor's connections until it is told to stop. `started` hears by what transport. Here, because the
-  /// reactor's loop is compiled for the type of its handler, and inlines what it calls only where that is defined.
+  /// Serves one reactor's connections until it is stopped. `started` receives the transport's name. The loop is started
+  /// here because it is specialized for its handler, and can inline the handler's methods only in their module.
   package static func serve(
     _ context: FrontendContext, metrics: ThreadMetrics, kind: ReactorKind, group: ReactorGroup, index: Int,
     listeners: [Int32], limits: ReactorLimits, started: (String) -> Void
@@ -63,14 +63,14 @@ package struct Router: Handler {
     mutating get {
       guard deliveries.isEmpty, calls.changed.isEmpty, grpc.dueForHTTP.isEmpty else { return 0 }
       return min(
-        calls.deadlines.lookBy_ns, http.queue.lookBy_ns, calls.disk.waiting.wakeBy_ns(calls.now_ns),
+        calls.deadlines.lookBy_ns, http.wakeBy_ns, calls.disk.waiting.wakeBy_ns(calls.now_ns),
         min(calls.waiting.wakeBy_ns(calls.now_ns), calls.pacing.wakeBy_ns))
     }
   }
 
   package mutating func turn(_ table: inout ConnectionTable) {
     if !deliveries.isEmpty { deliver(&table) }
-    if !calls.changed.isEmpty { calls.touchChanged(&table) }
+    if !calls.changed.isEmpty { calls.touchScheduled(&table) }
     if _slowPath(!calls.waiting.isEmpty) { resumeReads(&table) }
     calls.disk.turn(now_ns: calls.now_ns, connections: table.count)
     if _slowPath(!calls.disk.waiting.isEmpty) { resumeFetched(&table) }
@@ -87,20 +87,22 @@ package struct Router: Handler {
     repeat {
       granted = reads.grantedTicket
       while let batch = calls.waiting.take(granted: granted) {
-        calls.beginAsked()
+        calls.beginConfirmedReads()
         resume(batch, nil, &table)
-        calls.endAsked()
+        calls.endConfirmedReads()
         calls.waiting.giveBack(batch)
       }
     } while calls.waiting.hasTickets && reads.waitOn(Int(calls.reactor), seen: granted)
     calls.pacing.served(through: granted)
     for var batch in calls.waiting.takePostponed() {
-      calls.beginAsked()
+      calls.beginConfirmedReads()
       resume(batch, nil, &table)
-      calls.endAsked()
+      calls.endConfirmedReads()
       batch.free()
     }
-    reject(calls.waiting.takeExpired(calls.now_ns, isLeaderless: calls.server.isLeaderless), &table)
+    let isLeaderless = calls.server.isLeaderless
+    reject(
+      calls.waiting.takeExpired(calls.now_ns, isLeaderless: isLeaderless, isDenied: calls.state == .denied), &table)
   }
 
   private mutating func reject(_ expired: [(WaitingBatch, StatusError)], _ table: inout ConnectionTable) {
@@ -110,7 +112,8 @@ package struct Router: Handler {
     }
   }
 
-  /// Serves gets whose pages have been fetched. They have the leader's confirmation already, and never wait for the disk twice.
+  /// Serves gets whose pages have been fetched. They need no further ReadIndex round, and never wait for the disk
+  /// twice.
   @inline(never)
   private mutating func resumeFetched(_ table: inout ConnectionTable) {
     let (isOn, readsWait) = (calls.disk.isOn, calls.readsWait)
@@ -123,7 +126,7 @@ package struct Router: Handler {
     reject(calls.disk.waiting.takeExpired(calls.now_ns, isLeaderless: false), &table)
   }
 
-  /// Serves calls that have waited, or tells them why nothing comes.
+  /// Serves calls whose wait has ended, or fails them with `failure`.
   private mutating func resume(_ batch: WaitingBatch, _ failure: StatusError?, _ table: inout ConnectionTable) {
     var last: ConnectionPointer?
     for (i, call) in batch.calls.enumerated() {
@@ -134,7 +137,7 @@ package struct Router: Handler {
         table.prepareOutput(connection)
       }
       last = connection
-      connection.pointee.deferredAnswers -= 1
+      connection.pointee.deferredResponses -= 1
       table.touch(connection)
       switch connection.pointee.payload {
       case .native: native.resume(&calls, connection, call, of: batch, failure)
@@ -149,12 +152,13 @@ package struct Router: Handler {
 
   private mutating func settle(_ connection: ConnectionPointer, _ table: inout ConnectionTable) {
     if case .grpc(let session) = connection.pointee.payload { grpc.settle(&calls, session) }
-    // Outside `receive`, the reactor does not notice a response in chunks by itself.
+    // Have the reactor continue a chunked response once the output drains. Only after `receive` does the reactor check
+    // for one by itself.
     if connection.pointee.isProducing { connection.pointee.pauseUntilDrained() }
     table.sendIfLarge(connection)
   }
 
-  // MARK: - The protocol
+  // MARK: - Protocol dispatch
 
   package static var expectedMax: Int { getGroupLimit }
 
@@ -164,7 +168,7 @@ package struct Router: Handler {
   }
 
   package mutating func receive(_ connection: ConnectionPointer, _ bytes: UnsafeRawBufferPointer) -> Int {
-    // Asked alone, because a get has the shortest way.
+    // Tested separately, to keep the path of a native get short.
     if case .native = connection.pointee.payload { return native.receive(&calls, connection, bytes) }
     return receiveOther(connection, bytes)
   }
@@ -179,7 +183,7 @@ package struct Router: Handler {
     }
   }
 
-  /// By what stands first; nothing is consumed until that is enough.
+  /// Detects the protocol from the first bytes. Consumes nothing until they suffice.
   @inline(never)
   private mutating func decide(_ connection: ConnectionPointer, _ bytes: UnsafeRawBufferPointer) -> Int {
     guard let first = bytes.first else { return 0 }
@@ -187,9 +191,9 @@ package struct Router: Handler {
     case .incomplete:
       return 0
     case .matched(let version):
-      guard connection.pointee.maySpeak(.native) else { return end(connection, bytes) }
-      guard isForCalls(connection) else {
-        native.refuse(connection, .unimplemented, "only HTTP is served here")
+      guard connection.pointee.allowsProtocol(.native) else { return end(connection, bytes) }
+      guard servesRPCs(connection) else {
+        native.reject(connection, .unimplemented, "only HTTP is served here")
         return bytes.count
       }
       connection.pointee.keep(.native(nil))
@@ -198,9 +202,9 @@ package struct Router: Handler {
       let rest = UnsafeRawBufferPointer(rebasing: bytes[Preface.byteCount...])
       return Preface.byteCount + native.receive(&calls, connection, rest)
     case .mismatched:
-      // Every HTTP method is in capital letters.
-      guard first >= UInt8(ascii: "A"), first <= UInt8(ascii: "Z") else {
-        native.refuse(connection, .invalidArgument, "neither the native protocol nor HTTP")
+      // Every HTTP method is in capital letters, and empty lines may precede it.
+      guard (UInt8(ascii: "A")...UInt8(ascii: "Z")).contains(first) || "\r\n".utf8.contains(first) else {
+        native.reject(connection, .invalidArgument, "neither the native protocol nor HTTP")
         return bytes.count
       }
       return decideHTTP(connection, bytes)
@@ -211,13 +215,14 @@ package struct Router: Handler {
     switch HTTP2Preface.match(bytes) {
     case .incomplete: return 0
     case .matched:
-      guard isForCalls(connection), connection.pointee.maySpeak(.http2), let session = grpc.open(connection) else {
+      guard servesRPCs(connection), connection.pointee.allowsProtocol(.http2), let session = grpc.open(connection)
+      else {
         return end(connection, bytes)
       }
       connection.pointee.keep(.grpc(session))
       return grpc.begin(&calls, session, bytes)
     case .mismatched:
-      guard connection.pointee.maySpeak(.http1) else { return end(connection, bytes) }
+      guard connection.pointee.allowsProtocol(.http1) else { return end(connection, bytes) }
       connection.pointee.keep(.http(nil))
       return http.receive(&calls, connection, bytes)
     }
@@ -228,24 +233,24 @@ package struct Router: Handler {
     return bytes.count
   }
 
-  /// Whether the listener that the connection came by serves more than HTTP.
-  private func isForCalls(_ connection: ConnectionPointer) -> Bool {
+  /// Whether the connection's listener serves gRPC and the native protocol.
+  private func servesRPCs(_ connection: ConnectionPointer) -> Bool {
     switch calls.context.http.roles.role(of: connection) {
     case .everything, .calls: return true
     case .http, .metrics: return false
     }
   }
 
-  // MARK: - Answers that come later
+  // MARK: - Deferred responses
 
   package mutating func complete(_ connection: ConnectionPointer?, _ reply: UnsafeMutablePointer<Mail>) {
     let address = reply.pointee.address
-    // Answered already, because its time ran out.
+    // Drop the response if the call has already failed with an expired deadline.
     if address.ticket != 0, !calls.deadlines.end(address.ticket) { return }
     guard let connection else {
-      // Nobody hears it. Streams were counted when their connection closed.
+      // The connection has closed. Its streams were recorded as finished at that time.
       if !address.isStreamed {
-        calls.finished(address, status: reply.pointee.status, answerBytes: reply.body.count, nil)
+        calls.finished(address, status: reply.pointee.status, responseBytes: reply.body.count, nil)
       }
       return
     }
@@ -261,8 +266,8 @@ package struct Router: Handler {
     if let delivery = object as? StreamDelivery { deliveries.append(delivery) }
   }
 
-  /// Takes messages for streams to their connections, as many as one turn has time for: one change may have tens of thousands, and
-  /// answers wait for nobody's.
+  /// Writes stream messages to their connections, within a time limit per turn. One change can produce tens of
+  /// thousands of messages, which must not delay responses.
   private mutating func deliver(_ table: inout ConnectionTable) {
     let end_ns = nt_nanoseconds() + DeliveryQueue.turn_ns
     while let (delivery, range) = deliveries.next() {
@@ -271,7 +276,7 @@ package struct Router: Handler {
       calls.server.delivered(eventCount: items.reduce(0) { $0 + $1.eventCount })
       if let connection = table.find(slot: stream.address.slot, generation: stream.address.generation) {
         table.touch(connection)
-        connection.pointee.deferredAnswers -= items.reduce(0) { $0 + $1.requestsTaken }
+        connection.pointee.deferredResponses -= items.reduce(0) { $0 + $1.requestsConsumed }
         deliver(items, of: delivery, connection)
       }
       if nt_nanoseconds() >= end_ns { return }
@@ -312,9 +317,9 @@ package struct Router: Handler {
     grpc.session(connection)?.attach(connection, grpc.http2)
   }
 
-  // MARK: - The end
+  // MARK: - Shutdown and closing
 
-  /// Who waits for others was told before: see `Node.endWaitingCalls`.
+  /// Parked calls have been failed already: see `Node.endWaitingCalls`.
   package mutating func stopping(_ connection: ConnectionPointer) -> Bool {
     calls.waiting.hurry(by: calls.now_ns + 200_000_000)
     return switch connection.pointee.payload {
@@ -325,11 +330,11 @@ package struct Router: Handler {
     }
   }
 
-  package mutating func timeIsUp(_ connection: ConnectionPointer) {
+  package mutating func gracePeriodExpired(_ connection: ConnectionPointer) {
     switch connection.pointee.payload {
-    case .native: native.timeIsUp(&calls, connection)
-    case .http: http.timeIsUp(&calls, connection)
-    case .grpc: grpc.timeIsUp(&calls, connection)
+    case .native: native.gracePeriodExpired(&calls, connection)
+    case .http: http.gracePeriodExpired(&calls, connection)
+    case .grpc: grpc.gracePeriodExpired(&calls, connection)
     case .undecided: break
     }
   }
@@ -345,7 +350,7 @@ package struct Router: Handler {
 
   package mutating func closed(_ connection: ConnectionPointer) {
     if connection.pointee.parkedCalls > 0 { calls.server.connectionClosed(calls.address(of: connection)) }
-    if connection.pointee.deferredAnswers > 0 {
+    if connection.pointee.deferredResponses > 0 {
       calls.server.stopReading(forConnectionOf: calls.address(of: connection))
     }
     switch connection.pointee.payload {

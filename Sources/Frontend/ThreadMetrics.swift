@@ -1,13 +1,14 @@
-// One reactor's counters of requests: plain memory that its thread alone writes and that is summed when scraped.
+// One reactor's request counters: plain memory that only its thread writes. A metrics scrape sums all reactors'
+// counters.
 import CNeedletail
 import NeedletailMember
 import NeedletailMessages
 import NeedletailServices
 
-/// Sendable: every word has one writer, and all use relaxed atomics. Trivial handle.
+/// Sendable: every word has one writer, and all accesses are relaxed atomics. A trivial handle.
 package struct ThreadMetrics: @unchecked Sendable {
-  /// Laid out as started[rpc], handled[rpc][code], histogram[rpc], bytes of gRPC messages received and sent, messages of
-  /// gRPC's streams received[rpc] and sent[rpc], operations of read-only transactions.
+  /// The layout: started[rpc], handled[rpc][code], histogram[rpc], gRPC message bytes received and sent, gRPC stream
+  /// messages received[rpc] and sent[rpc], and the operations of read-only transactions.
   private let words: UnsafeMutablePointer<UInt64>
   /// gRPC's codes are 0…16.
   static var codeCount: Int { 17 }

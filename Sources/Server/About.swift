@@ -1,2 +1,2 @@
-// Puts a server together: the member's log, apply and checkpoint threads, the reactors, the metrics page, the log's
-// lines. What answers requests belongs into Services, what speaks a protocol into Frontend.
+// Assembles a server: the consensus, apply and checkpoint threads, the reactors, peer connections, metrics and logging.
+// Request handlers belong in Services, and client protocols in Frontend.

@@ -1,4 +1,5 @@
-// Installing another member's snapshot while reads go on, and telling all who keep something of the store in memory.
+// Installs another member's snapshot or a replica's base copy while reads continue,
+// and notifies the components that cache store state.
 import Glibc
 import NeedletailBackend
 import NeedletailMVCC
@@ -10,46 +11,58 @@ import NeedletailThreads
 extension ApplyThread {
   private var goesOn: Bool { !status.isStopping.load(ordering: .relaxed) }
 
-  /// False when the store failed for good, or the server stops before the new tree is durable.
+  /// False if the store failed permanently, or if the server stops before the new tree is durable.
   func runInstall(_ path: String) -> Bool {
     status.storage.isInstalling.store(true, ordering: .relaxed)
     defer { status.storage.isInstalling.store(false, ordering: .relaxed) }
     do {
-      if try replaceStore(by: path) {
+      let isReplaced = try replaceStore(by: path)
+      if isReplaced {
         try publisher.publishInstall()
-        feed.rightsChanged()
+        feed.permissionsChanged()
         feed.skipped(through: applier.revisions.through)
         v2?.skipped()
         guard try makeDurable() else { return false }
       }
-      // What follows the next one gives back the old log, and the space of the tree that is not used.
+      // The next checkpoint lets the old WAL segments and the tree's unused space be reclaimed.
       checkpoints.ask()
-      try publisher.finishInstall()
+      try publisher.finishInstall(succeeded: isReplaced)
       return true
     } catch {
-      latch.fail("installing a snapshot: \(error)")
+      failure.stop("installing a snapshot", error)
       return false
     }
   }
 
-  /// False where the snapshot is damaged or finds no room. Throws where the own database has failed.
+  /// False if the snapshot is corrupt or the disk is full. Throws if the local database has failed.
   private func replaceStore(by path: String) throws(DatabaseError) -> Bool {
     defer { unlink(path) }
-    do { try publisher.install(try StoreCopy(file: path) { self.goesOn }) } catch {
+    do { try installFile(path) } catch {
       var failure = error as? DatabaseError
       if case SnapshotError.database(let inner) = error { failure = inner }
+      if case MVCCError.storage(let inner) = error { failure = inner }
       if let failure {
         guard case .noSpace = failure else { throw failure }
       }
       if goesOn {
-        logger.error("cannot install a peer's snapshot; fetching another", metadata: ["why": "\(error)"])
+        let what = isReplica ? "the base copy" : "a peer's snapshot"
+        logger.error("cannot install \(what); fetching another", metadata: ["why": "\(error)"])
       }
       return false
     }
     return true
   }
 
-  /// The log may go on behind the new tree only when that is on disk.
+  private func installFile(_ path: String) throws {
+    guard isReplica else { return try publisher.install(try StoreCopy(file: path) { self.goesOn }) }
+    let file = try BaseCopyFile(opening: path)
+    try applier.install(baseCopyAt: file.revision) {
+      guard goesOn else { throw SnapshotError.cancelled }
+      return try file.nextPage()
+    }
+  }
+
+  /// The log may continue from the new tree only after that tree is durable.
   private func makeDurable() throws(DatabaseError) -> Bool {
     while true {
       let begun_ns = monotonicNanoseconds()

@@ -1,5 +1,5 @@
-// The apply thread: the only writer of the tree. Everything that was agreed on since the last round is one commit; its
-// answers go out once readers can see it. While it rests, the consensus thread may do its work: see `applyHere`.
+// The apply thread, the only writer of the tree. It applies the entries committed since its last round as one commit,
+// and responds once readers can see them. While it is idle, the consensus thread may apply instead: see `applyInline`.
 import Glibc
 import Logging
 import NeedletailMVCC
@@ -11,7 +11,7 @@ import Synchronization
 package struct ApplyOptions: Sendable {
   /// Commits that take longer are logged and counted.
   package var slow_ms: UInt64 = 100
-  /// Rows of a part of a removal at most.
+  /// The most rows that one step of removal deletes.
   package var removalRows = 1000
 
   package init() {}
@@ -19,62 +19,65 @@ package struct ApplyOptions: Sendable {
 
 /// Sendable: the inbox is guarded by the monitor; the rest belongs to the thread.
 final class ApplyThread: Service, @unchecked Sendable {
-  /// A commit takes at most so many bytes of commands, so that the first answer does not wait for the last command.
+  /// Limits on the commands in one commit, so that the first response does not wait long for the last command.
   private static let commitBytes = 4 << 20
   private static let commitEntries = 4096
-  /// And ends with the command whose answer makes all of its answers as large as this.
-  private static let answerBytes = 16 << 20
-  /// How long a full disk is given before the next try.
+  /// A commit also ends with the command that brings its responses to this size.
+  private static let responseBytes = 16 << 20
+  /// The retry interval on a full disk.
   static let stall_ms = 200
 
   private let options: ApplyOptions
   let applier: Applier
+  let isReplica: Bool
   let status: NodeStatus
   let publisher: CommitPublisher
   private let sink: Replies
-  @exclusivity(unchecked) private var answers: [Applier.Answer] = []
+  @exclusivity(unchecked) private var responses: [Applier.Response] = []
   private let quota: Quota
   let feed: EventFeed
-  /// Nil where the v2 API is not served.
+  /// Nil if the v2 API is disabled.
   let v2: V2Service?
   let physicalCompactions = PhysicalCompactions()
-  let latch: Latch
+  let failure: StoreFailure
   let checkpoints: CheckpointTrigger
   let logger: Logger
   private let monitor = Monitor()
   private let consensusThread = ThreadOwner()
   @exclusivity(unchecked) private var inbox = ProposalList()
-  /// A snapshot file to install after all that is in the inbox.
+  /// A snapshot file to install once the inbox is empty.
   private var installPath: String?
-  /// What it has taken out of the inbox and not begun.
+  /// Entries that were taken from the inbox and are not yet being applied.
   @exclusivity(unchecked) private var rest = ProposalList()
   private let timeout: RequestTimeout
   private var isStopping = false
-  /// The thread touches nothing until it is handed something.
-  private var isResting = false
+  /// The thread is idle, and touches no state until it receives work.
+  private var isIdle = false
   private var thread: Thread?
   private var isRemoving: Bool {
     get { status.isRemoving.load(ordering: .relaxed) }
     set { status.isRemoving.store(newValue, ordering: .releasing) }
   }
-  /// Whether anything was removed that no checkpoint was asked for yet.
+  /// Whether rows were removed since removal last requested a checkpoint.
   private var hasRemoved = false
   @exclusivity(unchecked) private var removal: RemovalPace
-  /// When the compaction was applied whose removal is in progress.
+  /// The apply time of the compaction whose removal is in progress.
   private var compactionBegun_ns: UInt64?
-  /// Earliest time to say again that the disk is full.
+  /// The earliest time to log a full disk again.
   private var stallNoticeDue_ns: UInt64 = 0
-  private var hasToldOfStall = false
+  private var hasLoggedStall = false
 
-  /// It begins with the entries that the replay has left.
+  /// The inbox starts with the entries that the replay did not apply.
   init(
-    _ recovered: Recovered, _ context: ServiceContext, checkpoints: CheckpointTrigger, feed: EventFeed, v2: V2Service?,
+    _ recovered: some OpenedStore, _ context: ServiceContext, _ failure: StoreFailure, checkpoints: CheckpointTrigger,
+    feed: EventFeed, v2: V2Service?,
     options: ApplyOptions
   ) {
     (applier, inbox) = (recovered.applier, recovered.rest)
-    (status, sink, quota, latch, logger) = (context.status, context.sink, context.quota, context.latch, context.logger)
+    (status, sink, quota, self.failure, logger) = (context.status, context.sink, context.quota, failure, context.logger)
     (self.checkpoints, self.feed, self.v2, self.options) = (checkpoints, feed, v2, options)
     removal = RemovalPace(rowsMax: options.removalRows)
+    isReplica = recovered.store.isReplica
     timeout = RequestTimeout(status, sink: sink)
     publisher = CommitPublisher(applier, context.inbox, quota) { context.logger.log($0) }
   }
@@ -83,7 +86,7 @@ final class ApplyThread: Service, @unchecked Sendable {
     thread = try Thread("apply") { self.run() }
   }
 
-  /// Takes over agreed entries, in order. The consensus thread only.
+  /// Queues committed entries, in order. Consensus thread only.
   func hand(_ list: ProposalList) {
     guard !list.isEmpty else { return }
     consensusThread.assertHere()
@@ -93,9 +96,10 @@ final class ApplyThread: Service, @unchecked Sendable {
     }
   }
 
-  /// As `hand`, but a few small puts are applied by the caller where this thread rests: waking it would cost more than they do.
-  func applyHere(_ list: ProposalList) {
-    guard list.areFewPuts, monitor.locked({ isResting && inbox.isEmpty && installPath == nil }) else {
+  /// Like `hand`, but if this thread is idle, the caller applies a few small puts itself. A wakeup would cost more than
+  /// the puts.
+  func applyInline(_ list: ProposalList) {
+    guard list.isSmallPutBatch, monitor.locked({ isIdle && inbox.isEmpty && installPath == nil }) else {
       return hand(list)
     }
     var part = list
@@ -103,19 +107,19 @@ final class ApplyThread: Service, @unchecked Sendable {
     status.applyingInline_ns.store(begun, ordering: .relaxed)
     defer { status.applyingInline_ns.store(0, ordering: .relaxed) }
     do {
-      try commit(&part, answersMax: .max, begun: begun)
+      try commit(&part, responseBytesMax: .max, begun: begun)
       finish(&part)
     } catch .storage(.noSpace) {
       hand(part)
     } catch {
       fail(part, error)
       part.freeAll()
-      // Nothing may be applied behind the gap.
+      // No later entry may be applied after the failed ones.
       stop()
     }
   }
 
-  /// The consensus thread only; it hands nothing over until the install has ended.
+  /// Consensus thread only. It must queue no entries until the install has finished.
   func install(_ path: String) {
     monitor.locked {
       installPath = path
@@ -123,7 +127,7 @@ final class ApplyThread: Service, @unchecked Sendable {
     }
   }
 
-  /// Applies what it was handed, then ends. The consensus thread has ended before.
+  /// Applies the queued entries and stops the thread. The consensus thread must have stopped first.
   func stop() {
     monitor.locked {
       isStopping = true
@@ -138,7 +142,7 @@ final class ApplyThread: Service, @unchecked Sendable {
       while !rest.isEmpty {
         var part = nextPart()
         guard apply(&part) else { return abandon(part) }
-        finish(&part)
+        if !part.isEmpty { finish(&part) }
       }
       if list.isEmpty, let path = monitor.locked({ inbox.isEmpty ? installPath.take() : nil }), !runInstall(path) {
         return
@@ -147,21 +151,21 @@ final class ApplyThread: Service, @unchecked Sendable {
     }
   }
 
-  /// The thread ends before its work: the log has what is left, and the next start applies it.
+  /// Drops the unapplied entries when the thread exits early. They remain in the log, and the next start applies them.
   private func abandon(_ part: ProposalList) {
     let late = monitor.locked {
       defer { inbox = ProposalList() }
       return inbox
     }
     for var list in [part, rest, late] {
-      // After a failure nobody is told anything: the process ends.
-      if latch.failure == nil { timeout.rejectAll(in: list) }
+      // After a failure the process exits, so no responses are sent.
+      if failure.context.latch.failure == nil { timeout.rejectAll(in: list) }
       list.freeAll()
     }
     rest = ProposalList()
   }
 
-  /// What the next commit takes.
+  /// Takes the entries for the next commit.
   private func nextPart() -> ProposalList {
     var part = ProposalList()
     while let first = rest.first, part.count < ApplyThread.commitEntries,
@@ -173,15 +177,16 @@ final class ApplyThread: Service, @unchecked Sendable {
     return part
   }
 
-  /// Waits for entries; an empty list when an install or a part of a removal is due first; nil when stopped and nothing is left.
+  /// Waits for entries. Returns an empty list if an install or a step of removal is due, and nil once stopped and
+  /// drained.
   private func next() -> ProposalList? {
     monitor.locked {
       while inbox.isEmpty, !isStopping {
         guard installPath == nil else { return ProposalList() }
         guard isRemoving else {
-          isResting = true
+          isIdle = true
           monitor.wait()
-          isResting = false
+          isIdle = false
           continue
         }
         guard monotonicNanoseconds() < removal.due_ns else { return ProposalList() }
@@ -193,7 +198,7 @@ final class ApplyThread: Service, @unchecked Sendable {
     }
   }
 
-  /// A part of what compactions gave up, when it is due. Writes wait for one part at most. False when the store failed.
+  /// Removes some compacted revisions if a step is due. Writes wait for at most one step. False if the store failed.
   private func removeCompacted() -> Bool {
     let begun = monotonicNanoseconds()
     guard isRemoving, begun >= removal.due_ns else { return true }
@@ -203,7 +208,7 @@ final class ApplyThread: Service, @unchecked Sendable {
       recordRemoval(begun_ns: begun)
       quota.settle(0, used: applier.bytesInUse)
       checkpoints.applied(entries: 0, bytes: applier.takeAppliedBytes())
-      // Whoever waits for the space waits for a checkpoint.
+      // The space becomes free only after a checkpoint.
       if !isRemoving, hasRemoved {
         hasRemoved = false
         checkpoints.ask()
@@ -211,16 +216,16 @@ final class ApplyThread: Service, @unchecked Sendable {
       removal.notePart(begun_ns: begun, ended_ns: monotonicNanoseconds())
       return true
     } catch .storage(.noSpace) {
-      // Removal needs pages before it gives any back.
+      // Removal must allocate pages before it frees any.
       removal.postpone(until_ns: begun + UInt64(ApplyThread.stall_ms) * 1_000_000)
       return true
     } catch {
-      latch.fail("removing compacted revisions: \(error)")
+      failure.stop("removing compacted revisions", error)
       return false
     }
   }
 
-  /// Each start and each install looks for something to remove, so only a removal after a compaction is timed.
+  /// Every start and install also runs a removal. Only a removal that follows a compaction is timed.
   private func recordRemoval(begun_ns: UInt64) {
     let (figures, now_ns) = (status.storage, monotonicNanoseconds())
     figures.compactedVersions.wrappingAdd(applier.removedVersions, ordering: .relaxed)
@@ -231,26 +236,32 @@ final class ApplyThread: Service, @unchecked Sendable {
     self.compactionBegun_ns = nil
   }
 
-  /// A committed entry can't be refused: on a full disk this waits and tries again, and never skips. False when the
-  /// store failed for good, or the server stops while the disk is full (the log still has the entries). What the commit did not take
-  /// goes back to the rest.
+  /// A committed entry cannot be rejected or skipped, so on a full disk this waits and retries. Entries that did not
+  /// fit in the commit return to `rest`. Entries that do not continue a replica's store are dropped.
+  ///
+  /// False if the store failed permanently, or if the server stops while the disk is full. The log still has the
+  /// entries.
   private func apply(_ part: inout ProposalList) -> Bool {
     let begun = monotonicNanoseconds()
     while true {
       do {
-        try commit(&part, answersMax: ApplyThread.answerBytes, begun: begun)
+        try commit(&part, responseBytesMax: ApplyThread.responseBytes, begun: begun)
         return true
       } catch .storage(.noSpace) {
         if !status.isApplyStalled.exchange(true, ordering: .relaxed) {
-          // It gives back the pages that the last one held: on a disk that stays full, again and again.
+          // A checkpoint frees the pages that the previous one pinned. Each new stall requests one.
           checkpoints.ask()
           if begun >= stallNoticeDue_ns {
             stallNoticeDue_ns = begun + 60 * 1_000_000_000
-            hasToldOfStall = true
+            hasLoggedStall = true
             logger.error("no space left for the database: applying is paused until disk space is freed")
           }
         }
         guard waitForRoom(part) else { return false }
+      } catch .diverged(let why) {
+        publisher.reportDivergence(part, why: why)
+        part.freeAll()
+        return true
       } catch {
         fail(part, error)
         return false
@@ -260,19 +271,19 @@ final class ApplyThread: Service, @unchecked Sendable {
 
   private func fail(_ part: ProposalList, _ error: MVCCError) {
     let index = applier.failedIndex > 0 ? applier.failedIndex : part.first?.pointee.index ?? 0
-    latch.fail("applying entry \(index): \(error)")
+    failure.stop("applying entry \(index)", error)
   }
 
-  private func commit(_ part: inout ProposalList, answersMax: Int, begun: UInt64) throws(MVCCError) {
+  private func commit(_ part: inout ProposalList, responseBytesMax: Int, begun: UInt64) throws(MVCCError) {
     feed.prepare(applier)
-    let count = try applier.commit(part, answersMax: answersMax)
+    let count = try applier.commit(part, responseBytesMax: responseBytesMax)
     if count < part.count {
       var late = part.removeAll(after: count)
       late.append(rest)
       rest = late
     }
-    if status.isApplyStalled.exchange(false, ordering: .relaxed), hasToldOfStall {
-      hasToldOfStall = false
+    if status.isApplyStalled.exchange(false, ordering: .relaxed), hasLoggedStall {
+      hasLoggedStall = false
       logger.notice("disk space is available again: applying resumed")
     }
     let took_ns = monotonicNanoseconds() - begun
@@ -285,8 +296,8 @@ final class ApplyThread: Service, @unchecked Sendable {
     }
   }
 
-  /// Until the next try of a full disk. Those who have waited for too long are told, whichever list they are in; what
-  /// they asked for is in the log, and will be applied. False when the server stops.
+  /// Waits until the next retry on a full disk. Requests in any list that exceed their timeout fail, but their entries
+  /// are in the log and will still be applied. False when the server stops.
   private func waitForRoom(_ part: ProposalList) -> Bool {
     let goesOn = monitor.locked {
       if !isStopping { monitor.wait(atMost_ms: ApplyThread.stall_ms) }
@@ -299,16 +310,17 @@ final class ApplyThread: Service, @unchecked Sendable {
   }
 
   private func finish(_ part: inout ProposalList) {
-    do { try publisher.publish(part) } catch { latch.fail("reading alarms: \(error)") }
+    do { try publisher.publish(part) } catch { failure.stop("reading alarms", error) }
     let changed = applier.changes()
     if changed.compaction, compactionBegun_ns == nil { compactionBegun_ns = monotonicNanoseconds() }
-    // Should the log be damaged, the tree has to know who else has its entries.
+    // If the log is corrupted, recovery needs the database to list the members that have its entries.
     if changed.members { checkpoints.ask() }
-    // Watchers are checked again before they get the events that came with the change.
-    if changed.users { feed.rightsChanged() }
-    // Before the responses: a client that has one finds its change on the way to watchers.
+    // Watchers are authorized again before they receive the events of the same commit.
+    if changed.users { feed.permissionsChanged() }
+    // Before the responses, so that a change is queued for watchers by the time its client hears of it.
     feed.published(applier)
     if let v2, changed.v2 { v2.applied(applier.v2Events) }
+    if isReplica { do { try publisher.reportToReplica() } catch { failure.stop("reading the revision", error) } }
     respond()
     let count = part.count
     part.freeAll()
@@ -316,21 +328,21 @@ final class ApplyThread: Service, @unchecked Sendable {
   }
 
   private func respond() {
-    applier.forEachAnswer { answer in
-      if let revision = answer.physicalRevision {
-        physicalCompactions.add(revision, answer.address, answer.body)
+    applier.forEachResponse { response in
+      if let revision = response.physicalRevision {
+        physicalCompactions.add(revision, response.address, response.body)
       } else {
-        answers.append(answer)
+        responses.append(response)
       }
     }
-    sink.reply(answers)
-    answers.removeAll(keepingCapacity: true)
+    sink.reply(responses)
+    responses.removeAll(keepingCapacity: true)
   }
 }
 
 extension ProposalList {
-  /// Other commands may take long however short they are.
-  fileprivate var areFewPuts: Bool {
+  /// Only puts qualify. Other commands can be slow even if they are small.
+  fileprivate var isSmallPutBatch: Bool {
     guard let first, count <= 8, byteCount <= 32 << 10 else { return false }
     return sequence(first: first) { $0.pointee.next }.allSatisfy { Command.key(ofPut: $0.bytes) != nil }
   }

@@ -1,13 +1,13 @@
-// When a checkpoint begins, and how much time it may take. The limits bound what a restart replays.
+// Decides when a checkpoint begins and how it is paced. The limits bound the replay after a restart.
 
 package struct CheckpointOptions: Sendable {
-  /// A checkpoint begins when commands of so many bytes were applied since the last.
+  /// A checkpoint begins after this many bytes of commands were applied since the last one.
   package var bytes = 64 << 20
-  /// A checkpoint begins when so many commands were applied since the last; 0: their number does not matter.
+  /// A checkpoint begins after this many commands were applied since the last one. 0 disables this limit.
   package var entries = 0
-  /// A checkpoint begins when so much time has passed since the last and anything was applied.
+  /// A checkpoint begins this long after the last one, if anything was applied.
   package var interval_ms = 30_000
-  /// Whether one begins right after a start that replayed entries, so that they are not replayed again.
+  /// Whether to checkpoint right after a start that replayed entries, so that they are not replayed again.
   package var afterReplay = true
 
   package init() {}
@@ -17,7 +17,7 @@ struct CheckpointSchedule {
   /// Steps of 2 MiB then write 100 MiB/s. A cloud volume serves a faster burst, but then throttles the log too.
   private static let stepPeriod_ns: UInt64 = 20_000_000
   private static let pauseMax_ns: UInt64 = 100_000_000
-  /// After so long without a write, no write is expected.
+  /// After this long without a write, the server counts as idle.
   private static let idle_ns: UInt64 = 1_000_000_000
 
   private let options: CheckpointOptions
@@ -53,7 +53,7 @@ struct CheckpointSchedule {
     return isAsked || bytes > 0
   }
 
-  /// If the next checkpoint takes as long, it ends within the limits of this one's beginning.
+  /// Moves the next checkpoint earlier. If it takes as long as this one, it ends before the limits are reached.
   mutating func end(now_ns: UInt64) {
     leadBytes = min(bytes, options.bytes / 2)
     deadline_ns -= min(now_ns - begun_ns, (deadline_ns - begun_ns) / 4)
@@ -64,7 +64,7 @@ struct CheckpointSchedule {
   mutating func pause_ns(afterStep_ns step_ns: UInt64, now_ns: UInt64) -> UInt64 {
     if hasNewEntries { (hasNewEntries, writesExpectedUntil_ns) = (false, now_ns + Self.idle_ns) }
     if bytes >= options.bytes / 4 || isFull || now_ns >= deadline_ns { return 0 }
-    // What arrives during a pause adds to the replay after a crash, so the longer pauses end sooner.
+    // Writes during a pause add to the replay after a crash, so the longer pauses stop at a lower threshold.
     let period_ns = now_ns < writesExpectedUntil_ns && bytes < options.bytes / 16 ? Self.stepPeriod_ns : 0
     return min(max(step_ns, period_ns - min(period_ns, step_ns)), Self.pauseMax_ns)
   }

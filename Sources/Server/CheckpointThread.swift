@@ -1,5 +1,5 @@
-// The checkpoint thread: makes the tree durable in the background, so that the log can be recycled and a restart
-// replays little. A write's durability never waits for it.
+// The checkpoint thread makes the tree durable in the background, so that the log can be recycled and a restart replays
+// little. The durability of a write never depends on it.
 import Logging
 import NeedletailBackend
 import NeedletailMVCC
@@ -7,8 +7,7 @@ import NeedletailMember
 import NeedletailServices
 import NeedletailThreads
 
-/// How the apply thread tells the checkpoint thread what it did.
-/// Sendable: all state is guarded by the monitor.
+/// Reports the apply thread's progress to the checkpoint thread. Sendable: the monitor guards all state.
 package final class CheckpointTrigger: @unchecked Sendable {
   private let monitor = Monitor()
   @exclusivity(unchecked) private var schedule: CheckpointSchedule
@@ -26,10 +25,10 @@ package final class CheckpointTrigger: @unchecked Sendable {
     }
   }
 
-  /// One checkpoint soon, whatever the counters say.
+  /// Requests a checkpoint regardless of the limits.
   package func ask() { change { schedule.ask() } }
 
-  /// No checkpoint is paced any more.
+  /// Disables pacing from now on.
   func hurry() { change { isHurried = true } }
 
   func stop() { change { isStopping = true } }
@@ -54,7 +53,7 @@ package final class CheckpointTrigger: @unchecked Sendable {
 
   func endCheckpoint() { monitor.locked { schedule.end(now_ns: monotonicNanoseconds()) } }
 
-  /// Between two steps of a checkpoint, on any thread that runs one. False after `hurry`.
+  /// Called between two steps of a checkpoint, by the thread that runs it. False after `hurry`.
   func pause(afterStep_ns step_ns: UInt64) -> Bool {
     monitor.locked {
       let now_ns = monotonicNanoseconds()
@@ -65,7 +64,7 @@ package final class CheckpointTrigger: @unchecked Sendable {
   }
 }
 
-/// Sendable: the thread is started and joined by the node alone.
+/// Sendable: only the node starts and joins the thread.
 package final class CheckpointThread: Service, @unchecked Sendable {
   private let database: Database
   private let trigger: CheckpointTrigger
@@ -76,8 +75,8 @@ package final class CheckpointThread: Service, @unchecked Sendable {
   private let released: @Sendable (UInt64) -> Void
   private var thread: Thread?
 
-  /// `recycle` wakes the log thread after each checkpoint: it owns the segments. `released` is told up to which
-  /// compaction the space is free.
+  /// After each checkpoint, `recycle` wakes the consensus thread, which owns the WAL segments. `released` receives the
+  /// compaction revision up to which the space is free.
   package init(
     _ database: Database, trigger: CheckpointTrigger, status: NodeStatus, latch: Latch, logger: Logger,
     released: @escaping @Sendable (UInt64) -> Void, recycle: @escaping @Sendable () -> Void
@@ -104,11 +103,11 @@ package final class CheckpointThread: Service, @unchecked Sendable {
     thread = try Thread("checkpoint") { self.run() }
   }
 
-  /// Ends after the checkpoint under way, if any.
+  /// Waits for the checkpoint in flight, if any.
   package func stop() {
     trigger.stop()
     thread?.join()
-    // No write waits for the disk any more.
+    // No WAL write competes for the disk any more.
     database.paceCheckpoints(nil)
   }
 
@@ -120,8 +119,8 @@ package final class CheckpointThread: Service, @unchecked Sendable {
     }
   }
 
-  /// False when the database failed for good. A full disk is no such failure: the log keeps what it has, and the next
-  /// round tries again.
+  /// False if the database failed permanently. A full disk is not such a failure: the log keeps its entries, and the
+  /// next checkpoint tries again.
   package func checkpoint() -> Bool {
     do {
       try database.checkpoint()

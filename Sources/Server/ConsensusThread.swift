@@ -10,13 +10,13 @@ import NeedletailThreads
 import Synchronization
 
 /// Sendable: other threads use the inbox; the rest belongs to the thread from `start` until `stop` has joined it.
-final class ConsensusThread: Service, @unchecked Sendable {
+final class ConsensusThread: NodeDriver, @unchecked Sendable {
   private let context: ServiceContext
   private let runner: MemberRunner
   private let poller: Poller
   private let network: PeerNetwork
   private let apply: ApplyThread
-  private let snapshots: SnapshotWriterThread
+  private let files: FileWriterThread
   private let server: KVServer
   private let reactors: Int
   private let election_ns: UInt64
@@ -25,10 +25,10 @@ final class ConsensusThread: Service, @unchecked Sendable {
   @exclusivity(unchecked) private var hasExited = false
   private var thread: Thread?
 
-  /// `signal` is the one that the inbox sends.
+  /// `signal` is the eventfd with which the inbox wakes this thread.
   init(
     _ recovered: Recovered, _ context: ServiceContext, _ options: NodeOptions, signal: Signal, apply: ApplyThread,
-    server: KVServer, downloadPath: String
+    server: KVServer, _ directory: DataDirectory
   ) throws(RecoveryError) {
     (self.context, self.apply, self.server) = (context, apply, server)
     (reactors, election_ns, onRemoval) = (options.reactors, options.consensus.election_ns, options.isExpelled)
@@ -37,11 +37,11 @@ final class ConsensusThread: Service, @unchecked Sendable {
       recovered, options.consensus, context.inbox, context.quota, sink: context.sink,
       incarnation: .random(in: 1 ... .max), seed: .random(in: 0 ... .max), now: Self.now())
     network = PeerNetwork(options.peerListeners, options.peerSecurity, poller, context)
-    snapshots = SnapshotWriterThread(downloadPath, context.inbox)
+    files = FileWriterThread(directory, context.inbox)
   }
 
   func start() throws(ThreadError) {
-    try snapshots.start()
+    try files.start()
     thread = try Thread("consensus") { self.run() }
   }
 
@@ -59,7 +59,7 @@ final class ConsensusThread: Service, @unchecked Sendable {
     context.inbox.deliver(.stop)
     thread?.join()
     network.close()
-    snapshots.stop()
+    files.stop()
     context.inbox.rejectRest(context.sink, context.quota)
   }
 
@@ -70,19 +70,12 @@ final class ConsensusThread: Service, @unchecked Sendable {
   private func run() {
     var due_ns: UInt64? = 0
     while !hasExited {
-      let ready = poller.wait(atMost_ms: network.hasEvents ? 0 : Self.timeout_ms(until: due_ns))
+      let ready = poller.wait(atMost_ms: network.hasEvents ? 0 : Poller.timeout_ms(until: due_ns))
       runner.turn(network.receive(ready), clock: Self.now)
       runner.performEffects(on: self)
       network.flush()
       due_ns = runner.finishTurn()
     }
-  }
-
-  /// Rounded up, so that the deadline has passed when the thread wakes.
-  private static func timeout_ms(until due_ns: UInt64?) -> Int32 {
-    guard let due_ns else { return -1 }
-    let now_ns = monotonicNanoseconds()
-    return due_ns <= now_ns ? 0 : Int32(clamping: (due_ns - now_ns) / 1_000_000 + 1)
   }
 }
 
@@ -91,20 +84,19 @@ extension ConsensusThread: MemberHost {
 
   func perform(_ effect: StorageEffect) {
     switch effect {
-    case .apply(let list, let mayBlock): if mayBlock { apply.applyHere(list) } else { apply.hand(list) }
+    case .apply(let list, let mayBlock): if mayBlock { apply.applyInline(list) } else { apply.hand(list) }
     case .checkpoint: apply.checkpoints.ask()
-    case .writeChunk(let transfer, let chunk): snapshots.post(.write(transfer, chunk))
-    case .verify(let transfer): snapshots.post(.verify(transfer))
-    case .install: apply.install(snapshots.path)
-    case .discard: snapshots.post(.discard)
+    case .writeChunk(let transfer, let chunk): files.post(.write(transfer, chunk))
+    case .verify(let transfer): files.post(.verify(transfer))
+    case .install: apply.install(files.downloadPath)
+    case .discard: files.post(.discard)
+    case .saveHistory(let record): files.post(.saveHistory(record))
     }
   }
 
   func serve(_ work: ServiceWork) { server.serve(work) }
 
-  func grantReads(ticket: UInt64) {
-    for reactor in context.status.reads.grant(ticket, reactors: reactors) { context.sink.deliver(.wakeUp, to: reactor) }
-  }
+  func grantReads(ticket: UInt64) { context.grantReads(ticket: ticket, reactors: reactors) }
 
   func log(_ record: LogRecord) { context.logger.log(record) }
 
@@ -117,6 +109,13 @@ extension ConsensusThread: MemberHost {
     case .failed(let why):
       hasExited = true
       context.latch.fail(why)
+    case .superseded(let why, let record):
+      // Stopping the thread completes its jobs.
+      files.post(.saveHistory(record))
+      files.stop()
+      // No later start replays the log, and the operator may want to save the writes.
+      try? context.store.database.checkpoint()
+      self.exit(.failed(why))
     }
   }
 }

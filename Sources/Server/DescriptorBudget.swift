@@ -1,20 +1,19 @@
-// Descriptors: what the process may have, what its own files need, and how many are left for connections. A server
-// whose clients have taken the last one could not open the next segment of its log.
+// Divides the process's file descriptor limit between its own files and client connections. If clients used every
+// descriptor, the server could not open its next WAL segment.
 import Glibc
 import NeedletailTransport
 
 package struct DescriptorBudget: Equatable, Sendable {
-  /// Sockets of clients that there may be at once.
+  /// The maximum number of client sockets.
   package let sockets: Int
 
-  /// For what is opened while the server runs: segments of the log (one in use, the next, one being filled), what a
-  /// metrics page reads, io_uring's trial, a socket that is refused; and as much again.
+  /// Twice the descriptors that the server opens while it runs: three WAL segments (current, next and in preparation),
+  /// the files that metrics read, the io_uring probe, and a socket that is being rejected.
   private static let reserve = 32
-  /// What a server has open before it serves anybody, with some to spare, and a few clients.
+  /// The descriptors that are open before any client connects, plus a margin and a few clients.
   private static func least(_ reactors: Int) -> Int { reserve + 32 + 4 * reactors }
 
-  /// Raises the soft limit to the hard one, as every Go program does. Then refuses to start where that is not enough to
-  /// run at all.
+  /// Raises the soft limit to the hard limit, as Go programs do. Throws if that is still too low to run.
   package static func prepare(reactors: Int) throws(ServerError) {
     var limit = rlimit()
     let resource = __rlimit_resource_t(RLIMIT_NOFILE.rawValue)
@@ -27,24 +26,25 @@ package struct DescriptorBudget: Equatable, Sendable {
     guard self.limit >= least else { throw .tooFewDescriptors(limit: self.limit, needed: least) }
   }
 
-  /// Call when everything is open that stays open, but for two descriptors of each reactor.
+  /// Call once all long-lived descriptors are open, except the two of each reactor.
   package init(reactors: Int) {
     sockets = max(1, DescriptorBudget.limit - DescriptorBudget.openCount - 2 * reactors - DescriptorBudget.reserve)
   }
 
-  private static var limit: Int { Int(clamping: ProcessFigures.descriptorsMax) }
+  private static var limit: Int { Int(clamping: ProcessMetrics.descriptorsMax) }
 
-  /// The lowest free number is given first: few are open beyond the first thousand, and none where a limit is near.
+  /// The kernel assigns the lowest free number, so it is enough to probe the first 4096.
   private static var openCount: Int {
     (0..<min(limit, 4096)).count { fcntl(Int32($0), F_GETFD) >= 0 }
   }
 
-  /// What one of `reactors` may take. A few of its sockets are for telling clients that there are too many.
+  /// The limits of one reactor. A few of its sockets are reserved for telling clients that there are too many
+  /// connections.
   package func share(_ limits: ReactorLimits, reactors: Int) -> ReactorLimits {
     let share = max(2, sockets / reactors)
     var limits = limits
-    limits.refusals = min(limits.refusals, max(1, share / 8))
-    limits.connections = min(limits.connections, share - limits.refusals)
+    limits.rejections = min(limits.rejections, max(1, share / 8))
+    limits.connections = min(limits.connections, share - limits.rejections)
     return limits
   }
 }

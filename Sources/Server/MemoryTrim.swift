@@ -1,10 +1,9 @@
-// Memory that a peak of requests and answers leaves behind: it was freed, and the allocator keeps it. It goes back to the system
-// when the peak is over.
+// Returns freed memory to the system after a load peak. The allocator would otherwise keep it.
 import CNeedletail
 import NeedletailTransport
 
 package struct MemoryTrim {
-  /// Less is not worth the wait for those who allocate meanwhile.
+  /// A trim blocks concurrent allocations, which a smaller amount does not justify.
   private static var leastBytes: Int { 32 << 20 }
 
   private var seenBytes = OutBuffer.freedBytes.load(ordering: .relaxed)
@@ -12,14 +11,14 @@ package struct MemoryTrim {
 
   package init() {}
 
-  /// Once a second. True where memory was given back.
+  /// Call once a second. True if memory was returned.
   @discardableResult
   package mutating func look() -> Bool {
     let freed = OutBuffer.freedBytes.load(ordering: .relaxed)
     let news = freed - seenBytes
     seenBytes = freed
     keptBytes += news
-    // While much is freed, much is soon wanted again.
+    // While much is being freed, the load is still high and the memory will be reused soon.
     guard keptBytes >= MemoryTrim.leastBytes, news < MemoryTrim.leastBytes / 2 else { return false }
     keptBytes = 0
     nt_trim_memory()

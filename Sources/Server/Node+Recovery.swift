@@ -6,11 +6,57 @@ import NeedletailMVCC
 import NeedletailMember
 
 extension Node {
+  static func openDirectory(_ options: NodeOptions) throws(RecoveryError) -> DataDirectory {
+    guard let replica = options.replica else {
+      return try DataDirectory(options.dataDirectory, log: options.walDirectory, identity: options.cluster.identity)
+    }
+    let identity = StoreIdentity(clusterID: replica.clusterID, memberID: .random(in: 1 ... .max))
+    return try DataDirectory(options.dataDirectory, identity: identity, isReplica: true)
+  }
+
+  /// A missing database is created again, and gets a new base copy.
+  static func openReplica(_ directory: DataDirectory, _ options: NodeOptions) throws(RecoveryError) -> OpenedReplica {
+    try SnapshotInstall(directory).finish()
+    var options = options
+    let access = options.replica?.localAccess
+    // Readers of an earlier start may still have the file open, and would exclude a writer that does not share it.
+    options.database.shared = access != nil || FileLock.isShared(directory.databasePath)
+    var database: Database?
+    do throws(RecoveryError) {
+      let opened = try openDatabase(directory, options)
+      database = opened
+      if let access { try access.apply(to: directory) } else { try LocalAccess.revoke(from: directory) }
+      let store = try openStore(opened, directory, options)
+      do { return try OpenedReplica(store) } catch { throw .store(error) }
+    } catch {
+      database?.close()
+      guard error.isDatabaseFailure else { throw error }
+      throw .badIdentity(path: directory.databasePath, why: "\(error.problem): \(OpenedReplica.remedy)")
+    }
+  }
+
   static func recover(
     _ directory: DataDirectory, _ options: NodeOptions, _ logger: Logger
   ) throws(RecoveryError) -> Recovered {
-    try SnapshotInstall(directory).finish()
+    let install = SnapshotInstall(directory)
+    try install.finish()
     try directory.upgradeRestored()
+    do throws(RecoveryError) { return try open(directory, options, logger) } catch {
+      let log = LogOpener(directory, options.log, makeDevice: options.makeLogDevice)
+      guard !options.forcesNewCluster, Rescue.isPossible(after: error, directory, options.cluster, log: log) else {
+        throw error
+      }
+      var fields: Logger.Metadata = ["why": "\(error.problem)"]
+      if access(directory.databasePath, F_OK) == 0 { fields["kept-as"] = "\(install.damagedPath)" }
+      logger.error("the database is unusable: fetching a copy from another member", metadata: fields)
+    }
+    try install.beginRescue(options.database)
+    return try open(directory, options, logger)
+  }
+
+  private static func open(
+    _ directory: DataDirectory, _ options: NodeOptions, _ logger: Logger
+  ) throws(RecoveryError) -> Recovered {
     let database = try openDatabase(directory, options)
     let recovered: Recovered
     do throws(RecoveryError) {
@@ -40,7 +86,8 @@ extension Node {
   {
     let path = directory.databasePath
     var databaseOptions = options.database
-    // What is applied is in the log; after an error of the log nothing more may be written.
+    databaseOptions.reservesAhead = true
+    // Applied entries are already in the log, and nothing may be written after a log error.
     databaseOptions.savesAtClose = false
     databaseOptions.mustExist = directory.identityFile.parts.contains(.tree)
     do throws(DatabaseError) {
@@ -59,8 +106,8 @@ extension Node {
   ) throws(RecoveryError) -> Store {
     do {
       return try Store.open(
-        database, identity: directory.identity, answerLimit: options.answerLimit,
-        inlineLimit: options.inlineAnswerLimit, reads: options.reads)
+        database, identity: directory.identity, responseLimit: options.responseLimit,
+        inlineLimit: options.inlineResponseLimit, reads: options.reads, isReplica: options.replica != nil)
     } catch {
       throw .store(error)
     }

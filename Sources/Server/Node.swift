@@ -1,4 +1,4 @@
-// One member: its directory, tree, log and threads, put together, started and stopped in the right order.
+// One member or replica: assembles its data directory, tree, log and threads, and starts and stops them in order.
 import Logging
 import NeedletailBackend
 import NeedletailMVCC
@@ -11,30 +11,32 @@ package typealias PageStoreMaker = @Sendable () throws(DatabaseError) -> any Pag
 
 package struct NodeOptions: Sendable {
   package var dataDirectory: String
-  /// Where the log lies, if not in the data directory.
+  /// The WAL's directory, if it is outside the data directory.
   package var walDirectory: String?
   package var database = DatabaseOptions()
   package var log = WALOptions()
-  /// Another disk beneath the log, in tests.
+  /// Replaces the WAL's device in tests.
   package var makeLogDevice: LogDeviceMaker?
-  /// Another store beneath the tree, in tests.
+  /// Replaces the tree's page store in tests.
   package var makePageStore: PageStoreMaker?
   package var checkpoint = CheckpointOptions()
   package var apply = ApplyOptions()
   package var autoCompaction = AutoCompactionOptions()
   package var comparison = ComparisonOptions()
   package var consensus = ConsensusOptions()
-  /// What a new directory is to be, and what this member says of itself.
+  /// How to bootstrap a new data directory, and what this member advertises.
   package var cluster = ClusterPlan()
-  /// The majority is lost for good: this member goes on alone, with the data that it has.
+  /// After a permanent loss of quorum, continue as a single member with the local data.
   package var forcesNewCluster = false
-  /// Sockets that other members connect to: the node's own from here on.
+  /// Set for a read replica, which has no WAL and no peers.
+  package var replica: ReplicaSetup?
+  /// The listening sockets for peers. The node takes ownership of them.
   package var peerListeners: [PeerListener] = []
-  /// For those of them, and those of others, that have TLS.
+  /// The TLS configuration for secure peer listeners and for dialing secure peers.
   package var peerSecurity: PeerSecurity?
-  /// Threads that answers go to.
+  /// The number of reactors that receive responses.
   package var reactors = 1
-  /// The cluster wants nothing of this member any more, and why.
+  /// Called with the reason when the cluster has removed this member.
   package var isExpelled: @Sendable (String) -> Void = { _ in }
   package var snapshots = SnapshotOptions()
   package var watch = WatchOptions()
@@ -47,14 +49,14 @@ package struct NodeOptions: Sendable {
   package var users = UserOptions()
   /// Serve the v2 API.
   package var servesV2 = false
-  /// Bound of one request in bytes; etcd's default.
+  /// The maximum size of a request in bytes. The default is etcd's.
   package var requestLimit = 1_572_864
-  /// Most operations of one transaction; etcd's default.
+  /// The maximum number of operations in a transaction. The default is etcd's.
   package var txnOperationsMax = 128
-  /// Bound of one answer in bytes.
-  package var answerLimit = 1 << 30
-  /// A range whose answer is larger is sent in pieces.
-  package var inlineAnswerLimit = 4 << 20
+  /// The maximum size of a response in bytes.
+  package var responseLimit = 1 << 30
+  /// A larger range response is sent in chunks.
+  package var inlineResponseLimit = 4 << 20
   package var reads = ReadLimits()
 
   package init(dataDirectory: String) {
@@ -66,14 +68,20 @@ package struct NodeOptions: Sendable {
   }
 }
 
-/// Sendable: opened, started and stopped by one thread; what others use is `server` and `status`.
+/// The thread that orders writes and confirms reads: the consensus thread, or a replica's upstream thread.
+protocol NodeDriver: Service {
+  /// Prepares for a shutdown while requests are still served.
+  func handOver()
+}
+
+/// Sendable: one thread opens, starts and stops the node. Other threads use only `server` and `status`.
 package final class Node: @unchecked Sendable {
   package let directory: DataDirectory
   package let server: KVServer
   package let watch: WatchHub
   package let replayedEntries: UInt64
   private let context: ServiceContext
-  private let consensus: ConsensusThread
+  private let driver: any NodeDriver
   private let comparison: ComparisonThread
   private let checkpoints: CheckpointTrigger
   private let checkpointThread: CheckpointThread
@@ -86,15 +94,16 @@ package final class Node: @unchecked Sendable {
   package var quota: Quota { context.quota }
   package var latch: Latch { context.latch }
 
-  /// Takes the directory's lock, opens the tree, and brings it up to the end of the log: when this returns, reads see
-  /// every write that was ever acknowledged. `onFailure` is called once if the node can't go on; the process should
-  /// then exit with a status other than 0.
+  /// Locks the data directory, opens the tree and replays the log. On a single member, reads then see every
+  /// acknowledged write, unless a full disk paused the replay. `onFailure` is called once if the node cannot continue.
+  /// The process should then exit with a nonzero status.
   package init(
     _ options: NodeOptions, sink clients: any ReplySink, logger: Logger, onFailure: @escaping @Sendable (String) -> Void
   ) throws(RecoveryError) {
     let signal = try Signal()
-    directory = try DataDirectory(options.dataDirectory, log: options.walDirectory, identity: options.cluster.identity)
-    let recovered = try Node.recover(directory, options, logger)
+    directory = try Node.openDirectory(options)
+    let recovered: any OpenedStore =
+      options.replica == nil ? try Node.recover(directory, options, logger) : try Node.openReplica(directory, options)
     let (store, status) = (recovered.store, try NodeStatus(recovered, options.consensus))
     let inbox = MemberInbox(recovered, status, options.consensus, clock: monotonicNanoseconds, wake: signal.send)
     let quota = Quota(options.quota, used: recovered.applier.bytesInUse)
@@ -104,12 +113,13 @@ package final class Node: @unchecked Sendable {
     checkpoints = CheckpointTrigger(options.checkpoint)
     replayedEntries = recovered.replayed
     if replayedEntries > 0, options.checkpoint.afterReplay { checkpoints.ask() }
-    watch = WatchHub(store, status: status, sink: sink, latch: latch, options: options.watch, logger: logger)
+    watch = WatchHub(store, status: status, sink: sink, latch: latch, options: options.watch)
     let v2 =
       options.servesV2
       ? V2Service(store, consensus: inbox, status: status, sink: sink, latch: latch, logger: logger) : nil
     let apply = ApplyThread(
-      recovered, context, checkpoints: checkpoints, feed: watch.feed, v2: v2, options: options.apply)
+      recovered, context, StoreFailure(context: context, files: SnapshotInstall(directory)), checkpoints: checkpoints,
+      feed: watch.feed, v2: v2, options: options.apply)
     let shrink = ShrinkThread(
       store.database, status: status, sink: sink, latch: latch, options: options.shrink, logger: logger
     ) { apply.checkpoints.ask() }
@@ -120,13 +130,23 @@ package final class Node: @unchecked Sendable {
       inbox.wake()
       shrink.look()
     }
-    server = KVServer(context, watch: watch, shrink: shrink, v2: v2, options.services(recovered.opened.log))
-    consensus = try ConsensusThread(
-      recovered, context, options, signal: signal, apply: apply, server: server,
-      downloadPath: SnapshotInstall(directory).downloadPath)
+    server = KVServer(context, watch: watch, shrink: shrink, v2: v2, options.services(recovered.log))
+    driver = try Node.driver(recovered, context, options, signal: signal, apply: apply, server: server, directory)
     comparison = ComparisonThread(context, options.comparison)
-    let parts: [(any Service)?] = [checkpointThread, shrink, watch, apply, consensus, server, v2, comparison]
+    let parts: [(any Service)?] = [checkpointThread, shrink, watch, apply, driver, server, v2, comparison]
     threads = parts.compactMap { $0 } + Node.maintenance(context, options)
+  }
+
+  private static func driver(
+    _ opened: any OpenedStore, _ context: ServiceContext, _ options: NodeOptions, signal: Signal, apply: ApplyThread,
+    server: KVServer, _ directory: DataDirectory
+  ) throws(RecoveryError) -> any NodeDriver {
+    if let recovered = opened as? Recovered {
+      return try ConsensusThread(recovered, context, options, signal: signal, apply: apply, server: server, directory)
+    }
+    guard let opened = opened as? OpenedReplica, let setup = options.replica else { preconditionFailure("no driver") }
+    return try UpstreamThread(
+      opened, setup, context, reactors: options.reactors, signal: signal, apply: apply, directory)
   }
 
   private static func maintenance(_ context: ServiceContext, _ options: NodeOptions) -> [any Service] {
@@ -140,20 +160,23 @@ package final class Node: @unchecked Sendable {
     return always + [WarmThread(path: store.database.filePath, hugePages: options.database.hugePages)]
   }
 
-  /// Starts the threads: from here on writes are answered.
+  /// Starts the threads. Writes are served from then on.
   package func start() throws(ThreadError) { for thread in threads { try thread.start() } }
 
-  /// When it has started, and before it serves anybody: other members whose data differs from this one's, where the options ask for that.
-  package func differentMembers() -> [UInt64] { comparison.differentAtStart() }
+  /// The members whose data differs from this member's, if the startup check is enabled. Call after `start` and before
+  /// serving clients.
+  package func mismatchedMembers() -> [UInt64] { comparison.mismatchesAtStartup() }
 
-  /// The first step of a stop: calls that wait for others, perhaps for ever, are told, while reactors can still do so.
+  /// The first step of shutdown. Fails the calls that could wait for other clients forever, while the reactors can
+  /// still respond.
   package func endWaitingCalls() { server.endWaitingCalls() }
 
-  /// The step before: another member leads, so that clients who go elsewhere need not wait for an election.
-  package func handOver() { consensus.handOver() }
+  /// Call before `endWaitingCalls`. Transfers leadership, so that clients that move to another member need not wait for
+  /// an election.
+  package func handOver() { driver.handOver() }
 
-  /// Call when no reactor proposes or reads any more. What was proposed is made durable, applied and answered; then the
-  /// tree is checkpointed, so that the next start replays nothing.
+  /// Call once no reactor proposes or reads. Pending proposals are made durable and applied, and their responses are
+  /// sent. A final checkpoint then leaves nothing for the next start to replay.
   package func stop() {
     checkpoints.hurry()
     for thread in threads.reversed() { thread.stop() }
@@ -162,16 +185,17 @@ package final class Node: @unchecked Sendable {
     directory.close()
   }
 
-  /// One checkpoint soon.
-  package func askForCheckpoint() { checkpoints.ask() }
+  package func requestCheckpoint() { checkpoints.ask() }
 }
 
 extension NodeOptions {
-  fileprivate func services(_ log: WAL) -> ServiceOptions {
+  fileprivate func services(_ log: WAL?) -> ServiceOptions {
     var options = ServiceOptions()
     (options.member, options.users, options.snapshots, options.leases) = (member, users, snapshots, consensus.leases)
     // An entry must fit a segment.
-    (options.requestLimit, options.txnOperationsMax) = (min(requestLimit, log.maximumPayload), txnOperationsMax)
+    (options.requestLimit, options.txnOperationsMax) = (
+      min(requestLimit, log?.maximumPayload ?? .max), txnOperationsMax
+    )
     return options
   }
 }

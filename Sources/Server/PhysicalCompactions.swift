@@ -1,5 +1,5 @@
-// Answers of compactions that were asked to wait: they leave when a durable checkpoint holds the removal, because only
-// then are the pages free for good.
+// Holds the responses to physical compactions until a durable checkpoint contains the removal. Only then are the pages
+// permanently free.
 import NeedletailMessages
 import NeedletailServices
 import NeedletailThreads
@@ -22,7 +22,7 @@ package final class PhysicalCompactions: @unchecked Sendable {
     monitor.locked { waiting.append(one) }
   }
 
-  /// Answers all that waited for revisions up to `removed`.
+  /// Responds to the compactions of revisions up to `removed`.
   func release(through removed: UInt64, _ sink: any ReplySink) {
     let done = monitor.locked {
       let done = waiting.filter { $0.revision <= removed }

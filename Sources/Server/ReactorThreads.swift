@@ -1,4 +1,4 @@
-// The reactors' threads, from listening sockets to the last connection's end.
+// Binds the client sockets, and starts and stops the reactor threads.
 import CNeedletail
 import Glibc
 import Logging
@@ -8,7 +8,7 @@ import NeedletailServices
 import NeedletailThreads
 import NeedletailTransport
 
-/// Brings answers of writes to the reactor they belong to.
+/// Routes responses and stream messages to their reactors.
 package final class ReactorSink: ReplySink {
   private let group: ReactorGroup
 
@@ -18,11 +18,11 @@ package final class ReactorSink: ReplySink {
     group.reply(to: address, status: status, body: body)
   }
 
-  package func reply(_ answers: [Applier.Answer]) {
-    // A bit each: there are at most 64.
+  package func reply(_ responses: [Applier.Response]) {
+    // One bit per reactor. There are at most 64.
     var asleep: UInt64 = 0
-    for answer in answers where group.leave(answer.address, status: answer.status, body: answer.body) {
-      asleep |= 1 << UInt64(answer.address.reactor % 64)
+    for response in responses where group.leave(response.address, status: response.status, body: response.body) {
+      asleep |= 1 << UInt64(response.address.reactor % 64)
     }
     for reactor in 0..<group.count where asleep >> UInt64(reactor % 64) & 1 == 1 { group.mailbox(reactor).wake() }
   }
@@ -36,14 +36,14 @@ package struct ReactorOptions: Sendable {
   package var kind = ReactorKind.auto
   package var count = 1
   package var addresses: [ListenAddress] = []
-  /// Of the addresses, in their order; nil, or none, for plain ones.
+  /// The TLS configuration of each address, by index. A nil or missing entry means plaintext.
   package var security: [ListenerSecurity?] = []
   package var limits = ReactorLimits()
 
   package init() {}
 }
 
-/// Sendable: set up and stopped by one thread; what the reactors tell it is guarded by the monitor.
+/// Sendable: one thread starts and stops it. The monitor guards the state that reactors report.
 package final class ReactorThreads: @unchecked Sendable {
   private let options: ReactorOptions
   private let group: ReactorGroup
@@ -51,15 +51,15 @@ package final class ReactorThreads: @unchecked Sendable {
   private let monitor = Monitor()
   private var threads: [Thread] = []
   private var listeners: [Int32]
-  /// Those of the options, with the ports that were chosen where none was given.
+  /// The configured addresses, with port 0 replaced by the assigned port.
   package private(set) var addresses: [ListenAddress] = []
-  /// What each reactor became, in the order they started.
+  /// The transport of each reactor, in the order in which they started.
   private var transports: [String] = []
   private var startFailure: ServerError?
-  /// What each reactor holds at most: set by `start`, before there is one.
+  /// The limits of each reactor. Set by `start` before any reactor runs.
   private var limits = ReactorLimits()
 
-  /// Takes the addresses. Nobody can connect before `start`.
+  /// Binds the addresses. Clients cannot connect before `start`.
   package init(_ options: ReactorOptions, group: ReactorGroup, logger: Logger) throws(ServerError) {
     self.options = options
     self.group = group
@@ -80,8 +80,8 @@ package final class ReactorThreads: @unchecked Sendable {
     }
   }
 
-  /// The kernel lets go of a killed server's port a little after its process is gone: whoever starts it again at once is
-  /// not refused for that.
+  /// Retries briefly on EADDRINUSE. The kernel releases a killed server's port slightly after the process exits, and an
+  /// immediate restart must not fail for that.
   private static func take(_ address: ListenAddress) throws(ReactorError) -> [Int32] {
     for _ in 0..<20 {
       do throws(ReactorError) { return try address.listen(backlog: -1) } catch {
@@ -92,7 +92,7 @@ package final class ReactorThreads: @unchecked Sendable {
     return try address.listen(backlog: -1)
   }
 
-  /// Lets the addresses go: nothing will be served.
+  /// Releases the addresses without serving.
   package func giveUp() {
     for listener in listeners { Glibc.close(listener) }
     for address in addresses { address.cleanUp() }
@@ -102,11 +102,11 @@ package final class ReactorThreads: @unchecked Sendable {
   /// The ports that TCP listeners got, for addresses with port 0.
   package var ports: [Int] { listeners.map { Int(nt_local_port($0)) }.filter { $0 > 0 } }
 
-  /// Client connections that are served at once. Known once started.
+  /// The maximum number of concurrent client connections. Valid after `start`.
   package var connectionsMax: Int { limits.connections * group.count }
 
-  /// Starts all reactors and returns when each of them serves, telling by what transport. `failed` is called when one
-  /// of them ends otherwise than by a stop.
+  /// Starts all reactors, waits until they serve, and returns their transports. `failed` is called if a reactor exits
+  /// other than through `stop`.
   package func start(
     _ context: FrontendContext, metrics: [ThreadMetrics], failed: @escaping @Sendable (String) -> Void
   ) throws(ServerError) -> [String] {
@@ -154,8 +154,8 @@ package final class ReactorThreads: @unchecked Sendable {
     }
   }
 
-  /// Stops accepting, lets what is in flight finish within the time, and ends the threads. Answers of writes must still
-  /// be coming meanwhile.
+  /// Stops accepting, gives the requests in flight `within_ms` to finish, and joins the threads. The node must keep
+  /// responding to writes meanwhile.
   package func stop(within_ms: Int32) {
     group.stop(within_ms: within_ms)
     for thread in threads { thread.join() }

@@ -1,7 +1,7 @@
-// How large the parts are in which the apply thread removes compacted revisions, and when the next one is due.
+// The size and timing of the steps in which the apply thread removes compacted revisions.
 //
-// A reactor on the same CPU may have to wait for a whole part, so parts are short. Under heavy writes a part grows to the
-// time that the writes took since the last one: otherwise removal could not keep up with them.
+// A reactor on the same CPU may have to wait for a whole step, so steps are short. Under heavy writes, a step grows to
+// the time spent on writes since the previous one. Otherwise removal could not keep up.
 
 struct RemovalPace {
   private static let partMin_ns: UInt64 = 150_000
@@ -9,7 +9,7 @@ struct RemovalPace {
   private static let rowsMin = 8
 
   private let rowsMax: Int
-  /// Rows of the next part: as many as the last ones could remove in the time for one.
+  /// The rows of the next step, estimated from the speed of the previous steps.
   private(set) var rows: Int
   private(set) var due_ns: UInt64 = 0
   private var writing_ns: UInt64 = 0

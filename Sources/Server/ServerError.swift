@@ -1,4 +1,4 @@
-// Why a server does not start, or stops: one clear line for whoever runs it.
+// The reasons why a server fails to start or stops. Each has a one-line message for the operator.
 import Glibc
 import NeedletailMember
 import NeedletailTLS
@@ -6,19 +6,19 @@ import NeedletailThreads
 import NeedletailTransport
 
 package enum ServerError: Error, Equatable, Sendable {
-  /// What an earlier run left in the data directory.
+  /// The data directory cannot be opened or recovered.
   case recovery(RecoveryError)
   case system(operation: String, path: String, code: Int32)
   case thread(ThreadError)
-  /// The limit of open files leaves too few for a server.
+  /// The open-file limit is too low.
   case tooFewDescriptors(limit: Int, needed: Int)
-  /// The cluster that this member is to found or join.
+  /// This member cannot bootstrap or join the cluster.
   case cluster(JoinError)
-  /// Others, which have other data than this member.
+  /// The data of these members differs from this member's.
   case inconsistent(members: [UInt64])
-  /// A socket or its event loop.
+  /// A socket or its event loop failed.
   case listen(ReactorError)
-  /// A certificate, its key, or what else TLS is set up from.
+  /// A certificate, key or other TLS file is unusable.
   case security(TLSFileError)
 }
 

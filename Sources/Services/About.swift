@@ -1,2 +1,2 @@
-// What answers, whoever asks: keys, leases, watches, locks and elections, snapshots, hashes, maintenance. Knows
-// neither sockets nor protocols: answers go to a `ReplySink`.
+// Request handlers: keys, leases, watches, locks and elections, snapshots, hashes and maintenance. This module knows
+// neither sockets nor protocols. Responses go to a `ReplySink`.

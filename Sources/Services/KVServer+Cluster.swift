@@ -1,10 +1,10 @@
-// Requests of the Cluster service, and of Maintenance what concerns members.
+// Handlers of the Cluster service and of the Maintenance requests that concern members.
 import NeedletailMVCC
 import NeedletailMember
 import NeedletailMessages
 import NeedletailThreads
 
-/// What the member is told of itself.
+/// This member's configured name and client URLs.
 package struct MemberOptions: Sendable {
   package var name = "default"
   package var clientURLs = ["http://localhost:2379"]
@@ -13,19 +13,19 @@ package struct MemberOptions: Sendable {
 }
 
 extension KVServer {
-  /// Appends the list of the members, as of what is applied here.
+  /// Appends the member list as of the locally applied state.
   package func listMembers(_ body: UnsafeRawBufferPointer, into out: inout OutBuffer) throws(StatusError) {
     do { _ = try MemberListRequest(body) } catch { throw malformed("MemberListRequest", error) }
-    var answer = MemberResponse()
-    // A cluster's answers say nothing of the store's revision.
-    answer.header = ResponseHeader(
+    var response = MemberResponse()
+    // Responses of the Cluster service carry no store revision.
+    response.header = ResponseHeader(
       clusterID: store.identity.clusterID, memberID: store.identity.memberID,
       raftTerm: status.term.load(ordering: .relaxed))
-    answer.members = members
-    answer.encode(to: &out)
+    response.members = members
+    response.encode(to: &out)
   }
 
-  /// This one knows itself before it has told the others.
+  /// This member's entry uses its configured name and URLs, which it may not have published yet.
   package var members: [Member] {
     status.members.table.members.map { known in
       guard known.id == store.identity.memberID else { return known }
@@ -36,7 +36,7 @@ extension KVServer {
     }
   }
 
-  /// Changes the membership, or hands leadership over. The answer comes through the reply sink.
+  /// Changes the membership or transfers leadership. The response goes to the reply sink.
   package func changeMembers(
     _ rpc: RPC, _ body: UnsafeRawBufferPointer, reply: ReplyAddress, by caller: Caller? = nil
   ) throws(StatusError) { try consensus.submit(rpc, [UInt8](body), reply: reply, by: Proposer(caller)) }
@@ -45,23 +45,31 @@ extension KVServer {
 
   func isMember(_ id: UInt64) -> Bool { status.members.table[id] != nil }
 
+  package var isReplica: Bool { store.isReplica }
+
+  /// Rejects the RPCs that a replica neither serves nor forwards.
+  @inline(__always)
+  package func checkSupported(_ rpc: RPC) throws(StatusError) {
+    if _slowPath(isReplica), rpc.onReplica == .rejected { throw .notOnReplica }
+  }
+
   package var leads: Bool { status.leads(store.identity) }
 
-  /// 0 where no leader is known.
+  /// 0 if no leader is known.
   package var leaderID: UInt64 { leads ? store.identity.memberID : status.leader.load(ordering: .relaxed) }
 
-  /// Reads the store for the member's core. It never blocks: other threads read, and respond.
+  /// Reads the store for the member core. Never blocks: other threads do the reading and respond.
   package func serve(_ work: ServiceWork) {
     switch work {
     case .leaseList(let replies, let expiries, let header): list(expiries, header, to: replies)
     case .leaseKeys(let request, let response):
-      do { try listKeys(for: request, response) } catch { sink.refuse(request.reply, error) }
+      do { try listKeys(for: request, response) } catch { sink.reject(request.reply, error) }
     case .peerRequest(let request):
       request.body.withUnsafeBytes { body in
         do throws(StatusError) {
           try request.rpc == .hashKV ? hashKV(body, reply: request.reply) : snapshot(body, reply: request.reply)
         } catch {
-          sink.refuse(request.reply, error)
+          sink.reject(request.reply, error)
         }
       }
     }
@@ -69,15 +77,18 @@ extension KVServer {
 
   // MARK: Reads
 
-  /// Whether the call's answer must be the newest that there is in the cluster. What changes something goes by the log, which is.
-  package func mustBeNewest(_ rpc: RPC, _ body: UnsafeRawBufferPointer) -> Bool {
+  /// Whether the request needs a linearizable read. Writes need none, because the log orders them.
+  package func needsLinearizableRead(_ rpc: RPC, _ body: UnsafeRawBufferPointer) -> Bool {
     switch rpc {
     case .range, .rangeStream:
       !(PlainGet(body)?.isSerializable ?? ((try? RangeRequestView(body))?.serializable == true))
     case .txn: readsTheNewest(transaction: body)
     case .memberList: (try? MemberListRequest(body))?.linearizable ?? true
-    case .leader, .authStatus, .authenticate, .userGet, .userList, .roleGet, .roleList: true
-    // Without a leader it is told at once.
+    case .alarm: (try? AlarmRequest(body))?.rawAction == AlarmRequest.Action.get.rawValue
+    case .leader: true
+    // A replica's only user comes from its flags.
+    case .authStatus, .authenticate, .userGet, .userList, .roleGet, .roleList: !isReplica
+    // Without a leader, the health check fails at once instead of waiting.
     case .health: !isLeaderless
     default: false
     }
@@ -89,25 +100,26 @@ extension KVServer {
     return transaction.isReadOnly && !transaction.isSerializable
   }
 
-  /// Defined here, because a caller in another module would retain the status.
+  /// The member's state. Reading `status.state` directly from another module would retain `status`.
   package var state: MemberState { status.state }
 
   package var holdsLease: Bool {
     status.reads.holdsLease(applied: status.applied.load(ordering: .acquiring), boot_ns: bootNanoseconds())
   }
 
-  /// Whether nobody leads that is known of.
+  /// Whether no leader is known.
   package var isLeaderless: Bool {
     !status.reads.isOpen.load(ordering: .relaxed) && status.leader.load(ordering: .relaxed) == 0
   }
 
-  /// Runs `body` when this member has all that was acknowledged before, on whichever thread knows; or with why nobody says so.
-  func whenNewest(_ body: @escaping @Sendable (StatusError?) -> Void) {
+  /// Calls `body` with nil once this member has applied all writes acknowledged before the call, or with an error if
+  /// that cannot be confirmed. `body` may run on any thread.
+  func afterReadIndex(_ body: @escaping @Sendable (StatusError?) -> Void) {
     guard !status.reads.isOpen.load(ordering: .relaxed) else { return body(nil) }
     guard !status.isStopping.load(ordering: .relaxed) else { return body(.stopped) }
     if status.reads.join(now_ns: monotonicNanoseconds(), { body($0 ? nil : .timedOut) }) { consensus.wake() }
   }
 
-  /// A ticket of the gate is wanted, or a put was told to wake nobody.
+  /// Call after requesting a ticket from the `ReadGate`, or after a put with `wakes: false`.
   package func wakeConsensus() { consensus.wake() }
 }

@@ -1,16 +1,16 @@
-// Requests of the Lease service: grants and revocations are proposed, and the member's core serves the rest.
+// Handlers of the Lease service. Grants and revocations are proposed, and the member core serves the other requests.
 import NeedletailMVCC
 import NeedletailMember
 import NeedletailMessages
 
 extension KVServer {
-  /// Chooses the id, where the client leaves it open, and raises the TTL to the least there is; then proposes.
+  /// Chooses an ID if the client gave none, raises the TTL to the minimum, and proposes the grant.
   package func grantLease(
     _ body: UnsafeRawBufferPointer, reply: ReplyAddress, by caller: Caller? = nil
   ) throws(StatusError) {
     let request: LeaseGrantRequest
     do { request = try LeaseGrantRequest(body) } catch { throw malformed("LeaseGrantRequest", error) }
-    // In etcd's order: what an alarm refuses is not looked at.
+    // As in etcd, alarms are checked before the TTL.
     guard try admit(Quota.leaseCost, reply: reply) else { return }
     guard request.ttl <= StoreWriter.leaseTTLMax else {
       quota.release(Quota.leaseCost)
@@ -18,7 +18,7 @@ extension KVServer {
     }
     let id = request.id == 0 ? Int64.random(in: 1...Int64.max) : request.id
     let chosen = LeaseGrantRequest(ttl: max(request.ttl, leases.ttlMin), id: id).encoded()
-    let refusal: StatusError? = chosen.withUnsafeBytes { body in
+    let rejection: StatusError? = chosen.withUnsafeBytes { body in
       do throws(StatusError) {
         try propose(.leaseGrant, body, reply, claim: Quota.leaseCost, by: caller)
         return nil
@@ -26,7 +26,7 @@ extension KVServer {
         return error
       }
     }
-    if let refusal { throw refusal }
+    if let rejection { throw rejection }
   }
 
   package func revokeLease(
@@ -37,11 +37,11 @@ extension KVServer {
     try propose(.leaseRevoke, body, reply, by: caller)
   }
 
-  /// LeaseKeepAlive, LeaseTimeToLive or LeaseLeases. `wakes`: as for `put`.
-  package func askAboutLeases(
+  /// Submits a LeaseKeepAlive, LeaseTimeToLive or LeaseLeases request. For `wakes`, see `put`.
+  package func submitLeaseRequest(
     _ rpc: RPC, _ body: UnsafeRawBufferPointer, reply: ReplyAddress, by caller: Caller? = nil, wakes: Bool = true
   ) throws(StatusError) {
-    // Encoded again, so that a request that waits holds no padding of its client's.
+    // Re-encode the request, so that any padding from the client is not kept in memory while it waits.
     try consensus.submit(
       rpc, try leaseRequest(rpc.row.request, body).encoded(), reply: reply, by: Proposer(caller), wakes: wakes)
   }
@@ -66,7 +66,7 @@ extension KVServer {
     }
   }
 
-  /// A long list, or one for many clients, is made on the thread for long reads, so that heartbeats do not wait for it.
+  /// A long list, or one for many clients, is built on the `reads` thread, so that it does not delay heartbeats.
   func list(_ expiries: LeaseTable.Expiries, _ header: ResponseHeader, to replies: [ReplyAddress]) {
     let response: @Sendable () -> LeaseListResponse = {
       var response = LeaseListResponse()
@@ -82,7 +82,7 @@ extension KVServer {
       do throws(StatusError) {
         try reads.read(reply) { (_, _, out) throws(StatusError) in response().encode(to: &out) }
       } catch {
-        sink.refuse(reply, error)
+        sink.reject(reply, error)
       }
     }
   }

@@ -1,14 +1,16 @@
-// Requests of the Maintenance service that reach the store: alarms and hashes. And what alarms and the quota let
-// through.
+// Handlers of the Maintenance requests that access the store (alarms and hashes), and admission by alarms and quota.
 import NeedletailBackend
 import NeedletailMVCC
 import NeedletailMember
 import NeedletailMessages
 
 extension KVServer {
-  /// A request for the list is answered from the view that `pin` gives: its AlarmResponse is appended and this is true.
-  /// Raising and taking back are proposed, and this is false. Only members raise alarms: of others there is no end. What an older
-  /// release let others raise can be taken back.
+  /// For a list request, appends the AlarmResponse from the view that `pin` returns, and returns true. A request to
+  /// raise or disarm an alarm is proposed, and the result is false.
+  ///
+  /// To bound their number, alarms are raised only for a member or for ID 0, which stands for the whole cluster. As in
+  /// etcd, that is a separate alarm: disarming it leaves those of members. Any ID can be disarmed, because an older
+  /// release accepted any.
   package func alarm(
     _ body: UnsafeRawBufferPointer, pin: () -> SnapshotView, reply: ReplyAddress, by caller: Caller? = nil,
     into out: inout OutBuffer
@@ -18,11 +20,12 @@ extension KVServer {
     guard let action = AlarmRequest.Action(rawValue: request.rawAction) else {
       throw StatusError(.invalidArgument, "needletail: unknown alarm action \(request.rawAction)")
     }
+    guard action == .get || !isReplica else { throw .notOnReplica }
     let kind = Alarm.Kind(rawValue: UInt32(bitPattern: request.member.alarm))
     guard kind != nil || request.member.alarm == 0 else {
       throw StatusError(.invalidArgument, "needletail: unknown alarm type \(request.member.alarm)")
     }
-    guard action != .activate || kind == nil || isMember(request.member.memberID) else {
+    guard action != .activate || kind == nil || request.memberID == 0 || isMember(request.memberID) else {
       throw StatusError.memberNotFound
     }
     guard action == .get else {
@@ -34,14 +37,14 @@ extension KVServer {
     return true
   }
 
-  /// The hash of pairs and events at a revision. The answer comes through the reply sink, as that of `hash`.
+  /// Hashes the key-value pairs and events at a revision. The response goes to the reply sink.
   package func hashKV(_ body: UnsafeRawBufferPointer, reply: ReplyAddress) throws(StatusError) {
     let request: HashKVRequest
     do { request = try HashKVRequest(body) } catch { throw malformed("HashKVRequest", error) }
     try hashes.hash(request.revision, reply: reply)
   }
 
-  /// The hash of everything.
+  /// Hashes the whole store. The response goes to the reply sink.
   package func hash(reply: ReplyAddress) throws(StatusError) { try hashes.hash(nil, reply: reply) }
 
   /// There is no version to downgrade to, so the result is always one of etcd's errors.
@@ -55,9 +58,9 @@ extension KVServer {
     }
   }
 
-  /// Whether a request that may cost so many bytes goes ahead; then it has claimed them, and `propose` must be given
-  /// the claim, or `quota` have it back. False: the alarm was proposed in its place; its answer, the refusal, comes
-  /// when the alarm is raised.
+  /// Admits a request that may add `cost` bytes. On true, the bytes are claimed, and the caller must pass the claim to
+  /// `propose` or release it to `quota`. On false, a NOSPACE alarm was proposed instead, and the client receives its
+  /// error once the alarm is raised.
   func admit(_ cost: Int, reply: ReplyAddress) throws(StatusError) -> Bool {
     do throws(MVCCError) {
       let isRemoving = status.isRemoving.load(ordering: .relaxed)
@@ -71,7 +74,7 @@ extension KVServer {
 
   private func raiseNoSpace(reply: ReplyAddress) throws(StatusError) {
     let alarm = AlarmMember(Alarm(.noSpace, member: store.identity.memberID))
-    let refusal: StatusError? = alarm.encoded().withUnsafeBytes { body in
+    let rejection: StatusError? = alarm.encoded().withUnsafeBytes { body in
       do throws(StatusError) {
         try propose(.noSpace, body, reply)
         return nil
@@ -79,6 +82,6 @@ extension KVServer {
         return error
       }
     }
-    if let refusal { throw refusal }
+    if let rejection { throw rejection }
   }
 }

@@ -1,12 +1,12 @@
-// Requests of the Lock and Election services: the recipe thread's to carry out, but for a look at who leads.
+// Handlers of the Lock and Election services. The recipe thread executes all requests except Leader.
 import NeedletailBackend
 import NeedletailMVCC
 import NeedletailMember
 import NeedletailMessages
 
 extension KVServer {
-  /// Waits for a lock. The answer comes through the reply sink when the lock is the caller's: it is parked meanwhile,
-  /// and whoever holds its connection calls `cancel` or `connectionClosed` when nobody waits for it any more.
+  /// Acquires a lock. The call is parked until it holds the lock, and the response then goes to the reply sink. The
+  /// connection's owner must call `cancel` or `connectionClosed` if the client stops waiting.
   package func lock(_ body: UnsafeRawBufferPointer, reply: ReplyAddress, by caller: Caller?) throws(StatusError) {
     let request: LockRequest
     do { request = try LockRequest(body) } catch { throw malformed("LockRequest", error) }
@@ -45,7 +45,8 @@ extension KVServer {
     return (leader, request.value)
   }
 
-  /// Appends a LeaderResponse: the oldest key under the name. False where there are many, and a thread of its own looks through them.
+  /// Appends a LeaderResponse with the oldest key under the name. Returns false if there are too many keys to scan
+  /// inline. The `reads` thread then responds.
   package func leader(
     _ body: UnsafeRawBufferPointer, _ view: SnapshotView, reply: ReplyAddress, by caller: Caller?,
     into out: inout OutBuffer
@@ -61,29 +62,30 @@ extension KVServer {
     }
     let body = [UInt8](body)
     try reads.read(reply) { (view, goesOn, out) throws(StatusError) in
-      try self.judge(.leader, body, caller)
+      try self.authorize(.leader, body, caller)
       try self.leader(prefix, end, view, goesOn, into: &out)
     }
     return false
   }
 
   private func leader(
-    _ prefix: [UInt8], _ end: [UInt8], _ view: SnapshotView, _ goesOn: GoesOn? = nil, into out: inout OutBuffer
+    _ prefix: [UInt8], _ end: [UInt8], _ view: SnapshotView, _ goesOn: ContinuationCheck? = nil,
+    into out: inout OutBuffer
   ) throws(StatusError) {
-    var answer = LeaderResponse()
-    answer.header = recipes.header(view)
+    var response = LeaderResponse()
+    response.header = recipes.header(view)
     let oldest = try recipes.pairs(view, prefix, end, goesOn) { query in
       query.target = .create
       query.order = .ascend
       query.limit = 1
     }
     guard let pair = oldest.first else { throw StatusError.noElectionLeader }
-    answer.kv = pair
-    answer.encode(to: &out)
+    response.kv = pair
+    response.encode(to: &out)
   }
 
-  /// Follows an election: LeaderResponses come as deliveries for the stream, until it is ended by `endObserve` or by a
-  /// delivery's `endCode`. The request is counted there as taken.
+  /// Observes an election. LeaderResponses arrive as deliveries for the stream, until `endObserve` or a delivery's
+  /// `endCode` ends it. A delivery also reports the request as consumed.
   package func observe(
     _ body: UnsafeRawBufferPointer, on stream: ResponseStream, by caller: Caller?
   ) throws(StatusError) {
@@ -92,45 +94,45 @@ extension KVServer {
     recipes.post(.observe(name: request.name, stream, caller))
   }
 
-  /// The stream is over: nothing more is wanted.
+  /// Reports that the stream has closed.
   package func endObserve(_ stream: ResponseStream) { recipes.post(.closed(stream)) }
 
-  /// The stream's client has taken what the server waited for.
+  /// Reports that the client of a paused stream has read more.
   package func observeDrained(_ stream: ResponseStream) { recipes.post(.drained(stream)) }
 
-  /// Gives a call up that waits for others, or takes long: it is answered with Canceled, unless its answer is on its way, and leaves
-  /// its queue.
+  /// Cancels a parked or long-running call and removes it from its queue. The call fails with Canceled, unless its
+  /// response is already in flight.
   package func cancel(_ reply: ReplyAddress) {
     stopReading(for: reply)
-    recipes.post(.cancel(CallName(reply)))
+    recipes.post(.cancel(CallID(reply)))
   }
 
-  /// Nobody waits for the call's answer. A read stops, and a write that still waits for a leader is dropped.
+  /// Abandons a call whose client no longer waits. A read stops, and a write that still waits for a leader is dropped.
   package func stopReading(for reply: ReplyAddress) {
-    let name = CallName(reply)
+    let name = CallID(reply)
     reads.calls.cancel(name)
     hashes.calls.cancel(name)
     if !status.reads.isOpen.load(ordering: .relaxed) { consensus.abandon(.call(reply)) }
   }
 
-  /// The same for all calls of a connection.
+  /// Abandons all calls of a connection.
   package func stopReading(forConnectionOf reply: ReplyAddress) {
-    let connection = CallName(reply).connection
+    let connection = CallID(reply).connection
     reads.calls.connectionLost(connection)
     hashes.calls.connectionLost(connection)
     if !status.reads.isOpen.load(ordering: .relaxed) { consensus.abandon(.connection(reply)) }
   }
 
-  /// A connection with parked calls is gone: they are given up.
-  package func connectionClosed(_ reply: ReplyAddress) { recipes.post(.lost(CallName(reply).connection)) }
+  /// Cancels the parked calls of a closed connection.
+  package func connectionClosed(_ reply: ReplyAddress) { recipes.post(.lost(CallID(reply).connection)) }
 
-  /// Proposes a transaction of the server's own, which surely changes something.
+  /// Proposes a transaction that the server built. It must contain a write.
   func change(_ body: UnsafeRawBufferPointer, reply: ReplyAddress, by caller: Caller?) throws(StatusError) {
     var out = OutBuffer()
     defer { out.free() }
-    let isAnswered = try recipes.withView { (view) throws(StatusError) in
+    let hasResponded = try recipes.withView { (view) throws(StatusError) in
       try txn(body, pin: { view }, reply: reply, by: caller, into: &out)
     }
-    if isAnswered { throw StatusError(.internal, "needletail: a lock or election update contained no write") }
+    if hasResponded { throw StatusError(.internal, "needletail: a lock or election update contained no write") }
   }
 }

@@ -1,12 +1,12 @@
-// Requests of the Auth service: what is asked is read from the table, what is changed goes through the log, and passwords become
-// hashes before that.
+// Handlers of the Auth service. Queries read the user table, and changes go through the log. Passwords are hashed
+// before they are proposed.
 import NeedletailBackend
 import NeedletailMVCC
 import NeedletailMember
 import NeedletailMessages
 
 extension KVServer {
-  /// Appends the answer to a call that changes nothing.
+  /// Appends the response to a read-only Auth request.
   package func readUsers(
     _ rpc: RPC, _ body: UnsafeRawBufferPointer, _ view: SnapshotView, into out: inout OutBuffer
   ) throws(StatusError) {
@@ -14,17 +14,17 @@ extension KVServer {
     let table = status.users.table
     switch rpc {
     case .authStatus:
-      var answer = AuthStatusResponse()
-      (answer.header, answer.enabled, answer.authRevision) = (header, table.isEnabled, table.revision)
-      answer.encode(to: &out)
+      var response = AuthStatusResponse()
+      (response.header, response.enabled, response.authRevision) = (header, table.isEnabled, table.revision)
+      response.encode(to: &out)
     case .roleGet:
-      var answer = RoleGetResponse()
-      answer.header = header
-      answer.permissions = try permissions(of: try name(rpc, body), table)
-      answer.encode(to: &out)
+      var response = RoleGetResponse()
+      response.header = header
+      response.permissions = try permissions(of: try name(rpc, body), table)
+      response.encode(to: &out)
     default:
-      var answer = AuthNamesResponse()
-      answer.header = header
+      var response = AuthNamesResponse()
+      response.header = header
       let names: any Sequence<UserTable.Name>
       switch rpc {
       case .userList: names = table.users.keys.sorted { $0.lexicographicallyPrecedes($1) }
@@ -33,12 +33,12 @@ extension KVServer {
         guard let user = table.users[try name(rpc, body)] else { throw StatusError.userNotFound }
         names = user.roles
       }
-      answer.names = names.map { String(decoding: $0, as: UTF8.self) }
-      answer.encode(to: &out)
+      response.names = names.map { String(decoding: $0, as: UTF8.self) }
+      response.encode(to: &out)
     }
   }
 
-  /// The role root may do everything, whatever it was given.
+  /// The root role has all permissions, regardless of its grants.
   private func permissions(of name: UserTable.Name, _ table: UserTable) throws(StatusError) -> [Permission] {
     guard let role = table.roles[name] else { throw StatusError.roleNotFound }
     return name == UserTable.root ? [Permission(.readwrite, rangeEnd: [0])] : role.permissions
@@ -48,7 +48,7 @@ extension KVServer {
     do { return UserTable.Name(try AuthNameRequest(body).name.utf8) } catch { throw malformed(rpc.row.request, error) }
   }
 
-  /// Has a change made, or a token. The answer comes through the reply sink. `source`: the client's address.
+  /// Changes users or roles, or issues a token. The response goes to the reply sink. `source` is the client's address.
   /// A password in `body` is overwritten.
   package func changeUsers(
     _ rpc: RPC, _ body: UnsafeRawBufferPointer, reply: ReplyAddress, by caller: Caller?, from source: UInt64 = 0
@@ -124,7 +124,7 @@ extension KVServer {
     for (tag, body) in commands {
       let address = sink.logins.intercept(reply) { change.record(status: $0, body: [UInt8]($1)) }
       do throws(StatusError) { try propose(tag, body, address, caller) } catch {
-        sink.refuse(address, error)
+        sink.reject(address, error)
       }
     }
   }
@@ -136,7 +136,7 @@ extension KVServer {
     return password
   }
 
-  /// Proposes a change with a password's hash; the password itself goes nowhere. An empty one is none.
+  /// Hashes the password and proposes the change. Only the hash enters the log. An empty password means no password.
   private func propose(
     _ tag: CommandTag, _ password: PlainPassword, _ reply: ReplyAddress, _ caller: Caller?,
     _ request: @escaping @Sendable (String) -> [UInt8]
@@ -151,7 +151,7 @@ extension KVServer {
   private func propose(
     _ tag: CommandTag, _ body: [UInt8], _ reply: ReplyAddress, _ caller: Caller? = nil
   ) throws(StatusError) {
-    let refusal: StatusError? = body.withUnsafeBytes { body in
+    let rejection: StatusError? = body.withUnsafeBytes { body in
       do throws(StatusError) {
         try propose(tag, body, reply, by: caller)
         return nil
@@ -159,12 +159,12 @@ extension KVServer {
         return error
       }
     }
-    if let refusal { throw refusal }
+    if let rejection { throw rejection }
   }
 
   // MARK: Tokens
 
-  /// On a thread for passwords. That there is no such user takes as long to find out, and is told in the same words.
+  /// Runs on a password thread. An unknown user takes the same time and gets the same error as a wrong password.
   private func logIn(_ request: AuthenticateRequest, _ password: PlainPassword, _ reply: ReplyAddress)
     throws(StatusError)
   {
@@ -177,12 +177,12 @@ extension KVServer {
     switch users.tokens {
     case .none: throw StatusError.authenticationFailed
     case .jwt(let keys):
-      var answer = AuthenticateResponse()
-      answer.header = ResponseHeader(
+      var response = AuthenticateResponse()
+      response.header = ResponseHeader(
         clusterID: store.identity.clusterID, memberID: store.identity.memberID,
         raftTerm: status.term.load(ordering: .relaxed))
-      answer.token = try keys.token(request.name, revision: table.revision)
-      sink.answer(reply, answer)
+      response.token = try keys.token(request.name, revision: table.revision)
+      sink.respond(reply, response)
     case .simple:
       let token = try Logins.makeToken()
       var login = LoginRecord()
@@ -199,9 +199,9 @@ extension KVServer {
     }
   }
 
-  package var wrongTokensMax: Int { users.tokens.wrongOnesMax }
+  package var invalidTokensMax: Int { users.tokens.invalidPerSecondMax }
 
-  /// What a token stands for; nil where it is none that this member knows.
+  /// The token's session, or nil if this member does not know the token.
   package func session(_ token: UnsafeRawBufferPointer) -> TokenSession? {
     switch users.tokens {
     case .simple: status.tokens.session(token)
@@ -210,19 +210,19 @@ extension KVServer {
     }
   }
 
-  // MARK: Rights
+  // MARK: Authorization
 
-  /// Asks again where what was asked for is read later, on another thread and a newer view.
-  func judge(_ rpc: RPC, _ body: [UInt8], _ caller: Caller?) throws(StatusError) {
+  /// Authorizes a request again. Needed when it is served later, on another thread and from a newer view.
+  func authorize(_ rpc: RPC, _ body: [UInt8], _ caller: Caller?) throws(StatusError) {
     guard status.users.isEnabled.load(ordering: .acquiring) else { return }
-    var rights = RightsBook(status.users.table)
-    var standing: UserStanding?
+    var rights = PermissionCache(status.users.table)
+    var standing: CallerPermissions?
     if let caller { standing = try rights.standing(of: caller) }
-    let judge = RequestJudge(standing, .later)
-    let refusal: StatusError? = body.withUnsafeBytes { body in
-      do throws(StatusError) { try judge.judge(rpc, body) } catch { return error }
+    let authorizer = RequestAuthorizer(standing, .later)
+    let rejection: StatusError? = body.withUnsafeBytes { body in
+      do throws(StatusError) { try authorizer.authorize(rpc, body) } catch { return error }
       return nil
     }
-    if let refusal { throw refusal }
+    if let rejection { throw rejection }
   }
 }

@@ -1,27 +1,28 @@
-// Messages of watch streams, whichever frontend they came from.
+// Handlers for the messages of watch streams, from any frontend.
 import NeedletailMessages
 
 extension KVServer {
-  /// Takes a message of a stream. `revision` is the store's as the caller sees it. Answers come as deliveries for the
-  /// stream, and each message is counted there as taken. `asker` may be nobody: then the hub refuses what needs a user.
+  /// Handles one request of a stream. `revision` is the store revision that the caller sees. Responses arrive as
+  /// deliveries for the stream, which also report each request as consumed. If `asker` is anonymous, the hub rejects
+  /// requests that need a user.
   package func watch(
-    _ body: UnsafeRawBufferPointer, on stream: ResponseStream, revision: UInt64, by asker: WatchAsker
+    _ body: UnsafeRawBufferPointer, on stream: ResponseStream, revision: UInt64, by asker: WatchCaller
   ) throws(StatusError) {
     let request: WatchRequestView
     do { request = try WatchRequestView(body) } catch { throw malformed("WatchRequest", error) }
     watch.take(request, on: stream, revision: revision, by: asker)
   }
 
-  /// The stream is over: nothing more is wanted.
+  /// Reports that the stream has closed.
   package func endWatch(_ stream: ResponseStream) { watch.streamEnded(stream) }
 
-  /// The stream's client has taken what the server waited for.
+  /// Reports that the client of a paused stream has read more.
   package func watchDrained(_ stream: ResponseStream) { watch.streamDrained(stream) }
 
-  /// A delivery's item is in its connection's buffer, or will never be.
+  /// Reports that a delivery's item was copied to its connection's buffer, or discarded.
   package func delivered(_ item: StreamDelivery.Item) { delivered(eventCount: item.eventCount) }
 
-  /// The same for the events of several items.
+  /// Reports the events of several items at once.
   package func delivered(eventCount: Int) {
     if eventCount > 0 { watch.figures.pendingEvents.wrappingSubtract(eventCount, ordering: .relaxed) }
   }

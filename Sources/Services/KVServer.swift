@@ -1,5 +1,5 @@
-// Requests of the KV service, decoded, whichever frontend they came from. Reads run where they are called, on a view
-// that the caller has pinned; writes are judged as far as that needs no store, then proposed.
+// Handlers of the KV service, for all frontends. Reads run on the calling thread, on a view that the caller has pinned.
+// Writes are validated as far as possible without the store, and then proposed.
 import NeedletailBackend
 import NeedletailMVCC
 import NeedletailMember
@@ -31,7 +31,7 @@ package final class KVServer: Service {
   let passwords: PasswordThreads
   let recipes: RecipeThread
   let watch: WatchHub
-  /// Nil where the v2 API is not served.
+  /// Nil if the v2 API is disabled.
   package let v2: V2Service?
   private let shrink: ShrinkThread
   let member: MemberOptions
@@ -39,8 +39,8 @@ package final class KVServer: Service {
   let leases: LeaseOptions
   private let requestLimit: Int
   private let txnOperationsMax: Int
-  /// `txnOperationsMax` is of the longest lists on a way through nested transactions, as in etcd. All lists together, which branch by
-  /// branch could fill a request, have so many times as many parts.
+  /// As in etcd, `txnOperationsMax` limits the longest lists along one path through nested transactions. The lists of
+  /// all branches together could still fill a request, so their parts are limited to this multiple of it.
   private static var partsPerOperation: Int { 64 }
   package var partsMax: Int { KVServer.partsPerOperation * txnOperationsMax }
 
@@ -72,23 +72,26 @@ package final class KVServer: Service {
     for thread in threads { thread.stop() }
   }
 
-  /// The first step of a stop: calls that wait for others, perhaps for ever, are told while reactors still run.
+  /// The first step of shutdown. Fails the calls that could wait for other clients forever, while the reactors can
+  /// still respond.
   package func endWaitingCalls() { recipes.endWaiting() }
 
   /// A reader slot for one thread; the caller frees it.
   package func makeReader() throws(DatabaseError) -> ReaderHandle { try store.database.makeReader() }
 
   package enum RangeOutcome: Sendable {
-    /// The answer's message is in the output.
+    /// The output holds the response message.
     case appended
-    /// It is larger than what is built at once, or takes longer: `rangeStream` gives it in chunks. What is in the output is no answer.
+    /// The response is too large or too expensive to build at once. Discard the output and use `rangeStream`.
     case tooLarge
   }
 
-  /// Answers a RangeRequest from the view: appends the response's message. On one node every view holds all that was
-  /// acknowledged before it was pinned, because answers follow publication: linearizable and serializable reads are the
-  /// same. `cuts`: where the frames of the answer are cut, for those who write it where it is sent from. `atOnce`: how many bytes
-  /// of a range are, where that is less than usual.
+  /// Serves a RangeRequest from the view and appends the response message. On a single member, linearizable and
+  /// serializable reads are the same: responses follow publication, so a view contains every write acknowledged before
+  /// it was pinned.
+  ///
+  /// `cuts` holds the frame boundaries, for callers that build the response directly in the send buffer. `atOnce`
+  /// lowers the limit on the bytes that are built at once.
   package func range(
     _ view: SnapshotView, _ body: UnsafeRawBufferPointer, cuts: UnsafeMutablePointer<FrameCuts>? = nil,
     atOnce: Int = .max, into out: inout OutBuffer
@@ -103,8 +106,8 @@ package final class KVServer: Service {
     return .appended
   }
 
-  /// Looks up the records of plain gets together: see `Store.find`. Here, because whoever takes the store from another
-  /// module retains it.
+  /// Looks up the records of several plain gets together: see `Store.find`. Defined here, because a caller in another
+  /// module would retain the store.
   package func find(
     _ view: SnapshotView, _ keys: UnsafeBufferPointer<UnsafeRawBufferPointer>,
     into records: UnsafeMutablePointer<UnsafeRawBufferPointer?>, readsAhead: Bool
@@ -142,13 +145,14 @@ package final class KVServer: Service {
   @inline(never)
   private func outcome(of error: MVCCError) throws(StatusError) -> RangeOutcome {
     switch error {
-    case .answerTooLarge(let limit) where limit < store.answerLimit: return .tooLarge
-    case .tooMuchToRead: return .tooLarge
+    case .responseTooLarge(let limit) where limit < store.responseLimit: return .tooLarge
+    case .scanLimitExceeded: return .tooLarge
     default: throw StatusError(error)
     }
   }
 
-  /// A range in chunks, on a snapshot of its own. Without `maySort`, only key order is accepted, as in etcd's RangeStream.
+  /// Opens a range that is sent in chunks from its own snapshot. Without `maySort`, only key order is accepted, as in
+  /// etcd's RangeStream.
   package func rangeStream(
     _ body: UnsafeRawBufferPointer, _ form: RangeStream.Form, maySort: Bool
   ) throws(StatusError) -> RangeStream {
@@ -171,9 +175,11 @@ package final class KVServer: Service {
     request.key.isEmpty ? StatusError.emptyKey : StatusError.invalidSortOption
   }
 
-  /// Judges a put and proposes it; `body` is the request message. The answer comes through the reply sink. `caller`, here as in all
-  /// that is proposed: the user who asks for it. While users are asked for, the log does nothing for nobody.
-  /// Without `wakes` nothing may come of it, nor of others' proposals, before `wakeConsensus`.
+  /// Validates and proposes a put. `body` is the request message. The response goes to the reply sink.
+  ///
+  /// In all proposals, `caller` is the requesting user. When authentication is enabled, a proposal without a caller is
+  /// rejected at apply time. If `wakes` is false, this and other callers' proposals may stall until `wakeConsensus` is
+  /// called.
   package func put(
     _ body: UnsafeRawBufferPointer, reply: ReplyAddress, by caller: Caller? = nil, wakes: Bool = true
   ) throws(StatusError) {
@@ -186,7 +192,7 @@ package final class KVServer: Service {
     try propose(.put, body, reply, claim: cost, by: caller, wakes: wakes)
   }
 
-  /// Judges a delete and proposes it.
+  /// Validates and proposes a delete.
   package func deleteRange(
     _ body: UnsafeRawBufferPointer, reply: ReplyAddress, by caller: Caller? = nil
   ) throws(StatusError) {
@@ -197,9 +203,9 @@ package final class KVServer: Service {
     try propose(.deleteRange, body, reply, by: caller)
   }
 
-  /// Judges a transaction. One that only reads is answered from the view that `pin` gives: its TxnResponse is appended
-  /// and this is true. Any other is proposed, and one that reads much goes to a thread of its own: then this is false.
-  /// `count` receives the operations of a transaction that is answered here.
+  /// Validates and runs a transaction. For a read-only one, appends the TxnResponse from the view that `pin` returns,
+  /// passes the operation counts to `count`, and returns true. Returns false if the transaction was proposed, or if it
+  /// reads so much that it moved to the `reads` thread.
   package func txn(
     _ body: UnsafeRawBufferPointer, pin: () -> SnapshotView, reply: ReplyAddress, by caller: Caller? = nil,
     atOnce: Int = .max, count: (OperationCounts) -> Void = { _ in }, into out: inout OutBuffer
@@ -213,7 +219,7 @@ package final class KVServer: Service {
     do {
       transaction = try Transaction(parsing: body, partsMax: partsMax)
     } catch .nestedTooDeeply, .tooManyParts {
-      // Deeper than any budget of operations reaches, or wider than there is memory for.
+      // Nested deeper than any operation limit allows, or too wide for the memory bound.
       throw StatusError(MVCCError.tooManyOperations)
     } catch {
       throw malformed("TxnRequest", error)
@@ -226,8 +232,8 @@ package final class KVServer: Service {
       }
     } catch {
       switch error {
-      case .tooMuchToRead, .answerTooLarge:
-        try readApart([UInt8](body), reply, caller)
+      case .scanLimitExceeded, .responseTooLarge:
+        try readInBackground([UInt8](body), reply, caller)
         return false
       default: throw StatusError(error)
       }
@@ -237,16 +243,17 @@ package final class KVServer: Service {
     return false
   }
 
-  /// Nil also where they are more than may be looked up at once: a get counts as two records.
+  /// Parses a transaction that consists only of plain gets. Nil for any other, or if there are too many gets to look up
+  /// inline. Each get counts as two records against `inlineRecords`.
   func multiGet(_ body: UnsafeRawBufferPointer) -> MultiGet? {
     MultiGet(body, countMax: min(txnOperationsMax, store.reads.inlineRecords / 2))
   }
 
-  /// `body`: a transaction that was found valid and only reads.
-  private func readApart(_ body: [UInt8], _ reply: ReplyAddress, _ caller: Caller?) throws(StatusError) {
+  /// `body` must be a validated, read-only transaction.
+  private func readInBackground(_ body: [UInt8], _ reply: ReplyAddress, _ caller: Caller?) throws(StatusError) {
     let (store, term) = (store, status.term.load(ordering: .relaxed))
     try reads.read(reply) { (view, goesOn, out) throws(StatusError) in
-      try self.judge(.txn, body, caller)
+      try self.authorize(.txn, body, caller)
       let failure: MVCCError? = body.withUnsafeBytes { body in
         do throws(MVCCError) {
           if let transaction = try? Transaction(parsing: body) {
@@ -262,7 +269,7 @@ package final class KVServer: Service {
     }
   }
 
-  /// Judges a compaction as far as that needs no store, which is not at all, and proposes it.
+  /// Proposes a compaction. Its revision cannot be validated without the store.
   package func compact(
     _ body: UnsafeRawBufferPointer, reply: ReplyAddress, by caller: Caller? = nil
   ) throws(StatusError) {
@@ -271,28 +278,29 @@ package final class KVServer: Service {
     try propose(.compact, body, reply, by: caller)
   }
 
-  /// Reads some bytes of a snapshot of the store; `body` is the request message. The answer comes through the reply
-  /// sink.
+  /// Reads a chunk of a snapshot of the store. `body` is the request message. The response goes to the reply sink.
   package func snapshot(_ body: UnsafeRawBufferPointer, reply: ReplyAddress) throws(StatusError) {
     try snapshots.read(body, reply: reply)
   }
 
-  /// Reads the next bytes of a snapshot in etcd's form: the file, and behind it zeros up to a multiple of 512 and the
-  /// SHA-256 of all that. Its parts are asked for in order.
+  /// Reads the next chunk of a snapshot in etcd's format: the file, zero padding to a multiple of 512 bytes, and the
+  /// SHA-256 of both. Chunks must be requested in order.
   package func sealedSnapshot(_ request: SnapshotRequest, reply: ReplyAddress) throws(StatusError) {
+    try checkSupported(.snapshot)
     try snapshots.read(request, isSealed: true, reply: reply)
   }
 
-  /// Nobody wants the rest of a snapshot that was asked for, or would have been next.
+  /// Releases a snapshot whose remainder is not needed. `request` is the last request, or the one that would follow.
   package func finishSnapshot(_ request: SnapshotRequest) {
     guard request.snapshotID != 0 else { return }
     snapshots.letGo(request)
   }
 
-  /// Gives free space back to the file system. The answer, which is empty as etcd's, comes through the reply sink.
+  /// Returns free space to the file system. The response is empty, as in etcd, and goes to the reply sink.
   package func defragment(reply: ReplyAddress) throws(StatusError) { try shrink.ask(reply: reply) }
 
-  /// The size is judged last, as in etcd: who sends what is wrong besides hears of that.
+  /// Queues a proposal, and releases `claim` if that fails. As in etcd, the size is checked last, so any other error in
+  /// the request takes precedence.
   func propose(
     _ tag: CommandTag, _ body: UnsafeRawBufferPointer, _ reply: ReplyAddress?, claim: Int = 0, by caller: Caller? = nil,
     wakes: Bool = true

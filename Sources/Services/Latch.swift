@@ -1,4 +1,4 @@
-// The first failure that the server can't work around: said once, remembered, and the end of the process.
+// Records the first unrecoverable failure. It is logged once and stops the process.
 import Glibc
 import Logging
 import NeedletailThreads
@@ -16,7 +16,7 @@ package final class Latch: @unchecked Sendable {
     self.onFailure = onFailure
   }
 
-  /// Nil while all is well.
+  /// Nil until a failure occurs.
   package var failure: String? { monitor.locked { reason } }
 
   package func fail(_ reason: String) {

@@ -1,28 +1,29 @@
-// Calls that one thread serves, one after the other, and of which each may take long. Whoever gives one up, or goes, has it
-// end there, also while it is under way.
+// A queue of long-running calls that one thread serves in order. A cancellation or a disconnect ends a call, even while
+// it runs.
 import NeedletailMember
 import NeedletailMessages
 import NeedletailThreads
 import Synchronization
 
-/// Sendable: the worker and the count are made for it; the rest belongs to the thread, and after it to who stops it.
+/// Sendable: the worker and the count are thread-safe. The rest belongs to the thread, and then to the caller of
+/// `stop`.
 final class LongCalls<Job: Sendable>: @unchecked Sendable {
   typealias Call = (job: Job, reply: ReplyAddress)
 
   enum Message: Sendable {
     case call(Job, ReplyAddress)
-    case cancel(CallName)
-    case lost(CallName.Connection)
+    case cancel(CallID)
+    case lost(CallID.Connection)
   }
 
   private let worker: Worker<Message>
   private let sink: any ReplySink
-  /// Of all clients together: those that wait, and the one under way.
+  /// The waiting calls and the running one, across all clients.
   private let count = Atomic<Int>(0)
   private let countMax: Int
   private var waiting: [Call] = []
   private var current: ReplyAddress?
-  private var isGivenUp = false
+  private var isCanceled = false
 
   init(_ name: String, niceness: Int32, waitingMax: Int, sink: any ReplySink) {
     worker = Worker(name, niceness: niceness)
@@ -30,12 +31,12 @@ final class LongCalls<Job: Sendable>: @unchecked Sendable {
     self.sink = sink
   }
 
-  /// `serve` throws what is told in place of an answer.
+  /// An error that `serve` throws becomes the call's response.
   func start(_ serve: @escaping @Sendable (Call) throws(StatusError) -> Void) throws(ThreadError) {
     try worker.start { [self] in
       while let call = next() {
         do throws(StatusError) { try serve(call) } catch {
-          sink.refuse(call.reply, error.code == .cancelled && worker.isStopping ? .stopped : error)
+          sink.reject(call.reply, error.code == .cancelled && worker.isStopping ? .stopped : error)
         }
         current = nil
         count.wrappingSubtract(1, ordering: .relaxed)
@@ -43,16 +44,16 @@ final class LongCalls<Job: Sendable>: @unchecked Sendable {
     }
   }
 
-  /// Calls that wait, and the one under way, are told so.
+  /// Fails the waiting calls and the running one.
   func stop() {
     take(worker.stop())
-    for call in waiting { sink.refuse(call.reply, .stopped) }
+    for call in waiting { sink.reject(call.reply, .stopped) }
     waiting = []
   }
 
   // MARK: Any thread; never blocks
 
-  /// The answer comes through the sink.
+  /// The response goes to the sink.
   func post(_ job: Job, _ reply: ReplyAddress) throws(StatusError) {
     guard !worker.isStopping else { throw StatusError.stopped }
     guard count.wrappingAdd(1, ordering: .relaxed).newValue <= countMax else {
@@ -62,11 +63,11 @@ final class LongCalls<Job: Sendable>: @unchecked Sendable {
     worker.post(.call(job, reply))
   }
 
-  /// Nobody waits for the call's answer any more. Most that are given up are none of these.
-  func cancel(_ name: CallName) { if isBusy { worker.post(.cancel(name)) } }
+  /// Cancels the call if it is here. Most canceled calls are not.
+  func cancel(_ name: CallID) { if isBusy { worker.post(.cancel(name)) } }
 
-  /// Nobody waits for any of the connection's.
-  func connectionLost(_ connection: CallName.Connection) { if isBusy { worker.post(.lost(connection)) } }
+  /// Cancels all calls of the connection.
+  func connectionLost(_ connection: CallID.Connection) { if isBusy { worker.post(.lost(connection)) } }
 
   private var isBusy: Bool { count.load(ordering: .relaxed) > 0 && !worker.isStopping }
 
@@ -80,33 +81,33 @@ final class LongCalls<Job: Sendable>: @unchecked Sendable {
     guard !worker.isStopping else { return nil }
     let call = waiting.removeFirst()
     current = call.reply
-    isGivenUp = false
+    isCanceled = false
     return call
   }
 
-  /// Whether somebody waits for the call under way.
+  /// Whether the running call should continue, because its client still waits.
   func goesOn() -> Bool {
     guard !worker.isStopping else { return false }
     take(worker.next(until_ns: 0) ?? [])
-    return !isGivenUp
+    return !isCanceled
   }
 
   private func take(_ messages: [Message]) {
     for message in messages {
       switch message {
       case .call(let job, let reply): waiting.append((job, reply))
-      case .cancel(let name): giveUp { CallName($0) == name }
-      case .lost(let connection): giveUp { CallName($0).connection == connection }
+      case .cancel(let name): giveUp { CallID($0) == name }
+      case .lost(let connection): giveUp { CallID($0).connection == connection }
       }
     }
   }
 
-  private func giveUp(_ isMeant: (ReplyAddress) -> Bool) {
-    if let current, isMeant(current) { isGivenUp = true }
+  private func giveUp(_ matches: (ReplyAddress) -> Bool) {
+    if let current, matches(current) { isCanceled = true }
     waiting.removeAll { call in
-      guard isMeant(call.reply) else { return false }
+      guard matches(call.reply) else { return false }
       count.wrappingSubtract(1, ordering: .relaxed)
-      sink.refuse(call.reply, .cancelled)
+      sink.reject(call.reply, .cancelled)
       return true
     }
   }

@@ -1,4 +1,4 @@
-// Reads that would hold others up where they came in: one thread carries them out, and who asked waits alone.
+// Runs expensive reads on a separate thread, so that they do not delay the other clients of a reactor.
 import NeedletailBackend
 import NeedletailBytes
 import NeedletailMVCC
@@ -6,13 +6,13 @@ import NeedletailMessages
 import NeedletailThreads
 
 package final class LongReads: Service {
-  /// Appends the answer's message; asks now and then whether anybody waits for it.
-  typealias Read = @Sendable (SnapshotView, @escaping GoesOn, inout OutBuffer) throws(StatusError) -> Void
+  /// Appends the response message. It checks periodically whether the client still waits.
+  typealias Read = @Sendable (SnapshotView, @escaping ContinuationCheck, inout OutBuffer) throws(StatusError) -> Void
 
   private let store: Store
   private let sink: any ReplySink
   let calls: LongCalls<Read>
-  /// Of all clients together.
+  /// The maximum number of waiting reads, across all clients.
   private static var waitingMax: Int { 64 }
 
   package init(_ store: Store, sink: any ReplySink) {
@@ -25,7 +25,7 @@ package final class LongReads: Service {
 
   package func stop() { calls.stop() }
 
-  /// Any thread; never blocks. The answer comes through the reply sink, from a snapshot that is no older than this call.
+  /// Any thread; never blocks. The read uses a snapshot no older than this call. The response goes to the reply sink.
   func read(_ reply: ReplyAddress, _ read: @escaping Read) throws(StatusError) { try calls.post(read, reply) }
 
   private func serve(_ call: LongCalls<Read>.Call) throws(StatusError) {
@@ -34,10 +34,10 @@ package final class LongReads: Service {
     defer { reader.free() }
     let view = reader.pin()
     defer { reader.unpin() }
-    var out = OutBuffer.refusable
+    var out = OutBuffer.fallible
     defer { out.free() }
     try call.job(view, { self.calls.goesOn() }, &out)
-    guard !out.isRefused else { throw StatusError.outOfMemory }
+    guard !out.isRejected else { throw StatusError.outOfMemory }
     sink.reply(to: call.reply, status: 0, body: out.bytes)
   }
 }

@@ -1,5 +1,6 @@
-// Bugs to switch on, one at a time, to see that a test notices. Compiled only with the package trait `Mutants`; without
-// it `mutant` is the constant false and all its branches vanish. docs/internals/raft-mutants.md says what catches each.
+// Deliberate bugs, enabled one at a time to verify that a test detects each. They are compiled only with the package
+// trait `Mutants`. Otherwise `mutant` is the constant false, and its branches are optimized away.
+// docs/internals/raft-mutants.md lists what detects each.
 
 #if Mutants
   import Glibc

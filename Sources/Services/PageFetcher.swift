@@ -1,5 +1,5 @@
-// Waits for the disk in a reactor's place. The thread only brings the pages of some keys into memory; the reactor serves the gets
-// afterwards, within the limits of their connections.
+// Waits for the disk on behalf of a reactor. The thread only loads the pages of some keys into memory. The reactor then
+// serves the gets, within the limits of their connections.
 import NeedletailBackend
 import NeedletailMVCC
 import NeedletailThreads
@@ -48,10 +48,10 @@ package final class PageFetcher: WorkerService {
     }
   }
 
-  /// Their reads are issued together, under one pin.
+  /// The number of keys whose disk reads are issued together, under one pin.
   private static var groupKeys: Int { 16 }
 
-  /// Errors are left to the get.
+  /// Ignores errors. The get reports them.
   private func touch(_ keys: ArraySlice<[UInt8]>, _ reader: ReaderHandle) {
     let view = reader.pin()
     defer { reader.unpin() }

@@ -1,21 +1,21 @@
-// Where the responses and stream messages of other threads go.
+// Routing of the responses and stream messages that other threads produce.
 import NeedletailMember
 import NeedletailMessages
 import NeedletailThreads
 
 /// Implemented by the owner of the clients' connections. Any thread may call it.
 package protocol ReplySink: ResponseSink {
-  /// Messages on streams of one reactor.
+  /// Sends messages on the streams of one reactor.
   func deliver(_ delivery: StreamDelivery, to reactor: UInt16)
 }
 
 extension ReplySink {
-  /// Where nobody opens streams, there are no messages for them.
+  /// The default, for sinks without streams.
   package func deliver(_ delivery: StreamDelivery, to reactor: UInt16) {}
 }
 
-/// Routes each response by its request's `Origin`. It holds the inboxes of the server's own threads, and not the threads, so nothing
-/// refers back to its users.
+/// Routes each response by its request's `Origin`. It holds only the inboxes of the server's own threads. The threads
+/// hold this object, so holding them would form a reference cycle.
 package final class Replies: ReplySink {
   package struct Response: Sendable {
     package let number: UInt32
@@ -39,19 +39,19 @@ package final class Replies: ReplySink {
     case .peer: inbox.deliver(.served(address, status: status, [UInt8](body)))
     case .service(.logins): logins.complete(address, status: status, body: body)
     case .service(.comparison): comparison.post(Response(number: address.stream, status: status, body: [UInt8](body)))
-    case .service(.recipes): recipes.post(.answered(call: address.stream, status: status, body: [UInt8](body)))
+    case .service(.recipes): recipes.post(.responded(call: address.stream, status: status, body: [UInt8](body)))
     }
   }
 
-  package func reply(_ answers: [Applier.Answer]) {
-    func isForClient(_ answer: Applier.Answer) -> Bool {
-      if case .client = answer.address.origin { true } else { false }
+  package func reply(_ responses: [Applier.Response]) {
+    func isForClient(_ response: Applier.Response) -> Bool {
+      if case .client = response.address.origin { true } else { false }
     }
-    guard !answers.allSatisfy(isForClient) else { return clients.reply(answers) }
-    for answer in answers where !isForClient(answer) {
-      reply(to: answer.address, status: answer.status, body: answer.body)
+    guard !responses.allSatisfy(isForClient) else { return clients.reply(responses) }
+    for response in responses where !isForClient(response) {
+      reply(to: response.address, status: response.status, body: response.body)
     }
-    clients.reply(answers.filter(isForClient))
+    clients.reply(responses.filter(isForClient))
   }
 
   package func deliver(_ delivery: StreamDelivery, to reactor: UInt16) {

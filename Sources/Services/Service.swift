@@ -1,4 +1,4 @@
-// What all parts of the server have in common that work on a thread of their own and are told what to do.
+// Common types for the server's services, which each process messages on their own thread.
 import Logging
 import NeedletailMVCC
 import NeedletailMember
@@ -6,7 +6,7 @@ import NeedletailMessages
 import NeedletailThreads
 import Synchronization
 
-/// What the threads of one member share.
+/// The state that the threads of one member share.
 package struct ServiceContext: Sendable {
   package let store: Store
   package let status: NodeStatus
@@ -24,24 +24,29 @@ package struct ServiceContext: Sendable {
     (self.store, status, self.inbox, self.quota, self.logger) = (store, inbox.status, inbox, quota, logger)
     sink = Replies(clients: clients, inbox)
     latch = Latch(logger) { [status] reason in
-      // No further request could be answered.
+      // No further request can be served.
       status.isStopping.store(true, ordering: .releasing)
       onFailure(reason)
     }
   }
+
+  /// Grants the ticket at the `ReadGate`, and wakes the reactors that wait for it.
+  package func grantReads(ticket: UInt64, reactors: Int) {
+    for reactor in status.reads.grant(ticket, reactors: reactors) { sink.deliver(.wakeUp, to: reactor) }
+  }
 }
 
-/// What the server starts and stops.
+/// A component that the server starts and stops.
 package protocol Service: AnyObject, Sendable {
   func start() throws(ThreadError)
   func stop()
 }
 
-/// One that takes messages.
+/// A service whose thread processes the messages of a `Worker`.
 protocol WorkerService: Service {
   associatedtype Message: Sendable
   var worker: Worker<Message> { get }
-  /// The thread: until the worker gives it nothing more.
+  /// The thread's body. Returns when the worker stops.
   func run()
 }
 
@@ -53,14 +58,14 @@ extension WorkerService {
   package func stop() { worker.stop() }
 }
 
-/// How many requests wait for a service. Its thread counts off those that it begins.
+/// Bounds the number of requests that wait for a service. The service's thread subtracts those that it starts.
 struct Waiting: ~Copyable, Sendable {
   private let count = Atomic<Int>(0)
   private let countMax: Int
 
   init(atMost count: Int) { countMax = count }
 
-  /// Posts a request whose answer comes later. Any thread; never blocks.
+  /// Posts a request for an asynchronous response. Any thread; never blocks.
   borrowing func post<Message>(_ message: Message, to worker: Worker<Message>) throws(StatusError) {
     guard !worker.isStopping else { throw StatusError.stopped }
     guard count.wrappingAdd(1, ordering: .relaxed).newValue <= countMax else {

@@ -1,2 +1,2 @@
-// TLS with OpenSSL: what an endpoint checks, and one connection's state between bytes that are enciphered and bytes that
-// are not. No sockets and no threads: the server's transport and the client bring theirs.
+// TLS with OpenSSL: an endpoint's verification policy, and a connection's encryption and decryption over memory
+// buffers. The module has no sockets and no threads; the server's transport and the client supply them.

@@ -1,7 +1,7 @@
-// What a certificate says, where rules ask for it.
+// Extracts the certificate fields that verification needs.
 import CTLS
 
-/// A name or an address that a certificate is for.
+/// A DNS name or IP address for which a certificate is valid.
 package struct CertificateHost: Equatable, Sendable {
   package let text: String
   package let isAddress: Bool
@@ -13,7 +13,7 @@ package struct CertificateHost: Equatable, Sendable {
 }
 
 enum PeerCertificate {
-  /// The last common name of the subject, as Go takes it; nil where it has none that could be a name.
+  /// The subject's last common name, as in Go. Nil if it is absent, empty, over 255 bytes, not UTF-8 or contains NUL.
   static func commonName(_ certificate: OpaquePointer) -> String? {
     let subject = X509_get_subject_name(certificate)
     var last: Int32 = -1
@@ -33,7 +33,7 @@ enum PeerCertificate {
     return String(validating: bytes, as: UTF8.self)
   }
 
-  /// Whether it is for the host, a name or an address. The common name does not count.
+  /// Whether the certificate is valid for the host, which is a name or an address. The common name is ignored.
   static func isFor(_ host: String, _ certificate: OpaquePointer) -> Bool {
     defer { ERR_clear_error() }
     return HostName.matches(host, anyOf: hosts(certificate))
@@ -52,7 +52,7 @@ enum PeerCertificate {
   }
 
   static func hosts(_ certificate: OpaquePointer) -> [CertificateHost] {
-    // What a peer sends of certificates is no longer.
+    // The buffer can hold all hosts, because the certificates that a peer sends are no larger than 32 KiB.
     var text = [CChar](repeating: 0, count: 32 << 10)
     let count = Int(nt_tls_hosts(certificate, &text, Int32(text.count)))
     return text[..<count].split(separator: 0).map { part in
@@ -61,7 +61,7 @@ enum PeerCertificate {
     }
   }
 
-  /// The hosts that it is for, with commas between.
+  /// Up to 32 of the certificate's hosts, separated by commas.
   static func names(_ certificate: OpaquePointer) -> String {
     hosts(certificate).prefix(32).map(\.text).joined(separator: ", ")
   }

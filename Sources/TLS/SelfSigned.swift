@@ -1,33 +1,33 @@
-// Certificates that a server makes for itself, for --auto-tls: connections are enciphered, and nobody is told who serves.
+// Self-signed certificates for --auto-tls. They encrypt connections, but do not authenticate the server.
 import CTLS
 import Glibc
 
 package enum SelfSigned {
-  /// Makes `cert.pem` and `key.pem` in the folder, for hosts that are names or addresses. Those that are there are used, unless
-  /// they end within a day.
+  /// Creates `cert.pem` and `key.pem` in the directory, for the given host names or addresses. Existing files are
+  /// reused unless they are invalid or the certificate expires within a day.
   package static func files(
-    in folder: String, hosts: [String], years: Int, isClientToo: Bool, flag: String
+    in folder: String, hosts: [String], years: Int, allowsClientAuth: Bool, flag: String
   ) throws(TLSFileError) -> (certificate: TLSFile, key: TLSFile) {
     let certificate = TLSFile(flag: flag, path: folder + "/cert.pem")
     let key = TLSFile(flag: flag, path: folder + "/key.pem")
     var options = TLSOptions(.server)
     options.certificate = certificate
     options.key = key
-    if let policy = try? TLSPolicy(options), policy.certificateEnd ?? 0 > time(nil) + 86_400 {
+    if let policy = try? TLSPolicy(options), policy.certificateExpiry ?? 0 > time(nil) + 86_400 {
       return (certificate, key)
     }
-    guard let texts = make(hosts: hosts, seconds: years * 365 * 86_400, isClientToo: isClientToo) else {
+    guard let texts = make(hosts: hosts, seconds: years * 365 * 86_400, allowsClientAuth: allowsClientAuth) else {
       throw certificate.error("failed to generate a self-signed certificate")
     }
     try makeFolder(folder, certificate)
-    // The key first: a certificate without its key would be of no use to the next start.
+    // Write the key first: a certificate without its key would be useless at the next start.
     try write(texts.key, key)
     try write(texts.certificate, certificate)
     return (certificate, key)
   }
 
   private static func make(
-    hosts: [String], seconds: Int, isClientToo: Bool
+    hosts: [String], seconds: Int, allowsClientAuth: Bool
   ) -> (certificate: [UInt8], key: [UInt8])? {
     guard let certificate = BIO_new(BIO_s_mem()), let key = BIO_new(BIO_s_secmem()) else { return nil }
     defer {
@@ -37,7 +37,7 @@ package enum SelfSigned {
     let names = hosts.map { strdup($0) }
     defer { for name in names { free(name) } }
     let isMade = names.map { $0.map { UnsafePointer($0) } }.withUnsafeBufferPointer {
-      nt_tls_make_certificate($0.baseAddress, Int32($0.count), seconds, isClientToo ? 1 : 0, certificate, key)
+      nt_tls_make_certificate($0.baseAddress, Int32($0.count), seconds, allowsClientAuth ? 1 : 0, certificate, key)
     }
     return isMade == 1 ? (text(certificate), text(key)) : nil
   }
@@ -48,7 +48,7 @@ package enum SelfSigned {
     return Array(UnsafeRawBufferPointer(start: start, count: max(0, count)))
   }
 
-  /// With those above it, for the server's user alone.
+  /// Creates the directory and its parents, accessible only to the server's user.
   private static func makeFolder(_ path: String, _ file: TLSFile) throws(TLSFileError) {
     var made = path.hasPrefix("/") ? "" : "."
     for part in path.split(separator: "/") {
@@ -57,7 +57,7 @@ package enum SelfSigned {
     }
   }
 
-  /// Whole or not at all.
+  /// Replaces the file atomically.
   private static func write(_ text: [UInt8], _ file: TLSFile) throws(TLSFileError) {
     let draft = file.path + ".new"
     unlink(draft)

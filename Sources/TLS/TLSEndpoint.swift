@@ -1,14 +1,13 @@
-// The current policy of an endpoint, and how a change of its files makes the next one: nobody has to restart a server for a new
-// certificate.
+// An endpoint's current TLS policy. It is reloaded when its files change, so a new certificate needs no restart.
 import NeedletailThreads
 import Synchronization
 
 /// Sendable: the state is guarded, and the generation atomic.
 package final class TLSEndpoint: Sendable {
-  /// What the log calls it: client or peer.
+  /// The name in the log: client or peer.
   package let name: String
   package let options: TLSOptions
-  /// Grows with each policy.
+  /// Incremented each time a policy is loaded.
   package let generation = Atomic<Int>(0)
   package let failures = Atomic<Int>(0)
   private let state = Guarded(State())
@@ -16,9 +15,9 @@ package final class TLSEndpoint: Sendable {
   private struct State {
     var policy: TLSPolicy?
     var madeAt_ns: UInt64 = 0
-    /// The files that the policy was made from, and those of the last look.
+    /// The state of the files when the policy was loaded, and at the last poll.
     var marks: [[Int]] = []
-    var lastMarks: [[Int]] = []
+    var lastFingerprints: [[Int]] = []
   }
 
   package init(_ name: String, _ options: TLSOptions) {
@@ -26,13 +25,13 @@ package final class TLSEndpoint: Sendable {
     self.options = options
   }
 
-  /// Reads the files; until this has succeeded nobody can connect.
+  /// Loads the policy from its files. No handshake can succeed before the first successful load.
   package func load() throws(TLSFileError) {
-    // Before they are read: what changes meanwhile is seen as a change.
+    // Stat the files before reading them, so that a concurrent change is detected later.
     let marks = options.files.map { $0.mark() }
     let policy = try TLSPolicy(options)
     state.withLock { state in
-      state = State(policy: policy, madeAt_ns: monotonicNanoseconds(), marks: marks, lastMarks: marks)
+      state = State(policy: policy, madeAt_ns: monotonicNanoseconds(), marks: marks, lastFingerprints: marks)
     }
     generation.wrappingAdd(1, ordering: .releasing)
   }
@@ -41,18 +40,18 @@ package final class TLSEndpoint: Sendable {
 
   package enum Change: Sendable {
     case reloaded
-    /// The policy before stays.
+    /// The previous policy stays in effect.
     case failed(TLSFileError)
   }
 
-  /// Once a second or so: takes over files that have changed, once they have been still from one look to the next, so that a
-  /// certificate and its key are seen as a pair.
+  /// Polls the files; call it about once a second. Changed files are reloaded once they are stable between two polls,
+  /// so that a certificate and its key are loaded as a pair.
   package func look() -> Change? {
     let marks = options.files.map { $0.mark() }
     let now_ns = monotonicNanoseconds()
     let (isDue, hasChanged) = state.withLock { state in
-      let isStill = marks == state.lastMarks
-      state.lastMarks = marks
+      let isStill = marks == state.lastFingerprints
+      state.lastFingerprints = marks
       let hasChanged = marks != state.marks
       let isOld = state.policy != nil && now_ns > state.madeAt_ns + TLSEndpoint.lifetime_ns
       return (isStill && (hasChanged || isOld), hasChanged)
@@ -63,7 +62,7 @@ package final class TLSEndpoint: Sendable {
       return hasChanged ? .reloaded : nil
     } catch {
       failures.wrappingAdd(1, ordering: .relaxed)
-      // Tried again when the files change again.
+      // Do not retry until the files change again or `lifetime_ns` has passed.
       state.withLock { state in
         state.marks = marks
         state.madeAt_ns = now_ns
@@ -72,6 +71,6 @@ package final class TLSEndpoint: Sendable {
     }
   }
 
-  /// With a policy go the keys of its tickets.
+  /// A policy is reloaded at this age even if its files are unchanged, which rotates the session ticket keys.
   private static let lifetime_ns: UInt64 = 12 * 3_600 * 1_000_000_000
 }

@@ -1,4 +1,5 @@
-// Why a handshake failed or a connection broke, in the words of Go's library: people and scripts look for them in etcd's log.
+// TLS handshake and connection errors. They use the texts of Go's library, which operators and scripts know from etcd's
+// log.
 import CTLS
 
 package struct TLSFailure: Error, Equatable, Sendable, CustomStringConvertible {
@@ -6,9 +7,9 @@ package struct TLSFailure: Error, Equatable, Sendable, CustomStringConvertible {
 
   package init(_ description: String) { self.description = description }
 
-  /// What OpenSSL says of this thread's last call, which it then forgets. Must be asked after every failure: what is left
-  /// would be taken for the next call's.
-  static func ofLastCall(_ ssl: OpaquePointer) -> TLSFailure {
+  /// Builds the failure from this thread's OpenSSL error queue, and clears the queue. Call it after every failure, or
+  /// leftover errors would be attributed to the next call.
+  static func fromErrorQueue(_ ssl: OpaquePointer) -> TLSFailure {
     var text: String?
     var verdict: String?
     while true {
@@ -67,9 +68,9 @@ package struct TLSFailure: Error, Equatable, Sendable, CustomStringConvertible {
     SSL_R_HTTP_REQUEST: "tls: first record does not look like a TLS handshake",
   ]
 
-  /// Why the other side's certificate was not taken.
+  /// Why the peer's certificate was rejected.
   private static func verdict(_ ssl: OpaquePointer) -> String {
-    if let refusal = TLSStream.of(ssl)?.refusal { return refusal }
+    if let rejection = TLSStream.of(ssl)?.rejection { return rejection }
     let code = Int32(clamping: SSL_get_verify_result(ssl))
     let text =
       switch code {

@@ -1,9 +1,9 @@
-// A file that an endpoint is set up from, and what is wrong with it.
+// A certificate, key, CA or CRL file of an endpoint, and the errors in loading it.
 import CTLS
 import Glibc
 
 package struct TLSFile: Equatable, Sendable {
-  /// What names the file, such as --cert-file.
+  /// The flag that names the file, such as --cert-file.
   package let flag: String
   package let path: String
 
@@ -14,7 +14,7 @@ package struct TLSFile: Equatable, Sendable {
 
   func error(_ reason: String) -> TLSFileError { TLSFileError(file: self, reason: reason) }
 
-  /// All of it.
+  /// Reads the whole file.
   func read() throws(TLSFileError) -> [UInt8] {
     let descriptor = open(path, O_RDONLY | O_CLOEXEC)
     guard descriptor >= 0 else { throw error(String(cString: strerror(errno))) }
@@ -33,7 +33,7 @@ package struct TLSFile: Equatable, Sendable {
 
   private static let bytesMax = 16 << 20
 
-  /// Changes whenever the file does, or another takes its place; 0 where there is none.
+  /// A fingerprint that changes when the file is modified or replaced. Empty if `stat` fails.
   func mark() -> [Int] {
     var status = stat()
     guard stat(path, &status) == 0 else { return [] }
@@ -52,7 +52,7 @@ package struct TLSFileError: Error, Equatable, Sendable, CustomStringConvertible
 }
 
 extension TLSFile {
-  /// The objects of one kind that the text holds, each to be freed by the caller.
+  /// Parses all objects of one kind from the text. The caller must free each.
   static func objects(
     in text: [UInt8], _ next: (OpaquePointer) -> OpaquePointer?
   ) -> (found: [OpaquePointer], isDamaged: Bool) {

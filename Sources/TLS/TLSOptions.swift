@@ -1,4 +1,4 @@
-// What one endpoint is set up from: files, and rules for who is on the other side.
+// The configuration of a TLS endpoint: its files, and the rules for verifying peers.
 import CTLS
 
 package enum TLSVersion: Int32, Sendable, Comparable {
@@ -12,29 +12,29 @@ package struct TLSOptions: Sendable {
   package enum Side: Sendable {
     /// Accepts connections.
     case server
-    /// Makes them.
+    /// Initiates connections.
     case client
   }
 
   package var side: Side
   package var certificate: TLSFile?
   package var key: TLSFile?
-  /// Who signs the other side's certificates. Without it a client trusts whom the system trusts.
+  /// The CAs that sign peer certificates. Without it, a client uses the system's CAs.
   package var trusted: TLSFile?
-  /// Certificates that are revoked.
+  /// The certificate revocation list.
   package var revoked: TLSFile?
-  /// The other side must have a certificate that can be verified.
+  /// The peer must present a certificate that passes verification.
   package var verifies: Bool
-  /// The common names that it may have; none: all.
+  /// The allowed common names of the peer. Empty allows all.
   package var commonNames: [String] = []
-  /// The hosts that it may be for, one of them; none: all.
+  /// The peer's certificate must be valid for one of these hosts. Empty allows all.
   package var hosts: [String] = []
-  /// Of TLS 1.2, the preferred first; none: the standard ones.
+  /// The TLS 1.2 suites in order of preference. Empty selects the defaults.
   package var cipherSuites: [CipherSuite] = []
   package var minVersion = TLSVersion.v1_2
   package var maxVersion: TLSVersion?
 
-  /// A server asks for certificates only where it is told to, a client always does.
+  /// By default, a client verifies its peer and a server does not.
   package init(_ side: Side) {
     self.side = side
     verifies = side == .client

@@ -1,18 +1,18 @@
-// All that an endpoint checks, made of its files in one piece: every listener, every connection that is made, and every
-// session that is taken up again goes by the one that is current. It never changes; a change of the files makes another.
+// An endpoint's credentials and verification rules, loaded from its files as a unit. Every accepted, dialed or resumed
+// connection uses the current policy. A policy is immutable; a change of the files creates a new one.
 import CTLS
 import Glibc
 
-/// Sendable: OpenSSL's context is made for many threads, and nothing changes once `init` has returned.
+/// Sendable: OpenSSL's context is thread-safe, and nothing changes once `init` has returned.
 package final class TLSPolicy: @unchecked Sendable {
   let context: OpaquePointer
   package let options: TLSOptions
-  /// Serial numbers.
+  /// The serial numbers of revoked certificates.
   private(set) var revoked: Set<[UInt8]> = []
-  /// When the endpoint's own certificate ends, in seconds since 1970; nil without one.
-  package private(set) var certificateEnd: Int?
+  /// When the endpoint's own certificate expires, in Unix seconds. Nil without a certificate.
+  package private(set) var certificateExpiry: Int?
 
-  /// Reads the files. The first fault ends it, by its file's name.
+  /// Loads the files. Throws at the first error, which names its file.
   package init(_ options: TLSOptions) throws(TLSFileError) {
     guard let made = nt_tls_context(options.side == .server ? 1 : 0) else { fatalError("out of memory for TLS") }
     context = made
@@ -25,18 +25,18 @@ package final class TLSPolicy: @unchecked Sendable {
     if let file = options.revoked { revoked = try TLSPolicy.revoked(file) }
     if options.side == .client, options.trusted == nil { SSL_CTX_set_default_verify_paths(context) }
     verifyPeers()
-    nameSessions()
-    if options.side == .server { SSL_CTX_set_alpn_select_cb(context, TLSStream.choosesProtocol, nil) }
+    setSessionIDContext()
+    if options.side == .server { SSL_CTX_set_alpn_select_cb(context, TLSStream.alpnCallback, nil) }
   }
 
   deinit { SSL_CTX_free(context) }
 
   private func setVersions() {
-    let old = options.cipherSuites.filter { !$0.isOfTLS13 }
-    // A list of nothing but TLS 1.3's leaves nothing for 1.2.
+    let old = options.cipherSuites.filter { !$0.isTLS13 }
+    // A list with only TLS 1.3 suites disables TLS 1.2.
     let min = old.isEmpty && !options.cipherSuites.isEmpty ? .v1_3 : options.minVersion
     _ = nt_tls_set_versions(context, min.rawValue, options.maxVersion?.rawValue ?? 0)
-    let suites = (old.isEmpty ? Array(CipherSuite.standard) : old).map(\.nameOfOpenSSL)
+    let suites = (old.isEmpty ? Array(CipherSuite.standard) : old).map(\.openSSLName)
     SSL_CTX_set_cipher_list(context, suites.joined(separator: ":"))
     SSL_CTX_set_ciphersuites(context, "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256")
   }
@@ -57,7 +57,7 @@ package final class TLSPolicy: @unchecked Sendable {
     return found
   }
 
-  /// The endpoint's own, first in the file, and those between it and its issuer.
+  /// Loads the endpoint's certificate, which is first in the file, and the intermediates that follow it.
   private func loadCertificate(_ file: TLSFile) throws(TLSFileError) {
     let chain = try TLSPolicy.certificates(file)
     defer { for certificate in chain { X509_free(certificate) } }
@@ -65,7 +65,7 @@ package final class TLSPolicy: @unchecked Sendable {
     for issuer in chain.dropFirst() where nt_tls_add_issuer(context, issuer) == 0 {
       throw file.error(TLSPolicy.reason)
     }
-    certificateEnd = time(nil) + Int(nt_tls_seconds_until(X509_get0_notAfter(chain[0])))
+    certificateExpiry = time(nil) + Int(nt_tls_seconds_until(X509_get0_notAfter(chain[0])))
   }
 
   private func loadKey(_ file: TLSFile) throws(TLSFileError) {
@@ -76,14 +76,15 @@ package final class TLSPolicy: @unchecked Sendable {
     guard let key = keys.first else {
       throw file.error("no private key found: expected PEM without a password")
     }
-    // OpenSSL keeps one certificate and key per algorithm, so it would accept a key of another algorithm unchecked.
+    // Check the key against the certificate here. OpenSSL keeps one certificate and key per algorithm, so it would
+    // accept a key of another algorithm unchecked.
     if let certificate = SSL_CTX_get0_certificate(context), X509_check_private_key(certificate, key) != 1 {
       throw file.error("tls: private key does not match public key")
     }
     guard SSL_CTX_use_PrivateKey(context, key) == 1 else { throw file.error(TLSPolicy.reason) }
   }
 
-  /// Each certificate of the file is trusted by itself, as Go trusts it: it need not be the last of its chain.
+  /// As in Go, every certificate in the file is a trust anchor, even if it is not a root.
   private func loadTrusted(_ file: TLSFile) throws(TLSFileError) {
     let all = try TLSPolicy.certificates(file)
     defer { for certificate in all { X509_free(certificate) } }
@@ -95,7 +96,7 @@ package final class TLSPolicy: @unchecked Sendable {
     X509_STORE_set_flags(store, UInt(X509_V_FLAG_PARTIAL_CHAIN))
   }
 
-  /// As etcd's: whoever issued the list, a number on it is revoked.
+  /// As in etcd, a serial number on the list is revoked regardless of the list's issuer.
   private static func revoked(_ file: TLSFile) throws(TLSFileError) -> Set<[UInt8]> {
     let text = try file.read()
     var (lists, isDamaged) = TLSFile.objects(in: text) { nt_tls_read_list($0) }
@@ -118,7 +119,7 @@ package final class TLSPolicy: @unchecked Sendable {
     return serials
   }
 
-  // MARK: - The other side
+  // MARK: - Peer verification
 
   private func verifyPeers() {
     guard options.verifies else { return SSL_CTX_set_verify(context, SSL_VERIFY_NONE, nil) }
@@ -128,23 +129,23 @@ package final class TLSPolicy: @unchecked Sendable {
       context,
       { chain, policy in
         guard let chain, let policy else { return 0 }
-        return Unmanaged<TLSPolicy>.fromOpaque(policy).takeUnretainedValue().judge(chain) ? 1 : 0
+        return Unmanaged<TLSPolicy>.fromOpaque(policy).takeUnretainedValue().validate(chain) ? 1 : 0
       }, Unmanaged.passUnretained(self).toOpaque())
   }
 
-  /// The chain, then the rules. OpenSSL tells the other side what the error set here stands for.
-  private func judge(_ chain: OpaquePointer) -> Bool {
+  /// Verifies the chain, and then applies the policy's rules. OpenSSL sends the peer the alert for the error set here.
+  private func validate(_ chain: OpaquePointer) -> Bool {
     let stream = nt_tls_judged(chain).flatMap(TLSStream.of)
     guard let certificate = X509_STORE_CTX_get0_cert(chain) else { return false }
     guard nt_tls_verify_chain(chain, options.side == .server ? 1 : 0) == 1 else { return false }
     if let name = stream?.serverName, !PeerCertificate.isFor(name, certificate) {
-      stream?.refusal =
+      stream?.rejection =
         "tls: failed to verify certificate: x509: certificate is valid for \(PeerCertificate.names(certificate)), not \(name)"
       X509_STORE_CTX_set_error(chain, X509_V_ERR_HOSTNAME_MISMATCH)
       return false
     }
     guard isAllowed(certificate) else {
-      stream?.refusal = "client certificate authentication failed"
+      stream?.rejection = "client certificate authentication failed"
       X509_STORE_CTX_set_error(chain, X509_V_ERR_CERT_REJECTED)
       return false
     }
@@ -152,7 +153,7 @@ package final class TLSPolicy: @unchecked Sendable {
     stream?.serials = serials
     guard let ssl = nt_tls_judged(chain), TicketSerials.keep(serials, in: ssl) else { return false }
     guard let serial = firstRevoked(serials) else { return true }
-    stream?.refusal = TLSPolicy.text(revoked: serial)
+    stream?.rejection = TLSPolicy.text(revoked: serial)
     X509_STORE_CTX_set_error(chain, X509_V_ERR_CERT_REVOKED)
     return false
   }
@@ -172,8 +173,9 @@ package final class TLSPolicy: @unchecked Sendable {
     "transport: certificate serial \(PeerCertificate.hex(serial)) revoked"
   }
 
-  /// A ticket is good for the policy that gave it: what was checked then is what would be checked now.
-  private func nameSessions() {
+  /// Sets a random session ID context. A ticket is thus valid only under the policy that issued it, so resumption
+  /// cannot bypass a changed rule.
+  private func setSessionIDContext() {
     var name = [UInt8](repeating: 0, count: 16)
     RAND_bytes(&name, Int32(name.count))
     SSL_CTX_set_session_id_context(context, name, UInt32(name.count))

@@ -1,27 +1,27 @@
-// One connection's TLS: bytes in, bytes out, whoever moves them. One thread at a time.
+// The TLS state of one connection, over memory buffers. The caller does the I/O. Only one thread may use it at a time.
 import CTLS
 import NeedletailBytes
 
-/// Sendable: it is handed from thread to thread as a whole.
+/// Sendable: ownership passes from thread to thread, and is never shared.
 package final class TLSStream: @unchecked Sendable {
   package let policy: TLSPolicy
   private let ssl: OpaquePointer
   private let io: UnsafeMutablePointer<nt_tls_io>
-  /// What may be spoken over it, the preferred first; ALPN's names.
+  /// The supported ALPN protocols, in order of preference.
   private let protocols: [String]
-  /// The one that both sides chose; nil where the client did not ask.
+  /// The negotiated protocol; nil if none was negotiated.
   package private(set) var chosenProtocol: String?
-  /// Whom a client means to reach.
+  /// For a client: the host that it connects to.
   let serverName: String?
-  /// Why the other side's certificate was refused, where OpenSSL has no word for it.
-  var refusal: String?
-  /// The common name of the other side's certificate, once hands are shaken; nil where it has none.
+  /// Why the peer's certificate was rejected, if the reason is one of the policy's rules.
+  var rejection: String?
+  /// The common name of the peer's certificate, if any. Read it only after the handshake.
   package private(set) lazy var peerName: [UInt8]? = SSL_get0_peer_certificate(ssl)
     .flatMap { PeerCertificate.commonName($0) }.map { Array($0.utf8) }
-  /// Of the certificates that the other side sent.
+  /// The serial numbers of the certificates that the peer sent.
   var serials: [[UInt8]] = []
 
-  /// Nil where memory is refused. `serverName`: a client's, which the server's certificate must be for.
+  /// Nil if allocation fails. A client passes `serverName`, for which the server's certificate must be valid.
   package init?(_ policy: TLSPolicy, protocols: [String], serverName: String? = nil) {
     guard let made = SSL_new(policy.context) else { return nil }
     self.policy = policy
@@ -65,26 +65,26 @@ package final class TLSStream: @unchecked Sendable {
     case failed(TLSFailure)
   }
 
-  /// Goes on with what has come. Appends what is to be sent, and tells how many bytes were taken: all but those that come
-  /// behind the handshake. A client begins with none.
-  package func shakeHands(_ bytes: UnsafeRawBufferPointer, answer: inout OutBuffer) -> (taken: Int, Handshake) {
+  /// Continues the handshake with received bytes, and appends the bytes to send. Returns the number of bytes consumed,
+  /// which excludes any that follow the handshake. A client makes its first call with no bytes.
+  package func performHandshake(_ bytes: UnsafeRawBufferPointer, response: inout OutBuffer) -> (taken: Int, Handshake) {
     give(bytes)
     let result = SSL_do_handshake(ssl)
     let taken = bytes.count - io.pointee.in_count
-    takeBack(&answer)
+    takeBack(&response)
     if result == 1 { return (taken, finishHandshake()) }
     if SSL_get_error(ssl, result) == SSL_ERROR_WANT_READ { return (taken, .unfinished) }
-    return (taken, .failed(.ofLastCall(ssl)))
+    return (taken, .failed(.fromErrorQueue(ssl)))
   }
 
   package var isResumed: Bool { SSL_session_reused(ssl) == 1 }
 
-  /// Whom the other side's certificate is for; nil where it has sent none.
+  /// The hosts for which the peer's certificate is valid. Nil if the peer sent no certificate.
   package var peerHosts: [CertificateHost]? { SSL_get0_peer_certificate(ssl).map(PeerCertificate.hosts) }
 
   private func finishHandshake() -> Handshake {
     if policy.options.side == .client { noteProtocol() }
-    // A ticket may outlive the certificate that it was given for.
+    // On resumption, check the certificate's expiry again, because a ticket may outlive its certificate.
     guard isResumed, let certificate = SSL_get0_peer_certificate(ssl) else { return .open }
     serials = TicketSerials.of(ssl)
     guard nt_tls_seconds_until(X509_get0_notAfter(certificate)) > 0 else {
@@ -102,7 +102,7 @@ package final class TLSStream: @unchecked Sendable {
     chosenProtocol = String(decoding: UnsafeBufferPointer(start: name, count: Int(count)), as: UTF8.self)
   }
 
-  /// The first of the server's protocols that the client has. `offered` is one name after another, each behind its length.
+  /// The first of the server's protocols that the client offers. `offered` is a sequence of length-prefixed names.
   private func choose(_ offered: UnsafeBufferPointer<UInt8>) -> UnsafeBufferPointer<UInt8>? {
     for wanted in protocols {
       var at = 0
@@ -120,7 +120,7 @@ package final class TLSStream: @unchecked Sendable {
     return nil
   }
 
-  static let choosesProtocol: SSL_CTX_alpn_select_cb_func = { ssl, name, count, offered, offeredCount, _ in
+  static let alpnCallback: SSL_CTX_alpn_select_cb_func = { ssl, name, count, offered, offeredCount, _ in
     guard let ssl, let stream = TLSStream.of(ssl), let name, let count, let offered,
       let chosen = stream.choose(UnsafeBufferPointer(start: offered, count: Int(offeredCount)))
     else { return SSL_TLSEXT_ERR_ALERT_FATAL }
@@ -129,40 +129,41 @@ package final class TLSStream: @unchecked Sendable {
     return SSL_TLSEXT_ERR_OK
   }
 
-  // MARK: - Bytes
+  // MARK: - Application data
 
   package struct Reading: Sendable {
-    /// Bytes that were deciphered.
+    /// The number of plaintext bytes.
     package var count = 0
-    /// The other side sends nothing more.
+    /// The peer has sent close_notify.
     package var isEnd = false
     package var failure: TLSFailure?
   }
 
-  /// How much larger than what comes the room must be: a record that has come in part may become whole.
+  /// The output space that `read` needs beyond the input's size, because the input may complete a buffered partial
+  /// record.
   package static let recordBytes = 20 << 10
 
-  /// Deciphers all that has come; the room must have `recordBytes` more than that. What it does not tell yet is kept here.
-  /// Appends what is to be sent, if there is something.
+  /// Decrypts all of `bytes` into `room`, which must be `recordBytes` larger. An incomplete record is buffered for the
+  /// next call. Appends any bytes that TLS must send in reply.
   package func read(
-    _ bytes: UnsafeRawBufferPointer, into room: UnsafeMutableRawBufferPointer, answer: inout OutBuffer
+    _ bytes: UnsafeRawBufferPointer, into room: UnsafeMutableRawBufferPointer, response: inout OutBuffer
   ) -> Reading {
     give(bytes)
-    defer { takeBack(&answer) }
+    defer { takeBack(&response) }
     var reading = Reading()
     while let start = room.baseAddress, reading.count < room.count {
       var count = 0
       let result = SSL_read_ex(ssl, start + reading.count, room.count - reading.count, &count)
       if result == 1 {
         reading.count += count
-        // Another read would only allocate OpenSSL's buffer and find nothing.
+        // Stop once all input is consumed. Another read would only allocate OpenSSL's buffer and find nothing.
         if io.pointee.in_count == 0, SSL_has_pending(ssl) == 0 { return reading }
         continue
       }
       switch SSL_get_error(ssl, result) {
       case SSL_ERROR_WANT_READ: break
       case SSL_ERROR_ZERO_RETURN: reading.isEnd = true
-      default: reading.failure = .ofLastCall(ssl)
+      default: reading.failure = .fromErrorQueue(ssl)
       }
       return reading
     }
@@ -170,7 +171,7 @@ package final class TLSStream: @unchecked Sendable {
     return reading
   }
 
-  /// Enciphers the bytes and appends them. False where the connection is broken.
+  /// Encrypts the bytes and appends them to `wire`. False if the connection has failed.
   package func write(_ bytes: UnsafeRawBufferPointer, into wire: inout OutBuffer) -> Bool {
     var at = 0
     while at < bytes.count {
@@ -183,7 +184,7 @@ package final class TLSStream: @unchecked Sendable {
       let result = SSL_write_ex(ssl, part.baseAddress, part.count, &count)
       wire.advance(io.pointee.lent_count)
       io.pointee.lent = nil
-      // `most` assumes full-size records. A peer that negotiated shorter ones causes more overhead.
+      // Appends the ciphertext that did not fit in `most`, as happens if the peer negotiated shorter records.
       takeBack(&wire)
       guard result == 1, count == part.count else {
         ERR_clear_error()
@@ -195,10 +196,10 @@ package final class TLSStream: @unchecked Sendable {
   }
 
   private static let atOnce = 256 << 10
-  /// Head, nonce, padding and checksum of a record, with whatever cipher.
+  /// An upper bound on a record's header, nonce, padding and MAC, for any cipher.
   private static let recordOverhead = 256
 
-  /// Says that nothing more will come.
+  /// Appends the close_notify alert.
   package func close(into wire: inout OutBuffer) {
     if SSL_shutdown(ssl) < 0 { ERR_clear_error() }
     takeBack(&wire)
@@ -209,19 +210,19 @@ package final class TLSStream: @unchecked Sendable {
     io.pointee.in_count = bytes.count
   }
 
-  /// The caller's memory is no longer looked at, and gets what OpenSSL wrote.
-  private func takeBack(_ answer: inout OutBuffer) {
+  /// Drops the reference to the caller's input, and appends the output that OpenSSL produced.
+  private func takeBack(_ response: inout OutBuffer) {
     io.pointee.in = nil
     io.pointee.in_count = 0
     guard io.pointee.own_count > 0, let own = io.pointee.own else { return }
-    answer.append(own, io.pointee.own_count)
+    response.append(own, io.pointee.own_count)
     free(own)
     io.pointee.own = nil
     io.pointee.own_count = 0
     io.pointee.own_capacity = 0
   }
 
-  /// Why the connection may not go on under the policy that is current now: a certificate of the other side was revoked.
+  /// The error if `current` has revoked one of the peer's certificates, so that the connection must close.
   package func revocation(by current: TLSPolicy) -> TLSFailure? {
     current.firstRevoked(serials).map { TLSFailure(TLSPolicy.text(revoked: $0)) }
   }

@@ -1,9 +1,9 @@
-// A resumed session has the client's own certificate, but none of those above it. Their serial numbers travel in the ticket, so
-// that a revoked intermediate ends resumed connections, too.
+// Stores the serial numbers of a peer's chain in the session ticket. A resumed session has only the client's leaf
+// certificate, and revoking an intermediate must close resumed connections too.
 import CTLS
 
 enum TicketSerials {
-  /// Each behind two bytes of length. False where memory is refused.
+  /// Stores each serial number with a two-byte length prefix. False if allocation fails.
   static func keep(_ serials: [[UInt8]], in ssl: OpaquePointer) -> Bool {
     guard let session = SSL_get_session(ssl) else { return false }
     var bytes: [UInt8] = []

@@ -1,2 +1,3 @@
-// Reactors, their connections, and how bytes become frames, HTTP heads and HTTP/2 streams. What a request asks for is
-// answered elsewhere: no store, no service, no thread but the reactor's.
+// Reactors, their connections, and the parsing of bytes into frames, HTTP headers and HTTP/2 streams. Requests are
+// served elsewhere: this module uses no store and no service. Apart from TLS handshakes, it works on the reactor's
+// thread.

@@ -1,3 +1,2 @@
-// Messages, frames and the bytes that they are written to lie in modules of their own, which the client shares. Whoever serves them
-// gets them with this one.
+// Re-exports the modules for messages, frames and byte buffers, which are separate because the client uses them too.
 @_exported import NeedletailMessages

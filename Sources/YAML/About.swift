@@ -1,2 +1,2 @@
-// YAML documents as plain values: the server's configuration file, and what a benchmark compares. Nothing here knows
-// what the values mean.
+// YAML documents as plain values, for the server's configuration file and the benchmark's matrix files. This module
+// does not interpret the values.

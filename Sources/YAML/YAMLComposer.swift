@@ -44,7 +44,8 @@ struct YAMLComposer {
     }
   }
 
-  /// Call after `firstDocument`: the line where another document starts, valid or not. A final `---` is none.
+  /// Call after `firstDocument`. Returns the line where another document starts, valid or not. A trailing `---` does
+  /// not count.
   mutating func lineOfNextDocument() -> Int? {
     var start: Int?
     while let event = try? events.next() {

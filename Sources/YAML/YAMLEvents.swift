@@ -19,7 +19,7 @@ struct YAMLEvent {
 
 /// libyaml's parser, one event at a time. The bytes given to `read` must outlive it.
 struct YAMLEvents {
-  /// At a place of its own: the parser points into itself.
+  /// Heap-allocated, because the parser holds pointers to itself.
   private let parser = UnsafeMutablePointer<yaml_parser_t>.allocate(capacity: 1)
   private var input = UnsafeBufferPointer<UInt8>(start: nil, count: 0)
 

@@ -1,8 +1,8 @@
 // A YAML document as a tree of plain values. Aliases and merge keys are already resolved in the tree.
 
-/// What is wrong with a document, and in which line.
+/// An error in a document, with its line.
 public struct YAMLError: Error, CustomStringConvertible {
-  /// For the user.
+  /// The message for the user.
   public let description: String
 }
 
@@ -12,18 +12,18 @@ extension YAMLError {
 
 /// A document, or a part of one.
 public enum YAMLNode: Equatable, Sendable {
-  /// Nil where it is YAML's null.
+  /// The text, or nil for YAML's null.
   case scalar(String?)
   case sequence([YAMLNode])
   case mapping([Pair])
 
-  /// A name in a mapping, and what it stands for.
+  /// One entry of a mapping.
   public struct Pair: Equatable, Sendable {
-    /// As it is written.
+    /// The key, as written.
     public let name: String
-    /// Its value.
+    /// The value.
     public let node: YAMLNode
-    /// Where the name stands, from 1. A pair that an alias repeats keeps the line of its definition.
+    /// The key's line, counted from 1. A pair that an alias repeats keeps the line of its definition.
     public let line: Int
   }
 

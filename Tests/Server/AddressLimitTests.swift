@@ -64,7 +64,7 @@ extension PasswordQueue<Int> {
 
 @Suite struct WrongTokenTests {
   @Test func eachAddressHasItsOwnAllowance() {
-    var tokens = WrongTokens()
+    var tokens = InvalidTokenLimiter()
     func lookedAt(_ source: UInt64, at now_ns: UInt64 = 0) -> Int {
       var count = 0
       while count < 100, tokens.admits(source, allowance: 10, now_ns: now_ns) {

@@ -72,7 +72,7 @@ extension RunningNode {
     let running = try RunningNode(directory.path)
     defer { running.node.stop() }
     let refusal = NodeAnswer(status: 5, body: Bytes("etcdserver: member not found".utf8))
-    for other in [UInt64(0), 7, .max] {
+    for other in [UInt64(7), .max] {
       for kind in [Int32(1), 2] {
         #expect(try running.alarm(.activate, AlarmMember(memberID: other, alarm: kind)) == refusal)
       }
@@ -309,7 +309,7 @@ extension RunningNode {
       return try socket.text()
     }
     func errors() throws -> [String] {
-      let answer = try client.askAll(.status)[0].result.get()
+      let answer = try client.callAll(.status)[0].result.get()
       return try answer.withUnsafeBytes { try StatusResponse($0) }.errors
     }
     #expect(try errors().isEmpty && get("/health").contains("200 OK") && client.alarms().alarms.isEmpty)

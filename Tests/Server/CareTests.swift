@@ -42,9 +42,9 @@ import Testing
       while scrub.passes.load(ordering: .relaxed) < target, Date() < deadline { usleep(10_000) }
     }
     passes(2)
-    #expect(scrub.damagedPages.load(ordering: .relaxed) == 0 && scrub.illness == nil)
+    #expect(scrub.damagedPages.load(ordering: .relaxed) == 0 && scrub.healthProblem == nil)
     #expect(scrub.pages.load(ordering: .relaxed) > 50 && scrub.bytes.load(ordering: .relaxed) > 200_000)
-    #expect(throws: Never.self) { try client.askAll(.health)[0].result.get() }
+    #expect(throws: Never.self) { try client.callAll(.health)[0].result.get() }
 
     // Some page of the file that holds the keys.
     let path = server.path + "/member/db"
@@ -64,11 +64,11 @@ import Testing
     passes(2)
     #expect(scrub.damagedPages.load(ordering: .relaxed) > 0)
     #expect(scrub.damagedPages.load(ordering: .relaxed) <= UInt64(damaged.count))
-    let illness = scrub.illness ?? ""
-    #expect(illness.hasPrefix("CORRUPT: "))
-    #expect(damaged.contains { illness.contains("page \($0) of tree") }, "\(illness)")
+    let healthProblem = scrub.healthProblem ?? ""
+    #expect(healthProblem.hasPrefix("CORRUPT: "))
+    #expect(damaged.contains { healthProblem.contains("page \($0) of tree") }, "\(healthProblem)")
     client.timeout = .seconds(3)
-    guard case .failure(let error) = client.askAll(.health)[0].result else {
+    guard case .failure(let error) = client.callAll(.health)[0].result else {
       Issue.record("a damaged server calls itself healthy")
       return
     }
@@ -84,7 +84,7 @@ import Testing
     let database = try Database.open(directory.path + "/db")
     defer { database.close() }
     let lines = LogLines()
-    let watch = ReaderWatch(logger: Logger(label: "test") { _ in lines }, warningAge_ms: 5_000)
+    let watch = ReaderMonitor(logger: Logger(label: "test") { _ in lines }, warningAge_ms: 5_000)
     func put() throws { try database.write { $0.setWord(0, $0.word(0) + 1) } }
     try put()
     let reader = try database.makeReader()
@@ -110,11 +110,33 @@ import Testing
     #expect(lines.count == 3)
     reader.free()
   }
+
+  /// Both readers have slot 0, each in its own table.
+  @Test func oldReadersInOtherProcesses() throws {
+    let directory = try TemporaryDirectory()
+    var options = DatabaseOptions()
+    options.shared = true
+    let database = try Database.open(directory.file("db"), options)
+    options.readOnly = true
+    let joined = try Database.open(directory.file("db"), options)
+    defer { for opened in [joined, database] { opened.close() } }
+    let readers = [try joined.makeReader(), try database.makeReader()]
+    defer { for reader in readers { reader.free() } }
+    for reader in readers {
+      _ = reader.pin()
+      try database.write { $0.setWord(0, $0.word(0) + 1) }
+    }
+    let lines = LogLines()
+    let watch = ReaderMonitor(logger: Logger(label: "test") { _ in lines }, warningAge_ms: 5_000)
+    for second in 1...6 { watch.sample(database, now_ns: UInt64(second) * 1_000_000_000) }
+    #expect(lines.count == 1 && lines.lastFields?["pid"] == "\(getpid())")
+  }
 }
 
 /// Counts what is logged. Sendable: used by one thread.
 private final class LogLines: LogHandler, @unchecked Sendable {
   var count = 0
+  var lastFields: Logger.Metadata?
   var metadata: Logger.Metadata = [:]
   var logLevel = Logger.Level.info
 
@@ -123,5 +145,5 @@ private final class LogLines: LogHandler, @unchecked Sendable {
     set { metadata[key] = newValue }
   }
 
-  func log(event: LogEvent) { count += 1 }
+  func log(event: LogEvent) { (count, lastFields) = (count + 1, event.metadata) }
 }

@@ -16,12 +16,12 @@ private final class Replay {
   private let directory: TemporaryDirectory
   private var index: UInt64 = 0
 
-  init(pageSize: Int = 4096, answerLimit: Int = 1 << 30) throws {
+  init(pageSize: Int = 4096, responseLimit: Int = 1 << 30) throws {
     directory = try TemporaryDirectory()
     var options = DatabaseOptions()
     options.pageSize = pageSize
     database = try Database.open(directory.path + "/db", options)
-    store = try Store.open(database, identity: StoreIdentity(clusterID: 1, memberID: 2), answerLimit: answerLimit)
+    store = try Store.open(database, identity: StoreIdentity(clusterID: 1, memberID: 2), responseLimit: responseLimit)
     applier = Applier(store)
   }
 
@@ -71,7 +71,7 @@ private final class Replay {
   /// refused.
   @Test func entriesAreAppliedByTheRulesThatTheyWereWrittenUnder() throws {
     for (rules, revision, keys) in [(UInt8(1), UInt64(12), UInt64(0)), (2, 11, 10)] {
-      let replay = try Replay(answerLimit: 5_000)
+      let replay = try Replay(responseLimit: 5_000)
       for i in 0..<10 { try replay.apply(rules, .put, CommandTests.put([UInt8(i)], Bytes(repeating: 7, count: 1_000))) }
       let before = try replay.look()
       try replay.apply(rules, .deleteRange, CommandTests.deletion.encoded())
@@ -85,7 +85,7 @@ private final class Replay {
   @Test func aTransactionThatWouldLosePairsIsRefused() throws {
     let request = TxnRequest(then: [.put(PutRequest(key: [99], value: [1])), .deleteRange(CommandTests.deletion)])
     for (rules, keys) in [(UInt8(1), UInt64(0)), (2, 10)] {
-      let replay = try Replay(answerLimit: 5_000)
+      let replay = try Replay(responseLimit: 5_000)
       for i in 0..<10 { try replay.apply(rules, .put, CommandTests.put([UInt8(i)], Bytes(repeating: 7, count: 1_000))) }
       try replay.apply(rules, .txn, request.encoded())
       #expect(try replay.look().keys == keys)
@@ -121,11 +121,11 @@ private final class Replay {
       list.append(entry)
     }
     for (count, last) in [(3, UInt64(4)), (3, 7), (1, 8)] {
-      #expect(try replay.applier.commit(list, answersMax: 2_500) == count)
+      #expect(try replay.applier.commit(list, responseBytesMax: 2_500) == count)
       var rest = list.removeAll(after: count)
       #expect(try list.count == count && list.lastIndex == last && replay.appliedIndex == last)
       var answered = 0
-      replay.applier.forEachAnswer { if $0.status == 0, $0.body.count > 1_000 { answered += 1 } }
+      replay.applier.forEachResponse { if $0.status == 0, $0.body.count > 1_000 { answered += 1 } }
       #expect(answered == count)
       swap(&list, &rest)
       rest.freeAll()

@@ -102,21 +102,21 @@ extension RunningNode {
     var schedule = CompactionSchedule(options, now_ms: 0)
     #expect(schedule.interval_ms == 60_000)
     var compactions: [(minute: UInt64, revision: Int64)] = []
-    for minute in UInt64(1)...40 {
-      if let revision = schedule.next(now_ms: minute * 60_000, revision: Int64(minute) * 100) {
+    for minute in UInt64(0)...40 {
+      if let revision = schedule.next(now_ms: minute * 60_000, revision: Int64(minute) * 100 + 1) {
         compactions.append((minute, revision))
         schedule.proposed(revision)
       }
     }
     #expect(compactions.map(\.minute) == [10, 20, 30, 40])
-    #expect(compactions.map(\.revision) == [100, 1100, 2100, 3100])
+    #expect(compactions.map(\.revision) == [1, 1001, 2001, 3001])
 
     options.mode = .periodic(3 * 3_600_000)
     schedule = CompactionSchedule(options, now_ms: 0)
     #expect(schedule.interval_ms == 360_000)
     var hours: [UInt64] = []
-    for step in UInt64(1)...60 {
-      if schedule.next(now_ms: step * 360_000, revision: Int64(step)) != nil { hours.append(step / 10) }
+    for step in UInt64(0)...60 {
+      if schedule.next(now_ms: step * 360_000, revision: Int64(step) + 1) != nil { hours.append(step / 10) }
     }
     #expect(hours == [3, 4, 5, 6])
     // Nothing new, nothing to do.
@@ -125,5 +125,20 @@ extension RunningNode {
     #expect(schedule.next(now_ms: 1, revision: 5) == nil && schedule.next(now_ms: 2, revision: 9) == 4)
     schedule.proposed(4)
     #expect(schedule.next(now_ms: 3, revision: 9) == nil)
+  }
+
+  /// Includes periods that the sampling interval does not divide, and a thread that wakes late.
+  @Test(arguments: [1, 15, 6_000, 3_600_000, 3_900_000, 86_400_001] as [UInt64], [0, 7] as [UInt64])
+  func periodicScheduleKeepsTheWholePeriod(period_ms: UInt64, delay_ms: UInt64) throws {
+    var options = AutoCompactionOptions()
+    options.mode = .periodic(period_ms)
+    var schedule = CompactionSchedule(options, now_ms: 0)
+    let step_ms = try #require(schedule.interval_ms) + delay_ms
+    // The revision is the time at which it was current.
+    let ages_ms = stride(from: 1, to: 4 * (period_ms + step_ms), by: Int(step_ms)).compactMap { now_ms in
+      schedule.next(now_ms: now_ms, revision: Int64(now_ms)).map { now_ms - UInt64($0) }
+    }
+    #expect(ages_ms.count >= 3)
+    #expect(ages_ms.allSatisfy { (period_ms..<period_ms + step_ms).contains($0) })
   }
 }

@@ -38,7 +38,7 @@ import Testing
       _ = request.withUnsafeBytes { Glibc.send(socket.descriptor, $0.baseAddress, $0.count - 9, Int32(MSG_DONTWAIT)) }
       greedy.append(socket)
     }
-    #expect(eventually { server.group.memory.timesSpent > 0 })
+    #expect(eventually { server.group.memory.timesExhausted > 0 })
     usleep(100_000)
     // A receive more for each than it may have.
     #expect(server.group.memory.held <= Self.budget + 30 * (256 << 10), "\(server.group.memory.held)")
@@ -60,7 +60,7 @@ import Testing
     for sender in senders { sender.start() }
     // One of them at least is held up by the others; all come to their end as those before are done.
     for socket in sockets { #expect(try socket.frame().header.status == 0) }
-    #expect(server.group.memory.timesSpent > 0)
+    #expect(server.group.memory.timesExhausted > 0)
     #expect(eventually { server.group.memory.held == 0 })
   }
 
@@ -78,7 +78,7 @@ import Testing
       for stream in 1...8 { try socket.send(frame(.range, body, stream: UInt32(stream))) }
       return socket
     }
-    #expect(eventually { server.group.memory.timesSpent > 0 })
+    #expect(eventually { server.group.memory.timesExhausted > 0 })
     usleep(100_000)
     // Those in pieces hold two, each a pair of half a megabyte, in buffers that double.
     #expect(server.group.memory.held <= Self.budget + 40 * 2 * Self.mebibyte, "\(server.group.memory.held)")
@@ -160,7 +160,7 @@ import Testing
 
   /// Over gRPC as over the native protocol: who takes nothing gives up his place.
   @Test func slowReadersGiveUpTheirPlaces() throws {
-    let server = try RunningServer(.auto, reactors: 1) { $0.inlineAnswerLimit = 10_000 }
+    let server = try RunningServer(.auto, reactors: 1) { $0.inlineResponseLimit = 10_000 }
     defer { server.stop() }
     let client = BlockingClient([try Endpoint("127.0.0.1:\(server.port)")], timeout: .seconds(20))
     for i in 0..<4 {

@@ -233,7 +233,7 @@ private enum Text {
   @Test func tooManyProposalsAndTooLargeAnswers() throws {
     let server = try RunningServer(.auto) {
       $0.consensus.pendingBytesLimit = 100_000
-      $0.answerLimit = 200_000
+      $0.responseLimit = 200_000
     }
     defer { server.stop() }
     let connection = try Connection(server)

@@ -141,7 +141,7 @@ import Testing
 
   /// From one frame, through windows that shut in the middle, to what is sent in chunks.
   @Test(arguments: kinds) func answersOfAllSizesComeWhole(_ kind: ReactorKind) throws {
-    let server = try RunningServer(kind) { $0.inlineAnswerLimit = 1 << 20 }
+    let server = try RunningServer(kind) { $0.inlineResponseLimit = 1 << 20 }
     defer { server.stop() }
     let writer = try GRPCSocket(server)
     for i in 0..<40 {

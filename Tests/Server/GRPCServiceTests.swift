@@ -164,7 +164,7 @@ import Testing
     var limits = HTTP2Limits()
     limits.keepAlive_ms = 100
     // Long enough for a client that the machine lets wait.
-    limits.keepAliveAnswer_ms = 3_000
+    limits.keepAliveTimeout_ms = 3_000
     let server = try RunningServer(kind, http2: limits)
     defer { server.stop() }
     let silent = try GRPCSocket(server)

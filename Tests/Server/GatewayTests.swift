@@ -134,7 +134,7 @@ extension PlainSocket {
       (post("kv/range", #"{"key":"!"}"#), "400"), (post("kv/nope", "{}"), "404"),
       (post("maintenance/downgrade", "{}"), "400"), (post("auth/enable", "{}"), "412"), (head + "\r\n", "400"),
       (head + "Content-Length: 10\r\n\r\n{", "400"), (head + "Transfer-Encoding: chunked\r\n\r\nxyz\r\n", "400"),
-      (head + "Transfer-Encoding: chunked\r\n\r\n5\r\nab", "400"), (head + "Transfer-Encoding: gzip\r\n\r\n", "501"),
+      (head + "Transfer-Encoding: chunked\r\n\r\n5\r\nab", "400"), (head + "Transfer-Encoding: gzip\r\n\r\n", "400"),
       (head + "Content-Length: 1\r\nTransfer-Encoding: chunked\r\n\r\n", "400"),
       (head + "Content-Length: 123456789\r\n\r\n", "400"),
       ("GET /v3/kv/range HTTP/1.1\r\nHost: x\r\n\r\n", "405"),
@@ -228,7 +228,7 @@ extension PlainSocket {
   }
 
   @Test func largeRangesComeInPieces() throws {
-    let server = try RunningServer(.auto) { $0.inlineAnswerLimit = 64 << 10 }
+    let server = try RunningServer(.auto) { $0.inlineResponseLimit = 64 << 10 }
     defer { server.stop() }
     let value = Data(repeating: 7, count: 10_000).base64EncodedString()
     for i in 0..<60 {
@@ -253,7 +253,7 @@ extension PlainSocket {
   /// As etcd counts them: all clients' together. Further calls wait, whichever reactor has them.
   @Test(arguments: [ReactorKind.epoll, .ioUring]) func onlySoManyCallsAreUnderWay(_ kind: ReactorKind) throws {
     var options = HTTPOptions()
-    options.places = GatewayPlaces(2)
+    options.places = GatewayPermits(2)
     let server = try RunningServer(kind, http: options)
     defer { server.stop() }
     let watch = post("watch", #"{"create_request":{"key":"YQ=="}}"#)

@@ -88,7 +88,7 @@ import Testing
   @Test(arguments: seeds(2), [30_000, 4 << 20]) func transactionsOfGets(seed: UInt64, atOnce: Int) throws {
     var generator = SeededGenerator(seed)
     let server = try RunningServer(.auto) {
-      $0.inlineAnswerLimit = atOnce
+      $0.inlineResponseLimit = atOnce
       $0.txnOperationsMax = 40
     }
     defer { server.stop() }

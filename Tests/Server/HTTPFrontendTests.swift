@@ -43,7 +43,7 @@ import Testing
     #expect(statusLine(try ask(server, "GET nonsense\r\n\r\n")).contains("400"))
     let long = String(repeating: "a", count: 40_000)
     #expect(statusLine(try ask(server, "GET / HTTP/1.1\r\nHost: x\r\nX-Long: \(long)\r\n\r\n")).contains("431"))
-    #expect(statusLine(try ask(server, "GET /\(long) HTTP/1.1\r\nHost: x\r\n\r\n")).contains("431"))
+    #expect(statusLine(try ask(server, "GET /\(long) HTTP/1.1\r\nHost: x\r\n\r\n")).contains("414"))
     #expect(statusLine(try ask(server, "GET /health HTTP/1.1\r\nHost")).contains("408"))
   }
 

@@ -106,7 +106,7 @@ extension RunningNode {
     _ = try client.compact(120, physical: false)
     func hashes(_ client: BlockingClient) throws -> [UInt32] {
       try [Int64(0), 120, 200].map { revision in
-        let answer = client.askAll(.hashKV, HashKVRequest(revision).encoded())[0].result
+        let answer = client.callAll(.hashKV, HashKVRequest(revision).encoded())[0].result
         return try decode(try answer.get()) { bytes throws(ProtoError) in try HashResponse(bytes) }.hash
       }
     }

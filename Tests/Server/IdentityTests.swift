@@ -17,7 +17,7 @@ import Testing
   private func prepare(_ path: String) throws {
     try FileManager.default.createDirectory(atPath: path + "/member", withIntermediateDirectories: true)
     var identity = IdentityFile(StoreIdentity(clusterID: 5, memberID: 6), parts: [])
-    identity.takeFirstIDs()
+    identity.deriveVersion1IDs()
     try identity.save(path + "/member")
   }
 

@@ -105,7 +105,7 @@ import Testing
       // Of one store: each start begins a term, which answers name.
       let copy = temporary.path + "/\(limit)"
       try FileManager.default.copyItem(atPath: filled, toPath: copy)
-      let server = try RunningServer(kind, directory: copy) { $0.inlineAnswerLimit = limit }
+      let server = try RunningServer(kind, directory: copy) { $0.inlineResponseLimit = limit }
       defer { server.stop() }
       // A single member serves reads before it has elected itself. Those responses carry the previous term.
       try #require(eventually { server.node.status.leader.load(ordering: .acquiring) != 0 })
@@ -134,7 +134,7 @@ import Testing
       var (frames, isOver) = (0, false)
       while !isOver {
         let (header, body) = try socket.frame()
-        #expect(header.stream == 9 && header.isAnswer)
+        #expect(header.stream == 9 && header.isResponse)
         isOver = header.isEndOfStream
         frames += 1
         guard header.status == 0 else {
@@ -163,7 +163,7 @@ import Testing
 
   /// Requests pipelined behind a large range, deferred ones before it, and half a stream closed.
   @Test(arguments: NativeFrontendTests.kinds) func othersOnTheConnectionWaitTheirTurn(_ kind: ReactorKind) throws {
-    let server = try RunningServer(kind) { $0.inlineAnswerLimit = 10_000 }
+    let server = try RunningServer(kind) { $0.inlineResponseLimit = 10_000 }
     defer { server.stop() }
     let client = try fill(server)
     // Larger than what sockets hold: the puts' answers come while it is being sent.
@@ -193,7 +193,7 @@ import Testing
 
   /// Events come while the answer is being sent: they stand behind it, none within, and streams go on afterwards.
   @Test(arguments: NativeFrontendTests.kinds) func eventsWaitBehindTheAnswer(_ kind: ReactorKind) throws {
-    let server = try RunningServer(kind) { $0.inlineAnswerLimit = 10_000 }
+    let server = try RunningServer(kind) { $0.inlineResponseLimit = 10_000 }
     defer { server.stop() }
     let client = try fill(server)
     for i in 0..<24 {
@@ -226,7 +226,7 @@ import Testing
 
   /// A stop lets an answer that is under way be whole; a client that goes leaves no reader behind.
   @Test(arguments: NativeFrontendTests.kinds) func stopsAndLostClients(_ kind: ReactorKind) throws {
-    let server = try RunningServer(kind) { $0.inlineAnswerLimit = 10_000 }
+    let server = try RunningServer(kind) { $0.inlineResponseLimit = 10_000 }
     defer { server.stop() }
     let client = try fill(server)
     // Larger than what sockets hold.
@@ -253,6 +253,27 @@ import Testing
     let body = try socket.receive(exactly: length)
     #expect(try body.withUnsafeBytes { try RangeResponse($0) }.kvs.count > 2_000)
     #expect(try socket.isAtEnd())
+  }
+
+  @Test(arguments: [false, true]) func aRangeWhoseConnectionClosesCountsAsCancelled(_ isHTTP: Bool) throws {
+    let server = try RunningServer(.auto, reactors: 1)
+    defer { server.stop() }
+    let client = BlockingClient([try Endpoint("127.0.0.1:\(server.port)")], timeout: .seconds(30))
+    // Larger than what sockets hold.
+    for i in 0..<40 {
+      _ = try client.put(PutRequest(key: Array("large\(i)".utf8), value: [UInt8](repeating: 2, count: 1_000_000)))
+    }
+    do {
+      let lost = isHTTP ? try PlainSocket(server.port) : try greeted(server)
+      if isHTTP {
+        let json = #"{"key":"AA==","range_end":"AA=="}"#
+        try lost.send("POST /v3/kv/range HTTP/1.1\r\nHost: x\r\nContent-Length: \(json.utf8.count)\r\n\r\n\(json)")
+      } else {
+        try lost.send(frame(.range, RangeRequest(.all).encoded(), stream: 1))
+      }
+      _ = try lost.receive(exactly: 100_000)
+    }
+    #expect(eventually { server.metrics[0].handled(.range, .cancelled) == 1 })
   }
 
   /// A client that takes nothing, beside many that are served: each holds a piece or two.

@@ -35,20 +35,20 @@ extension RunningNode {
   func keepAlive(_ id: Int64) throws -> LeaseResponse {
     try read(
       lease(LeaseRequest(id).encoded()) { (body, address) throws(StatusError) in
-        try node.server.askAboutLeases(.leaseKeepAlive, body, reply: address)
+        try node.server.submitLeaseRequest(.leaseKeepAlive, body, reply: address)
       })
   }
 
   func timeToLive(_ id: Int64, keys: Bool = false) throws -> LeaseResponse {
     try read(
       lease(LeaseRequest(id, keys: keys).encoded()) { (body, address) throws(StatusError) in
-        try node.server.askAboutLeases(.leaseTimeToLive, body, reply: address)
+        try node.server.submitLeaseRequest(.leaseTimeToLive, body, reply: address)
       })
   }
 
   func leaseIDs() throws -> [Int64] {
     let answer = try lease([]) { (body, address) throws(StatusError) in
-      try node.server.askAboutLeases(.leaseLeases, body, reply: address)
+      try node.server.submitLeaseRequest(.leaseLeases, body, reply: address)
     }
     return try answer.body.withUnsafeBytes { try LeaseListResponse($0) }.ids
   }
@@ -227,6 +227,24 @@ extension RunningNode {
     #expect(table.renew(1, now_ns: second)?.hadCheckpoint == true)
     #expect(table.renew(1, now_ns: second)?.hadCheckpoint == false)
     #expect(table.expired(now_ns: 100 * second, most: 1).isEmpty && table.expired(now_ns: 101 * second, most: 1) == [1])
+  }
+
+  /// The table has several pages, and the revocations move leases between them.
+  @Test func aListingIsUnaffectedByLaterChanges() {
+    var table = LeaseTable()
+    for id in Int64(1)...1_024 { table.grant(id, ttl: 2_000 - id, now_ns: 0) }
+    let before = table.expiries
+    for id in stride(from: Int64(1), through: 1_024, by: 2) { table.revoked(id) }
+    _ = table.renew(1_024, now_ns: 900_000_000_000)
+    table.checkpointed(2, remaining: 1)
+    let renewed = table.expiries
+    table.restart(from_ns: 0)
+    let even = Array(stride(from: Int64(1_024), through: 2, by: -2))
+    #expect(before.count == 1_024 && before.ids == Array((1...1_024).reversed()))
+    #expect(renewed.ids.first == 1_022 && renewed.ids.sorted(by: >) == even)
+    #expect(table.expiries.ids == [2] + even.dropLast())
+    for id in even { table.revoked(id) }
+    #expect(table.count == 0 && table.expiries.ids.isEmpty)
   }
 
   /// Times that the clock can't hold last to its end.

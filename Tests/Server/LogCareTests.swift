@@ -26,7 +26,7 @@ import Testing
     try RunningNode.copyRunning(path, to: copy)
     if isCheckpointed {
       // The log as it was before it could forget anything.
-      running.node.askForCheckpoint()
+      running.node.requestCheckpoint()
       let index = running.node.status.applied.load(ordering: .relaxed)
       while running.node.status.checkpointed.load(ordering: .relaxed) < index { usleep(1_000) }
       try FileManager.default.removeItem(atPath: copy + "/member/db")

@@ -22,7 +22,8 @@ import Testing
     let page = try #require(try socket.text().components(separatedBy: "\r\n\r\n").last)
     let lines = page.split(separator: "\n")
     let heads = lines.filter { $0.hasPrefix("# ") }
-    #expect(heads == Metric.all.flatMap { ["# HELP \($0.name) \($0.help)", "# TYPE \($0.name) \($0.kind)"] })
+    let ofMembers = Metric.all.filter { !$0.name.hasPrefix("needletail_replica_") }
+    #expect(heads == ofMembers.flatMap { ["# HELP \($0.name) \($0.help)", "# TYPE \($0.name) \($0.kind)"] })
     // No line belongs to none.
     var name = ""
     for line in lines {

@@ -14,7 +14,7 @@ import Testing
     let socket = try PlainSocket(server.port)
     try socket.send(preface)
     let (header, body) = try socket.frame()
-    #expect(header.method == .hello && header.stream == 0 && header.isAnswer && header.status == 0)
+    #expect(header.method == .hello && header.stream == 0 && header.isResponse && header.status == 0)
     let hello = try body.withUnsafeBytes { try Hello($0) }
     #expect(hello.version == 1 && hello.maxBodyBytes >= 1_572_864)
     return socket

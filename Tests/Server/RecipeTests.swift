@@ -212,7 +212,7 @@ private func unknown(_ text: String) -> NodeAnswer {
     // The end of the stream is the end of the observer.
     try watcher.socket.send(frame(Caller.Method.observe.rawValue, [], stream: observing, flags: FrameFlags.endOfStream))
     let (header, _) = try watcher.socket.frame()
-    #expect(header.flags == FrameFlags.answer | FrameFlags.endOfStream && header.status == 0)
+    #expect(header.flags == FrameFlags.response | FrameFlags.endOfStream && header.status == 0)
     #expect(eventually { server.node.watch.figures.watchers.load(ordering: .relaxed) == 0 })
     server.stop()
   }

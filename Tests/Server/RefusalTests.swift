@@ -11,8 +11,8 @@ import Testing
   private static let refusal = StatusError.outOfMemory
 
   private func refusing(beyond limit: Int, _ body: () throws -> Void) rethrows {
-    OutBuffer.refusedBeyond.store(limit, ordering: .relaxed)
-    defer { OutBuffer.refusedBeyond.store(.max, ordering: .relaxed) }
+    OutBuffer.allocationLimit.store(limit, ordering: .relaxed)
+    defer { OutBuffer.allocationLimit.store(.max, ordering: .relaxed) }
     try body()
   }
 
@@ -107,7 +107,7 @@ import Testing
   }
 
   @Test(arguments: kinds) func answersInPieces(_ kind: ReactorKind) throws {
-    let server = try RunningServer(kind) { $0.inlineAnswerLimit = 1 << 20 }
+    let server = try RunningServer(kind) { $0.inlineResponseLimit = 1 << 20 }
     defer { server.stop() }
     try fill(server)
     let client = try GRPCSocket(server, window: 1)

@@ -42,7 +42,7 @@ final class RunningServer: @unchecked Sendable {
     options.limits = limits
     reactors = try ReactorThreads(options, group: group, logger: logger)
     port = UInt16(reactors.ports[0])
-    let figures = ServerFigures(node.database.sizes)
+    let figures = ServerMetrics(node.database.sizes)
     figures.sample(node.database)
     metrics = (0..<count).map { _ in ThreadMetrics() }
     let page = MetricsPage(

@@ -136,7 +136,7 @@ import Testing
     }
     #expect(try code { try client(server).readSnapshot { _ in false } } == .resourceExhausted)
     #expect(server.hasReaders(4))
-    let crowded = try RunningServer(.auto) { $0.snapshots.crowdedIdle_ms = 0 }
+    let crowded = try RunningServer(.auto) { $0.snapshots.evictionIdle_ms = 0 }
     defer { crowded.stop() }
     for _ in 0..<6 { try client(crowded).readSnapshot { _ in false } }
     #expect(crowded.hasReaders(4))

@@ -51,10 +51,10 @@ import Testing
 
       let database = try Database.open(directory.path + "/member/db")
       defer { database.close() }
-      #expect(StoreJudge.problem(of: database)?.contains(text) == true)
+      #expect(StoreValidator.problem(of: database)?.contains(text) == true)
       let file = directory.path + "/snapshot"
       _ = try SnapshotStream(database, describe: StoreFields.describe).save(to: file)
-      let verified = #expect(throws: SnapshotError.self) { try StoreJudge.verify(SnapshotReader(file)) }
+      let verified = #expect(throws: SnapshotError.self) { try StoreValidator.verify(SnapshotReader(file)) }
       #expect(verified.map { "\($0)".contains(text) } == true)
       let target = directory.path + "/restored"
       #expect(throws: RecoveryError.self) { _ = try SnapshotRestore.run(file, to: target) }
@@ -65,11 +65,11 @@ import Testing
   @Test func soundStoresPass() throws {
     let directory = try changedDirectory { _ in }
     let database = try Database.open(directory.path + "/member/db")
-    #expect(StoreJudge.problem(of: database) == nil)
+    #expect(StoreValidator.problem(of: database) == nil)
     let file = directory.path + "/snapshot"
     _ = try SnapshotStream(database, describe: StoreFields.describe).save(to: file)
     database.close()
-    try StoreJudge.verify(SnapshotReader(file))
+    try StoreValidator.verify(SnapshotReader(file))
     _ = try SnapshotRestore.run(file, to: directory.path + "/restored")
     let running = try RunningNode(directory.path + "/restored")
     #expect(try running.everything().count == 9)

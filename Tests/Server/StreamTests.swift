@@ -6,8 +6,8 @@ import NeedletailTransport
 import Testing
 
 @Suite struct StreamTests {
-  private static let answer = FrameFlags.answer
-  private static let last = FrameFlags.answer | FrameFlags.endOfStream
+  private static let answer = FrameFlags.response
+  private static let last = FrameFlags.response | FrameFlags.endOfStream
 
   private func connect(_ server: RunningServer) throws -> PlainSocket {
     let socket = try PlainSocket(server.port)

@@ -148,7 +148,7 @@ extension RunningNode {
     #expect(answers.header.revision == 101 && answers.responses.count == 3)
     guard case .range(let last) = answers.responses[2] else { throw RecoveryError.badEntry(index: 0, why: "no range") }
     #expect(last.count == 100 && last.kvs.count == 100)
-    let refusal = StatusError(MVCCError.tooMuchToRead(limit: 500))
+    let refusal = StatusError(MVCCError.scanLimitExceeded(limit: 500))
     #expect(try running.txn(reading(6).encoded()).answer == NodeAnswer(status: 8, body: Bytes(refusal.message.utf8)))
   }
 

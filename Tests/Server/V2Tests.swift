@@ -36,13 +36,13 @@ private final class V2Store {
     try applier.commit(list)
     entries.append(bytes)
     var text = ""
-    applier.forEachAnswer { text = V2Store.text($0.body) }
+    applier.forEachResponse { text = V2Store.text($0.body) }
     return text
   }
 
   private static func text(_ body: UnsafeRawBufferPointer) -> String {
-    guard let head = V2Answer(body) else { return "" }
-    return "\(head.status) " + String(decoding: body[V2Answer.size...], as: UTF8.self).dropLast()
+    guard let head = V2ResponseHeader(body) else { return "" }
+    return "\(head.status) " + String(decoding: body[V2ResponseHeader.size...], as: UTF8.self).dropLast()
   }
 
   /// The HTTP status and the answer.

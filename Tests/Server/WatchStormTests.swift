@@ -50,13 +50,13 @@ private final class Story: @unchecked Sendable {
   private static func small(_ options: inout NodeOptions) {
     options.watch.ringBytes = 96 << 10
     options.watch.streamBytes = 24 << 10
-    options.watch.crowdedStreamBytes = 8 << 10
+    options.watch.reducedStreamBytes = 8 << 10
     options.watch.allStreamsBytes = 256 << 10
     options.watch.responseBytes = 6 << 10
     options.watch.fragmentBytes = 9 << 10
     options.watch.joinBytes = 16 << 10
     options.watch.membersPerRead = 64
-    options.watch.gatheredBytes = 8 << 10
+    options.watch.collectedBytes = 8 << 10
     options.watch.removalsPerTurn = 2
   }
 

@@ -136,7 +136,7 @@ final class SeenStream: @unchecked Sendable {
   var creating: [SeenWatch] = []
   var waiting: [(message: Bytes, size: Int)] = []
   var progress: Int64 = 0
-  var requestsTaken = 0
+  var requestsConsumed = 0
   var isClosed = false
   /// Most bytes that ever waited.
   var waitingMost = 0
@@ -179,7 +179,7 @@ final class WatchBox: @unchecked Sendable {
       for item in delivery.items {
         onItem?(item)
         guard let stream = streams[item.stream.address.stream], stream.answers === item.stream else { continue }
-        stream.requestsTaken += Int(item.requestsTaken)
+        stream.requestsConsumed += Int(item.requestsConsumed)
         guard item.hasMessage else { continue }
         var out = OutBuffer()
         delivery.append(item, to: &out)
@@ -267,7 +267,7 @@ extension RunningNode {
   func send(_ body: Bytes, on stream: SeenStream) throws {
     let revision = revision
     try RunningNode.call(body) { (body) throws(StatusError) in
-      try node.server.watch(body, on: stream.answers, revision: revision, by: WatchAsker(nil))
+      try node.server.watch(body, on: stream.answers, revision: revision, by: WatchCaller(nil))
     }
   }
 

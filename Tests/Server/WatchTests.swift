@@ -46,7 +46,7 @@ import Testing
 
   /// Thousands of ranges that all want one large change don't get a copy each at once; all get it when they can take it.
   @Test func aLargeChangeForManyIsGatheredInParts() throws {
-    let (running, directory) = try start { $0.watch.gatheredBytes = 4 << 20 }
+    let (running, directory) = try start { $0.watch.collectedBytes = 4 << 20 }
     defer { withExtendedLifetime(directory) { running.node.stop() } }
     let stream = running.sink.streams.open()
     let watches = (0..<300).map { SeenWatch(key: bytes("a\($0)"), end: bytes("b\($0)")) }
@@ -98,7 +98,7 @@ import Testing
     #expect(deletes.events.map(\.kv.modRevision) == [6])
     #expect(puts.events.map(\.kv.modRevision) == [2, 3, 4, 5])
     #expect(one.id == 0 && prefix.id == 1 && deletes.id == 2 && puts.id == 3)
-    #expect(stream.requestsTaken == 5, "each request is told as taken")
+    #expect(stream.requestsConsumed == 5, "each request is told as taken")
   }
 
   /// Starts: 0, the past, the compacted revision, below it, the next, and ahead.
@@ -180,7 +180,7 @@ import Testing
       }
       try running.send(body, on: stream)
     }
-    #expect(running.sink.streams.wait { stream.requestsTaken == 4 })
+    #expect(running.sink.streams.wait { stream.requestsConsumed == 4 })
     #expect(backwards.wrong == "mvcc: watcher range is empty")
     #expect(negative.wrong == "etcdserver: mvcc: required revision has been compacted")
     #expect(chosen.id == 77 && chosen.wrong == nil)
@@ -188,7 +188,7 @@ import Testing
     #expect(throws: StatusError.self) { try running.send([0x0a, 0xff], on: stream) }
     // A request that asks for nothing is stepped over.
     try running.send([], on: stream)
-    #expect(running.sink.streams.wait { stream.requestsTaken == 5 })
+    #expect(running.sink.streams.wait { stream.requestsConsumed == 5 })
   }
 
   @Test func cancelEndsOneWatch() throws {
@@ -289,7 +289,7 @@ import Testing
       $0.watch.responseBytes = 2 << 10
       $0.watch.fragmentBytes = 1_000
       $0.watch.streamBytes = 4 << 10
-      $0.watch.crowdedStreamBytes = 4 << 10
+      $0.watch.reducedStreamBytes = 4 << 10
     }
     defer { withExtendedLifetime(directory) { running.node.stop() } }
     let box = running.sink.streams

@@ -48,7 +48,7 @@ private struct Side {
     part.withUnsafeBytes { part in
       var rest = part
       if case .unfinished = state {
-        let (taken, next) = stream.shakeHands(part, answer: &other.incoming)
+        let (taken, next) = stream.performHandshake(part, response: &other.incoming)
         state = next
         if case .failed(let why) = next { failure = why }
         guard isOpen else { return }
@@ -61,7 +61,7 @@ private struct Side {
 
   private mutating func read(_ bytes: UnsafeRawBufferPointer, _ other: inout Side) {
     withUnsafeTemporaryAllocation(byteCount: bytes.count + TLSStream.recordBytes, alignment: 16) { room in
-      let reading = stream.read(bytes, into: room, answer: &other.incoming)
+      let reading = stream.read(bytes, into: room, response: &other.incoming)
       text += room[..<reading.count]
       failure = reading.failure
     }
@@ -295,13 +295,14 @@ private func isStill(_ endpoint: TLSEndpoint) -> Bool { if case nil = endpoint.l
     let folder = try TemporaryDirectory()
     func files(years: Int = 1) throws -> TLSPolicy {
       let made = try SelfSigned.files(
-        in: folder.file("a/b"), hosts: ["localhost", "10.0.0.1"], years: years, isClientToo: false, flag: "--auto-tls")
+        in: folder.file("a/b"), hosts: ["localhost", "10.0.0.1"], years: years, allowsClientAuth: false,
+        flag: "--auto-tls")
       var options = TLSOptions(.server)
       (options.certificate, options.key) = made
       return try TLSPolicy(options)
     }
     let made = try files()
-    #expect(try files().certificateEnd == made.certificateEnd)
+    #expect(try files().certificateExpiry == made.certificateExpiry)
     var status = stat()
     #expect(stat(folder.file("a/b/key.pem"), &status) == 0 && status.st_mode & 0o777 == 0o600)
     for (name, isRight) in [("localhost", true), ("10.0.0.1", true), ("example.org", false)] {

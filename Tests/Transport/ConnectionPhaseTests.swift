@@ -67,11 +67,11 @@ import Testing
   @Test func oneStreamingAnswerAtATime() {
     var connection = Self.connection()
     connection.beginStreaming()
-    #expect(connection.isProducing && !connection.mayAnswer && connection.deferredAnswers == 1)
+    #expect(connection.isProducing && !connection.mayRespond && connection.deferredResponses == 1)
     connection.endStreaming()
-    #expect(!connection.isProducing && connection.mayAnswer && connection.deferredAnswers == 0)
+    #expect(!connection.isProducing && connection.mayRespond && connection.deferredResponses == 0)
     guard !Self.hasAssertions else { return }
     connection.endStreaming()
-    #expect(connection.isFinishing && connection.deferredAnswers == 0)
+    #expect(connection.isFinishing && connection.deferredResponses == 0)
   }
 }

@@ -33,7 +33,7 @@ import Testing
     response.header = ResponseHeader(clusterID: 1, memberID: 2, revision: 2, raftTerm: 1)
     response.encode(to: &server)
     server.closeFrame(
-      at: answer, rawMethod: Method.put.rawValue, flags: FrameFlags.answer | FrameFlags.endOfStream, stream: 1,
+      at: answer, rawMethod: Method.put.rawValue, flags: FrameFlags.response | FrameFlags.endOfStream, stream: 1,
       status: 0)
     #expect(
       server.bytes.array

@@ -4,7 +4,7 @@ import NeedletailTransport
 import Testing
 
 private let sampleHeader = FrameHeader(
-  length: 3, rawMethod: 0x0201, flags: FrameFlags.answer | FrameFlags.endOfStream, stream: 0x0605_0403, status: 14)
+  length: 3, rawMethod: 0x0201, flags: FrameFlags.response | FrameFlags.endOfStream, stream: 0x0605_0403, status: 14)
 private let sampleBytes = hex("03000000" + "0102" + "0300" + "03040506" + "0e000000")
 
 /// All frames in the bytes, and what is left over.
@@ -37,7 +37,7 @@ private func fault(_ bytes: [UInt8], limit: Int = 1 << 20) -> FrameError? {
     let flags = UInt16(header[6] | header[7] << 8)
     if length > limit { return .bodyTooLarge(length: length, limit: limit) }
     if flags > 3 { return .unknownFlags(flags) }
-    if flags & 1 == 1 { return .answerFromClient }
+    if flags & 1 == 1 { return .responseFromClient }
     if header[8..<12].allSatisfy({ $0 == 0 }) { return .reservedStream }
     rest = rest.dropFirst(16 + Int(length))
   }
@@ -53,7 +53,7 @@ private func fault(_ bytes: [UInt8], limit: Int = 1 << 20) -> FrameError? {
     #expect(memory.first == 0xEE && memory.last == 0xEE)
     let loaded = memory.withUnsafeBytes { FrameHeader(loading: $0.baseAddress! + 1) }
     #expect(loaded == sampleHeader)
-    #expect(loaded.isAnswer && loaded.isEndOfStream && loaded.method == nil)
+    #expect(loaded.isResponse && loaded.isEndOfStream && loaded.method == nil)
   }
 
   @Test func methodNumbers() {
@@ -94,14 +94,14 @@ private func fault(_ bytes: [UInt8], limit: Int = 1 << 20) -> FrameError? {
   }
 
   @Test func directionsAndFlags() throws {
-    let answer = frame([], flags: FrameFlags.answer)
+    let answer = frame([], flags: FrameFlags.response)
     let request = frame([])
-    #expect(throws: FrameError.answerFromClient) { try parse(answer, side: .server) }
+    #expect(throws: FrameError.responseFromClient) { try parse(answer, side: .server) }
     #expect(throws: FrameError.requestFromServer) { try parse(request, side: .client) }
     #expect(throws: FrameError.unknownFlags(4)) { try parse(frame([], flags: 4), side: .server) }
     #expect(throws: FrameError.unknownFlags(0x8001)) { try parse(frame([], flags: 0x8001), side: .client) }
     #expect(throws: FrameError.reservedStream) { try parse(frame([], stream: 0), side: .server) }
-    #expect(try parse(frame([], flags: FrameFlags.answer, stream: 0), side: .client).frames.count == 1)
+    #expect(try parse(frame([], flags: FrameFlags.response, stream: 0), side: .client).frames.count == 1)
     // A method that nobody knows is no malformed frame: it is answered on its stream.
     #expect(try parse(frame([], method: 999), side: .server).frames.first?.0.method == nil)
   }
@@ -136,7 +136,7 @@ private func fault(_ bytes: [UInt8], limit: Int = 1 << 20) -> FrameError? {
     let (frames, _, _) = try parse(Array(out.bytes.dropFirst()), side: .client)
     let (header, body) = try #require(frames.first)
     #expect(header.status == 12 && header.stream == 5 && header.rawMethod == 99)
-    #expect(header.isAnswer && header.isEndOfStream)
+    #expect(header.isResponse && header.isEndOfStream)
     #expect(body == Array("no".utf8))
   }
 

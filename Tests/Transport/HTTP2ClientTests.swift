@@ -115,7 +115,7 @@ private final class NghttpClient {
       let isLast = !stream.pointee.route.isStream
       let isSent = session.send(stream, isLast: isLast) { out in bytes.withUnsafeBytes { out.append($0) } }
       #expect(isSent)
-      if isLast { return session.forgetInput(stream) }
+      if isLast { return session.discardInput(stream) }
       session.took(stream, body.count)
     }
     session.end(stream, 0, "")

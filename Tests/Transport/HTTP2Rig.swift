@@ -19,7 +19,7 @@ final class HTTP2Rig {
   private let serve: ((HTTP2Session, HTTP2StreamPointer) -> Void)?
 
   init(_ limits: HTTP2Limits = HTTP2Limits(), serve: ((HTTP2Session, HTTP2StreamPointer) -> Void)? = nil) throws {
-    OutBuffer.prepareForRefusal()
+    OutBuffer.prepareForAllocationFailure()
     self.serve = serve
     let routes = HTTP2Routes([
       (HTTP2Rig.unary, HTTP2Route(number: 1, isStream: false, hasBudget: false)),

@@ -11,7 +11,7 @@ private struct ReadBody {
 
 /// Feeds the text in parts of the size given.
 private func read(
-  _ text: String, _ length: HTTPRequestHead.BodyLength, parts: Int, limit: Int = 1 << 20
+  _ text: String, _ length: HTTPRequestHeader.BodyLength, parts: Int, limit: Int = 1 << 20
 ) -> ReadBody {
   var reader = HTTPBodyReader(length)
   var out = OutBuffer()
@@ -42,15 +42,13 @@ private func read(
       #expect(counted.body == "abcdef" && counted.taken == 6 && counted.isComplete)
     }
     #expect(read("x", .none, parts: 1).taken == 0 && read("x", .bytes(0), parts: 1).isComplete)
-    // A line may end without a carriage return.
-    #expect(read("3\nabc\n0\n\n", .chunked, parts: 2).body == "abc")
   }
 
   @Test func brokenChunksAreRefused() {
-    for text in ["\r\n", "x\r\n", "-1\r\n", "3\r\nabcd\r\n", "fffffffffffffffff\r\n", "3 x\r\nabcX"] {
+    for text in ["\r\n", "x\r\n", "-1\r\n", "3\r\nabcd\r\n", "fffffffffffffffff\r\n", "3 x\r\n", "3\nabc"] {
       #expect(read(text, .chunked, parts: 3).failure == .malformed, "\(text)")
     }
-    #expect(read("1;" + String(repeating: "x", count: 400), .chunked, parts: 7).failure == .tooLarge)
+    #expect(read("1;" + String(repeating: "x", count: 20_000), .chunked, parts: 7).failure == .tooLarge)
     let fields = String(repeating: "A: b\r\n", count: 3_000)
     #expect(read("0\r\n" + fields, .chunked, parts: 7).failure == .tooLarge)
     // A length that is a lie ends at the limit.
@@ -59,27 +57,28 @@ private func read(
     #expect(!result.isComplete && result.body.count <= 1_200)
   }
 
-  private func head(_ text: String) -> HTTPRequestHead? {
-    var found: HTTPRequestHead?
+  private func head(_ text: String) -> HTTPRequestHeader? {
+    var found: HTTPRequestHeader?
     var text = text
     text.withUTF8 { bytes in
-      if case .head(let head) = HTTPRequestHead.parse(UnsafeRawBufferPointer(bytes), limit: 1 << 14) { found = head }
+      found = try? HTTPRequestHeader.parse(UnsafeRawBufferPointer(bytes), limit: 1 << 14)
     }
     return found
   }
 
   @Test func headsThatTwoReadersCouldReadDifferently() {
     func isRefused(_ fields: String, version: Int = 1) -> Bool {
-      head("POST / HTTP/1.\(version)\r\n\(fields)\r\n\r\n") == nil
+      head("POST / HTTP/1.\(version)\r\nHost: x\r\n\(fields)\r\n\r\n") == nil
     }
     #expect(isRefused("Content-Length: 3\r\nTransfer-Encoding: chunked"))
     #expect(isRefused("Transfer-Encoding: chunked\r\nContent-Length: 3"))
     #expect(isRefused("Content-Length: 3\r\nContent-Length: 4"))
-    #expect(isRefused("Content-Length: +3") && isRefused("Content-Length: 3, 3") && isRefused("Content-Length: "))
+    #expect(isRefused("Content-Length: +3") && isRefused("Content-Length: 3, 4") && isRefused("Content-Length: "))
     #expect(isRefused("Content-Length: 99999999999999999999") && isRefused("Transfer-Encoding: chunked", version: 0))
-    #expect(head("POST / HTTP/1.1\r\nContent-Length: 3\r\nContent-Length: 3\r\n\r\n")?.body == .bytes(3))
-    #expect(head("POST / HTTP/1.1\r\nTransfer-Encoding: Chunked\r\n\r\n")?.body == .chunked)
-    #expect(head("POST / HTTP/1.1\r\nTransfer-Encoding: gzip\r\n\r\n")?.hasUnknownCoding == true)
-    #expect(head("POST / HTTP/1.1\r\nExpect: 100-Continue\r\nContent-Length: 1\r\n\r\n")?.expectsContinue == true)
+    #expect(head("POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 3\r\nContent-Length: 3\r\n\r\n")?.body == .bytes(3))
+    #expect(head("POST / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: Chunked\r\n\r\n")?.body == .chunked)
+    #expect(isRefused("Transfer-Encoding: gzip") && isRefused("Transfer-Encoding: gzip, chunked"))
+    #expect(
+      head("POST / HTTP/1.1\r\nHost: x\r\nExpect: 100-Continue\r\nContent-Length: 1\r\n\r\n")?.expectsContinue == true)
   }
 }

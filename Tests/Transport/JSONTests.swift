@@ -190,7 +190,7 @@ private func json(_ wire: [UInt8], _ message: String) -> String? {
           continue
         }
         let found = shape.fields.map { field in
-          (field.isRepeated ? "repeated " : field.isChoice ? "oneof " : "") + "\(field.name) \(field.number)"
+          (field.isRepeated ? "repeated " : field.isOneof ? "oneof " : "") + "\(field.name) \(field.number)"
         }
         #expect(Set(found) == Set(wanted), "\(message)")
         fields += found.count

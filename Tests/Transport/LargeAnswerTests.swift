@@ -9,7 +9,7 @@ import Testing
   @Test func whatNobodyTakesIsAnErrorInItsPlace() throws {
     let group = try ReactorGroup(count: 1)
     defer { group.free() }
-    let size = FrameLimits.answerBodyBytes + 1
+    let size = FrameLimits.responseBodyBytes + 1
     let memory = try #require(mmap(nil, size, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0))
     defer { munmap(memory, size) }
     group.reply(to: .none, status: 0, body: UnsafeRawBufferPointer(start: memory, count: size))

@@ -216,7 +216,7 @@ private let second = KeyValue(key: [0x62])
 
 /// A message with something in each of its fields, in the order of their numbers.
 private enum FullMessage {
-  static func bytes(_ shape: MessageShape) -> [UInt8] {
+  static func bytes(_ shape: MessageDescriptor) -> [UInt8] {
     shape.fields.flatMap { field -> [UInt8] in
       let content: [UInt8]
       switch field.kind {

@@ -86,13 +86,13 @@ struct MoveTests {
     defer { pool.free() }
     var starts: [UnsafeMutableRawPointer?] = []
     for _ in 0..<6 {
-      var buffer = OutBuffer.refusable
+      var buffer = OutBuffer.fallible
       starts.append(buffer.reserve(BufferPool.bytesMax / 2))
       pool.takeBack(&buffer)
       #expect(buffer.capacity == 0)
     }
     #expect(pool.bytes == BufferPool.bytesMax)
-    var borrowed = OutBuffer.refusable
+    var borrowed = OutBuffer.fallible
     pool.lend(to: &borrowed)
     #expect(borrowed.start == starts[1])
     pool.takeBack(&borrowed)

@@ -32,7 +32,7 @@ struct EchoHandler: Handler {
       return bytes.count
     }
     var at = 0
-    while bytes.count - at >= 5, connection.pointee.mayAnswer {
+    while bytes.count - at >= 5, connection.pointee.mayRespond {
       let length = Int(bytes.loadUnaligned(fromByteOffset: at, as: UInt32.self))
       if length < 1 || length > 1 << 20 {
         connection.pointee.output.append("bad frame")
@@ -57,7 +57,7 @@ struct EchoHandler: Handler {
       memset(connection.pointee.output.reserve(size), 0x42, size)
       connection.pointee.output.advance(size)
     case UInt8(ascii: "D"), UInt8(ascii: "H"):
-      connection.pointee.deferAnswer()
+      connection.pointee.deferResponse()
       guard frame[0] == UInt8(ascii: "D") else { return }
       let address = ReplyAddress(
         reactor: UInt16(index), method: 0, slot: connection.pointee.slot, generation: connection.pointee.generation,

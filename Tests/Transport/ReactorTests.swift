@@ -168,7 +168,7 @@ struct ReactorTests {
   func connectionsWithoutRoom(_ kind: ReactorKind) throws {
     var limits = ReactorLimits()
     limits.connections = 2
-    limits.refusals = 1
+    limits.rejections = 1
     // The six connections are silent, and must stay open until the end.
     (limits.greeting_ms, limits.linger_ms) = (60_000, 60_000)
     let server = try EchoServer(kind, reactors: 2, limits: limits)

@@ -4,8 +4,8 @@ import Testing
 
 @Suite(.serialized) struct RefusedBufferTests {
   private func refusing<R>(beyond limit: Int, _ body: () throws -> R) rethrows -> R {
-    OutBuffer.refusedBeyond.store(limit, ordering: .relaxed)
-    defer { OutBuffer.refusedBeyond.store(.max, ordering: .relaxed) }
+    OutBuffer.allocationLimit.store(limit, ordering: .relaxed)
+    defer { OutBuffer.allocationLimit.store(.max, ordering: .relaxed) }
     return try body()
   }
 
@@ -13,69 +13,69 @@ import Testing
 
   @Test func whatWasWrittenStays() {
     refusing(beyond: 1 << 10) {
-      var buffer = OutBuffer.refusable
+      var buffer = OutBuffer.fallible
       defer { buffer.free() }
       let first = [UInt8](repeating: 7, count: 1_000)
       first.withUnsafeBytes { buffer.append($0) }
-      #expect(!buffer.isRefused)
+      #expect(!buffer.isRejected)
       [UInt8](repeating: 8, count: 100).withUnsafeBytes { buffer.append($0) }
-      #expect(buffer.isRefused && buffer.count == 1_100 && buffer.start == nil && buffer.bytes.isEmpty)
+      #expect(buffer.isRejected && buffer.count == 1_100 && buffer.start == nil && buffer.bytes.isEmpty)
       // Every way of writing goes on counting.
       buffer.append(byte: 1)
       buffer.append("text")
       _ = buffer.reserve(1 << 20)
       buffer.reserve(8).storeBytes(of: 9, as: UInt64.self)
       buffer.advance(8)
-      #expect(buffer.isRefused && buffer.count == 1_113)
+      #expect(buffer.isRejected && buffer.count == 1_113)
       [UInt8](repeating: 8, count: 40 << 20).withUnsafeBytes { buffer.append($0) }
       #expect(buffer.count == 1_113 + 40 << 20)
       // Not far enough, then far enough.
       buffer.truncate(to: 1_050)
-      #expect(buffer.isRefused && buffer.count == 1_050)
+      #expect(buffer.isRejected && buffer.count == 1_050)
       buffer.truncate(to: 1_000)
-      #expect(!buffer.isRefused && contents(buffer) == first)
+      #expect(!buffer.isRejected && contents(buffer) == first)
       // A little fits where twice as much does not.
       buffer.append(byte: 5)
-      #expect(!buffer.isRefused && contents(buffer) == first + [5])
+      #expect(!buffer.isRejected && contents(buffer) == first + [5])
     }
   }
 
   /// More than 4 GiB, counted and never written.
   @Test func aBodyThatNoHeaderCanSayIsNoFrame() {
     refusing(beyond: 1 << 10) {
-      var buffer = OutBuffer.refusable
+      var buffer = OutBuffer.fallible
       defer { buffer.free() }
       buffer.append("before")
       let at = buffer.openFrame()
       [UInt8](repeating: 8, count: 1 << 10).withUnsafeBytes { bytes in
         buffer.append(bytes)
-        #expect(buffer.isRefused)
+        #expect(buffer.isRejected)
         if let start = bytes.baseAddress { buffer.append(start, Int(UInt32.max) - 1 << 10 + 1) }
       }
       #expect(buffer.count - at == Int(UInt32.max) + 1 + FrameHeader.byteCount)
       let isFrame = buffer.closeFrame(at: at, rawMethod: 1, flags: 0, stream: 1, status: 0)
       #expect(!isFrame)
-      #expect(!buffer.isRefused && contents(buffer) == Array("before".utf8))
+      #expect(!buffer.isRejected && contents(buffer) == Array("before".utf8))
     }
   }
 
   @Test func nothingWasWritten() {
     refusing(beyond: 100) {
-      var buffer = OutBuffer.refusable
+      var buffer = OutBuffer.fallible
       [UInt8](repeating: 8, count: 101).withUnsafeBytes { buffer.append($0) }
-      #expect(buffer.isRefused && buffer.count == 101)
+      #expect(buffer.isRejected && buffer.count == 101)
       buffer.removeFirst(50)
-      #expect(buffer.isRefused && buffer.count == 51)
+      #expect(buffer.isRejected && buffer.count == 51)
       buffer.removeAll()
-      #expect(!buffer.isRefused && buffer.isEmpty && buffer.capacity == 0)
+      #expect(!buffer.isRejected && buffer.isEmpty && buffer.capacity == 0)
       buffer.append(byte: 3)
       #expect(contents(buffer) == [3])
       [UInt8](repeating: 8, count: 101).withUnsafeBytes { buffer.append($0) }
-      #expect(buffer.isRefused)
+      #expect(buffer.isRejected)
       // Freed as any other, and refusable still.
       buffer.free()
       [UInt8](repeating: 8, count: 101).withUnsafeBytes { buffer.append($0) }
-      #expect(buffer.isRefused)
+      #expect(buffer.isRejected)
       buffer.free()
     }
   }
@@ -85,7 +85,7 @@ import Testing
       var buffer = OutBuffer()
       defer { buffer.free() }
       [UInt8](repeating: 8, count: 10_000).withUnsafeBytes { buffer.append($0) }
-      #expect(!buffer.isRefused && buffer.count == 10_000)
+      #expect(!buffer.isRejected && buffer.count == 10_000)
     }
   }
 
@@ -155,7 +155,7 @@ import Testing
   }
 
   @Test func whatIsTakenOutOfTheMiddle() {
-    var buffer = OutBuffer.refusable
+    var buffer = OutBuffer.fallible
     defer { buffer.free() }
     buffer.append("abcdef")
     buffer.remove(2, at: 1)

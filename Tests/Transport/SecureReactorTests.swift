@@ -25,7 +25,7 @@ private final class SecureServer: @unchecked Sendable {
   }
 
   init(
-    _ kind: ReactorKind, reactors: Int = 1, limits: ReactorLimits = ReactorLimits(), isPlainToo: Bool = false,
+    _ kind: ReactorKind, reactors: Int = 1, limits: ReactorLimits = ReactorLimits(), allowsPlaintext: Bool = false,
     handshakes: HandshakePool.Limits = HandshakePool.Limits(threads: 2),
     _ adjust: (inout TLSOptions) throws -> Void = { _ in }
   ) throws {
@@ -40,7 +40,7 @@ private final class SecureServer: @unchecked Sendable {
     let said = Said()
     self.said = said
     let listeners = SecureListeners(pool) { _, _, failure in said.add(failure.description) }
-    let security = ListenerSecurity(endpoint, protocols: ApplicationProtocol.allCases, isPlainToo: isPlainToo)
+    let security = ListenerSecurity(endpoint, protocols: ApplicationProtocol.allCases, allowsPlaintext: allowsPlaintext)
     echo = try EchoServer(kind, reactors: reactors, limits: limits, security: (listeners, security))
   }
 
@@ -76,7 +76,7 @@ private final class SecureSocket {
     while case .unfinished = state {
       var answer = OutBuffer()
       defer { answer.free() }
-      let (taken, next) = incoming.withUnsafeBytes { stream.shakeHands($0, answer: &answer) }
+      let (taken, next) = incoming.withUnsafeBytes { stream.performHandshake($0, response: &answer) }
       incoming.removeFirst(taken)
       state = next
       if !answer.isEmpty { try socket.send(Array(answer.bytes)) }
@@ -110,7 +110,7 @@ private final class SecureSocket {
     var answer = OutBuffer()
     defer { answer.free() }
     let reading = bytes.withUnsafeBytes { bytes in
-      room.withUnsafeMutableBytes { stream.read(bytes, into: $0, answer: &answer) }
+      room.withUnsafeMutableBytes { stream.read(bytes, into: $0, response: &answer) }
     }
     text += room[..<reading.count]
     if reading.isEnd { isAtEnd = true }
@@ -285,7 +285,7 @@ struct SecureReactorTests {
 
   @Test("One address for both", arguments: kinds)
   func both(_ kind: ReactorKind) throws {
-    let server = try SecureServer(kind, isPlainToo: true)
+    let server = try SecureServer(kind, allowsPlaintext: true)
     defer { server.stop() }
     let (plain, secure) = (try PlainSocket(server.echo), try SecureSocket(server))
     for _ in 0..<2 {
@@ -301,7 +301,7 @@ struct SecureReactorTests {
     var limits = ReactorLimits()
     limits.greeting_ms = 1_000
     var handshakes = HandshakePool.Limits(threads: 1)
-    handshakes.pendingOfSource = 4
+    handshakes.pendingPerSource = 4
     let server = try SecureServer(kind, limits: limits, handshakes: handshakes)
     defer { server.stop() }
     var options = TLSOptions(.client)
@@ -313,8 +313,8 @@ struct SecureReactorTests {
       guard index % 5 != 0 else { return socket }
       var hello = OutBuffer()
       defer { hello.free() }
-      _ = try #require(TLSStream(policy, protocols: [])).shakeHands(
-        UnsafeRawBufferPointer(start: nil, count: 0), answer: &hello)
+      _ = try #require(TLSStream(policy, protocols: [])).performHandshake(
+        UnsafeRawBufferPointer(start: nil, count: 0), response: &hello)
       try socket.send(Array(hello.bytes.prefix(index % 5 == 1 ? 20 : .max)))
       return socket
     }

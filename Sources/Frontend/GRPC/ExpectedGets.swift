@@ -1,34 +1,22 @@
-// Which streams make a group of gets: those that are ready behind each other on a connection, or have waited together for word
-// from the leader.
+// Groups gRPC gets for lookup: consecutive ready streams of a connection, or calls that waited for ReadIndex together.
 import CNeedletail
 import NeedletailMember
 import NeedletailTransport
 
-/// Emptied by whoever filled it, before more is received or the snapshot goes.
-struct ExpectedGets {
-  private var group = GetGroup<HTTP2StreamPointer>()
-  /// Whose turn is next.
-  private var next = 0
+/// The code that fills it must empty it before more input is received or the snapshot is unpinned.
+typealias ExpectedGets = GetCursor<HTTP2StreamPointer>
 
-  func free() { group.free() }
-
-  var isEmpty: Bool { next == group.count }
-
-  mutating func removeAll() {
-    group.removeAll()
-    next = 0
-  }
-
-  /// Looks up `first` and the gets that are ready right behind it.
+extension ExpectedGets {
+  /// Looks up `first` and the ready gets that directly follow it.
   mutating func find(_ calls: inout Calls, _ session: HTTP2Session, from first: HTTP2StreamPointer) {
     removeAll()
     guard !calls.isMemoryShort, add(session, first, calls.readyGets) else { return }
     var following = session.firstReady
     while let stream = following, add(session, stream, calls.readyGets) { following = session.ready(after: stream) }
-    if !group.find(&calls) { removeAll() }
+    lookUp(&calls)
   }
 
-  /// Looks up the gets among calls that have their word.
+  /// Looks up the gets among calls whose wait has ended.
   mutating func find(_ calls: inout Calls, _ batch: WaitingBatch, from first: Int, _ table: inout ConnectionTable) {
     removeAll()
     for i in first..<min(first + getGroupLimit, batch.calls.count) where batch.calls[i].stream != 0 {
@@ -39,7 +27,7 @@ struct ExpectedGets {
       else { continue }
       _ = add(session, stream, .all)
     }
-    if !group.find(&calls) { removeAll() }
+    lookUp(&calls)
   }
 
   private func prefetch(_ memory: CallMemory) {
@@ -53,14 +41,6 @@ struct ExpectedGets {
     guard GRPCRoutes.rpc(stream.pointee.route) == .range,
       case .message(let body, isCompressed: false) = session.message(stream)
     else { return false }
-    return group.add(stream, body, ready)
-  }
-
-  /// What was found for the stream, if it is the next one.
-  @inline(__always)
-  mutating func take(_ stream: HTTP2StreamPointer) -> FoundGet? {
-    guard !isEmpty, group[next] == stream else { return nil }
-    next &+= 1
-    return group.found(next &- 1)
+    return add(stream, body, ready)
   }
 }

@@ -1,8 +1,8 @@
-// Why a request is not served, in grpc-go's words.
+// Errors for malformed requests, with the texts of grpc-go.
 import NeedletailMessages
 
 enum GRPCFailure {
-  /// The client has ended its request without a message, or within one.
+  /// The client ended its request without a message, or in the middle of one.
   static let empty = StatusError(.unknown, "EOF")
   static let cut = StatusError(.internal, "unexpected EOF")
   static let unexpectedCompression = StatusError(
@@ -12,7 +12,7 @@ enum GRPCFailure {
   static let badCompression = StatusError(
     .internal, "grpc: failed to decompress the received message: gzip: invalid data")
 
-  static func tooLargeUnpacked(_ limit: Int) -> StatusError {
+  static func tooLargeDecompressed(_ limit: Int) -> StatusError {
     StatusError(.resourceExhausted, "grpc: received message after decompression larger than max \(limit)")
   }
 }

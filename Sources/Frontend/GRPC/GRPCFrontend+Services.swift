@@ -1,7 +1,7 @@
-// gRPC's own services, health and reflection, which the reactor answers by itself.
+// The standard gRPC health and reflection services, which the reactor serves itself.
 import NeedletailTransport
 
-/// gRPC's numbers.
+/// The values of gRPC's HealthCheckResponse.ServingStatus.
 enum ServingStatus: UInt8 {
   case serving = 1
   case notServing = 2
@@ -11,12 +11,12 @@ enum ServingStatus: UInt8 {
 extension GRPCFrontend {
   // MARK: - Health
 
-  /// As /health has it: an alarm is an illness, too.
+  /// As for /health, an active alarm makes the member unhealthy.
   func servingStatus(_ calls: inout Calls) -> ServingStatus {
-    calls.illness() == nil && calls.server.status.alarms.kinds.isEmpty ? .serving : .notServing
+    calls.healthProblem() == nil && calls.server.status.alarms.kinds.isEmpty ? .serving : .notServing
   }
 
-  /// Whether the request is about the whole server, which alone has a status.
+  /// Whether the service name is empty, which means the whole server. Individual services have no status.
   private func isWhole(_ calls: inout Calls, _ request: UnsafeRawBufferPointer) throws(StatusError) -> Bool {
     var isWhole = true
     do throws(ProtoError) {
@@ -35,7 +35,7 @@ extension GRPCFrontend {
     out.append(byte: status.rawValue)
   }
 
-  /// Check: illness is an answer.
+  /// Health.Check. An unhealthy member responds with NOT_SERVING, not with an error.
   @inline(never)
   func checkHealth(_ calls: inout Calls, _ body: UnsafeRawBufferPointer, into out: inout OutBuffer) throws(StatusError)
   {
@@ -43,26 +43,27 @@ extension GRPCFrontend {
     GRPCFrontend.append(servingStatus(&calls), to: &out)
   }
 
-  /// Watch: the status now. Who watches a service that has none is told so, and hears no more.
+  /// Health.Watch: sends the current status. A watch of a named service gets SERVICE_UNKNOWN and no updates.
   mutating func watchHealth(
     _ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ entry: GRPCStream,
     _ body: UnsafeRawBufferPointer
   ) throws(StatusError) {
-    guard !entry.hasBegun else { return }
+    guard !entry.state.hasRequest else { return }
     let isWhole = try isWhole(&calls, body)
-    entry.hasBegun = true
+    entry.state.markRequested()
     show(&calls, isWhole ? servingStatus(&calls) : .serviceUnknown, session, stream, entry)
   }
 
-  /// Tells the stream's client where the status is no longer what it was told.
+  /// Sends the status on a health watch if it differs from the last one sent.
   mutating func show(
     _ calls: inout Calls, _ status: ServingStatus, _ session: HTTP2Session, _ stream: HTTP2StreamPointer,
     _ entry: GRPCStream
   ) {
-    guard entry.shownStatus != status, entry.shownStatus != .serviceUnknown, entry.rpc == .healthWatch, entry.hasBegun,
+    guard entry.lastSentStatus != status, entry.lastSentStatus != .serviceUnknown, entry.rpc == .healthWatch,
+      entry.state.hasRequest,
       !entry.isFinished
     else { return }
-    entry.shownStatus = status
+    entry.lastSentStatus = status
     if !session.send(stream, isLast: false, { GRPCFrontend.append(status, to: &$0) }) {
       endStream(&calls, session, stream, entry, .outOfMemory)
     }
@@ -73,11 +74,11 @@ extension GRPCFrontend {
   func reflect(
     _ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ body: UnsafeRawBufferPointer
   ) throws(StatusError) {
-    let answer: ReflectionAnswer?
-    do { answer = try ServiceReflection.own.answer(body) } catch {
+    let response: ReflectionResponse?
+    do { response = try ServiceReflection.own.respond(body) } catch {
       throw calls.server.malformed("ServerReflectionRequest", error)
     }
-    guard let answer else { throw StatusError(.invalidArgument, "needletail: empty reflection request") }
-    guard session.send(stream, isLast: false, { answer.encode(to: &$0) }) else { throw StatusError.outOfMemory }
+    guard let response else { throw StatusError(.invalidArgument, "needletail: empty reflection request") }
+    guard session.send(stream, isLast: false, { response.encode(to: &$0) }) else { throw StatusError.outOfMemory }
   }
 }

@@ -1,11 +1,11 @@
-// Streams over gRPC: watches and keep-alives, whose messages are served one by one, and what the clock says of any
-// stream.
+// Streaming gRPC calls such as watches and keep-alives, whose messages are served individually, and the timeouts of all
+// streams.
 import NeedletailMVCC
 import NeedletailServices
 import NeedletailTransport
 
 extension GRPCFrontend {
-  /// Serves the messages of a stream that have come, and its end.
+  /// Serves the messages that have arrived on a stream, and the end of its request.
   @inline(never)
   mutating func serveStream(_ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ rpc: RPC) {
     let connection = session.connection
@@ -14,17 +14,17 @@ extension GRPCFrontend {
       let entry: GRPCStream
       if let open = GRPCStream.of(stream) { entry = open } else { entry = try openStream(&calls, session, stream, rpc) }
       while case .message(let packed, let isCompressed) = session.message(stream) {
-        guard connection.pointee.mayAnswer, session.mayServe else { return session.putBack(stream) }
+        guard connection.pointee.mayRespond, session.mayServe else { return session.putBack(stream) }
         try take(&calls, session, stream, entry, try unpacked(stream, packed, isCompressed))
         session.took(stream, packed.count)
       }
       guard stream.pointee.flags.contains(.clientEnded) else { return }
       guard !session.hasRest(stream) else { throw GRPCFailure.cut }
       switch rpc {
-      // Whoever watches says nothing more, and hears on until he goes.
+      // A watch continues after the client's half-close, until the client cancels it.
       case .watch: break
-      case .observe, .healthWatch: guard entry.hasBegun else { throw GRPCFailure.empty }
-      default: if entry.waiting == 0 { endStream(&calls, session, stream, entry, nil) }
+      case .observe, .healthWatch: guard entry.state.hasRequest else { throw GRPCFailure.empty }
+      default: if entry.state.waiting == 0 { endStream(&calls, session, stream, entry, nil) }
       }
     } catch {
       guard let entry = GRPCStream.of(stream) else {
@@ -34,14 +34,15 @@ extension GRPCFrontend {
     }
   }
 
-  /// Its messages stay in the stream's window meanwhile. `resume` clears `.served`.
+  /// Whether the stream must wait for ReadIndex before it opens. Flow control bounds its messages meanwhile. `resume`
+  /// clears `.served`.
   private func waitsToOpen(
     _ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer
   ) throws(StatusError) -> Bool {
     let (flags, id) = (stream.pointee.flags, stream.pointee.id)
     if flags.contains(.served) { return true }
     guard !flags.contains(.hasWaited), calls.hasUnknownToken(session.connection, stream: id) else { return false }
-    try calls.wait(session.connection, stream: id, wantsLeader: flags.contains(.wantsLeader))
+    try calls.wait(session.connection, stream: id, requiresLeader: flags.contains(.requiresLeader))
     stream.pointee.flags.insert(.served)
     return true
   }
@@ -50,11 +51,11 @@ extension GRPCFrontend {
     _ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ rpc: RPC
   ) throws(StatusError) -> GRPCStream {
     let call = Call(rpc, requestBytes: 0, startedAt_ns: calls.now_ns)
-    let answers = rpc.hasSender ? ResponseStream(address(&calls, session, stream, call)) : nil
-    let entry = GRPCStream(rpc, startedAt_ns: calls.now_ns, answers: answers)
+    let responses = rpc.hasSender ? ResponseStream(address(&calls, session, stream, call)) : nil
+    let entry = GRPCStream(rpc, startedAt_ns: calls.now_ns, responses: responses)
     entry.own(stream)
     try calls.chain.admit(call)
-    if stream.pointee.flags.contains(.wantsLeader), calls.server.isLeaderless { throw StatusError.noLeader }
+    if stream.pointee.flags.contains(.requiresLeader), calls.server.isLeaderless { throw StatusError.noLeader }
     return entry
   }
 
@@ -69,24 +70,13 @@ extension GRPCFrontend {
     case .reflect, .reflectAlpha: return try reflect(&calls, session, stream, body)
     default: break
     }
-    if let answers = entry.answers, entry.rpc == .observe {
-      guard !entry.hasBegun else { return }
-      try calls.observe(body, on: answers, session.connection)
-      entry.hasBegun = true
-    } else if let answers = entry.answers {
-      try calls.watch(body, on: answers, session.connection)
-    } else {
-      var reply = address(
-        &calls, session, stream, Call(entry.rpc, requestBytes: body.count, startedAt_ns: calls.now_ns))
-      reply.isStreamed = true
-      try calls.keepLeaseAlive(body, session.connection, reply)
-      entry.waiting += 1
-    }
-    // Until it is looked at, the message counts: a client that sends without end is not read any further.
-    session.connection.pointee.deferAnswer()
+    // An observer's further messages are ignored.
+    guard !entry.state.hasRequest else { return }
+    let reply = address(&calls, session, stream, Call(entry.rpc, requestBytes: body.count, startedAt_ns: calls.now_ns))
+    try entry.state.submit(&calls, body, session.connection, reply)
   }
 
-  /// Ends the stream, well where there is no error.
+  /// Ends the stream with the error, or with OK if it is nil.
   mutating func endStream(
     _ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ entry: GRPCStream,
     _ error: StatusError?
@@ -95,27 +85,26 @@ extension GRPCFrontend {
     finish(&calls, entry, error?.code ?? .ok, session.connection)
   }
 
-  /// Nothing more is wanted of those who answer on it.
+  /// Stops the service behind the stream, and records the call as finished.
   mutating func finish(_ calls: inout Calls, _ entry: GRPCStream, _ code: StatusCode, _ connection: ConnectionPointer?)
   {
     guard !entry.isFinished else { return }
     entry.isFinished = true
-    // It is counted when its answer comes, which it now does.
+    // Cancelling makes the service respond, and the call is recorded when that response arrives.
     if let parked = entry.parked { return calls.server.cancel(parked) }
-    if let answers = entry.answers { calls.end(answers, of: entry.rpc) }
+    entry.state.stopService(&calls)
     if entry.chunks != nil { letGo(&calls, entry) }
-    let call = Call(entry.rpc, requestBytes: 0, startedAt_ns: entry.startedAt_ns)
-    calls.chain.finished(call, Outcome(code: code, answerBytes: 0), connection)
+    entry.state.finished(&calls, code, connection)
   }
 
-  /// An answer to one message of a stream.
+  /// Handles the response to one message of a stream.
   mutating func completeStreamed(
     _ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ entry: GRPCStream,
     _ reply: UnsafeMutablePointer<Mail>
   ) {
     guard !entry.isFinished else { return }
     if entry.rpc == .snapshot { return completeSnapshot(&calls, session, stream, entry, reply) }
-    entry.waiting -= 1
+    entry.state.responseArrived()
     let status = reply.pointee.status
     guard status == 0 else {
       let error = StatusError(
@@ -126,7 +115,7 @@ extension GRPCFrontend {
       return endStream(&calls, session, stream, entry, .outOfMemory)
     }
     calls.chain.metrics.countStreamed(entry.rpc, isSent: true)
-    if stream.pointee.flags.contains(.clientEnded), entry.waiting == 0, !session.hasRest(stream) {
+    if stream.pointee.flags.contains(.clientEnded), entry.state.waiting == 0, !session.hasRest(stream) {
       endStream(&calls, session, stream, entry, nil)
     }
   }
@@ -149,7 +138,7 @@ extension GRPCFrontend {
     _ calls: inout Calls, _ item: StreamDelivery.Item, of delivery: StreamDelivery, _ session: HTTP2Session
   ) {
     guard let stream = session.stream(item.stream.address.stream), let entry = GRPCStream.of(stream),
-      entry.answers === item.stream, !entry.isFinished
+      entry.state.responses === item.stream, !entry.isFinished
     else { return }
     if let code = item.endCode {
       var text = OutBuffer()
@@ -157,41 +146,36 @@ extension GRPCFrontend {
       delivery.append(item, to: &text)
       session.end(stream, code.rawValue, String(decoding: text.bytes, as: UTF8.self))
       entry.isFinished = true
-      let call = Call(entry.rpc, requestBytes: 0, startedAt_ns: entry.startedAt_ns)
-      return calls.chain.finished(call, Outcome(code: code, answerBytes: 0), session.connection)
+      return entry.state.finished(&calls, code, session.connection)
     }
     guard session.send(stream, isLast: false, { delivery.append(item, to: &$0) }) else {
       return endStream(&calls, session, stream, entry, .outOfMemory)
     }
     calls.chain.metrics.countStreamed(entry.rpc, isSent: true)
-    if entry.unsentBytes == 0 { session.awaitDrain(stream) }
-    entry.unsentBytes += item.byteCount
+    if entry.state.unsentBytes == 0 { session.awaitDrain(stream) }
+    entry.state.buffered(item.byteCount)
   }
 
-  /// What streams have sent has left, but for what waits for their windows.
+  /// Reports the streams' sent bytes to their services, excluding bytes that still wait for a window.
   mutating func drained(_ calls: inout Calls, _ connection: ConnectionPointer) {
     guard let session = session(connection) else { return }
     session.takeDrainWaiters(into: &drainWaiters)
     for id in drainWaiters {
-      guard let stream = session.stream(id), let entry = GRPCStream.of(stream), let answers = entry.answers else {
-        continue
-      }
-      let left = max(0, entry.unsentBytes - stream.pointee.heldBytes)
-      entry.unsentBytes -= left
-      if entry.unsentBytes > 0 { session.awaitDrain(stream) }
-      if left > 0 { calls.drained(answers, left, of: entry.rpc) }
+      guard let stream = session.stream(id), let entry = GRPCStream.of(stream) else { continue }
+      entry.state.drained(&calls, except: stream.pointee.heldBytes)
+      if entry.state.unsentBytes > 0 { session.awaitDrain(stream) }
     }
   }
 
-  // MARK: - The clock
+  // MARK: - Timeouts
 
-  /// Deadlines, requests and answers that make no progress, clients that are gone.
+  /// Periodically checks deadlines, stalled streams and unresponsive clients.
   mutating func turn(_ calls: inout Calls, _ table: inout ConnectionTable) {
-    if _slowPath(calls.now_ns >= nextLook_ns) { lookAtSessions(&calls, &table) }
+    if _slowPath(calls.now_ns >= nextLook_ns) { checkSessions(&calls, &table) }
   }
 
   @inline(never)
-  private mutating func lookAtSessions(_ calls: inout Calls, _ table: inout ConnectionTable) {
+  private mutating func checkSessions(_ calls: inout Calls, _ table: inout ConnectionTable) {
     nextLook_ns = calls.now_ns + 200_000_000
     let status = servingStatus(&calls)
     var next = HTTP2Pool.firstSession(http2)
@@ -206,10 +190,11 @@ extension GRPCFrontend {
     var next = session.firstOpen
     while let stream = next {
       next = session.open(after: stream)
-      guard stream.pointee.flags.isDisjoint(with: [.answered, .ending]) else { continue }
+      guard stream.pointee.flags.isDisjoint(with: [.responded, .ending]) else { continue }
       if stream.pointee.deadline_ns != 0, stream.pointee.deadline_ns <= calls.now_ns {
         give(&calls, up: stream, StatusError.deadlineExceeded, session)
-      } else if stream.pointee.flags.contains(.wantsLeader), calls.server.status.isLeaderless.load(ordering: .relaxed),
+      } else if stream.pointee.flags.contains(.requiresLeader),
+        calls.server.status.isLeaderless.load(ordering: .relaxed),
         let entry = GRPCStream.of(stream), entry.rpc.isStream
       {
         endStream(&calls, session, stream, entry, .noLeader)
@@ -217,7 +202,7 @@ extension GRPCFrontend {
         show(&calls, status, session, stream, entry)
       }
     }
-    session.lookAtClock()
+    session.checkTimeouts()
     session.pump()
     settle(&calls, session)
   }
@@ -228,20 +213,21 @@ extension GRPCFrontend {
     if let entry = GRPCStream.of(stream), entry.parked == nil {
       return endStream(&calls, session, stream, entry, error)
     }
-    // A call that waits for its answer is counted when that comes.
-    if stream.pointee.isUnanswered { stopReading(&calls, session, stream) }
+    // A call that waits for its response is recorded when that arrives.
+    if stream.pointee.isAwaitingResponse { stopReading(&calls, session, stream) }
     session.end(stream, error.code.rawValue, error.message)
   }
 
-  /// The server stops: calls are finished, streams that last are told to go elsewhere.
+  /// On shutdown, unary calls may complete. Long-lived streams end with an error, so that their clients reconnect
+  /// elsewhere.
   mutating func stopping(_ calls: inout Calls, _ connection: ConnectionPointer) -> Bool {
     guard let session = session(connection) else { return false }
     session.goAway(.none, "")
     var next = session.firstOpen
     while let stream = next {
       next = session.open(after: stream)
-      // One that waits for its token would open after the stop.
-      if stream.pointee.owner == nil, stream.pointee.isUnanswered,
+      // End a stream that waits for ReadIndex to validate its token. It would otherwise open during the shutdown.
+      if stream.pointee.owner == nil, stream.pointee.isAwaitingResponse,
         GRPCRoutes.rpc(stream.pointee.route)?.isStream == true
       {
         session.end(stream, StatusError.stopped.code.rawValue, StatusError.stopped.message)
@@ -255,12 +241,12 @@ extension GRPCFrontend {
     return !connection.pointee.isFinishing
   }
 
-  mutating func timeIsUp(_ calls: inout Calls, _ connection: ConnectionPointer) {
+  mutating func gracePeriodExpired(_ calls: inout Calls, _ connection: ConnectionPointer) {
     guard let session = session(connection) else { return }
     var next = session.firstOpen
     while let stream = next {
       next = session.open(after: stream)
-      guard stream.pointee.flags.isDisjoint(with: [.answered, .ending]) else { continue }
+      guard stream.pointee.flags.isDisjoint(with: [.responded, .ending]) else { continue }
       if let entry = GRPCStream.of(stream), entry.chunks != nil {
         breakOff(&calls, session, stream, entry, .stopped)
       } else {

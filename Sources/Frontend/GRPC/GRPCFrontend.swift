@@ -1,4 +1,5 @@
-// gRPC: HTTP/2 streams in, the RPC table, the handlers that all frontends share, messages and trailers out.
+// The gRPC frontend: routes HTTP/2 streams through the RPC table to the shared handlers, and sends messages and
+// trailers.
 import CNeedletail
 import NeedletailMVCC
 import NeedletailMember
@@ -7,27 +8,27 @@ import NeedletailTransport
 struct GRPCFrontend: Frontend {
   /// What the HTTP/2 sessions of this reactor share.
   let http2: HTTP2PoolPointer
-  /// Ranges that are being sent in chunks.
+  /// The number of ranges that are being sent in chunks.
   var openRanges = 0
-  /// What a packed request holds.
-  private var unpackedMessage = OutBuffer.refusable
+  /// The most recently decompressed request.
+  private var decompressedMessage = OutBuffer.fallible
   var gets = ExpectedGets()
   var previewed = PreviewedGets()
-  /// When the clock is looked at next.
+  /// When the sessions' timeouts are next checked.
   var nextLook_ns: UInt64 = 0
   /// The slots and generations of connections whose HTTP requests may be able to advance. See `HTTPTunnels`.
   var dueForHTTP: [UInt32: UInt32] = [:]
   /// Keeps its capacity between calls of `drained`.
   var drainWaiters: [UInt32] = []
 
-  /// Bytes decoded at a time: what they ask for is served before more are.
+  /// The bytes to parse at a time. Their requests are served before more are parsed.
   private static var feedBytes: Int { 16 << 10 }
 
   init(_ limits: HTTP2Limits, _ budget: MemoryBudget) { http2 = HTTP2Pool.make(limits, GRPCRoutes.all, budget) }
 
   mutating func free() {
     HTTP2Pool.destroy(http2)
-    unpackedMessage.free()
+    decompressedMessage.free()
     gets.free()
     previewed.free()
   }
@@ -49,10 +50,10 @@ struct GRPCFrontend: Frontend {
 
   // MARK: - Connections
 
-  /// Nil where memory is gone.
+  /// Nil if allocation failed.
   func open(_ connection: ConnectionPointer) -> HTTP2Session? { HTTP2Session.open(connection, http2) }
 
-  /// The connection's first bytes.
+  /// Handles the connection's first bytes.
   mutating func begin(_ calls: inout Calls, _ session: HTTP2Session, _ bytes: UnsafeRawBufferPointer) -> Int {
     let connection = session.connection
     guard !connection.pointee.isOverLimit else {
@@ -75,7 +76,7 @@ struct GRPCFrontend: Frontend {
     session.pump()
     serveReady(&calls, session)
     var consumed = 0
-    while connection.pointee.mayAnswer, consumed < bytes.count {
+    while connection.pointee.mayRespond, consumed < bytes.count {
       let end = min(bytes.count, consumed + GRPCFrontend.feedBytes)
       guard session.feed(UnsafeRawBufferPointer(rebasing: bytes[consumed..<end])) else {
         session.pump()
@@ -91,14 +92,15 @@ struct GRPCFrontend: Frontend {
   }
 
   private mutating func serveReady(_ calls: inout Calls, _ session: HTTP2Session) {
-    while session.connection.pointee.mayAnswer, session.mayServe, let stream = session.nextReady() {
+    while session.connection.pointee.mayRespond, session.mayServe, let stream = session.nextReady() {
       if gets.isEmpty, session.firstReady != nil { gets.find(&calls, session, from: stream) }
       serve(&calls, session, stream)
     }
     gets.removeAll()
   }
 
-  /// What is to be done after anything was sent or received.
+  /// The bookkeeping after any send or receive: releases closed streams, continues chunked responses and updates
+  /// limits.
   mutating func settle(_ calls: inout Calls, _ session: HTTP2Session) {
     defer { session.connection.pointee.heldBytes = session.bytesInMemory }
     while let stream = session.nextClosed() { forget(&calls, session, stream) }
@@ -108,19 +110,19 @@ struct GRPCFrontend: Frontend {
     }
     if _slowPath(session.hasLargeMessagesWaiting) { session.admitLargeMessages() }
     if _slowPath(session.hasHTTPStreams) { markDueForHTTP(session) }
-    if _slowPath(session.hasDrainWaiters) { session.connection.pointee.tellDrained() }
-    if _slowPath(session.hasSpentBudget) {
-      session.goAway(.enhanceYourCalm, session.whatWasSpent)
+    if _slowPath(session.hasDrainWaiters) { session.connection.pointee.notifyWhenDrained() }
+    if _slowPath(session.hasExceededRateLimit) {
+      session.goAway(.enhanceYourCalm, session.exceededLimit)
       session.pump()
       return session.connection.pointee.finish()
     }
     if _slowPath(session.isOver) { session.connection.pointee.finish() }
   }
 
-  /// The stream is over, whoever ended it.
+  /// Releases a closed stream, whichever side closed it.
   private mutating func forget(_ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer) {
     if _slowPath(stream.pointee.owner != nil) { disown(&calls, session, stream) }
-    if _slowPath(stream.pointee.isUnanswered) { stopReading(&calls, session, stream) }
+    if _slowPath(stream.pointee.isAwaitingResponse) { stopReading(&calls, session, stream) }
     if _slowPath(stream.pointee.flags.contains(.isHTTP)) { markDueForHTTP(session) }
     session.release(stream)
   }
@@ -129,7 +131,7 @@ struct GRPCFrontend: Frontend {
     dueForHTTP[session.connection.pointee.slot] = session.connection.pointee.generation
   }
 
-  /// Nobody waits for the call's answer any more.
+  /// Abandons a call whose client no longer waits for the response.
   @inline(never)
   func stopReading(_ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer) {
     calls.server.stopReading(for: calls.address(of: session.connection, stream: stream.pointee.id))
@@ -140,12 +142,12 @@ struct GRPCFrontend: Frontend {
   private mutating func serve(_ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer) {
     let found = gets.take(stream)
     let flags = stream.pointee.flags
-    if _slowPath(!flags.isDisjoint(with: [.answered, .ending, .isHTTP])) { return }
+    if _slowPath(!flags.isDisjoint(with: [.responded, .ending, .isHTTP])) { return }
     guard let rpc = GRPCRoutes.rpc(stream.pointee.route), session.isServable(stream) else {
-      return refuse(session, stream)
+      return reject(session, stream)
     }
     if _slowPath(rpc.isStream) { return serveStream(&calls, session, stream, rpc) }
-    // It was served when it was whole; what comes behind says nothing more.
+    // The request was served when its message was complete. Later frames are ignored.
     if _slowPath(stream.pointee.owner != nil || stream.pointee.flags.contains(.served)) { return }
     do throws(StatusError) {
       guard case .message(let packed, let isCompressed) = session.message(stream) else {
@@ -156,8 +158,8 @@ struct GRPCFrontend: Frontend {
       call.body = body
       stream.pointee.flags.insert(.served)
       if _slowPath(calls.readsWait || calls.disk.isOn), try waits(&calls, session, stream, rpc, body) { return }
-      answer(&calls, session, stream, call, found)
-      session.forgetInput(stream)
+      respond(&calls, session, stream, call, found)
+      session.discardInput(stream)
     } catch {
       session.end(stream, error.code.rawValue, error.message)
     }
@@ -169,25 +171,25 @@ struct GRPCFrontend: Frontend {
     _ body: UnsafeRawBufferPointer
   ) throws(StatusError) -> Bool {
     guard !stream.pointee.flags.contains(.hasWaited) else { return false }
-    if calls.readsWait, try asksFirst(&calls, session, stream, rpc, body) { return true }
+    if calls.readsWait, try needsReadIndex(&calls, session, stream, rpc, body) { return true }
     return calls.disk.isOn && rpc == .range && calls.waitsForDisk(body, session.connection, stream: stream.pointee.id)
   }
 
-  /// Whether the call waits for the leader's confirmation.
-  private func asksFirst(
+  /// Queues the call for ReadIndex if it needs that, and returns whether it did.
+  private func needsReadIndex(
     _ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ rpc: RPC,
     _ body: UnsafeRawBufferPointer
   ) throws(StatusError) -> Bool {
-    let wantsLeader = stream.pointee.flags.contains(.wantsLeader)
-    if wantsLeader, calls.server.isLeaderless { throw StatusError.noLeader }
+    let requiresLeader = stream.pointee.flags.contains(.requiresLeader)
+    if requiresLeader, calls.server.isLeaderless { throw StatusError.noLeader }
     let id = stream.pointee.id
     guard calls.mustWait(rpc, body, session.connection, stream: id) else { return false }
     let memory = CallMemory(state: stream, request: body.baseAddress)
-    try calls.wait(session.connection, stream: id, wantsLeader: wantsLeader || rpc == .health, memory)
+    try calls.wait(session.connection, stream: id, requiresLeader: requiresLeader || rpc == .health, memory)
     return true
   }
 
-  /// The session is settled when all its calls are served.
+  /// The router calls `settle` after it has resumed the session's calls.
   mutating func resume(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ call: WaitingCall, of batch: WaitingBatch,
     _ failure: StatusError?
@@ -196,14 +198,15 @@ struct GRPCFrontend: Frontend {
     if let failure { return session.end(stream, failure.code.rawValue, failure.message) }
     stream.pointee.flags.remove(.served)
     if connection.pointee.hasRoom, session.mayServe { return serve(&calls, session, stream) }
-    // Calls that wait produce no output, so the limits on unread responses have not applied to them yet.
+    // Too many responses are unread, so requeue the call. That limit could not stop it earlier, because waiting calls
+    // produce no output. `.hasWaited` keeps it from waiting again.
     _ = gets.take(stream)
     stream.pointee.flags.insert(.hasWaited)
     session.putBack(stream)
     if !connection.pointee.hasRoom { connection.pointee.pauseUntilDrained() }
   }
 
-  /// The message itself; valid until the next is unpacked.
+  /// The message, decompressed if necessary. Valid until the next message is decompressed.
   @inline(__always)
   mutating func unpacked(
     _ stream: HTTP2StreamPointer, _ message: UnsafeRawBufferPointer, _ isCompressed: Bool
@@ -222,15 +225,15 @@ struct GRPCFrontend: Frontend {
     case .unknown: throw GRPCFailure.unknownCompression
     case .gzip: break
     }
-    // Memory that grew large once isn't kept for ever.
-    if unpackedMessage.capacity > 64 << 10 { unpackedMessage.free() }
-    unpackedMessage.removeAll()
+    // Do not keep a buffer that has grown large.
+    if decompressedMessage.capacity > 64 << 10 { decompressedMessage.free() }
+    decompressedMessage.removeAll()
     let limit = http2.pointee.limits.messageBytes
-    do throws(Gunzip.Failure) { try Gunzip.unpack(message, limit: limit, into: &unpackedMessage) } catch {
-      throw error == .tooLarge ? GRPCFailure.tooLargeUnpacked(limit) : GRPCFailure.badCompression
+    do throws(Gunzip.Failure) { try Gunzip.unpack(message, limit: limit, into: &decompressedMessage) } catch {
+      throw error == .tooLarge ? GRPCFailure.tooLargeDecompressed(limit) : GRPCFailure.badCompression
     }
-    guard !unpackedMessage.isRefused else { throw StatusError.outOfMemory }
-    return unpackedMessage.bytes
+    guard !decompressedMessage.isRejected else { throw StatusError.outOfMemory }
+    return decompressedMessage.bytes
   }
 
   @inline(never)
@@ -242,7 +245,7 @@ struct GRPCFrontend: Frontend {
   }
 
   @inline(__always)
-  private mutating func answer(
+  private mutating func respond(
     _ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ call: Call, _ found: FoundGet?
   ) {
     let connection = session.connection
@@ -259,25 +262,25 @@ struct GRPCFrontend: Frontend {
       if _slowPath(call.rpc == .health) {
         try checkHealth(&calls, call.body, into: &connection.pointee.output)
         guard session.closeMessage(stream, start, isLast: true) else { throw StatusError.outOfMemory }
-        return calls.chain.finished(call, Outcome(code: .ok, answerBytes: 2), connection)
+        return calls.chain.finished(call, Outcome(code: .ok, responseBytes: 2), connection)
       }
       var found = found
       if found == nil, call.rpc == .range {
         found = (previewed.isEmpty ? nil : previewed.take(connection, call.body)) ?? calls.find(call.body)
       }
       if let found, _slowPath(found.largeRecord != nil) {
-        return try answerLarge(&calls, session, stream, call, found, start)
+        return try respondLarge(&calls, session, stream, call, found, start)
       }
       let reply = address(&calls, session, stream, call)
       let outcome =
-        if let found { try calls.answer(found, call.body, connection, stream: reply.stream) } else {
-          try calls.answer(call.rpc, call.body, cuts: session.cuts, connection, reply)
+        if let found { try calls.respond(found, call.body, connection, stream: reply.stream) } else {
+          try calls.respond(call.rpc, call.body, cuts: session.cuts, connection, reply)
         }
       switch outcome {
-      case .answered:
+      case .responded:
         let size = connection.pointee.output.count - start
         guard session.closeMessage(stream, start, isLast: true) else { throw StatusError.outOfMemory }
-        calls.chain.finished(call, Outcome(code: .ok, answerBytes: size), connection)
+        calls.chain.finished(call, Outcome(code: .ok, responseBytes: size), connection)
       case .deferred:
         session.dropMessage(start)
         if _slowPath(call.rpc.isPatient) { GRPCStream(parked: reply, call).own(stream) }
@@ -294,20 +297,20 @@ struct GRPCFrontend: Frontend {
 
   /// Completes the message at `start`, by reference if the connection and the client's windows allow it.
   @inline(never)
-  private func answerLarge(
+  private func respondLarge(
     _ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ call: Call, _ found: FoundGet,
     _ start: Int
   ) throws(StatusError) {
     guard let record = found.record else { return }
     let connection = session.connection
-    let fields = try calls.beginAnswer(found, record, call.body, connection, stream: stream.pointee.id)
+    let fields = try calls.beginResponse(found, record, call.body, connection, stream: stream.pointee.id)
     let size = connection.pointee.output.count - start + fields.count + Store.getEnd.count
     if !session.closeMessage(stream, start, referring: fields, end: Store.getEnd, calls.references) {
       session.cuts?.pointee.append(fields, to: &connection.pointee.output)
       connection.pointee.output.append(Store.getEnd)
       guard session.closeMessage(stream, start, isLast: true) else { throw StatusError.outOfMemory }
     }
-    calls.chain.finished(call, Outcome(code: .ok, answerBytes: size), connection)
+    calls.chain.finished(call, Outcome(code: .ok, responseBytes: size), connection)
   }
 
   @inline(never)
@@ -315,14 +318,14 @@ struct GRPCFrontend: Frontend {
     _ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ call: Call, _ error: StatusError
   ) {
     session.end(stream, error.code.rawValue, error.message)
-    calls.chain.finished(call, Outcome(code: error.code, answerBytes: error.message.utf8.count), session.connection)
+    calls.chain.finished(call, Outcome(code: error.code, responseBytes: error.message.utf8.count), session.connection)
   }
 
-  /// What never becomes a call.
+  /// Rejects an invalid or unroutable request, which never reaches the interceptors.
   @inline(never)
-  private func refuse(_ session: HTTP2Session, _ stream: HTTP2StreamPointer) {
-    switch session.refusal(stream) {
-    case .http(let status): session.refuse(stream, status: status)
+  private func reject(_ session: HTTP2Session, _ stream: HTTP2StreamPointer) {
+    switch session.rejection(stream) {
+    case .http(let status): session.reject(stream, status: status)
     case .error(let error): session.end(stream, error.code.rawValue, error.message)
     case .none:
       let error = GRPCRoutes.unknown(session.path(stream))
@@ -338,7 +341,7 @@ struct GRPCFrontend: Frontend {
       requestBytes: UInt32(clamping: call.requestBytes), startedAt_ns: call.startedAt_ns)
   }
 
-  // MARK: - Answers that come later
+  // MARK: - Deferred responses
 
   mutating func complete(_ calls: inout Calls, _ connection: ConnectionPointer, _ reply: UnsafeMutablePointer<Mail>) {
     guard let session = session(connection) else { return }
@@ -350,9 +353,9 @@ struct GRPCFrontend: Frontend {
       }
       return settle(&calls, session)
     }
-    // A call that waited for others is over: it is not to be given up any more.
+    // The parked call has completed, so closing its stream must not cancel it.
     if address.isPatient, let stream = session.stream(address.stream) { GRPCStream.of(stream)?.isFinished = true }
-    if let stream = session.stream(address.stream), stream.pointee.flags.isDisjoint(with: [.answered, .ending]) {
+    if let stream = session.stream(address.stream), stream.pointee.flags.isDisjoint(with: [.responded, .ending]) {
       if status == 0 {
         let isSent = session.send(stream, isLast: true) { $0.append(reply.body) }
         if !isSent { session.end(stream, StatusError.outOfMemory.code.rawValue, StatusError.outOfMemory.message) }
@@ -360,11 +363,12 @@ struct GRPCFrontend: Frontend {
         session.end(stream, status, String(decoding: reply.body, as: UTF8.self))
       }
     }
-    calls.finished(address, status: status, answerBytes: reply.body.count, connection)
+    calls.finished(address, status: status, responseBytes: reply.body.count, connection)
     settle(&calls, session)
   }
 
-  /// False while the session has a stream that this reactor serves beyond one request and one response.
+  /// Detaches the session for a move to another reactor. False if it has an HTTP request, or a call that streams, is
+  /// chunked or is parked.
   mutating func detach(_ calls: inout Calls, _ session: HTTP2Session) -> Bool {
     guard !session.hasHTTPStreams else { return false }
     var next = session.firstOpen
@@ -377,7 +381,7 @@ struct GRPCFrontend: Frontend {
     return true
   }
 
-  // MARK: - The end of a connection
+  // MARK: - Closing a connection
 
   mutating func abandoned(_ calls: inout Calls, _ connection: ConnectionPointer, _ reason: AbandonReason) {
     guard let session = session(connection) else { return }

@@ -1,4 +1,4 @@
-// Paths of the RPC table, and what is said of those that are not in it.
+// The gRPC routes of the RPC table, and the errors for unknown paths.
 import NeedletailTransport
 
 enum GRPCRoutes {
@@ -13,7 +13,7 @@ enum GRPCRoutes {
     route.number == 0 ? nil : RPC(rawValue: UInt8(truncatingIfNeeded: route.number - 1))
   }
 
-  /// In grpc-go's words.
+  /// The error for an unknown path, with the texts of grpc-go.
   static func unknown(_ path: String) -> StatusError {
     let parts = path.dropFirst(path.hasPrefix("/") ? 1 : 0).split(
       separator: "/", omittingEmptySubsequences: false)

@@ -1,45 +1,33 @@
-// A stream of gRPC that is more than one request and one answer. The reactor's thread alone touches it.
-import NeedletailMVCC
+// The state of a gRPC call that streams or is parked. Only the reactor's thread accesses it.
 import NeedletailServices
 import NeedletailTransport
 
 /// Owned by its HTTP/2 stream's record.
 final class GRPCStream {
-  let rpc: RPC
-  let startedAt_ns: UInt64
-  /// Of a watch: who answers.
-  let answers: ResponseStream?
-  /// Bytes of answers that have not left the connection's buffers.
-  var unsentBytes = 0
-  /// Messages that are answered one by one and are not answered yet.
-  var waiting = 0
-  /// An observer's only message has come, or that of who watches health.
-  var hasBegun = false
-  /// Counted as handled.
+  @exclusivity(unchecked) var state: StreamState
+  /// The call has ended, and must not be recorded again.
   var isFinished = false
-  /// Of who watches health: what it was told last.
-  var shownStatus: ServingStatus?
-  /// Of an answer in chunks: where the next one comes from.
+  /// For a health watch: the status last sent.
+  var lastSentStatus: ServingStatus?
+  /// For a chunked response: the source of the next chunk.
   var chunks: GRPCChunks?
 
-  /// Of a parked call, which waits for what others do: what to give up with its stream.
+  /// For a parked call: the address to cancel when the stream closes.
   let parked: ReplyAddress?
 
-  init(_ rpc: RPC, startedAt_ns: UInt64, answers: ResponseStream?) {
-    self.rpc = rpc
-    self.startedAt_ns = startedAt_ns
-    self.answers = answers
+  var rpc: RPC { state.rpc }
+
+  init(_ rpc: RPC, startedAt_ns: UInt64, responses: ResponseStream?) {
+    state = StreamState(rpc, startedAt_ns: startedAt_ns, responses: responses)
     parked = nil
   }
 
   init(parked reply: ReplyAddress, _ call: Call) {
-    rpc = call.rpc
-    startedAt_ns = call.startedAt_ns
-    answers = nil
+    state = StreamState(call.rpc, startedAt_ns: call.startedAt_ns, responses: nil)
     parked = reply
   }
 
-  /// That of the record, if it has one.
+  /// The state that the HTTP/2 stream owns, if any.
   @inline(__always)
   static func of(_ stream: HTTP2StreamPointer) -> GRPCStream? {
     stream.pointee.owner.map { Unmanaged<GRPCStream>.fromOpaque($0).takeUnretainedValue() }
@@ -54,10 +42,9 @@ final class GRPCStream {
   }
 }
 
-/// Where an answer's next chunk comes from.
+/// The source of a response's next chunk.
 enum GRPCChunks {
-  /// A range; `isBegun`: the prefix of its one message is out.
-  case range(RangeStream, RangeStream.Form, isBegun: Bool)
-  /// A snapshot: what to ask for next, and whether that is under way.
-  case snapshot(next: SnapshotRequest, isAsked: Bool)
+  case range(ChunkedRange)
+  /// A snapshot: the request in flight, or the one for the next part.
+  case snapshot(SnapshotRequest)
 }

@@ -6,37 +6,24 @@ import Glibc
 import NeedletailMVCC
 import NeedletailTransport
 
-/// Valid until the batch ends.
-struct PreviewedGets {
-  private var group = GetGroup<ConnectionPointer>()
-  /// Connections are served in the order of their arrivals.
-  private var next = 0
+/// Valid until the batch ends. Connections are served in the order of their arrivals.
+typealias PreviewedGets = GetCursor<ConnectionPointer>
 
-  func free() { group.free() }
-
-  var isEmpty: Bool { next == group.count }
-
-  mutating func removeAll() {
-    group.removeAll()
-    next = 0
-  }
-
+extension PreviewedGets {
   mutating func find(_ calls: inout Calls, _ arrivals: UnsafeBufferPointer<Arrival>) {
     removeAll()
     for arrival in arrivals {
       guard case .grpc = arrival.connection.pointee.payload, arrival.isReceivedAsIs,
         let message = HTTP2Preview.onlyMessage(in: arrival.chunk)
       else { continue }
-      _ = group.add(arrival.connection, message, calls.readyGets)
+      _ = add(arrival.connection, message, calls.readyGets)
     }
-    if !group.find(&calls) { removeAll() }
+    lookUp(&calls)
   }
 
   /// The result for a range request with this body, if it was looked up.
   mutating func take(_ connection: ConnectionPointer, _ body: UnsafeRawBufferPointer) -> FoundGet? {
-    guard let i = (next..<group.count).first(where: { group[$0] == connection }) else { return nil }
-    next = i + 1
-    let found = group.found(i)
+    guard let found = skip(to: connection) else { return nil }
     guard let key = PlainGet(body)?.key, key.count == found.key.count, let ours = key.baseAddress,
       let theirs = found.key.baseAddress, memcmp(ours, theirs, key.count) == 0
     else { return nil }

@@ -1,5 +1,4 @@
-// What gRPC's reflection service tells of the services here: descriptors of proto/*.proto, by file and by what they
-// name.
+// The gRPC reflection service: the descriptors of proto/*.proto, indexed by file and by symbol.
 import NeedletailTransport
 
 package struct ServiceReflection: Sendable {
@@ -9,13 +8,13 @@ package struct ServiceReflection: Sendable {
     var imports: [String] = []
   }
 
-  /// Fields of descriptors that hold something with a name.
+  /// The kinds of descriptors that have a name.
   private enum Kind {
     case file
     case message
     case enumeration
     case service
-    /// A message's field, a method or the like: nothing is named within it.
+    /// A field, a method or the like, which contains no further symbols.
     case leaf
 
     func within(_ field: Int) -> Kind? {
@@ -30,12 +29,12 @@ package struct ServiceReflection: Sendable {
   }
 
   private var files: [String: File] = [:]
-  /// Full names, and the files that have them.
+  /// Maps each fully qualified name to the file that defines it.
   private var symbols: [String: String] = [:]
   private var messages: Set<String> = []
   package private(set) var services: [String] = []
 
-  /// Of this server. Unpacked when it is first asked for.
+  /// This server's descriptors, decompressed on first use.
   package static let own: ServiceReflection = {
     let described = ServiceDescriptors.packed
     var packed = OutBuffer()
@@ -50,14 +49,14 @@ package struct ServiceReflection: Sendable {
       try Gunzip.unpack(packed.bytes, limit: 1 << 20, into: &set)
       return try ServiceReflection(set.bytes)
     } catch {
-      // It is the program's own, and tests read all of it.
+      // Not expected: the data is compiled in, and the tests parse all of it.
       return ServiceReflection()
     }
   }()
 
   private init() {}
 
-  /// Of a FileDescriptorSet.
+  /// Parses a FileDescriptorSet.
   package init(_ set: UnsafeRawBufferPointer) throws(ProtoError) {
     try ServiceReflection.forEachField(set) { (tag, reader) throws(ProtoError) in
       if tag.field == 1 { try add(file: try reader.bytes(tag)) } else { try reader.skip(tag) }
@@ -90,13 +89,13 @@ package struct ServiceReflection: Sendable {
       symbols[name] = file
       if case .message = inner { messages.insert(name) }
       if case .service = inner { services.append(name) }
-      // An enumeration's values are named like the enumeration itself, and not within it.
+      // An enum's values are in the enum's enclosing scope, not in the enum.
       let isEnumeration = if case .enumeration = inner { true } else { false }
       try addSymbols(in: bytes, inner, scope: isEnumeration ? scope : name, file: file)
     }
   }
 
-  /// Field 1 of every descriptor.
+  /// The name is field 1 of every descriptor.
   private static func name(_ descriptor: UnsafeRawBufferPointer) throws(ProtoError) -> String {
     var name = ""
     try forEachField(descriptor) { (tag, reader) throws(ProtoError) in
@@ -112,12 +111,12 @@ package struct ServiceReflection: Sendable {
     while let tag = try reader.nextTag() { try body(tag, &reader) }
   }
 
-  // MARK: - Answers
+  // MARK: - Responses
 
-  /// Nil for a request that asks for nothing known. What is not there is an answer, too.
-  package func answer(_ request: UnsafeRawBufferPointer) throws(ProtoError) -> ReflectionAnswer? {
+  /// Nil if the request has no known query. A failed lookup yields an error response, not nil.
+  package func respond(_ request: UnsafeRawBufferPointer) throws(ProtoError) -> ReflectionResponse? {
     var host = ""
-    var content: ReflectionAnswer.Content?
+    var content: ReflectionResponse.Content?
     try ServiceReflection.forEachField(request) { (tag, reader) throws(ProtoError) in
       switch tag.field {
       case 1: host = try reader.string(tag)
@@ -139,10 +138,10 @@ package struct ServiceReflection: Sendable {
       default: try reader.skip(tag)
       }
     }
-    return content.map { ReflectionAnswer(host: host, request: request, content: $0) }
+    return content.map { ReflectionResponse(host: host, request: request, content: $0) }
   }
 
-  private func described(by name: String?, _ missing: String) -> ReflectionAnswer.Content {
+  private func described(by name: String?, _ missing: String) -> ReflectionResponse.Content {
     guard let name else { return .missing(missing) }
     var sent: Set<String> = []
     var waiting = [name]
@@ -157,9 +156,9 @@ package struct ServiceReflection: Sendable {
 }
 
 /// A ServerReflectionResponse. It borrows its request.
-package struct ReflectionAnswer: ProtoEncodable {
+package struct ReflectionResponse: ProtoEncodable {
   enum Content {
-    /// What was asked for first.
+    /// The requested file first, and then its imports.
     case files([[UInt8]])
     case extensions(of: String)
     case services([String])

@@ -1,9 +1,9 @@
-// Where a path with doubled slashes or dots leads: etcd sends its clients on, as Go's servers do.
+// Cleans a path with repeated slashes or dot segments. Like any Go server, etcd redirects to the clean path.
 
 enum CleanPath {
-  /// Nil where the path is what it should be.
+  /// Nil if the path is already clean.
   static func of(_ path: UnsafeRawBufferPointer) -> String? {
-    guard hasOddPart(path) else { return nil }
+    guard hasUncleanSegment(path) else { return nil }
     var parts: [Substring] = []
     let text = String(decoding: path, as: UTF8.self)
     for part in text.split(separator: "/") where part != "." {
@@ -13,8 +13,8 @@ enum CleanPath {
     return "/" + parts.joined(separator: "/") + end
   }
 
-  /// Whether there is an empty part before the end, or one of dots alone.
-  private static func hasOddPart(_ path: UnsafeRawBufferPointer) -> Bool {
+  /// Whether the path has a "." or ".." segment, or an empty one before its end.
+  private static func hasUncleanSegment(_ path: UnsafeRawBufferPointer) -> Bool {
     guard path.first == UInt8(ascii: "/") else { return false }
     var start = 1
     for at in 1...path.count where at == path.count || path[at] == UInt8(ascii: "/") {

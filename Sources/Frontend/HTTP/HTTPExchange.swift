@@ -1,19 +1,31 @@
-// A request over HTTP/1.1 whose body is still coming or whose answer is still due. The reactor's thread alone touches
-// it.
+// The state of an HTTP/1.1 request whose body or response is pending. Only the reactor's thread accesses it.
 import NeedletailServices
 import NeedletailTransport
 
-/// What hangs on an HTTP connection's record once it has had a request for the gateway.
+/// The HTTP state of a connection, created by the first request that needs it.
 final class HTTPConnection {
   var exchange: HTTPExchange?
-  /// In its place: a request of the v2 API.
+  /// Set instead of `exchange` for a v2 API request.
   var v2: V2Exchange?
-  /// The same: a page that waits for word from the leader.
-  var page: WaitingPage?
-  /// Numbers the exchanges, so that a late answer of one is not taken for the next one's.
+  /// Set instead of `exchange` for a health check that waits for ReadIndex.
+  var page: WaitingEndpointRequest?
+  /// Numbers the exchanges, so that a late response is not mistaken for that of the next exchange.
   var lastNumber: UInt32 = 0
 
-  var heldBytes: Int { (exchange?.text.capacity ?? 0) + (v2?.text.capacity ?? 0) }
+  var heldBytes: Int {
+    (exchange?.text.capacity ?? 0) + (exchange?.responseOptions.socket?.message.capacity ?? 0)
+      + (v2?.text.capacity ?? 0)
+  }
+
+  func begin(_ route: GatewayRoute, _ responseOptions: HTTPResponseOptions, _ head: HTTPRequestHeader, now_ns: UInt64)
+    -> HTTPExchange
+  {
+    lastNumber &+= 1
+    let next = HTTPExchange(lastNumber, route, responseOptions, head.body, startedAt_ns: now_ns)
+    next.requiresLeader = head.requiresLeader
+    exchange = next
+    return next
+  }
 
   static func of(_ connection: ConnectionPointer) -> HTTPConnection? {
     guard case .http(let kept?) = connection.pointee.payload else { return nil }
@@ -27,7 +39,7 @@ final class HTTPConnection {
     return made
   }
 
-  /// Takes it off the connection.
+  /// Detaches the state from the connection and returns it.
   static func removed(from connection: ConnectionPointer) -> HTTPConnection? {
     guard case .http(let kept?) = connection.pointee.payload else { return nil }
     connection.pointee.keep(.http(nil))
@@ -35,85 +47,99 @@ final class HTTPConnection {
   }
 }
 
-struct WaitingPage {
+struct WaitingEndpointRequest {
   let number: UInt32
-  let request: PageRequest
+  let request: EndpointRequest
 }
 
-/// How an answer goes back: what of the request's head it depends on.
-struct HTTPManner {
+/// The properties of a request that determine how its response is sent.
+struct HTTPResponseOptions {
   var keepsAlive = true
   var isHead = false
-  /// Answers may come in chunks.
-  var takesChunks = true
-  /// What Access-Control-Allow-Origin says, if anything.
+  /// The client supports chunked transfer encoding.
+  var supportsChunked = true
+  /// The value of Access-Control-Allow-Origin, if any.
   var allowedOrigin: String?
+  /// If set, responses are sent as WebSocket messages.
+  var socket: GatewaySocket?
 }
 
 final class HTTPExchange {
   enum Phase {
-    /// The body is not whole.
+    /// The body is incomplete.
     case body
-    /// Other calls have to end first.
+    /// Waiting for a permit: see `GatewayPermits`.
     case queued
-    /// Another thread answers.
+    /// Waiting for another thread's response, or for ReadIndex.
     case waiting
-    /// Answers come as long as the client likes.
+    /// A streaming call is open.
     case streaming
     /// A large range is sent in chunks.
     case chunks(ChunkedRange)
   }
 
+  /// From the Grpc-Timeout header.
+  enum Deadline {
+    /// `ticket` belongs to `HTTPFrontend.deadlines`.
+    case at(ns: UInt64, ticket: UInt32)
+    case malformed(StatusError)
+  }
+
   let number: UInt32
   let route: GatewayRoute
   var rpc: RPC { route.rpc }
-  var manner: HTTPManner
-  let startedAt_ns: UInt64
+  var responseOptions: HTTPResponseOptions
+  var startedAt_ns: UInt64
   var phase = Phase.body
   var reader: HTTPBodyReader
-  /// What of the body came and is not read yet.
-  var text = OutBuffer.refusable
-  /// `text` is packed by gzip.
+  /// Body bytes that have been received but not parsed.
+  var text = OutBuffer.fallible
+  /// `text` is compressed with gzip.
   var isPacked = false
-  /// The answer's head is out.
+  /// The response headers have been written.
   var hasBegun = false
-  /// What the client proves by who it is, where that is asked for.
+  /// For a large range: no key-value pair has been written yet.
+  var isFirstPair = true
+  /// The auth token, kept only if it may be needed.
   var token: [UInt8] = []
-  var wantsLeader = false
-  /// Where the gateway's calls are counted.
-  var place: GatewayPlace?
+  var requiresLeader = false
+  var deadline: Deadline?
+  /// The call's permit, if concurrent calls are limited.
+  var place: GatewayPermit?
 
-  /// Of a watch or an observer: who answers.
-  var answers: ResponseStream?
-  /// Bytes of answers that have not left the connection's buffers.
-  var unsentBytes = 0
-  /// Of an observer or a snapshot: its only message has come.
-  var isAsked = false
-  /// Of a snapshot: what was asked for last, or will be next when what came has left.
+  /// For a streaming call. Replaced when the stream opens.
+  @exclusivity(unchecked) var stream: StreamState
+  /// For a snapshot: the request in flight, or the one to make when the output has drained.
   var snapshot: SnapshotRequest?
-  /// Messages that are answered one by one and are not answered yet.
-  var waiting = 0
 
   init(
-    _ number: UInt32, _ route: GatewayRoute, _ manner: HTTPManner, _ body: HTTPRequestHead.BodyLength,
+    _ number: UInt32, _ route: GatewayRoute, _ responseOptions: HTTPResponseOptions,
+    _ body: HTTPRequestHeader.BodyLength,
     startedAt_ns: UInt64
   ) {
     self.number = number
     self.route = route
-    self.manner = manner
+    self.responseOptions = responseOptions
     self.startedAt_ns = startedAt_ns
     reader = HTTPBodyReader(body)
+    stream = StreamState(route.rpc, startedAt_ns: startedAt_ns, responses: nil)
   }
 
   deinit { text.free() }
 
-  /// What the packed text holds, at most `limit` bytes. The caller frees it.
+  /// No more requests will be added to `text`.
+  var isBodyComplete: Bool { responseOptions.socket?.isRequestComplete ?? reader.isComplete }
+
+  /// False once the exchange has ended.
+  func isCurrent(on connection: ConnectionPointer) -> Bool { HTTPConnection.of(connection)?.exchange === self }
+
+  /// Decompresses `text`, to at most `limit` bytes. The caller frees the result.
   func unpacked(limit: Int) throws(StatusError) -> OutBuffer {
-    var plain = OutBuffer.refusable
+    var plain = OutBuffer.fallible
     var failure = StatusError.outOfMemory
     do {
       try Gunzip.unpack(text.bytes, limit: limit, into: &plain)
-      if !plain.isRefused { return plain }
+      if !plain.isRejected { return plain }
     } catch {
       failure = error == .tooLarge ? .requestTooLarge : StatusError(.invalidArgument, "gzip: invalid data")
     }

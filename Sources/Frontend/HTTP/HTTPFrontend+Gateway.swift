@@ -1,39 +1,38 @@
-// The JSON gateway's calls of one message and one answer: JSON to a request's wire form, the same handlers as of every
-// other frontend, and the answer's wire form back to JSON.
+// Unary calls over the JSON gateway. The request is converted to protobuf and passed to the shared handlers, and the
+// response is converted back to JSON.
 import NeedletailMember
 import NeedletailTransport
 
 extension HTTPFrontend {
   mutating func beginCall(
-    _ calls: inout Calls, _ connection: ConnectionPointer, _ head: HTTPRequestHead, _ manner: HTTPManner,
+    _ calls: inout Calls, _ connection: ConnectionPointer, _ head: HTTPRequestHeader,
+    _ responseOptions: HTTPResponseOptions,
     _ found: GatewayRoute.Found
   ) {
-    var manner = manner
-    let isPost = head.method.elementsEqual("POST".utf8)
-    // What can't be read here, or is not wanted, is not waited for.
-    func refuse(_ code: Int, _ text: String) {
-      if head.hasBody { manner.keepsAlive = false }
-      answer(connection, manner, code, text)
+    var responseOptions = responseOptions
+    let isUpgrade = head.requestsWebSocket
+    // A rejected request's body is not read, so the connection must close if there is one.
+    func reject(_ code: Int, _ text: String) {
+      if head.hasBody { responseOptions.keepsAlive = false }
+      respond(connection, responseOptions, code, text)
     }
-    guard case .route(let route) = found else { return refuse(404, "Not Found\n") }
-    guard isPost else { return refuse(405, "Method Not Allowed\n") }
-    // etcd's words: whoever sends both means the certificate, which does not count here.
-    if calls.asksForUsers, calls.context.usesCertificates, connection.pointee.certificateName != nil {
-      return refuse(
+    guard case .route(let route) = found else { return reject(404, "Not Found\n") }
+    guard isUpgrade || head.method.elementsEqual("POST".utf8) else { return reject(405, "Method Not Allowed\n") }
+    // As in etcd: the gateway ignores client certificates, so it rejects a client that may be relying on one.
+    if calls.isAuthEnabled, calls.context.usesCertificates, connection.pointee.certificateName != nil {
+      return reject(
         400, "CommonName of client sending a request against gateway will be ignored and not used as expected\n")
     }
-    if head.hasUnknownCoding { return refuse(501, "unsupported transfer or content encoding\n") }
+    if isUpgrade { return upgrade(&calls, connection, head, responseOptions, route) }
+    if head.hasUnknownCoding { return reject(501, "unsupported content encoding\n") }
     if case .bytes(let count) = head.body, count > textMax {
-      manner.keepsAlive = false
-      return answer(connection, manner, StatusError.requestTooLarge)
+      responseOptions.keepsAlive = false
+      return respond(connection, responseOptions, StatusError.requestTooLarge)
     }
-    let state = HTTPConnection.made(for: connection)
-    state.lastNumber &+= 1
-    let exchange = HTTPExchange(state.lastNumber, route, manner, head.body, startedAt_ns: calls.now_ns)
-    state.exchange = exchange
+    let exchange = HTTPConnection.made(for: connection).begin(route, responseOptions, head, now_ns: calls.now_ns)
     exchange.isPacked = head.isPacked && !exchange.reader.isComplete
-    exchange.wantsLeader = head.wantsLeader
     if calls.keepsTokens { exchange.token = Array(head.authorization) }
+    if !head.grpcTimeout.isEmpty { setDeadline(&calls, connection, exchange, timeout: head.grpcTimeout) }
     if head.expectsContinue, !exchange.reader.isComplete {
       connection.pointee.output.append("HTTP/1.1 100 Continue\r\n\r\n")
     }
@@ -44,7 +43,7 @@ extension HTTPFrontend {
     }
   }
 
-  /// Takes what of the bytes is the body's; with its last byte the call begins.
+  /// Consumes body bytes, and starts the call when the body is complete.
   mutating func takeBody(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange, _ bytes: UnsafeRawBufferPointer
   ) -> Int {
@@ -56,13 +55,14 @@ extension HTTPFrontend {
     return taken
   }
 
-  /// Appends the body's bytes to the exchange's text. Nil where they are none, or too many: the exchange is over.
+  /// Appends body bytes to the exchange's text. Fails the exchange and returns nil if the body is malformed or too
+  /// large.
   mutating func read(
     _ connection: ConnectionPointer, _ exchange: HTTPExchange, _ bytes: UnsafeRawBufferPointer, limit: Int
   ) -> Int? {
     do throws(HTTPBodyReader.Failure) {
       let taken = try exchange.reader.take(bytes, limit: limit, into: &exchange.text)
-      if exchange.text.isRefused {
+      if exchange.text.isRejected {
         fail(connection, exchange, StatusError.outOfMemory, closing: true)
       } else if exchange.text.count > limit {
         fail(connection, exchange, StatusError.requestTooLarge, closing: true)
@@ -70,7 +70,7 @@ extension HTTPFrontend {
         return taken
       }
     } catch {
-      let what = error == .malformed ? "malformed chunked encoding" : "a line between chunks is too long"
+      let what = error == .malformed ? "malformed chunked encoding" : "chunk extensions or trailers are too large"
       fail(connection, exchange, StatusError(.invalidArgument, what), closing: true)
     }
     return nil
@@ -79,15 +79,16 @@ extension HTTPFrontend {
   // MARK: - Calls
 
   mutating func serve(_ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange) {
-    if exchange.wantsLeader, calls.server.isLeaderless {
-      return fail(connection, exchange, .noLeader, closing: !exchange.reader.isComplete)
+    let lacksLeader = exchange.requiresLeader && calls.server.isLeaderless
+    if let failure = deadlineFailure(exchange) ?? (lacksLeader ? .noLeader : nil) {
+      return fail(connection, exchange, failure, closing: !exchange.reader.isComplete)
     }
     if exchange.route.style == .stream {
       let isEarly = calls.hasUnknownToken(connection, stream: exchange.number)
       return isEarly ? wait(&calls, connection, exchange) : openStream(&calls, connection, exchange)
     }
-    var message = OutBuffer.refusable
-    var reply = OutBuffer.refusable
+    var message = OutBuffer.fallible
+    var reply = OutBuffer.fallible
     defer {
       message.free()
       reply.free()
@@ -104,12 +105,12 @@ extension HTTPFrontend {
       try calls.chain.admit(call)
       let address = address(&calls, connection, exchange, requestBytes: message.count)
       exchange.phase = .waiting
-      switch try calls.answer(exchange.rpc, message.bytes, connection, address) {
-      case .answered:
+      switch try calls.respond(exchange.rpc, message.bytes, connection, address) {
+      case .responded:
         let size = connection.pointee.output.count - mark
         try takeOutput(connection, from: mark, into: &reply)
         end(connection, exchange, reply.bytes)
-        calls.chain.finished(call, Outcome(code: .ok, answerBytes: size), connection)
+        calls.chain.finished(call, Outcome(code: .ok, responseBytes: size), connection)
       case .deferred: break
       case .tooLarge:
         connection.pointee.output.truncate(to: mark)
@@ -118,21 +119,22 @@ extension HTTPFrontend {
     } catch {
       connection.pointee.output.truncate(to: mark)
       fail(connection, exchange, error, closing: false)
-      calls.chain.finished(call, Outcome(code: error.code, answerBytes: error.message.utf8.count), connection)
+      calls.chain.finished(call, Outcome(code: error.code, responseBytes: error.message.utf8.count), connection)
     }
   }
 
-  /// Until a ReadIndex round has completed.
+  /// Suspends the call until a ReadIndex round has completed.
   private mutating func wait(_ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange) {
     exchange.phase = .waiting
     do throws(StatusError) {
-      try calls.wait(connection, stream: exchange.number, wantsLeader: exchange.wantsLeader)
+      try calls.wait(connection, stream: exchange.number, requiresLeader: exchange.requiresLeader)
     } catch {
       fail(connection, exchange, error, closing: !exchange.reader.isComplete)
     }
   }
 
-  /// A packed text stays packed, so that a call that waits holds no more memory than its client has sent.
+  /// Converts the request's JSON to protobuf. A compressed `exchange.text` is left compressed, so that a waiting call
+  /// holds no more memory than its client has sent.
   private func decode(_ exchange: HTTPExchange, into message: inout OutBuffer) throws(StatusError) {
     var plain = exchange.isPacked ? try exchange.unpacked(limit: textMax) : nil
     defer { plain?.free() }
@@ -142,7 +144,7 @@ extension HTTPFrontend {
     } catch {
       throw StatusError(.invalidArgument, error.description)
     }
-    if message.isRefused { throw .outOfMemory }
+    if message.isRejected { throw .outOfMemory }
   }
 
   mutating func resume(
@@ -158,19 +160,19 @@ extension HTTPFrontend {
     }
     guard let exchange = HTTPConnection.of(connection)?.exchange, exchange.number == number else { return }
     if let failure { return fail(connection, exchange, failure, closing: !exchange.reader.isComplete) }
-    // The rest of its body may have been held.
+    // Resume reading, because the rest of the stream's body may have been held back during the wait.
     if exchange.route.style == .stream { connection.pointee.release() }
     serve(&calls, connection, exchange)
   }
 
-  /// The handlers write where the other frontends send from; here it is translated first.
+  /// Moves a response out of the connection's output, where the handlers write it, so that it can be converted to JSON.
   private func takeOutput(
     _ connection: ConnectionPointer, from mark: Int, into message: inout OutBuffer
   ) throws(StatusError) {
-    guard !connection.pointee.output.isRefused else { throw StatusError.outOfMemory }
+    guard !connection.pointee.output.isRejected else { throw StatusError.outOfMemory }
     message.append(UnsafeRawBufferPointer(rebasing: connection.pointee.output.bytes[mark...]))
     connection.pointee.output.truncate(to: mark)
-    guard !message.isRefused else { throw StatusError.outOfMemory }
+    guard !message.isRejected else { throw StatusError.outOfMemory }
   }
 
   func address(_ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange, requestBytes: Int)
@@ -181,49 +183,59 @@ extension HTTPFrontend {
       requestBytes: UInt32(clamping: requestBytes), startedAt_ns: exchange.startedAt_ns)
   }
 
-  /// The exchange is over: what was held behind it may be decoded.
+  /// Ends the exchange, and resumes the requests that were held back.
   mutating func release(_ connection: ConnectionPointer, _ exchange: HTTPExchange) {
     exchange.text.free()
+    clearDeadline(exchange)
     connection.pointee.isUnfinished = false
     connection.pointee.release()
     HTTPConnection.of(connection)?.exchange = nil
   }
 
-  /// Answers with a message in its wire form.
+  /// Responds with a protobuf message, converted to JSON.
   private mutating func end(
     _ connection: ConnectionPointer, _ exchange: HTTPExchange, _ message: UnsafeRawBufferPointer
   ) {
-    var text = OutBuffer.refusable
+    var text = OutBuffer.fallible
     defer { text.free() }
     do {
-      try ProtoToJSON.convert(message, exchange.route.answer, into: &text)
+      try ProtoToJSON.convert(message, exchange.route.response, into: &text)
     } catch {
       return fail(connection, exchange, StatusError(.internal, "needletail: \(error)"), closing: false)
     }
-    if text.isRefused { return fail(connection, exchange, .outOfMemory, closing: false) }
+    if text.isRejected { return fail(connection, exchange, .outOfMemory, closing: false) }
     let mark = connection.pointee.output.count
-    answer(connection, exchange.manner, 200, text.bytes, type: HTTPFrontend.json, fields: HTTPFrontend.gatewayFields)
-    guard !connection.pointee.output.isRefused else {
+    if let socket = exchange.responseOptions.socket {
+      socket.send(.text, text.bytes, on: connection)
+    } else {
+      respond(
+        connection, exchange.responseOptions, 200, text.bytes, type: HTTPFrontend.json,
+        fields: HTTPFrontend.gatewayFields)
+    }
+    guard !connection.pointee.output.isRejected else {
       connection.pointee.output.truncate(to: mark)
       return fail(connection, exchange, .outOfMemory, closing: false)
     }
+    exchange.responseOptions.socket?.close(connection, .normal)
     release(connection, exchange)
   }
 
   static var gatewayFields: String { "Grpc-Metadata-Content-Type: application/grpc\r\n" }
 
-  /// Ends the exchange with an error in place of its answer.
+  /// Ends the exchange with an error response.
   mutating func fail(
     _ connection: ConnectionPointer, _ exchange: HTTPExchange, _ error: StatusError, closing: Bool
   ) {
-    var manner = exchange.manner
-    if closing { manner.keepsAlive = false }
+    var responseOptions = exchange.responseOptions
+    if closing { responseOptions.keepsAlive = false }
     release(connection, exchange)
-    answer(connection, manner, error)
+    respond(connection, responseOptions, error)
   }
 
-  /// etcd 3.4 and 3.5 have these three, 3.6 code, message and details.
-  func answer(_ connection: ConnectionPointer, _ manner: HTTPManner, _ error: StatusError, _ code: Int? = nil) {
+  /// The error body has the three fields of etcd 3.4 and 3.5. etcd 3.6 has `code`, `message` and `details`.
+  func respond(
+    _ connection: ConnectionPointer, _ responseOptions: HTTPResponseOptions, _ error: StatusError, _ code: Int? = nil
+  ) {
     var text = OutBuffer()
     defer { text.free() }
     text.append("{\"error\":")
@@ -231,14 +243,25 @@ extension HTTPFrontend {
     text.append(",\"message\":")
     JSONText.append(error.message, to: &text)
     text.append(",\"code\":\(error.code.rawValue)}")
-    answer(connection, manner, code ?? error.code.httpCode, text.bytes, type: HTTPFrontend.json)
+    if let socket = responseOptions.socket {
+      socket.send(.text, text.bytes, on: connection)
+      return socket.close(connection, after: error)
+    }
+    respond(connection, responseOptions, code ?? error.code.httpCode, text.bytes, type: HTTPFrontend.json)
   }
 
-  /// A deferred answer.
+  /// Handles a deferred response.
   mutating func complete(_ calls: inout Calls, _ connection: ConnectionPointer, _ mail: UnsafeMutablePointer<Mail>) {
-    if let exchange = HTTPConnection.of(connection)?.v2 { return complete(&calls, connection, exchange, mail) }
     let address = mail.pointee.address
-    guard let exchange = HTTPConnection.of(connection)?.exchange, exchange.number == address.stream else { return }
+    if let exchange = HTTPConnection.of(connection)?.v2, exchange.number == address.stream {
+      return complete(&calls, connection, exchange, mail)
+    }
+    guard let exchange = HTTPConnection.of(connection)?.exchange, exchange.number == address.stream else {
+      // The exchange has already ended. Record a unary call as finished now, so that a canceled write stops counting as
+      // in flight. A stream was recorded when it ended.
+      if address.isStreamed { return }
+      return calls.finished(address, status: mail.pointee.status, responseBytes: mail.body.count, connection)
+    }
     let code = StatusCode(rawValue: mail.pointee.status) ?? .unknown
     if address.isStreamed { return completeStreamed(&calls, connection, exchange, code, mail.body) }
     if code == .ok {
@@ -247,12 +270,12 @@ extension HTTPFrontend {
       let error = StatusError(code, String(decoding: mail.body, as: UTF8.self))
       fail(connection, exchange, error, closing: error == .stopped)
     }
-    calls.finished(address, status: mail.pointee.status, answerBytes: mail.body.count, connection)
+    calls.finished(address, status: mail.pointee.status, responseBytes: mail.body.count, connection)
   }
 }
 
 extension StatusCode {
-  /// As the gateway of etcd 3.4 and 3.5 maps them; 3.6 has 400 for a failed precondition.
+  /// The HTTP status that the gateway of etcd 3.4 and 3.5 uses. etcd 3.6 uses 400 for a failed precondition.
   var httpCode: Int {
     switch self {
     case .ok: 200

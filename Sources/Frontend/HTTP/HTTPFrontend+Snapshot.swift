@@ -1,48 +1,44 @@
-// A snapshot over the JSON gateway: a line for each of etcd's messages, whose bytes are base64. More is asked for when
-// what came has left, so that it costs no more than what is read at a time.
+// Snapshot downloads over the JSON gateway: one line for each of etcd's messages, with the bytes in base64. The next
+// part is requested when the output has drained, so only one part is buffered at a time.
 import NeedletailTransport
 
 extension HTTPFrontend {
-  mutating func askForSnapshot(
+  mutating func requestSnapshotPart(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange, _ request: SnapshotRequest
   ) throws(StatusError) {
-    var reply = address(&calls, connection, exchange, requestBytes: 0)
-    reply.isStreamed = true
-    try calls.sealedSnapshot(request, connection, reply)
-    exchange.isAsked = true
+    let reply = address(&calls, connection, exchange, requestBytes: 0)
+    try exchange.stream.requestSnapshotPart(&calls, request, connection, reply)
     exchange.snapshot = request
-    exchange.waiting = 1
-    connection.pointee.deferAnswer()
   }
 
   mutating func completeSnapshot(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange, _ body: UnsafeRawBufferPointer
   ) {
-    guard let answer = try? SnapshotResponseView(body) else {
+    guard let response = try? SnapshotResponseView(body) else {
       return failStream(&calls, connection, exchange, StatusError(.internal, "needletail: malformed SnapshotResponse"))
     }
     var message = OutBuffer()
     defer { message.free() }
-    answer.forEachPart { part in
+    response.forEachPart { part in
       message.removeAll()
       part.encode(to: &message)
       appendResult(connection, exchange, message.bytes)
     }
-    exchange.snapshot = answer.following
+    exchange.snapshot = response.following
     if exchange.snapshot != nil {
-      // What is sent behind the request may have been held meanwhile: it comes again, and is again.
+      // Pipelined requests may have put the connection on hold. Release it; they are parsed and held again later.
       connection.pointee.release()
       return connection.pointee.pauseUntilDrained()
     }
     endStream(connection, exchange)
-    finished(&calls, exchange, .ok, connection)
+    exchange.stream.finished(&calls, .ok, connection)
   }
 
-  /// What came has left.
+  /// Requests the next part after the previous one has drained.
   mutating func continueSnapshot(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange, _ next: SnapshotRequest
   ) {
-    do throws(StatusError) { try askForSnapshot(&calls, connection, exchange, next) } catch {
+    do throws(StatusError) { try requestSnapshotPart(&calls, connection, exchange, next) } catch {
       failStream(&calls, connection, exchange, error)
     }
   }

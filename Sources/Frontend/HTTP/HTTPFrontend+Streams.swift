@@ -1,13 +1,13 @@
-// Streams over the JSON gateway: the body is one request message after the other, the answer a line of JSON for each
-// answer, {"result":{…}}. A watch lasts until its client goes, whether or not the body has ended; keep-alives until the
-// last is answered.
+// Streaming calls over the JSON gateway. The request body is a sequence of messages, and each response is a line of
+// JSON, {"result":{…}}. A watch lasts until its client disconnects, even if the body has ended. A keep-alive stream
+// lasts until its last request has a response.
 import NeedletailMVCC
 import NeedletailServices
 import NeedletailTransport
 
 extension HTTPFrontend {
-  /// Requests on streams are small; what is larger is none.
-  private static var messageTextMax: Int { 64 << 10 }
+  /// The size limit of a stream's request message. Valid ones are small.
+  static var messageTextMax: Int { 64 << 10 }
 
   mutating func openStream(_ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange) {
     let call = Call(exchange.rpc, requestBytes: 0, startedAt_ns: exchange.startedAt_ns)
@@ -20,54 +20,67 @@ extension HTTPFrontend {
       }
     } catch {
       fail(connection, exchange, error, closing: true)
-      return calls.chain.finished(call, Outcome(code: error.code, answerBytes: 0), connection)
+      return calls.chain.finished(call, Outcome(code: error.code, responseBytes: 0), connection)
     }
     exchange.phase = .streaming
-    if exchange.wantsLeader {
+    if exchange.requiresLeader {
       if leaderStreams == nil { leaderStreams = [:] }
       leaderStreams?[connection.pointee.slot] = connection.pointee.generation
     }
-    if exchange.rpc.hasSender {
-      exchange.answers = ResponseStream(address(&calls, connection, exchange, requestBytes: 0))
-    }
+    let responses =
+      exchange.rpc.hasSender ? ResponseStream(address(&calls, connection, exchange, requestBytes: 0)) : nil
+    exchange.stream = StreamState(exchange.rpc, startedAt_ns: exchange.startedAt_ns, responses: responses)
     takeMessages(&calls, connection, exchange)
   }
 
-  /// Ends the streams whose clients require a leader.
+  /// If the member has no leader, ends the streams whose clients require one.
   @inline(never)
   mutating func endLeaderStreams(_ calls: inout Calls, _ table: inout ConnectionTable) {
     guard calls.server.status.isLeaderless.load(ordering: .relaxed) else { return }
     for (slot, generation) in leaderStreams.take() ?? [:] {
       guard let connection = table.find(slot: slot, generation: generation),
-        let exchange = HTTPConnection.of(connection)?.exchange, exchange.wantsLeader, case .streaming = exchange.phase
+        let exchange = HTTPConnection.of(connection)?.exchange, exchange.requiresLeader,
+        case .streaming = exchange.phase
       else { continue }
       failStream(&calls, connection, exchange, .noLeader)
       table.touch(connection)
     }
   }
 
-  /// What comes while the stream is open: more of its body; behind that nothing, because the answer has no end to wait
-  /// for.
+  /// Consumes input while the stream is open. Only its body is parsed; pipelined requests are held or discarded.
   mutating func takeStreamed(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange, _ bytes: UnsafeRawBufferPointer
   ) -> Int? {
-    if let next = exchange.snapshot, exchange.waiting == 0 {
-      continueSnapshot(&calls, connection, exchange, next)
-      guard HTTPConnection.of(connection)?.exchange === exchange else { return 0 }
-    }
     var taken = 0
     if !exchange.reader.isComplete {
       guard let count = readStreamed(&calls, connection, exchange, bytes) else { return bytes.count }
       taken = count
     }
-    takeMessages(&calls, connection, exchange)
-    // Over: what follows is the next request.
-    if HTTPConnection.of(connection)?.exchange !== exchange || taken > 0 { return taken }
-    if bytes.isEmpty || !exchange.reader.isComplete { return nil }
-    // Requests behind a watch are never answered, behind others soon.
-    if exchange.answers != nil { return bytes.count }
+    advanceStream(&calls, connection, exchange)
+    // If the stream has ended, the remaining bytes belong to the next request.
+    if !exchange.isCurrent(on: connection) || taken > 0 { return taken }
+    if bytes.isEmpty { return nil }
+    guard exchange.reader.isComplete else {
+      // Nothing was consumed because `text` was full. If it has room now, return 0 so that the caller tries again.
+      if exchange.text.count <= HTTPFrontend.messageTextMax { return 0 }
+      if exchange.stream.responses == nil { connection.pointee.hold() }
+      return nil
+    }
+    // Requests after a watch are discarded. If the watch ends, closing the connection tells the client so.
+    if exchange.stream.responses != nil {
+      if HTTPSyntax.emptyLineBytes(bytes) < bytes.count { exchange.responseOptions.keepsAlive = false }
+      return bytes.count
+    }
     connection.pointee.hold()
     return nil
+  }
+
+  /// Requests the next part of a snapshot if that is due, and passes on the requests that have arrived.
+  mutating func advanceStream(_ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange) {
+    if let next = exchange.snapshot, exchange.stream.waiting == 0 {
+      continueSnapshot(&calls, connection, exchange, next)
+    }
+    if exchange.isCurrent(on: connection) { takeMessages(&calls, connection, exchange) }
   }
 
   private mutating func readStreamed(
@@ -75,7 +88,7 @@ extension HTTPFrontend {
   ) -> Int? {
     do throws(HTTPBodyReader.Failure) {
       let taken = try exchange.reader.take(bytes, limit: HTTPFrontend.messageTextMax, into: &exchange.text)
-      guard !exchange.text.isRefused else {
+      guard !exchange.text.isRejected else {
         failStream(&calls, connection, exchange, .outOfMemory)
         return nil
       }
@@ -86,25 +99,25 @@ extension HTTPFrontend {
     }
   }
 
-  /// Gives the whole messages that are there to the service.
+  /// Passes the complete buffered messages to the service.
   private mutating func takeMessages(_ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange) {
     do throws(StatusError) {
       while mayTake(connection, exchange), try takeMessage(&calls, connection, exchange) {}
     } catch {
       return failStream(&calls, connection, exchange, error)
     }
-    endIfAnswered(&calls, connection, exchange)
+    endIfComplete(&calls, connection, exchange)
   }
 
   private func mayTake(_ connection: ConnectionPointer, _ exchange: HTTPExchange) -> Bool {
-    exchange.answers == nil ? exchange.waiting < 128 : connection.pointee.mayAnswer
+    exchange.stream.responses == nil ? exchange.stream.waiting < 128 : connection.pointee.mayRespond
   }
 
-  /// False where there is no whole message.
+  /// False if no complete message is buffered.
   private mutating func takeMessage(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange
   ) throws(StatusError) -> Bool {
-    var message = OutBuffer.refusable
+    var message = OutBuffer.fallible
     defer { message.free() }
     let outcome: JSONToProto.Outcome
     do { outcome = try JSONToProto.convert(exchange.text.bytes, exchange.route.request, into: &message) } catch {
@@ -113,106 +126,88 @@ extension HTTPFrontend {
     switch outcome {
     case .nothing:
       exchange.text.free()
-      // No text stands for a message without fields, where there is but one.
-      guard exchange.rpc == .observe || exchange.rpc == .snapshot, !exchange.isAsked, exchange.reader.isComplete else {
-        return false
-      }
+      // For a method with a single request, an empty body means an empty message.
+      guard exchange.route.takesOneRequest, !exchange.stream.hasRequest, exchange.isBodyComplete else { return false }
     case .incomplete:
-      if exchange.reader.isComplete { throw StatusError(.unknown, JSONError.truncated.description) }
+      if exchange.isBodyComplete { throw StatusError(.unknown, JSONError.truncated.description) }
       if exchange.text.count > HTTPFrontend.messageTextMax { throw StatusError.requestTooLarge }
       return false
     case .message(let end):
       exchange.text.removeFirst(end)
     }
-    guard !message.isRefused else { throw StatusError.outOfMemory }
-    if exchange.isAsked { return true }
+    guard !message.isRejected else { throw StatusError.outOfMemory }
+    if exchange.stream.hasRequest { return true }
     if exchange.rpc == .snapshot {
-      try askForSnapshot(&calls, connection, exchange, SnapshotRequest())
+      try requestSnapshotPart(&calls, connection, exchange, SnapshotRequest())
       return true
     }
-    if let answers = exchange.answers, exchange.rpc == .observe {
-      try calls.observe(message.bytes, on: answers, connection)
-      exchange.isAsked = true
-    } else if let answers = exchange.answers {
-      try calls.watch(message.bytes, on: answers, connection)
-    } else {
-      var reply = address(&calls, connection, exchange, requestBytes: message.count)
-      reply.isStreamed = true
-      try calls.keepLeaseAlive(message.bytes, connection, reply)
-      exchange.waiting += 1
-    }
-    // Until it is looked at, the message counts: a client that sends without end is not read any further.
-    connection.pointee.deferAnswer()
+    let reply = address(&calls, connection, exchange, requestBytes: message.count)
+    try exchange.stream.submit(&calls, message.bytes, connection, reply)
     return true
   }
 
-  private mutating func endIfAnswered(_ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange) {
-    guard exchange.answers == nil, exchange.reader.isComplete, exchange.text.isEmpty, exchange.waiting == 0 else {
+  private mutating func endIfComplete(_ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange) {
+    guard exchange.stream.responses == nil, exchange.isBodyComplete, exchange.text.isEmpty, exchange.stream.waiting == 0
+    else {
       return
     }
-    if !exchange.hasBegun { beginChunks(connection, exchange.manner) }
+    if !exchange.hasBegun { beginChunks(connection, exchange.responseOptions) }
     endStream(connection, exchange)
-    finished(&calls, exchange, .ok, connection)
+    exchange.stream.finished(&calls, .ok, connection)
   }
 
-  mutating func endStream(_ connection: ConnectionPointer, _ exchange: HTTPExchange) {
+  mutating func endStream(_ connection: ConnectionPointer, _ exchange: HTTPExchange, after error: StatusError? = nil) {
     release(connection, exchange)
-    var manner = exchange.manner
-    // The rest of the body would be taken for a request.
-    if !exchange.reader.isComplete { manner.keepsAlive = false }
-    endChunks(connection, manner)
-    if !manner.keepsAlive { connection.pointee.finish() }
+    if let socket = exchange.responseOptions.socket { return socket.close(connection, after: error) }
+    var responseOptions = exchange.responseOptions
+    // Close the connection if the body is incomplete, because its remainder would be parsed as the next request.
+    if !exchange.reader.isComplete { responseOptions.keepsAlive = false }
+    endChunks(connection, responseOptions)
+    if !responseOptions.keepsAlive { connection.pointee.finish() }
   }
 
-  /// Before the first answer an error is the answer; afterwards it is the last line.
+  /// Before the first result, the error is the HTTP response. Afterwards, it is the last line.
   mutating func failStream(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange, _ error: StatusError
   ) {
-    endAnswers(&calls, exchange)
+    endResponseStream(&calls, exchange)
     if exchange.hasBegun {
       appendLine(connection, exchange) { text in
         let codes = "\"grpc_code\":\(error.code.rawValue),\"http_code\":\(error.code.httpCode)"
         text.append("{\"error\":{\(codes),\"message\":")
         JSONText.append(error.message, to: &text)
-        text.append("}}\n")
+        text.append("}}")
       }
-      endStream(connection, exchange)
+      endStream(connection, exchange, after: error)
     } else {
-      var manner = exchange.manner
-      if !exchange.reader.isComplete { manner.keepsAlive = false }
+      var responseOptions = exchange.responseOptions
+      if !exchange.reader.isComplete { responseOptions.keepsAlive = false }
       release(connection, exchange)
-      answer(connection, manner, error)
+      respond(connection, responseOptions, error)
     }
-    finished(&calls, exchange, error.code, connection)
+    exchange.stream.finished(&calls, error.code, connection)
   }
 
-  func endAnswers(_ calls: inout Calls, _ exchange: HTTPExchange) {
+  func endResponseStream(_ calls: inout Calls, _ exchange: HTTPExchange) {
     if let request = exchange.snapshot { calls.server.finishSnapshot(request) }
-    if let answers = exchange.answers { calls.end(answers, of: exchange.rpc) }
+    exchange.stream.stopService(&calls)
   }
 
-  mutating func finished(
-    _ calls: inout Calls, _ exchange: HTTPExchange, _ code: StatusCode, _ connection: ConnectionPointer?
-  ) {
-    let call = Call(exchange.rpc, requestBytes: 0, startedAt_ns: exchange.startedAt_ns)
-    calls.chain.finished(call, Outcome(code: code, answerBytes: 0), connection)
-  }
-
-  // MARK: - Answers
+  // MARK: - Responses
 
   private func appendLine(
     _ connection: ConnectionPointer, _ exchange: HTTPExchange, _ write: (inout OutBuffer) -> Void
   ) {
-    var text = OutBuffer.refusable
+    var text = OutBuffer.fallible
     defer { text.free() }
     write(&text)
-    // A gap that its client would not see.
-    guard !text.isRefused else { return connection.pointee.breakOff() }
-    if !exchange.hasBegun {
-      exchange.hasBegun = true
-      beginChunks(connection, exchange.manner, fields: HTTPFrontend.gatewayFields)
-    }
-    appendChunk(connection, exchange.manner, text.bytes)
+    if exchange.responseOptions.socket == nil { text.append("\n") }
+    // Close the connection, because the client could not detect a missing message.
+    guard !text.isRejected else { return connection.pointee.breakOff() }
+    defer { exchange.hasBegun = true }
+    if let socket = exchange.responseOptions.socket { return socket.send(.text, text.bytes, on: connection) }
+    if !exchange.hasBegun { beginChunks(connection, exchange.responseOptions, fields: HTTPFrontend.gatewayFields) }
+    appendChunk(connection, exchange.responseOptions, text.bytes)
   }
 
   mutating func appendResult(
@@ -221,26 +216,28 @@ extension HTTPFrontend {
     appendLine(connection, exchange) { text in
       text.append("{\"result\":")
       let at = text.count
-      do { try ProtoToJSON.convert(message, exchange.route.answer, into: &text) } catch {
-        // Not of this server's making: nothing of it can be shown.
+      do { try ProtoToJSON.convert(message, exchange.route.response, into: &text) } catch {
+        // The server never produces a malformed message. If one occurs, send an empty result.
         text.truncate(to: at)
         text.append("{}")
       }
-      text.append("}\n")
+      text.append("}")
     }
   }
 
-  /// A keep-alive's answer, or some bytes of a snapshot.
+  /// Handles a keep-alive response or a part of a snapshot.
   mutating func completeStreamed(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange, _ code: StatusCode,
     _ body: UnsafeRawBufferPointer
   ) {
-    exchange.waiting -= 1
+    exchange.stream.responseArrived()
     guard code == .ok else {
       return failStream(&calls, connection, exchange, StatusError(code, String(decoding: body, as: UTF8.self)))
     }
     if exchange.rpc == .snapshot { return completeSnapshot(&calls, connection, exchange, body) }
     appendResult(connection, exchange, body)
+    // Resume reading, which may have stopped because too many renewals were pending.
+    connection.pointee.release()
     takeMessages(&calls, connection, exchange)
   }
 
@@ -249,38 +246,35 @@ extension HTTPFrontend {
     of delivery: StreamDelivery
   ) {
     if let exchange = HTTPConnection.of(connection)?.v2 {
-      // The v2 API has no users.
-      if calls.asksForUsers { return connection.pointee.breakOff() }
+      // Cut off a v2 watch once authentication is enabled, because the v2 API has no users.
+      if calls.isAuthEnabled { return connection.pointee.breakOff() }
       return deliver(&calls, connection, exchange, items, of: delivery)
     }
     for item in items where item.hasMessage { send(&calls, connection, item, of: delivery) }
   }
 
-  /// A watch's or an observer's answer; the last one of an observer is an error.
+  /// Sends a response of a watch or an observer. An observer's last response is an error.
   private mutating func send(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ item: StreamDelivery.Item, of delivery: StreamDelivery
   ) {
-    guard let exchange = HTTPConnection.of(connection)?.exchange, exchange.answers === item.stream,
+    guard let exchange = HTTPConnection.of(connection)?.exchange, exchange.stream.responses === item.stream,
       !connection.pointee.isFinishing
     else { return }
-    var message = OutBuffer.refusable
+    var message = OutBuffer.fallible
     defer { message.free() }
     delivery.append(item, to: &message)
-    guard !message.isRefused else { return connection.pointee.breakOff() }
+    guard !message.isRejected else { return connection.pointee.breakOff() }
     if let code = item.endCode {
       let text = String(decoding: message.bytes, as: UTF8.self)
       return failStream(&calls, connection, exchange, StatusError(code, text))
     }
     appendResult(connection, exchange, message.bytes)
-    exchange.unsentBytes += item.byteCount
-    connection.pointee.tellDrained()
+    exchange.stream.buffered(item.byteCount)
+    connection.pointee.notifyWhenDrained()
   }
 
   mutating func drained(_ calls: inout Calls, _ connection: ConnectionPointer) {
     if let exchange = HTTPConnection.of(connection)?.v2 { return drained(exchange) }
-    guard let exchange = HTTPConnection.of(connection)?.exchange else { return }
-    guard let answers = exchange.answers, exchange.unsentBytes > 0 else { return }
-    calls.drained(answers, exchange.unsentBytes, of: exchange.rpc)
-    exchange.unsentBytes = 0
+    HTTPConnection.of(connection)?.exchange?.stream.drained(&calls)
   }
 }

@@ -1,5 +1,5 @@
-// HTTP/1.1: heads and bodies cut from what comes in, however it is cut, and requests given to the pages or to the
-// JSON gateway. One request of a connection is under way at a time; what is sent behind it waits.
+// The HTTP/1.1 frontend: parses requests incrementally and dispatches them to the endpoints or the JSON gateway. A
+// connection has one request in flight at a time, and pipelined requests wait.
 import NeedletailMVCC
 import NeedletailTransport
 
@@ -7,11 +7,13 @@ struct HTTPFrontend: Frontend {
   /// Ranges that are being sent in chunks, by the slots of their connections.
   var openRanges: [UInt32: ChunkedRange] = [:]
   var queue = GatewayQueue()
+  /// Separate from `Calls.deadlines`, whose tickets end with one response: these cover every phase of an exchange.
+  var deadlines = CallDeadlines()
   /// The generations of connections that have opened a stream that requires a leader, by their slots.
   var leaderStreams: [UInt32: UInt32]?
 
   private static var headLimit: Int { 16 << 10 }
-  /// Of a request's JSON. Base64 makes a message a third longer; there is room for white space and names besides.
+  /// The size limit of a request's JSON. It allows for base64, which adds a third, and for white space and field names.
   let textMax: Int
 
   init(_ context: FrontendContext) { textMax = context.requestBytesMax * 2 + 64 << 10 }
@@ -19,7 +21,7 @@ struct HTTPFrontend: Frontend {
   mutating func receive(_ calls: inout Calls, _ connection: ConnectionPointer, _ bytes: UnsafeRawBufferPointer) -> Int {
     defer { connection.pointee.heldBytes = HTTPConnection.of(connection)?.heldBytes ?? 0 }
     var consumed = 0
-    // Once without bytes: messages of a stream may wait that came before.
+    // Runs at least once, even without input, because a stream may have buffered messages.
     repeat {
       let rest = UnsafeRawBufferPointer(rebasing: bytes[consumed...])
       if let exchange = HTTPConnection.of(connection)?.exchange {
@@ -32,7 +34,7 @@ struct HTTPFrontend: Frontend {
         if !rest.isEmpty { connection.pointee.hold() }
         return consumed
       } else {
-        guard connection.pointee.mayAnswer, !rest.isEmpty else { return consumed }
+        guard connection.pointee.mayRespond, !rest.isEmpty else { return consumed }
         guard let taken = takeHead(&calls, connection, rest) else { return consumed }
         consumed += taken
       }
@@ -40,107 +42,109 @@ struct HTTPFrontend: Frontend {
     return connection.pointee.isFinishing ? bytes.count : consumed
   }
 
-  /// Goes on with the request under way. Nil where it takes nothing more now.
+  /// Continues the request in flight. Nil if it can consume nothing more now.
   private mutating func continueExchange(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange, _ rest: UnsafeRawBufferPointer
   ) -> Int? {
-    switch exchange.phase {
-    case .body: return rest.isEmpty ? nil : takeBody(&calls, connection, exchange, rest)
-    case .streaming: return takeStreamed(&calls, connection, exchange, rest)
-    case .chunks(let range):
+    switch (exchange.phase, exchange.responseOptions.socket) {
+    case (.chunks(let range), _):
       advance(&calls, connection, exchange, range)
       return connection.pointee.isProducing ? nil : 0
-    case .queued, .waiting:
-      // The next request, or more of a stream's: it waits where it came in, and nothing more is read.
+    case (_, let socket?): return takeFrames(&calls, connection, exchange, socket, rest)
+    case (.body, nil): return rest.isEmpty ? nil : takeBody(&calls, connection, exchange, rest)
+    case (.streaming, nil): return takeStreamed(&calls, connection, exchange, rest)
+    case (.queued, nil), (.waiting, nil):
+      // Consume empty lines after the request. Holding them would stop reading, and a disconnect would go unnoticed.
+      if exchange.reader.isComplete, case let skipped = HTTPSyntax.emptyLineBytes(rest), skipped > 0 { return skipped }
+      // A pipelined request, or more of a stream's body, stays in the input buffer, and reading stops.
       if !rest.isEmpty { connection.pointee.hold() }
       return nil
     }
   }
 
-  /// Cuts one head off and begins its request. Nil where it is not whole.
+  /// Parses one request's headers and begins the request. Nil if they are incomplete.
   private mutating func takeHead(_ calls: inout Calls, _ connection: ConnectionPointer, _ rest: UnsafeRawBufferPointer)
     -> Int?
   {
-    switch HTTPRequestHead.parse(rest, limit: HTTPFrontend.headLimit) {
-    case .incomplete: return nil
-    case .tooLarge:
-      refuse(connection, 431, "the request headers are larger than 16 KiB\n")
-      return rest.count
-    case .malformed:
-      refuse(connection, 400, "malformed request\n")
-      return rest.count
-    case .head(let head):
+    // Consume leading empty lines separately, so that they do not count as an incomplete request.
+    if case let skipped = HTTPSyntax.emptyLineBytes(rest), skipped > 0 { return skipped }
+    do throws(HTTPRequestHeader.Rejection) {
+      guard let head = try HTTPRequestHeader.parse(rest, limit: HTTPFrontend.headLimit) else { return nil }
       connection.pointee.greet()
-      // With two of them, two readers could see two different servers.
-      guard head.hosts == 1 || (head.hosts == 0 && head.minorVersion == 0) else {
-        refuse(connection, 400, head.hosts == 0 ? "missing required Host header\n" : "too many Host headers\n")
-        return rest.count
-      }
       begin(&calls, connection, head)
       return head.byteCount
+    } catch {
+      reject(connection, error.status, error.reason + "\n")
+      return rest.count
     }
   }
 
-  private mutating func begin(_ calls: inout Calls, _ connection: ConnectionPointer, _ head: HTTPRequestHead) {
-    var manner = manner(&calls, of: head)
+  private mutating func begin(_ calls: inout Calls, _ connection: ConnectionPointer, _ head: HTTPRequestHeader) {
+    var responseOptions = responseOptions(&calls, of: head)
     let gateway = calls.context.http.servesGateway ? GatewayRoute.find(head.path) : nil
     let isV2 = gateway == nil && isV2(&calls, head)
-    // A page's request has no body to speak of: whoever sends one finds the connection closed behind the answer.
-    if head.hasBody, !isV2, gateway == nil || !head.method.elementsEqual("POST".utf8) { manner.keepsAlive = false }
+    // Only gateway POSTs and v2 requests have their body read. Any other body closes the connection after the response.
+    if head.hasBody, !isV2, gateway == nil || !head.method.elementsEqual("POST".utf8) {
+      responseOptions.keepsAlive = false
+    }
     if connection.pointee.isOverLimit {
-      // Whoever watches over the server finds its pages also when clients have taken all connections.
-      guard gateway == nil, !isV2 else { return refuse(connection, 503, "too many connections\n") }
-      manner.keepsAlive = false
+      // The health and metrics endpoints stay available to monitoring at the connection limit.
+      guard gateway == nil, !isV2 else { return reject(connection, 503, "too many connections\n") }
+      responseOptions.keepsAlive = false
     }
     guard isServed(&calls, head.host) else {
-      manner.keepsAlive = false
-      return answer(connection, manner, 421, "the request's host is not listed in --host-whitelist\n")
+      responseOptions.keepsAlive = false
+      return respond(connection, responseOptions, 421, "the request's host is not listed in --host-whitelist\n")
     }
-    if manner.allowedOrigin == nil, isCallFromAnotherSite(head) {
-      return refuse(connection, 403, "the request's origin is not listed in --cors\n")
+    if responseOptions.allowedOrigin == nil, isCallFromAnotherSite(head) {
+      return reject(connection, 403, "the request's origin is not listed in --cors\n")
     }
     if let path = CleanPath.of(head.path) {
-      if head.hasBody { manner.keepsAlive = false }
+      if head.hasBody { responseOptions.keepsAlive = false }
       let query = head.query.isEmpty ? "" : "?" + String(decoding: head.query, as: UTF8.self)
-      return answer(connection, manner, 301, "", type: nil, fields: "Location: \(path)\(query)\r\n")
+      return respond(connection, responseOptions, 301, "", type: nil, fields: "Location: \(path)\(query)\r\n")
     }
     let role = calls.context.http.roles.role(of: connection)
     if head.method.elementsEqual("OPTIONS".utf8), role != .calls {
-      return answer(connection, manner, 200, "", type: nil)
+      return respond(connection, responseOptions, 200, "", type: nil)
     }
     switch role {
-    case .calls: return answer(connection, manner, 404, "404 page not found\n")
-    case .metrics: return page(&calls, connection, head, manner, isMetricsOnly: true)
+    case .calls: return respond(connection, responseOptions, 404, "404 page not found\n")
+    case .metrics: return page(&calls, connection, head, responseOptions, isMetricsOnly: true)
     case .everything, .http: break
     }
-    if isV2 { return beginV2(&calls, connection, head, manner) }
-    guard let gateway else { return page(&calls, connection, head, manner, isMetricsOnly: false) }
-    beginCall(&calls, connection, head, manner, gateway)
+    if isV2 { return beginV2(&calls, connection, head, responseOptions) }
+    guard let gateway else { return page(&calls, connection, head, responseOptions, isMetricsOnly: false) }
+    beginCall(&calls, connection, head, responseOptions, gateway)
   }
 
-  private func manner(_ calls: inout Calls, of head: HTTPRequestHead) -> HTTPManner {
-    var manner = HTTPManner()
-    manner.keepsAlive = head.keepsAlive
-    manner.isHead = head.method.elementsEqual("HEAD".utf8)
-    manner.takesChunks = head.minorVersion >= 1
+  private func responseOptions(_ calls: inout Calls, of head: HTTPRequestHeader) -> HTTPResponseOptions {
+    var responseOptions = HTTPResponseOptions()
+    responseOptions.keepsAlive = head.keepsAlive
+    responseOptions.isHead = head.method.elementsEqual("HEAD".utf8)
+    responseOptions.supportsChunked = head.minorVersion >= 1
     if let origins = calls.context.http.origins {
       let origin = String(decoding: head.origin, as: UTF8.self)
-      if origins.contains(origin) { manner.allowedOrigin = origin }
+      if origins.contains(origin) { responseOptions.allowedOrigin = origin }
     } else {
-      manner.allowedOrigin = "*"
+      responseOptions.allowedOrigin = "*"
     }
-    return manner
+    return responseOptions
   }
 
-  /// A browser sends a form's POST without asking first: hiding the answer from the page would not undo the write.
-  private func isCallFromAnotherSite(_ head: HTTPRequestHead) -> Bool {
-    if head.origin.isEmpty || ["GET", "HEAD", "OPTIONS"].contains(where: { head.method.elementsEqual($0.utf8) }) {
-      return false
-    }
-    return !["http://", "https://"].contains { head.origin.elementsEqual(Array($0.utf8) + head.host) }
+  /// Whether this is a cross-origin request that CORS headers alone cannot stop. A browser sends a form's POST without
+  /// a preflight, and hiding the response from the page would not undo the write. A browser applies no CORS rules at
+  /// all to a WebSocket.
+  private func isCallFromAnotherSite(_ head: HTTPRequestHeader) -> Bool {
+    guard isFromAnotherOrigin(head) else { return false }
+    return head.requestsWebSocket || !["GET", "HEAD", "OPTIONS"].contains { head.method.elementsEqual($0.utf8) }
   }
 
-  /// The host's name without its port.
+  func isFromAnotherOrigin(_ head: HTTPRequestHeader) -> Bool {
+    !head.origin.isEmpty && !["http://", "https://"].contains { head.origin.elementsEqual(Array($0.utf8) + head.host) }
+  }
+
+  /// Whether --host-whitelist allows the host. The port is ignored.
   private func isServed(_ calls: inout Calls, _ host: UnsafeRawBufferPointer) -> Bool {
     guard let hosts = calls.context.http.hosts else { return true }
     var name = String(decoding: host, as: UTF8.self).lowercased()[...]
@@ -152,19 +156,19 @@ struct HTTPFrontend: Frontend {
     return hosts.contains(String(name))
   }
 
-  /// The connection's last word: the request can't be read any further.
-  func refuse(_ connection: ConnectionPointer, _ code: Int, _ text: String) {
-    var manner = HTTPManner()
-    manner.keepsAlive = false
-    answer(connection, manner, code, text)
+  /// Sends an error and closes the connection, for a request that cannot be read any further.
+  func reject(_ connection: ConnectionPointer, _ code: Int, _ text: String) {
+    var responseOptions = HTTPResponseOptions()
+    responseOptions.keepsAlive = false
+    respond(connection, responseOptions, code, text)
   }
 
-  /// The server stops: the request under way is the connection's last. It is answered if that takes no longer than the
-  /// stop may, and what would last is over. True where the connection's end is the answer's.
+  /// On shutdown, the request in flight is the connection's last. It may complete within the grace period, but an
+  /// open-ended stream fails immediately. Returns true if the end of the response will close the connection.
   mutating func stopping(_ calls: inout Calls, _ connection: ConnectionPointer) -> Bool {
     if let exchange = HTTPConnection.of(connection)?.v2 { stopping(&calls, connection, exchange) }
     guard let exchange = HTTPConnection.of(connection)?.exchange else { return false }
-    exchange.manner.keepsAlive = false
+    exchange.responseOptions.keepsAlive = false
     switch exchange.phase {
     case .body: fail(connection, exchange, .stopped, closing: true)
     case .queued:
@@ -177,8 +181,8 @@ struct HTTPFrontend: Frontend {
     return false
   }
 
-  /// An answer that has begun, and is no stream, can only break off.
-  mutating func timeIsUp(_ calls: inout Calls, _ connection: ConnectionPointer) {
+  /// Fails pending calls and streams. A partly sent range cannot carry an error, and is truncated by the close.
+  mutating func gracePeriodExpired(_ calls: inout Calls, _ connection: ConnectionPointer) {
     if let exchange = HTTPConnection.of(connection)?.v2 {
       return fail(&calls, connection, exchange, V2Failure(.raft, StatusError.stopped.message))
     }
@@ -195,11 +199,14 @@ struct HTTPFrontend: Frontend {
     if let exchange = state?.v2 { closed(&calls, exchange) }
     guard let exchange = state?.exchange else { return }
     exchange.text.free()
+    clearDeadline(exchange)
     switch exchange.phase {
     case .streaming:
-      endAnswers(&calls, exchange)
-      finished(&calls, exchange, .cancelled, connection)
-    case .chunks: openRanges[connection.pointee.slot] = nil
+      endResponseStream(&calls, exchange)
+      exchange.stream.finished(&calls, .cancelled, connection)
+    case .chunks(let range):
+      openRanges[connection.pointee.slot] = nil
+      range.finished(&calls, .cancelled, responseBytes: range.bytesSent)
     case .body, .queued, .waiting: break
     }
   }
@@ -208,13 +215,16 @@ struct HTTPFrontend: Frontend {
     if reason == .left { return leave(&calls, connection) }
     if let exchange = HTTPConnection.of(connection)?.v2, exchange.hasBegun { return connection.pointee.finish() }
     guard let exchange = HTTPConnection.of(connection)?.exchange else {
-      return refuse(connection, 408, "the request was not finished\n")
+      return reject(connection, 408, "the request was not finished\n")
     }
-    // In the middle of an answer nothing can be said.
+    if let socket = exchange.responseOptions.socket {
+      return socket.close(connection, reason == .truncated ? .protocolError : .policyViolation)
+    }
+    // An error can be sent only while the body is being read; later, a response may have begun.
     guard case .body = exchange.phase else { return connection.pointee.finish() }
     switch reason {
     case .truncated: fail(connection, exchange, StatusError(.invalidArgument, "unexpected EOF"), closing: true)
-    case .stalled, .greetingTimeout, .left: refuse(connection, 408, "the request was not finished\n")
+    case .stalled, .greetingTimeout, .left: reject(connection, 408, "the request was not finished\n")
     }
   }
 }

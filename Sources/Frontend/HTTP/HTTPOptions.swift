@@ -1,37 +1,37 @@
-// Whom the HTTP frontend answers, and what.
+// The configuration of the HTTP frontend: allowed origins and hosts, and the roles of the listeners.
 import NeedletailTransport
 
 package struct HTTPOptions: Sendable {
-  /// Origins of web pages that browsers may let use it; nil = all.
+  /// The allowed CORS origins; nil allows all.
   package var origins: [String]?
-  /// Host names, in lower case, that requests may be for; nil = all.
+  /// The allowed host names, in lower case; nil allows all.
   package var hosts: [String]?
-  /// /metrics has a histogram of handling times for each method.
+  /// Whether /metrics has a histogram of handling times for each method.
   package var showsHandlingTimes = true
   /// False: the paths of the JSON gateway return 404.
   package var servesGateway = true
   package var roles = ListenerRoles()
-  /// Of the gateway's calls; nil = as many as come.
-  package var places: GatewayPlaces?
+  /// The limit on concurrent gateway calls; nil for no limit.
+  package var places: GatewayPermits?
 
   package init() {}
 }
 
-/// What the listeners are for that do not serve everything, by their ports and paths.
+/// The roles of the listeners that serve only some protocols, by port or socket path.
 package struct ListenerRoles: Sendable {
   package enum Role: Sendable {
     case everything
-    /// No HTTP/1.x: another listener has it.
+    /// gRPC and the native protocol only, because another listener serves HTTP.
     case calls
-    /// HTTP/1.x alone.
+    /// HTTP/1.x only.
     case http
-    /// Metrics and health alone.
+    /// Metrics and health only.
     case metrics
   }
 
   private var ports: [Int32: Role] = [:]
   private var paths: [String: Role] = [:]
-  /// Of all other listeners.
+  /// The role of all other listeners.
   private var other = Role.everything
 
   package init(http: [ListenAddress] = [], metrics: [ListenAddress] = []) {
@@ -49,7 +49,7 @@ package struct ListenerRoles: Sendable {
     }
   }
 
-  /// Asks the kernel which listener the connection came by, where that matters.
+  /// The role of the connection's listener. Makes system calls only if some listener has a special role.
   func role(of connection: ConnectionPointer) -> Role {
     if ports.isEmpty && paths.isEmpty { return other }
     if let role = ports[connection.pointee.localPort] { return role }

@@ -3,13 +3,13 @@
 import NeedletailTransport
 
 final class HTTPTunnel {
-  /// Of the response: what the stream may hold while it waits for its window.
+  /// The response bytes that the stream may buffer while it waits for its window.
   private static var heldBytesMax: Int { 64 << 10 }
 
   /// The inner connection that the HTTP frontend sees.
   let inner: (slot: UInt32, generation: UInt32)
   /// Translated, and not yet consumed by the HTTP frontend.
-  var request = OutBuffer.refusable
+  var request = OutBuffer.fallible
   /// The request has no Content-Length, and its last chunk has not been translated.
   private var needsChunks = false
   private var isHead = false
@@ -52,10 +52,10 @@ final class HTTPTunnel {
       request.append("0\r\n\r\n")
       needsChunks = false
     }
-    return !request.isRefused
+    return !request.isRejected
   }
 
-  /// Moves what the HTTP frontend has written to the stream, unless the stream still holds much.
+  /// Moves the HTTP frontend's output to the stream, unless the stream already buffers `heldBytesMax`.
   func sendResponse(_ output: inout OutBuffer, _ session: HTTP2Session, _ stream: HTTP2StreamPointer) {
     guard !output.isEmpty, stream.pointee.heldBytes < Self.heldBytesMax else { return }
     defer { output.removeAll() }
@@ -69,7 +69,7 @@ final class HTTPTunnel {
   /// Returns where the body begins. The HTTP frontend writes the headers all at once.
   private func sendHeaders(_ text: UnsafeRawBufferPointer, _ session: HTTP2Session, _ stream: HTTP2StreamPointer) -> Int
   {
-    var (fields, length, at) = ([(name: String, value: String)](), HTTPRequestHead.BodyLength.none, 0)
+    var (fields, length, at) = ([(name: String, value: String)](), HTTPRequestHeader.BodyLength.none, 0)
     while let end = text[at...].firstIndex(of: UInt8(ascii: "\n")) {
       let words = String(decoding: text[at..<end].dropLast(), as: UTF8.self).split(separator: " ", maxSplits: 1)
       at = end + 1

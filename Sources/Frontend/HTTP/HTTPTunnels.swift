@@ -1,5 +1,5 @@
-// Serves pages and the JSON gateway over HTTP/2. Each request gets an inner connection, for which this type does what the
-// transport does for a socket.
+// Serves the HTTP endpoints and the JSON gateway over HTTP/2. Each request gets an inner connection, for which this
+// type does what the transport does for a socket.
 import NeedletailTransport
 
 struct HTTPTunnels {
@@ -27,14 +27,14 @@ struct HTTPTunnels {
     grpc.dueForHTTP.removeAll()
   }
 
-  /// The table ends its inner connections.
+  /// Drops the tunnels of a closed connection. The table closes their inner connections.
   mutating func closed(_ outer: ConnectionPointer) { if !open.isEmpty { open[outer.pointee.slot] = nil } }
 
   private func begin(_ tunnels: inout [UInt32: HTTPTunnel], _ session: HTTP2Session, _ table: inout ConnectionTable) {
     for id in session.httpStreams where tunnels[id] == nil {
       guard let stream = session.stream(id), !stream.pointee.flags.contains(.ending) else { continue }
       guard let inner = table.openInner(of: session.connection) else {
-        session.refuse(stream, status: "503")
+        session.reject(stream, status: "503")
         continue
       }
       inner.pointee.keep(.http(nil))
@@ -77,7 +77,8 @@ struct HTTPTunnels {
     let unsent = inner.pointee.output.count
     tunnel.sendResponse(&inner.pointee.output, session, stream)
     session.pump()
-    // Touching brings another turn. Without progress, a WINDOW_UPDATE or the drained socket brings it.
+    // Touch the inner connection to get another turn, unless the stream is blocked. A blocked stream gets its next turn
+    // when a WINDOW_UPDATE arrives or the socket drains.
     let isBlocked = stream.pointee.heldBytes > 0 && inner.pointee.output.count == unsent
     if unsent > 0, !isBlocked { table.touch(inner) }
     return !tunnel.isComplete && !stream.pointee.flags.contains(.closed) && !inner.pointee.isOver

@@ -1,15 +1,15 @@
-// What every request passes, whichever frontend it came by: first all `admit`s in the chain's order, then its handler,
-// then all `finished`s in the same order.
+// Hooks that run for every request on every frontend: each `admit` in chain order, then the handler, then each
+// `finished` in the same order.
 import NeedletailTransport
 
-/// One request on its way. Trivial.
+/// A request in flight. A trivial type.
 package struct Call {
   package let rpc: RPC
-  /// Bytes of the request message.
+  /// The size of the request message.
   package let requestBytes: Int
-  /// When it was decoded: precise to its batch.
+  /// The start of the batch in which the request was decoded.
   package let startedAt_ns: UInt64
-  /// The request message; empty when a deferred answer has come and the request's bytes are gone.
+  /// The request message. Empty when a deferred response arrives, because the request's bytes are gone by then.
   package var body = UnsafeRawBufferPointer(start: nil, count: 0)
 
   package init(_ rpc: RPC, requestBytes: Int, startedAt_ns: UInt64) {
@@ -19,15 +19,15 @@ package struct Call {
   }
 }
 
-/// How it ended.
+/// The result of a call.
 package struct Outcome {
   package let code: StatusCode
-  package let answerBytes: Int
+  package let responseBytes: Int
 }
 
 package protocol Interceptor {
-  /// Throws to refuse the request before its handler sees it.
+  /// Throws to reject the request before it reaches its handler.
   mutating func admit(_ call: Call) throws(StatusError)
-  /// The request has been answered, refused ones included. `connection` is nil when its answer came too late.
+  /// Called when a request has completed or was rejected. `connection` is nil if it closed before the response.
   mutating func finished(_ call: Call, _ outcome: Outcome, _ connection: ConnectionPointer?)
 }

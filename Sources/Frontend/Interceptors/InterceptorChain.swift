@@ -1,4 +1,4 @@
-// The chain, in one visible list. Concrete types: every call in it is direct.
+// The interceptors in their order. The types are concrete, so every call is direct.
 import NeedletailTransport
 
 package struct InterceptorChain {

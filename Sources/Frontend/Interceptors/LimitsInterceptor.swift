@@ -1,4 +1,4 @@
-// Rejects writes beyond what this reactor may have in flight, and what the member's state does not serve.
+// Rejects writes beyond this reactor's in-flight limit, and RPCs that the member does not serve in its current state.
 import NeedletailMember
 import NeedletailMessages
 import NeedletailServices
@@ -6,7 +6,7 @@ import NeedletailTransport
 
 package struct LimitsInterceptor: Interceptor {
   private let writesMax: Int
-  /// Writes of this reactor whose answers have not come back.
+  /// This reactor's writes that await their response.
   package private(set) var writesInFlight = 0
   /// Set at each batch. Every RPC of every frontend is checked against it here.
   package var state = MemberState.voter
@@ -15,7 +15,7 @@ package struct LimitsInterceptor: Interceptor {
 
   @inline(__always)
   package mutating func admit(_ call: Call) throws(StatusError) {
-    // Counted first: a refused write is finished, too.
+    // Count first, because `finished` is called for a rejected write too.
     if call.rpc.isWrite { writesInFlight &+= 1 }
     if _slowPath(writesInFlight > writesMax) { throw StatusError.tooManyRequests }
     if _slowPath(state != .voter) { try admitRestricted(call) }

@@ -1,7 +1,7 @@
-// Counts what started and what was handled, by method and code, and how long it took.
+// Counts started and handled requests by method and status code, and records their latency.
 //
-// Reads are answered within the batch they came in, and all of a batch's answers leave together: its duration is the
-// handling time of each of them, and one pair of clock readings serves them all.
+// Reads are served within their batch, and all responses of a batch are sent together. The batch's duration is
+// therefore the handling time of each, and two clock readings suffice for all of them.
 import CNeedletail
 import NeedletailMember
 import NeedletailTransport
@@ -9,17 +9,18 @@ import NeedletailTransport
 package struct MetricsInterceptor: Interceptor {
   private let metrics: ThreadMetrics
   private var batchStart_ns: UInt64 = 0
-  /// Requests of this batch that were answered in it, by method.
-  private let answered: UnsafeMutablePointer<UInt32>
-  /// The only method among them, mostly. `none`, or `several` of which all are looked through.
+  /// The requests that both started and completed in this batch, by method.
+  private let responseCounts: UnsafeMutablePointer<UInt32>
+  /// The only method among them, which is the common case; or `none`; or `several`, in which case all methods are
+  /// scanned.
   private var method = MetricsInterceptor.none
   private static var none: Int { -1 }
   private static var several: Int { RPC.count }
 
   package init(_ metrics: ThreadMetrics) {
     self.metrics = metrics
-    answered = .allocate(capacity: RPC.count)
-    answered.initialize(repeating: 0, count: RPC.count)
+    responseCounts = .allocate(capacity: RPC.count)
+    responseCounts.initialize(repeating: 0, count: RPC.count)
   }
 
   package mutating func beginBatch(at now_ns: UInt64) { batchStart_ns = now_ns }
@@ -29,9 +30,9 @@ package struct MetricsInterceptor: Interceptor {
     let methods = method == MetricsInterceptor.several ? 0..<RPC.count : method..<method &+ 1
     method = MetricsInterceptor.none
     let took_ns = nt_nanoseconds() &- batchStart_ns
-    for i in methods where answered[i] > 0 {
-      metrics.handling(i).record(took_ns, times: UInt64(answered[i]))
-      answered[i] = 0
+    for i in methods where responseCounts[i] > 0 {
+      metrics.handling(i).record(took_ns, times: UInt64(responseCounts[i]))
+      responseCounts[i] = 0
     }
   }
 
@@ -42,22 +43,22 @@ package struct MetricsInterceptor: Interceptor {
   package mutating func finished(_ call: Call, _ outcome: Outcome, _ connection: ConnectionPointer?) {
     metrics.countHandled(call.rpc, outcome.code)
     if call.startedAt_ns == batchStart_ns {
-      let answering = Int(call.rpc.rawValue)
-      answered[answering] &+= 1
-      if answering != method { method = method == MetricsInterceptor.none ? answering : MetricsInterceptor.several }
+      let responding = Int(call.rpc.rawValue)
+      responseCounts[responding] &+= 1
+      if responding != method { method = method == MetricsInterceptor.none ? responding : MetricsInterceptor.several }
     } else {
       metrics.handling(Int(call.rpc.rawValue)).record(batchStart_ns &- call.startedAt_ns, times: 1)
     }
   }
 
-  /// Of the read-only transactions that this reactor answers.
+  /// The operation counts of the read-only transactions that this reactor serves.
   var operations: OperationTotals { metrics.operations }
 
-  /// Of gRPC.
+  /// Counts the bytes of gRPC messages.
   package func countMessages(received: Int, sent: Int) { metrics.countMessages(received: received, sent: sent) }
 
-  /// A message of a stream over gRPC.
+  /// Counts a message on a gRPC stream.
   func countStreamed(_ rpc: RPC, isSent: Bool) { metrics.countStreamed(rpc, isSent: isSent) }
 
-  package func free() { answered.deallocate() }
+  package func free() { responseCounts.deallocate() }
 }

@@ -1,7 +1,7 @@
-// Logs requests that took longer than the threshold: where from, what, how much; never a value.
+// Logs requests that exceed a latency threshold, with their client, method and sizes. Values are never logged.
 //
-// The kernel's coarse clock (a few ms) is precise enough for a threshold of hundreds of ms and costs a few ns a
-// request.
+// The kernel's coarse clock has a resolution of a few ms, which suffices for a threshold of hundreds of ms. It costs a
+// few ns per request.
 import CNeedletail
 import Logging
 import NeedletailTransport
@@ -21,9 +21,9 @@ package struct SlowRequestInterceptor: Interceptor {
 
   @inline(__always)
   package mutating func finished(_ call: Call, _ outcome: Outcome, _ connection: ConnectionPointer?) {
-    // These last as long as clients like.
+    // Never log streams or parked calls, because their duration depends on clients and not on the server.
     if _slowPath(call.rpc.isStream || call.rpc.isPatient) { return }
-    // A deferred answer comes without its request's bytes; its start travelled with it.
+    // A deferred response has no request bytes. Its start time comes from its reply address.
     let isDeferred = call.body.baseAddress == nil && call.rpc.isDeferred
     let took_ms =
       isDeferred
@@ -32,7 +32,7 @@ package struct SlowRequestInterceptor: Interceptor {
   }
 }
 
-/// The cold part: one line for a slow request, at most so many a second for each reactor.
+/// The cold path: logs one line per slow request, rate-limited per reactor.
 package final class SlowRequestLog {
   private let logger: Logger
   private var second_ms: UInt64 = 0
@@ -51,7 +51,7 @@ package final class SlowRequestLog {
     guard written <= SlowRequestLog.perSecond else { return }
     var metadata: Logger.Metadata = [
       "took_ms": "\(took_ms)", "method": "\(call.rpc.service)/\(call.rpc.name)", "code": "\(outcome.code.name)",
-      "request_bytes": "\(call.requestBytes)", "answer_bytes": "\(outcome.answerBytes)",
+      "request_bytes": "\(call.requestBytes)", "answer_bytes": "\(outcome.responseBytes)",
     ]
     metadata["from"] = "\(connection?.pointee.peerName ?? "gone")"
     if call.rpc == .range, let request = try? RangeRequestView(call.body) {
@@ -63,7 +63,7 @@ package final class SlowRequestLog {
     logger.warning("slow request", metadata: metadata)
   }
 
-  /// A key as people can read it, shortened.
+  /// A key, escaped and truncated for the log.
   private static func text(_ bytes: UnsafeRawBufferPointer) -> String {
     var text = ""
     for byte in bytes.prefix(64) {

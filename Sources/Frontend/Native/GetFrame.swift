@@ -1,16 +1,16 @@
-// Which frames make a group of gets: those that stand next to each other in what a connection sent, or are all that several
-// connections sent.
+// Groups native gets for lookup: consecutive frames of one connection, or single frames of several connections.
 import NeedletailTransport
 
 struct GetFrame {
   let frame: Frame
-  /// Where it begins in the received bytes.
+  /// The frame's offset in the received bytes.
   let offset: Int
 }
 
 extension GetGroup<GetFrame> {
-  /// Begins with a frame that was taken from the parser, and takes those behind it. What ends the group, a broken frame too,
-  /// stays with the parser. False where there is no group: the parser stands behind the frame.
+  /// Builds a group from `first`, which has been parsed, and the gets that follow it. The frame that ends the group
+  /// stays in the parser, even if it is malformed. Returns false if there is no group; the parser is then just after
+  /// `first`.
   mutating func gather(_ first: Frame, at start: Int, _ parser: inout FrameParser, _ ready: ReadyGets) -> Bool {
     removeAll()
     guard add(first, at: start, ready) else { return false }
@@ -25,14 +25,14 @@ extension GetGroup<GetFrame> {
     return count > 1
   }
 
-  /// Takes what a connection sent, if it is one plain get and nothing else.
+  /// Adds a connection's input to the group if it is exactly one plain get.
   mutating func take(_ bytes: UnsafeRawBufferPointer, bodyLimit: Int, _ ready: ReadyGets) {
     var parser = FrameParser(bytes, side: .server, bodyLimit: bodyLimit)
     guard let frame = try? parser.next(), parser.consumed == bytes.count else { return }
     _ = add(frame, at: 0, ready)
   }
 
-  /// Which of the gets these bytes are.
+  /// The index of the get that was parsed from these bytes.
   @inline(__always)
   func position(of bytes: UnsafeRawBufferPointer) -> Int? {
     guard let start = bytes.baseAddress else { return nil }

@@ -1,221 +1,178 @@
-// Large ranges over the native protocol: one frame as of any range, but made and sent in chunks, each when the one
-// before has left, so that a connection never holds more than a chunk or two, and no answer holds the loop for long. A
-// RangeStream is the same with a frame for each chunk.
+// The framing of large ranges in the native protocol. The response to a Range is one frame, as for any range, and a
+// RangeStream has one frame per chunk. See `ChunkedRange`.
 import NeedletailMVCC
 import NeedletailTransport
 
-/// An answer on its way, between two calls of the reactor.
-final class ChunkedAnswer {
-  let stream: RangeStream
-  let form: RangeStream.Form
-  let call: Call
+/// The state of a chunked response between calls from the reactor.
+final class ChunkedResponse {
+  let range: ChunkedRange
   let request: FrameHeader
-  /// There as long as the answer is.
-  let connection: ConnectionPointer
-  /// When the next piece was made last, or looked for.
-  var moved_ns: UInt64
-  /// Whether a frame has begun that only its end may follow.
-  var isBegun = false
-  var bytesSent = 0
-  /// Pieces made, and how many they were when somebody last looked whether its client has gone.
-  var pieces = 0
-  var piecesSeen = 0
-  /// Whole frames that came meanwhile: they can't stand within this one. Bounded by the answers that one connection may
-  /// wait for, and by the budgets of its streams.
-  var held = OutBuffer.refusable
+  /// Other frames, which wait because they cannot be interleaved with this response. They are bounded by the
+  /// connection's limit on deferred responses and by the budgets of its streams.
+  var held = OutBuffer.fallible
 
-  init(
-    _ stream: RangeStream, _ form: RangeStream.Form, _ call: Call, _ request: FrameHeader,
-    _ connection: ConnectionPointer
-  ) {
-    self.connection = connection
-    moved_ns = call.startedAt_ns
-    self.stream = stream
-    self.form = form
-    self.call = call
+  init(_ range: ChunkedRange, _ request: FrameHeader) {
+    self.range = range
     self.request = request
   }
 
+  /// The frame's header has been written, so only the rest of the frame may follow.
+  var isBegun: Bool { range.size != nil }
+
   deinit { held.free() }
+
+  /// Appends the next chunk of a Range's single frame.
+  fileprivate func continueFrame(in out: inout OutBuffer) throws(StatusError) -> ChunkedRange.Chunk {
+    let before = out.count
+    let isLast = try range.write(into: &out)
+    if _slowPath(out.isRejected) {
+      out.truncate(to: before)
+      throw .outOfMemory
+    }
+    return (out.count - before, isLast)
+  }
+
+  /// Appends the next chunk of a RangeStream as a frame of its own.
+  fileprivate func appendFrame(to out: inout OutBuffer) throws(StatusError) -> ChunkedRange.Chunk {
+    let at = out.openFrame()
+    let chunk: ChunkedRange.Chunk
+    do throws(StatusError) {
+      chunk = try range.writeMessage(into: &out)
+      if _slowPath(out.isRejected) { throw .outOfMemory }
+    } catch {
+      out.truncate(to: at)
+      throw error
+    }
+    if chunk.size == 0 {
+      out.truncate(to: at)
+    } else {
+      let flags = chunk.isLast ? FrameFlags.response | FrameFlags.endOfStream : FrameFlags.response
+      out.closeFrame(at: at, rawMethod: request.rawMethod, flags: flags, stream: request.stream, status: 0)
+    }
+    return chunk
+  }
 }
 
 extension NativeFrontend {
-  /// Bytes appended at a time, and how many of them may wait to be sent before more are made.
-  private static var chunkBytes: Int { 256 << 10 }
-  private static var waitingBytes: Int { 512 << 10 }
-  /// Of one reactor: each pins a reader.
-  private static var chunkedMax: Int { 48 }
-
   @inline(never)
   mutating func beginChunks(
     _ calls: inout Calls, _ form: RangeStream.Form, _ connection: ConnectionPointer, _ frame: Frame
   ) throws(StatusError) {
-    if chunkedAnswers.count >= NativeFrontend.chunkedMax { makeRoom(&calls) }
+    if chunkedResponses.count >= LargeRanges.slotsMax { makeRoom(&calls) }
     let stream = try calls.rangeStream(
-      frame.body, form, connection, frame.header.stream, open: chunkedAnswers.count, openMax: NativeFrontend.chunkedMax)
+      frame.body, form, connection, frame.header.stream, open: chunkedResponses.count,
+      openMax: LargeRanges.slotsMax)
     guard let rpc = RPC(method: frame.header.rawMethod) else { return }
     let call = Call(rpc, requestBytes: frame.body.count, startedAt_ns: calls.now_ns)
-    let answer = ChunkedAnswer(stream, form, call, frame.header, connection)
-    chunkedAnswers[connection.pointee.slot] = answer
+    let response = ChunkedResponse(ChunkedRange(stream, form, call, connection), frame.header)
+    chunkedResponses[connection.pointee.slot] = response
     connection.pointee.beginStreaming()
-    advance(&calls, answer, connection)
+    advance(&calls, response, connection)
   }
 
-  /// Called again whenever a part has drained. Requests that wait behind the answer are decoded when it is whole.
+  /// Called again whenever the output has drained. Later requests are decoded once the response is complete.
   @inline(never)
   mutating func continueChunks(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ bytes: UnsafeRawBufferPointer
   ) -> Int {
-    guard let answer = chunkedAnswers[connection.pointee.slot] else { return bytes.count }
-    if !answer.isBegun, isCancelled(answer, connection, bytes) {
-      fail(&calls, answer, connection, .cancelled)
+    guard let response = chunkedResponses[connection.pointee.slot] else { return bytes.count }
+    if !response.isBegun, isCancelled(response, connection, bytes) {
+      fail(&calls, response, connection, .cancelled)
     } else {
-      advance(&calls, answer, connection)
+      advance(&calls, response, connection)
     }
     if connection.pointee.isProducing { return 0 }
     return connection.pointee.isFinishing ? bytes.count : receive(&calls, connection, bytes)
   }
 
-  /// Ends the answer that has waited longest for its client, if that is long.
   private mutating func makeRoom(_ calls: inout Calls) {
-    guard let answer = chunkedAnswers.values.min(by: { $0.moved_ns < $1.moved_ns }),
-      calls.now_ns > answer.moved_ns + LargeRanges.patience_ns
-    else { return }
-    let connection = answer.connection
-    fail(&calls, answer, connection, .answerNotTaken)
-    if answer.isBegun { calls.cutOff(connection) } else { calls.lookAt(connection) }
+    let victim = LargeRanges.victim(among: chunkedResponses.values, now_ns: calls.now_ns) { $0.range.advanced_ns }
+    guard let response = victim else { return }
+    let connection = response.range.connection
+    fail(&calls, response, connection, .responseNotRead)
+    if response.isBegun { calls.cutOff(connection) } else { calls.scheduleTouch(connection) }
   }
 
-  /// Whether its client takes it back, between two frames or before the only one. What comes is decoded behind the answer alone;
-  /// so it is looked for where it waits, here or in the kernel, if not too much has come before it.
+  /// Whether the client has sent a Cancel for the response. It can take effect only between frames. Input is not
+  /// decoded until the response ends, so this searches the buffered input and the first bytes in the socket.
   private func isCancelled(
-    _ answer: ChunkedAnswer, _ connection: ConnectionPointer, _ waiting: UnsafeRawBufferPointer
+    _ response: ChunkedResponse, _ connection: ConnectionPointer, _ waiting: UnsafeRawBufferPointer
   ) -> Bool {
     var parser = FrameParser(waiting, side: .server, bodyLimit: FrameLimits.requestBodyBytes)
-    if parser.hasCancel(of: answer.request.stream) { return true }
-    // The rest of a frame of which a part is here.
+    if parser.hasCancel(of: response.request.stream) { return true }
+    // Skip the rest of a partly buffered frame.
     let cut = waiting.count == parser.consumed ? 0 : parser.wanted - (waiting.count - parser.consumed)
     return withUnsafeTemporaryAllocation(byteCount: 4 << 10, alignment: 16) { room in
       let count = connection.pointee.peek(into: room)
       guard count > cut else { return false }
       let news = UnsafeRawBufferPointer(rebasing: UnsafeRawBufferPointer(room)[cut..<count])
       var parser = FrameParser(news, side: .server, bodyLimit: FrameLimits.requestBodyBytes)
-      return parser.hasCancel(of: answer.request.stream)
+      return parser.hasCancel(of: response.request.stream)
     }
   }
 
-  /// The client has sent its last, and may be gone: an answer of which nothing was made for a while is in vain.
+  /// The client has half-closed and may be gone. Cancels a response that has produced nothing since the last check.
   mutating func leave(_ calls: inout Calls, _ connection: ConnectionPointer) {
-    guard let answer = chunkedAnswers[connection.pointee.slot] else { return }
-    guard answer.piecesSeen == answer.pieces else { return answer.piecesSeen = answer.pieces }
-    fail(&calls, answer, connection, .cancelled)
+    guard let response = chunkedResponses[connection.pointee.slot], response.range.hasStalled() else { return }
+    fail(&calls, response, connection, .cancelled)
   }
 
-  private mutating func advance(_ calls: inout Calls, _ answer: ChunkedAnswer, _ connection: ConnectionPointer) {
-    answer.moved_ns = calls.now_ns
-    do throws(MVCCError) {
-      if answer.form == .pieces { return try advanceFrames(&calls, answer, connection) }
-      if !answer.isBegun {
-        guard try answer.stream.measure(entriesMax: calls.server.store.reads.sliceRecords) else { return }
-        guard answer.stream.size <= Int(UInt32.max) else { throw .answerTooLarge(limit: Int(UInt32.max)) }
-        answer.isBegun = true
-        open(answer, connection)
+  private mutating func advance(_ calls: inout Calls, _ response: ChunkedResponse, _ connection: ConnectionPointer) {
+    let range = response.range
+    do throws(StatusError) {
+      if range.needsMeasuring {
+        guard let size = try range.measure(&calls) else { return }
+        open(response, size: size, connection)
       }
-      while connection.pointee.backlog < NativeFrontend.waitingBytes {
-        let before = connection.pointee.output.count
-        let isLast = try answer.stream.write(into: &connection.pointee.output, bytesMax: NativeFrontend.chunkBytes)
-        if _slowPath(connection.pointee.output.isRefused) {
-          connection.pointee.output.truncate(to: before)
-          return fail(&calls, answer, connection, .outOfMemory)
-        }
-        if isLast {
-          return end(&calls, answer, connection, .ok, answer.stream.size)
-        }
-        // It looked long enough and found nothing: others first.
-        if connection.pointee.output.count == before { return }
-        answer.pieces += 1
+      let isComplete = try range.produce(now_ns: calls.now_ns) { () throws(StatusError) in
+        try range.form == .pieces
+          ? response.appendFrame(to: &connection.pointee.output)
+          : response.continueFrame(in: &connection.pointee.output)
       }
+      if isComplete { end(&calls, response, connection, .ok, range.bytesSent) }
     } catch {
-      fail(&calls, answer, connection, StatusError(error))
+      fail(&calls, response, connection, error)
     }
   }
 
-  /// A frame for each chunk: a RangeStreamResponse, whose field 1 is the RangeResponse. Its length stands in four
-  /// bytes, however many it needs, because it is known only afterwards.
-  private mutating func advanceFrames(
-    _ calls: inout Calls, _ answer: ChunkedAnswer, _ connection: ConnectionPointer
-  ) throws(MVCCError) {
-    while connection.pointee.backlog < NativeFrontend.waitingBytes {
-      let at = connection.pointee.output.openFrame()
-      let prefix = connection.pointee.output.count
-      _ = connection.pointee.output.reserve(5)
-      connection.pointee.output.advance(5)
-      let isLast: Bool
-      do throws(MVCCError) {
-        isLast = try answer.stream.write(into: &connection.pointee.output, bytesMax: NativeFrontend.chunkBytes)
-      } catch {
-        connection.pointee.output.truncate(to: at)
-        throw error
-      }
-      if _slowPath(connection.pointee.output.isRefused) {
-        connection.pointee.output.truncate(to: at)
-        return fail(&calls, answer, connection, .outOfMemory)
-      }
-      let size = connection.pointee.output.count - prefix - 5
-      guard size > 0 || isLast else { return connection.pointee.output.truncate(to: at) }
-      if let start = connection.pointee.output.start {
-        start.storeBytes(of: 1 << 3 | 2, toByteOffset: prefix, as: UInt8.self)
-        for i in 0..<4 {
-          let bits = UInt8(truncatingIfNeeded: size >> (7 * i)) & 0x7f
-          start.storeBytes(of: i < 3 ? bits | 0x80 : bits, toByteOffset: prefix + 1 + i, as: UInt8.self)
-        }
-      }
-      let flags = isLast ? FrameFlags.answer | FrameFlags.endOfStream : FrameFlags.answer
-      connection.pointee.output.closeFrame(
-        at: at, rawMethod: answer.request.rawMethod, flags: flags, stream: answer.request.stream, status: 0)
-      answer.bytesSent += size + 5
-      answer.pieces += 1
-      if isLast { return end(&calls, answer, connection, .ok, answer.bytesSent) }
-    }
-  }
-
-  private func open(_ answer: ChunkedAnswer, _ connection: ConnectionPointer) {
+  private func open(_ response: ChunkedResponse, size: Int, _ connection: ConnectionPointer) {
     let header = FrameHeader(
-      length: UInt32(answer.stream.size), rawMethod: answer.request.rawMethod,
-      flags: FrameFlags.answer | FrameFlags.endOfStream, stream: answer.request.stream, status: 0)
+      length: UInt32(size), rawMethod: response.request.rawMethod,
+      flags: FrameFlags.response | FrameFlags.endOfStream, stream: response.request.stream, status: 0)
     header.store(to: connection.pointee.output.reserve(FrameHeader.byteCount))
     connection.pointee.output.advance(FrameHeader.byteCount)
   }
 
   private mutating func fail(
-    _ calls: inout Calls, _ answer: ChunkedAnswer, _ connection: ConnectionPointer, _ error: StatusError
+    _ calls: inout Calls, _ response: ChunkedResponse, _ connection: ConnectionPointer, _ error: StatusError
   ) {
-    if answer.isBegun {
-      // The frame's length is out: all that is left is to end the connection within it.
-      calls.tellBrokenOff(error)
+    if response.isBegun {
+      // The frame's length has been written, so the only way to report an error is to close the connection.
+      calls.logAbortedResponse(error)
       connection.pointee.finish()
     } else {
       connection.pointee.output.appendErrorFrame(
-        rawMethod: answer.request.rawMethod, stream: answer.request.stream, code: error.code, message: error.message)
+        rawMethod: response.request.rawMethod, stream: response.request.stream, code: error.code, message: error.message
+      )
     }
-    end(&calls, answer, connection, error.code, error.message.utf8.count)
+    end(&calls, response, connection, error.code, error.message.utf8.count)
   }
 
   private mutating func end(
-    _ calls: inout Calls, _ answer: ChunkedAnswer, _ connection: ConnectionPointer, _ code: StatusCode, _ bytes: Int
+    _ calls: inout Calls, _ response: ChunkedResponse, _ connection: ConnectionPointer, _ code: StatusCode, _ bytes: Int
   ) {
-    if !connection.pointee.isFinishing || code == .ok { connection.pointee.output.append(answer.held.bytes) }
+    if !connection.pointee.isFinishing || code == .ok { connection.pointee.output.append(response.held.bytes) }
     connection.pointee.heldBytes = 0
     connection.pointee.endStreaming()
-    // Streams count what was held as unsent until it leaves.
-    if NativeStreams.of(connection) != nil { connection.pointee.tellDrained() }
-    chunkedAnswers[connection.pointee.slot] = nil
-    calls.chain.finished(answer.call, Outcome(code: code, answerBytes: bytes + FrameHeader.byteCount), connection)
+    // Streams count the held frames as unsent until the output drains.
+    if NativeStreams.of(connection) != nil { connection.pointee.notifyWhenDrained() }
+    chunkedResponses[connection.pointee.slot] = nil
+    response.range.finished(&calls, code, responseBytes: bytes + FrameHeader.byteCount)
   }
 }
 
 extension FrameParser {
-  /// Looks through the whole frames for a Cancel of the stream.
+  /// Searches the complete frames for a Cancel of the stream.
   fileprivate mutating func hasCancel(of stream: UInt32) -> Bool {
     while let frame = try? next() {
       if frame.header.method == .cancel, frame.header.stream == stream { return true }

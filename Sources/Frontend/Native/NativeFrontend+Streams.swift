@@ -1,13 +1,12 @@
-// Streams of the native protocol: a call whose client sends frames until one says that it is the last, and whose
-// answers are frames until one says so. What the messages mean is the services' matter; framing, ends and flow control
-// are here.
+// Streaming calls of the native protocol. Each side sends frames until one has the end-of-stream flag. This file
+// handles framing, stream ends and flow control; the services interpret the messages.
 import NeedletailMVCC
 import NeedletailServices
 import NeedletailTransport
 
 extension NativeFrontend {
-  /// Serves a frame of a stream, or of a method that opens one. False: it is a call like any other, because its only
-  /// frame is its last.
+  /// Serves a frame that continues or opens a stream. Returns false for a keep-alive in a single frame, which is served
+  /// as a unary call.
   @inline(never)
   mutating func serveStream(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ frame: Frame, _ rpc: RPC
@@ -20,9 +19,9 @@ extension NativeFrontend {
     if rpc == .leaseKeepAlive, frame.header.isEndOfStream { return false }
     let call = Call(rpc, requestBytes: frame.body.count, startedAt_ns: calls.now_ns)
     let streams = NativeStreams.made(for: connection)
-    let answers = rpc != .leaseKeepAlive ? ResponseStream(address(&calls, connection, frame.header)) : nil
-    let entry = NativeStreams.Entry(rpc, startedAt_ns: calls.now_ns, answers: answers)
-    entry.isOneFrame = answers != nil && frame.header.isEndOfStream && !frame.body.isEmpty
+    let responses = rpc != .leaseKeepAlive ? ResponseStream(address(&calls, connection, frame.header)) : nil
+    let entry = NativeStreams.Entry(StreamState(rpc, startedAt_ns: calls.now_ns, responses: responses))
+    entry.isOneFrame = responses != nil && frame.header.isEndOfStream && !frame.body.isEmpty
     streams.entries[id] = entry
     do throws(StatusError) {
       try calls.chain.admit(call)
@@ -43,60 +42,43 @@ extension NativeFrontend {
       if entry.hasClientEnded { NativeStreams.of(connection)?.entries[frame.header.stream] = nil }
       return
     }
-    // The last frame may carry a message or not.
+    // The last frame may have no message.
     if !frame.header.isEndOfStream || frame.body.count > 0 {
       do throws(StatusError) {
         guard rpc == entry.rpc else {
           throw StatusError(.invalidArgument, "needletail: the stream was opened for another method")
         }
         guard frame.body.count <= calls.context.requestBytesMax else { throw StatusError.requestTooLarge }
-        try take(&calls, connection, frame, entry)
+        guard !entry.state.hasRequest else {
+          throw StatusError(.invalidArgument, "needletail: Observe takes one message")
+        }
+        let reply = address(&calls, connection, frame.header)
+        try entry.state.submit(&calls, frame.body, connection, reply)
       } catch {
         return failStream(&calls, connection, frame.header.stream, entry, error)
       }
     }
-    if entry.hasClientEnded { endIfAnswered(&calls, connection, frame.header.stream, entry) }
+    if entry.hasClientEnded { endIfComplete(&calls, connection, frame.header.stream, entry) }
   }
 
-  private mutating func take(
-    _ calls: inout Calls, _ connection: ConnectionPointer, _ frame: Frame, _ entry: NativeStreams.Entry
-  ) throws(StatusError) {
-    if let answers = entry.answers, entry.rpc == .observe {
-      guard !entry.hasBegun else {
-        throw StatusError(.invalidArgument, "needletail: Observe takes one message")
-      }
-      try calls.observe(frame.body, on: answers, connection)
-      entry.hasBegun = true
-    } else if let answers = entry.answers {
-      try calls.watch(frame.body, on: answers, connection)
-    } else {
-      var reply = address(&calls, connection, frame.header)
-      reply.isStreamed = true
-      try calls.keepLeaseAlive(frame.body, connection, reply)
-      entry.waiting += 1
-    }
-    // Until it is looked at, the message counts: a client that sends without end is not read any further.
-    connection.pointee.deferAnswer()
-  }
-
-  /// The client has sent its last: once all is answered, so do we. A watch is over at once, unless that was all it
-  /// sent.
-  private mutating func endIfAnswered(
+  /// Ends the stream after the client's last frame, once every message has its response. A watch ends immediately,
+  /// unless the client's first frame was also its last.
+  private mutating func endIfComplete(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ id: UInt32, _ entry: NativeStreams.Entry
   ) {
-    guard entry.waiting == 0, !entry.isOneFrame else { return }
+    guard entry.state.waiting == 0, !entry.isOneFrame else { return }
     NativeStreams.of(connection)?.entries[id] = nil
-    if let answers = entry.answers { calls.end(answers, of: entry.rpc) }
-    sendFrame(connection, entry.rpc.methodNumber, FrameFlags.answer | FrameFlags.endOfStream, id) { _ in }
-    finished(&calls, entry, .ok, connection)
+    entry.state.stopService(&calls)
+    sendFrame(connection, entry.rpc.methodNumber, FrameFlags.response | FrameFlags.endOfStream, id) { _ in }
+    entry.state.finished(&calls, .ok, connection)
   }
 
   private mutating func failStream(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ id: UInt32, _ entry: NativeStreams.Entry,
     _ error: StatusError
   ) {
-    if let answers = entry.answers { calls.end(answers, of: entry.rpc) }
-    let flags = FrameFlags.answer | FrameFlags.endOfStream
+    entry.state.stopService(&calls)
+    let flags = FrameFlags.response | FrameFlags.endOfStream
     let isSent = sendFrame(connection, entry.rpc.methodNumber, flags, id, status: error.code.rawValue) {
       $0.append(error.message)
     }
@@ -104,24 +86,25 @@ extension NativeFrontend {
     hasFailed(&calls, connection, id, entry, error.code)
   }
 
-  /// The stream has ended with an error that its client was told. What the client still sends on it opens no new one.
+  /// Records that an error has been sent. The entry stays until the client's last frame, so that late frames open no
+  /// new stream.
   private mutating func hasFailed(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ id: UInt32, _ entry: NativeStreams.Entry,
     _ code: StatusCode
   ) {
     entry.hasFailed = true
     if entry.hasClientEnded { NativeStreams.of(connection)?.entries[id] = nil }
-    finished(&calls, entry, code, connection)
+    entry.state.finished(&calls, code, connection)
   }
 
-  /// The client gives a stream up. False where there is none with this number.
+  /// Handles a Cancel frame. False if no stream has this ID.
   mutating func cancelStream(_ calls: inout Calls, _ connection: ConnectionPointer, _ id: UInt32) -> Bool {
     guard let entry = NativeStreams.of(connection)?.entries[id] else { return false }
     if !entry.hasFailed { failStream(&calls, connection, id, entry, .cancelled) }
     return true
   }
 
-  /// The server stops: whoever is on a stream hears of it.
+  /// On shutdown, fails all open streams.
   mutating func stopping(_ calls: inout Calls, _ connection: ConnectionPointer) -> Bool {
     for (id, entry) in NativeStreams.of(connection)?.entries ?? [:] where !entry.hasFailed {
       failStream(&calls, connection, id, entry, .stopped)
@@ -129,28 +112,21 @@ extension NativeFrontend {
     return false
   }
 
-  private func finished(
-    _ calls: inout Calls, _ entry: NativeStreams.Entry, _ code: StatusCode, _ connection: ConnectionPointer
-  ) {
-    let call = Call(entry.rpc, requestBytes: 0, startedAt_ns: entry.startedAt_ns)
-    calls.chain.finished(call, Outcome(code: code, answerBytes: 0), connection)
-  }
-
-  /// Sends a stream's answer that came by itself.
+  /// Sends the deferred response to one message of a stream.
   mutating func completeStreamed(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ address: ReplyAddress, status: UInt32,
     _ body: UnsafeRawBufferPointer
   ) {
     let id = address.stream
     guard let entry = NativeStreams.of(connection)?.entries[id], !entry.hasFailed else { return }
-    entry.waiting -= 1
-    let flags = status == 0 ? FrameFlags.answer : FrameFlags.answer | FrameFlags.endOfStream
+    entry.state.responseArrived()
+    let flags = status == 0 ? FrameFlags.response : FrameFlags.response | FrameFlags.endOfStream
     let isSent = sendFrame(connection, address.method, flags, id, status: status) { $0.append(body) }
     if !isSent { connection.pointee.breakOff() }
     if status != 0 {
       hasFailed(&calls, connection, id, entry, StatusCode(rawValue: status) ?? .unknown)
     } else if entry.hasClientEnded {
-      endIfAnswered(&calls, connection, id, entry)
+      endIfComplete(&calls, connection, id, entry)
     }
   }
 
@@ -161,38 +137,34 @@ extension NativeFrontend {
     of delivery: StreamDelivery
   ) {
     guard let stream = items.first?.stream, let entry = NativeStreams.of(connection)?.entries[stream.address.stream],
-      entry.answers === stream
+      entry.state.responses === stream
     else { return }
     for item in items where item.hasMessage && !entry.hasFailed && !connection.pointee.isFinishing {
       let address = stream.address
-      let flags = item.endCode == nil ? FrameFlags.answer : FrameFlags.answer | FrameFlags.endOfStream
+      let flags = item.endCode == nil ? FrameFlags.response : FrameFlags.response | FrameFlags.endOfStream
       let status = (item.endCode ?? .ok).rawValue
       let isSent = sendFrame(connection, address.method, flags, address.stream, status: status) {
         delivery.append(item, to: &$0)
       }
-      // A gap that its client would not see.
+      // Close the connection, because the client could not detect a missing message.
       if !isSent { connection.pointee.breakOff() }
       if let code = item.endCode { hasFailed(&calls, connection, address.stream, entry, code) }
-      entry.unsentBytes += item.byteCount
-      connection.pointee.tellDrained()
+      entry.state.buffered(item.byteCount)
+      connection.pointee.notifyWhenDrained()
     }
   }
 
   mutating func drained(_ calls: inout Calls, _ connection: ConnectionPointer) {
-    // What is held behind an answer in chunks has not left.
+    // Frames that are held back by a chunked response have not been sent yet.
     guard !connection.pointee.isProducing, let streams = NativeStreams.of(connection) else { return }
-    for entry in streams.entries.values where entry.unsentBytes > 0 {
-      guard let answers = entry.answers else { continue }
-      calls.drained(answers, entry.unsentBytes, of: entry.rpc)
-      entry.unsentBytes = 0
-    }
+    for entry in streams.entries.values { entry.state.drained(&calls) }
   }
 
   mutating func closeStreams(_ calls: inout Calls, _ connection: ConnectionPointer) {
     guard let streams = NativeStreams.removed(from: connection) else { return }
     for entry in streams.entries.values where !entry.hasFailed {
-      if let answers = entry.answers { calls.end(answers, of: entry.rpc) }
-      finished(&calls, entry, .cancelled, connection)
+      entry.state.stopService(&calls)
+      entry.state.finished(&calls, .cancelled, connection)
     }
   }
 }

@@ -1,15 +1,16 @@
-// The native protocol: frames in, interceptors, handlers, frames out. docs/reference/protocol.md has every byte.
+// The frontend of the native protocol: parses frames, runs interceptors and handlers, and frames the responses.
+// docs/reference/protocol.md specifies the wire format.
 import NeedletailMVCC
 import NeedletailMember
 import NeedletailTransport
 
 struct NativeFrontend: Frontend {
-  /// Answers that are being streamed in chunks, by the slots of their connections.
-  var chunkedAnswers: [UInt32: ChunkedAnswer] = [:]
-  /// The ticket of the call that is being handled, if it took one.
+  /// Responses that are being streamed in chunks, by connection slot.
+  var chunkedResponses: [UInt32: ChunkedResponse] = [:]
+  /// The deadline ticket of the current call; 0 if it has none.
   private var openTicket: UInt32 = 0
   private var gets = GetGroup<GetFrame>()
-  /// Gets of several connections that are looked up before their turn comes.
+  /// Gets of several connections that were looked up ahead of their turn.
   private var expected = GetGroup<GetFrame>()
   private let bodyLimit: Int
 
@@ -24,16 +25,16 @@ struct NativeFrontend: Frontend {
 
   // MARK: - Connections
 
-  /// Answers the preface. False when the connection ends here.
+  /// Responds to the preface. False if the connection is rejected.
   func greet(_ connection: ConnectionPointer, version: UInt8) -> Bool {
     guard version == Preface.version else {
-      refuse(
+      reject(
         connection, .unimplemented,
         "unsupported protocol version \(version); this server supports version \(Preface.version)")
       return false
     }
     guard !connection.pointee.isOverLimit else {
-      refuse(connection, .resourceExhausted, "too many connections")
+      reject(connection, .resourceExhausted, "too many connections")
       return false
     }
     var hello = Hello()
@@ -43,35 +44,38 @@ struct NativeFrontend: Frontend {
     return true
   }
 
-  /// Ends the connection with an error on stream 0.
-  func refuse(_ connection: ConnectionPointer, _ code: StatusCode, _ message: String) {
+  /// Closes the connection with an error on stream 0.
+  func reject(_ connection: ConnectionPointer, _ code: StatusCode, _ message: String) {
     connection.pointee.output.appendErrorFrame(
       rawMethod: Method.hello.rawValue, stream: 0, code: code, message: message)
     connection.pointee.finish()
   }
 
-  /// Over this protocol the connection's end says it: whether a write that is under way happens is not known.
-  mutating func timeIsUp(_ calls: inout Calls, _ connection: ConnectionPointer) {}
+  /// Sends nothing. In this protocol, a closed connection means that the outcome of writes in flight is unknown.
+  mutating func gracePeriodExpired(_ calls: inout Calls, _ connection: ConnectionPointer) {}
 
   mutating func abandoned(_ calls: inout Calls, _ connection: ConnectionPointer, _ reason: AbandonReason) {
     switch reason {
     case .left: leave(&calls, connection)
-    // In the middle of a frame nothing can be said.
+    // An error cannot be sent in the middle of a frame.
     case _ where connection.pointee.isProducing: connection.pointee.finish()
-    case .greetingTimeout: refuse(connection, .deadlineExceeded, "timed out waiting for the handshake")
-    case .stalled: refuse(connection, .deadlineExceeded, "no progress for too long")
-    case .truncated: refuse(connection, .invalidArgument, "the stream ended within a frame")
+    case .greetingTimeout: reject(connection, .deadlineExceeded, "timed out waiting for the handshake")
+    case .stalled: reject(connection, .deadlineExceeded, "no progress for too long")
+    case .truncated: reject(connection, .invalidArgument, "the stream ended within a frame")
     }
   }
 
   mutating func closed(_ calls: inout Calls, _ connection: ConnectionPointer) {
-    if connection.pointee.isProducing { chunkedAnswers[connection.pointee.slot] = nil }
+    if connection.pointee.isProducing, let range = chunkedResponses.removeValue(forKey: connection.pointee.slot)?.range
+    {
+      range.finished(&calls, .cancelled, responseBytes: range.bytesSent)
+    }
     closeStreams(&calls, connection)
   }
 
   // MARK: - Calls
 
-  /// Looks up the gets among what `receive` will be given.
+  /// Looks up the gets among the input that `receive` will get next.
   mutating func expect(_ calls: inout Calls, _ arrivals: UnsafeBufferPointer<Arrival>) {
     expected.removeAll()
     for arrival in arrivals where arrival.isReceivedAsIs {
@@ -81,7 +85,7 @@ struct NativeFrontend: Frontend {
     if !expected.find(&calls) { expected.removeAll() }
   }
 
-  /// The memory of what was received is used again.
+  /// Empties `expected`, because it points into receive buffers that are reused after the batch.
   mutating func endBatch() { expected.removeAll() }
 
   @inline(__always)
@@ -89,13 +93,13 @@ struct NativeFrontend: Frontend {
     _ calls: inout Calls, _ connection: ConnectionPointer, _ bytes: UnsafeRawBufferPointer
   ) -> Int {
     if _slowPath(connection.pointee.isProducing) { return continueChunks(&calls, connection, bytes) }
-    if expected.count > 0, connection.pointee.mayAnswer, let i = expected.position(of: bytes) {
+    if expected.count > 0, connection.pointee.mayRespond, let i = expected.position(of: bytes) {
       serve(&calls, connection, expected[i].frame, expected.found(i))
       return bytes.count
     }
     var parser = FrameParser(bytes, side: .server, bodyLimit: bodyLimit)
     do throws(FrameError) {
-      while connection.pointee.mayAnswer {
+      while connection.pointee.mayRespond {
         let start = parser.consumed
         guard let frame = try parser.next() else { break }
         if _slowPath(calls.readsWait), mustWait(&calls, connection, frame) {
@@ -113,7 +117,7 @@ struct NativeFrontend: Frontend {
         }
       }
     } catch {
-      refuse(connection, error.code, error.description)
+      reject(connection, error.code, error.description)
     }
     return parser.consumed
   }
@@ -123,7 +127,7 @@ struct NativeFrontend: Frontend {
   ) {
     let areFound = gets.find(&calls)
     for i in 0..<gets.count {
-      guard connection.pointee.mayAnswer else { return parser.rewind(to: gets[i].offset) }
+      guard connection.pointee.mayRespond else { return parser.rewind(to: gets[i].offset) }
       serve(&calls, connection, gets[i].frame, areFound ? gets.found(i) : nil)
     }
   }
@@ -132,7 +136,7 @@ struct NativeFrontend: Frontend {
   private mutating func serve(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ frame: Frame, _ found: FoundGet? = nil
   ) {
-    guard let rpc = RPC(method: frame.header.rawMethod) else { return serveNoCall(&calls, connection, frame) }
+    guard let rpc = RPC(method: frame.header.rawMethod) else { return serveControlFrame(&calls, connection, frame) }
     if _slowPath(rpc.isStream), serveStream(&calls, connection, frame, rpc) { return }
     var call = Call(rpc, requestBytes: frame.body.count, startedAt_ns: calls.now_ns)
     call.body = frame.body
@@ -147,9 +151,9 @@ struct NativeFrontend: Frontend {
       let outcome = try handle(&calls, rpc, connection, frame, found)
       if _slowPath(openTicket != 0) { settleTicket(&calls, isDeferred: outcome == .deferred) }
       switch outcome {
-      case .answered:
+      case .responded:
         let size = connection.pointee.output.count &- mark
-        calls.chain.finished(call, Outcome(code: .ok, answerBytes: size), connection)
+        calls.chain.finished(call, Outcome(code: .ok, responseBytes: size), connection)
       case .deferred: break
       case .tooLarge: try beginChunks(&calls, .measured, connection, frame)
       }
@@ -167,16 +171,16 @@ struct NativeFrontend: Frontend {
   ) throws(StatusError) -> Bool {
     guard let record = found.largeRecord, calls.references.admit(1, on: connection) else { return false }
     let at = connection.pointee.output.openFrame()
-    let fields = try calls.beginAnswer(found, record, frame.body, connection, stream: frame.header.stream)
+    let fields = try calls.beginResponse(found, record, frame.body, connection, stream: frame.header.stream)
     let size = connection.pointee.output.count - at + fields.count + Store.getEnd.count
     guard let start = connection.pointee.output.start else { throw StatusError.outOfMemory }
     FrameHeader(
       length: UInt32(size - FrameHeader.byteCount), rawMethod: frame.header.rawMethod,
-      flags: FrameFlags.answer | FrameFlags.endOfStream, stream: frame.header.stream, status: 0
+      flags: FrameFlags.response | FrameFlags.endOfStream, stream: frame.header.stream, status: 0
     ).store(to: start + at)
     calls.references.refer(to: fields, on: connection)
     connection.pointee.output.append(Store.getEnd)
-    calls.chain.finished(call, Outcome(code: .ok, answerBytes: size), connection)
+    calls.chain.finished(call, Outcome(code: .ok, responseBytes: size), connection)
     return true
   }
 
@@ -185,12 +189,12 @@ struct NativeFrontend: Frontend {
       return !get.isSerializable && calls.state == .voter
     }
     guard let rpc = RPC(method: frame.header.rawMethod) else { return false }
-    // The frames of a stream stay in their order.
+    // A stream's frames never wait individually, so that they stay in order.
     if rpc.isStream, rpc != .leaseKeepAlive || !frame.header.isEndOfStream { return false }
     return calls.mustWait(rpc, frame.body, connection, stream: frame.header.stream)
   }
 
-  /// Goes past the linearizable gets behind a frame that waits, whose client is as patient for them; returns how many there are.
+  /// Skips the linearizable gets that follow a waiting frame and have the same timeout. Returns their number.
   private func skipGets(like first: Frame, _ parser: inout FrameParser) -> Int {
     var count = 0
     while parser.hasMore, count < 4 * getGroupLimit {
@@ -210,43 +214,43 @@ struct NativeFrontend: Frontend {
     _ calls: inout Calls, _ connection: ConnectionPointer, _ frames: UnsafeRawBufferPointer, count: Int, wait_ms: UInt32
   ) {
     do throws(StatusError) { try calls.wait(connection, frames, count: count, wait_ms: wait_ms) } catch {
-      refuse(connection, frames, error)
+      reject(connection, frames, error)
     }
   }
 
-  private func refuse(_ connection: ConnectionPointer, _ frames: UnsafeRawBufferPointer, _ error: StatusError) {
+  private func reject(_ connection: ConnectionPointer, _ frames: UnsafeRawBufferPointer, _ error: StatusError) {
     var parser = FrameParser(frames, side: .server, bodyLimit: bodyLimit)
-    while let frame = try? parser.next() { refuse(connection, frame.header, error) }
+    while let frame = try? parser.next() { reject(connection, frame.header, error) }
   }
 
-  private func refuse(_ connection: ConnectionPointer, _ header: FrameHeader, _ error: StatusError) {
-    let flags = FrameFlags.answer | FrameFlags.endOfStream
+  private func reject(_ connection: ConnectionPointer, _ header: FrameHeader, _ error: StatusError) {
+    let flags = FrameFlags.response | FrameFlags.endOfStream
     sendFrame(connection, header.rawMethod, flags, header.stream, status: error.code.rawValue) {
       $0.append(error.message)
     }
   }
 
-  /// Frames that have waited.
+  /// Serves frames whose wait has ended, or fails them.
   mutating func resume(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ call: WaitingCall, of batch: WaitingBatch,
     _ failure: StatusError?
   ) {
     guard call.stream != Self.credentialWait else { return connection.pointee.release() }
     let frames = batch.frames(of: call)
-    if let failure { return refuse(connection, frames, failure) }
+    if let failure { return reject(connection, frames, failure) }
     let streams = call.token == nil ? nil : NativeStreams.of(connection)
     let latest = streams?.token
     if let token = call.token { streams?.token = token }
     defer { if let latest { streams?.token = latest } }
-    // An answer can't stand within one that is being sent in chunks.
+    // Postpone the frames while a chunked response is being sent, because their responses cannot interrupt it.
     let served = connection.pointee.isProducing ? 0 : receive(&calls, connection, frames)
     guard served < frames.count, !connection.pointee.isFinishing || connection.pointee.isProducing else { return }
     calls.postpone(connection, UnsafeRawBufferPointer(rebasing: frames[served...]))
   }
 
-  /// A method that is none of the table's.
+  /// Serves a frame whose method is not in the RPC table.
   @inline(never)
-  private mutating func serveNoCall(
+  private mutating func serveControlFrame(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ frame: Frame
   ) {
     let header = frame.header
@@ -260,28 +264,29 @@ struct NativeFrontend: Frontend {
       message: "unknown method \(header.rawMethod)")
   }
 
-  /// Tells a held connection from frames among the waiting calls.
+  /// The stream number of a waiting call that has no frames, and holds back its whole connection after a Credential
+  /// frame.
   private static var credentialWait: UInt32 { 1 }
 
-  /// From here on the connection's calls are made by the user whose token this is.
+  /// Handles a Credential frame. Its token authenticates all later calls on the connection.
   private func present(_ calls: inout Calls, _ connection: ConnectionPointer, _ frame: Frame) {
-    var refusal: StatusError?
+    var rejection: StatusError?
     do {
       let token = Array(try CredentialRequest(frame.body).token.utf8)
       NativeStreams.made(for: connection).token = token
-      if calls.asksForUsers, !calls.mayKnow(token, connection) { refusal = .invalidAuthToken }
+      if calls.isAuthEnabled, !calls.mayBeValid(token, connection) { rejection = .invalidAuthToken }
       // Frames of a stream cannot wait one by one, so the whole connection waits until this member may know the token.
       if calls.hasUnknownToken(connection, stream: 0), (try? calls.wait(connection, stream: Self.credentialWait)) != nil
       {
         connection.pointee.hold()
       }
     } catch {
-      refusal = calls.server.malformed("CredentialRequest", error)
+      rejection = calls.server.malformed("CredentialRequest", error)
     }
-    let flags = FrameFlags.answer | FrameFlags.endOfStream
+    let flags = FrameFlags.response | FrameFlags.endOfStream
     sendFrame(
-      connection, frame.header.rawMethod, flags, frame.header.stream, status: refusal?.code.rawValue ?? 0
-    ) { if let refusal { $0.append(refusal.message) } }
+      connection, frame.header.rawMethod, flags, frame.header.stream, status: rejection?.code.rawValue ?? 0
+    ) { if let rejection { $0.append(rejection.message) } }
   }
 
   @inline(never)
@@ -290,11 +295,11 @@ struct NativeFrontend: Frontend {
   ) {
     connection.pointee.output.appendErrorFrame(
       rawMethod: header.rawMethod, stream: header.stream, code: error.code, message: error.message)
-    let outcome = Outcome(code: error.code, answerBytes: error.message.utf8.count + FrameHeader.byteCount)
+    let outcome = Outcome(code: error.code, responseBytes: error.message.utf8.count + FrameHeader.byteCount)
     calls.chain.finished(call, outcome, connection)
   }
 
-  /// Appends the answer's frame, or none where the answer comes later or in chunks.
+  /// Appends the response frame, unless the response is deferred or chunked.
   @inline(__always)
   private mutating func handle(
     _ calls: inout Calls, _ rpc: RPC, _ connection: ConnectionPointer, _ frame: Frame, _ found: FoundGet?
@@ -306,26 +311,26 @@ struct NativeFrontend: Frontend {
     let at = connection.pointee.output.openFrame()
     let outcome: CallOutcome
     if let found {
-      outcome = try calls.answer(found, frame.body, connection, stream: frame.header.stream)
+      outcome = try calls.respond(found, frame.body, connection, stream: frame.header.stream)
     } else {
       let reply = later(&calls, connection, frame.header, isPatient: rpc.isPatient)
-      outcome = try calls.answer(rpc, frame.body, connection, reply)
+      outcome = try calls.respond(rpc, frame.body, connection, reply)
     }
-    guard _fastPath(outcome == .answered) else {
-      // Taken back: the answer gets a frame of its own when it comes.
+    guard _fastPath(outcome == .responded) else {
+      // Remove the open frame. The response gets its own frame later.
       connection.pointee.output.truncate(to: at)
       return outcome
     }
-    if _slowPath(connection.pointee.output.isRefused) { throw StatusError.outOfMemory }
+    if _slowPath(connection.pointee.output.isRejected) { throw StatusError.outOfMemory }
     let size = connection.pointee.output.count
-    guard _fastPath(closeFrame(connection, at, frame.header)) else { throw StatusError.answerTooLarge(size &- at) }
-    return .answered
+    guard _fastPath(closeFrame(connection, at, frame.header)) else { throw StatusError.responseTooLarge(size &- at) }
+    return .responded
   }
 
   @inline(__always)
   private func closeFrame(_ connection: ConnectionPointer, _ at: Int, _ request: FrameHeader) -> Bool {
     connection.pointee.output.closeFrame(
-      at: at, rawMethod: request.rawMethod, flags: FrameFlags.answer | FrameFlags.endOfStream, stream: request.stream,
+      at: at, rawMethod: request.rawMethod, flags: FrameFlags.response | FrameFlags.endOfStream, stream: request.stream,
       status: 0)
   }
 
@@ -336,10 +341,10 @@ struct NativeFrontend: Frontend {
       startedAt_ns: calls.now_ns)
   }
 
-  // MARK: - Answers that come later
+  // MARK: - Deferred responses
 
-  /// The address of a call that may be answered later. Where the client gave it a time, it takes a ticket, which
-  /// `settleTicket` takes back if the call is over at once.
+  /// The reply address of a call that may be deferred. If the client set a timeout, this takes a deadline ticket, which
+  /// `settleTicket` releases if the call completes immediately.
   private mutating func later(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ header: FrameHeader, isPatient: Bool
   ) -> ReplyAddress {
@@ -356,16 +361,16 @@ struct NativeFrontend: Frontend {
     openTicket = 0
   }
 
-  /// Appends a whole frame: behind the answer that is being streamed in chunks, if one is, since it can't stand within
-  /// it. False where memory was refused, or it is longer than a frame can be: then there is none.
+  /// Appends a complete frame. During a chunked response, the frame is held until that response ends. Returns false,
+  /// with nothing appended, if allocation failed or the frame is too large.
   @discardableResult
   func sendFrame(
     _ connection: ConnectionPointer, _ rawMethod: UInt16, _ flags: UInt16, _ stream: UInt32, status: UInt32 = 0,
     _ write: (inout OutBuffer) -> Void
   ) -> Bool {
-    if connection.pointee.isProducing, let answer = chunkedAnswers[connection.pointee.slot] {
-      defer { connection.pointee.heldBytes = answer.held.capacity }
-      return answer.held.appendFrame(rawMethod, flags, stream, status, write)
+    if connection.pointee.isProducing, let response = chunkedResponses[connection.pointee.slot] {
+      defer { connection.pointee.heldBytes = response.held.capacity }
+      return response.held.appendFrame(rawMethod, flags, stream, status, write)
     }
     return connection.pointee.output.appendFrame(rawMethod, flags, stream, status, write)
   }
@@ -381,7 +386,7 @@ struct NativeFrontend: Frontend {
     _ body: UnsafeRawBufferPointer
   ) {
     if address.isStreamed { return completeStreamed(&calls, connection, address, status: status, body) }
-    let flags = FrameFlags.answer | FrameFlags.endOfStream
+    let flags = FrameFlags.response | FrameFlags.endOfStream
     let isSent = sendFrame(connection, address.method, flags, address.stream, status: status) { $0.append(body) }
     if !isSent {
       let error = StatusError.outOfMemory
@@ -389,21 +394,21 @@ struct NativeFrontend: Frontend {
         $0.append(error.message)
       }
     }
-    calls.finished(address, status: status, answerBytes: body.count + FrameHeader.byteCount, connection)
+    calls.finished(address, status: status, responseBytes: body.count + FrameHeader.byteCount, connection)
   }
 
   mutating func turn(_ calls: inout Calls, _ table: inout ConnectionTable) {
     if _slowPath(calls.now_ns >= calls.deadlines.lookBy_ns) { expireCalls(&calls, &table) }
   }
 
-  /// Tells those whose time has run out; what they asked for may happen all the same.
+  /// Fails the calls whose deadline has expired. Their operations may still take effect.
   @inline(never)
   private mutating func expireCalls(_ calls: inout Calls, _ table: inout ConnectionTable) {
     let error = StatusError.deadlineExceeded
     for address in calls.deadlines.takeExpired(now_ns: calls.now_ns) {
       if address.isPatient { calls.server.cancel(address) } else { calls.server.stopReading(for: address) }
       guard let connection = table.find(slot: address.slot, generation: address.generation) else {
-        calls.finished(address, status: error.code.rawValue, answerBytes: 0, nil)
+        calls.finished(address, status: error.code.rawValue, responseBytes: 0, nil)
         continue
       }
       table.touch(connection)
@@ -421,7 +426,7 @@ extension OutBuffer {
   ) -> Bool {
     let at = openFrame()
     write(&self)
-    guard !isRefused else {
+    guard !isRejected else {
       truncate(to: at)
       return false
     }

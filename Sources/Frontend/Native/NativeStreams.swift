@@ -1,39 +1,27 @@
-// The open streams of one connection of the native protocol. The reactor's thread alone touches them.
-import NeedletailServices
+// The open streams of a native-protocol connection. Only the reactor's thread accesses them.
 import NeedletailTransport
 
-/// Hangs on the connection's record once it has had a stream or a credential.
+/// Attached to the connection's record by its first stream or credential.
 final class NativeStreams {
   final class Entry {
-    let rpc: RPC
-    let startedAt_ns: UInt64
-    /// Of a watch or an observer: who answers.
-    let answers: ResponseStream?
-    /// Bytes of answers that have not left the connection's buffers.
-    var unsentBytes = 0
-    /// Messages that are answered one by one and are not answered yet.
-    var waiting = 0
-    /// Its only message has come.
-    var hasBegun = false
-    /// The client sends no more.
+    @exclusivity(unchecked) var state: StreamState
+    /// The client has sent its last frame.
     var hasClientEnded = false
-    /// It never will: its first frame was its last. So that does not end the stream, and a Cancel frame does.
+    /// The client's first frame was also its last. That does not end the stream; a Cancel frame does.
     var isOneFrame = false
-    /// Ended by an error: what the client still sends is thrown away, so that it opens no new stream.
+    /// The stream ended with an error. Further frames are discarded, so that they open no new stream.
     var hasFailed = false
 
-    init(_ rpc: RPC, startedAt_ns: UInt64, answers: ResponseStream?) {
-      self.rpc = rpc
-      self.startedAt_ns = startedAt_ns
-      self.answers = answers
-    }
+    init(_ state: StreamState) { self.state = state }
+
+    var rpc: RPC { state.rpc }
   }
 
   var entries: [UInt32: Entry] = [:]
-  /// What the client has proven last who it is by.
+  /// The auth token of the latest Credential frame.
   var token: [UInt8] = []
 
-  /// Those of the connection, if it has any.
+  /// The connection's streams, if it has any.
   @inline(__always)
   static func of(_ connection: ConnectionPointer) -> NativeStreams? {
     guard case .native(let kept?) = connection.pointee.payload else { return nil }
@@ -47,7 +35,7 @@ final class NativeStreams {
     return made
   }
 
-  /// Takes them off the connection.
+  /// Detaches the streams from the connection and returns them.
   static func removed(from connection: ConnectionPointer) -> NativeStreams? {
     guard case .native(let kept?) = connection.pointee.payload else { return nil }
     connection.pointee.keep(.native(nil))

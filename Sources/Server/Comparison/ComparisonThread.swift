@@ -1,5 +1,6 @@
-// Compares what members hold, by etcd's flags: at a start, now and then, and behind compactions. All are asked for the hash of their data
-// at one revision; a member whose data differs gets the CORRUPT alarm, which refuses writes until somebody has looked.
+// etcd's corruption checks: at startup, periodically, and after compactions. Every member hashes its data at the same
+// revision. The leader raises the CORRUPT alarm for a member whose hash differs, and writes are rejected until an
+// operator disarms it.
 import Logging
 import NeedletailBackend
 import NeedletailMVCC
@@ -9,21 +10,22 @@ import NeedletailServices
 import NeedletailThreads
 
 package struct ComparisonOptions: Sendable {
-  /// Before anybody is served.
+  /// Whether to compare at startup, before clients are served.
   package var atStart = false
-  /// How often the leader compares; 0: never.
+  /// The interval of the leader's periodic check. 0 disables it.
   package var interval_ms: UInt64 = 0
-  /// Whether it looks for compactions to compare at, and how often. What a compaction leaves is the least there is to read.
+  /// Whether the leader compares at each new compacted revision, and how often it checks for one. A hash at that
+  /// revision has the least to read.
   package var atCompactions = false
   package var compactions_ms: UInt64 = 60_000
 
   package init() {}
 }
 
-/// Sendable: the worker is made for it; the rest belongs to the thread.
+/// Sendable: the worker is thread-safe. The rest belongs to the thread.
 package final class ComparisonThread: Service, @unchecked Sendable {
   private static let patience_ns: UInt64 = 8_000_000_000
-  /// For a member that can't be reached.
+  /// How long to wait for members that are not connected.
   private static let connecting_ns: UInt64 = 2_000_000_000
 
   private let store: Store
@@ -33,11 +35,11 @@ package final class ComparisonThread: Service, @unchecked Sendable {
   private let logger: Logger
   private let worker: Worker<Replies.Response>
   private var lastNumber: UInt32 = 0
-  /// The last compaction at which all had the same.
+  /// The last compacted revision at which every member was checked.
   private var comparedCompaction: Int64 = -1
   private let first = Monitor()
-  /// Under the monitor's lock: whether the comparison at the start is over, and who had other data.
-  private var firstFound: [UInt64]?
+  /// The members whose data differed at startup, or nil until that check has finished. Guarded by `first`.
+  private var startupMismatches: [UInt64]?
 
   package init(_ context: ServiceContext, _ options: ComparisonOptions) {
     (store, consensus, status, logger) = (context.store, context.inbox, context.status, context.logger)
@@ -53,12 +55,12 @@ package final class ComparisonThread: Service, @unchecked Sendable {
 
   package func stop() { worker.stop() }
 
-  /// Waits for the comparison at the start. Members with other data than this one's.
-  package func differentAtStart() -> [UInt64] {
+  /// Waits for the startup check, and returns the members whose data differs from this member's.
+  package func mismatchesAtStartup() -> [UInt64] {
     guard options.atStart else { return [] }
     return first.locked {
       while true {
-        if let firstFound { return firstFound }
+        if let startupMismatches { return startupMismatches }
         first.wait()
       }
     }
@@ -69,7 +71,7 @@ package final class ComparisonThread: Service, @unchecked Sendable {
   private func run() {
     let found = options.atStart ? compareAtStart() : []
     first.locked {
-      firstFound = found
+      startupMismatches = found
       first.signal()
     }
     if options.interval_ms > 0 { logger.info("enabled corruption checking") }
@@ -94,7 +96,7 @@ package final class ComparisonThread: Service, @unchecked Sendable {
 
   private var isLeading: Bool { status.leader.load(ordering: .relaxed) == id }
 
-  /// Members with other data. A store that nobody has written to has nothing to compare.
+  /// Returns the members whose data differs. A store that was never written has nothing to compare.
   private func compareAtStart() -> [UInt64] {
     logger.info("starting initial corruption check", metadata: ["local-member-id": "\(hex(id))"])
     guard let own = hash(0), own.header.revision > 1, let comparison = ask(at: own) else { return [] }
@@ -116,15 +118,15 @@ package final class ComparisonThread: Service, @unchecked Sendable {
 
   private func compare() {
     guard let own = hash(0), let comparison = ask(at: own) else { return }
-    accuse(comparison.accused, "found hash mismatch", own)
-    // What others had applied had been agreed on before: a read that the cluster confirms from now on has it.
+    raiseCorruptAlarm(comparison.accused, "found hash mismatch", own)
+    // Everything that the peers had applied was committed, so it is visible here after a ReadIndex round.
     guard waitForConfirmation(), isLeading, let latest = state() else { return }
-    accuse(comparison.ahead(of: latest), "a member is ahead of its leader", latest)
+    raiseCorruptAlarm(comparison.ahead(of: latest), "a member is ahead of its leader", latest)
     logger.info(
       "finished peer corruption check", metadata: ["number-of-peers-checked": "\(comparison.checkedCount)"])
   }
 
-  /// False where no majority says that this member leads.
+  /// False if no quorum confirms this member's leadership in time.
   private func waitForConfirmation() -> Bool {
     let ticket = status.reads.join(0)
     if status.reads.want(ticket) { consensus.wake() }
@@ -139,8 +141,8 @@ package final class ComparisonThread: Service, @unchecked Sendable {
     guard let state = state(), state.compactRevision > comparedCompaction, let own = hash(state.compactRevision),
       let comparison = ask(at: own)
     else { return }
-    accuse(comparison.accused, "detected compaction hash mismatch", own)
-    // Otherwise some have not come so far: again, later.
+    raiseCorruptAlarm(comparison.accused, "detected compaction hash mismatch", own)
+    // Some members could not be compared yet. Retry later.
     guard comparison.checkedCount == comparison.memberCount - 1 else { return }
     comparedCompaction = own.compactRevision
     logger.info(
@@ -152,7 +154,7 @@ package final class ComparisonThread: Service, @unchecked Sendable {
 
   private func hex(_ id: UInt64) -> String { String(id, radix: 16) }
 
-  private func accuse(_ members: [UInt64], _ why: String, _ own: HashResponse) {
+  private func raiseCorruptAlarm(_ members: [UInt64], _ why: String, _ own: HashResponse) {
     for member in members {
       logger.error(
         "found data inconsistency with peers",
@@ -169,7 +171,7 @@ package final class ComparisonThread: Service, @unchecked Sendable {
 
   // MARK: Hashes
 
-  /// This member's at a revision, 0 for the newest.
+  /// This member's hash at a revision. 0 means the current one.
   private func hash(_ revision: Int64) -> HashResponse? {
     read { (view) throws(MVCCError) in
       let worker = worker
@@ -178,7 +180,7 @@ package final class ComparisonThread: Service, @unchecked Sendable {
     }
   }
 
-  /// How far this member is, without a hash.
+  /// This member's current and compacted revision, without a hash.
   private func state() -> HashResponse? {
     read { (view) throws(MVCCError) in ComparisonThread.response(try store.progress(view)) }
   }
@@ -203,7 +205,8 @@ package final class ComparisonThread: Service, @unchecked Sendable {
     }
   }
 
-  /// What all others say at the revision of this member's hash. Nil where there is nobody else, or the server stops.
+  /// Collects the other members' hashes at the revision of `own`. Nil if there are no other members or the server
+  /// stops.
   private func ask(at own: HashResponse) -> HashComparison? {
     let others = status.members.table.records.map(\.member.id).filter { $0 != id }
     guard !others.isEmpty else { return nil }
@@ -217,29 +220,29 @@ package final class ComparisonThread: Service, @unchecked Sendable {
     }
     var comparison = HashComparison(own: (id, own), others: [], memberCount: others.count + 1)
     let begun_ns = monotonicNanoseconds()
-    while !waiting.isEmpty, monotonicNanoseconds() < begun_ns + Self.patience_ns, canExpectMore(waiting, begun_ns) {
-      guard let answers = worker.next(until_ns: monotonicNanoseconds() + 100_000_000) else { return nil }
-      for answer in answers {
-        guard let member = waiting.removeValue(forKey: answer.number) else { continue }
-        if let hash = response(answer, member) { comparison.others.append((member, hash)) }
+    while !waiting.isEmpty, monotonicNanoseconds() < begun_ns + Self.patience_ns, mayStillRespond(waiting, begun_ns) {
+      guard let responses = worker.next(until_ns: monotonicNanoseconds() + 100_000_000) else { return nil }
+      for reply in responses {
+        guard let member = waiting.removeValue(forKey: reply.number) else { continue }
+        if let hash = response(reply, member) { comparison.others.append((member, hash)) }
       }
     }
     for member in waiting.values.sorted() { complain(member, "no response") }
     return comparison
   }
 
-  private func canExpectMore(_ waiting: [UInt32: UInt64], _ begun_ns: UInt64) -> Bool {
+  private func mayStillRespond(_ waiting: [UInt32: UInt64], _ begun_ns: UInt64) -> Bool {
     guard monotonicNanoseconds() >= begun_ns + Self.connecting_ns else { return true }
     return status.peers.all.contains { $0.isActive.load(ordering: .relaxed) && waiting.values.contains($0.id) }
   }
 
-  /// A member that is behind, or has compacted more, can't say.
-  private func response(_ answer: Replies.Response, _ member: UInt64) -> HashResponse? {
-    guard answer.status == 0 else {
-      complain(member, String(decoding: answer.body, as: UTF8.self))
+  /// A member that lags, or has compacted the revision, responds with an error.
+  private func response(_ reply: Replies.Response, _ member: UInt64) -> HashResponse? {
+    guard reply.status == 0 else {
+      complain(member, String(decoding: reply.body, as: UTF8.self))
       return nil
     }
-    return answer.body.withUnsafeBytes { try? HashResponse($0) }
+    return reply.body.withUnsafeBytes { try? HashResponse($0) }
   }
 
   private func complain(_ member: UInt64, _ why: String) {

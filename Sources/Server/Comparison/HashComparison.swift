@@ -1,28 +1,28 @@
-// What the hashes of all members' data say: who has other data than the rest. Two hashes of one revision can be compared where the same
-// history was compacted away.
+// Compares the members' hashes to find those whose data differs. Two hashes of one revision are comparable only if
+// their compacted revisions are equal.
 import NeedletailMessages
 
 struct HashComparison {
-  /// This member's.
   var own: (member: UInt64, hash: HashResponse)
-  /// Of others that have answered.
+  /// The other members that responded.
   var others: [(member: UInt64, hash: HashResponse)]
-  /// With this one, and those that have not answered.
+  /// Includes this member and those that did not respond.
   var memberCount: Int
 
   private func isComparable(_ hash: HashResponse) -> Bool {
     hash.compactRevision == own.hash.compactRevision && hash.hashRevision == own.hash.hashRevision
   }
 
-  /// How many others were looked at.
+  /// The number of other members with a comparable hash.
   var checkedCount: Int { others.count { isComparable($0.hash) } }
 
-  /// Others with other data than this member's.
+  /// The members whose hash differs from this member's.
   var different: [UInt64] {
     others.filter { isComparable($0.hash) && $0.hash.hash != own.hash.hash }.map(\.member)
   }
 
-  /// Who has other data than more than half of all members. 0 stands for nobody in particular: then no half of them agree.
+  /// The members whose hash differs from the quorum's. If hashes differ and no quorum agrees, the result is ID 0, which
+  /// stands for the whole cluster.
   var accused: [UInt64] {
     guard !different.isEmpty else { return [] }
     let everybody = [own] + others.filter { isComparable($0.hash) }
@@ -31,8 +31,8 @@ struct HashComparison {
     return everybody.filter { $0.hash.hash != most[0].hash.hash }.map(\.member).sorted()
   }
 
-  /// Others that are ahead of the leader, which is this member: nobody can be. `latest` is its own state, of after they had answered and
-  /// with all that had been agreed on by then.
+  /// The members that are ahead of this member, which is the leader. Only corruption can cause that. `latest` is the
+  /// leader's state, read after their responses. It includes everything committed by then.
   func ahead(of latest: HashResponse) -> [UInt64] {
     others.filter {
       $0.hash.header.revision > latest.header.revision || $0.hash.compactRevision > latest.compactRevision

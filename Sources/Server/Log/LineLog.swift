@@ -1,7 +1,7 @@
-// The log: a line for each event, as words (time, level, message, key=value) or as etcd's JSON, to one place or
-// several.
+// Writes one line per log event to each output, as text (time, level, message, key=value) or as etcd's JSON.
 import Glibc
 import Logging
+import NeedletailMessages
 
 package enum LogFormat: String, CaseIterable, Sendable {
   case console
@@ -14,7 +14,7 @@ package struct LineLog: LogHandler {
   private let format: LogFormat
   private let outputs: [Int32]
 
-  /// Descriptors that stay open for the process's life.
+  /// `outputs` must stay open for the life of the process.
   package init(level: Logger.Level, format: LogFormat = .console, outputs: [Int32] = [STDERR_FILENO]) {
     logLevel = level
     self.format = format
@@ -35,12 +35,12 @@ package struct LineLog: LogHandler {
       for (key, value) in all { line += " \(key)=\(LineLog.quoted("\(value)"))" }
     case .json:
       line = "{\"level\":\"\(LineLog.name(event.level))\",\"ts\":\"\(LineLog.time())\",\"msg\":"
-      line += LineLog.json("\(event.message)")
-      for (key, value) in all { line += ",\(LineLog.json(key)):\(LineLog.json("\(value)"))" }
+      line += "\(event.message)".jsonQuoted
+      for (key, value) in all { line += ",\(key.jsonQuoted):\("\(value)".jsonQuoted)" }
       line += "}"
     }
     line += "\n"
-    // One write to each: lines of several threads don't mix.
+    // One write per output, so that lines from different threads do not interleave.
     line.withUTF8 { text in
       for output in outputs { _ = write(output, text.baseAddress, text.count) }
     }
@@ -56,24 +56,10 @@ package struct LineLog: LogHandler {
     }
   }
 
-  /// Quoted where it would not read as one word; a log line stays one line.
+  /// Quotes text that is not a single word, so that an event stays on one line.
   private static func quoted(_ text: String) -> String {
     let isPlain = !text.isEmpty && text.unicodeScalars.allSatisfy { $0.value > 0x20 && $0 != "\"" && $0 != "=" }
-    return isPlain ? text : json(text)
-  }
-
-  private static func json(_ text: String) -> String {
-    var quoted = "\""
-    for scalar in text.unicodeScalars {
-      switch scalar {
-      case "\"": quoted += "\\\""
-      case "\\": quoted += "\\\\"
-      case "\n": quoted += "\\n"
-      case _ where scalar.value < 0x20: quoted += "?"
-      default: quoted.unicodeScalars.append(scalar)
-      }
-    }
-    return quoted + "\""
+    return isPlain ? text : text.jsonQuoted
   }
 
   /// UTC to the millisecond, as 2026-01-31T12:34:56.789Z.

@@ -1,4 +1,4 @@
-// Where log lines go, in the words of --log-outputs.
+// A log destination, as named in --log-outputs.
 import Glibc
 
 package enum LogOutput: Equatable, Sendable {
@@ -6,7 +6,7 @@ package enum LogOutput: Equatable, Sendable {
   case standardOutput
   case file(path: String)
 
-  /// Nil where the words name nothing that is to be had here.
+  /// Nil if the destination is not supported.
   package init?(_ word: String) {
     switch word {
     case "default", "stderr": self = .standardError
@@ -16,7 +16,7 @@ package enum LogOutput: Equatable, Sendable {
     }
   }
 
-  /// Files are appended to. The descriptor is never closed: the log ends with the process.
+  /// Files are opened for appending. The descriptor stays open until the process exits.
   package func open() throws(ServerError) -> Int32 {
     switch self {
     case .standardError: return STDERR_FILENO

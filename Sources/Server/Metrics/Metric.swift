@@ -1,4 +1,4 @@
-// One metric of the page: a row of `Metric.all` says all that there is to know of it.
+// The definition of one metric. Each is one row of `Metric.all`.
 import NeedletailMember
 import NeedletailServices
 
@@ -13,22 +13,22 @@ package struct Metric: Sendable {
     case count(UInt64)
     case signed(Int64)
     case seconds(Double)
-    /// In seconds, with bounds at powers of two of nanoseconds besides etcd's.
+    /// In seconds, with etcd's bucket bounds and additional bounds at powers of two of nanoseconds.
     case latencies(LatencySum)
     /// With etcd's bounds only, in units of `unit_ns`.
     case durations(LatencySum, unit_ns: Double)
   }
 
-  /// Labels as the page has them, in alphabetical order, and the value that belongs to them.
+  /// A value with its labels, which are already formatted and in alphabetical order.
   package typealias Sample = (labels: String, value: Value)
 
   package let name: String
   package let kind: Kind
   package let help: String
-  /// Nil: the page leaves the metric out.
+  /// Returns nil to omit the metric.
   let read: @Sendable (MetricsPage) -> [Sample]?
 
-  /// One with labels.
+  /// A metric with labels.
   init(
     _ name: String, _ kind: Kind, _ help: String, samples: @escaping @Sendable (MetricsPage) -> [Sample]?
   ) {
@@ -38,12 +38,12 @@ package struct Metric: Sendable {
     read = samples
   }
 
-  /// One value.
+  /// A metric with one unlabeled value.
   init(_ name: String, _ kind: Kind, _ help: String, value: @escaping @Sendable (MetricsPage) -> Value) {
     self.init(name, kind, help, samples: { [("", value($0))] })
   }
 
-  /// One number.
+  /// A metric with one unlabeled integer.
   init(_ name: String, _ kind: Kind, _ help: String, _ number: @escaping @Sendable (MetricsPage) -> UInt64) {
     self.init(name, kind, help, value: { .count(number($0)) })
   }

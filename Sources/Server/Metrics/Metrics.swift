@@ -1,9 +1,10 @@
-// Every metric, in the page's order: one row each with its name, its kind, what it tells, and how it is read.
+// All metrics, in output order. Each row has a name, a type, a help text and a closure that reads the value.
 // docs/reference/metrics.md lists the same rows, and a test compares them.
 import NeedletailFrontend
 import NeedletailMVCC
 import NeedletailMember
 import NeedletailServices
+import NeedletailThreads
 import NeedletailTransport
 import Synchronization
 
@@ -11,7 +12,7 @@ extension Metric {
   package static let all = Array(
     [
       requests, member, health, store, disk, operations, compaction, leases, watches, maintenance, network, peers,
-      process,
+      replica, process,
     ].joined())
 
   private static let requests: [Metric] = [
@@ -46,6 +47,21 @@ extension Metric {
     },
   ]
 
+  private static let replica: [Metric] = [
+    Metric("needletail_replica_connected", .gauge, "Whether this replica is connected to its upstream.") { page in
+      page.node.replica.map { [("", .count($0.isConnected.load(ordering: .relaxed) ? 1 : 0))] }
+    },
+    Metric("needletail_replica_copies_total", .counter, "Base copies that this replica has installed.") { page in
+      page.node.replica.map { [("", .count($0.copies.now))] }
+    },
+    Metric(
+      "needletail_replica_lag_seconds", .gauge, "Time since this replica sent the last probe whose revision it serves."
+    ) { page in
+      guard let confirmed_ns = page.node.replica?.confirmed_ns.now else { return nil }
+      return [("", .seconds(Double(monotonicNanoseconds() - confirmed_ns) / 1e9))]
+    },
+  ]
+
   private static let member: [Metric] = [
     Metric("etcd_server_has_leader", .gauge, "Whether a leader exists.") {
       $0.node.leader.now != 0 || $0.node.reads.isOpen.load(ordering: .relaxed) ? 1 : 0
@@ -55,6 +71,9 @@ extension Metric {
     },
     Metric("etcd_server_is_learner", .gauge, "Whether this member is a learner.") {
       $0.node.isLearner.load(ordering: .relaxed) ? 1 : 0
+    },
+    Metric("needletail_server_has_history_id", .gauge, "Whether this member has stored its cluster's history ID.") {
+      $0.node.hasHistoryID.load(ordering: .relaxed) ? 1 : 0
     },
     Metric("etcd_server_id", .gauge, "This member's ID.") { page in
       [("server_id=\"\(String(page.memberID, radix: 16))\"", .count(1))]
@@ -94,7 +113,7 @@ extension Metric {
     version("etcd_server_version", "server_version", Version.compatible, "Compatible etcd version."),
     version("etcd_cluster_version", "cluster_version", Version.clusterLabel, "Cluster version."),
     version("needletail_version", "version", Version.program, "Needletail version."),
-    // etcd's name and labels, which it calls debugging.
+    // The name and labels are etcd's, including the "debugging" prefix.
     Metric("etcd_debugging_server_alarms", .gauge, "Active alarms, by member and type.") { page in
       page.node.alarms.list.map { alarm in
         ("alarm_type=\"\(alarm.kind.name)\",server_id=\"\(String(alarm.member, radix: 16))\"", .count(1))
@@ -160,7 +179,7 @@ extension Metric {
       $0.figures.readers.oldestHeldBytes.now
     },
     Metric("needletail_major_page_faults_total", .counter, "Page faults that waited for the disk.") { _ in
-      ProcessFigures.majorFaults
+      ProcessMetrics.majorFaults
     },
     Metric("needletail_disk_waits_total", .counter, "Gets that waited for the disk off their reactor.") {
       $0.node.diskWaits.now
@@ -211,7 +230,7 @@ extension Metric {
     Metric(
       "needletail_client_buffer_exhausted_total", .counter,
       "Times --max-client-buffer-bytes was reached."
-    ) { $0.group.memory.timesSpent },
+    ) { $0.group.memory.timesExhausted },
     Metric("needletail_reactor_batches_total", .counter, "Reactor event loop iterations.") { $0.sum(.batches) },
     Metric("needletail_tls_handshakes_total", .counter, "Finished TLS handshakes, by result.") { page in
       let handshakes = page.group.secure?.handshakes
@@ -231,14 +250,14 @@ extension Metric {
     },
     Metric("needletail_tls_certificate_end_seconds", .gauge, "Certificate expiry, in Unix time.") { page in
       page.endpoints.compactMap { endpoint in
-        endpoint.policy?.certificateEnd.map { ("endpoint=\"\(endpoint.name)\"", .seconds(Double($0))) }
+        endpoint.policy?.certificateExpiry.map { ("endpoint=\"\(endpoint.name)\"", .seconds(Double($0))) }
       }
     },
   ]
 
-  /// One of other members; `name` is etcd's label for them.
+  /// A metric with one sample per peer. `label` is etcd's name for the label that holds the peer's ID.
   private static func peer(
-    _ name: String, _ kind: Kind, _ help: String, _ label: String, _ value: @escaping @Sendable (PeerFigures) -> Value
+    _ name: String, _ kind: Kind, _ help: String, _ label: String, _ value: @escaping @Sendable (PeerMetrics) -> Value
   ) -> Metric {
     Metric(name, kind, help) { page in
       page.node.peers.all.map { peer in
@@ -268,16 +287,16 @@ extension Metric {
   ]
 
   private static let process: [Metric] = [
-    Metric("process_resident_memory_bytes", .gauge, "Resident memory.") { _ in ProcessFigures.residentBytes },
-    Metric("process_cpu_seconds_total", .counter, "CPU time used.") { _ in .seconds(ProcessFigures.cpuSeconds) },
+    Metric("process_resident_memory_bytes", .gauge, "Resident memory.") { _ in ProcessMetrics.residentBytes },
+    Metric("process_cpu_seconds_total", .counter, "CPU time used.") { _ in .seconds(ProcessMetrics.cpuSeconds) },
     Metric("process_start_time_seconds", .gauge, "Process start, in Unix time.") { _ in
-      .seconds(ProcessFigures.startTime)
+      .seconds(ProcessMetrics.startTime)
     },
-    Metric("process_virtual_memory_bytes", .gauge, "Address space in use.") { _ in ProcessFigures.virtualBytes },
-    Metric("process_open_fds", .gauge, "Open file descriptors.") { _ in ProcessFigures.descriptors },
-    Metric("process_max_fds", .gauge, "Limit of open file descriptors.") { _ in ProcessFigures.descriptorsMax },
-    Metric("os_fd_used", .gauge, "Open file descriptors.") { _ in ProcessFigures.descriptors },
-    Metric("os_fd_limit", .gauge, "Limit of open file descriptors.") { _ in ProcessFigures.descriptorsMax },
+    Metric("process_virtual_memory_bytes", .gauge, "Address space in use.") { _ in ProcessMetrics.virtualBytes },
+    Metric("process_open_fds", .gauge, "Open file descriptors.") { _ in ProcessMetrics.descriptors },
+    Metric("process_max_fds", .gauge, "Limit of open file descriptors.") { _ in ProcessMetrics.descriptorsMax },
+    Metric("os_fd_used", .gauge, "Open file descriptors.") { _ in ProcessMetrics.descriptors },
+    Metric("os_fd_limit", .gauge, "Limit of open file descriptors.") { _ in ProcessMetrics.descriptorsMax },
   ]
 }
 
@@ -290,6 +309,6 @@ extension Atomic where Value == Bool {
 }
 
 extension Atomic where Value == Int {
-  /// Counted up and down by several threads: for a moment it may be below 0.
+  /// Several threads increment and decrement the value, so it can briefly be negative.
   fileprivate var now: UInt64 { UInt64(clamping: load(ordering: .relaxed)) }
 }

@@ -1,5 +1,5 @@
-// What /metrics answers: etcd's names, where dashboards look for them, from counters that cost the hot path nothing.
-// The metrics themselves are the rows of `Metric.all`.
+// Renders /metrics from counters that add no cost to the hot path. The names are etcd's wherever dashboards rely on
+// them. The metrics are defined in `Metric.all`.
 import NeedletailFrontend
 import NeedletailMVCC
 import NeedletailMember
@@ -7,23 +7,23 @@ import NeedletailServices
 import NeedletailTLS
 import NeedletailTransport
 
-/// Everything that a page is made of.
+/// The sources of all metric values.
 package struct MetricsPage: Sendable {
   let node: NodeStatus
-  let figures: ServerFigures
+  let figures: ServerMetrics
   let group: ReactorGroup
   let threads: [ThreadMetrics]
   let quotaBytes: Int64
-  let watch: WatchFigures
+  let watch: WatchMetrics
   let showsHandlingTimes: Bool
   let memberID: UInt64
-  /// For clients and for other members.
+  /// The TLS endpoints for clients and for peers.
   let endpoints: [TLSEndpoint]
   private(set) var store = StoreGauges()
 
   package init(
-    _ node: NodeStatus, figures: ServerFigures, group: ReactorGroup, threads: [ThreadMetrics], quotaBytes: Int64,
-    watch: WatchFigures, showsHandlingTimes: Bool = true, memberID: UInt64 = 0, peerSecurity: PeerSecurity? = nil
+    _ node: NodeStatus, figures: ServerMetrics, group: ReactorGroup, threads: [ThreadMetrics], quotaBytes: Int64,
+    watch: WatchMetrics, showsHandlingTimes: Bool = true, memberID: UInt64 = 0, peerSecurity: PeerSecurity? = nil
   ) {
     endpoints = (group.secure?.endpoints ?? []) + (peerSecurity.map { [$0.accepting] } ?? [])
     self.memberID = memberID
@@ -44,7 +44,7 @@ package struct MetricsPage: Sendable {
     return text.text
   }
 
-  // MARK: - What several metrics are made of
+  // MARK: - Helpers for several metrics
 
   static func labels(_ rpc: RPC) -> String {
     "grpc_method=\"\(rpc.name)\",grpc_service=\"\(rpc.service)\",grpc_type=\"\(rpc.grpcType)\""
@@ -52,14 +52,14 @@ package struct MetricsPage: Sendable {
 
   func handled(_ rpc: RPC, _ code: StatusCode) -> UInt64 { threads.reduce(0) { $0 + $1.handled(rpc, code) } }
 
-  /// Calls begun, of those with one answer or of streams.
+  /// The number of started calls, either streaming or unary.
   func started(streams: Bool) -> UInt64 {
     RPC.allCases.reduce(0) { sum, rpc in
       (rpc.row.form == .unary) == streams ? sum : threads.reduce(sum) { $0 + $1.started(rpc) }
     }
   }
 
-  /// Messages of each method, received or sent.
+  /// The number of messages received or sent, by method.
   func messages(isSent: Bool) -> [Metric.Sample] {
     RPC.allCases.map { rpc in
       let count = threads.reduce(0 as UInt64) { sum, thread in
@@ -70,16 +70,16 @@ package struct MetricsPage: Sendable {
     }
   }
 
-  /// Of applied commands and read-only transactions. Range requests are not included.
+  /// Counts the operations of applied commands and read-only transactions. Range requests are not included.
   func operations(_ field: KeyPath<OperationCounts, UInt64>) -> UInt64 {
     let totals = [node.appliedOperations, node.longReadOperations] + threads.map(\.operations)
     return totals.reduce(0) { $0 + $1.counts[keyPath: field] }
   }
 
-  /// Commands that were applied successfully.
+  /// The number of commands that were applied successfully.
   func applied(_ operation: AppliedOperation) -> UInt64 { LatencySum(node.applies[operation, succeeded: true]).count }
 
-  /// Of all reactors.
+  /// The sum over all reactors.
   func sum(_ field: ReactorCounters.Field) -> UInt64 {
     (0..<group.count).reduce(0) { $0 + group.counters($1).read(field) }
   }

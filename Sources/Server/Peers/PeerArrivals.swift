@@ -1,5 +1,5 @@
-// Connections that other threads have made ready for the consensus thread. Those threads may outlive it: what comes too late is
-// closed, and wakes nobody.
+// Passes established connections from other threads to the consensus thread. Those threads may outlive it, so a
+// connection that arrives after `end` is closed without a wakeup.
 import NeedletailMember
 import NeedletailThreads
 import Synchronization
@@ -21,7 +21,7 @@ final class PeerArrivals: Sendable {
       guard !state.isOver else { return }
       state.list.append(arrival)
       hasNews.store(true, ordering: .releasing)
-      // Under the lock: what is woken is there until `end`.
+      // Wake under the lock, because the target is valid only until `end`.
       wake()
     }
   }
@@ -35,6 +35,6 @@ final class PeerArrivals: Sendable {
     }
   }
 
-  /// Nobody takes any more.
+  /// Closes the pending connections and all that arrive later.
   func end() { state.withLock { $0 = ([], true) } }
 }

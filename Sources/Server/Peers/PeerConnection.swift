@@ -1,14 +1,14 @@
-// A connection between members, as the thread that made it hands it to the one that uses it: its socket, and TLS with hands
-// shaken where the members have that.
+// An established peer connection, which the thread that set it up hands to the thread that uses it: the socket and,
+// with TLS, the session after its handshake.
 import CNeedletail
 import Glibc
 import NeedletailTLS
 import NeedletailTransport
 
-/// Sendable: one thread at a time has it.
+/// Sendable: only one thread holds it at a time.
 final class PeerConnection: @unchecked Sendable {
   let descriptor: Int32
-  /// Nil: what is said is sent as it is.
+  /// Nil without TLS.
   var cipher: PeerCipher?
 
   init(_ descriptor: Int32, _ cipher: PeerCipher? = nil) {
@@ -19,66 +19,67 @@ final class PeerConnection: @unchecked Sendable {
   deinit { close(descriptor) }
 }
 
-/// TLS of an open connection.
+/// The TLS state of an established connection.
 final class PeerCipher {
-  /// What one call enciphers: a slow peer's messages are not all there twice.
+  /// The most bytes that one call encrypts, so that a slow peer's backlog is not held in memory twice.
   static let atOnce = 256 << 10
-  /// Answers that the other side's TLS asks for and does not take.
+  /// Limits unsent output, which a peer could otherwise grow by provoking TLS responses that it never reads.
   private static let wireMax = 1 << 20
 
   private let stream: TLSStream
   private let endpoint: TLSEndpoint
-  /// The endpoint's policy that the other side's certificates were last held against.
-  private var judgedBy: Int
-  /// What came behind the handshake, until it is looked at.
+  /// The generation of the endpoint's policy against which the peer's certificates were last checked.
+  private var checkedGeneration: Int
+  /// Bytes that arrived after the handshake and are not yet decrypted.
   private var early: [UInt8]?
   private var wire = OutBuffer()
   private var wireStart = 0
   private var isClosed = false
-  /// Why nothing more can be understood.
+  /// The error after which no more input can be decrypted.
   private(set) var failure: TLSFailure?
 
-  /// Hands are shaken.
+  /// The stream must have completed its handshake.
   init(_ stream: TLSStream, _ endpoint: TLSEndpoint, early: [UInt8]) {
     self.stream = stream
     self.endpoint = endpoint
     self.early = early
-    judgedBy = endpoint.generation.load(ordering: .acquiring)
+    checkedGeneration = endpoint.generation.load(ordering: .acquiring)
   }
 
   deinit { wire.free() }
 
-  /// Enciphered bytes that wait to be sent.
+  /// The number of encrypted bytes that wait to be sent.
   var backlog: Int { wire.count - wireStart }
 
-  /// Nil where it was taken before. To be deciphered even where it is empty: OpenSSL may have kept something.
+  /// Nil after the first call. Decrypt the result even if it is empty, because OpenSSL may have buffered data.
   func takeEarly() -> [UInt8]? {
     defer { early = nil }
     return early
   }
 
-  /// Appends what the bytes say. `room` is for all of them and `TLSStream.recordBytes`. False where nothing more will come.
+  /// Decrypts `bytes` and appends the plaintext. `room` must hold `bytes.count` plus `TLSStream.recordBytes`. False at
+  /// the end of the stream or after an error.
   func decipher(
     _ bytes: UnsafeRawBufferPointer, in room: UnsafeMutableRawBufferPointer, to input: inout [UInt8]
   ) -> Bool {
-    let reading = stream.read(bytes, into: room, answer: &wire)
+    let reading = stream.read(bytes, into: room, response: &wire)
     input.append(contentsOf: UnsafeRawBufferPointer(rebasing: room[..<reading.count]))
     if let why = reading.failure { failure = why }
     if backlog > PeerCipher.wireMax { failure = TLSFailure("tls: the peer is not reading from the connection") }
     return !reading.isEnd && failure == nil
   }
 
-  /// False where the connection is broken.
+  /// False if the connection is broken.
   func encipher(_ bytes: UnsafeRawBufferPointer) -> Bool { stream.write(bytes, into: &wire) }
 
-  /// Says that nothing more will come.
+  /// Queues the TLS close notification.
   func close() {
     guard !isClosed else { return }
     isClosed = true
     stream.close(into: &wire)
   }
 
-  /// Bytes that the kernel took, or -errno.
+  /// Returns the number of bytes sent, or -errno.
   func send(_ descriptor: Int32) -> Int {
     guard let start = wire.start else { return 0 }
     let sent = nt_send(descriptor, start + wireStart, backlog)
@@ -92,11 +93,11 @@ final class PeerCipher {
     return sent
   }
 
-  /// Why the connection may not go on, where a certificate of the other side has been revoked since.
+  /// An error if a certificate of the peer has been revoked since the last check.
   func revocation() -> TLSFailure? {
     let generation = endpoint.generation.load(ordering: .acquiring)
-    guard generation != judgedBy, let policy = endpoint.policy else { return nil }
-    judgedBy = generation
+    guard generation != checkedGeneration, let policy = endpoint.policy else { return nil }
+    checkedGeneration = generation
     return stream.revocation(by: policy)
   }
 }

@@ -1,5 +1,5 @@
-// Connecting to other members: names are looked up, connections awaited and hands shaken on threads that live as long as one attempt,
-// since each may take seconds, and nobody else shall wait.
+// Dials other members. The name lookup, the connect and the TLS handshake can each take seconds, so every attempt runs
+// on its own short-lived thread.
 import CNeedletail
 import Glibc
 import NeedletailMember
@@ -10,7 +10,7 @@ import NeedletailTransport
 enum PeerDialer {
   private static let patience_ms: Int32 = 3_000
 
-  /// `done` gets a connection, or why there is none. Called on another thread.
+  /// Calls `done` with the connection or an error: on the new thread, or at once if no thread can be started.
   static func dial(
     _ url: String, _ security: PeerSecurity?,
     _ done: @escaping @Sendable (Result<PeerConnection, PeerError>) -> Void

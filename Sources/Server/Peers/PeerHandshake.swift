@@ -1,4 +1,4 @@
-// Two members shake hands. That takes round trips and some processor time, so it is for threads that may wait.
+// The TLS handshake between two members. It takes round trips and CPU time, so it runs on threads that may block.
 import CNeedletail
 import Glibc
 import NeedletailTLS
@@ -6,25 +6,25 @@ import NeedletailThreads
 import NeedletailTransport
 
 struct PeerHandshake {
-  /// What members speak over TLS, and people who look at the pages.
+  /// The ALPN protocols: the peer protocol, and HTTP for the peer port's endpoints.
   static let protocols = ["needletail-peer/1", "http/1.1"]
   private static let patience_ns: UInt64 = 5_000_000_000
 
   private let descriptor: Int32
   private let deadline_ns = monotonicNanoseconds() + PeerHandshake.patience_ns
 
-  /// The socket doesn't block.
+  /// The socket must be non-blocking.
   init(_ descriptor: Int32) { self.descriptor = descriptor }
 
   func callAsFunction(_ stream: TLSStream, _ endpoint: TLSEndpoint) throws(TLSFailure) -> PeerCipher {
     var received: [UInt8] = []
-    var answer = OutBuffer()
-    defer { answer.free() }
+    var response = OutBuffer()
+    defer { response.free() }
     while true {
-      let (taken, state) = received.withUnsafeBytes { stream.shakeHands($0, answer: &answer) }
-      // Also behind a failure: the other side is told why.
-      try send(answer.bytes)
-      answer.removeAll()
+      let (taken, state) = received.withUnsafeBytes { stream.performHandshake($0, response: &response) }
+      // Send after a failure too, so that the peer receives the alert.
+      try send(response.bytes)
+      response.removeAll()
       switch state {
       case .open: return PeerCipher(stream, endpoint, early: Array(received[taken...]))
       case .failed(let why): throw why
@@ -33,7 +33,7 @@ struct PeerHandshake {
     }
   }
 
-  /// The first byte of a connection, which stays there. 0x16 begins a handshake.
+  /// Peeks at the connection's first byte. 0x16 begins a TLS handshake.
   func firstByte() throws(TLSFailure) -> UInt8 {
     var byte: UInt8 = 0
     while true {
@@ -64,13 +64,14 @@ struct PeerHandshake {
         try wait(POLLOUT)
         continue
       }
-      // The other side may have said why before it went.
+      // Ignore the error: the peer may have sent an alert before it closed.
       guard count >= 0 else { return }
       at += count
     }
   }
 
-  /// Ends our side and lets the other end its own: a close with unread bytes would destroy what was said last.
+  /// Shuts down the sending side and drains the input. Closing with unread bytes would reset the connection and discard
+  /// the last bytes sent.
   func linger() {
     shutdown(descriptor, Int32(SHUT_WR))
     var room = [UInt8](repeating: 0, count: 4_096)

@@ -8,16 +8,16 @@ import NeedletailTransport
 
 /// Used by the consensus thread, which polls these sockets together with the log's completions.
 final class PeerNetwork {
-  /// The poller knows sockets by their IDs, and listeners by the numbers from here on.
+  /// A socket's poller tag is its ID. Listeners' tags start at this value.
   private static let firstListener: UInt64 = 1 << 63
-  /// Besides four for each member.
+  /// In addition to four sockets per peer.
   private static let socketsMax = 64
 
   private let context: ServiceContext
   private let poller: Poller
   private var listeners: [PeerListener]
   private let security: PeerSecurity?
-  private let greeter: PeerGreeter?
+  private let tlsAcceptor: PeerTLSAcceptor?
   private let arrivals: PeerArrivals
   @exclusivity(unchecked) private var sockets: [UInt32: PeerSocket] = [:]
   /// Sockets that may have something to send, or may have failed. A turn uses few of a member's sockets.
@@ -28,7 +28,7 @@ final class PeerNetwork {
 
   init(_ listeners: [PeerListener], _ security: PeerSecurity?, _ poller: Poller, _ context: ServiceContext) {
     (self.listeners, self.security, self.poller, self.context) = (listeners, security, poller, context)
-    greeter = security.map(PeerGreeter.init)
+    tlsAcceptor = security.map(PeerTLSAcceptor.init)
     arrivals = PeerArrivals(wake: context.inbox.wake)
     for (place, listener) in listeners.enumerated() {
       _ = nt_set_blocking(listener.descriptor, 0)
@@ -71,7 +71,7 @@ final class PeerNetwork {
       touch(socket)
     case .close(let connection):
       guard let socket = sockets[connection.rawValue] else { return }
-      // A removed leader's last messages have the commit of its removal.
+      // A removed leader's last messages carry the commit of its removal.
       socket.flush()
       remove(socket)
     }
@@ -119,7 +119,7 @@ final class PeerNetwork {
 
   // MARK: Events
 
-  /// Effects have failed, and the core has yet to hear of it.
+  /// Whether failed effects have left events that the core has not received.
   var hasEvents: Bool { !events.isEmpty }
 
   func receive(_ ready: UnsafeBufferPointer<epoll_event>) -> [PeerEvent] {
@@ -148,7 +148,7 @@ final class PeerNetwork {
       let connection = PeerConnection(descriptor)
       guard hasRoom else { continue }
       if listener.isSecure {
-        greeter?.greet(connection) { [arrivals] in arrivals.post(.accepted($0)) }
+        tlsAcceptor?.greet(connection) { [arrivals] in arrivals.post(.accepted($0)) }
       } else {
         _ = add(connection, nil)
       }
@@ -175,16 +175,16 @@ final class PeerNetwork {
       fail(socket, error.description)
     }
     if hasRead, events.count == before { events.append(.heard(connection)) }
-    // A page that was requested is still sent.
+    // A requested HTTP response is still sent after the client closes its side.
     if !isOpen, socket.phase != .ending { socket.fail() }
     if !socket.isSettled { touch(socket) }
   }
 
-  /// Tells members from HTTP clients.
+  /// Distinguishes members from HTTP clients.
   private func identify(_ socket: PeerSocket) {
     guard let isMember = socket.takePreface() else { return }
     guard !isMember else { return socket.phase = .handshake }
-    guard let page = PeerPages().answer(socket.text, context.status.members.table, context.store.identity) else {
+    guard let page = PeerEndpoints().respond(socket.text, context.status.members.table, context.store.identity) else {
       return
     }
     socket.send(text: page)

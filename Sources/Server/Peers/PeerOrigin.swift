@@ -16,13 +16,13 @@ final class PeerOrigins: Sendable {
   private static let countMax = 1_024
   private let acceptedUntil_ns = Guarded<[Question: UInt64]>([:])
 
-  /// Calls `judge` unless the origin was accepted recently.
+  /// Calls `check` unless the origin was accepted recently.
   func objection(
-    to hosts: [CertificateHost], of origin: PeerOrigin, judge: (PeerOrigin) -> String?
+    to hosts: [CertificateHost], of origin: PeerOrigin, check: (PeerOrigin) -> String?
   ) -> String? {
     let question = Question(address: origin.address, hosts: hosts.map(\.text))
     if let until_ns = acceptedUntil_ns.withLock({ $0[question] }), monotonicNanoseconds() < until_ns { return nil }
-    if let objection = judge(origin) { return objection }
+    if let objection = check(origin) { return objection }
     acceptedUntil_ns.withLock { accepted in
       if accepted.count >= PeerOrigins.countMax { accepted = [:] }
       accepted[question] = monotonicNanoseconds() + PeerOrigins.lifetime_ns
@@ -37,7 +37,8 @@ struct PeerOrigin {
   var namesOfAddress: (String) -> [String] = HostLookup.names(of:)
   var addressesOfName: (String) -> [String] = HostLookup.addresses(of:)
 
-  /// Nil where the certificate is for nobody in particular, or for this address. Names may take seconds to look up.
+  /// The reason to reject the peer. Nil if the certificate names no hosts or matches this address. DNS lookups may take
+  /// seconds.
   func objection(to hosts: [CertificateHost]) -> String? {
     guard !hosts.isEmpty, !hosts.contains(where: { $0.isAddress && $0.text == address }) else { return nil }
     let names = hosts.filter { !$0.isAddress }.map(\.text)

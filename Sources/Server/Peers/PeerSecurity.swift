@@ -1,10 +1,10 @@
-// TLS between members: one set of rules, whoever of two has connected to the other.
+// TLS between members, for both dialed and accepted connections.
 import CNeedletail
 import NeedletailMember
 import NeedletailNames
 import NeedletailTLS
 
-/// A socket that other members connect to.
+/// A listening socket for peer connections.
 package struct PeerListener: Sendable {
   package let descriptor: Int32
   package let isSecure: Bool
@@ -18,10 +18,10 @@ package struct PeerListener: Sendable {
 package struct PeerSecurity: Sendable {
   package let accepting: TLSEndpoint
   package let dialling: TLSEndpoint
-  /// Whoever connects must come from where its certificate says it is.
+  /// Whether a connecting peer's source address must match its certificate.
   let checksOrigins: Bool
   private let origins = PeerOrigins()
-  /// Told of each connection that was refused: who it was, and why.
+  /// Called with the address and the reason for each rejected connection.
   let report: @Sendable (_ address: String, _ why: String) -> Void
 
   package init(
@@ -34,7 +34,7 @@ package struct PeerSecurity: Sendable {
     self.report = report
   }
 
-  /// Shakes hands with a member that this one has connected to, by the name that it is known by.
+  /// Performs the client handshake, and verifies the peer's certificate for `host`.
   func greet(_ descriptor: Int32, _ host: String) throws(TLSFailure) -> PeerCipher {
     guard let policy = dialling.policy,
       let stream = TLSStream(policy, protocols: [PeerHandshake.protocols[0]], serverName: host)
@@ -42,11 +42,11 @@ package struct PeerSecurity: Sendable {
     return try PeerHandshake(descriptor)(stream, dialling)
   }
 
-  /// Shakes hands with whoever has connected.
+  /// Performs the server handshake on an accepted connection.
   func welcome(_ descriptor: Int32) throws(TLSFailure) -> PeerCipher {
     let handshake = PeerHandshake(descriptor)
     let first = try handshake.firstByte()
-    guard first == 0x16 else { throw PeerSecurity.refuse(first, handshake) }
+    guard first == 0x16 else { throw PeerSecurity.reject(first, handshake) }
     guard let policy = accepting.policy, let stream = TLSStream(policy, protocols: PeerHandshake.protocols) else {
       throw TLSFailure("tls: no certificates are loaded yet")
     }
@@ -59,21 +59,21 @@ package struct PeerSecurity: Sendable {
     return cipher
   }
 
-  /// A member without TLS, or somebody's browser: each is told in its own way.
-  private static func refuse(_ first: UInt8, _ handshake: PeerHandshake) -> TLSFailure {
+  /// Rejects a peer or an HTTP client that connected without TLS, each in its own protocol.
+  private static func reject(_ first: UInt8, _ handshake: PeerHandshake) -> TLSFailure {
     guard (try? handshake.receive()) != nil else { return TLSFailure("EOF") }
-    var answer = Array("HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n".utf8)
+    var response = Array("HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n".utf8)
     var why = "client sent an HTTP request to an HTTPS server"
     if first == PeerFrame.preface[0] {
-      answer = []
-      PeerFrame.append(.rejection, 1, to: &answer) {
+      response = []
+      PeerFrame.append(.rejection, 1, to: &response) {
         PeerMessage.rejection(PeerRejection("this member requires TLS: use an https:// peer URL")).write(to: &$0)
       }
       why = "a peer connected without TLS"
     } else if first < UInt8(ascii: "A") || first > UInt8(ascii: "Z") {
       return TLSFailure("tls: first record does not look like a TLS handshake")
     }
-    answer.withUnsafeBytes { try? handshake.send($0) }
+    response.withUnsafeBytes { try? handshake.send($0) }
     return TLSFailure(why)
   }
 }

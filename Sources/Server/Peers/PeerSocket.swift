@@ -1,4 +1,4 @@
-// One connection between members: bytes in, frames out, and the other way round. It never blocks.
+// One non-blocking peer connection. It converts between bytes and frames.
 import CNeedletail
 import Glibc
 import NeedletailMember
@@ -6,23 +6,23 @@ import NeedletailTLS
 
 final class PeerSocket {
   enum Phase: Equatable {
-    /// Accepted: nothing is known of the other side.
+    /// Accepted, and the protocol is not yet known.
     case unknown
-    /// It speaks the peer protocol, and may send small frames.
+    /// The peer protocol was detected. Only small frames are allowed.
     case handshake
     case open
-    /// Ends when all is sent.
+    /// Closes once all output is sent.
     case ending
   }
 
-  /// Never given to another one, as descriptors are.
+  /// Unlike a descriptor, an ID is not reused after a close.
   let id: UInt32
   private let connection: PeerConnection
   var descriptor: Int32 { connection.descriptor }
   let cipher: PeerCipher?
   @exclusivity(unchecked) var phase: Phase
-  /// Of the member on the other side, after the handshake.
-  @exclusivity(unchecked) var figures: PeerFigures?
+  /// The peer's metrics. Set after the handshake.
+  @exclusivity(unchecked) var figures: PeerMetrics?
 
   @exclusivity(unchecked) private var input: [UInt8] = []
   @exclusivity(unchecked) private var inputStart = 0
@@ -43,11 +43,11 @@ final class PeerSocket {
   /// Bytes that wait to be sent.
   var backlog: Int { output.count - outputStart + (cipher?.backlog ?? 0) }
   var wantsToSend: Bool { backlog > 0 }
-  /// Whether the poller tells when it can.
+  /// Whether the poller also waits for the socket to become writable.
   @exclusivity(unchecked) var awaitsRoom = false
-  /// It is in the network's list of sockets to flush.
+  /// Whether the socket is in the network's list of sockets to flush.
   @exclusivity(unchecked) var isTouched = false
-  /// Nothing is to be sent or ended.
+  /// Whether there is nothing to send or close.
   var isSettled: Bool { !wantsToSend && !awaitsRoom && !hasFailed && phase != .ending }
 
   var hasFrames: Bool { !hasFailed && (phase == .handshake || phase == .open) }
@@ -61,24 +61,24 @@ final class PeerSocket {
     PeerFrame.append(message.kind, framesOut, to: &output) { message.write(to: &$0) }
   }
 
-  /// Bytes that are no frame.
+  /// Sends raw text without a frame.
   func send(text: String) { output += Array(text.utf8) }
 
   func flush() {
     while !hasFailed, sendSome() {}
     if outputStart == output.count {
-      // A burst's memory isn't kept.
+      // Release the memory of a burst.
       output.removeAll(keepingCapacity: output.capacity < 1 << 20)
       outputStart = 0
     } else if outputStart > max(1 << 20, output.count / 2) {
-      // A peer that is always a little behind never takes all.
+      // Compact the buffer, because a peer that always lags a little never empties it.
       output.removeFirst(outputStart)
       outputStart = 0
     }
     if phase == .ending, backlog == 0 { hasFailed = true }
   }
 
-  /// False where there is nothing, or the kernel takes no more now.
+  /// False if there is nothing to send, or the kernel accepts no more.
   private func sendSome() -> Bool {
     if let cipher { encipher(cipher) }
     guard backlog > 0, !hasFailed else { return false }
@@ -96,7 +96,7 @@ final class PeerSocket {
     return true
   }
 
-  /// The next part of what waits, when the last has left.
+  /// Encrypts the next part of the output once the previous part has been sent.
   private func encipher(_ cipher: PeerCipher) {
     guard cipher.backlog == 0 else { return }
     let end = min(output.count, outputStart + PeerCipher.atOnce)
@@ -112,9 +112,9 @@ final class PeerSocket {
   func receive(_ room: UnsafeMutableRawBufferPointer) -> (isOpen: Bool, hasRead: Bool) {
     guard let start = room.baseAddress else { return (false, false) }
     if let early = cipher?.takeEarly(), !early.withUnsafeBytes({ take($0, room) }) { return (false, false) }
-    // Half of the room is for the decrypted bytes.
+    // The second half of `room` receives the decrypted bytes.
     let most = cipher == nil ? room.count : room.count / 2 - TLSStream.recordBytes
-    // As much as one turn may take of one connection.
+    // Limit the share of a turn that one connection can take.
     for round in 0..<16 {
       let count = nt_receive(descriptor, start, most)
       guard count > 0 else { return (count == -Int(EAGAIN), round > 0) }
@@ -127,7 +127,7 @@ final class PeerSocket {
     return (true, true)
   }
 
-  /// False where the other side has said its last, or can't be understood.
+  /// False if the peer has ended the TLS stream, or its data cannot be decrypted.
   private func take(_ bytes: UnsafeRawBufferPointer, _ room: UnsafeMutableRawBufferPointer) -> Bool {
     guard let cipher else {
       input.append(contentsOf: bytes)
@@ -136,7 +136,7 @@ final class PeerSocket {
     return cipher.decipher(bytes, in: UnsafeMutableRawBufferPointer(rebasing: room[(room.count / 2)...]), to: &input)
   }
 
-  /// What an accepted connection begins with: true for a member, nil where that can't be told yet.
+  /// Whether an accepted connection starts with the peer preface, which is then consumed. Nil if more bytes are needed.
   func takePreface() -> Bool? {
     let isMember = input.starts(with: PeerFrame.preface.prefix(input.count))
     guard isMember else { return false }
@@ -145,7 +145,7 @@ final class PeerSocket {
     return true
   }
 
-  /// Everything that has come and is no frame.
+  /// The unparsed input, for HTTP requests.
   var text: ArraySlice<UInt8> { input[inputStart...] }
 
   func nextMessage() throws(PeerError) -> PeerMessage? {

@@ -1,4 +1,4 @@
-// Compaction by itself, in etcd's two modes: keep the history of a period, or of a number of revisions.
+// Automatic compaction in etcd's two modes: retain the history of a period, or a number of revisions.
 import Logging
 import NeedletailMVCC
 import NeedletailMember
@@ -8,27 +8,28 @@ import NeedletailThreads
 package struct AutoCompactionOptions: Sendable {
   package enum Mode: Equatable, Sendable {
     case off
-    /// History of so many ms is kept.
+    /// Retains this many milliseconds of history.
     case periodic(UInt64)
-    /// So many revisions are kept.
+    /// Retains this many revisions.
     case revision(Int64)
   }
 
   package var mode = Mode.off
-  /// How often the revision mode looks; etcd's five minutes.
+  /// The check interval of revision mode. Five minutes, as in etcd.
   package var revisionInterval_ms: UInt64 = 300_000
 
   package init() {}
 }
 
-/// Which revision to compact to, and when; told the time, it keeps none of its own.
+/// Decides when to compact, and to which revision. Time is an input.
 ///
-/// Periodic, as etcd does it: ten times in a period (in an hour, if the period is longer) the revision is noted. When a
-/// period of notes has gathered, the oldest is compacted, and from then on once a period, at least once an hour.
+/// Periodic mode follows etcd. It samples the revision ten times per period, and compacts once per period; a period over an hour
+/// counts as an hour for both. The target is the newest sample that is at least a whole period old.
 package struct CompactionSchedule {
   private static let hour_ms: UInt64 = 3_600_000
   private let options: AutoCompactionOptions
-  private var notes: [Int64] = []
+  /// Oldest first.
+  private var samples: ArraySlice<(at_ms: UInt64, revision: Int64)> = []
   private var last_ms: UInt64
   private var compacted: Int64 = 0
 
@@ -37,7 +38,7 @@ package struct CompactionSchedule {
     last_ms = now_ms
   }
 
-  /// Time between two calls of `next`; nil where there is nothing to do.
+  /// The time between two calls of `next`. Nil if automatic compaction is off.
   package var interval_ms: UInt64? {
     switch options.mode {
     case .off: nil
@@ -54,19 +55,17 @@ package struct CompactionSchedule {
       let wanted = revision - kept
       return wanted > 0 && wanted != compacted ? wanted : nil
     case .periodic(let period_ms):
-      guard let interval_ms else { return nil }
-      notes.append(revision)
-      let kept = Int(clamping: max(1, period_ms / interval_ms))
-      if notes.count > kept { notes.removeFirst(notes.count - kept) }
-      // The first compaction waits for a whole period of notes.
-      guard notes.count == kept, now_ms - last_ms >= min(period_ms, CompactionSchedule.hour_ms) else { return nil }
+      samples.append((now_ms, revision))
+      guard now_ms - last_ms >= min(period_ms, CompactionSchedule.hour_ms) else { return nil }
+      let expired = samples.prefix { now_ms - $0.at_ms >= period_ms }
+      guard let wanted = expired.last?.revision else { return nil }
+      samples.removeFirst(expired.count)
       last_ms = now_ms
-      guard let oldest = notes.first, oldest > 0, oldest != compacted else { return nil }
-      return oldest
+      return wanted > 0 && wanted != compacted ? wanted : nil
     }
   }
 
-  /// The compaction to `revision` was proposed.
+  /// Records that the compaction to `revision` was proposed.
   package mutating func proposed(_ revision: Int64) { compacted = revision }
 }
 
@@ -95,17 +94,21 @@ package final class AutoCompactionThread: WorkerService {
   func run() {
     var schedule = CompactionSchedule(options, now_ms: monotonicNanoseconds() / 1_000_000)
     guard let interval_ms = schedule.interval_ms else { return }
+    // Take a sample now. The first periodic compaction is due after one period, and needs a sample of that age.
+    if case .periodic = options.mode, let revision = currentRevision() {
+      _ = schedule.next(now_ms: monotonicNanoseconds() / 1_000_000, revision: revision)
+    }
     while worker.pause(ns: interval_ms * 1_000_000) {
       guard let revision = currentRevision() else { continue }
       let now_ms = monotonicNanoseconds() / 1_000_000
       guard let wanted = schedule.next(now_ms: now_ms, revision: revision) else { continue }
-      // All members take notes, and one proposes.
+      // Only the leader proposes. The others still advance their schedules, so that a new leader can continue.
       guard status.leads(store.identity) else {
         schedule.proposed(wanted)
         continue
       }
-      if let refusal = propose(wanted) {
-        logger.warning("automatic compaction failed", metadata: ["why": "\(refusal)"])
+      if let rejection = propose(wanted) {
+        logger.warning("automatic compaction failed", metadata: ["why": "\(rejection)"])
       } else {
         schedule.proposed(wanted)
         logger.info("compacting", metadata: ["revision": "\(wanted)", "current": "\(revision)"])
@@ -113,7 +116,7 @@ package final class AutoCompactionThread: WorkerService {
     }
   }
 
-  /// Nil where it is on its way.
+  /// Nil if the proposal was queued.
   private func propose(_ revision: Int64) -> StatusError? {
     CompactionRequest(revision).encoded().withUnsafeBytes { body in
       do throws(StatusError) {

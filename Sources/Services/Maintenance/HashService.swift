@@ -1,6 +1,6 @@
-// Hashes for clients: one thread walks the store on a pinned reader, whoever asks waits for its answer alone.
+// Serves Hash and HashKV. One thread scans the store on a pinned snapshot, so only the requesting client waits.
 //
-// A hash reads everything there is, so that it may take seconds: no reactor does it, and at most a few may wait.
+// A hash reads the whole store and can take seconds. It therefore never runs on a reactor, and its queue is short.
 import Logging
 import NeedletailBackend
 import NeedletailMVCC
@@ -12,7 +12,7 @@ package final class HashService: Service {
   private let store: Store
   private let status: NodeStatus
   private let sink: any ReplySink
-  /// The revision of whose pairs and events the hash is wanted; nil: of everything.
+  /// Each job is the revision for HashKV, or nil to hash the whole store.
   let calls: LongCalls<Int64?>
 
   package init(_ store: Store, status: NodeStatus, sink: any ReplySink) {
@@ -26,7 +26,7 @@ package final class HashService: Service {
 
   package func stop() { calls.stop() }
 
-  /// Any thread; never blocks. The answer comes through the reply sink.
+  /// Any thread; never blocks. The response goes to the reply sink.
   func hash(_ revision: Int64?, reply: ReplyAddress) throws(StatusError) { try calls.post(revision, reply) }
 
   private func serve(_ call: LongCalls<Int64?>.Call) throws(StatusError) {
@@ -46,16 +46,16 @@ package final class HashService: Service {
         }
     } catch { throw StatusError(error) }
     guard let found else { throw StatusError.cancelled }
-    var answer = HashResponse()
-    answer.header = ResponseHeader(
+    var response = HashResponse()
+    response.header = ResponseHeader(
       clusterID: store.identity.clusterID, memberID: store.identity.memberID,
       revision: Int64(clamping: found.currentRevision), raftTerm: status.term.load(ordering: .relaxed))
-    answer.hash = found.hash
+    response.hash = found.hash
     if call.job != nil {
-      // etcd's word for a history that is whole.
-      answer.compactRevision = found.wasCompacted ? Int64(clamping: found.compactedRevision) : -1
-      answer.hashRevision = Int64(clamping: found.revision)
+      // etcd reports -1 if the history was never compacted.
+      response.compactRevision = found.wasCompacted ? Int64(clamping: found.compactedRevision) : -1
+      response.hashRevision = Int64(clamping: found.revision)
     }
-    sink.answer(call.reply, answer)
+    sink.respond(call.reply, response)
   }
 }

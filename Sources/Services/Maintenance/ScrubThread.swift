@@ -1,5 +1,5 @@
-// The scrub: reads the database file from disk at a set rate and compares what it finds (see `Scrubber`). Damage is
-// logged by page, counted, and makes the server call itself unhealthy until it is restored.
+// The scrub thread reads the database file from disk at a limited rate and verifies it (see `Scrubber`). Corrupt pages
+// are logged and counted, and the server reports itself unhealthy until it is restored.
 import Glibc
 import Logging
 import NeedletailBackend
@@ -8,28 +8,28 @@ import NeedletailThreads
 import Synchronization
 
 package struct ScrubOptions: Sendable {
-  /// MiB read a second at most; 0 turns the scrub off.
+  /// The maximum read rate in MiB/s. 0 disables the scrub.
   package var rate_mib = 8
-  /// From a start to the first pass, and from the beginning of one pass to that of the next at the least.
+  /// The delay from startup to the first pass. `interval_ms` is the minimum time between the starts of two passes.
   package var delay_ms = 10_000
   package var interval_ms = 3_600_000
 
   package init() {}
 }
 
-/// Sendable: all that changes belongs to the thread.
+/// Sendable: all mutable state belongs to the thread.
 package final class ScrubThread: WorkerService, @unchecked Sendable {
   private let database: Database
-  private let figures: ScrubFigures
+  private let figures: ScrubMetrics
   private let options: ScrubOptions
   private let logger: Logger
   let worker = Worker<Never>("scrub", niceness: 15)
   private var known: Set<UInt32> = []
-  /// Pages that are remembered, so that each is logged once: a disk full of damage needs no more.
+  /// Corrupt pages are remembered so that each is logged once. Beyond this many, further reports add nothing.
   private static let knownMax = 10_000
   private static let retry_ns: UInt64 = 500_000_000
 
-  package init(_ database: Database, figures: ScrubFigures, options: ScrubOptions, logger: Logger) {
+  package init(_ database: Database, figures: ScrubMetrics, options: ScrubOptions, logger: Logger) {
     self.database = database
     self.figures = figures
     self.options = options
@@ -42,7 +42,8 @@ package final class ScrubThread: WorkerService, @unchecked Sendable {
 
   func run() {
     guard let scrubber = open() else { return }
-    // Reads from memory never block, and a reactor on the same CPU would wait for the whole step.
+    // Yield the CPU within a step. Reads from memory never block, so a reactor on the same CPU would otherwise wait for
+    // the whole step.
     scrubber.pause = { usleep(1) }
     if !scrubber.isDirect {
       logger.notice("the file system does not support O_DIRECT: the scrub may read cached pages instead of the disk")
@@ -51,7 +52,7 @@ package final class ScrubThread: WorkerService, @unchecked Sendable {
     while pass(scrubber) {}
   }
 
-  /// Nil when the server stops. The system may have no descriptor now, and one later.
+  /// Nil when the server stops. Retries after an error, because a shortage of file descriptors may be temporary.
   private func open() -> Scrubber? {
     while true {
       do { return try Scrubber(database) } catch {
@@ -61,7 +62,7 @@ package final class ScrubThread: WorkerService, @unchecked Sendable {
     }
   }
 
-  /// Looks at everything once; false when the server stops.
+  /// Scans the whole file once. False when the server stops.
   private func pass(_ scrubber: Scrubber) -> Bool {
     let begun = monotonicNanoseconds()
     while true {
@@ -75,7 +76,8 @@ package final class ScrubThread: WorkerService, @unchecked Sendable {
     return compareDeferred(scrubber, until_ns: begun + UInt64(options.interval_ms) * 1_000_000)
   }
 
-  /// Fills the time until the next pass. Pages that still wait for a checkpoint then are left for after that pass.
+  /// Verifies deferred pages until the next pass is due. Pages that still await a checkpoint stay deferred until after
+  /// that pass.
   private func compareDeferred(_ scrubber: Scrubber, until_ns: UInt64) -> Bool {
     while true {
       let now_ns = monotonicNanoseconds()
@@ -100,9 +102,9 @@ package final class ScrubThread: WorkerService, @unchecked Sendable {
   private func report(_ damage: Scrubber.Damage) {
     guard known.count < Self.knownMax, known.insert(damage.page).inserted else { return }
     let what = "page \(damage.page) of \(damage.place): \(damage.error ?? damage.reason.rawValue)"
-    figures.noteDamage(what)
+    figures.recordCorruption(what)
     logger.error(
-      "the database file is corrupt on disk: restore this member from a snapshot, and replace the disk",
+      "the database file is corrupt on disk, so check the disk. In a cluster, stop this member, move member/db out of its data directory, and start it: it fetches a copy from another member. Restore a single member from a snapshot",
       metadata: ["damage": "\(what)", "path": "\(database.filePath)"])
   }
 }

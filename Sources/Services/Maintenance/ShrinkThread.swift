@@ -1,6 +1,6 @@
-// The shrink thread: gives the free end of the database's file back to the file system, because a client asks for it
-// (Defragment) or because it is worth it. It has a thread of its own because it waits: for what a compaction is still
-// removing, and for readers that need pages at the end. Checkpoints, and with them the log, go on meanwhile.
+// The shrink thread returns the free end of the database file to the file system, on a Defragment request or when
+// enough space is free. It is a separate thread because it waits: for the removal of compacted revisions, and for
+// readers that pin pages at the end of the file. Checkpoints, and therefore the log, continue meanwhile.
 import Logging
 import NeedletailBackend
 import NeedletailMember
@@ -8,64 +8,64 @@ import NeedletailMessages
 import NeedletailThreads
 
 package struct ShrinkOptions: Sendable {
-  /// How long a client's request waits for the removal of what was compacted at most.
+  /// The longest that a Defragment request waits for the removal of compacted revisions.
   package var removal_ms: UInt64 = 60_000
-  /// How long it then waits for readers. Less than the 5 s that etcdctl waits by itself: it shall hear who was in the
-  /// way.
+  /// The longest that a Defragment request then waits for readers. It is below etcdctl's default timeout of 5 s, so
+  /// that the client learns the cause of a failure.
   package var readers_ms = 3_000
 
   package init() {}
 }
 
-/// Sendable: worker and count are made for it; the rest belongs to the thread.
+/// Sendable: the worker and the count are thread-safe. The rest belongs to the thread.
 package final class ShrinkThread: WorkerService, @unchecked Sendable {
   enum Message: Sendable {
     case shrink(ReplyAddress)
-    /// There may be more to give back.
+    /// More space may have become reclaimable.
     case look
   }
 
-  /// Free space that is not worth the work unasked, and the least time between two attempts.
-  private static let worthBytes: UInt64 = 64 << 20
+  /// The least free space that justifies an automatic shrink, and the minimum time between two attempts.
+  private static let automaticBytesMin: UInt64 = 64 << 20
   private static let interval_ns: UInt64 = 60 * 1_000_000_000
 
   private let database: Database
   private let status: NodeStatus
-  private let askForCheckpoint: @Sendable () -> Void
+  private let requestCheckpoint: @Sendable () -> Void
   private let sink: any ReplySink
   private let latch: Latch
   private let options: ShrinkOptions
   private let logger: Logger
   let worker = Worker<Message>("shrink")
-  /// Clients, all together.
+  /// The waiting requests of all clients.
   private let waiting = Waiting(atMost: 64)
   private var due_ns: UInt64 = 0
 
   package init(
     _ database: Database, status: NodeStatus, sink: any ReplySink, latch: Latch, options: ShrinkOptions, logger: Logger,
-    askForCheckpoint: @escaping @Sendable () -> Void
+    requestCheckpoint: @escaping @Sendable () -> Void
   ) {
     self.database = database
     self.status = status
-    self.askForCheckpoint = askForCheckpoint
+    self.requestCheckpoint = requestCheckpoint
     self.sink = sink
     self.latch = latch
     self.options = options
     self.logger = logger
   }
 
-  /// Whoever waits is told so.
+  /// Fails the waiting requests.
   package func stop() {
-    for client in clients(worker.stop()) { answer(client, .stopped) }
+    for client in clients(worker.stop()) { respond(client, .stopped) }
   }
 
-  /// Any thread; never blocks. The answer comes when all that can be given back now is, and else says what was in the
-  /// way.
+  /// Any thread; never blocks. The response follows once all reclaimable space is returned. Otherwise the error names
+  /// the obstacle.
   func ask(reply: ReplyAddress) throws(StatusError) {
     try waiting.post(.shrink(reply), to: worker)
   }
 
-  /// Any thread: after a checkpoint there may be more to give back.
+  /// Any thread. Call after a checkpoint, which may make more space reclaimable.
   package func look() { worker.post(.look) }
 
   // MARK: The thread
@@ -77,39 +77,41 @@ package final class ShrinkThread: WorkerService, @unchecked Sendable {
       let clients = clients(messages)
       waiting.begun(clients.count)
       if !goesOn {
-        for client in clients { answer(client, .stopped) }
+        for client in clients { respond(client, .stopped) }
       } else if !clients.isEmpty {
         let begun_ns = monotonicNanoseconds()
         status.storage.isDefragmenting.store(true, ordering: .relaxed)
         let isRemoved = waitForRemoval()
-        let refusal = shrink(readers_ms: options.readers_ms, tries: 3) ?? (isRemoved ? nil : Self.removalGoesOn)
+        let rejection = shrink(readers_ms: options.readers_ms, tries: 3) ?? (isRemoved ? nil : Self.removalInProgress)
         status.storage.isDefragmenting.store(false, ordering: .relaxed)
         status.defragmentations.record(monotonicNanoseconds() - begun_ns, times: 1)
-        for client in clients { answer(client, refusal) }
-      } else if !messages.isEmpty, isWorthIt {
+        for client in clients { respond(client, rejection) }
+      } else if !messages.isEmpty, shouldShrink {
         _ = shrink(readers_ms: 0, tries: 1)
       }
     }
   }
 
-  /// Who asked: one shrinking is for all of them.
+  /// The clients that sent these messages. One shrink serves them all.
   private func clients(_ messages: [Message]) -> [ReplyAddress] {
     messages.compactMap { if case .shrink(let client) = $0 { client } else { nil } }
   }
 
-  /// Less than half of the file is in use, and it was not looked at just now.
-  private var isWorthIt: Bool {
+  /// Whether less than half of the file is in use and no attempt was made recently. A true result starts a new
+  /// interval.
+  private var shouldShrink: Bool {
     let figures = database.statistics
     let now = monotonicNanoseconds()
-    guard figures.fileBytes > 2 * (figures.liveBytes + figures.pendingBytes) + Self.worthBytes, now >= due_ns else {
+    guard figures.fileBytes > 2 * (figures.liveBytes + figures.pendingBytes) + Self.automaticBytesMin, now >= due_ns
+    else {
       return false
     }
     due_ns = now + Self.interval_ns
     return true
   }
 
-  /// What a compaction gave up is free when it is removed, a moment later. False where that takes too long. On a full
-  /// disk removal waits itself, and what is free now helps.
+  /// Waits until compacted revisions are removed, because only then is their space free. False on timeout. On a full
+  /// disk, removal itself stalls, so the wait ends and the space that is already free is returned.
   private func waitForRemoval() -> Bool {
     let deadline = monotonicNanoseconds() + options.removal_ms * 1_000_000
     while status.isRemoving.load(ordering: .acquiring), !status.isApplyStalled.load(ordering: .relaxed) {
@@ -119,15 +121,16 @@ package final class ShrinkThread: WorkerService, @unchecked Sendable {
     return true
   }
 
-  /// Nil, or what kept the file from being as short as it could be.
+  /// Nil on success, or the reason why the file could not reach its minimum size.
   private func shrink(readers_ms: Int, tries: Int) -> StatusError? {
     do throws(DatabaseError) {
       var report = try database.shrink(readers_ms: readers_ms) { goesOn }
       for _ in 1..<tries where report.outcome == .needed {
         report = try database.shrink(readers_ms: readers_ms) { goesOn }
       }
-      // What became durable on the way frees log, and answers compactions: the checkpoint thread tells.
-      askForCheckpoint()
+      // Shrinking made a newer state durable. Wake the checkpoint thread to report that state, which frees WAL segments
+      // and completes physical compactions.
+      requestCheckpoint()
       switch report.outcome {
       case .shrunk:
         logger.notice(
@@ -144,7 +147,7 @@ package final class ShrinkThread: WorkerService, @unchecked Sendable {
     } catch .noSpace {
       return .noSpace
     } catch .corrupt(let page, let reason) {
-      // Scrubbing and reads will say so too; a shorter file is not worth stopping for.
+      // The scrub and reads also report the corruption. A failed shrink does not justify stopping the server.
       logger.error(
         "a corrupt page keeps the database file from shrinking", metadata: ["page": "\(page)", "reason": "\(reason)"])
       return StatusError(.dataLoss, "needletail: page \(page) is corrupt: \(reason)")
@@ -162,12 +165,12 @@ package final class ShrinkThread: WorkerService, @unchecked Sendable {
     .failedPrecondition,
     "needletail: no space was reclaimed: concurrent writes are using the free pages of the database file; try again "
       + "when there are fewer writes")
-  private static let removalGoesOn = StatusError(
+  private static let removalInProgress = StatusError(
     .failedPrecondition,
     "needletail: space was only partly reclaimed: compacted revisions are still being removed; try again later")
 
-  private func answer(_ client: ReplyAddress, _ refusal: StatusError?) {
-    if let refusal { return sink.refuse(client, refusal) }
+  private func respond(_ client: ReplyAddress, _ rejection: StatusError?) {
+    if let rejection { return sink.reject(client, rejection) }
     sink.reply(to: client, status: 0, body: UnsafeRawBufferPointer(start: nil, count: 0))
   }
 }

@@ -1,42 +1,41 @@
-// One call of the Lock or Election service on its way, as the recipe thread keeps it.
+// The recipe thread's state for one Lock or Election call in flight.
 import NeedletailMember
 import NeedletailMessages
 
-/// The recipe thread alone touches it.
+/// Accessed only by the recipe thread.
 final class RecipeCall {
   enum Step {
-    /// A lease of its own is being granted.
+    /// A lease is being granted for the call.
     case granting
-    /// The transaction that takes the place is on its way.
+    /// The transaction that creates the key is in flight.
     case entering
-    /// The place was its lease's before: it is being shown another value.
+    /// The lease already had a key in the queue, and its value is being updated.
     case showing
-    /// Behind others.
+    /// Queued behind other keys.
     case waiting
-    /// A write whose answer is the call's.
+    /// A write is in flight, and its result completes the call.
     case writing
   }
 
   let number: UInt32
   let request: RecipeRequest
   let reply: ReplyAddress
-  /// Whose it is: what it reads and writes must be his to read and write.
+  /// The user whose permissions apply to the call's reads and writes.
   let caller: Caller?
   var step = Step.entering
   var lease: Int64
-  var place: QueuePlace?
-  /// The header of the transaction that took the place.
+  var place: QueueEntry?
+  /// The response header of the transaction that entered the queue.
   var entered = ResponseHeader()
-  /// Whether it has been behind others.
+  /// Whether the call was ever queued behind another key.
   var hasWaited = false
-  /// Watches of its own key and of the one before, while it waits.
+  /// The watches on the call's own key and on its predecessor, while it waits.
   var ownWatch: Int64?
   var predecessorWatch: Int64?
-  /// Its neighbours among the calls that stand in the same queue. Not owned: a long queue would end in as deep a
-  /// recursion.
+  /// The neighboring calls in the same queue. Unowned, because releasing a long queue would recurse once per call.
   unowned var before: RecipeCall?
   unowned var after: RecipeCall?
-  /// Nobody waits for its answer any more.
+  /// The client no longer waits for the response.
   var isAbandoned = false
 
   init(_ number: UInt32, _ request: RecipeRequest, _ reply: ReplyAddress, _ caller: Caller?) {
@@ -53,7 +52,7 @@ final class RecipeCall {
 
   var isCampaign: Bool { if case .campaign = request { true } else { false } }
 
-  /// What the place shows.
+  /// The value to store in the call's key.
   var value: [UInt8] {
     switch request {
     case .campaign(_, _, let value), .proclaim(_, let value): value
@@ -62,22 +61,22 @@ final class RecipeCall {
   }
 }
 
-/// One Observe call. The recipe thread alone touches it.
+/// One Observe call. Accessed only by the recipe thread.
 final class LeaderObserver {
-  /// Bytes on their way to a client that does not take them, beyond which nothing more is sent.
+  /// The observer pauses when its client has this many unread bytes.
   static let budget = 64 << 10
 
   let stream: ResponseStream
   let caller: Caller?
   let prefix: [UInt8]
   let prefixEnd: [UInt8]
-  /// The key that leads; nil while nobody does.
+  /// The leader's key, or nil while there is no leader.
   var leader: [UInt8]?
   /// The first revision not seen.
   var next: UInt64 = 0
   var watch: Int64?
   var postedBytes = 0
-  /// Waits for its client to take what it was sent; then it goes on from `next`.
+  /// Waiting for the client to read. The observer then resumes from `next`.
   var isPaused = false
 
   init(_ stream: ResponseStream, name: [UInt8], by caller: Caller?) {
@@ -86,5 +85,5 @@ final class LeaderObserver {
     (prefix, prefixEnd) = QueueKeys.bounds(name)
   }
 
-  var outstandingBytes: Int { postedBytes - stream.takenBytes }
+  var outstandingBytes: Int { postedBytes - stream.consumedBytes }
 }

@@ -1,4 +1,4 @@
-// What clients ask of the Lock and Election services, with bytes of its own.
+// A Lock or Election request that owns its bytes.
 import NeedletailMessages
 
 enum RecipeRequest: Sendable {
@@ -8,7 +8,7 @@ enum RecipeRequest: Sendable {
   case proclaim(LeaderKey, value: [UInt8])
   case resign(LeaderKey)
 
-  /// Bytes that it takes.
+  /// The size of the request's names, keys and values.
   var byteCount: Int {
     switch self {
     case .lock(let name, _): name.count
@@ -29,10 +29,10 @@ enum RecipeRequest: Sendable {
 }
 
 extension StatusError {
-  /// etcd's server runs these recipes with a client of its own, whose errors reach the caller without their codes.
+  /// etcd's server runs these recipes through an internal client, whose errors reach the caller without their codes.
   var asRecipe: StatusError {
     switch code {
-    // Whether to try again somewhere else must stay visible.
+    // Keep the codes that tell a client whether to retry on another member.
     case .unavailable, .cancelled, .deadlineExceeded, .internal, .dataLoss: self
     default: StatusError(.unknown, message)
     }

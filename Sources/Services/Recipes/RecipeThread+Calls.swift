@@ -1,4 +1,4 @@
-// A call from its beginning to its place: what it proposes, and what comes of that.
+// The steps of a call until it has entered its queue: its proposals and their results.
 import NeedletailMember
 import NeedletailMessages
 
@@ -6,8 +6,8 @@ extension RecipeThread {
   func begin(_ call: RecipeCall) {
     calls[call.number] = call
     if call.reply.isPatient {
-      let name = CallName(call.reply)
-      // No honest client has two calls on one stream.
+      let name = CallID(call.reply)
+      // A conforming client never has two calls on one stream.
       guard patient[name.connection]?[name.stream] == nil else {
         return fail(call, StatusError(.invalidArgument, "needletail: the stream already has a call in flight"))
       }
@@ -16,7 +16,7 @@ extension RecipeThread {
     switch call.request {
     case .lock, .campaign, .proclaim:
       if call.lease == 0 { grant(call) } else { enter(call) }
-    case .resign(let leader): write(call, QueuePlace(leader, by: call.caller).leaving)
+    case .resign(let leader): write(call, QueueEntry(leader, by: call.caller).leaving)
     case .unlock(let key):
       call.step = .writing
       propose(call, RecipeRequest.deletion(of: key)) { (server, body, reply, caller) throws(StatusError) in
@@ -37,11 +37,11 @@ extension RecipeThread {
     let name: [UInt8]
     switch call.request {
     case .proclaim(let leader, let value):
-      return write(call, QueuePlace(leader, by: call.caller).showing(value, lease: call.lease))
+      return write(call, QueueEntry(leader, by: call.caller).showing(value, lease: call.lease))
     case .lock(let given, _), .campaign(let given, _, _): name = given
     case .unlock, .resign: return
     }
-    let place = QueuePlace(name: name, lease: call.lease, by: call.caller)
+    let place = QueueEntry(name: name, lease: call.lease, by: call.caller)
     call.place = place
     call.step = .entering
     users[place.key, default: 0] += 1
@@ -62,10 +62,10 @@ extension RecipeThread {
   }
 
   func propose(_ call: RecipeCall, _ body: [UInt8], _ way: Proposing) {
-    if let refusal = propose(body, call.number, by: call.caller, way) { fail(call, refusal) }
+    if let rejection = propose(body, call.number, by: call.caller, way) { fail(call, rejection) }
   }
 
-  /// Nil where it is on its way.
+  /// Nil if the proposal was queued.
   func propose(_ body: [UInt8], _ number: UInt32, by caller: Caller?, _ way: Proposing) -> StatusError? {
     guard let server else { return .stopped }
     return body.withUnsafeBytes { bytes in
@@ -78,9 +78,9 @@ extension RecipeThread {
     }
   }
 
-  // MARK: Answers to its proposals
+  // MARK: Results of proposals
 
-  func answered(_ number: UInt32, _ status: UInt32, _ body: [UInt8]) {
+  func responded(_ number: UInt32, _ status: UInt32, _ body: [UInt8]) {
     if let place = leaving.removeValue(forKey: number) { return left(place, status, body) }
     guard let call = calls[number] else { return }
     guard status == 0 else {
@@ -103,26 +103,26 @@ extension RecipeThread {
     }
   }
 
-  func granted(_ call: RecipeCall, _ answer: LeaseResponse) {
-    call.lease = answer.id
+  func granted(_ call: RecipeCall, _ response: LeaseResponse) {
+    call.lease = response.id
     guard call.isAbandoned else { return enter(call) }
     forget(call)
-    // Nobody will know its id; where it can't be revoked now, it ends by itself.
-    _ = propose(LeaseRequest(answer.id).encoded(), 0, by: call.caller) {
+    // No client will learn the lease's ID. If the revocation fails, the lease expires.
+    _ = propose(LeaseRequest(response.id).encoded(), 0, by: call.caller) {
       (server, body, reply, caller) throws(StatusError) in
       try server.revokeLease(body, reply: reply, by: caller)
     }
   }
 
-  func entered(_ call: RecipeCall, _ answer: TxnResponse) {
+  func entered(_ call: RecipeCall, _ response: TxnResponse) {
     guard var place = call.place else { return }
-    call.entered = answer.header
-    if answer.succeeded {
-      place.revision = answer.header.revision
-    } else if case .range(let found)? = answer.responses.first, let pair = found.kvs.first {
+    call.entered = response.header
+    if response.succeeded {
+      place.revision = response.header.revision
+    } else if case .range(let found)? = response.responses.first, let pair = found.kvs.first {
       place.revision = pair.createRevision
       call.place = place
-      // Who has gone leaves a place that was there before its call as it was.
+      // An abandoned call must not change or delete a key that existed before it.
       if call.isAbandoned { return forget(call) }
       if call.isCampaign, pair.value != call.value {
         call.step = .showing
@@ -136,7 +136,7 @@ extension RecipeThread {
       forget(call)
       return leave(place)
     }
-    lineUp(call, place)
+    linkIntoQueue(call, place)
     advance(call)
   }
 
@@ -144,8 +144,8 @@ extension RecipeThread {
     switch call.request {
     case .unlock: finish(call, HeaderResponse(try DeleteRangeResponse(body).header))
     case .proclaim:
-      let answer = try TxnResponse(body)
-      if answer.succeeded { finish(call, HeaderResponse(answer.header)) } else { fail(call, .notLeader) }
+      let response = try TxnResponse(body)
+      if response.succeeded { finish(call, HeaderResponse(response.header)) } else { fail(call, .notLeader) }
     case .resign, .lock, .campaign: finish(call, HeaderResponse(try TxnResponse(body).header))
     }
   }

@@ -1,33 +1,33 @@
-// Observers of elections: each is told who leads, and every change of that, as fast as its client takes it and no
-// faster.
+// Election observers. Each receives the current leader and every change, only as fast as its client reads.
 //
-// An observer knows the first revision that it has not seen. One whose client does not read stops watching there, and
-// goes on from there when the client has taken most of what it was sent; what is compacted meanwhile is passed over.
+// An observer tracks the first revision that it has not seen. If its client stops reading, the observer cancels its
+// watch. It resumes from that revision once at most half of its budget is unread. Revisions that were compacted
+// meanwhile are skipped.
 import NeedletailMVCC
 import NeedletailMember
 import NeedletailMessages
 
 extension RecipeThread {
   func observe(_ name: [UInt8], _ stream: ResponseStream, _ caller: Caller?) {
-    delivery(for: stream).addTaken(stream, requests: 1)
+    delivery(for: stream).addConsumed(stream, requests: 1)
     let observer = LeaderObserver(stream, name: name, by: caller)
     observers[ObjectIdentifier(stream)] = observer
-    // Else who comes to a member that is behind would see leaders of the past.
+    // Wait for ReadIndex, or a client of a lagging member would see stale leaders.
     let worker = worker
-    server?.whenNewest { worker.post(.mayLook(stream, unless: $0)) }
+    server?.afterReadIndex { worker.post(.readConfirmed(stream, unless: $0)) }
   }
 
-  func mayLook(_ stream: ResponseStream, unless refusal: StatusError?) {
+  func readConfirmed(_ stream: ResponseStream, unless rejection: StatusError?) {
     guard let observer = observers[ObjectIdentifier(stream)] else { return }
-    if let refusal { end(observer, refusal) } else { look(observer) }
+    if let rejection { end(observer, rejection) } else { look(observer) }
   }
 
-  /// Tells who leads now, and follows.
+  /// Sends the current leader and starts watching.
   func look(_ observer: LeaderObserver) {
     do throws(StatusError) {
       try withView { (view) throws(StatusError) in
         let name = Array(observer.prefix.dropLast())
-        try server?.judge(.observe, LeaderRequest(name).encoded(), observer.caller)
+        try server?.authorize(.observe, LeaderRequest(name).encoded(), observer.caller)
         let oldest = try pairs(view, observer.prefix, observer.prefixEnd) { query in
           query.target = .create
           query.order = .ascend
@@ -43,7 +43,7 @@ extension RecipeThread {
     }
   }
 
-  /// Watches the leader, or for anybody who becomes it, from the first revision not seen.
+  /// Watches the leader's key, or the whole queue if there is no leader, from the first unseen revision.
   func follow(_ observer: LeaderObserver) {
     if isOverBudget(observer) { return }
     let after = observer.next - 1
@@ -68,7 +68,7 @@ extension RecipeThread {
     if isOverBudget(observer) { unwatch(&observer.watch) }
   }
 
-  /// Nobody led: the first who comes does.
+  /// There was no leader, so the first key that is put becomes the leader.
   private func begin(_ observer: LeaderObserver, _ response: WatchResponse) {
     guard let first = response.events.first(where: { $0.kind == .put })?.kv else { return }
     unwatch(&observer.watch)
@@ -87,11 +87,11 @@ extension RecipeThread {
     observer.postedBytes += delivery(for: observer.stream).add(observer.stream) { response.encode(to: &$0) }
   }
 
-  /// Whether the observer's client must read first; then its frontend says when it has.
+  /// Pauses the observer if its client must read first. The frontend reports when the client has read more.
   private func isOverBudget(_ observer: LeaderObserver) -> Bool {
     guard observer.outstandingBytes >= LeaderObserver.budget else { return false }
     observer.stream.pause()
-    // Taken between the look and the mark: nobody would tell.
+    // Check again: a read between the first check and the pause would cause no notification.
     if observer.outstandingBytes < LeaderObserver.budget {
       observer.stream.resume()
       return false
@@ -109,7 +109,7 @@ extension RecipeThread {
     follow(observer)
   }
 
-  /// Its client wants no more.
+  /// Removes the observer of a closed stream.
   func closed(_ stream: ResponseStream) {
     guard let observer = observers.removeValue(forKey: ObjectIdentifier(stream)) else { return }
     unwatch(&observer.watch)

@@ -1,4 +1,4 @@
-// Where a call stands in its queue, and how it ends.
+// A call's position in its queue, and its completion.
 import NeedletailBackend
 import NeedletailMVCC
 import NeedletailMember
@@ -8,13 +8,13 @@ extension RecipeThread {
   // MARK: Waiting
 
   enum Standing {
-    /// The place is gone.
+    /// The call's key was deleted.
     case lost
     case first(ResponseHeader)
     case behind([UInt8], at: UInt64)
   }
 
-  /// Looks where the call stands: it is answered, or waits for the one before it.
+  /// Checks the call's position, and either responds or waits for its predecessor.
   func advance(_ call: RecipeCall) {
     guard let place = call.place else { return }
     if call.isAbandoned { return forget(call) }
@@ -29,8 +29,8 @@ extension RecipeThread {
     }
   }
 
-  /// `neighbour`: a place before it that was there a moment ago.
-  func standing(_ place: QueuePlace, behind neighbour: QueuePlace?) throws(StatusError) -> Standing {
+  /// `neighbour` is the likely predecessor. If its key still exists, the queue is not scanned.
+  func standing(_ place: QueueEntry, behind neighbour: QueueEntry?) throws(StatusError) -> Standing {
     try withView { (view) throws(StatusError) in
       guard try isThere(place, view) else { return .lost }
       if let neighbour, try isThere(neighbour, view) {
@@ -44,39 +44,39 @@ extension RecipeThread {
         query.limit = 1
         query.keysOnly = true
       }
-      // No revision lies before the first that a key can have.
+      // Ignore the scan for a key of revision 1. No key can precede it, and a `maxCreateRevision` of 0 filters nothing.
       guard place.revision > 1, let last = before.first else { return .first(header(view)) }
       return .behind(last.key, at: view.word(StoreWord.revision))
     }
   }
 
-  private func isThere(_ place: QueuePlace, _ view: SnapshotView) throws(StatusError) -> Bool {
+  private func isThere(_ place: QueueEntry, _ view: SnapshotView) throws(StatusError) -> Bool {
     try pairs(view, place.key, []) { $0.keysOnly = true }.first?.createRevision == place.revision
   }
 
-  /// Puts a call behind those of its queue that are here already.
-  func lineUp(_ call: RecipeCall, _ place: QueuePlace) {
-    if let last = queueEnds[place.prefix] {
-      // A place that its lease had before may lie anywhere: then the queue is read.
+  /// Links the call after the last local call of its queue.
+  func linkIntoQueue(_ call: RecipeCall, _ place: QueueEntry) {
+    if let last = queueTails[place.prefix] {
+      // A key that the lease already had may be anywhere in the queue. Such a call stays unlinked and scans the queue.
       guard let there = last.place, there.revision < place.revision else { return }
       last.after = call
       call.before = last
     }
-    queueEnds[place.prefix] = call
+    queueTails[place.prefix] = call
   }
 
-  private func leaveLine(_ call: RecipeCall) {
+  private func unlinkFromQueue(_ call: RecipeCall) {
     call.after?.before = call.before
     call.before?.after = call.after
-    if let prefix = call.place?.prefix, queueEnds[prefix] === call { queueEnds[prefix] = call.before }
+    if let prefix = call.place?.prefix, queueTails[prefix] === call { queueTails[prefix] = call.before }
     call.before = nil
     call.after = nil
   }
 
-  /// All queues and elections wait for this thread: one with more candidates than can be looked through in some
-  /// milliseconds is refused. `goesOn`: of a thread that may take its time.
+  /// Reads a range. All locks and elections share the recipe thread, so a scan that would take more than a few
+  /// milliseconds is rejected. Threads that may scan for longer pass `goesOn`.
   func pairs(
-    _ view: SnapshotView, _ key: [UInt8], _ end: [UInt8], _ goesOn: GoesOn? = nil,
+    _ view: SnapshotView, _ key: [UInt8], _ end: [UInt8], _ goesOn: ContinuationCheck? = nil,
     _ adjust: (inout RangeQuery) -> Void
   ) throws(StatusError) -> [KeyValue] {
     var out = OutBuffer()
@@ -92,7 +92,7 @@ extension RecipeThread {
             try store.range(view, query, into: &out)
           }
           return nil
-        } catch .tooMuchToRead {
+        } catch .scanLimitExceeded {
           return StatusError(.resourceExhausted, "needletail: the lock or election has too many candidates")
         } catch {
           return StatusError(error)
@@ -105,7 +105,7 @@ extension RecipeThread {
     }
   }
 
-  func wait(_ call: RecipeCall, _ place: QueuePlace, for key: [UInt8], after revision: UInt64) {
+  func wait(_ call: RecipeCall, _ place: QueueEntry, for key: [UInt8], after revision: UInt64) {
     call.step = .waiting
     call.hasWaited = true
     if call.ownWatch == nil { call.ownWatch = watch(place.key, after: revision, skipsPuts: true, for: .own(call)) }
@@ -113,7 +113,7 @@ extension RecipeThread {
     call.predecessorWatch = watch(key, after: revision, skipsPuts: true, for: .predecessor(call))
   }
 
-  func won(_ call: RecipeCall, _ place: QueuePlace, _ now: ResponseHeader) {
+  func won(_ call: RecipeCall, _ place: QueueEntry, _ now: ResponseHeader) {
     if call.isCampaign {
       var response = CampaignResponse()
       response.header = call.entered
@@ -128,27 +128,27 @@ extension RecipeThread {
     }
   }
 
-  // MARK: Ends
+  // MARK: Completion
 
   func finish(_ call: RecipeCall, _ message: some ProtoEncodable) {
-    if !call.isAbandoned { sink.answer(call.reply, message) }
+    if !call.isAbandoned { sink.respond(call.reply, message) }
     forget(call)
   }
 
   func fail(_ call: RecipeCall, _ error: StatusError) {
-    if !call.isAbandoned { sink.refuse(call.reply, error.asRecipe) }
+    if !call.isAbandoned { sink.reject(call.reply, error.asRecipe) }
     forget(call)
   }
 
-  /// The call cannot go on; its place shall not stay in others' way.
+  /// Fails the call and deletes its key, so that the key does not block others.
   func giveUp(_ call: RecipeCall, _ error: StatusError) {
     fail(call, error)
     if let place = call.place { leave(place) }
   }
 
-  /// Nobody waits for the call any more: it is answered all the same, each address once.
+  /// Abandons a call whose client no longer waits. It still gets a response, because each address must get exactly one.
   func abandon(_ call: RecipeCall, _ why: StatusError) {
-    sink.refuse(call.reply, why)
+    sink.reject(call.reply, why)
     release(call)
     call.isAbandoned = true
     guard call.step == .waiting else { return }
@@ -156,11 +156,11 @@ extension RecipeThread {
     if let place = call.place { leave(place) }
   }
 
-  /// Takes back what a call that may be given up stands in.
+  /// Removes the call from `patient` and drops its reference to its key.
   func release(_ call: RecipeCall) {
     guard !call.isAbandoned else { return }
     if call.reply.isPatient {
-      let name = CallName(call.reply)
+      let name = CallID(call.reply)
       if patient[name.connection]?[name.stream] === call {
         patient[name.connection]?[name.stream] = nil
         if patient[name.connection]?.isEmpty ?? false { patient[name.connection] = nil }
@@ -172,7 +172,7 @@ extension RecipeThread {
 
   func forget(_ call: RecipeCall) {
     guard calls.removeValue(forKey: call.number) != nil else { return }
-    leaveLine(call)
+    unlinkFromQueue(call)
     release(call)
     unwatch(&call.ownWatch)
     unwatch(&call.predecessorWatch)
@@ -180,32 +180,33 @@ extension RecipeThread {
     byteCount.wrappingSubtract(call.request.byteCount, ordering: .relaxed)
   }
 
-  /// Gives a place up that no other call stands in.
-  func leave(_ place: QueuePlace) {
+  /// Deletes the key, unless another call still uses it.
+  func leave(_ place: QueueEntry) {
     guard users[place.key] == nil else { return }
     let number = nextNumber()
     leaving[number] = place
-    guard let refusal = propose(place.leaving, number, by: place.caller, RecipeThread.transact) else { return }
+    guard let rejection = propose(place.leaving, number, by: place.caller, RecipeThread.transact) else { return }
     leaving[number] = nil
-    leaveLater(place, refusal)
+    scheduleLeaveRetry(place, rejection)
   }
 
-  func left(_ place: QueuePlace, _ status: UInt32, _ body: [UInt8]) {
+  func left(_ place: QueueEntry, _ status: UInt32, _ body: [UInt8]) {
     guard status != 0 else { return }
-    leaveLater(place, StatusError(StatusCode(rawValue: status) ?? .unknown, String(decoding: body, as: UTF8.self)))
+    scheduleLeaveRetry(
+      place, StatusError(StatusCode(rawValue: status) ?? .unknown, String(decoding: body, as: UTF8.self)))
   }
 
-  func leaveLater(_ place: QueuePlace, _ why: StatusError) {
-    // What passes is waited for; what stays is for the lease to end.
+  func scheduleLeaveRetry(_ place: QueueEntry, _ why: StatusError) {
+    // Retry after a transient error. After any other error, the key remains until its lease expires.
     guard why.code == .unavailable || why == .tooManyRequests || why == .noSpace, why != .stopped else {
       return logger.warning("failed to delete a lock or election key", metadata: ["why": "\(why)"])
     }
     retries.append(place)
   }
 
-  func leaveAgain() {
+  func retryLeaves() {
     guard !retries.isEmpty else { return }
-    // Some at a time: others have calls, too.
+    // Limit the batch, so that other calls are not delayed.
     let places = retries.prefix(1_000)
     retries.removeFirst(places.count)
     for place in places { leave(place) }

@@ -1,4 +1,4 @@
-// Watches, and what goes out on streams.
+// The recipe thread's watches, and its output on client streams.
 import NeedletailMember
 import NeedletailMessages
 
@@ -24,7 +24,7 @@ extension RecipeThread {
         view.skipsPuts = skipsPuts
         view.skipsDeletes = skipsDeletes
         view.watchID = id
-        return WatchCreate(view, WatchAsker(caller))
+        return WatchCreate(view, WatchCaller(caller))
       }
     }
     server?.watch.post(.create(watchStream, request, revision: revision))
@@ -56,7 +56,7 @@ extension RecipeThread {
   func take(_ response: WatchResponse) {
     if response.created {
       lastCreated += 1
-      // A refusal does not name its watch.
+      // A rejection carries no watch ID. The hub responds in request order, so `lastCreated` identifies the watch.
       if response.canceled { return ended(lastCreated, response) }
     }
     guard !response.canceled else { return ended(response.watchID, response) }
@@ -67,7 +67,8 @@ extension RecipeThread {
     }
   }
 
-  /// The hub has ended a watch: what it wanted is compacted, then things are looked at anew; or it has no room.
+  /// Handles a watch that the hub canceled. After a compaction, the state is read again. Any other cause, such as a
+  /// limit, fails the call.
   func ended(_ id: Int64, _ response: WatchResponse) {
     guard let target = targets.removeValue(forKey: id) else { return }
     let isCompacted = response.compactRevision != 0
@@ -85,7 +86,7 @@ extension RecipeThread {
     }
   }
 
-  /// What the stream's reactor is sent at the end of the turn.
+  /// The delivery that the stream's reactor receives at the end of the turn.
   func delivery(for stream: ResponseStream) -> StreamDelivery {
     worker.assertOnThread()
     if let open = outbox[stream.address.reactor] { return open }

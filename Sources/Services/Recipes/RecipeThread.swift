@@ -1,17 +1,17 @@
-// Locks and elections on behalf of clients: etcd's recipes, run by one thread for all callers. A caller that must wait
-// costs a record and two watches, its own key's and that of the key before, and no thread.
+// Locks and elections on behalf of clients. One thread runs etcd's recipes for all callers. A waiting caller costs no
+// thread, only a record and two watches: on its own key and on its predecessor's.
 //
-// The rules that make it right:
-//   - A place is taken by one transaction, and held as long as its key has the create revision that it got there. Whether it
-//     is the first is read from a view that is no older than that transaction's answer, and own key and predecessor from the
-//     same view: who is told that it owns the name did so at one moment after its call began.
-//   - A watch begins at the revision behind the view that showed its key to be there, so that no deletion falls between.
-//   - Only the last of those before is watched: one that goes wakes one. That is mostly a call that waits here, too, which is
-//     known without reading the queue: a client may make that very long.
-//   - A place whose caller has gone is given up, unless another call of the same lease stands in it too.
+// Correctness rests on these rules:
+// - One transaction enters the queue, and the entry lasts while its key keeps that create revision. The key and its
+//   predecessor are read from the same view, which is no older than the transaction's response. A caller that is told
+//   it holds the lock therefore held it at some moment after its call began.
+// - A watch starts at the revision after the view in which its key existed, so no deletion is missed.
+// - Only the immediate predecessor is watched, so a deletion wakes one waiter. The predecessor is usually another local
+//   call, which is known without scanning the queue. Clients can make a queue very long.
+// - The key of an abandoned call is deleted, unless another call with the same lease still uses it.
 //
-// Everything comes through the inbox: requests from reactors, the answers to its own proposals, and the hub's events,
-// which `Replies` routes here.
+// All input arrives through the inbox: requests from reactors, results of the thread's proposals, and the watch hub's
+// events, which `Replies` routes here.
 import Logging
 import NeedletailBackend
 import NeedletailMVCC
@@ -20,25 +20,25 @@ import NeedletailMessages
 import NeedletailThreads
 import Synchronization
 
-/// Sendable: the worker and the counters are made for it; the rest belongs to the thread.
+/// Sendable: the worker and the counters are thread-safe. The rest belongs to the thread.
 package final class RecipeThread: @unchecked Sendable {
-  /// TTL in seconds of a lease that a caller left open.
+  /// The TTL in seconds of the lease that is granted when a caller gives none.
   static let leaseTTL: Int64 = 60
-  /// Calls that wait, and bytes of what they ask.
+  /// Limits on the number of calls in flight and on the total size of their requests.
   private static let callsMax = 1 << 17
   private static let bytesMax = 64 << 20
-  /// How long until what was refused for want of room is tried again.
+  /// The longest wait before a key deletion that failed with a transient error is retried.
   private static let retry_ns: UInt64 = 100_000_000
 
   enum Message: Sendable {
     case begin(RecipeRequest, ReplyAddress, Caller?)
     case observe(name: [UInt8], ResponseStream, Caller?)
-    case mayLook(ResponseStream, unless: StatusError?)
-    /// The caller gives up.
-    case cancel(CallName)
-    /// Its connection is gone.
-    case lost(CallName.Connection)
-    case answered(call: UInt32, status: UInt32, body: [UInt8])
+    case readConfirmed(ResponseStream, unless: StatusError?)
+    /// The client canceled the call.
+    case cancel(CallID)
+    /// The connection has closed.
+    case lost(CallID.Connection)
+    case responded(call: UInt32, status: UInt32, body: [UInt8])
     case delivered(StreamDelivery)
     case drained(ResponseStream)
     case closed(ResponseStream)
@@ -58,34 +58,34 @@ package final class RecipeThread: @unchecked Sendable {
   let logger: Logger
   let worker: Worker<Message>
   private let monitor = Monitor()
-  /// Nobody waits for others any more, nor will. Guarded by the monitor, but for the thread's own looks.
+  /// Set at shutdown: no call waits from then on. Guarded by the monitor, except for reads by the recipe thread.
   private var hasEndedWaiting = false
   let callCount = Atomic<Int>(0)
   let byteCount = Atomic<Int>(0)
 
-  // The thread's own.
-  /// Only while the thread runs, because the server owns this object.
+  // The fields below belong to the thread.
+  /// Set only while the thread runs. The server owns this object, so a lasting reference would form a cycle.
   private(set) var server: KVServer?
   var reader: ReaderHandle?
   var calls: [UInt32: RecipeCall] = [:]
   private var lastNumber: UInt32 = 0
-  /// Those that can be given up, as the frontends name them.
-  var patient: [CallName.Connection: [UInt32: RecipeCall]] = [:]
-  /// The last call of each queue, by its prefix; those before it hang on it.
-  var queueEnds: [[UInt8]: RecipeCall] = [:]
-  /// How often a whole queue was read to find who stands before a call.
+  /// The cancelable calls, by connection and stream.
+  var patient: [CallID.Connection: [UInt32: RecipeCall]] = [:]
+  /// The last call of each queue, by prefix. Earlier calls are linked from it.
+  var queueTails: [[UInt8]: RecipeCall] = [:]
+  /// The number of queue scans for a call's predecessor.
   var queueReads = 0
-  /// How many calls stand in a place, by its key.
+  /// The number of calls that use each key.
   var users: [[UInt8]: Int] = [:]
-  /// Places being given up, by the number that the answer comes for; and those to be tried again.
-  var leaving: [UInt32: QueuePlace] = [:]
-  var retries: [QueuePlace] = []
+  /// Deletions in flight, by proposal number. `retries` holds those to be retried.
+  var leaving: [UInt32: QueueEntry] = [:]
+  var retries: [QueueEntry] = []
   var observers: [ObjectIdentifier: LeaderObserver] = [:]
-  /// All watches are on one stream of the hub, taken off it as they come.
+  /// All watches share one stream of the hub, which is drained as deliveries arrive.
   let watchStream: ResponseStream
   var targets: [Int64: Target] = [:]
   var lastWatch: Int64 = 0
-  /// The last that the hub has answered for: it does so in their order.
+  /// The last watch for which the hub has sent a creation response. The hub responds in request order.
   var lastCreated: Int64 = 0
   var outbox: [UInt16: StreamDelivery] = [:]
 
@@ -111,8 +111,8 @@ package final class RecipeThread: @unchecked Sendable {
 
   // MARK: Any thread
 
-  /// Calls that wait for others hear that the server stops, while there are reactors to tell them, and so do those that
-  /// come later. Their places stay, as their leases do. Returns when the answers are on their way.
+  /// Fails waiting calls, and all later ones, with a shutdown error while the reactors can still respond. Their keys
+  /// and leases remain. Returns once the responses are posted.
   package func endWaiting() {
     worker.post(.endWaiting)
     monitor.locked { while !hasEndedWaiting { monitor.wait() } }
@@ -134,12 +134,12 @@ package final class RecipeThread: @unchecked Sendable {
   func run() {
     do { reader = try store.database.makeReader() } catch { return latch.fail("recipes: \(error)") }
     defer { reader?.free() }
-    while let messages = worker.next(until_ns: waitsUntil_ns) {
+    while let messages = worker.next(until_ns: wakeDeadline_ns) {
       for message in messages { handle(message) }
-      leaveAgain()
+      retryLeaves()
       flush()
     }
-    // Who waits is told that the server stops; places stay, as their leases do.
+    // Fail the remaining calls. Their keys and leases remain.
     endAll()
     flush()
   }
@@ -155,12 +155,12 @@ package final class RecipeThread: @unchecked Sendable {
         begin(call)
       }
     case .observe(let name, let stream, let caller): observe(name, stream, caller)
-    case .mayLook(let stream, let refusal): mayLook(stream, unless: refusal)
+    case .readConfirmed(let stream, let rejection): readConfirmed(stream, unless: rejection)
     case .cancel(let name):
       if let call = patient[name.connection]?[name.stream] { abandon(call, .cancelled) }
     case .lost(let connection):
       for call in (patient[connection] ?? [:]).values { abandon(call, .cancelled) }
-    case .answered(let number, let status, let body): answered(number, status, body)
+    case .responded(let number, let status, let body): responded(number, status, body)
     case .delivered(let delivery): take(delivery)
     case .drained(let stream): drained(stream)
     case .closed(let stream): closed(stream)
@@ -173,23 +173,23 @@ package final class RecipeThread: @unchecked Sendable {
     }
   }
 
-  private var waitsUntil_ns: UInt64 {
+  private var wakeDeadline_ns: UInt64 {
     retries.isEmpty ? .max : monotonicNanoseconds() + RecipeThread.retry_ns
   }
 
   private func stopWaiting(_ call: RecipeCall) {
     guard !call.isAbandoned else { return }
-    sink.refuse(call.reply, .stopped)
+    sink.reject(call.reply, .stopped)
     forget(call)
   }
 
   private func endAll() {
     server?.watch.post(.closed(watchStream))
-    for call in Array(calls.values) where !call.isAbandoned { sink.refuse(call.reply, .stopped) }
+    for call in Array(calls.values) where !call.isAbandoned { sink.reject(call.reply, .stopped) }
     for observer in Array(observers.values) { end(observer, .stopped) }
   }
 
-  /// Where its own proposals' answers come.
+  /// The reply address for one of this thread's proposals.
   static func address(_ number: UInt32) -> ReplyAddress {
     ReplyAddress(.recipes, method: Method.txn.rawValue, number: number)
   }
@@ -200,7 +200,7 @@ package final class RecipeThread: @unchecked Sendable {
     return lastNumber
   }
 
-  /// Runs `body` on a view of everything that was answered so far.
+  /// Runs `body` on a view that contains every write this member has acknowledged.
   func withView<R>(_ body: (SnapshotView) throws(StatusError) -> R) throws(StatusError) -> R {
     worker.assertOnThread()
     guard let reader else { throw StatusError.stopped }

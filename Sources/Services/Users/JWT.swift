@@ -1,13 +1,13 @@
-// Tokens that say by themselves whose they are: JSON Web Tokens, signed by a key of the server's. Claims and texts are etcd's.
+// Self-contained tokens: JSON Web Tokens signed with the server's key. The claims and error texts match etcd's.
 import COpenSSL
 import Glibc
 import NeedletailMember
 import NeedletailMessages
 import NeedletailThreads
 
-/// What signs and verifies. Sendable: OpenSSL's keys are, once they are made.
+/// Signs and verifies tokens. Sendable: OpenSSL's keys are thread-safe once created.
 package final class JWTKeys: @unchecked Sendable {
-  /// By the first letters of a method's name.
+  /// The first two letters of the signing method's name.
   private enum Kind: String {
     case rsa = "RS"
     case pss = "PS"
@@ -32,14 +32,14 @@ package final class JWTKeys: @unchecked Sendable {
 
   private let method: String
   private let kind: Kind
-  /// Nil: the key's own.
+  /// Nil if the key type determines the digest.
   private let digest: String?
   private let publicKey: OpaquePointer?
   private let privateKey: OpaquePointer?
   private let secret: [UInt8]
   private let ttl_s: Int
 
-  /// `publicKey`, `privateKey`: texts of PEM files; of methods that begin with HS the secret itself.
+  /// The keys are the contents of PEM files. For the HS methods, `privateKey` is the shared secret.
   package init(method: String, publicKey: [UInt8]?, privateKey: [UInt8]?, ttl_s: Int) throws(Failure) {
     guard JWTKeys.methods.contains(method), let kind = Kind(rawValue: String(method.prefix(2))) else {
       throw Failure(description: "auth: invalid auth options")
@@ -83,7 +83,7 @@ package final class JWTKeys: @unchecked Sendable {
     }
   }
 
-  // MARK: Making
+  // MARK: Signing
 
   func token(_ name: String, revision: UInt64) throws(StatusError) -> String {
     var text = OutBuffer()
@@ -116,15 +116,15 @@ package final class JWTKeys: @unchecked Sendable {
     return count > 0 ? Array(out[..<count]) : nil
   }
 
-  // MARK: Reading
+  // MARK: Verification
 
-  /// Nil where the token is none, or is over.
+  /// Nil if the token is invalid or expired.
   func session(_ token: UnsafeRawBufferPointer) -> TokenSession? {
     guard token.count <= JWTKeys.tokenMax else { return nil }
     let parts = token.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false)
     guard parts.count == 3, let head = JWTKeys.decoded(parts[0]), let body = JWTKeys.decoded(parts[1]),
       let signature = JWTKeys.decoded(parts[2]),
-      isGood(signature, of: Array(token[..<(parts[2].startIndex - 1)]))
+      isValidSignature(signature, of: Array(token[..<(parts[2].startIndex - 1)]))
     else { return nil }
     let fields = JWTKeys.fields(head, "Head") + JWTKeys.fields(body, "Claims").map { ($0.0 + 10, $0.1, $0.2) }
     func text(_ number: Int) -> [UInt8]? { fields.last { $0.0 == number }?.2 }
@@ -135,7 +135,7 @@ package final class JWTKeys: @unchecked Sendable {
       Caller(.jwt, name, revision: revision), until_ns: monotonicNanoseconds() + left_s * 1_000_000_000)
   }
 
-  private func isGood(_ signature: [UInt8], of signed: [UInt8]) -> Bool {
+  private func isValidSignature(_ signature: [UInt8], of signed: [UInt8]) -> Bool {
     if kind == .secret {
       guard let own = self.signature(of: signed), own.count == signature.count else { return false }
       return zip(own, signature).reduce(0) { $0 | ($1.0 ^ $1.1) } == 0
@@ -144,7 +144,7 @@ package final class JWTKeys: @unchecked Sendable {
     return nt_verify(key, digest, kind == .pss ? 1 : 0, signed, signed.count, signature, signature.count) == 1
   }
 
-  /// Fields of a JSON object by the shape of that name: numbers, and each one's value or text.
+  /// Parses a JSON object as the message type `shape`. Returns each field's number, integer value and text.
   private static func fields(_ json: [UInt8], _ shape: String) -> [(Int, UInt64, [UInt8])] {
     guard let shape = shapes.message(shape) else { return [] }
     var out = OutBuffer()
@@ -179,7 +179,7 @@ package final class JWTKeys: @unchecked Sendable {
     return text
   }
 
-  /// Nil for what `encoded` does not make.
+  /// Nil for any text that `encoded` cannot produce.
   private static func decoded(_ text: some Collection<UInt8>) -> [UInt8]? {
     var (bytes, bits, count): ([UInt8], UInt32, Int) = ([], 0, 0)
     for letter in text {

@@ -1,4 +1,4 @@
-// A token goes to its user and nowhere else: the log's answer says only that it is good, and here it is put in.
+// Adds the token to the log's response to a login. Only the client receives the token, so it never enters the log.
 // Other Auth requests that must see the log's result before their client does use the same route.
 import CXCrypt
 import NeedletailMember
@@ -10,7 +10,7 @@ final class Logins: Sendable {
 
   private struct Waiting {
     var last: UInt32 = 0
-    var answers: [UInt32: Handler] = [:]
+    var responses: [UInt32: Handler] = [:]
   }
 
   private let clients: any ReplySink
@@ -18,32 +18,32 @@ final class Logins: Sendable {
 
   init(_ clients: any ReplySink) { self.clients = clients }
 
-  /// Where the log's answer is to go.
+  /// Returns the reply address for the login's proposal.
   func expect(_ token: String, for client: ReplyAddress) -> ReplyAddress {
     intercept(client) { [clients] status, body in
       guard status == 0 else { return clients.reply(to: client, status: status, body: body) }
-      var answer = AuthenticateResponse()
-      answer.header = (try? HeaderResponse(body).header) ?? ResponseHeader()
-      answer.token = token
-      clients.answer(client, answer)
+      var response = AuthenticateResponse()
+      response.header = (try? HeaderResponse(body).header) ?? ResponseHeader()
+      response.token = token
+      clients.respond(client, response)
     }
   }
 
   /// An address whose one reply goes to `handler` instead of the client.
   func intercept(_ client: ReplyAddress, _ handler: @escaping Handler) -> ReplyAddress {
     let number = waiting.withLock { waiting in
-      repeat { waiting.last &+= 1 } while waiting.answers[waiting.last] != nil
-      waiting.answers[waiting.last] = handler
+      repeat { waiting.last &+= 1 } while waiting.responses[waiting.last] != nil
+      waiting.responses[waiting.last] = handler
       return waiting.last
     }
     return ReplyAddress(.logins, method: client.method, number: number, startedAt_ns: client.startedAt_ns)
   }
 
-  /// It was not proposed.
-  func forget(_ address: ReplyAddress) { waiting.withLock { $0.answers[address.stream] = nil } }
+  /// Drops the handler of a request that could not be proposed.
+  func forget(_ address: ReplyAddress) { waiting.withLock { $0.responses[address.stream] = nil } }
 
   func complete(_ address: ReplyAddress, status: UInt32, body: UnsafeRawBufferPointer) {
-    let handler = waiting.withLock { $0.answers.removeValue(forKey: address.stream) }
+    let handler = waiting.withLock { $0.responses.removeValue(forKey: address.stream) }
     handler?(status, body)
   }
 
@@ -54,7 +54,7 @@ final class Logins: Sendable {
     while token.count < 24 {
       var byte: UInt8 = 0
       guard getrandom(&byte, 1, 0) == 1 else { throw StatusError(.internal, "needletail: getrandom failed") }
-      // Beyond the last whole round some letters would come more often.
+      // Reject the highest values to avoid modulo bias.
       if Int(byte) < 256 / letters.count * letters.count { token.append(letters[Int(byte) % letters.count]) }
     }
     return String(decoding: token, as: UTF8.self)

@@ -1,18 +1,18 @@
-// Passwords, as bcrypt hashes by libxcrypt: what etcd stores, so that either can read the other's.
+// Password hashing with libxcrypt's bcrypt. etcd stores the same format, so each can read the other's hashes.
 //
-// They are hashed as "2b", and stored as "2a", which is what Go writes for the same: of "2a" libxcrypt makes another hash for some
-// passwords beyond ASCII.
+// Passwords are hashed as variant "2b" and stored as "2a", which is Go's label for the same algorithm. libxcrypt's own
+// "2a" gives a different hash for some non-ASCII passwords.
 import CXCrypt
 import Glibc
 import NeedletailBytes
 import NeedletailMessages
 
 enum Password {
-  /// bcrypt reads no further.
+  /// bcrypt ignores any further bytes.
   private static let bytesMax = 72
   private static let variant = 2
 
-  /// The text that is stored.
+  /// Returns the hash in its stored form.
   static func hash(_ password: PlainPassword, cost: Int) throws(StatusError) -> String {
     guard !password.hasZeroByte else {
       throw StatusError(.invalidArgument, "needletail: the password contains a zero byte")
@@ -30,7 +30,8 @@ enum Password {
     return String(decoding: hash, as: UTF8.self)
   }
 
-  /// The text that is stored for a hash that the client computed. One that no password can match would lock the user out.
+  /// Validates a hash that the client computed and returns its stored form. A hash that no password can match would
+  /// lock the user out.
   static func hash(fromBase64 text: String) throws(StatusError) -> String {
     var decoded = OutBuffer()
     defer { decoded.free() }
@@ -55,10 +56,10 @@ enum Password {
     return digits.count == 53 && digits[21] % 16 == 0 && digits[52] % 4 == 0
   }
 
-  /// An empty password, or one that was never stored, matches nothing; that takes as long.
+  /// An empty password or a missing hash never matches, but takes the same time to check.
   static func matches(_ password: PlainPassword, _ stored: [UInt8], cost: Int) -> Bool {
     var setting = stored
-    // libxcrypt stops at a zero byte, and would take what stands before it for the password.
+    // libxcrypt stops at a zero byte, and would treat the bytes before it as the password.
     let isReal = stored.count == 60 && stored.starts(with: "$2".utf8) && !password.isEmpty && !password.hasZeroByte
     if !isReal { setting = Array("$2b$\(cost < 10 ? "0" : "")\(cost)$CCCCCCCCCCCCCCCCCCCCC.".utf8) }
     setting[variant] = UInt8(ascii: "b")

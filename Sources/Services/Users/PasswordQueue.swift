@@ -1,6 +1,8 @@
-// Whose password is hashed next. Addresses take turns, and one that keeps failing waits a second after each failure.
+// Schedules password hashing. Client addresses are served round-robin, and an address that keeps failing waits a second
+// after each failure.
 //
-// Nothing is counted by user name, and nobody is locked out: either would let a stranger keep a user from logging in.
+// Failures are not counted per user, and there is no lockout. Either would let an unauthenticated client keep a user
+// from logging in.
 
 struct PasswordQueue<Job> {
   /// The address of a login; nil for new passwords, which never fail and so never wait.
@@ -9,20 +11,20 @@ struct PasswordQueue<Job> {
   private struct Lane {
     var waiting: [Job] = []
     var running = 0
-    /// When all its failures are forgiven.
-    var forgiven_ns: UInt64 = 0
+    /// The time at which all of the lane's failures have expired.
+    var failuresExpire_ns: UInt64 = 0
     var pauseEnd_ns: UInt64 = 0
 
-    func isSlowed(_ now_ns: UInt64) -> Bool { forgiven_ns > now_ns + (failuresMax - 1) * failure_ns }
-    func isReady(_ now_ns: UInt64) -> Bool { !isSlowed(now_ns) || (running == 0 && now_ns >= pauseEnd_ns) }
-    func isIdle(_ now_ns: UInt64) -> Bool { waiting.isEmpty && running == 0 && forgiven_ns <= now_ns }
+    func isThrottled(_ now_ns: UInt64) -> Bool { failuresExpire_ns > now_ns + (failuresMax - 1) * failure_ns }
+    func isReady(_ now_ns: UInt64) -> Bool { !isThrottled(now_ns) || (running == 0 && now_ns >= pauseEnd_ns) }
+    func isIdle(_ now_ns: UInt64) -> Bool { waiting.isEmpty && running == 0 && failuresExpire_ns <= now_ns }
   }
 
   private static var waitingMax: Int { 256 }
-  /// More would wait for longer than any client does.
-  private static var slowedWaitingMax: Int { 16 }
+  /// The queue limit of a throttled address. Further jobs would outlast any client's timeout.
+  private static var throttledWaitingMax: Int { 16 }
   private static var failuresMax: UInt64 { 10 }
-  /// One failure is forgiven in this time: ten a minute.
+  /// One failure expires per interval: ten a minute.
   private static var failure_ns: UInt64 { 6_000_000_000 }
   private static var pause_ns: UInt64 { 1_000_000_000 }
 
@@ -35,10 +37,10 @@ struct PasswordQueue<Job> {
   var isEmpty: Bool { count == 0 }
   var sourceCount: Int { lanes.count }
 
-  /// Returns the job that there is no room for: this one, or the newest of the address that has the most.
+  /// Returns the job to reject if the queue is full: this one, or the newest of the address with the most jobs.
   mutating func add(_ job: Job, from source: Source, now_ns: UInt64) -> Job? {
     let own = waitingCount(source)
-    if own >= Self.slowedWaitingMax, lanes[source]?.isSlowed(now_ns) == true { return job }
+    if own >= Self.throttledWaitingMax, lanes[source]?.isThrottled(now_ns) == true { return job }
     var dropped: Job?
     if count < Self.waitingMax {
       count += 1
@@ -52,7 +54,7 @@ struct PasswordQueue<Job> {
     return dropped
   }
 
-  /// Nil where nothing may run now. Call `finish` for each job taken.
+  /// Nil if no job may run now. Call `finish` for each job taken.
   mutating func take(now_ns: UInt64) -> (job: Job, source: Source)? {
     guard let turn = turns.firstIndex(where: { lanes[$0]?.isReady(now_ns) == true }) else { return nil }
     let source = turns.remove(at: turn)
@@ -63,17 +65,18 @@ struct PasswordQueue<Job> {
     return (job, source)
   }
 
-  /// Returns the jobs that there is no room for any more.
+  /// Returns the jobs to reject because the address is now throttled.
   mutating func finish(_ source: Source, hasFailed: Bool, now_ns: UInt64) -> [Job] {
     sweep(now_ns)
     guard var lane = lanes[source] else { return [] }
     defer { lanes[source] = lane }
     lane.running -= 1
     guard hasFailed else { return [] }
-    lane.forgiven_ns = min(max(lane.forgiven_ns, now_ns) + Self.failure_ns, now_ns + Self.failuresMax * Self.failure_ns)
+    lane.failuresExpire_ns = min(
+      max(lane.failuresExpire_ns, now_ns) + Self.failure_ns, now_ns + Self.failuresMax * Self.failure_ns)
     lane.pauseEnd_ns = now_ns + Self.pause_ns
-    guard lane.isSlowed(now_ns) else { return [] }
-    let dropped = Array(lane.waiting.dropFirst(Self.slowedWaitingMax))
+    guard lane.isThrottled(now_ns) else { return [] }
+    let dropped = Array(lane.waiting.dropFirst(Self.throttledWaitingMax))
     lane.waiting.removeLast(dropped.count)
     count -= dropped.count
     return dropped
@@ -86,7 +89,8 @@ struct PasswordQueue<Job> {
 
   private func waitingCount(_ source: Source) -> Int { lanes[source]?.waiting.count ?? 0 }
 
-  /// Each lane has cost a hash, so few come together between two sweeps.
+  /// Removes idle lanes. A lane becomes idle only after one of its passwords was hashed, so few accumulate between two
+  /// sweeps.
   private mutating func sweep(_ now_ns: UInt64) {
     guard now_ns >= sweep_ns else { return }
     sweep_ns = now_ns + Self.failure_ns

@@ -1,11 +1,11 @@
-// Hashing a password takes as long as some ten thousand reads: threads of their own do it, half as many as there are processors
-// and behind all others, in the order of a `PasswordQueue`.
+// Threads that hash passwords, in the order of a `PasswordQueue`. A hash costs about as much as ten thousand reads, so
+// these threads run at a low priority, one per two CPUs.
 import NeedletailMessages
 import NeedletailThreads
 
-/// Sendable: the queue is touched under the monitor's lock alone, and the threads by whoever starts and stops them.
+/// Sendable: the monitor guards the queue. Only the caller of `start` and `stop` accesses `threads`.
 package final class PasswordThreads: Service, @unchecked Sendable {
-  /// Has the call answered, by the log for instance, or throws why it is not.
+  /// Responds or arranges for a response, for example by a proposal. A thrown error becomes the response.
   typealias Work = @Sendable (_ reply: ReplyAddress) throws(StatusError) -> Void
 
   private struct Job {
@@ -35,33 +35,33 @@ package final class PasswordThreads: Service, @unchecked Sendable {
     }
     for thread in threads { thread.join() }
     threads = []
-    for job in waiting { sink.refuse(job.reply, .stopped) }
+    for job in waiting { sink.reject(job.reply, .stopped) }
   }
 
-  /// Any thread; the lock is never held while a password is hashed. `source`: the address that a login comes from.
+  /// Any thread. The lock is never held while a password is hashed. `source` is the client address of a login.
   func post(_ reply: ReplyAddress, from source: UInt64? = nil, _ work: @escaping Work) throws(StatusError) {
     var dropped: Job?
     let isRunning = monitor.locked {
       guard !isStopping else { return false }
       dropped = queue.add(Job(reply: reply, work: work), from: source, now_ns: monotonicNanoseconds())
-      // A queue that is full has kept the threads awake.
+      // If the queue is full, the threads are already awake.
       if dropped == nil { monitor.signal() }
       return true
     }
     guard isRunning else { throw StatusError.stopped }
-    if let dropped { sink.refuse(dropped.reply, .tooManyRequests) }
+    if let dropped { sink.reject(dropped.reply, .tooManyRequests) }
   }
 
   private func run() {
     while let (job, source) = next() {
       var failure: StatusError?
       do throws(StatusError) { try job.work(job.reply) } catch { failure = error }
-      // Counted before it is told, or the client's next try could come first.
+      // Count the failure before responding, or the client's next attempt could arrive first.
       let dropped = monitor.locked {
         queue.finish(source, hasFailed: failure == .authenticationFailed, now_ns: monotonicNanoseconds())
       }
-      if let failure { sink.refuse(job.reply, failure) }
-      for job in dropped { sink.refuse(job.reply, .tooManyRequests) }
+      if let failure { sink.reject(job.reply, failure) }
+      for job in dropped { sink.reject(job.reply, .tooManyRequests) }
     }
   }
 
@@ -69,7 +69,7 @@ package final class PasswordThreads: Service, @unchecked Sendable {
     monitor.locked {
       while !isStopping {
         if let next = queue.take(now_ns: monotonicNanoseconds()) { return next }
-        // Pauses end without a signal.
+        // Poll, because the end of an address's pause is not signaled.
         if queue.isEmpty { monitor.wait() } else { monitor.wait(atMost_ms: 50) }
       }
       return nil

@@ -8,7 +8,7 @@ import NeedletailThreads
 final class PermissionChange: Sendable {
   /// The client receives the result with the highest rank.
   private enum Rank: Comparable {
-    /// Another request has removed the copy already.
+    /// A revoke found nothing to remove, because another request had already removed the permission.
     case notGranted
     case applied
     case failed

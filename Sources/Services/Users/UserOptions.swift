@@ -1,26 +1,33 @@
-// How users prove who they are.
+// Authentication options.
+import NeedletailMessages
 
 package struct UserOptions: Sendable {
   package enum Tokens: Sendable {
-    /// Of letters; each member remembers whose they are.
+    /// Random strings. Each member maps them to their users.
     case simple
     case jwt(JWTKeys)
-    /// Certificates alone.
+    /// No tokens: clients authenticate only by certificate.
     case none
 
-    /// Wrong ones that a reactor looks at for one address in a second. Checking a signature takes up to a millisecond.
-    package var wrongOnesMax: Int { if case .jwt = self { 50 } else { 2_000 } }
+    /// The most invalid tokens that a reactor checks per address and second. A signature check takes up to a
+    /// millisecond.
+    package var invalidPerSecondMax: Int { if case .jwt = self { 50 } else { 2_000 } }
   }
 
   package var tokens = Tokens.simple
-  /// How long a simple token lives without being used, in seconds.
+  /// The idle time in seconds after which a simple token expires.
   package var tokenTTL = 300
-  /// Of bcrypt: each step doubles the work.
+  /// Each increment doubles the work.
   package var bcryptCost = UserOptions.standardCost
-  /// Of new passwords.
+  /// Applies only to new passwords.
   package var passwordBytesMin = 0
   package static let standardCost = 10
   package static let costs = 4...31
 
   package init() {}
+
+  /// The stored form of a password.
+  package func hash(_ password: String) throws(StatusError) -> String {
+    try Password.hash(PlainPassword(password.utf8), cost: bcryptCost)
+  }
 }

@@ -1,7 +1,8 @@
-// The v2 API's thread: who waits for changes, and keys whose time is over. It is there only where the API is served.
+// The v2 API's thread, which serves watches and expires keys. It exists only if the API is enabled.
 //
-// A watch begins at the index of a view that is pinned here. The apply thread posts a commit's events after it is
-// published: those of later commits come behind the watch's request, and those that the view has are known by their index.
+// A watch starts at the index of a view that this thread pins. The apply thread posts a commit's events after
+// publication. Events of later commits therefore arrive after the watch request, and events that the view already
+// contains are skipped by their index.
 import Logging
 import NeedletailBackend
 import NeedletailBytes
@@ -11,19 +12,19 @@ import NeedletailMessages
 import NeedletailThreads
 import Synchronization
 
-/// Who wants to hear of what.
+/// The parameters of a v2 watch.
 package struct V2Watch: Sendable {
   package var path: V2Path
   package var isRecursive = false
-  /// Not the next change only, but all that come.
+  /// Report all changes instead of only the next one.
   package var isStream = false
-  /// From this change on; 0 = the next one.
+  /// The first index to report. 0 means the next change.
   package var index: UInt64 = 0
 
   package init(_ path: V2Path) { self.path = path }
 }
 
-/// Sendable: the worker and the figures are made for it; the rest belongs to the thread.
+/// Sendable: the worker and the metrics are thread-safe. The rest belongs to the thread.
 package final class V2Service: WorkerService, @unchecked Sendable {
   enum Message: Sendable {
     case watch(V2Watch, ResponseStream)
@@ -45,10 +46,10 @@ package final class V2Service: WorkerService, @unchecked Sendable {
     }
   }
 
-  /// How often expired keys are looked for: etcd's pace.
+  /// The interval between checks for expired keys, as in etcd.
   private static let tick_ns: UInt64 = 500_000_000
-  /// A client that takes no more of its stream has it ended when so much waits.
-  private static let untakenMax = 1 << 20
+  /// A stream is ended when its client has more unread bytes than this.
+  private static let unreadBytesMax = 1 << 20
 
   private let store: Store
   private let consensus: MemberInbox
@@ -57,9 +58,9 @@ package final class V2Service: WorkerService, @unchecked Sendable {
   private let latch: Latch
   private let logger: Logger
   let worker = Worker<Message>("v2")
-  package let figures = V2Figures()
+  package let figures = V2Metrics()
   private var watchers: [ObjectIdentifier: Watcher] = [:]
-  /// The same, by what they watch.
+  /// The same watchers, by watched path.
   private var byPath: [V2Path: [ObjectIdentifier: Watcher]] = [:]
   private var outbox: [UInt16: StreamDelivery] = [:]
 
@@ -76,15 +77,15 @@ package final class V2Service: WorkerService, @unchecked Sendable {
 
   // MARK: Any thread; never blocks
 
-  /// Answers come on the stream: the first tells the index that the watch begins at, or why there is none.
+  /// Responses arrive on the stream. The first carries the store's current index, or an error.
   package func watch(_ watch: V2Watch, on stream: ResponseStream) { worker.post(.watch(watch, stream)) }
 
   package func end(_ stream: ResponseStream) { worker.post(.end(stream)) }
 
-  /// Changes that readers can see.
+  /// Posts the events of a published commit.
   package func applied(_ events: [V2Event]) { worker.post(.applied(events)) }
 
-  /// The store was replaced, and nobody was told what changed: all watches end, and their clients ask again.
+  /// Reports that the store was replaced without events. All watches end, so that their clients watch again.
   package func skipped() { worker.post(.skipped) }
 
   // MARK: The thread
@@ -112,12 +113,14 @@ package final class V2Service: WorkerService, @unchecked Sendable {
     case .end(let stream): forget(stream)
     case .applied(let events): for event in events { tell(event) }
     case .skipped:
-      for watcher in watchers.values { send(watcher, V2Answer(status: 200, isLast: true, index: watcher.since), []) }
+      for watcher in watchers.values {
+        send(watcher, V2ResponseHeader(status: 200, isLast: true, index: watcher.since), [])
+      }
       (watchers, byPath) = ([:], [:])
     }
   }
 
-  /// Members never look at a clock: what is over by the leader's goes by a command that names the time.
+  /// Applying a command never reads a clock. The leader expires keys by proposing a command that carries its time.
   private func expire(_ reader: ReaderHandle) {
     guard status.leads(store.identity) else { return }
     let view = reader.pin()
@@ -128,7 +131,7 @@ package final class V2Service: WorkerService, @unchecked Sendable {
     } catch {
       return logger.error("failed to expire v2 keys", metadata: ["why": "\(error)"])
     }
-    let refusal: StatusError? = V2Command(.sync, now_ns: now).encoded().withUnsafeBytes { body in
+    let rejection: StatusError? = V2Command(.sync, now_ns: now).encoded().withUnsafeBytes { body in
       do throws(StatusError) {
         try consensus.proposeOwn(.v2, body)
         return nil
@@ -136,8 +139,8 @@ package final class V2Service: WorkerService, @unchecked Sendable {
         return error
       }
     }
-    // The next turn tries again.
-    if let refusal { logger.debug("failed to delete expired v2 keys; retrying", metadata: ["why": "\(refusal)"]) }
+    // The next tick retries.
+    if let rejection { logger.debug("failed to delete expired v2 keys; retrying", metadata: ["why": "\(rejection)"]) }
   }
 
   // MARK: Watches
@@ -154,17 +157,17 @@ package final class V2Service: WorkerService, @unchecked Sendable {
         return past.isEmpty || watch.isStream
       }
       if past.isEmpty || watch.isStream { add(watcher) }
-      send(watcher, V2Answer(status: 200, isLast: false, index: index), [])
+      send(watcher, V2ResponseHeader(status: 200, isLast: false, index: index), [])
       for event in past { send(watcher, event) }
       watcher.since = max(watcher.since, index + 1)
     } catch let failure as V2Failure {
-      refuse(stream, failure)
+      reject(stream, failure)
     } catch {
-      refuse(stream, V2Failure(.raft, "\(error)"))
+      reject(stream, V2Failure(.raft, "\(error)"))
     }
   }
 
-  private func refuse(_ stream: ResponseStream, _ failure: V2Failure) {
+  private func reject(_ stream: ResponseStream, _ failure: V2Failure) {
     _ = delivery(for: stream).add(stream) { failure.append(to: &$0) }
   }
 
@@ -196,15 +199,15 @@ package final class V2Service: WorkerService, @unchecked Sendable {
   }
 
   private func send(_ watcher: Watcher, _ event: V2Event) {
-    let isBehind = watcher.sentBytes - watcher.stream.takenBytes > V2Service.untakenMax
+    let isBehind = watcher.sentBytes - watcher.stream.consumedBytes > V2Service.unreadBytesMax
     if isBehind { forget(watcher.stream) }
-    let answer = V2Answer(status: 200, isLast: isBehind || !watcher.watch.isStream, index: event.index)
-    send(watcher, answer, isBehind ? [] : event.text + [UInt8(ascii: "\n")])
+    let response = V2ResponseHeader(status: 200, isLast: isBehind || !watcher.watch.isStream, index: event.index)
+    send(watcher, response, isBehind ? [] : event.text + [UInt8(ascii: "\n")])
   }
 
-  private func send(_ watcher: Watcher, _ answer: V2Answer, _ text: [UInt8]) {
+  private func send(_ watcher: Watcher, _ response: V2ResponseHeader, _ text: [UInt8]) {
     watcher.sentBytes += delivery(for: watcher.stream).add(watcher.stream) { out in
-      answer.append(to: &out)
+      response.append(to: &out)
       text.withUnsafeBytes { out.append($0) }
     }
   }

@@ -1,16 +1,18 @@
-// Reading the past for watchers that lag behind, on a thread of its own: neither the apply thread nor the hub's other
-// watchers wait for it. One reading serves everybody who waits at the same stretch of history.
+// Reads history for lagging watchers on a separate thread, so that neither the apply thread nor the hub's other
+// watchers wait. One read serves all watchers that need the same span of history.
 import NeedletailBackend
 import NeedletailMVCC
 import NeedletailThreads
 
-/// A lagging watcher, as the reader sees it. Sendable: the hub makes it, the reader fills it, the hub takes it back.
+/// A lagging watcher in a catch-up job. Sendable: the hub creates it, the catch-up thread fills it in, and the hub
+/// takes it back.
 final class CatchUpMember: WatchMember, @unchecked Sendable {
   let watcher: Watcher
-  /// Events for the watcher and its like; those up to its position are among them where others need them.
+  /// The events of the watcher's group. They may include events that this watcher has already received, because other
+  /// members of the group lag further.
   var run: EventRun?
-  /// There was no room for its events: it stays where it was.
-  var isMissedOut = false
+  /// Its events exceeded the memory limit, so its position does not advance.
+  var isSkipped = false
 
   init(_ watcher: Watcher) {
     self.watcher = watcher
@@ -20,25 +22,25 @@ final class CatchUpMember: WatchMember, @unchecked Sendable {
 
 struct CatchUpJob: Sendable {
   let members: [CatchUpMember]
-  /// The lowest position of them.
+  /// The lowest position among the members.
   let start: UInt64
   let ring: EventRing
   let compacted: UInt64
-  /// Where all of them are within the revision behind `start`.
-  let place: RevisionPlace?
+  /// Set if the revision after `start` is being read in parts. All members are at this offset in it.
+  let place: RevisionCursor?
 }
 
 struct CatchUpResult: Sendable {
   enum Outcome: Sendable {
-    /// Everything from the start up to here.
+    /// All revisions up to `reached` were read.
     case read(reached: UInt64)
-    /// The revision behind `after` is to be read in parts, for those who have come so far.
-    case large(after: UInt64, HeldSnapshot)
-    /// A part of it; it goes on at `next`, or is over.
+    /// The revision that follows `after` must be read in parts. Applies to the members whose position is `after`.
+    case large(after: UInt64, PinnedSnapshot)
+    /// One part of a large revision. `next` is the offset of the next part, or nil after the last.
     case part(next: UInt32?)
-    /// All of it is more than one response holds, for those who have a run.
+    /// The revision does not fit in one response. Applies to the members that have a run.
     case tooLarge
-    /// The start is no longer there; this is the oldest revision.
+    /// The start was compacted. The value is the oldest available revision.
     case compacted(UInt64)
     case failed(String)
   }
@@ -50,18 +52,18 @@ struct CatchUpResult: Sendable {
 final class CatchUpThread: WorkerService {
   private let store: Store
   private let options: WatchOptions
-  private let figures: WatchFigures
+  private let figures: WatchMetrics
   private let done: @Sendable (CatchUpResult) -> Void
   enum Message: Sendable {
     case read(CatchUpJob)
-    /// To let go of a thousand watchers takes a while.
+    /// Releases the stream on this thread, because freeing thousands of watchers would delay the hub.
     case letGo(WatchStream)
   }
 
   let worker = Worker<Message>("watch-past", niceness: 5)
 
   init(
-    _ store: Store, options: WatchOptions, figures: WatchFigures, done: @escaping @Sendable (CatchUpResult) -> Void
+    _ store: Store, options: WatchOptions, figures: WatchMetrics, done: @escaping @Sendable (CatchUpResult) -> Void
   ) {
     self.store = store
     self.options = options
@@ -84,13 +86,13 @@ final class CatchUpThread: WorkerService {
   private func read(_ job: CatchUpJob) -> CatchUpResult.Outcome {
     var index = WatchIndex()
     for member in job.members { index.insert(member) }
-    // The first decided where the reading begins, and wants what comes there.
-    let favourite = job.members.first?.group
-    var gathering = Gathering(bytesMax: options.gatheredBytes, favourite: favourite)
-    let outcome = fill(&index, &gathering, job)
-    for member in gathering.missedOut { unsafeDowncast(member, to: CatchUpMember.self).isMissedOut = true }
-    gathering.finish { group, run in
-      if case .tooLarge = outcome, group !== favourite { return }
+    // The first member determined where the read starts, so its group is never skipped.
+    let priorityGroup = job.members.first?.group
+    var collector = EventCollector(bytesMax: options.collectedBytes, priorityGroup: priorityGroup)
+    let outcome = fill(&index, &collector, job)
+    for member in collector.skippedMembers { unsafeDowncast(member, to: CatchUpMember.self).isSkipped = true }
+    collector.finish { group, run in
+      if case .tooLarge = outcome, group !== priorityGroup { return }
       for member in group.members { unsafeDowncast(member, to: CatchUpMember.self).run = run }
     }
     for member in job.members { index.remove(member) }
@@ -98,19 +100,19 @@ final class CatchUpThread: WorkerService {
   }
 
   private func fill(
-    _ index: inout WatchIndex, _ gathering: inout Gathering, _ job: CatchUpJob
+    _ index: inout WatchIndex, _ collector: inout EventCollector, _ job: CatchUpJob
   ) -> CatchUpResult.Outcome {
-    if let place = job.place { return fill(&index, &gathering, job, from: place) }
+    if let place = job.place { return fill(&index, &collector, job, from: place) }
     if job.start >= job.ring.floor {
       figures.ringReads.wrappingAdd(1, ordering: .relaxed)
       let reached = job.ring.read(
         after: job.start, bytesMax: 2 * options.responseBytes, compacted: job.compacted
-      ) { gathering.take($0, for: &index) }
+      ) { collector.take($0, for: &index) }
       return .read(reached: reached)
     }
     figures.logReads.wrappingAdd(1, ordering: .relaxed)
-    let snapshot: HeldSnapshot
-    do { snapshot = HeldSnapshot(try store.database.makeReader()) } catch {
+    let snapshot: PinnedSnapshot
+    do { snapshot = PinnedSnapshot(try store.database.makeReader()) } catch {
       return .failed("needletail: watch: \(error)")
     }
     defer { withExtendedLifetime(snapshot) {} }
@@ -121,20 +123,20 @@ final class CatchUpThread: WorkerService {
       window.revisionBytesMax = options.revisionBytes
       let wanted = index
       let reached = try store.changes(view, after: job.start, window, wants: wanted.watches) {
-        gathering.take($0, for: &index)
+        collector.take($0, for: &index)
       }
       let isStuck = reached == job.start && view.word(StoreWord.revision) > reached
       return isStuck ? .large(after: reached, snapshot) : .read(reached: reached)
     } catch .compacted {
-      return .compacted(view.word(StoreWord.compactedRevision))
+      return .compacted(store.oldestEvents(view))
     } catch {
       return .failed(error.message)
     }
   }
 
-  /// The next part of a large revision; all that is left of it for those who take no fragments.
+  /// Reads the next part of a large revision, or all the rest for watchers that do not accept fragments.
   private func fill(
-    _ index: inout WatchIndex, _ gathering: inout Gathering, _ job: CatchUpJob, from place: RevisionPlace
+    _ index: inout WatchIndex, _ collector: inout EventCollector, _ job: CatchUpJob, from place: RevisionCursor
   ) -> CatchUpResult.Outcome {
     let inParts = job.members.first?.watcher.wantsFragments ?? true
     let wanted = index
@@ -143,8 +145,8 @@ final class CatchUpThread: WorkerService {
         place.snapshot.view, of: job.start + 1, from: place.sub, rowsMax: inParts ? EventWindow().rowsMax : .max,
         wants: wanted.watches
       ) { event in
-        gathering.take(event, for: &index)
-        return inParts ? gathering.byteCount < options.responseBytes : gathering.favouriteBytes < options.wholeBytes
+        collector.take(event, for: &index)
+        return inParts ? collector.byteCount < options.responseBytes : collector.priorityBytes < options.wholeBytes
       }
       return next == nil || inParts ? .part(next: next) : .tooLarge
     } catch .compacted {

@@ -1,29 +1,29 @@
-// From the apply thread to the watch hub: the changes of each commit, while anybody watches.
+// Passes each commit's changes from the apply thread to the watch hub, while watchers exist.
 //
-// Nobody watches: the apply thread pays one load before a commit and one after it. When the first watcher comes, the
-// hub turns the feed on and then looks at the published revision. The apply thread publishes and then looks at the
-// feed. Both orders are sequentially consistent, so a commit whose changes were not captured is either in what the hub
-// sees, or is told to the hub as a gap: it cannot fall between.
+// Without watchers, the apply thread pays one load before a commit and one after it. When the first watcher arrives,
+// the hub enables the feed and then reads the published revision. The apply thread publishes and then checks the feed.
+// Both sequences are sequentially consistent. A commit whose changes were not captured is therefore either in the
+// revision that the hub reads, or reported to the hub as a gap.
 import NeedletailMVCC
 import NeedletailMember
 import Synchronization
 
-/// What the hub must know of a commit.
+/// A notification about a commit, for the hub.
 enum FeedItem: Sendable {
   case block(EventBlock)
-  /// Up to this revision something may have changed that no block tells.
+  /// Revisions up to this one may have changes that no block contains.
   case gap(through: UInt64)
-  /// Users may do what they could not, or the reverse; what comes behind is for those who may see it now.
+  /// Permissions have changed. Later items may go only to watchers that the new permissions allow.
   case rights
 }
 
-/// Sendable: atomics, and an inbox that is made for it.
+/// Sendable: it holds only atomics and a thread-safe inbox.
 package final class EventFeed: Sendable {
   let isOn = Atomic<Bool>(false)
-  /// Bytes of blocks that the hub has not taken.
+  /// The size of the blocks that the hub has not yet consumed.
   private let waitingBytes = Atomic<Int>(0)
   private let waitingBytesMax: Int
-  /// Changes of one commit that are captured at most.
+  /// The most bytes that are captured for one commit.
   private let captureBytesMax: Int
   private let post: @Sendable (FeedItem) -> Void
 
@@ -35,7 +35,7 @@ package final class EventFeed: Sendable {
 
   // MARK: The apply thread
 
-  /// Before a commit: has its changes captured, or not.
+  /// Call before a commit. Enables or disables the capture of its changes.
   package func prepare(_ applier: Applier) {
     guard isOn.load(ordering: .relaxed) else {
       guard applier.isCapturing else { return }
@@ -50,7 +50,7 @@ package final class EventFeed: Sendable {
     }
   }
 
-  /// After the commit is published.
+  /// Call after the commit is published.
   package func published(_ applier: Applier) {
     let (after, through) = applier.revisions
     guard through > after else { return }
@@ -59,7 +59,7 @@ package final class EventFeed: Sendable {
       if isOn.load(ordering: .relaxed) { post(.gap(through: through)) }
       return
     }
-    // A hub that does not keep up must not fill the memory: it reads what it missed from the log.
+    // A slow hub must not exhaust memory. It gets a gap, and reads the missed changes from the MVCC history.
     guard waitingBytes.load(ordering: .relaxed) <= waitingBytesMax,
       let block = applier.capture?.take(after: after, through: through)
     else {
@@ -70,14 +70,14 @@ package final class EventFeed: Sendable {
     post(.block(block))
   }
 
-  /// The store was replaced by one at this revision: watchers read what they missed from its history.
+  /// Reports that the store was replaced by one at this revision. Watchers read the missed changes from its history.
   package func skipped(through revision: UInt64) {
     atomicMemoryFence(ordering: .sequentiallyConsistent)
     if isOn.load(ordering: .relaxed) { post(.gap(through: revision)) }
   }
 
-  /// A commit has changed what users may do. Before `published`.
-  package func rightsChanged() { post(.rights) }
+  /// Reports that a commit changed permissions. Call before `published`.
+  package func permissionsChanged() { post(.rights) }
 
   // MARK: The hub
 

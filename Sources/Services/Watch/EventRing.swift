@@ -1,10 +1,9 @@
-// The blocks of the last commits, for those who lag behind by little.
+// The event blocks of the most recent commits, for watchers that lag only slightly.
 import NeedletailMVCC
 
-/// Every change of the revisions (floor, newest] is in it. A value: a copy shares the blocks.
+/// Holds every change of the revisions (floor, newest]. A value type whose copies share the blocks.
 struct EventRing: Sendable {
-  /// Nil before `first`: a block that is no longer part of the ring must not be kept in memory by its place in the
-  /// array.
+  /// Elements before `first` are nil, so that the array does not keep evicted blocks in memory.
   private var blocks: [EventBlock?] = []
   private var first = 0
   private(set) var floor: UInt64 = 0
@@ -17,7 +16,7 @@ struct EventRing: Sendable {
     self.floor = floor
   }
 
-  /// The block joins on to what is there.
+  /// The block must directly follow the newest one.
   mutating func append(_ block: EventBlock, bytesMax: Int) {
     blocks.append(block)
     byteCount += block.byteCount
@@ -39,7 +38,7 @@ struct EventRing: Sendable {
     return block
   }
 
-  /// Place of the first block that has something above `revision`. O(log blocks).
+  /// The index of the first block with a revision above `revision`. O(log blocks).
   private func place(after revision: UInt64) -> Int {
     var low = first
     var high = blocks.count
@@ -50,7 +49,7 @@ struct EventRing: Sendable {
     return low
   }
 
-  /// Whether everything above `revision` is here, and takes no more than `limit` bytes.
+  /// Whether the ring holds all changes above `revision`, in at most `limit` bytes.
   func bytes(after revision: UInt64, upTo limit: Int) -> Bool {
     guard revision >= floor else { return false }
     var sum = 0
@@ -61,10 +60,12 @@ struct EventRing: Sendable {
     return true
   }
 
-  /// Calls `body` with the changes above `revision` of about `bytesMax` bytes of blocks; returns the last revision
-  /// given. What a pair was before revision `compacted`, the oldest that a watcher may still start at, is no longer to
-  /// be had, although it is here: whoever reads it from the store does not get it either. Those who lag behind further
-  /// have been watching since before, and get it all.
+  /// Calls `body` with the changes above `revision`, from about `bytesMax` bytes of blocks. Returns the last revision
+  /// read.
+  ///
+  /// `compacted` is the oldest revision at which a watcher may start. Its events omit the previous key-value pair, to
+  /// match a read from the store. Watchers that lag further started before the compaction, and receive earlier events
+  /// in full.
   @discardableResult
   func read(
     after revision: UInt64, bytesMax: Int = .max, compacted: UInt64, _ body: (ChangeEvent) -> Void

@@ -1,10 +1,10 @@
-// Events in wire form, end to end, as one group of watchers gets them: encoded once, shared by reference.
+// The events for one group of watchers, concatenated in wire format. They are encoded once and shared by reference.
 import NeedletailBytes
 import NeedletailMVCC
 
-/// Filled by one thread, then immutable. Sendable for that.
+/// Sendable: one thread fills it, and it is immutable afterwards.
 final class EventRun: @unchecked Sendable {
-  /// Where an event ends.
+  /// The revision and end offset of one event.
   struct Mark {
     var revision: UInt64
     var end: Int
@@ -16,7 +16,7 @@ final class EventRun: @unchecked Sendable {
   deinit { buffer.free() }
 
   var bytes: UnsafeRawBufferPointer { buffer.bytes }
-  /// Bytes that it takes, about.
+  /// The approximate memory use in bytes.
   var memory: Int { buffer.count + marks.count * MemoryLayout<Mark>.stride }
 
   func add(_ event: ChangeEvent, withPrevious: Bool) {
@@ -36,10 +36,10 @@ final class EventRun: @unchecked Sendable {
     return low
   }
 
-  /// Where the bytes of event `index` begin.
+  /// The byte offset of event `index`.
   func start(_ index: Int) -> Int { index == 0 ? 0 : marks[index - 1].end }
 
-  /// The index behind the last event of a piece that begins at `first`: about `bytesMax`, whole revisions.
+  /// The end index of a piece that starts at event `first` and holds about `bytesMax` bytes of whole revisions.
   func pieceEnd(from first: Int, bytesMax: Int) -> Int {
     let limit = start(first) + bytesMax
     if let last = marks.last, last.end <= limit { return marks.count }

@@ -1,22 +1,22 @@
-// Intervals of keys, and which of them cover a key: a tree ordered by where they begin, each node knowing the farthest
-// end beneath it, so that subtrees that end too early are left out.
+// An interval tree that finds the key ranges covering a key. Nodes are ordered by start key. Each stores the greatest
+// end key of its subtree, so that a search skips subtrees that end too early.
 //
-// Clients choose the intervals and their order. So the tree bounds its height itself (AVL: the two sides of a node
-// differ by one at most), and nothing here recurses. Nodes lie in one array and name each other by their places in it.
+// Clients choose the intervals and their order, so the tree is balanced (AVL), and no operation recurses. The nodes are
+// stored in one array and refer to each other by index.
 
 struct IntervalTree {
   private static let none = -1
-  /// More nodes than an Int32 can count are needed for a greater height.
+  /// A taller tree would need more nodes than an Int32 can count.
   private static let heightMax = 46
 
   private struct Node {
-    /// Nil: free; then `left` is the next free one.
+    /// Nil in a free node, whose `left` is the next free node.
     var interval: WatchedInterval?
-    /// The interval's own bounds, which it keeps alive. No end: everything from `begin` on.
+    /// The bounds point into `interval`, which keeps them alive. A nil `end` is unbounded.
     var begin: UnsafeRawBufferPointer
     var end: UnsafeRawBufferPointer?
-    /// The farthest end of the intervals here and beneath.
-    var farthest: UnsafeRawBufferPointer?
+    /// The greatest end in this subtree. Nil is unbounded.
+    var maxEnd: UnsafeRawBufferPointer?
     var left = IntervalTree.none
     var right = IntervalTree.none
     var height = 1
@@ -25,13 +25,13 @@ struct IntervalTree {
       self.interval = interval
       begin = interval.keys.begin
       end = interval.keys.end
-      farthest = end
+      maxEnd = end
     }
 
     mutating func extend(_ end: UnsafeRawBufferPointer?) {
-      guard let mine = farthest else { return }
-      guard let end else { return farthest = nil }
-      if WatchedKeys.compare(end, mine) > 0 { farthest = end }
+      guard let mine = maxEnd else { return }
+      guard let end else { return maxEnd = nil }
+      if WatchedKeys.compare(end, mine) > 0 { maxEnd = end }
     }
   }
 
@@ -39,10 +39,10 @@ struct IntervalTree {
   private var root = none
   private var firstFree = none
   private(set) var count = 0
-  /// The way from the root to where something changes.
+  /// The path from the root to the node being changed.
   private var way: [Int] = []
 
-  /// Nodes on the longest way down: at most 1.44 · log₂(count + 2).
+  /// The number of nodes on the longest path: at most 1.44 · log₂(count + 2).
   var height: Int { height(root) }
 
   private func height(_ place: Int) -> Int { place < 0 ? 0 : nodes[place].height }
@@ -63,11 +63,11 @@ struct IntervalTree {
     return made
   }
 
-  /// Takes out the interval with exactly these keys, if it is there. O(log n).
+  /// Removes the interval with exactly these keys, if present. O(log n).
   mutating func remove(_ keys: WatchedKeys) {
     guard find(keys) != nil, var place = way.last else { return }
     if nodes[place].left >= 0, nodes[place].right >= 0 {
-      // The next in order, which has no left side, takes its room.
+      // Replace the interval with its in-order successor, which has no left child.
       let emptied = place
       place = nodes[place].right
       way.append(place)
@@ -85,7 +85,7 @@ struct IntervalTree {
     settle()
   }
 
-  /// Leaves the way to the interval in `way`, or that to the node which it would hang on.
+  /// Leaves in `way` the path to the interval, or to the node that would become its parent.
   private mutating func find(_ keys: WatchedKeys) -> WatchedInterval? {
     way.removeAll(keepingCapacity: true)
     var at = root
@@ -126,13 +126,13 @@ struct IntervalTree {
 
   // MARK: Balance
 
-  /// Hangs another node where `place` hangs: on the end of `way`.
+  /// Replaces the child `place` of the last node in `way`, or the root if `way` is empty.
   private mutating func replace(_ place: Int, by other: Int) {
     guard let parent = way.last else { return root = other }
     if nodes[parent].left == place { nodes[parent].left = other } else { nodes[parent].right = other }
   }
 
-  /// Brings the nodes of `way` into balance again, from its end up.
+  /// Rebalances the nodes of `way`, bottom up.
   private mutating func settle() {
     while let place = way.popLast() {
       let top = balance(place)
@@ -140,23 +140,23 @@ struct IntervalTree {
     }
   }
 
-  /// The node on top of what `place` was on top of.
+  /// Rebalances the subtree at `place` and returns its new root.
   private mutating func balance(_ place: Int) -> Int {
     let (left, right) = (nodes[place].left, nodes[place].right)
     let lean = height(left) - height(right)
     if lean > 1 {
-      if height(nodes[left].left) < height(nodes[left].right) { nodes[place].left = turnLeft(left) }
-      return turnRight(place)
+      if height(nodes[left].left) < height(nodes[left].right) { nodes[place].left = rotateLeft(left) }
+      return rotateRight(place)
     }
     if lean < -1 {
-      if height(nodes[right].right) < height(nodes[right].left) { nodes[place].right = turnRight(right) }
-      return turnLeft(place)
+      if height(nodes[right].right) < height(nodes[right].left) { nodes[place].right = rotateRight(right) }
+      return rotateLeft(place)
     }
     update(place)
     return place
   }
 
-  private mutating func turnLeft(_ place: Int) -> Int {
+  private mutating func rotateLeft(_ place: Int) -> Int {
     let top = nodes[place].right
     nodes[place].right = nodes[top].left
     nodes[top].left = place
@@ -165,7 +165,7 @@ struct IntervalTree {
     return top
   }
 
-  private mutating func turnRight(_ place: Int) -> Int {
+  private mutating func rotateRight(_ place: Int) -> Int {
     let top = nodes[place].left
     nodes[place].left = nodes[top].right
     nodes[top].right = place
@@ -177,15 +177,15 @@ struct IntervalTree {
   private mutating func update(_ place: Int) {
     let (left, right) = (nodes[place].left, nodes[place].right)
     nodes[place].height = max(height(left), height(right)) + 1
-    nodes[place].farthest = nodes[place].end
-    if left >= 0 { nodes[place].extend(nodes[left].farthest) }
-    if right >= 0 { nodes[place].extend(nodes[right].farthest) }
+    nodes[place].maxEnd = nodes[place].end
+    if left >= 0 { nodes[place].extend(nodes[left].maxEnd) }
+    if right >= 0 { nodes[place].extend(nodes[right].maxEnd) }
   }
 
-  // MARK: Looking
+  // MARK: Search
 
-  /// Calls `body` with the intervals that `key` lies in, until it says false. Returns how many nodes were looked at:
-  /// O(log n) for each interval found, and as many if there is none.
+  /// Calls `body` with each interval that contains `key`, until it returns false. Returns the number of nodes visited:
+  /// O(log n) per interval found, and O(log n) if there is none.
   @discardableResult
   func forEach(covering key: UnsafeRawBufferPointer, _ body: (WatchedInterval) -> Bool) -> Int {
     guard root >= 0 else { return 0 }
@@ -197,12 +197,12 @@ struct IntervalTree {
         waitingCount -= 1
         let place = waiting[waitingCount]
         looked += 1
-        if let farthest = nodes[place].farthest, WatchedKeys.compare(farthest, key) <= 0 { continue }
+        if let maxEnd = nodes[place].maxEnd, WatchedKeys.compare(maxEnd, key) <= 0 { continue }
         if nodes[place].left >= 0 {
           waiting[waitingCount] = nodes[place].left
           waitingCount += 1
         }
-        // What lies to the right begins later still.
+        // The intervals in the right subtree start even later.
         guard WatchedKeys.compare(nodes[place].begin, key) <= 0 else { continue }
         if nodes[place].right >= 0 {
           waiting[waitingCount] = nodes[place].right
@@ -216,7 +216,6 @@ struct IntervalTree {
     }
   }
 
-  /// All intervals.
   func forEach(_ body: (WatchedInterval) -> Void) {
     for node in nodes { if let interval = node.interval { body(interval) } }
   }

@@ -1,17 +1,17 @@
-// Lagging watchers that wait for a reading of the past, first come, first served.
+// The FIFO queue of lagging watchers that wait for a catch-up read.
 
 struct LagQueue {
   private var waiting: [Watcher] = []
-  /// Those before are gone.
+  /// The head of the queue. Earlier elements have been dequeued.
   private var first = 0
 
   var isEmpty: Bool { first == waiting.count }
 
   mutating func append(_ watcher: Watcher) { waiting.append(watcher) }
 
-  /// The next to be read for: the first decides where the reading begins, and of those behind it all come along who
-  /// wait at that place or farther on (within a revision: at that place alone). It looks at no more than so many, whoever they are: the others keep their
-  /// places.
+  /// Dequeues the watchers for the next read. The first determines where the read starts. Later ones join if they are
+  /// at or after that position, or, within a large revision, at exactly that offset. At most `4 * most` entries are
+  /// examined. Watchers that cannot join keep their order.
   mutating func take(most: Int) -> [Watcher] {
     var taken: [Watcher] = []
     var kept: [Watcher] = []

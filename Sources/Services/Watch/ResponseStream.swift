@@ -1,23 +1,24 @@
-// One stream of a client as those see it who answer on it: where it is, and how much of what was sent it has taken.
+// A client stream as its sender sees it: the address, and how many of the sent bytes the client has read.
 //
-// The frontend that holds the connection and the thread that answers share it. The sender counts what it posts; the frontend
-// counts what has left the connection's buffers. A sender that is too far ahead marks the stream as paused, then looks
-// once more; the frontend counts, then looks for the mark: one of them sees the other, so no paused stream is forgotten.
+// The frontend that owns the connection shares it with the sending thread. The sender counts the bytes that it posts,
+// and the frontend counts those that have left the connection's buffers. A sender that is too far ahead sets the paused
+// flag and then checks the count again. The frontend updates the count and then checks the flag. At least one sees the
+// other's write, so no wakeup is lost.
 import NeedletailMessages
 import Synchronization
 
 package final class ResponseStream: Sendable {
   package let address: ReplyAddress
-  /// Bytes that the client's connection has taken, of those posted.
+  /// The posted bytes that have left the connection's buffers.
   private let taken = Atomic<Int>(0)
   private let paused = Atomic<Bool>(false)
 
   package init(_ address: ReplyAddress) { self.address = address }
 
-  /// Bytes that have left, ever.
-  package var takenBytes: Int { taken.load(ordering: .acquiring) }
+  /// The total since the stream opened.
+  package var consumedBytes: Int { taken.load(ordering: .acquiring) }
 
-  /// The sender waits to be told when bytes are taken.
+  /// Asks the frontend to notify the sender when more bytes leave.
   package func pause() {
     paused.store(true, ordering: .sequentiallyConsistent)
     atomicMemoryFence(ordering: .sequentiallyConsistent)
@@ -25,7 +26,7 @@ package final class ResponseStream: Sendable {
 
   package func resume() { paused.store(false, ordering: .relaxed) }
 
-  /// The frontend: `count` more bytes have left. True where the sender waits for that.
+  /// Called by the frontend when `count` more bytes have left. True if the sender must be notified.
   package func take(_ count: Int) -> Bool {
     taken.wrappingAdd(count, ordering: .sequentiallyConsistent)
     atomicMemoryFence(ordering: .sequentiallyConsistent)

@@ -1,17 +1,17 @@
-// What a thread sends on streams of one reactor, all in one mail: heads of messages end to end, and events by
-// reference. The reactor copies each message's bytes once, from the shared run into the connection's buffer, in its
-// frontend's framing.
+// A batch of messages from one thread for the streams of one reactor. It holds the messages' leading fields ("heads")
+// concatenated, and their events by reference. The reactor copies each message once, from the shared run into the
+// connection's buffer, in its frontend's framing.
 import NeedletailMessages
 
-/// Filled by one thread, then handed to a reactor, which only reads it. Sendable for that.
+/// Sendable: one thread fills it and then hands it to a reactor, which only reads it.
 package final class StreamDelivery: @unchecked Sendable {
   package struct Item {
     package let stream: ResponseStream
-    /// Requests of the stream that have been looked at since the last item.
-    package var requestsTaken: Int32
-    /// Whether there is a message: `head`, then the events.
+    /// The number of the stream's requests consumed since the last item.
+    package var requestsConsumed: Int32
+    /// Whether the item carries a message: its head, followed by its events.
     package var hasMessage: Bool
-    /// The stream is over: the message is an error's text, and nothing follows.
+    /// If set, the stream ends with this code, and the message is the error text.
     package let endCode: StatusCode?
     fileprivate var headStart: Int
     fileprivate var headCount: Int
@@ -19,11 +19,11 @@ package final class StreamDelivery: @unchecked Sendable {
     fileprivate var from: Int
     fileprivate var to: Int
     package let eventCount: Int
-    /// What the message counts against the stream's budget.
+    /// The message's charge against the stream's budget.
     package var byteCount: Int { headCount + to - from + StreamDelivery.framing }
   }
 
-  /// What a frontend puts around a message, about.
+  /// The approximate framing overhead of a message, in bytes.
   static let framing = 16
 
   package private(set) var items: [Item] = []
@@ -31,13 +31,13 @@ package final class StreamDelivery: @unchecked Sendable {
 
   init() {}
 
-  /// Without items: only has a reactor look at what it waits for.
+  /// An empty delivery, which only makes a reactor recheck what it waits for.
   package static var wakeUp: StreamDelivery { StreamDelivery() }
 
   deinit { heads.free() }
 
-  /// Adds a message: `head` appends its first fields, the events behind them are [from, to) of the run's bytes. Returns
-  /// what it counts.
+  /// Adds a message. `head` appends its leading fields, and the bytes [from, to) of `run` follow as its events. Returns
+  /// the message's charge against the stream's budget.
   func add(
     _ stream: ResponseStream, run: EventRun? = nil, from: Int = 0, to: Int = 0, events: Int = 0,
     _ head: (inout OutBuffer) -> Void
@@ -45,16 +45,16 @@ package final class StreamDelivery: @unchecked Sendable {
     let start = heads.count
     head(&heads)
     let item = Item(
-      stream: stream, requestsTaken: 0, hasMessage: true, endCode: nil, headStart: start,
+      stream: stream, requestsConsumed: 0, hasMessage: true, endCode: nil, headStart: start,
       headCount: heads.count - start, run: run, from: from, to: to, eventCount: events)
     items.append(item)
     return item.byteCount
   }
 
-  func addTaken(_ stream: ResponseStream, requests: Int32) {
+  func addConsumed(_ stream: ResponseStream, requests: Int32) {
     items.append(
       Item(
-        stream: stream, requestsTaken: requests, hasMessage: false, endCode: nil, headStart: 0, headCount: 0,
+        stream: stream, requestsConsumed: requests, hasMessage: false, endCode: nil, headStart: 0, headCount: 0,
         run: nil, from: 0, to: 0, eventCount: 0))
   }
 
@@ -64,7 +64,7 @@ package final class StreamDelivery: @unchecked Sendable {
     heads.append(text)
     items.append(
       Item(
-        stream: stream, requestsTaken: 0, hasMessage: true, endCode: code, headStart: start,
+        stream: stream, requestsConsumed: 0, hasMessage: true, endCode: code, headStart: start,
         headCount: heads.count - start, run: nil, from: 0, to: 0, eventCount: 0))
   }
 

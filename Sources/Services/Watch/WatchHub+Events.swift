@@ -1,31 +1,31 @@
-// Events on their way: to synced watchers as they happen, to lagging ones as they are read.
+// Event delivery: to synced watchers as commits happen, and to lagging watchers as history is read.
 import NeedletailMVCC
 import NeedletailMessages
 
 extension WatchHub {
-  // MARK: What happens
+  // MARK: New events
 
-  /// Gives a block's changes to those who watch them.
+  /// Sends a block's changes to the matching watchers.
   func take(_ block: EventBlock) {
     guard block.through > through else { return }
     if block.after > through { skip(to: block.after) }
     let before = through
-    through = block.through
-    ring.append(block, bytesMax: options.ringBytes)
-    guard index.count > 0 else { return }
-    var gathering = Gathering(bytesMax: options.gatheredBytes)
-    block.forEach(after: before) { gathering.take($0, for: &index) }
-    // The hub's index holds watchers alone.
-    for member in gathering.missedOut {
+    synced.advance(to: block.through)
+    catchUp.record(block, bytesMax: options.ringBytes)
+    guard !synced.isEmpty else { return }
+    var collector = EventCollector(bytesMax: options.collectedBytes)
+    synced.collect(block, after: before, into: &collector)
+    // The hub's index holds only `Watcher` objects.
+    for member in collector.skippedMembers {
       let watcher = unsafeDowncast(member, to: Watcher.self)
       guard watcher.state == .synced else { continue }
       if watcher.position < through {
         fallBehind(watcher, at: max(before, watcher.position))
-      } else if watcher.group == nil {
-        index.insert(watcher)
+      } else {
+        synced.restore(watcher)
       }
     }
-    gathering.finish { group, run in
+    collector.finish { group, run in
       for member in group.members {
         let watcher = unsafeDowncast(member, to: Watcher.self)
         guard watcher.state == .synced else { continue }
@@ -35,24 +35,19 @@ extension WatchHub {
     }
   }
 
-  /// Something up to `revision` may have happened that the hub was not told.
+  /// Handles a gap: revisions up to `revision` may have changes that the hub did not receive.
   func skip(to revision: UInt64) {
     guard revision > through else { return }
     figures.gaps.wrappingAdd(1, ordering: .relaxed)
-    var behind: [Watcher] = []
-    index.forEachMember { member in
-      let watcher = unsafeDowncast(member, to: Watcher.self)
-      guard watcher.state == .synced else { return }
-      if watcher.position < revision { behind.append(watcher) }
-    }
+    let behind = synced.watchers(below: revision)
     let before = through
-    through = revision
-    ring.removeAll(floor: revision)
+    synced.advance(to: revision)
+    catchUp.resetRing(floor: revision)
     for watcher in behind.inStableOrder() { fallBehind(watcher, at: max(before, watcher.position)) }
   }
 
-  /// Sends the run's events above `after`; everything wanted up to `through` is among them. Where the stream's budget
-  /// ends first, the revision up to which everything was sent; else nil.
+  /// Sends the run's events above `after`. The run must hold all matching events up to `through`. Returns nil if all
+  /// were sent, or the last revision that was sent in full if the stream had to pause.
   func send(_ run: EventRun, to watcher: Watcher, after: UInt64, through: UInt64) -> UInt64? {
     let stream = watcher.stream
     if stream.isClosed { return nil }
@@ -60,11 +55,11 @@ extension WatchHub {
     var position = after
     while first < run.marks.count {
       if isOverBudget(stream) || watcher.mustWait { return position }
-      // No more than its budget has left, so that a stream nobody reads costs that and one revision.
-      let room = budget(stream) - stream.outstandingBytes
+      // Stay within the remaining budget, so that an unread stream costs at most its budget plus one revision.
+      let room = budget.perStream - stream.outstandingBytes
       let end = run.pieceEnd(from: first, bytesMax: min(options.responseBytes, room))
-      guard hasRoom(for: run.start(end) - run.start(first)) else {
-        crowdOut(stream)
+      guard budget.hasRoom(for: run.start(end) - run.start(first)) else {
+        pauseForSharedBudget(stream)
         return position
       }
       position = end == run.marks.count ? through : run.marks[end - 1].revision
@@ -78,7 +73,7 @@ extension WatchHub {
     return nil
   }
 
-  /// `isLast`: nothing of the revision is left to come behind these.
+  /// `isLast` means that these events complete the revision.
   func sendFragments(
     _ run: EventRun, _ first: Int, _ end: Int, to watcher: Watcher, revision: UInt64, isLast: Bool = true
   ) {
@@ -101,9 +96,9 @@ extension WatchHub {
     head.fragment = isFragment
     let stream = watcher.stream
     let size = delivery(for: stream).add(
-      stream.answers, run: run, from: run.start(first), to: run.start(end), events: end - first
+      stream.responses, run: run, from: run.start(first), to: run.start(end), events: end - first
     ) { head.encode(to: &$0) }
-    count(size, on: stream)
+    budget.charge(size, to: stream)
     watcher.wasSentEvents = true
     figures.events.wrappingAdd(UInt64(end - first), ordering: .relaxed)
     figures.pendingEvents.wrappingAdd(end - first, ordering: .relaxed)
@@ -111,14 +106,14 @@ extension WatchHub {
 
   // MARK: Budgets
 
-  /// Whether the stream may be sent nothing now. Then it is paused, and its frontend says when its client has taken some.
+  /// Pauses the stream if its budget is used up. The frontend reports when the client has read more.
   func isOverBudget(_ stream: WatchStream) -> Bool {
     if stream.isPaused { return true }
-    if stream.outstandingBytes < budget(stream) { return false }
-    stream.answers.pause()
-    // Taken between the look and the mark: nobody would tell.
-    if stream.outstandingBytes < budget(stream) {
-      stream.answers.resume()
+    if stream.outstandingBytes < budget.perStream { return false }
+    stream.responses.pause()
+    // Check again: a read between the first check and the pause would cause no notification.
+    if stream.outstandingBytes < budget.perStream {
+      stream.responses.resume()
       return false
     }
     stream.isPaused = true
@@ -126,43 +121,28 @@ extension WatchHub {
     return true
   }
 
-  private func budget(_ stream: WatchStream) -> Int { isCrowded ? options.crowdedStreamBytes : options.streamBytes }
-
-  /// All streams together have as much on their way as they may.
-  var isCrowded: Bool { outstandingBytes >= options.allStreamsBytes }
-
-  func hasRoom(for size: Int) -> Bool {
-    !isCrowded || size <= options.crowdedStreamBytes || outstandingBytes + size <= options.allStreamsBytes / 4 * 5
-  }
-
-  func crowdOut(_ stream: WatchStream) {
-    stream.answers.pause()
+  func pauseForSharedBudget(_ stream: WatchStream) {
+    stream.responses.pause()
     stream.isPaused = true
     figures.pausedStreams.wrappingAdd(1, ordering: .relaxed)
-    if !stream.isCrowdedOut { crowdedOut.append(stream) }
-    stream.isCrowdedOut = true
+    budget.addWaiter(stream)
   }
 
-  /// Has those go on that wait for others, once there is room.
-  func letIn() {
-    guard !isCrowded else { return }
-    for stream in crowdedOut {
-      stream.isCrowdedOut = false
-      if !stream.isClosed, stream.isPaused { goOn(stream) }
-    }
-    crowdedOut = []
+  /// Resumes the streams that wait for the shared budget, once it has capacity.
+  func resumeSharedBudgetWaiters() {
+    for stream in budget.takeWaiters() where !stream.isClosed && stream.isPaused { goOn(stream) }
   }
 
-  func drained(_ answers: ResponseStream) {
-    guard let stream = streams[ObjectIdentifier(answers)], stream.isPaused,
-      stream.outstandingBytes <= max(options.crowdedStreamBytes / 2, options.streamBytes / 32)
+  func drained(_ responses: ResponseStream) {
+    guard let stream = streams[responses], stream.isPaused,
+      stream.outstandingBytes <= max(options.reducedStreamBytes / 2, options.streamBytes / 32)
     else { return }
     goOn(stream)
   }
 
   private func goOn(_ stream: WatchStream) {
     stream.isPaused = false
-    stream.answers.resume()
+    stream.responses.resume()
     figures.pausedStreams.wrappingSubtract(1, ordering: .relaxed)
     unpark(stream)
   }
@@ -170,17 +150,14 @@ extension WatchHub {
   func unpark(_ stream: WatchStream) {
     let parked = stream.parked.values.inStableOrder()
     stream.parked = [:]
-    for watcher in parked {
-      watcher.state = .queued
-      queue.append(watcher)
-    }
+    for watcher in parked { catchUp.enqueue(watcher) }
   }
 
   // MARK: Lagging watchers
 
-  /// A synced watcher no longer is.
+  /// Turns a synced watcher into a lagging one.
   private func fallBehind(_ watcher: Watcher, at position: UInt64) {
-    unsync(watcher)
+    synced.remove(watcher)
     watcher.position = position
     lag(watcher)
     queueOrPark(watcher)
@@ -197,15 +174,10 @@ extension WatchHub {
   }
 
   func queueOrPark(_ watcher: Watcher) {
-    if watcher.mustWait {
-      watcher.park()
-    } else {
-      watcher.state = .queued
-      queue.append(watcher)
-    }
+    if watcher.mustWait { watcher.park() } else { catchUp.enqueue(watcher) }
   }
 
-  /// What was read of the past.
+  /// Processes the result of a catch-up read.
   func take(_ result: CatchUpResult) {
     var joining: [Watcher] = []
     for member in result.members {
@@ -216,12 +188,12 @@ extension WatchHub {
       case .failed(let reason): end(watcher, reason)
       case .compacted: queueOrPark(watcher)
       case .large(let after, let snapshot):
-        if watcher.position == after { watcher.place = RevisionPlace(snapshot: snapshot) }
+        if watcher.position == after { watcher.place = RevisionCursor(snapshot: snapshot) }
         queueOrPark(watcher)
       case .tooLarge: endTooLarge(member)
       case .part(let next): if takePart(member, next: next) { goOn(watcher, from: watcher.position + 1, &joining) }
       case .read(let reached):
-        guard reached > watcher.position, !member.isMissedOut else {
+        guard reached > watcher.position, !member.isSkipped else {
           queueOrPark(watcher)
           continue
         }
@@ -237,33 +209,37 @@ extension WatchHub {
     deactivateIfIdle()
   }
 
-  /// Everything up to `reached` was sent.
+  /// Advances a watcher that has been sent everything up to `reached`.
   private func goOn(_ watcher: Watcher, from reached: UInt64, _ joining: inout [Watcher]) {
     watcher.position = reached
-    if ring.bytes(after: reached, upTo: options.joinBytes) { joining.append(watcher) } else { queueOrPark(watcher) }
-  }
-
-  /// Brings watchers that lag behind by little up to `through`: from here on they are synced.
-  private func join(_ watchers: [Watcher]) {
-    guard let start = watchers.map(\.position).min() else { return }
-    // Some may not have left it since they fell behind.
-    for watcher in watchers { index.remove(watcher) }
-    if start < through { bringUp(watchers, from: start) }
-    for watcher in watchers where watcher.state == .reading {
-      watcher.position = max(watcher.position, through)
-      unlag(watcher)
-      sync(watcher)
+    if catchUp.ring.bytes(after: reached, upTo: options.joinBytes) {
+      joining.append(watcher)
+    } else {
+      queueOrPark(watcher)
     }
   }
 
-  /// Sends what the ring has for them; whoever can't be sent all of it goes on lagging.
-  private func bringUp(_ watchers: [Watcher], from start: UInt64) {
+  /// Catches slightly lagging watchers up to `through` and marks them synced.
+  private func join(_ watchers: [Watcher]) {
+    guard let start = watchers.map(\.position).min() else { return }
+    // Removal from the index is deferred, so some may still be in it.
+    for watcher in watchers { synced.evict(watcher) }
+    if start < through { catchUpFromRing(watchers, from: start) }
+    for watcher in watchers where watcher.state == .reading {
+      watcher.position = max(watcher.position, through)
+      unlag(watcher)
+      synced.add(watcher)
+    }
+  }
+
+  /// Sends the watchers their events from the ring. A watcher that cannot receive all of them keeps lagging.
+  private func catchUpFromRing(_ watchers: [Watcher], from start: UInt64) {
     var lagging = WatchIndex()
     for watcher in watchers { lagging.insert(watcher) }
-    var gathering = Gathering(bytesMax: options.gatheredBytes)
-    ring.read(after: start, compacted: compactedRevision) { gathering.take($0, for: &lagging) }
-    var behind = gathering.missedOut.map { unsafeDowncast($0, to: Watcher.self) }.filter { $0.position < through }
-    gathering.finish { group, run in
+    var collector = EventCollector(bytesMax: options.collectedBytes)
+    catchUp.ring.read(after: start, compacted: compactedRevision) { collector.take($0, for: &lagging) }
+    var behind = collector.skippedMembers.map { unsafeDowncast($0, to: Watcher.self) }.filter { $0.position < through }
+    collector.finish { group, run in
       for member in group.members {
         let watcher = unsafeDowncast(member, to: Watcher.self)
         guard let stop = send(run, to: watcher, after: watcher.position, through: through) else { continue }

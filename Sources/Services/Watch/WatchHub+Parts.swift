@@ -1,27 +1,28 @@
-// Revisions that are too large to be read at once. Whoever takes fragments gets each part when the one before has left, so
-// that a million changes cost no more memory than a thousand; the others get one response, if one can hold it.
+// Revisions that are too large to read at once. A watcher that accepts fragments receives one part at a time, as its
+// client reads, so a million changes need no more memory than a thousand. Other watchers receive the revision in one
+// response, if it fits.
 import NeedletailMVCC
 import NeedletailMessages
 
 extension WatchHub {
-  /// A part of the revision behind its position was read for a watcher; true where that was the last and all was sent.
+  /// Sends one part of the revision after the watcher's position. True if it was the last part and was sent.
   func takePart(_ member: CatchUpMember, next: UInt32?) -> Bool {
     let watcher = member.watcher
     let stream = watcher.stream
-    // What can't be sent now is read again.
-    guard !member.isMissedOut, !isOverBudget(stream), !watcher.mustWait else {
+    // A part that cannot be sent now is read again later.
+    guard !member.isSkipped, !isOverBudget(stream), !watcher.mustWait else {
       queueOrPark(watcher)
       return false
     }
-    guard hasRoom(for: member.run?.bytes.count ?? 0) else {
-      crowdOut(stream)
+    guard budget.hasRoom(for: member.run?.bytes.count ?? 0) else {
+      pauseForSharedBudget(stream)
       queueOrPark(watcher)
       return false
     }
     send(member.run, isLast: next == nil, to: watcher)
     guard let next else {
       watcher.place = nil
-      if stream.fragmented != nil { unfragmented.append(stream) }
+      if stream.fragmented != nil { streams.endFragments(on: stream) }
       return true
     }
     watcher.place?.sub = next
@@ -39,7 +40,8 @@ extension WatchHub {
     } else if let run {
       send(run, 0, run.marks.count, to: watcher, revision: revision, isFragment: false)
     } else if isLast, stream.fragmented != nil {
-      // Behind what was sent nothing came that the watcher wants: its client has to hear that this was all.
+      // No matching event followed the fragments already sent. An empty response tells the client that the revision is
+      // complete.
       var end = WatchResponse()
       end.header = header(revision)
       end.watchID = watcher.id
@@ -47,7 +49,7 @@ extension WatchHub {
     }
   }
 
-  /// Ends those whose events no response holds; who came along with them tries again.
+  /// Cancels a watcher whose events do not fit in one response. Watchers of other groups in the same read are requeued.
   func endTooLarge(_ member: CatchUpMember) {
     let watcher = member.watcher
     guard member.run != nil else { return queueOrPark(watcher) }
@@ -58,15 +60,14 @@ extension WatchHub {
         + "(\(options.wholeBytes >> 20) MiB): watch from it \(advice)")
   }
 
-  /// What had to wait for the rest of a revision.
-  func goOnBehindFragments() {
-    for stream in unfragmented where !stream.isClosed {
+  /// Sends the responses and resumes the watchers that waited for a fragmented revision to complete.
+  func resumeAfterFragments() {
+    for stream in streams.takeUnfragmented() where !stream.isClosed {
       stream.fragmented = nil
       let held = stream.held
       stream.held = []
       for response in held { send(response, on: stream) }
       if !stream.isPaused { unpark(stream) }
     }
-    unfragmented.removeAll()
   }
 }

@@ -1,8 +1,8 @@
-// What clients ask of the hub: watchers come and go, and want to know how far they are.
+// Client requests to the hub: creating and canceling watchers, and progress.
 import NeedletailMessages
 
-/// etcd's words.
-private enum Refusal {
+/// etcd's error texts.
+private enum Rejection {
   static let emptyRange = "mvcc: watcher range is empty"
   static let duplicateID = "mvcc: duplicate watch ID provided on the WatchStream"
   static let compacted = "etcdserver: mvcc: required revision has been compacted"
@@ -10,8 +10,9 @@ private enum Refusal {
 }
 
 extension WatchHub {
-  /// Any thread. `revision` is the store's as the caller sees it. `asker` may be nobody: then what needs a user is rejected.
-  package func take(_ request: WatchRequestView, on stream: ResponseStream, revision: UInt64, by asker: WatchAsker) {
+  /// Any thread. `revision` is the store revision that the caller sees. If `asker` is anonymous, requests that need a
+  /// user are rejected.
+  package func take(_ request: WatchRequestView, on stream: ResponseStream, revision: UInt64, by asker: WatchCaller) {
     switch request {
     case .create(let view): post(.create(stream, WatchCreate(view, asker), revision: revision))
     case .cancel(let watchID): post(.cancel(stream, watchID: watchID))
@@ -20,51 +21,54 @@ extension WatchHub {
     }
   }
 
-  /// Any thread. The client wants nothing more.
+  /// Any thread. Reports that the stream has closed.
   package func streamEnded(_ stream: ResponseStream) { post(.closed(stream)) }
 
-  /// Any thread. The client has read what the hub waited for.
+  /// Any thread. Reports that the client of a paused stream has read more.
   package func streamDrained(_ stream: ResponseStream) { post(.drained(stream)) }
 
-  /// `revision`: what the client's reactor saw when the request came.
+  /// `revision` is the store revision that the reactor saw when the request arrived.
   func create(_ request: WatchCreate, on stream: WatchStream, seen revision: UInt64) {
-    var answer = WatchResponse()
-    answer.created = true
+    var response = WatchResponse()
+    response.created = true
     let id: Int64
     do {
       id = try admit(request, on: stream)
     } catch {
-      answer.header = header(isActive ? max(through, revision) : revision)
-      answer.watchID = -1
-      answer.canceled = true
-      answer.cancelReason = error.reason
-      return send(answer, on: stream)
+      response.header = header(isActive ? max(through, revision) : revision)
+      response.watchID = -1
+      response.canceled = true
+      response.cancelReason = error.reason
+      return send(response, on: stream)
     }
     activate()
     let now = max(through, revision)
-    answer.header = header(now)
-    answer.watchID = id
-    send(answer, on: stream)
-    // A start in the past is a position below `through`; one ahead of it just keeps earlier events away.
+    response.header = header(now)
+    response.watchID = id
+    send(response, on: stream)
+    // A start in the past gives a position below `through`, the hub's last revision, so the watcher must catch up. A
+    // start in the future gives one above it, and the watcher skips the events up to that position.
     let position = request.startRevision == 0 ? now : UInt64(request.startRevision) - 1
     add(Watcher(stream, id: id, request, position: position))
   }
 
-  private struct Refused: Error { let reason: String }
+  private struct Rejected: Error { let reason: String }
 
-  /// The id that the watcher gets.
-  private func admit(_ request: WatchCreate, on stream: WatchStream) throws(Refused) -> Int64 {
-    if let refusal = refusal(of: request.interest, to: request.asker) { throw Refused(reason: refusal) }
-    if request.startRevision < 0 { throw Refused(reason: Refusal.compacted) }
-    if request.interest.keys.isEmpty { throw Refused(reason: Refusal.emptyRange) }
-    guard watcherCount < options.watchersMax, keyBytes < options.keyBytesMax else {
-      throw Refused(reason: Refusal.tooMany)
+  /// Validates the request and returns the new watcher's ID.
+  private func admit(_ request: WatchCreate, on stream: WatchStream) throws(Rejected) -> Int64 {
+    if let rejection = authorizer.rejection(of: request.interest, to: request.asker) {
+      throw Rejected(reason: rejection)
     }
-    guard connectionCounts[stream.connection, default: 0] < options.connectionWatchersMax else {
-      throw Refused(reason: "needletail: a connection may have at most \(options.connectionWatchersMax) watches")
+    if request.startRevision < 0 { throw Rejected(reason: Rejection.compacted) }
+    if request.interest.keys.isEmpty { throw Rejected(reason: Rejection.emptyRange) }
+    guard counts.total < options.watchersMax, counts.keyBytes < options.keyBytesMax else {
+      throw Rejected(reason: Rejection.tooMany)
+    }
+    guard counts.count(on: stream.connection) < options.connectionWatchersMax else {
+      throw Rejected(reason: "needletail: a connection may have at most \(options.connectionWatchersMax) watches")
     }
     if request.watchID != 0 {
-      guard stream.watchers[request.watchID] == nil else { throw Refused(reason: Refusal.duplicateID) }
+      guard stream.watchers[request.watchID] == nil else { throw Rejected(reason: Rejection.duplicateID) }
       return request.watchID
     }
     while stream.watchers[stream.nextID] != nil { stream.nextID += 1 }
@@ -75,53 +79,41 @@ extension WatchHub {
   private func add(_ watcher: Watcher) {
     let stream = watcher.stream
     stream.watchers[watcher.id] = watcher
-    watcherCount += 1
-    connectionCounts[stream.connection, default: 0] += 1
-    keyBytes += watcher.interest.keys.byteCount
+    counts.add(watcher)
     figures.watchers.wrappingAdd(1, ordering: .relaxed)
-    if watcher.wantsProgress {
-      if stream.notifiedCount == 0 {
-        notifiedStreams[ObjectIdentifier(stream.answers)] = stream
-        setNotifyTime(stream)
-      }
-      stream.notifiedCount += 1
-    }
+    progress.add(watcher)
     if watcher.position >= through {
-      sync(watcher)
+      synced.add(watcher)
     } else {
       lag(watcher)
       queueOrPark(watcher)
-      // The ring may still have it; what is compacted is not to be had all the same. One who was here before and lags
-      // may be served from the ring: it was promised everything.
-      let compacted = compactedRevision
-      if watcher.position + 1 < compacted { endCompacted(watcher, at: compacted) }
+      // A new watcher cannot start at a compacted revision, even if the ring still holds it. An existing lagging
+      // watcher may be served from the ring, because it was guaranteed every event.
+      let oldest = oldestEvents
+      if watcher.position + 1 < oldest { endCompacted(watcher, at: oldest) }
     }
   }
 
   func cancel(_ id: Int64, on stream: WatchStream) {
-    // etcd is silent about ids that are not there.
+    // etcd does not respond to an unknown ID.
     guard let watcher = stream.watchers[id] else { return }
     remove(watcher)
-    var answer = WatchResponse()
-    answer.header = header(through)
-    answer.watchID = id
-    answer.canceled = true
-    send(answer, on: stream)
+    var response = WatchResponse()
+    response.header = header(through)
+    response.watchID = id
+    response.canceled = true
+    send(response, on: stream)
     deactivateIfIdle()
   }
 
-  func close(_ answers: ResponseStream) {
-    let id = ObjectIdentifier(answers)
-    guard let stream = streams.removeValue(forKey: id) else { return }
-    stream.isClosed = true
-    closing.append(stream)
+  func close(_ responses: ResponseStream) {
+    guard let stream = streams.close(responses) else { return }
     if stream.isPaused { figures.pausedStreams.wrappingSubtract(1, ordering: .relaxed) }
-    progressStreams[id] = nil
-    notifiedStreams[id] = nil
+    progress.close(stream)
     figures.streams.wrappingSubtract(1, ordering: .relaxed)
   }
 
-  /// Takes a watcher off its stream.
+  /// Removes a watcher from its stream.
   func remove(_ watcher: Watcher) {
     watcher.stream.watchers[watcher.id] = nil
     forget(watcher)
@@ -130,103 +122,91 @@ extension WatchHub {
   func forget(_ watcher: Watcher) {
     let stream = watcher.stream
     switch watcher.state {
-    case .synced: unsync(watcher)
+    case .synced: synced.remove(watcher)
     case .queued, .reading, .parked: unlag(watcher)
     case .gone: return
     }
     if watcher.state == .parked { stream.parked[watcher.id] = nil }
     watcher.place = nil
-    if stream.fragmented == watcher.id { unfragmented.append(stream) }
+    if stream.fragmented == watcher.id { streams.endFragments(on: stream) }
     watcher.state = .gone
-    watcherCount -= 1
-    let others = connectionCounts[stream.connection, default: 1] - 1
-    connectionCounts[stream.connection] = others > 0 ? others : nil
-    keyBytes -= watcher.interest.keys.byteCount
+    counts.remove(watcher)
     figures.watchers.wrappingSubtract(1, ordering: .relaxed)
-    guard watcher.wantsProgress else { return }
-    stream.notifiedCount -= 1
-    if stream.notifiedCount == 0 { notifiedStreams[ObjectIdentifier(stream.answers)] = nil }
+    progress.remove(watcher)
   }
 
-  /// The watcher has been told: its revision is gone.
+  /// Cancels the watcher because its next revision was compacted.
   func endCompacted(_ watcher: Watcher, at compacted: UInt64) {
     let stream = watcher.stream
     remove(watcher)
-    var answer = WatchResponse()
-    answer.header = header(0)
-    answer.watchID = watcher.id
-    answer.canceled = true
-    answer.compactRevision = Int64(clamping: compacted)
-    send(answer, on: stream)
+    var response = WatchResponse()
+    response.header = header(0)
+    response.watchID = watcher.id
+    response.canceled = true
+    response.compactRevision = Int64(clamping: compacted)
+    send(response, on: stream)
   }
 
-  /// The watcher can't be served.
+  /// Cancels the watcher with `reason`.
   func end(_ watcher: Watcher, _ reason: String) {
     let stream = watcher.stream
     remove(watcher)
-    var answer = WatchResponse()
-    answer.header = header(through)
-    answer.watchID = watcher.id
-    answer.canceled = true
-    answer.cancelReason = reason
-    send(answer, on: stream)
+    var response = WatchResponse()
+    response.header = header(through)
+    response.watchID = watcher.id
+    response.canceled = true
+    response.cancelReason = reason
+    send(response, on: stream)
+  }
+
+  /// Cancels the watchers that have lost their permission, so that they receive no further events.
+  func reauthorizeAll() {
+    for stream in Array(streams.open.values) {
+      for watcher in Array(stream.watchers.values) {
+        if let rejection = authorizer.rejection(of: watcher.interest, to: watcher.asker, isNew: false) {
+          end(watcher, rejection)
+        }
+      }
+    }
+    deactivateIfIdle()
   }
 
   // MARK: Progress
 
-  /// Answers those requests for progress that can be answered: every watcher of the stream has been sent everything up
-  /// to the revision that the store had when the request came. The others wait.
-  func answerProgress() {
-    guard !progressStreams.isEmpty else { return }
-    for (id, stream) in progressStreams {
+  /// Responds to a progress request once every watcher of its stream has been sent everything up to the store's
+  /// revision at the time of the request. Other progress requests keep waiting.
+  func respondToProgress() {
+    guard !progress.requested.isEmpty else { return }
+    for stream in progress.requested.values {
       guard let wanted = stream.progressWanted else { continue }
       let hasWatchers = !stream.watchers.isEmpty
       if hasWatchers {
-        // A watcher that starts ahead of here must not be told to be here.
+        // A watcher must not receive a progress revision below its start.
         guard stream.laggingCount == 0 || mutant(.progressWhileLagging),
-          stream.aheadCount == 0 || mutant(.progressBeforeStart), through >= wanted || mutant(.progressOfUnseenCommit)
+          stream.futureCount == 0 || mutant(.progressBeforeStart), through >= wanted || mutant(.progressOfUnseenCommit)
         else { continue }
       }
-      var answer = WatchResponse()
-      answer.header = header(hasWatchers ? max(through, wanted) : wanted)
-      answer.watchID = -1
-      send(answer, on: stream)
-      stream.progressWanted = nil
-      progressStreams[id] = nil
+      var response = WatchResponse()
+      response.header = header(hasWatchers ? max(through, wanted) : wanted)
+      response.watchID = -1
+      send(response, on: stream)
+      progress.completeRequest(on: stream)
     }
   }
 
-  func setNotifyTime(_ stream: WatchStream) {
-    // Spreads the streams over time, without a random source that a simulation could not repeat.
-    let (address, now_ns) = (stream.answers.address, clock())
-    let noise = (now_ns &+ (UInt64(address.slot) << 32 | UInt64(address.stream))) &* 0x9e37_79b9_7f4a_7c15
-    let jitter = (noise >> 32) % (options.progress_ms / 10 + 1)
-    stream.notify_ns = now_ns + (options.progress_ms + jitter) * 1_000_000
-    notifyBy_ns = min(notifyBy_ns, stream.notify_ns)
-  }
-
-  /// Tells watchers that asked for it, and were sent nothing since the last time, how far they are.
+  /// Sends periodic progress notifications to watchers that requested them and had no events in the last interval.
   func notifyProgress() {
-    guard notifyBy_ns != .max else { return }
-    let now = clock()
-    guard notifyBy_ns <= now else { return }
-    defer {
-      // With very many streams it is not looked for the next one all the time.
-      let next = notifiedStreams.values.map(\.notify_ns).min()
-      notifyBy_ns = next.map { max($0, now + UInt64(notifiedStreams.count) * 1_000) } ?? .max
-    }
-    for stream in notifiedStreams.values where stream.notify_ns <= now {
-      setNotifyTime(stream)
+    for stream in progress.takeDue() {
       for watcher in stream.watchers.values.filter(\.wantsProgress).inStableOrder() where !isOverBudget(stream) {
         let isQuiet = !watcher.wasSentEvents
         watcher.wasSentEvents = false
         guard isQuiet, watcher.state == .synced || mutant(.notifiesLaggingWatcher), watcher.position <= through else {
           continue
         }
-        var answer = WatchResponse()
-        answer.header = header(through)
-        answer.watchID = watcher.id
-        send(answer, on: stream)
+        var response = WatchResponse()
+        response.header = header(through)
+        response.watchID = watcher.id
+        send(response, on: stream)
       }
     }
   }

@@ -1,123 +1,97 @@
-// The watch hub: one thread that knows all watchers and gives each commit's changes to those who want them.
+// The watch hub: one thread that owns all watchers and sends each commit's changes to the matching ones.
 //
-// The rules that make it right:
-//   - `through` is the last revision that the hub has seen. A synced watcher has been sent everything up to it; the hub gets
-//     blocks of changes (after, through], and a block that does not join on makes every synced watcher a lagging one.
-//   - A lagging watcher has a position, up to which everything was sent, and gets the rest from the ring of recent blocks or
-//     from the log, read by another thread. It becomes synced again when its position has reached `through`.
-//   - A stream has a budget of bytes on their way. Beyond it nothing is sent: its watchers lag, parked, until its client
-//     has taken half of it. So a slow client costs its budget and nothing more, and nobody waits for it.
-// Positions only ever move on with what was sent, and only to ends of revisions: no gap, no duplicate, no reordering.
+// Correctness rests on these rules:
+// - `through` is the last revision that the hub has seen. A synced watcher has been sent everything up to it. The hub
+//   receives blocks of changes (after, through]. A gap between blocks turns synced watchers into lagging ones.
+// - A lagging watcher has been sent everything up to its position. Another thread reads the rest from the ring of
+//   recent blocks or from the MVCC history. The watcher is synced again when its position reaches `through`.
+// - Each stream has a budget of bytes in flight. Beyond it no events are sent, and its watchers lag and are parked
+//   until the client has read nearly all of it. A slow client therefore costs only its budget and delays no other.
+// - A position advances only over events that were sent, and only to the end of a revision. No event is lost,
+//   duplicated or reordered.
 //
-// Everything about a stream comes through the inbox, in order; all answers of a turn leave together, one mail for each
-// reactor. The hub reads no storage but two words, and takes no lock.
-import Logging
+// All messages about a stream arrive in order through the inbox. The responses of a turn leave together, in one
+// delivery per reactor. The hub takes no lock, and reads only the current and the compacted revision from storage.
 import NeedletailBackend
 import NeedletailMVCC
 import NeedletailMember
 import NeedletailMessages
 import NeedletailThreads
 
-/// Sendable: the worker is made for it; the rest belongs to the thread.
+/// Sendable: the worker is thread-safe. The rest belongs to the thread.
 package final class WatchHub: WorkerService, @unchecked Sendable {
   enum Message: Sendable {
     case feed(FeedItem)
     case create(ResponseStream, WatchCreate, revision: UInt64)
     case cancel(ResponseStream, watchID: Int64)
     case progress(ResponseStream, revision: UInt64)
-    /// A request that asks for nothing.
+    /// An empty request.
     case nothing(ResponseStream)
     case closed(ResponseStream)
     case drained(ResponseStream)
     case caughtUp(CatchUpResult)
   }
 
-  /// Where the apply thread brings changes.
+  /// Receives changes from the apply thread.
   package let feed: EventFeed
-  package let figures = WatchFigures()
+  package let figures = WatchMetrics()
   let options: WatchOptions
-  let store: Store
-  let status: NodeStatus
-  let logger: Logger
+  private let store: Store
+  private let status: NodeStatus
   /// Monotonic nanoseconds.
-  let clock: @Sendable () -> UInt64
-  private let sink: any ReplySink
+  private let clock: @Sendable () -> UInt64
   private let latch: Latch
   let worker = Worker<Message>("watch")
-  private let catchUp: CatchUpThread
+  private let catchUpThread: CatchUpThread
 
-  // The thread's own.
-  var streams: [ObjectIdentifier: WatchStream] = [:]
-  /// Has all synced watchers, and for a while some that are synced no more: see `unsync`.
-  var index = WatchIndex()
-  private var stale: [Watcher] = []
-  /// Streams whose watchers are being forgotten.
-  var closing: [WatchStream] = []
-  /// Changes are captured, and the state below holds. False while nobody watches.
-  var isActive = false
-  var watcherCount = 0
-  /// By connection, while it has any.
-  var connectionCounts: [CallName.Connection: Int] = [:]
-  var keyBytes = 0
-  /// The last revision seen.
-  var through: UInt64 = 0 {
-    didSet { ahead.pass(oldValue, through: through) }
-  }
-  private var ahead = AheadWatchers()
-  var ring = EventRing()
-  /// Lagging watchers that wait for a reading, first come, first served.
-  var queue = LagQueue()
-  /// Streams that have been sent all of a revision that came in parts.
-  var unfragmented: [WatchStream] = []
-  private var isReading = false
-  /// Streams with something to do at the end of the turn.
-  var progressStreams: [ObjectIdentifier: WatchStream] = [:]
-  var notifiedStreams: [ObjectIdentifier: WatchStream] = [:]
-  /// No stream is to hear of progress before.
-  var notifyBy_ns = UInt64.max
-  private var requestedStreams: [WatchStream] = []
-  private var outbox: [UInt16: StreamDelivery] = [:]
-  /// Bytes on their way on all streams, as of the last look.
-  var outstandingBytes = 0
-  private var counted_ns: UInt64 = 0
-  /// Paused streams whose clients take what they get, but whose next message is large.
-  var crowdedOut: [WatchStream] = []
+  // The fields below belong to the thread.
+  var streams = WatchStreamTable()
+  var counts = WatcherCounts()
+  var synced = SyncedWatchers()
+  var catchUp = CatchUpScheduler()
+  var progress: WatchProgress
+  var budget: WatchBudget
+  var authorizer: WatchAuthorizer
+  private var outbox: WatchOutbox
+  /// Whether changes are captured, and `through` and the ring are valid. False while there are no watchers.
+  private(set) var isActive = false
   private var reader: ReaderHandle?
-  /// What users may do, as of the last look.
-  var rights = RightsBook(UserTable())
-  var rightsVersion: UInt64 = 0
+
+  var through: UInt64 { synced.through }
 
   package init(
-    _ store: Store, status: NodeStatus, sink: any ReplySink, latch: Latch, options: WatchOptions, logger: Logger,
+    _ store: Store, status: NodeStatus, sink: any ReplySink, latch: Latch, options: WatchOptions,
     clock: @escaping @Sendable () -> UInt64 = monotonicNanoseconds
   ) {
     self.clock = clock
     self.store = store
     self.status = status
-    self.sink = sink
     self.latch = latch
     self.options = options
-    self.logger = logger
+    progress = WatchProgress(interval_ms: options.progress_ms, clock: clock)
+    budget = WatchBudget(options)
+    authorizer = WatchAuthorizer(status)
+    outbox = WatchOutbox(sink)
     let worker = worker
     feed = EventFeed(waitingBytesMax: options.ringBytes, captureBytesMax: options.ringBytes) { worker.post(.feed($0)) }
-    catchUp = CatchUpThread(store, options: options, figures: figures) { worker.post(.caughtUp($0)) }
+    catchUpThread = CatchUpThread(store, options: options, figures: figures) { worker.post(.caughtUp($0)) }
   }
 
   package func start() throws(ThreadError) {
-    try catchUp.start()
+    try catchUpThread.start()
     try worker.start { self.run() }
   }
 
   package func stop() {
     worker.stop()
-    catchUp.stop()
+    catchUpThread.stop()
     closeReaders()
   }
 
-  /// The database's file is closed when nobody holds a snapshot.
+  /// Releases all snapshots, because the database file closes only when none is held.
   private func closeReaders() {
     reader.take()?.free()
-    for stream in Array(streams.values) + closing {
+    for stream in Array(streams.open.values) + streams.closing {
       for watcher in stream.watchers.values { watcher.place = nil }
     }
   }
@@ -127,7 +101,7 @@ package final class WatchHub: WorkerService, @unchecked Sendable {
 
   func run() {
     openReader()
-    while let messages = worker.next(until_ns: waitsUntil_ns) { turn(messages) }
+    while let messages = worker.next(until_ns: wakeDeadline_ns) { turn(messages) }
   }
 
   private func openReader() {
@@ -136,17 +110,21 @@ package final class WatchHub: WorkerService, @unchecked Sendable {
 
   private func turn(_ messages: [Message]) {
     for message in messages { handle(message) }
-    // More than can have come meanwhile.
-    clearAway(most: max(options.removalsPerTurn, 4 * messages.count))
-    if isCrowded { countOutstanding() }
-    if !crowdedOut.isEmpty { letIn() }
-    figures.outstandingBytes.store(outstandingBytes, ordering: .relaxed)
-    goOnBehindFragments()
-    answerProgress()
+    // Remove more watchers than this turn can have added.
+    removeStale(most: max(options.removalsPerTurn, 4 * messages.count))
+    if budget.isExhausted { budget.recount(streams.open.values, now_ns: clock()) }
+    if budget.hasWaiters { resumeSharedBudgetWaiters() }
+    figures.outstandingBytes.store(budget.outstandingBytes, ordering: .relaxed)
+    resumeAfterFragments()
+    respondToProgress()
     notifyProgress()
-    startReading()
-    tellRequestsTaken()
-    flush()
+    if let job = catchUp.beginRead(membersMax: options.membersPerRead, compacted: { compactedRevision }) {
+      catchUpThread.read(job)
+    }
+    outbox.reportConsumedRequests(heldMax: options.heldMax)
+    outbox.flush()
+    counts.checkInvariants()
+    progress.checkInvariants()
   }
 
   // MARK: For the simulator, which does not start the threads
@@ -156,12 +134,12 @@ package final class WatchHub: WorkerService, @unchecked Sendable {
     turn(worker.takeWaiting())
   }
 
-  package func readPast() { catchUp.turn(catchUp.worker.takeWaiting()) }
+  package func runCatchUp() { catchUpThread.turn(catchUpThread.worker.takeWaiting()) }
 
-  /// No longer than until some stream is to hear of progress, and not at all while there is something to clear away.
-  private var waitsUntil_ns: UInt64 {
-    guard stale.isEmpty, closing.isEmpty else { return 0 }
-    return crowdedOut.isEmpty ? notifyBy_ns : min(notifyBy_ns, clock() + 50_000_000)
+  /// The thread waits at most until the next progress notification, and not at all while watchers remain to be removed.
+  private var wakeDeadline_ns: UInt64 {
+    guard !synced.hasStale, streams.closing.isEmpty else { return 0 }
+    return budget.hasWaiters ? min(progress.due_ns, clock() + 50_000_000) : progress.due_ns
   }
 
   private func handle(_ message: Message) {
@@ -170,58 +148,40 @@ package final class WatchHub: WorkerService, @unchecked Sendable {
       feed.taken(block)
       if isActive { take(block) }
     case .feed(.gap(let revision)): if isActive { skip(to: revision) }
-    case .feed(.rights): judgeAll()
-    case .create(let answers, let request, let revision): create(request, on: requested(answers), seen: revision)
-    case .cancel(let answers, let watchID): cancel(watchID, on: requested(answers))
-    case .progress(let answers, let revision):
-      let stream = requested(answers)
-      stream.progressWanted = max(stream.progressWanted ?? 0, revision)
-      progressStreams[ObjectIdentifier(answers)] = stream
-    case .nothing(let answers): _ = requested(answers)
-    case .closed(let answers): close(answers)
-    case .drained(let answers): drained(answers)
+    case .feed(.rights): reauthorizeAll()
+    case .create(let responses, let request, let revision): create(request, on: requested(responses), seen: revision)
+    case .cancel(let responses, let watchID): cancel(watchID, on: requested(responses))
+    case .progress(let responses, let revision):
+      let stream = requested(responses)
+      progress.request(revision, on: stream)
+    case .nothing(let responses): _ = requested(responses)
+    case .closed(let responses): close(responses)
+    case .drained(let responses): drained(responses)
     case .caughtUp(let result):
-      isReading = false
+      catchUp.endRead()
       take(result)
     }
   }
 
-  /// The stream that a request came on; the first makes it.
-  private func requested(_ answers: ResponseStream) -> WatchStream {
-    let id = ObjectIdentifier(answers)
-    let stream: WatchStream
-    if let found = streams[id] {
-      stream = found
-    } else {
-      stream = WatchStream(answers)
-      streams[id] = stream
-      figures.streams.wrappingAdd(1, ordering: .relaxed)
-    }
-    if stream.requestsTaken == 0 { requestedStreams.append(stream) }
-    stream.requestsTaken += 1
+  /// Counts a request and returns its stream. The first request creates the stream.
+  private func requested(_ responses: ResponseStream) -> WatchStream {
+    let found = streams[responses]
+    if found == nil { figures.streams.wrappingAdd(1, ordering: .relaxed) }
+    let stream = found ?? streams.add(responses)
+    outbox.countRequest(on: stream)
     return stream
   }
 
-  private func tellRequestsTaken() {
-    requestedStreams.removeAll { stream in
-      // Whoever is to be told so much later asks for no more meanwhile.
-      if stream.held.count >= options.heldMax, !stream.isClosed { return false }
-      if stream.requestsTaken > 0 { delivery(for: stream).addTaken(stream.answers, requests: stream.requestsTaken) }
-      stream.requestsTaken = 0
-      return true
-    }
-  }
+  // MARK: Activation
 
-  // MARK: The first watcher and the last
-
-  /// From here on nothing passes unseen: see `EventFeed`.
+  /// Starts the feed. No later commit is missed: see `EventFeed`.
   func activate() {
     guard !isActive, let reader else { return }
     feed.turnOn()
     isActive = true
-    through = reader.pin().word(StoreWord.revision)
+    synced.advance(to: reader.pin().word(StoreWord.revision))
     reader.unpin()
-    ring.removeAll(floor: through)
+    catchUp.resetRing(floor: through)
   }
 
   /// The oldest revision that can be read.
@@ -231,46 +191,32 @@ package final class WatchHub: WorkerService, @unchecked Sendable {
     return reader.pin().word(StoreWord.compactedRevision)
   }
 
+  /// The oldest revision at which a watch can start.
+  var oldestEvents: UInt64 {
+    guard let reader else { return 0 }
+    defer { reader.unpin() }
+    return store.oldestEvents(reader.pin())
+  }
+
   func deactivateIfIdle() {
-    guard isActive, watcherCount == 0 else { return }
+    guard isActive, counts.total == 0 else { return }
     feed.turnOff()
     isActive = false
-    ring.removeAll(floor: 0)
+    catchUp.resetRing(floor: 0)
   }
 
-  // MARK: The index
+  // MARK: Deferred removal
 
-  /// From here on the watcher is sent what happens.
-  func sync(_ watcher: Watcher) {
-    worker.assertOnThread()
-    watcher.state = .synced
-    index.insert(watcher)
-    if watcher.position > through { ahead.add(watcher) }
-  }
-
-  /// A synced watcher no longer is; the caller gives it another state. One client may have very many that all end at
-  /// once, by one event or with their stream, so that others would wait long if all left the index there and then.
-  func unsync(_ watcher: Watcher) {
-    worker.assertOnThread()
-    if watcher.position > through { ahead.remove(watcher) }
-    stale.append(watcher)
-  }
-
-  private func clearAway(most: Int) {
+  private func removeStale(most: Int) {
     for _ in 0..<most {
-      if let watcher = stale.popLast() {
-        // It may have come back meanwhile.
-        if watcher.state != .synced { index.remove(watcher) }
-      } else if let stream = closing.last {
-        if let watcher = stream.leaving.next() {
-          forget(watcher)
-        } else {
-          closing.removeLast()
-          catchUp.letGo(stream)
-          deactivateIfIdle()
-        }
+      if synced.removeOneStale() { continue }
+      guard let stream = streams.closing.last else { return }
+      if let watcher = stream.leaving.next() {
+        forget(watcher)
       } else {
-        return
+        streams.removeLastClosing()
+        catchUpThread.letGo(stream)
+        deactivateIfIdle()
       }
     }
   }
@@ -283,59 +229,15 @@ package final class WatchHub: WorkerService, @unchecked Sendable {
       raftTerm: status.term.load(ordering: .relaxed))
   }
 
-  /// What the stream's reactor is sent at the end of the turn.
   func delivery(for stream: WatchStream) -> StreamDelivery {
     worker.assertOnThread()
-    let reactor = stream.answers.address.reactor
-    if let open = outbox[reactor] {
-      // A long turn's first answers must not wait for its last.
-      if open.items.count < 4096 { return open }
-      sink.deliver(open, to: reactor)
-    }
-    let made = StreamDelivery()
-    outbox[reactor] = made
-    return made
-  }
-
-  private func flush() {
-    guard !outbox.isEmpty else { return }
-    for (reactor, delivery) in outbox { sink.deliver(delivery, to: reactor) }
-    outbox.removeAll(keepingCapacity: true)
+    return outbox.delivery(for: stream)
   }
 
   /// Sends a message without events.
   func send(_ response: WatchResponse, on stream: WatchStream) {
     if let id = stream.fragmented, response.watchID != id || response.created { return stream.held.append(response) }
-    let size = delivery(for: stream).add(stream.answers) { response.encode(to: &$0) }
-    count(size, on: stream)
-  }
-
-  func count(_ size: Int, on stream: WatchStream) {
-    stream.postedBytes += size
-    outstandingBytes += size
-  }
-
-  /// Postings are added as they are made; what clients have taken is looked up when it seems too much.
-  private func countOutstanding() {
-    let now = clock()
-    guard now - counted_ns > max(10_000_000, UInt64(streams.count) * 100) else { return }
-    counted_ns = now
-    outstandingBytes = streams.values.reduce(0) { $0 + $1.outstandingBytes }
-  }
-
-  // MARK: Reading the past
-
-  private func startReading() {
-    guard !isReading, !queue.isEmpty else { return }
-    let watchers = queue.take(most: options.membersPerRead)
-    guard let start = watchers.first?.position else { return }
-    let members = watchers.map { watcher in
-      watcher.state = .reading
-      return CatchUpMember(watcher)
-    }
-    isReading = true
-    catchUp.read(
-      CatchUpJob(
-        members: members, start: start, ring: ring, compacted: compactedRevision, place: watchers.first?.place))
+    let size = delivery(for: stream).add(stream.responses) { response.encode(to: &$0) }
+    budget.charge(size, to: stream)
   }
 }

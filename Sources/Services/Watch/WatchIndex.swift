@@ -1,40 +1,39 @@
-// Who watches a key: single keys in a table, ranges in a tree of intervals. Watchers who want the same of the same keys
-// are one group, and get the same bytes.
+// Finds the watchers of a key: single keys in a hash table, and ranges in an interval tree. Watchers with the same keys
+// and options form a group and share the encoded events.
 import Glibc
 import NeedletailMVCC
 
-/// What a watcher wants to see.
+/// A watcher's keys and event options.
 struct WatchInterest: Sendable {
   let keys: WatchedKeys
   let skipsPuts: Bool
   let skipsDeletes: Bool
   let withPrevious: Bool
 
-  func isLike(_ other: WatchInterest) -> Bool {
+  func hasSameOptions(_ other: WatchInterest) -> Bool {
     skipsPuts == other.skipsPuts && skipsDeletes == other.skipsDeletes && withPrevious == other.withPrevious
   }
 }
 
-/// A member of the index. A class of its own for each use.
+/// A member of an index. Each use has its own subclass.
 class WatchMember {
   let interest: WatchInterest
-  /// Nil where it is in no index. The index owns the group, and the group its members: were it the other way round too,
-  /// what one reading of the past gathered would outlive its index, and stay for ever.
+  /// Nil if the member is in no index. Unowned, because the index owns the group and the group owns its members. A
+  /// cycle would leak the events of every catch-up read.
   fileprivate(set) unowned var group: WatchGroup?
   fileprivate var place = 0
 
   init(_ interest: WatchInterest) { self.interest = interest }
 }
 
-/// Members with one interest, and the events that are being gathered for them.
+/// The members with the same interest, and the events being collected for them.
 final class WatchGroup {
   let interest: WatchInterest
   fileprivate unowned let owner: WatchedInterval
   fileprivate(set) var members: [WatchMember] = []
-  /// What is being gathered for it.
   var run: EventRun?
-  /// It wanted more than there was room for: of what was gathered it gets nothing.
-  var isMissedOut = false
+  /// The group's events exceeded the memory limit, so it receives none from this pass.
+  var isSkipped = false
 
   fileprivate init(_ interest: WatchInterest, _ owner: WatchedInterval) {
     self.interest = interest
@@ -50,7 +49,7 @@ final class WatchedInterval {
   init(_ keys: WatchedKeys) { self.keys = keys }
 }
 
-/// Who wants the same kinds of change, by key.
+/// The intervals of the watchers that have the same event filter.
 private struct KeyIndex {
   var single: [WatchedKey: WatchedInterval] = [:]
   var ranges = IntervalTree()
@@ -68,7 +67,7 @@ private struct KeyIndex {
     if keys.isSingle { single[WatchedKey(keys.begin)] = nil } else { ranges.remove(keys) }
   }
 
-  /// Calls `body` with those that `key` lies in, until it says false.
+  /// Calls `body` with each interval that contains `key`, until it returns false.
   func forEach(covering key: UnsafeRawBufferPointer, _ body: (WatchedInterval) -> Bool) {
     if let interval = single[WatchedKey(key)], !body(interval) { return }
     ranges.forEach(covering: key, body)
@@ -77,8 +76,9 @@ private struct KeyIndex {
 
 /// One thread owns it.
 struct WatchIndex {
-  /// By what is wanted: everything, puts alone, deletes alone, nothing. So nobody is looked at in vain: a client may
-  /// have many watches that cover every key, and must not make others' changes dear without being sent them.
+  /// One index per filter: all events, only puts, only deletes, none. A change thus visits only watchers that receive
+  /// it. Otherwise a client with many filtered watches on all keys could make every change expensive without being sent
+  /// anything.
   private var kinds = [KeyIndex](repeating: KeyIndex(), count: 4)
   private(set) var count = 0
 
@@ -86,12 +86,12 @@ struct WatchIndex {
     (interest.skipsDeletes ? 1 : 0) + (interest.skipsPuts ? 2 : 0)
   }
 
-  /// A member that is in no index.
+  /// The member must not be in any index.
   mutating func insert(_ member: WatchMember) {
     assert(member.group == nil)
     let interval = kinds[WatchIndex.kind(member.interest)].findOrInsert(member.interest.keys)
     let group: WatchGroup
-    if let found = interval.groups.first(where: { $0.interest.isLike(member.interest) }) {
+    if let found = interval.groups.first(where: { $0.interest.hasSameOptions(member.interest) }) {
       group = found
     } else {
       group = WatchGroup(member.interest, interval)
@@ -103,7 +103,7 @@ struct WatchIndex {
     count += 1
   }
 
-  /// Nothing where the member is in no index.
+  /// Does nothing if the member is in no index.
   mutating func remove(_ member: WatchMember) {
     guard let group = member.group else { return }
     let last = group.members.removeLast()
@@ -119,7 +119,7 @@ struct WatchIndex {
     if interval.groups.isEmpty { kinds[WatchIndex.kind(group.interest)].remove(interval.keys) }
   }
 
-  /// Calls `body` with each group that wants such a change of `key`. O(log ranges) for each.
+  /// Calls `body` with each group that matches the event's key and type. O(log ranges) per group.
   func forEachGroup(wanting event: ChangeEvent, _ body: (WatchGroup) -> Void) {
     func visit(_ interval: WatchedInterval) -> Bool {
       for group in interval.groups { body(group) }

@@ -1,39 +1,41 @@
-// Bounds of what watching may cost.
+// Resource limits for watches.
 
 package struct WatchOptions: Sendable {
-  /// Recent changes kept in memory, and changes on their way from the apply thread, each at most about so many bytes.
+  /// The approximate limit on recent changes in memory and, separately, on changes queued by the apply thread.
   package var ringBytes = 32 << 20
-  /// Bytes that a stream may have on their way to its client; beyond it the stream waits, and catches up later.
+  /// The bytes that one stream may have in flight. Beyond this, the stream pauses and catches up later.
   package var streamBytes = 1 << 20
-  /// The same of all streams together: beyond it, each may have `crowdedStreamBytes` only, and one larger message as long as a
-  /// quarter more is not reached.
+  /// The shared budget of all streams. Beyond it, each stream is limited to `reducedStreamBytes`. A larger message is
+  /// sent only if the total stays within 125% of this budget.
   package var allStreamsBytes = 256 << 20
-  package var crowdedStreamBytes = 4 << 10
-  /// Events that are encoded at a time, for all groups of watchers together.
-  package var gatheredBytes = 32 << 20
-  /// A response is cut between revisions at about so many bytes.
+  package var reducedStreamBytes = 4 << 10
+  /// The limit on events encoded in one pass, for all groups together.
+  package var collectedBytes = 32 << 20
+  /// Responses are split between revisions at about this size.
   package var responseBytes = 1 << 20
-  /// A response to a watcher that takes fragments is cut within a revision, too, at so many bytes; etcd's number.
+  /// For a watcher that accepts fragments, responses are also split within a revision at this size. etcd's value.
   package var fragmentBytes = 2 << 20
-  /// A revision with more than that for those who lag behind is read in parts: whoever takes fragments gets each part as it
-  /// is read.
+  /// For lagging watchers, a larger revision is read in parts. A watcher that accepts fragments receives each part as
+  /// it is read.
   package var revisionBytes = 4 << 20
-  /// The others get such a revision whole, in one response of at most about so many bytes.
+  /// A watcher that does not accept fragments receives a revision above `revisionBytes` in one response of at most
+  /// about this size.
   package var wholeBytes = 1 << 30
-  /// Answers that wait for the rest of a revision; behind them no further request of the stream counts as taken.
+  /// The responses that may wait behind a fragmented revision. Beyond this, the stream's requests are not reported as
+  /// consumed.
   package var heldMax = 128
-  /// A watcher that lags behind by no more than this is brought up by the hub itself.
+  /// The hub's own thread catches up a watcher that lags by at most this many bytes of recent changes.
   package var joinBytes = 256 << 10
-  /// How often watchers that asked for it hear of progress when nothing happens; a tenth of it at most comes on top.
+  /// The interval of progress notifications for idle watchers that request them. Jitter adds up to a tenth.
   package var progress_ms: UInt64 = 600_000
-  /// Watchers of all streams, and bytes of their keys.
+  /// The most watchers across all streams. `keyBytesMax` limits the total size of their keys.
   package var watchersMax = 1 << 20
-  /// Of one connection's streams.
+  /// The most watchers across the streams of one connection.
   package var connectionWatchersMax = 1 << 17
   package var keyBytesMax = 256 << 20
-  /// Lagging watchers that one reading of the past serves.
+  /// The most lagging watchers that one catch-up read serves.
   package var membersPerRead = 4096
-  /// Watchers that are taken out of the index in one turn, at the least.
+  /// The minimum budget for deferred watcher removals in one turn.
   package var removalsPerTurn = 256
 
   package init() {}

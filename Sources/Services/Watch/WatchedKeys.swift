@@ -1,16 +1,16 @@
-// A set of keys that lie side by side, as a watcher names them, with memory of its own.
+// The key or key range of a watcher. It owns its bytes.
 import Glibc
 
-/// [begin, end), one key, or everything from `begin` on. Immutable.
+/// [begin, end), a single key, or all keys from `begin` on. Sendable because it is immutable.
 final class WatchedKeys: @unchecked Sendable {
-  // Sendable: nothing changes after init.
   let begin: UnsafeRawBufferPointer
-  /// Exclusive; nil: there is none. Of a single key it is the key itself.
+  /// Exclusive, or nil if unbounded. For a single key, it equals `begin`.
   let end: UnsafeRawBufferPointer?
   let isSingle: Bool
   private let memory: UnsafeMutableRawPointer
 
-  /// etcd's conventions: no `rangeEnd` is the key alone, a zero byte is no end. An empty key is a zero byte.
+  /// Follows etcd: an empty `rangeEnd` means the single key, and one zero byte means no upper bound. An empty key is
+  /// treated as one zero byte.
   init(key: UnsafeRawBufferPointer, rangeEnd: UnsafeRawBufferPointer) {
     let keyCount = max(key.count, 1)
     let isUnbounded = rangeEnd.count == 1 && rangeEnd[0] == 0
@@ -29,13 +29,13 @@ final class WatchedKeys: @unchecked Sendable {
 
   var byteCount: Int { begin.count + (isSingle ? 0 : end?.count ?? 1) }
 
-  /// No key can lie in it.
+  /// Whether the range can contain no key.
   var isEmpty: Bool {
     guard !isSingle, let end else { return false }
     return WatchedKeys.compare(begin, end) >= 0
   }
 
-  /// Unsigned bytes, shorter first.
+  /// Lexicographic order of unsigned bytes. A prefix sorts first.
   static func compare(_ a: UnsafeRawBufferPointer, _ b: UnsafeRawBufferPointer) -> Int {
     let common = min(a.count, b.count)
     if common > 0, let x = a.baseAddress, let y = b.baseAddress {
@@ -45,7 +45,7 @@ final class WatchedKeys: @unchecked Sendable {
     return a.count - b.count
   }
 
-  /// By where they begin, then by where they end.
+  /// Orders by start key, then by end key.
   static func order(_ a: WatchedKeys, _ b: WatchedKeys) -> Int {
     let order = compare(a.begin, b.begin)
     if order != 0 { return order }
@@ -58,7 +58,7 @@ final class WatchedKeys: @unchecked Sendable {
   }
 }
 
-/// A key as a dictionary key, equal by content. Whoever stores it keeps the bytes alive.
+/// A dictionary key that compares by content. It does not own its bytes, so the caller must keep them alive.
 struct WatchedKey: Hashable {
   let bytes: UnsafeRawBufferPointer
 

@@ -1,16 +1,16 @@
-// A watcher and the stream that it is on, as the hub keeps them. The hub's thread alone touches them.
+// The hub's state for watchers and their streams. Only the hub's thread changes it.
 import NeedletailMVCC
 import NeedletailMember
 import NeedletailMessages
 
-/// Sendable as a name: the catch-up thread carries it, and gives it back untouched.
+/// Sendable: the catch-up thread carries a reference and returns it without changing the watcher.
 final class Watcher: WatchMember, @unchecked Sendable {
   enum State {
-    /// In the hub's index: gets what happens from now on.
+    /// In the hub's index, and receives new events directly.
     case synced
-    /// Waits for a reading of the past, or is being read for.
+    /// Waiting for a catch-up read, or part of the one in flight.
     case queued, reading
-    /// Waits for its stream's client to take what it was sent.
+    /// Waiting until its stream can send again: see `mustWait`.
     case parked
     case gone
   }
@@ -20,14 +20,13 @@ final class Watcher: WatchMember, @unchecked Sendable {
   let wantsFragments: Bool
   let wantsProgress: Bool
   var state = State.queued
-  /// Lagging: everything up to this revision was sent. Synced: nothing up to this revision is wanted, which matters
-  /// where it lies ahead of the hub.
+  /// If lagging, everything up to this revision was sent. If synced, events up to this revision are skipped, which
+  /// matters when it is ahead of the hub.
   var position: UInt64
-  /// Where it is in the revision behind `position`, while that is read in parts.
-  var place: RevisionPlace?
-  /// Whose it is.
-  let asker: WatchAsker
-  /// Whether it was sent anything since the last time that it could have been told of progress.
+  /// The offset in the revision after `position`, while that revision is read in parts.
+  var place: RevisionCursor?
+  let asker: WatchCaller
+  /// Whether events were sent in the current interval of progress notifications.
   var wasSentEvents = false
 
   init(_ stream: WatchStream, id: Int64, _ request: WatchCreate, position: UInt64) {
@@ -40,19 +39,21 @@ final class Watcher: WatchMember, @unchecked Sendable {
     super.init(request.interest)
   }
 
-  fileprivate var order: (UInt32, UInt32, Int64) { (stream.answers.address.slot, stream.answers.address.stream, id) }
+  fileprivate var order: (UInt32, UInt32, Int64) {
+    (stream.responses.address.slot, stream.responses.address.stream, id)
+  }
 
-  /// Its stream may be sent nothing now, or nothing of this watcher.
+  /// Whether the stream is paused, or is in the middle of another watcher's fragmented revision.
   var mustWait: Bool { stream.isPaused || stream.fragmented.map { $0 != id } ?? false }
 
-  /// Whether a reading that begins where `first` is serves this one too.
+  /// Whether a read that starts at `first`'s position also serves this watcher.
   func canJoin(_ first: Watcher) -> Bool {
     guard let theirs = first.place else { return place == nil && position >= first.position }
     guard let place else { return false }
     return place.snapshot === theirs.snapshot && place.sub == theirs.sub && wantsFragments == first.wantsFragments
   }
 
-  /// Until the stream's client has taken what it was sent.
+  /// Suspends the watcher until its stream can send again.
   func park() {
     state = .parked
     stream.parked[id] = self
@@ -60,23 +61,24 @@ final class Watcher: WatchMember, @unchecked Sendable {
 }
 
 extension Sequence<Watcher> {
-  /// Dictionaries are ordered differently in each process, and a simulation has to repeat from its seed.
+  /// Sorts by connection slot, stream and watch ID. Dictionary order differs between processes, and a simulation must
+  /// be repeatable from its seed.
   func inStableOrder() -> [Watcher] { map { ($0.order, $0) }.sorted { $0.0 < $1.0 }.map(\.1) }
 }
 
-/// How far a revision has been sent that is too large to be read at once.
-struct RevisionPlace: Sendable {
-  /// Pinned until the last part: a compaction in between takes nothing away.
-  let snapshot: HeldSnapshot
-  /// The next change's place in the revision.
+/// The progress through a revision that is too large to read at once.
+struct RevisionCursor: Sendable {
+  /// Pinned until the last part is read, so that a concurrent compaction removes nothing.
+  let snapshot: PinnedSnapshot
+  /// The sub-revision of the next change.
   var sub: UInt32 = 0
 }
 
-/// Who wants to watch.
-package struct WatchAsker: Sendable {
-  /// Nil: nobody.
+/// The identity of the client that requests a watch.
+package struct WatchCaller: Sendable {
+  /// Nil for an anonymous client.
   var caller: Caller?
-  /// Why he is not known.
+  /// The reason why authentication failed.
   var failure: StatusError?
 
   package init(_ caller: Caller?, failure: StatusError? = nil) {
@@ -92,9 +94,9 @@ struct WatchCreate: Sendable {
   var watchID: Int64
   var progressNotify: Bool
   var fragment: Bool
-  var asker: WatchAsker
+  var asker: WatchCaller
 
-  init(_ view: WatchCreateView, _ asker: WatchAsker) {
+  init(_ view: WatchCreateView, _ asker: WatchCaller) {
     self.asker = asker
     interest = WatchInterest(
       keys: WatchedKeys(key: view.key, rangeEnd: view.rangeEnd), skipsPuts: view.skipsPuts,
@@ -106,44 +108,45 @@ struct WatchCreate: Sendable {
   }
 }
 
-/// Sendable as something to let go of: another thread may hold it last.
+/// Sendable only so that another thread can release the last reference.
 final class WatchStream: @unchecked Sendable {
-  let answers: ResponseStream
-  let connection: CallName.Connection
+  let responses: ResponseStream
+  let connection: CallID.Connection
   var watchers: [Int64: Watcher] = [:]
-  /// The client wants nothing more. Its watchers, of whom there may be very many, are forgotten by and by.
+  /// A closed stream stays allocated while its watchers are removed. They may be very many, so removal is incremental.
   var isClosed = false
-  /// Those of a closed stream that are still to be forgotten.
+  /// The watchers of a closed stream that remain to be removed.
   lazy var leaving = watchers.values.makeIterator()
   var nextID: Int64 = 0
-  /// Bytes posted, ever.
+  /// The total since the stream opened.
   var postedBytes = 0
   var isPaused = false
-  /// Among those that wait for others' clients.
-  var isCrowdedOut = false
-  /// The watch of which a revision has been sent in part. Until the rest is sent nothing else may come: etcd's client puts
-  /// together what comes in a row, and loses what comes between.
+  /// Whether the stream waits for the shared budget.
+  var waitsForSharedBudget = false
+  /// The watch whose revision has been partly sent. Nothing else may be sent until it is complete: etcd's client merges
+  /// consecutive fragments and loses any response between them.
   var fragmented: Int64?
-  /// What is to be said after that.
+  /// The responses to send after the fragmented revision.
   var held: [WatchResponse] = []
-  /// By their ids.
+  /// By watch ID.
   var parked: [Int64: Watcher] = [:]
   /// Watchers that are not synced.
   var laggingCount = 0
-  /// Synced watchers that begin at a revision to come.
-  var aheadCount = 0
-  /// Requests looked at that the frontend has not been told of.
-  var requestsTaken: Int32 = 0
-  /// A request for progress: to be answered once all is sent up to this revision.
+  /// Synced watchers that start at a future revision.
+  var futureCount = 0
+  /// Consumed requests that have not been reported to the frontend.
+  var requestsConsumed: Int32 = 0
+  /// A pending progress request. The hub responds once everything up to this revision is sent.
   var progressWanted: UInt64?
-  /// Watchers that want to hear of progress, and when it is time again.
+  /// The number of watchers with progress notifications, and the time of the next notification.
   var notifiedCount = 0
   var notify_ns: UInt64 = 0
 
-  init(_ answers: ResponseStream) {
-    self.answers = answers
-    connection = CallName(answers.address).connection
+  init(_ responses: ResponseStream) {
+    self.responses = responses
+    connection = CallID(responses.address).connection
   }
 
-  var outstandingBytes: Int { postedBytes - answers.takenBytes }
+  var id: ObjectIdentifier { ObjectIdentifier(responses) }
+  var outstandingBytes: Int { postedBytes - responses.consumedBytes }
 }

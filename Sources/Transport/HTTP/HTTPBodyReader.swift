@@ -1,35 +1,44 @@
-// The body of an HTTP/1.1 request as its bytes come in, however they are cut: of a given length, or in chunks.
+// Reads the body of an HTTP/1.1 request incrementally, wherever its bytes are split. The body has a fixed length or is
+// chunked.
 
 package struct HTTPBodyReader: Sendable {
   package enum Failure: Error, Equatable, Sendable {
-    /// The chunks are none.
     case malformed
-    /// A line between chunks, or the fields behind the last, are longer than any honest ones.
+    /// The chunk extensions or the trailers exceed their limit.
     case tooLarge
   }
 
   private enum State {
     case data(Int)
-    case chunkSize(value: Int, digits: Int, lineBytes: Int)
-    /// Behind the size: what comes up to the line's end is stepped over.
-    case chunkExtension(value: Int, lineBytes: Int)
+    /// Nil before the first digit.
+    case chunkSize(Int?)
+    /// White space after the size.
+    case afterSize(Int)
+    case chunkExtension(size: Int)
+    case sizeLineFeed(size: Int)
     case chunkData(Int)
-    /// The line end behind a chunk's bytes.
-    case chunkEnd
-    /// Fields behind the last chunk; whether the line has begun.
-    case trailer(bytes: Int, lineBytes: Int)
+    case dataReturn
+    case dataLineFeed
+    case trailer(TrailerPart)
     case complete
   }
 
-  private var state: State
-  private static let lineBytesMax = 256
-  private static let trailerBytesMax = 8 << 10
+  private enum TrailerPart { case start, name, value, lineFeed, lastLineFeed }
 
-  package init(_ length: HTTPRequestHead.BodyLength) {
+  private var state: State
+  /// The remaining allowance for chunk extensions and padding. Data replenishes it, because a streamed body is
+  /// unbounded.
+  private var extensionBudget = HTTPBodyReader.extensionBytesMax
+  private var trailerBudget = HTTPBodyReader.trailerBytesMax
+  private static let extensionBytesMax: Int = 16 << 10
+  private static let trailerBytesMax: Int = 8 << 10
+  private static let (carriageReturn, lineFeed) = (UInt8(ascii: "\r"), UInt8(ascii: "\n"))
+
+  package init(_ length: HTTPRequestHeader.BodyLength) {
     switch length {
     case .none, .bytes(0): state = .complete
     case .bytes(let count): state = .data(count)
-    case .chunked: state = .chunkSize(value: 0, digits: 0, lineBytes: 0)
+    case .chunked: state = .chunkSize(nil)
     }
   }
 
@@ -38,8 +47,8 @@ package struct HTTPBodyReader: Sendable {
     return false
   }
 
-  /// Takes bytes from the front and appends those that are the body's; returns how many it took. It stops at the body's
-  /// end, and when `out` holds more than `limit`, which the caller then refuses.
+  /// Consumes input and appends the body's bytes to `out`. Returns the number of bytes consumed. Stops at the end of
+  /// the body, or when `out` exceeds `limit`, in which case the caller rejects the request.
   package mutating func take(
     _ bytes: UnsafeRawBufferPointer, limit: Int, into out: inout OutBuffer
   ) throws(Failure) -> Int {
@@ -49,9 +58,9 @@ package struct HTTPBodyReader: Sendable {
       case .data(let left):
         at += copy(bytes, at, left, into: &out) { $0 == 0 ? .complete : .data($0) }
       case .chunkData(let left):
-        at += copy(bytes, at, left, into: &out) { $0 == 0 ? .chunkEnd : .chunkData($0) }
+        at += copy(bytes, at, left, into: &out) { $0 == 0 ? .dataReturn : .chunkData($0) }
       default:
-        try step(bytes[at])
+        state = try next(after: bytes[at])
         at += 1
       }
     }
@@ -67,34 +76,55 @@ package struct HTTPBodyReader: Sendable {
     return count
   }
 
-  private mutating func step(_ byte: UInt8) throws(Failure) {
-    let isLineEnd = byte == UInt8(ascii: "\n")
-    switch state {
-    case .chunkSize(let value, let digits, let lineBytes):
-      if let digit = JSONText.hexValue(byte) {
-        // Fifteen digits fit; nobody means so much.
-        guard digits < 15 else { throw .malformed }
-        state = .chunkSize(value: value << 4 | Int(digit), digits: digits + 1, lineBytes: lineBytes + 1)
-      } else {
-        guard digits > 0, isLineEnd || [UInt8(ascii: ";"), 0x0d, 0x20, 0x09].contains(byte) else { throw .malformed }
-        if isLineEnd { begin(value) } else { state = .chunkExtension(value: value, lineBytes: lineBytes + 1) }
-      }
-    case .chunkExtension(let value, let lineBytes):
-      guard lineBytes < HTTPBodyReader.lineBytesMax else { throw .tooLarge }
-      if isLineEnd { begin(value) } else { state = .chunkExtension(value: value, lineBytes: lineBytes + 1) }
-    case .chunkEnd:
-      guard isLineEnd || byte == 0x0d else { throw .malformed }
-      if isLineEnd { state = .chunkSize(value: 0, digits: 0, lineBytes: 0) }
-    case .trailer(let count, let lineBytes):
-      guard count < HTTPBodyReader.trailerBytesMax else { throw .tooLarge }
-      if isLineEnd {
-        state = lineBytes == 0 ? .complete : .trailer(bytes: count + 1, lineBytes: 0)
-      } else {
-        state = .trailer(bytes: count + 1, lineBytes: byte == 0x0d ? lineBytes : lineBytes + 1)
-      }
-    case .data, .chunkData, .complete: break
+  /// Unlike header lines, the lines of a chunk must end with CRLF: a proxy may take a bare LF for part of an extension.
+  private mutating func next(after byte: UInt8) throws(Failure) -> State {
+    switch (state, byte) {
+    case (.chunkSize(let size), _): return try next(after: byte, size: size)
+    case (.afterSize(let size), Self.carriageReturn), (.chunkExtension(let size), Self.carriageReturn):
+      return .sizeLineFeed(size: size)
+    case (.afterSize(let size), UInt8(ascii: ";")): return try skip(to: .chunkExtension(size: size))
+    case (.afterSize, _) where HTTPSyntax.isSpace(byte), (.chunkExtension, _) where HTTPSyntax.isFieldValue(byte):
+      return try skip(to: state)
+    case (.sizeLineFeed(let size), Self.lineFeed):
+      extensionBudget += min(size, Self.extensionBytesMax - extensionBudget)
+      return size == 0 ? .trailer(.start) : .chunkData(size)
+    case (.dataReturn, Self.carriageReturn): return .dataLineFeed
+    case (.dataLineFeed, Self.lineFeed): return .chunkSize(nil)
+    case (.trailer(let part), _): return try next(after: byte, in: part)
+    default: throw .malformed
     }
   }
 
-  private mutating func begin(_ size: Int) { state = size == 0 ? .trailer(bytes: 0, lineBytes: 0) : .chunkData(size) }
+  private mutating func next(after byte: UInt8, size: Int?) throws(Failure) -> State {
+    guard let digit = JSONText.hexValue(byte) else {
+      guard let size else { throw .malformed }
+      state = .afterSize(size)
+      return try next(after: byte)
+    }
+    guard size ?? 0 <= Int.max >> 4 else { throw .malformed }
+    let longer = State.chunkSize((size ?? 0) << 4 | Int(digit))
+    return size == 0 ? try skip(to: longer) : longer
+  }
+
+  private mutating func skip(to next: State) throws(Failure) -> State {
+    guard extensionBudget > 0 else { throw .tooLarge }
+    extensionBudget -= 1
+    return next
+  }
+
+  /// Trailers are validated and discarded.
+  private mutating func next(after byte: UInt8, in part: TrailerPart) throws(Failure) -> State {
+    guard trailerBudget > 0 else { throw .tooLarge }
+    trailerBudget -= 1
+    switch (part, byte) {
+    case (.start, Self.carriageReturn): return .trailer(.lastLineFeed)
+    case (.start, Self.lineFeed), (.lastLineFeed, Self.lineFeed): return .complete
+    case (.start, _) where HTTPSyntax.isToken(byte), (.name, _) where HTTPSyntax.isToken(byte): return .trailer(.name)
+    case (.name, UInt8(ascii: ":")): return .trailer(.value)
+    case (.value, _) where HTTPSyntax.isFieldValue(byte): return .trailer(.value)
+    case (.value, Self.carriageReturn): return .trailer(.lineFeed)
+    case (.value, Self.lineFeed), (.lineFeed, Self.lineFeed): return .trailer(.start)
+    default: throw .malformed
+    }
+  }
 }

@@ -1,8 +1,8 @@
-// An error's text as a header field: what is not printable ASCII, and %, becomes %XX of its UTF-8.
+// Encodes an error message for the `grpc-message` header. UTF-8 bytes that are not printable ASCII, and %, become %XX.
 import NeedletailBytes
 
 package enum GRPCText {
-  /// What clients take in a field, and fits into a frame. What is longer is cut.
+  /// A size that clients accept in a field and that fits in one frame. Longer text is truncated.
   private static var bytesMax: Int { 8 << 10 }
 
   package static func encode(_ text: String, into out: inout OutBuffer) {

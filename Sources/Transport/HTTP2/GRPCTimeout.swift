@@ -1,8 +1,8 @@
-// How long a client waits: at most eight digits and a unit.
+// Parses the `grpc-timeout` header: at most eight digits and a unit.
 import NeedletailBytes
 
 package enum GRPCTimeout {
-  /// Nil where it is no such thing.
+  /// Nil if the value is malformed.
   package static func nanoseconds(_ value: UnsafeRawBufferPointer) -> UInt64? {
     guard value.count >= 2, value.count <= 9, let unit = value.last else { return nil }
     var number: UInt64 = 0
@@ -10,17 +10,29 @@ package enum GRPCTimeout {
       guard digit >= UInt8(ascii: "0"), digit <= UInt8(ascii: "9") else { return nil }
       number = number * 10 + UInt64(digit - UInt8(ascii: "0"))
     }
-    let size: UInt64
+    // Eight digits of hours overflow 64 bits of nanoseconds. A timeout of 0 becomes 1 ns, which also expires
+    // immediately.
+    return nanoseconds(per: unit).map { max(1, number.multipliedClamped(by: $0)) }
+  }
+
+  /// As etcd's JSON gateway parses it: the number is any signed 64-bit integer, and 0 means no timeout.
+  package static func gatewayNanoseconds(_ value: UnsafeRawBufferPointer) -> UInt64? {
+    guard let unit = value.last.flatMap(nanoseconds(per:)),
+      let number = Int64(String(decoding: value.dropLast(), as: UTF8.self))
+    else { return nil }
+    return number < 0 ? 1 : UInt64(number).multipliedClamped(by: unit)
+  }
+
+  @inline(__always)
+  private static func nanoseconds(per unit: UInt8) -> UInt64? {
     switch unit {
-    case UInt8(ascii: "n"): size = 1
-    case UInt8(ascii: "u"): size = 1_000
-    case UInt8(ascii: "m"): size = 1_000_000
-    case UInt8(ascii: "S"): size = 1_000_000_000
-    case UInt8(ascii: "M"): size = 60_000_000_000
-    case UInt8(ascii: "H"): size = 3_600_000_000_000
-    default: return nil
+    case UInt8(ascii: "n"): 1
+    case UInt8(ascii: "u"): 1_000
+    case UInt8(ascii: "m"): 1_000_000
+    case UInt8(ascii: "S"): 1_000_000_000
+    case UInt8(ascii: "M"): 60_000_000_000
+    case UInt8(ascii: "H"): 3_600_000_000_000
+    default: nil
     }
-    // Eight digits of hours are more than 64 bits of nanoseconds. A time of 0 is over at once, which 1 ns is, too.
-    return max(1, number.multipliedClamped(by: size))
   }
 }

@@ -1,4 +1,4 @@
-// Unpacks a request's message. What a few bytes can grow to is bounded by whoever asks.
+// Decompresses a gzip request message. The caller limits the decompressed size.
 import CZlib
 import NeedletailBytes
 
@@ -8,7 +8,7 @@ package enum Gunzip {
     case tooLarge
   }
 
-  /// Appends what `packed` holds, at most `limit` bytes.
+  /// Appends the decompressed contents of `packed`, at most `limit` bytes.
   package static func unpack(
     _ packed: UnsafeRawBufferPointer, limit: Int, into out: inout OutBuffer
   ) throws(Failure) {
@@ -20,7 +20,7 @@ package enum Gunzip {
       mutating: packed.baseAddress?.assumingMemoryBound(to: UInt8.self))
     stream.avail_in = UInt32(clamping: packed.count)
     while true {
-      // One byte more than may come tells that there is more.
+      // Allow one byte beyond the limit, to detect that it is exceeded.
       let room = min(64 << 10, limit + 1 - (out.count - mark))
       guard room > 0 else { throw .tooLarge }
       stream.next_out = out.reserve(room).assumingMemoryBound(to: UInt8.self)
@@ -32,7 +32,7 @@ package enum Gunzip {
         guard stream.avail_in == 0 else { throw .malformed }
         return
       }
-      // Without room used and without an end there is nothing more to read: it was cut.
+      // If the input is used up while output space remains and the stream has not ended, the input is truncated.
       guard result == Z_OK, stream.avail_out == 0 || stream.avail_in > 0 else { throw .malformed }
     }
   }

@@ -1,4 +1,4 @@
-// What stands before every frame, and the numbers that RFC 9113 gives to frames, flags, settings and errors.
+// The HTTP/2 frame header, and the RFC 9113 codes of frame types, flags, settings and errors.
 import NeedletailBytes
 
 enum HTTP2Kind {
@@ -15,7 +15,7 @@ enum HTTP2Kind {
 }
 
 enum HTTP2Flag {
-  /// Of SETTINGS and PING.
+  /// For SETTINGS and PING.
   static var ack: UInt8 { 1 }
   static var endStream: UInt8 { 1 }
   static var endHeaders: UInt8 { 4 }
@@ -31,11 +31,11 @@ enum HTTP2Setting {
   static var frameSize: UInt16 { 5 }
   static var headerListSize: UInt16 { 6 }
   static var noPriorities: UInt16 { 9 }
-  /// A number and its value.
+  /// The size of one setting: an identifier and a value.
   static var byteCount: Int { 6 }
 }
 
-/// HTTP/2's error codes, as far as they are sent.
+/// The HTTP/2 error codes that this server sends.
 package enum HTTP2Error: UInt32, Sendable {
   case none = 0
   case protocolError = 1
@@ -49,7 +49,7 @@ package enum HTTP2Error: UInt32, Sendable {
   case enhanceYourCalm = 11
 }
 
-/// What ends a connection, and in a few words for its client's log why.
+/// A connection error, with a short reason for the client's log.
 struct HTTP2Violation: Error {
   let code: HTTP2Error
   let why: StaticString
@@ -60,12 +60,12 @@ struct HTTP2Violation: Error {
   }
 }
 
-struct HTTP2FrameHead {
+struct HTTP2FrameHeader {
   static var byteCount: Int { FrameCuts.headSize }
-  /// What a window is at most, and a stream's number.
+  /// The largest window size and the largest stream ID.
   static var numberMax: Int { Int(Int32.max) }
 
-  /// Bytes behind the head.
+  /// The payload length.
   let length: Int
   let kind: UInt8
   let flags: UInt8
@@ -77,7 +77,7 @@ struct HTTP2FrameHead {
     length = Int(truncatingIfNeeded: word >> 40)
     kind = UInt8(truncatingIfNeeded: word >> 32)
     flags = UInt8(truncatingIfNeeded: word >> 24)
-    // The first bit of a stream's number is reserved, and says nothing.
+    // The top bit of the stream ID is reserved and ignored.
     let last = bytes.load(fromByteOffset: 8, as: UInt8.self)
     stream = UInt32(truncatingIfNeeded: word & 0x7f_ffff) << 8 | UInt32(last)
   }
@@ -85,7 +85,7 @@ struct HTTP2FrameHead {
   @inline(__always)
   func has(_ flag: UInt8) -> Bool { flags & flag != 0 }
 
-  /// Writes one.
+  /// Writes a frame header.
   @inline(__always)
   static func store(_ length: Int, _ kind: UInt8, _ flags: UInt8, _ stream: UInt32, to target: UnsafeMutableRawPointer)
   {

@@ -1,39 +1,41 @@
-// What one HTTP/2 connection may cost. Beyond a limit there is an error for who asked, never memory.
+// The resource limits of one HTTP/2 connection. A client that exceeds one waits or gets an error, so memory stays
+// bounded.
 package struct HTTP2Limits: Sendable {
   /// Open streams of a connection. By default only the memory budget limits them, as `HTTP2Session+Admission` describes.
   package var streams = UInt32.max
   /// Concurrent requests of a connection that are not gRPC. The number is that of Go's HTTP server.
   package var httpStreams = 250
-  /// Bytes of a request's header fields, each with 32 for itself, as HTTP/2 counts.
+  /// The size of a request's header list. As HTTP/2 defines it, each field has 32 bytes of overhead.
   package var headerListBytes = 64 << 10
   /// Bytes of a request message.
   package var messageBytes = FrameLimits.requestBodyBytes
-  /// Bytes of large messages that a connection may send at a time. Further ones wait for their window.
+  /// The total size of the large messages that a client may be sending at once. Further ones wait for a window.
   package var largeMessageBytes = 16 << 20
-  /// Answer bytes that wait for the client's windows before its next requests wait, too.
+  /// The response bytes blocked by flow control at which the connection's further requests wait too.
   package var heldBytes = 1 << 20
-  /// Bytes that a client may send ahead, on a stream and in all.
+  /// The receive windows of a stream and of the connection.
   package var streamWindow: Int32 = 64 << 10
   package var connectionWindow: Int32 = 1 << 20
-  /// A client that pings more often than this, with nothing sent to it in between, is told so (`pingStrikes` times) and
-  /// then gone; without open streams it has no reason to ping at all. grpc-go's rules and etcd's figures.
+  /// A ping that follows the previous one sooner than this, with nothing sent to the client in between, is a strike.
+  /// More than `pingStrikes` strikes close the connection. The idle interval applies when no stream is open. These are
+  /// grpc-go's rules with etcd's values.
   package var pingInterval_ms: UInt64 = 5_000
   package var idlePingInterval_ms: UInt64 = 2 * 3_600_000
   package var pingStrikes = 2
-  /// SETTINGS frames in ten seconds.
+  /// The most SETTINGS frames in ten seconds.
   package var settings = 100
-  /// Streams that are reset before they were served, or before a call's answer is out: so many at once, and a second.
-  /// Ending a watch, or another stream that lasts, is free. Programs that give up thousands of calls at once do so in
-  /// good faith.
+  /// The burst and the sustained rate of streams that are reset before they are served or before a unary response is
+  /// sent. Cancelling a watch or another long-lived stream does not count. Legitimate clients cancel thousands of calls
+  /// at once.
   package var resetBurst: UInt64 = 5_000
   package var resetsPerSecond: UInt64 = 500
-  /// CONTINUATION frames of one header block.
+  /// The most CONTINUATION frames in one header block.
   package var continuations = 8
-  /// An unfinished request, or an answer that waits for a window, without any progress.
+  /// The timeout for an incomplete request, or a response blocked by flow control, that makes no progress.
   package var stall_ms: UInt64 = 60_000
-  /// When a quiet connection is asked whether it is still there, and how long it may take to say so.
+  /// The idle time before a keepalive ping, and the timeout for its acknowledgement.
   package var keepAlive_ms: UInt64 = 2 * 3_600_000
-  package var keepAliveAnswer_ms: UInt64 = 20_000
+  package var keepAliveTimeout_ms: UInt64 = 20_000
 
   package init() {}
 }

@@ -1,26 +1,26 @@
-// Memory of nghttp2's HPACK. It takes two small blocks for each field that a head says in full, and gives them back when the field
-// leaves the connection's table; here they go into lists by size and serve the next one, without malloc. Only the reactor's thread
-// touches them.
+// The allocator for nghttp2's HPACK decoder. The decoder allocates two small blocks for each literal field, and frees
+// them when the field leaves the dynamic table. Free lists by size class recycle these blocks without malloc. Only the
+// reactor's thread uses it.
 import CNghttp2
 import Glibc
 
 struct HTTP2Memory {
-  /// Blocks of up to 960 bytes, which is what most fields take, are kept by steps of 64.
+  /// Size classes are multiples of 64 up to 960 bytes, which covers most fields.
   private static var step: Int { 64 }
   private static var lists: Int { 16 }
-  /// Of all lists together: more than the streams of some busy connections need.
+  /// The limit for all free lists together. It exceeds what the streams of several busy connections need.
   private static var keptMax: Int { 1 << 20 }
 
-  /// Stands before each block. 16 bytes, so that blocks are aligned as malloc's are.
+  /// Precedes each block. It has 16 bytes, so that blocks keep malloc's alignment.
   private struct Head {
     let room: Int
-    /// In a list.
+    /// The link in a free list.
     var next: UnsafeMutablePointer<Head>?
   }
 
   private let free: UnsafeMutablePointer<UnsafeMutablePointer<Head>?>
   private var keptBytes = 0
-  /// What nghttp2 calls. It keeps the pointer.
+  /// The callbacks for nghttp2.
   let functions: UnsafeMutablePointer<nghttp2_mem>
 
   private init() {
@@ -36,7 +36,7 @@ struct HTTP2Memory {
     return made
   }
 
-  /// All sessions are closed.
+  /// All sessions must be closed.
   static func destroy(_ memory: UnsafeMutablePointer<HTTP2Memory>) {
     for list in 0..<lists {
       while let head = memory.pointee.free[list] {

@@ -1,4 +1,4 @@
-// What the HTTP/2 sessions of one reactor share: limits, routes, memory for HPACK, free records.
+// The state that one reactor's HTTP/2 sessions share: limits, routes, the HPACK allocator and free stream records.
 import NeedletailBytes
 
 package typealias HTTP2PoolPointer = UnsafeMutablePointer<HTTP2Pool>
@@ -7,7 +7,7 @@ package struct HTTP2Pool {
   package let limits: HTTP2Limits
   let routes: HTTP2Routes
   let memory = HTTP2Memory.make()
-  /// Of all connections of all reactors.
+  /// Shared by all connections of all reactors.
   let budget: MemoryBudget
   /// See `HTTP2StreamTable`.
   let secret = UInt64.random(in: .min ... .max) | 1
@@ -15,15 +15,15 @@ package struct HTTP2Pool {
   private var free: HTTP2StreamPointer?
   private var freeCount = 0
   private static var freeMax: Int { 1024 }
-  /// Bytes of messages since whoever counts them took these: as they are read, and as they are made.
+  /// Message bytes received and produced since the metrics last collected these counts.
   package var receivedBytes = 0
   package var sentBytes = 0
-  /// Whether anybody asks who calls.
+  /// Whether auth tokens are stored for the frontend.
   package var keepsTokens = false
   /// The reactor's clock, as of this batch.
   package var now_ns: UInt64 = 0
   var now_ms: UInt64 { now_ns / 1_000_000 }
-  /// The sessions, to look through.
+  /// The head of the list of sessions.
   var firstSession: UnsafeMutablePointer<HTTP2SessionState>?
 
   package static func make(_ limits: HTTP2Limits, _ routes: HTTP2Routes, _ budget: MemoryBudget) -> HTTP2PoolPointer {
@@ -46,7 +46,7 @@ package struct HTTP2Pool {
     }
     free = stream.pointee.next
     freeCount -= 1
-    // Its buffers keep their memory.
+    // Reuse the buffers' memory.
     var fresh = HTTP2Stream(id: id)
     fresh.input = stream.pointee.input
     fresh.held = stream.pointee.held
@@ -71,7 +71,7 @@ package struct HTTP2Pool {
     freeCount += 1
   }
 
-  /// Memory that grew large once isn't kept for ever.
+  /// Empties a buffer, and frees it if it has grown large.
   private static func empty(_ buffer: inout OutBuffer) {
     buffer.removeAll()
     if buffer.capacity > 4 << 10 { buffer.free() }
@@ -92,7 +92,7 @@ package struct HTTP2Pool {
     pool.pointee.firstSession.map { HTTP2Session($0) }
   }
 
-  /// All sessions are closed.
+  /// All sessions must be closed.
   package static func destroy(_ pool: HTTP2PoolPointer) {
     assert(pool.pointee.firstSession == nil)
     while let stream = pool.pointee.free {

@@ -1,4 +1,4 @@
-// The first 24 bytes of a client that speaks HTTP/2 from the start.
+// The HTTP/2 connection preface: the first 24 bytes from a client.
 package enum HTTP2Preface {
   private static let text: StaticString = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 

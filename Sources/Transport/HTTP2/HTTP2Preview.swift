@@ -12,10 +12,10 @@ package enum HTTP2Preview {
     guard let start = bytes.baseAddress else { return nil }
     var message: UnsafeRawBufferPointer?
     var at = 0
-    for _ in 0..<framesMax where at + HTTP2FrameHead.byteCount <= bytes.count {
-      let head = HTTP2FrameHead(start + at)
-      let payload = start + at + HTTP2FrameHead.byteCount
-      at += HTTP2FrameHead.byteCount + head.length
+    for _ in 0..<framesMax where at + HTTP2FrameHeader.byteCount <= bytes.count {
+      let head = HTTP2FrameHeader(start + at)
+      let payload = start + at + HTTP2FrameHeader.byteCount
+      at += HTTP2FrameHeader.byteCount + head.length
       guard head.kind == HTTP2Kind.data else { continue }
       guard message == nil, at <= bytes.count, head.flags == HTTP2Flag.endStream, head.length >= prefixBytes,
         payload.load(as: UInt8.self) == 0, Int(payload.bigEndian32(1)) == head.length - prefixBytes

@@ -1,8 +1,8 @@
-// Paths that requests may name, as a table of hashes that is fixed when it is made: a path is looked up where the header
-// field lies, without a copy.
+// An immutable hash table from request paths to routes. A path is looked up in place in the header field, without a
+// copy.
 import Glibc
 
-/// A trivial handle; `free` once.
+/// A trivial handle; call `free` once.
 package struct HTTP2Routes {
   private struct Slot {
     var path: UnsafeMutablePointer<UInt8>?
@@ -30,7 +30,7 @@ package struct HTTP2Routes {
     slots[at] = Slot(path: copy, count: path.count, route: route)
   }
 
-  /// Of the last bytes: they tell methods apart.
+  /// Hashes only the length and the last bytes, which are what distinguishes methods.
   @inline(__always)
   private func hash(_ path: UnsafeRawPointer, _ count: Int) -> Int {
     var value = UInt(bitPattern: count)
@@ -42,7 +42,7 @@ package struct HTTP2Routes {
     return Int(bitPattern: value & UInt(bitPattern: capacity &- 1))
   }
 
-  /// Number 0 where there is no such path.
+  /// Returns route number 0 for an unknown path.
   package func find(_ path: UnsafeRawPointer, _ count: Int) -> HTTP2Route {
     var at = hash(path, count)
     while let candidate = slots[at].path {
@@ -58,13 +58,13 @@ package struct HTTP2Routes {
   }
 }
 
-/// Where a path leads.
+/// The destination of a request path.
 package struct HTTP2Route {
-  /// The frontend's number for it; 0 = nowhere.
+  /// The frontend's number for the route; 0 for an unknown path.
   package var number: UInt16 = 0
-  /// Whether messages are served one by one as they come, or all together when the client has sent its last.
+  /// Whether messages are served as they arrive, instead of when the client ends the request.
   package var isStream = false
-  /// Whether who answers on it has a budget, and sends no more while the client takes nothing.
+  /// Whether the responder has its own backpressure, and stops sending while the client does not read.
   package var hasBudget = false
 
   package init() {}

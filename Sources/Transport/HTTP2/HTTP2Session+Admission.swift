@@ -1,11 +1,11 @@
 // Bounds the memory of a connection's streams and incomplete requests.
 //
-// A stream can send one window of bytes unasked. A larger message gets the window for all of its remainder at once, or waits in a
-// queue. Every admitted message can therefore complete. Withholding the connection's window could deadlock instead, because a
-// client may spread that window over many messages.
+// A client can send one initial window of bytes on each stream. A larger message is granted a window for all of its
+// remainder at once, or waits in a queue. Every admitted message can therefore complete. Withholding the connection's
+// window could deadlock instead, because a client may spread that window over many messages.
 
 struct HTTP2Admission {
-  /// So many streams of a connection do not count against the memory budget.
+  /// The number of streams per connection that do not count against the memory budget.
   static var exemptStreams: Int { 256 }
   /// An estimate of a stream's record, with what the frontend and the watch hub keep for it.
   static var streamBytes: Int { 1 << 10 }
@@ -25,7 +25,7 @@ extension HTTP2Session {
 
   // MARK: Streams
 
-  /// For a stream whose headers are complete. False if it has been rejected.
+  /// Applies the stream limits to a stream whose headers are complete. Returns false if it rejected the stream.
   @inline(never)
   func admit(_ stream: HTTP2StreamPointer, isEnd: Bool) -> Bool {
     if isEnd { stream.pointee.flags.insert(.clientEnded) }
@@ -33,8 +33,9 @@ extension HTTP2Session {
     guard state.pointee.openCount > HTTP2Admission.exemptStreams else { return true }
     let bytes =
       HTTP2Admission.streamBytes + stream.pointee.token.count + stream.pointee.path.count + stream.pointee.fields.count
-    // Streams last, so they must not take the part of the budget without which other clients' requests would be throttled.
-    guard budget.held - connection.pointee.countedBytes + bytesInMemory + bytes <= budget.bytesMax / 4 * 3 else {
+    // Reject the stream if it would take the budget beyond three quarters. Streams are long-lived, so a full budget
+    // would keep other clients' requests throttled.
+    guard budget.held - connection.pointee.chargedBytes + bytesInMemory + bytes <= budget.bytesMax / 4 * 3 else {
       end(stream, HTTP2Admission.tooManyStreams.code.rawValue, HTTP2Admission.tooManyStreams.message)
       return false
     }
@@ -50,10 +51,11 @@ extension HTTP2Session {
     let total = state.pointee.waitingBytes &+ count
     guard _slowPath(total > MemoryBudget.allowance) else { return true }
     let reserved = state.pointee.admission.reservedBytes
-    return !budget.isSpent && total <= reserved + budget.bytesMax / 4 + state.pointee.pool.pointee.limits.messageBytes
+    return !budget.isExhausted
+      && total <= reserved + budget.bytesMax / 4 + state.pointee.pool.pointee.limits.messageBytes
   }
 
-  /// The stream's next message is incomplete.
+  /// Lets the client send the rest of the stream's incomplete message. A large message is queued for admission first.
   func openWindow(_ stream: HTTP2StreamPointer) {
     let isSmall = stream.pointee.nextLength + GRPCPrefix.byteCount <= state.pointee.streamWindow
     guard !isSmall, stream.pointee.reservedBytes == 0 else { return consume(stream) }
@@ -65,13 +67,16 @@ extension HTTP2Session {
 
   package var hasLargeMessagesWaiting: Bool { !state.pointee.admission.queue.isEmpty }
 
-  /// Appends frames, so no response may be under construction.
+  /// Grants windows to the queued large messages, oldest first, while they fit the limit. This appends WINDOW_UPDATE
+  /// frames, so no response may be under construction.
   package func admitLargeMessages() {
     let limit = min(state.pointee.pool.pointee.limits.largeMessageBytes, budget.bytesMax / 4)
     while let id = state.pointee.admission.queue.first {
       if let stream = stream(id) {
         let (size, reserved) = (stream.pointee.nextLength + GRPCPrefix.byteCount, state.pointee.admission.reservedBytes)
-        if stream.pointee.needsMore, stream.pointee.flags.isDisjoint(with: [.clientEnded, .answered, .tooMuchWaiting]) {
+        if stream.pointee.needsMore,
+          stream.pointee.flags.isDisjoint(with: [.clientEnded, .responded, .bufferLimitExceeded])
+        {
           guard reserved == 0 || reserved + size <= limit else { return }
           reserve(size, for: stream)
         }

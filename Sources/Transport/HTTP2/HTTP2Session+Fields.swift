@@ -1,18 +1,17 @@
-// A request's header fields: what is kept of them, and RFC 9113's rules for all of them (8.1 to 8.3). A request that breaks one is
-// reset. What no rule of HTTP/2's forbids is judged where the request is served, since gRPC's clients are told more there.
+// Extracts a request's header fields and validates them by RFC 9113, 8.1 to 8.3. A request that violates those rules is
+// reset. All other checks happen when the request is served, where a gRPC client can get a more informative error.
 import CNghttp2
 import Glibc
 import NeedletailBytes
 
 extension HTTP2Session {
-  /// A field of the block that is read. `stream`: of a request's head, as against fields that come behind its data, of which
-  /// nothing is kept.
+  /// Processes one field of the current block. `stream` is nil for trailers, which are validated but not stored.
   func take(_ field: nghttp2_nv, _ stream: HTTP2StreamPointer?) {
     let name = UnsafeRawBufferPointer(start: field.name, count: field.namelen)
     let value = UnsafeRawBufferPointer(start: field.value, count: field.valuelen)
     state.pointee.block.bytes += name.count + value.count + 32
     if state.pointee.block.bytes > state.pointee.pool.pointee.limits.headerListBytes {
-      state.pointee.block.head.flags.insert(.headTooLarge)
+      state.pointee.block.head.flags.insert(.headersTooLarge)
       return
     }
     let isFine: Bool
@@ -28,7 +27,7 @@ extension HTTP2Session {
     }
   }
 
-  /// False where it must not be there, or is there twice.
+  /// False if the pseudo-header is unknown, misplaced or repeated.
   private func takePseudo(
     _ name: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, _ stream: HTTP2StreamPointer?
   ) -> Bool {
@@ -40,7 +39,7 @@ extension HTTP2Session {
     } else if name.equals(":scheme") {
       seen = .scheme
     } else if name.equals(":authority") {
-      // It may be anything: etcd's own client sends its endpoint's whole URL.
+      // The value is not validated: etcd's own client sends the whole endpoint URL.
       seen = .authority
     } else {
       return false
@@ -59,7 +58,7 @@ extension HTTP2Session {
     guard let start = value.baseAddress, value.count > 0 else { return false }
     let route = state.pointee.pool.pointee.routes.find(start, value.count)
     state.pointee.block.head.route = route
-    // As much as an error says of it: of no other field is anything kept.
+    // Store only as much of an unknown path as the error message quotes.
     if route.number == 0 { stream.pointee.path.append(start, min(value.count, 1 << 10)) }
     return true
   }
@@ -70,7 +69,7 @@ extension HTTP2Session {
     switch name.count {
     case 2 where name.equals("te"): return value.equals("trailers")
     case 9 where name.equals("hasleader"):
-      if value.equals("true") { state.pointee.block.head.flags.insert(.wantsLeader) }
+      if value.equals("true") { state.pointee.block.head.flags.insert(.requiresLeader) }
     case 12 where name.equals("content-type"):
       if HTTP2FieldText.isGRPC(value) { state.pointee.block.head.flags.insert(.isGRPC) }
     case 12 where name.equals("grpc-timeout"):
@@ -84,8 +83,8 @@ extension HTTP2Session {
     case 14 where name.equals("content-length"): return takeLength(value)
     case 5 where name.equals("token"): takeToken(value, stream, isOwn: true)
     case 13 where name.equals("authorization"): takeToken(value, stream, isOwn: false)
-    case 18 where name.equals("grpcgateway-accept"): state.pointee.block.head.isPassedOn = true
-    // They are about a connection of HTTP/1.1.
+    case 18 where name.equals("grpcgateway-accept"): state.pointee.block.head.isForwarded = true
+    // HTTP/2 forbids these connection-specific fields of HTTP/1.1.
     case 7 where name.equals("upgrade"), 10 where name.equals("connection"), 10 where name.equals("keep-alive"),
       16 where name.equals("proxy-connection"), 17 where name.equals("transfer-encoding"):
       return false
@@ -94,7 +93,7 @@ extension HTTP2Session {
     return true
   }
 
-  /// The first of each name counts, and etcd's own name more than HTTP's.
+  /// The first field of each name is used, and etcd's `token` takes precedence over `authorization`.
   private func takeToken(_ value: UnsafeRawBufferPointer, _ stream: HTTP2StreamPointer?, isOwn: Bool) {
     state.pointee.block.head.hasToken = true
     guard let stream, state.pointee.pool.pointee.keepsTokens, !stream.pointee.hasOwnToken,
@@ -119,7 +118,7 @@ extension HTTP2Session {
 }
 
 enum HTTP2FieldText {
-  /// Small letters, digits and marks.
+  /// Whether the name is visible ASCII without upper-case letters or colons.
   static func isName(_ name: UnsafeRawBufferPointer) -> Bool {
     let small = name.allSatisfy { byte in
       byte > 0x20 && byte < 0x7f && byte != UInt8(ascii: ":") && (byte < UInt8(ascii: "A") || byte > UInt8(ascii: "Z"))
@@ -127,14 +126,14 @@ enum HTTP2FieldText {
     return small && !name.isEmpty
   }
 
-  /// No end of a line or of a text, which others might take for one.
+  /// Rejects NUL, CR and LF, which other software could treat as terminators.
   static func isValue(_ value: UnsafeRawBufferPointer) -> Bool {
     var isBad = false
     for byte in value { isBad = isBad || byte == 0 || byte == 10 || byte == 13 }
     return !isBad
   }
 
-  /// "application/grpc", and what may follow: a kind of message, or parameters.
+  /// Matches "application/grpc", optionally followed by a subtype or parameters.
   static func isGRPC(_ value: UnsafeRawBufferPointer) -> Bool {
     let count = 16
     guard value.count >= count, UnsafeRawBufferPointer(rebasing: value[..<count]).equals("application/grpc") else {

@@ -2,7 +2,8 @@
 import NeedletailBytes
 
 extension HTTP2Session {
-  /// More than the HTTP/1.1 parser accepts, which therefore rejects a request whose fields were cut off.
+  /// Header fields beyond this size are truncated. The size exceeds the HTTP/1.1 parser's limit, so the parser rejects
+  /// a truncated request.
   private static var fieldBytesMax: Int { 20 << 10 }
 
   package var httpStreams: [UInt32] { state.pointee.httpStreams }
@@ -21,13 +22,14 @@ extension HTTP2Session {
 
   func isHTTP(_ stream: HTTP2StreamPointer) -> Bool {
     state.pointee.servesHTTP && stream.pointee.route.number == 0
-      && stream.pointee.flags.isDisjoint(with: [.isGRPC, .headTooLarge])
+      && stream.pointee.flags.isDisjoint(with: [.isGRPC, .headersTooLarge])
   }
 
   func admitHTTP(_ stream: HTTP2StreamPointer) -> Bool {
     let limits = state.pointee.pool.pointee.limits
     if !state.pointee.hasServedHTTP {
-      // Only now is the client known not to be gRPC's. With the limit, it queues requests or opens another connection.
+      // Announce the lower stream limit now that the client is known to send plain HTTP. The client then queues its
+      // further requests or opens another connection.
       var lowered = limits
       lowered.streams = min(limits.streams, UInt32(limits.httpStreams))
       sendSettings(lowered)
@@ -38,13 +40,16 @@ extension HTTP2Session {
       return false
     }
     stream.pointee.flags.insert(.isHTTP)
-    // Its own limit keeps a response that is not read from blocking the other streams.
+    // The gateway applies grpc-timeout itself, and responds with 504 instead of a reset.
+    stream.pointee.deadline_ns = 0
+    // The HTTP response has its own backpressure, so its unread bytes must not make the connection's other calls wait.
     stream.pointee.route.hasBudget = true
     state.pointee.httpStreams.append(stream.pointee.id)
     return true
   }
 
-  /// Names have no spaces, and neither names nor values have line breaks.
+  /// Parses the lines that `keepField` stored. They are unambiguous, because names have no spaces, and neither names
+  /// nor values have line breaks.
   package func requestFields(_ stream: HTTP2StreamPointer) -> [(name: String, value: [UInt8])] {
     stream.pointee.fields.bytes.split(separator: UInt8(ascii: "\n")).map { line in
       let name = line.prefix { $0 != UInt8(ascii: " ") }
@@ -54,7 +59,7 @@ extension HTTP2Session {
 
   /// The bytes that have arrived since `took(bytes:of:)`. Nil if some were dropped for lack of memory.
   package func requestBody(_ stream: HTTP2StreamPointer) -> UnsafeRawBufferPointer? {
-    guard !stream.pointee.flags.contains(.tooMuchWaiting) else { return nil }
+    guard !stream.pointee.flags.contains(.bufferLimitExceeded) else { return nil }
     return UnsafeRawBufferPointer(rebasing: stream.pointee.input.bytes[stream.pointee.inputStart...])
   }
 
@@ -64,14 +69,14 @@ extension HTTP2Session {
   package func sendHeaders(_ fields: [(name: String, value: String)], on stream: HTTP2StreamPointer) {
     var block = OutBuffer()
     defer { block.free() }
-    var answers = state.pointee.answers
-    answers.appendFields(fields, to: &block)
+    var headerEncoder = state.pointee.headerEncoder
+    headerEncoder.appendFields(fields, to: &block)
     guard block.count <= FrameCuts.frameSize, let start = block.start else { return reset(stream, .internalError) }
-    state.pointee.answers = answers
+    state.pointee.headerEncoder = headerEncoder
     appendFrame(HTTP2Kind.headers, HTTP2Flag.endHeaders, stream.pointee.id, block.count)
       .copyMemory(from: start, byteCount: block.count)
     stream.pointee.flags.insert(.begun)
-    // The request of a watch may stay open for as long as its response does.
+    // Exempt the open request from the stall timeout. A watch's request may stay open as long as its response.
     stream.pointee.route.isStream = true
     state.pointee.budget.hasSent = true
   }
@@ -80,7 +85,7 @@ extension HTTP2Session {
   package func sendBody(on stream: HTTP2StreamPointer, _ write: (inout OutBuffer) -> Void) {
     let before = stream.pointee.held.count
     write(&stream.pointee.held)
-    guard !stream.pointee.held.isRefused else {
+    guard !stream.pointee.held.isRejected else {
       stream.pointee.held.truncate(to: before)
       return reset(stream, .internalError)
     }
@@ -90,29 +95,33 @@ extension HTTP2Session {
     startSending(stream)
   }
 
-  /// HTTP has no trailers for an error, so a response that fails is reset.
+  /// Ends an HTTP response. A failed response resets the stream, because it has no trailers to carry the error.
   func finishHTTP(_ stream: HTTP2StreamPointer) {
     guard stream.pointee.code == 0 else { return reset(stream, .cancel) }
     _ = appendFrame(HTTP2Kind.data, HTTP2Flag.endStream, stream.pointee.id, 0)
     over(stream)
   }
 
-  /// RFC 9113 allows a reset without an error here, and gRPC's clients expect it. curl 7.88 then drops the response, so the rest
-  /// of an HTTP request is read and discarded, for at most `stall_ms`.
+  /// Handles a response that ends before its request. A gRPC stream is reset without an error, as RFC 9113 allows and
+  /// gRPC clients expect. curl 7.88 would drop the response after a reset, so the rest of an HTTP request is instead
+  /// read and discarded, for at most `stall_ms`.
   @inline(never)
   func endedBeforeRequest(_ stream: HTTP2StreamPointer) {
     guard stream.pointee.flags.contains(.isHTTP) else { return reset(stream, .none) }
     stream.pointee.flags.insert(.discardsBody)
     stream.pointee.active_ms = state.pointee.pool.pointee.now_ms
-    // After a successful response, curl finishes its upload but reads no further WINDOW_UPDATE.
+    // Grant a large window now. After a successful response, curl finishes its upload but reads no further
+    // WINDOW_UPDATE.
     stream.pointee.unconsumed -= state.pointee.connectionWindow
     sendWindowUpdate(stream.pointee.id, state.pointee.connectionWindow)
   }
 
-  /// The body's length is not checked, because a client that has received an error may send less than its Content-Length.
+  /// Closes the stream at the end of a discarded request body. The body's length is not checked, because a client that
+  /// has received an error may send less than its Content-Length.
   @inline(never)
   func endDiscardedBody(_ stream: HTTP2StreamPointer) {
-    // After a response without a body, curl 7.88 notices that the stream has closed only when another frame arrives.
+    // Send a PING. After a response without a body, curl 7.88 notices that the stream has closed only when another
+    // frame arrives.
     appendFrame(HTTP2Kind.ping, 0, 0, 8).storeBytes(of: 0, as: UInt64.self)
     closed(stream)
   }

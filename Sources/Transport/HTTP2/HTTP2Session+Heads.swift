@@ -1,17 +1,18 @@
-// Requests' heads: streams that open, and HPACK, which nghttp2 decodes.
+// HEADERS and CONTINUATION frames: opens streams, and decodes HPACK with nghttp2.
 //
-// Whatever becomes of a stream, its header blocks are decoded: each may change the table that later ones refer to.
+// Every header block is decoded, even for a rejected stream, because it may change the table that later blocks refer
+// to.
 import CNghttp2
 import NeedletailBytes
 
 extension HTTP2Session {
-  func takeHeaders(_ head: HTTP2FrameHead, _ payload: UnsafeRawPointer) throws(HTTP2Violation) {
+  func takeHeaders(_ head: HTTP2FrameHeader, _ payload: UnsafeRawPointer) throws(HTTP2Violation) {
     var fragment = UnsafeRawBufferPointer(start: payload, count: head.length)
     if _slowPath(head.flags & (HTTP2Flag.padded | HTTP2Flag.priority) != 0) { fragment = try unpadded(head, fragment) }
     let stream = try listener(head)
     let isEnd = head.has(HTTP2Flag.endStream)
     if head.has(HTTP2Flag.endHeaders), let known = state.pointee.heads.find(fragment) {
-      // Fields behind the data never are what a head was.
+      // The cache holds only request headers, so it does not apply to trailers.
       if let stream, !stream.pointee.flags.contains(.hasHead) {
         if _slowPath(known.hasToken) { stream.pointee.token.append(state.pointee.heads.token.bytes) }
         return began(stream, known, isEnd: isEnd)
@@ -21,9 +22,9 @@ extension HTTP2Session {
     try decode(fragment, isWhole: head.has(HTTP2Flag.endHeaders), isFirst: true)
   }
 
-  /// Without what may stand around it. Priorities say nothing here.
+  /// The fragment without its padding and priority fields. Priorities are ignored.
   private func unpadded(
-    _ head: HTTP2FrameHead, _ payload: UnsafeRawBufferPointer
+    _ head: HTTP2FrameHeader, _ payload: UnsafeRawBufferPointer
   ) throws(HTTP2Violation) -> UnsafeRawBufferPointer {
     var (from, end) = (0, payload.count)
     if head.has(HTTP2Flag.padded) {
@@ -39,8 +40,8 @@ extension HTTP2Session {
     return UnsafeRawBufferPointer(rebasing: payload[from..<end])
   }
 
-  /// The stream that the fields are for: a new one, or one whose data they stand behind. Nil where nobody hears them.
-  private func listener(_ head: HTTP2FrameHead) throws(HTTP2Violation) -> HTTP2StreamPointer? {
+  /// The stream that receives the fields: a new one, or an open one for trailers. Nil if the block is to be ignored.
+  private func listener(_ head: HTTP2FrameHeader) throws(HTTP2Violation) -> HTTP2StreamPointer? {
     let id = head.stream
     if _fastPath(id > state.pointee.lastStream && id & 1 == 1) { return try openStream(id) }
     guard let stream = stream(id) else {
@@ -61,12 +62,12 @@ extension HTTP2Session {
     return stream
   }
 
-  /// Nil where no more streams may be opened.
+  /// Opens a stream. Nil after the server's GOAWAY, or if the connection is at its stream limit.
   @inline(__always)
   private func openStream(_ id: UInt32) throws(HTTP2Violation) -> HTTP2StreamPointer? {
     state.pointee.lastStream = id
     if _slowPath(state.pointee.isLeaving || state.pointee.openCount >= state.pointee.pool.pointee.limits.streams) {
-      return try refuseStream(id)
+      return try rejectStream(id)
     }
     let stream = state.pointee.pool.pointee.take(id: id)
     stream.pointee.active_ms = state.pointee.pool.pointee.now_ms
@@ -75,11 +76,11 @@ extension HTTP2Session {
     return stream
   }
 
-  private func refuseStream(_ id: UInt32) throws(HTTP2Violation) -> HTTP2StreamPointer? {
+  private func rejectStream(_ id: UInt32) throws(HTTP2Violation) -> HTTP2StreamPointer? {
     state.pointee.abandoned.add(id)
-    // It was told by GOAWAY that none is taken.
+    // GOAWAY has already told the client that new streams are not served.
     if state.pointee.isLeaving { return nil }
-    // Who has said that it knows how many there may be does not open more.
+    // A client that has acknowledged the stream limit must respect it.
     guard !state.pointee.isAcknowledged else { throw HTTP2Violation(.protocolError, "too many concurrent streams") }
     sendReset(id, .refusedStream)
     return nil
@@ -87,7 +88,7 @@ extension HTTP2Session {
 
   // MARK: Header blocks
 
-  func takeContinuation(_ head: HTTP2FrameHead, _ payload: UnsafeRawPointer) throws(HTTP2Violation) {
+  func takeContinuation(_ head: HTTP2FrameHeader, _ payload: UnsafeRawPointer) throws(HTTP2Violation) {
     guard head.stream == state.pointee.block.stream, head.stream != 0 else {
       throw HTTP2Violation(.protocolError, "CONTINUATION without HEADERS")
     }
@@ -100,7 +101,7 @@ extension HTTP2Session {
   }
 
   private func decode(_ fragment: UnsafeRawBufferPointer, isWhole: Bool, isFirst: Bool) throws(HTTP2Violation) {
-    // It may be over since the block began.
+    // The stream may have closed since the block began.
     let stream = state.pointee.block.isIgnored ? nil : stream(state.pointee.block.stream)
     try inflate(fragment, isWhole: isWhole, stream)
     guard isWhole else { return state.pointee.heads.forgetAll() }
@@ -147,12 +148,12 @@ extension HTTP2Session {
     }
   }
 
-  /// The request's head is whole.
+  /// Called when the request's headers are complete.
   @inline(__always)
-  private func began(_ stream: HTTP2StreamPointer, _ head: HTTP2Head, isEnd: Bool) {
+  private func began(_ stream: HTTP2StreamPointer, _ head: HTTP2RequestHeaders, isEnd: Bool) {
     stream.pointee.route = head.route
     stream.pointee.encoding = head.encoding
-    stream.pointee.isPassedOn = head.isPassedOn
+    stream.pointee.isForwarded = head.isForwarded
     stream.pointee.announcedBytes = head.contentBytes
     stream.pointee.flags.formUnion(head.flags)
     stream.pointee.flags.insert(.hasHead)
@@ -164,11 +165,12 @@ extension HTTP2Session {
     {
       return
     }
-    if isEnd { ended(stream) } else if head.flags.contains(.headTooLarge) { enqueue(stream) }
+    if isEnd { ended(stream) } else if head.flags.contains(.headersTooLarge) { enqueue(stream) }
   }
 }
 
 extension HTTP2Block {
-  /// Whether it has what every request must. Of one that is too large nobody has looked at all.
-  fileprivate var isComplete: Bool { head.flags.contains(.headTooLarge) || seen.isSuperset(of: .needed) }
+  /// Whether all required pseudo-headers are present. An oversized block passes, because not all its fields were
+  /// examined.
+  fileprivate var isComplete: Bool { head.flags.contains(.headersTooLarge) || seen.isSuperset(of: .needed) }
 }

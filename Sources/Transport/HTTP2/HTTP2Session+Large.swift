@@ -1,14 +1,15 @@
-// Large responses that the client's windows admit at once. They skip the stream's `held` buffer, and a large value skips the output too.
+// Large responses that fit the client's flow-control windows. They are not copied to the stream's `held` buffer. A
+// large value is sent by reference, so it is not copied to the connection's output either.
 import NeedletailBytes
 
 extension HTTP2Session {
-  /// Whether so many bytes of the stream can be sent now.
+  /// Whether the flow-control windows allow sending `bytes` on the stream now.
   package func windowsAdmit(_ bytes: Int, on stream: HTTP2StreamPointer) -> Bool {
     stream.pointee.heldBytes == 0 && !stream.pointee.flags.contains(.closed)
       && bytes <= min(state.pointee.sendWindow, sendWindow(stream))
   }
 
-  /// Sends the next part of a message whose prefix has been sent. Returns the part's size, or nil if memory was refused.
+  /// Sends the next part of a message whose prefix has been sent. Returns the part's size, or nil if allocation failed.
   package func sendPart(
     _ stream: HTTP2StreamPointer, _ write: (inout OutBuffer, UnsafeMutablePointer<FrameCuts>?) -> Void
   ) -> Int? {
@@ -22,7 +23,7 @@ extension HTTP2Session {
     let size = whole - FrameCuts.headBytes(in: whole)
     guard let start = connection.pointee.output.start, size > 0 else {
       defer { dropMessage(at) }
-      return connection.pointee.output.isRefused ? nil : 0
+      return connection.pointee.output.isRejected ? nil : 0
     }
     let sent = place(stream, start + at, size)
     noteSent(size, on: stream)
@@ -40,15 +41,15 @@ extension HTTP2Session {
     _ stream: HTTP2StreamPointer, _ at: Int, referring value: UnsafeRawBufferPointer, end: UnsafeRawBufferPointer,
     _ references: OutputReferences
   ) -> Bool {
-    let first = at + headRoom(stream)
+    let first = at + headersFrameBytes(stream)
     let written = connection.pointee.output.count - first - FrameCuts.headSize
     let size = written + value.count + end.count
     guard written <= FrameCuts.frameSize, windowsAdmit(size, on: stream),
       references.admit(value.count / FrameCuts.frameSize + 1, on: connection),
       let start = connection.pointee.output.start
     else { return false }
-    if first > at { storeHead(stream, to: start + at) }
-    HTTP2FrameHead.store(written, HTTP2Kind.data, 0, stream.pointee.id, to: start + first)
+    if first > at { storeHeaders(stream, to: start + at) }
+    HTTP2FrameHeader.store(written, HTTP2Kind.data, 0, stream.pointee.id, to: start + first)
     GRPCPrefix.store(size - GRPCPrefix.byteCount, to: start + first + FrameCuts.headSize)
     for from in stride(from: 0, to: value.count, by: FrameCuts.frameSize) {
       let part = UnsafeRawBufferPointer(rebasing: value[from..<min(from + FrameCuts.frameSize, value.count)])
@@ -66,7 +67,7 @@ extension HTTP2Session {
 
   private func appendDataHeader(_ length: Int, _ stream: HTTP2StreamPointer) {
     let header = connection.pointee.output.reserve(FrameCuts.headSize)
-    HTTP2FrameHead.store(length, HTTP2Kind.data, 0, stream.pointee.id, to: header)
+    HTTP2FrameHeader.store(length, HTTP2Kind.data, 0, stream.pointee.id, to: header)
     connection.pointee.output.advance(FrameCuts.headSize)
   }
 }

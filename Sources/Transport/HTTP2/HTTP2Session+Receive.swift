@@ -1,9 +1,10 @@
-// Cuts what comes into frames, however it was cut on its way. Every byte is a stranger's: RFC 9113 says what a frame may be, and
-// what becomes of who sends another. Frames are taken in whole, which is 16 KiB at most; of DATA what there is.
+// Parses received bytes into frames, wherever they are split. All input is untrusted: RFC 9113 defines the valid frames
+// and the errors for invalid ones. A frame, at most 16 KiB, is processed once it is complete. DATA is processed as it
+// arrives.
 import NeedletailBytes
 
-/// How far the reading has come.
-struct HTTP2Reading {
+/// The state of the frame parser.
+struct HTTP2ParserState {
   enum Stage {
     case preface
     /// The first frame must be SETTINGS.
@@ -12,9 +13,9 @@ struct HTTP2Reading {
   }
 
   var stage = Stage.preface
-  /// The beginning of a frame whose rest is to come; of DATA its head.
-  var rest = OutBuffer.refusable
-  /// Within a DATA frame: whose it is, 0 = nobody's any more, what is to come of it, and of its padding.
+  /// The start of an incomplete frame; for DATA, only its header.
+  var rest = OutBuffer.fallible
+  /// Within a DATA frame: its stream, or 0 if the data is discarded, and the remaining bytes of data and of padding.
   var isInData = false
   var stream: UInt32 = 0
   var dataLeft = 0
@@ -23,13 +24,13 @@ struct HTTP2Reading {
 }
 
 extension HTTP2Session {
-  /// Takes received bytes in. False where the session can't go on; its client has been told why.
+  /// Processes received bytes. Returns false after a connection error, for which a GOAWAY has been appended.
   package func feed(_ bytes: UnsafeRawBufferPointer) -> Bool {
     if _slowPath(state.pointee.isBroken) { return false }
     guard let start = bytes.baseAddress else { return true }
-    state.pointee.budget.heard_ms = state.pointee.pool.pointee.now_ms
+    state.pointee.budget.lastReceived_ms = state.pointee.pool.pointee.now_ms
     do throws(HTTP2Violation) { try read(start, start + bytes.count) } catch { return leave(error.code, error.why) }
-    if _slowPath(state.pointee.budget.isSpent) { return leave(.enhanceYourCalm, state.pointee.budget.why) }
+    if _slowPath(state.pointee.budget.isExhausted) { return leave(.enhanceYourCalm, state.pointee.budget.why) }
     return true
   }
 
@@ -47,37 +48,37 @@ extension HTTP2Session {
       } else if _slowPath(!state.pointee.reading.rest.isEmpty || state.pointee.reading.stage == .preface) {
         at = try readRest(at, end)
       } else {
-        guard end - at >= HTTP2FrameHead.byteCount else { return keep(at, end) }
-        let head = HTTP2FrameHead(at)
+        guard end - at >= HTTP2FrameHeader.byteCount else { return keep(at, end) }
+        let head = HTTP2FrameHeader(at)
         let size = try wantedBytes(head)
         guard end - at >= size else { return keep(at, end) }
-        try take(head, at + HTTP2FrameHead.byteCount)
+        try take(head, at + HTTP2FrameHeader.byteCount)
         at += size
       }
     }
   }
 
-  /// What must be there before anything is done with the frame.
+  /// The bytes of the frame that must have arrived before it can be processed.
   @inline(__always)
-  private func wantedBytes(_ head: HTTP2FrameHead) throws(HTTP2Violation) -> Int {
+  private func wantedBytes(_ head: HTTP2FrameHeader) throws(HTTP2Violation) -> Int {
     guard head.length <= FrameCuts.frameSize else {
       throw HTTP2Violation(.frameSizeError, "a frame of more than 16 KiB")
     }
     if head.kind == HTTP2Kind.data {
-      return HTTP2FrameHead.byteCount &+ (head.has(HTTP2Flag.padded) && head.length > 0 ? 1 : 0)
+      return HTTP2FrameHeader.byteCount &+ (head.has(HTTP2Flag.padded) && head.length > 0 ? 1 : 0)
     }
-    return HTTP2FrameHead.byteCount &+ head.length
+    return HTTP2FrameHeader.byteCount &+ head.length
   }
 
   private func keep(_ at: UnsafeRawPointer, _ end: UnsafeRawPointer) { state.pointee.reading.rest.append(at, end - at) }
 
-  /// Goes on with the frame, or the preface, whose beginning has come, and returns how far.
+  /// Continues an incomplete frame or preface, and returns the new input position.
   private func readRest(_ at: UnsafeRawPointer, _ end: UnsafeRawPointer) throws(HTTP2Violation) -> UnsafeRawPointer {
     let missing = try restWanted() - state.pointee.reading.rest.count
     let count = min(missing, end - at)
     state.pointee.reading.rest.append(at, count)
-    guard !state.pointee.reading.rest.isRefused else { throw HTTP2Violation(.internalError, "out of memory") }
-    // With its head, the frame may want more.
+    guard !state.pointee.reading.rest.isRejected else { throw HTTP2Violation(.internalError, "out of memory") }
+    // Once the header is complete, the frame may need more bytes.
     if let start = state.pointee.reading.rest.start, try restWanted() == state.pointee.reading.rest.count {
       if state.pointee.reading.stage == .preface {
         guard HTTP2Preface.match(state.pointee.reading.rest.bytes) == .matched else {
@@ -85,7 +86,7 @@ extension HTTP2Session {
         }
         state.pointee.reading.stage = .settings
       } else {
-        try take(HTTP2FrameHead(start), UnsafeRawPointer(start) + HTTP2FrameHead.byteCount)
+        try take(HTTP2FrameHeader(start), UnsafeRawPointer(start) + HTTP2FrameHeader.byteCount)
       }
       state.pointee.reading.rest.removeAll()
       if state.pointee.reading.rest.capacity > 1 << 10 { state.pointee.reading.rest.free() }
@@ -95,13 +96,13 @@ extension HTTP2Session {
 
   private func restWanted() throws(HTTP2Violation) -> Int {
     if state.pointee.reading.stage == .preface { return HTTP2Preface.byteCount }
-    guard state.pointee.reading.rest.count >= HTTP2FrameHead.byteCount, let start = state.pointee.reading.rest.start
-    else { return HTTP2FrameHead.byteCount }
-    return try wantedBytes(HTTP2FrameHead(start))
+    guard state.pointee.reading.rest.count >= HTTP2FrameHeader.byteCount, let start = state.pointee.reading.rest.start
+    else { return HTTP2FrameHeader.byteCount }
+    return try wantedBytes(HTTP2FrameHeader(start))
   }
 
   @inline(__always)
-  private func take(_ head: HTTP2FrameHead, _ payload: UnsafeRawPointer) throws(HTTP2Violation) {
+  private func take(_ head: HTTP2FrameHeader, _ payload: UnsafeRawPointer) throws(HTTP2Violation) {
     if _fastPath(state.pointee.block.stream == 0 && state.pointee.reading.stage == .frames) {
       if head.kind == HTTP2Kind.headers { return try takeHeaders(head, payload) }
       if head.kind == HTTP2Kind.data { return try beginData(head, payload) }
@@ -111,8 +112,8 @@ extension HTTP2Session {
 
   // MARK: Data
 
-  /// Whose it is, and how much. Its bytes come next.
-  private func beginData(_ head: HTTP2FrameHead, _ payload: UnsafeRawPointer) throws(HTTP2Violation) {
+  /// Processes the header of a DATA frame. `readData` consumes the payload.
+  private func beginData(_ head: HTTP2FrameHeader, _ payload: UnsafeRawPointer) throws(HTTP2Violation) {
     var (length, padding) = (head.length, 0)
     if _slowPath(head.has(HTTP2Flag.padded)) {
       guard length > 0 else { throw HTTP2Violation(.frameSizeError, "DATA without the length of its padding") }
@@ -130,9 +131,9 @@ extension HTTP2Session {
     if length &+ padding == 0 { endData() }
   }
 
-  /// Counts the frame against both windows, which padding fills, too.
-  private func isHeard(_ head: HTTP2FrameHead) throws(HTTP2Violation) -> Bool {
-    // The connection's window is for what is on its way; what waits here has limits of its own.
+  /// Counts the frame, including padding, against both windows. Returns false if its data is to be discarded.
+  private func isHeard(_ head: HTTP2FrameHeader) throws(HTTP2Violation) -> Bool {
+    // The connection's window limits only the bytes in transit. Buffered bytes have separate limits.
     let window = state.pointee.connectionWindow
     state.pointee.receivedBytes &+= head.length
     guard state.pointee.receivedBytes <= window else {
@@ -181,7 +182,7 @@ extension HTTP2Session {
     ended(stream)
   }
 
-  /// The client has sent its last.
+  /// Handles the client's END_STREAM.
   func ended(_ stream: HTTP2StreamPointer) {
     stream.pointee.flags.insert(.clientEnded)
     if _slowPath(stream.pointee.flags.contains(.discardsBody)) { return endDiscardedBody(stream) }
@@ -193,16 +194,16 @@ extension HTTP2Session {
   private func take(_ stream: HTTP2StreamPointer, _ bytes: UnsafeRawBufferPointer) {
     stream.pointee.receivedBytes &+= bytes.count
     // Discarded bytes do not count as progress, so they cannot keep the stream open.
-    let done: HTTP2StreamFlags = [.answered, .ending, .messageTooLarge, .tooMuchWaiting]
+    let done: HTTP2StreamFlags = [.responded, .ending, .messageTooLarge, .bufferLimitExceeded]
     guard stream.pointee.flags.isDisjoint(with: done) else { return consume(stream) }
     stream.pointee.active_ms = state.pointee.pool.pointee.now_ms
     let before = stream.pointee.input.count
     let hasRoom = mayBuffer(bytes.count)
     if hasRoom { stream.pointee.input.append(bytes) }
-    guard hasRoom, !stream.pointee.input.isRefused else {
+    guard hasRoom, !stream.pointee.input.isRejected else {
       stream.pointee.input.truncate(to: before)
-      stream.pointee.flags.insert(.tooMuchWaiting)
-      forgetInput(stream)
+      stream.pointee.flags.insert(.bufferLimitExceeded)
+      discardInput(stream)
       return enqueue(stream)
     }
     state.pointee.waitingBytes += bytes.count
@@ -218,7 +219,7 @@ extension HTTP2Session {
     }
   }
 
-  /// Lets the client of a stream that goes on send more, once it has used up half of what it may.
+  /// Replenishes an open stream's receive window once the client has used half of it.
   func consume(_ stream: HTTP2StreamPointer) {
     let count = stream.pointee.unconsumed
     let half = Int(state.pointee.pool.pointee.limits.streamWindow) / 2
@@ -229,7 +230,7 @@ extension HTTP2Session {
 
   // MARK: Closed streams
 
-  /// On a stream that is none yet, or that only a server could open, nothing may come.
+  /// Throws unless the ID is that of a closed client stream. Frames on idle or server-initiated streams are errors.
   func checkClosed(_ id: UInt32) throws(HTTP2Violation) {
     guard id & 1 == 1, id <= state.pointee.lastStream else {
       throw HTTP2Violation(.protocolError, "a frame on a stream that is not open")

@@ -1,16 +1,16 @@
-// How answers leave.
+// Sends HTTP/2 responses under flow control.
 import Glibc
 import NeedletailBytes
 
-private var frameHeadSize: Int { FrameCuts.headSize }
+private var frameHeaderSize: Int { FrameCuts.headSize }
 
 extension HTTP2Session {
   // MARK: Windows
 
-  /// What the client takes on the stream; below 0 where it has made its windows smaller.
+  /// The stream's send window. It can be negative after the client has reduced the initial window.
   @inline(__always)
   func sendWindow(_ stream: HTTP2StreamPointer) -> Int {
-    state.pointee.firstSendWindow &+ stream.pointee.credit
+    state.pointee.initialSendWindow &+ stream.pointee.credit
   }
 
   func useWindows(_ stream: HTTP2StreamPointer, _ count: Int) {
@@ -18,10 +18,10 @@ extension HTTP2Session {
     stream.pointee.credit &-= count
   }
 
-  // MARK: What is held
+  // MARK: Buffered responses
 
-  /// Moves what may be sent into the connection's output, as far as the connection's backlog allows; the rest when that
-  /// has drained. The streams take turns, of a frame each.
+  /// Moves buffered response bytes into the connection's output, as far as the windows and the backlog limit allow. The
+  /// rest follows when the output has drained. Streams are served round-robin, one frame each.
   package func pump() {
     let connection = state.pointee.connection
     while true {
@@ -29,7 +29,7 @@ extension HTTP2Session {
       guard let stream = state.pointee.sendingFirst, state.pointee.sendWindow > 0 else { return }
       stopSending(stream)
       let count = min(sendWindow(stream), state.pointee.sendWindow, stream.pointee.heldBytes, FrameCuts.frameSize)
-      // Its client will open the window, or does no longer want it.
+      // The stream's window is closed. A WINDOW_UPDATE queues the stream again.
       guard count > 0 else { continue }
       sendHeld(stream, count)
       if stream.pointee.heldBytes > 0 {
@@ -59,7 +59,7 @@ extension HTTP2Session {
     }
   }
 
-  /// Puts the stream at the end of the queue of those that send.
+  /// Appends the stream to the send queue.
   func startSending(_ stream: HTTP2StreamPointer) {
     guard stream.pointee.flags.isDisjoint(with: [.sends, .closed]) else { return }
     stream.pointee.flags.insert(.sends)
@@ -80,40 +80,40 @@ extension HTTP2Session {
     if let next { next.pointee.previousSending = previous } else { state.pointee.sendingLast = previous }
   }
 
-  // MARK: Answers
+  // MARK: Responses
 
-  /// Sends the answer's head, where it has not left. False where the stream has gone.
+  /// Sends the response headers unless they have been sent. False if the stream is closed.
   package func begin(_ stream: HTTP2StreamPointer) -> Bool {
     guard stream.pointee.flags.isDisjoint(with: [.begun, .closed]) else {
       return !stream.pointee.flags.contains(.closed)
     }
     let connection = state.pointee.connection
-    let size = headRoom(stream)
-    storeHead(stream, to: connection.pointee.output.reserve(size))
+    let size = headersFrameBytes(stream)
+    storeHeaders(stream, to: connection.pointee.output.reserve(size))
     connection.pointee.output.advance(size)
     return true
   }
 
-  /// Bytes of the frame with the answer's head, if it has none yet.
+  /// The size of the response's HEADERS frame; 0 if it has been sent.
   @inline(__always)
-  func headRoom(_ stream: HTTP2StreamPointer) -> Int {
-    stream.pointee.flags.contains(.begun) ? 0 : frameHeadSize &+ state.pointee.answers.headBytes
+  func headersFrameBytes(_ stream: HTTP2StreamPointer) -> Int {
+    stream.pointee.flags.contains(.begun) ? 0 : frameHeaderSize &+ state.pointee.headerEncoder.headBytes
   }
 
   @inline(__always)
-  func storeHead(_ stream: HTTP2StreamPointer, to target: UnsafeMutableRawPointer) {
+  func storeHeaders(_ stream: HTTP2StreamPointer, to target: UnsafeMutableRawPointer) {
     let (kind, flags) = (HTTP2Kind.headers, HTTP2Flag.endHeaders)
-    HTTP2FrameHead.store(state.pointee.answers.headBytes, kind, flags, stream.pointee.id, to: target)
-    state.pointee.answers.storeHead(to: target + frameHeadSize)
+    HTTP2FrameHeader.store(state.pointee.headerEncoder.headBytes, kind, flags, stream.pointee.id, to: target)
+    state.pointee.headerEncoder.storeHeaders(to: target + frameHeaderSize)
     stream.pointee.flags.insert(.begun)
   }
 
-  /// Makes room for a message's heads at the end of the output, and for the answer's own where it has none yet, and returns
-  /// where. The message is appended next; then `closeMessage` sends it, or `dropMessage` forgets it. Nothing else is sent
-  /// meanwhile.
+  /// Reserves space in the output for the DATA frame header and the message prefix, and for the response headers if
+  /// they are unsent. Returns the offset of that space. The caller appends the message, and then sends it with
+  /// `closeMessage` or discards it with `dropMessage`. Nothing else may be sent in between.
   @inline(__always)
   package func openMessage(_ stream: HTTP2StreamPointer) -> Int {
-    let first = headRoom(stream) &+ frameHeadSize
+    let first = headersFrameBytes(stream) &+ frameHeaderSize
     let connection = state.pointee.connection
     let at = connection.pointee.output.count
     _ = connection.pointee.output.reserve(first &+ GRPCPrefix.byteCount)
@@ -124,36 +124,36 @@ extension HTTP2Session {
 
   package func dropMessage(_ at: Int) { state.pointee.connection.pointee.output.truncate(to: at) }
 
-  /// Sends what was appended since `openMessage` as a message of the stream; with `isLast`, and a good end. False where
-  /// memory was refused, or it is longer than a message can be: then it is forgotten, and nothing of it is sent.
+  /// Sends the bytes appended since `openMessage` as one message. With `isLast`, OK trailers follow. Returns false if
+  /// allocation failed or the message is too large; none of it is sent then.
   package func closeMessage(_ stream: HTTP2StreamPointer, _ at: Int, isLast: Bool) -> Bool {
     let connection = state.pointee.connection
-    let first = at &+ headRoom(stream)
+    let first = at &+ headersFrameBytes(stream)
     if _slowPath(connection.pointee.output.count > state.pointee.cuts.next) {
-      guard connection.pointee.output.count &- first <= FrameLimits.answerBodyBytes else {
+      guard connection.pointee.output.count &- first <= FrameLimits.responseBodyBytes else {
         dropMessage(at)
         return false
       }
       state.pointee.cuts.cut(&connection.pointee.output)
     }
     guard let start = connection.pointee.output.start, !stream.pointee.flags.contains(.closed) else {
-      let isRefused = connection.pointee.output.isRefused
+      let isRejected = connection.pointee.output.isRejected
       dropMessage(at)
-      return !isRefused
+      return !isRejected
     }
     let whole = connection.pointee.output.count &- first
     let size = whole &- FrameCuts.headBytes(in: whole)
-    GRPCPrefix.store(size &- GRPCPrefix.byteCount, to: start + first + frameHeadSize)
+    GRPCPrefix.store(size &- GRPCPrefix.byteCount, to: start + first + frameHeaderSize)
     let sent = place(stream, start + first, size)
     var isBroken = false
     if _slowPath(sent < size) {
-      let rest = first + sent / FrameCuts.frameSize * (FrameCuts.frameSize + frameHeadSize)
+      let rest = first + sent / FrameCuts.frameSize * (FrameCuts.frameSize + frameHeaderSize)
       isBroken = !hold(stream, rest, size - sent)
       dropMessage(isBroken && sent == 0 ? at : rest)
       if isBroken, sent == 0 { return false }
     }
-    if first > at { storeHead(stream, to: start + at) }
-    // Within a message nothing can be said: its stream is all that can end.
+    if first > at { storeHeaders(stream, to: start + at) }
+    // An error cannot be reported in the middle of a message, so the stream must be reset.
     if _slowPath(isBroken) {
       reset(stream, .internalError)
       return true
@@ -176,44 +176,44 @@ extension HTTP2Session {
     state.pointee.budget.hasSent = true
   }
 
-  /// Puts heads before the frames of a message that lies in the output, as many as the windows take, and returns how many of its
-  /// bytes these are.
+  /// Writes the DATA frame headers of a message that is in the output, for as many frames as the windows allow. Returns
+  /// the number of message bytes in those frames.
   @inline(__always)
   func place(_ stream: HTTP2StreamPointer, _ start: UnsafeMutableRawPointer, _ size: Int) -> Int {
-    // Behind what is held it must wait, too.
+    // The message must not overtake bytes that are already buffered.
     guard _fastPath(stream.pointee.heldBytes == 0) else { return 0 }
     let room = min(state.pointee.sendWindow, sendWindow(stream))
     var (at, sent) = (start, 0)
     while sent < size {
       let count = min(size &- sent, FrameCuts.frameSize)
       guard sent &+ count <= room else { break }
-      HTTP2FrameHead.store(count, HTTP2Kind.data, 0, stream.pointee.id, to: at)
-      at += frameHeadSize &+ count
+      HTTP2FrameHeader.store(count, HTTP2Kind.data, 0, stream.pointee.id, to: at)
+      at += frameHeaderSize &+ count
       sent &+= count
     }
     useWindows(stream, sent)
     return sent
   }
 
-  /// Sends a message that lies elsewhere. False as of `closeMessage`.
+  /// Sends the message that `write` appends. The result is that of `closeMessage`.
   package func send(_ stream: HTTP2StreamPointer, isLast: Bool, _ write: (inout OutBuffer) -> Void) -> Bool {
     let at = openMessage(stream)
     write(&state.pointee.connection.pointee.output)
     return closeMessage(stream, at, isLast: isLast)
   }
 
-  /// Copies `size` bytes of a message, whose frames begin in the output at `at`, to where they can wait. False where memory was
-  /// refused: then none are held.
+  /// Copies `size` bytes of a message, whose frames start at offset `at` of the output, to the stream's `held` buffer.
+  /// Returns false, with nothing copied, if allocation failed.
   func hold(_ stream: HTTP2StreamPointer, _ at: Int, _ size: Int) -> Bool {
     let before = stream.pointee.held.count
     var (from, left) = (at, size)
     while left > 0, let start = state.pointee.connection.pointee.output.start {
       let count = min(left, FrameCuts.frameSize)
-      stream.pointee.held.append(start + from + frameHeadSize, count)
-      from += frameHeadSize + count
+      stream.pointee.held.append(start + from + frameHeaderSize, count)
+      from += frameHeaderSize + count
       left -= count
     }
-    guard left == 0, !stream.pointee.held.isRefused else {
+    guard left == 0, !stream.pointee.held.isRejected else {
       stream.pointee.held.truncate(to: before)
       return false
     }
@@ -221,13 +221,12 @@ extension HTTP2Session {
     return true
   }
 
-  /// Appends bytes of a message whose head the frontend wrote itself: of one that is streamed in chunks. They wait for
-  /// the windows. With `begins` a message's prefix is the first of them. False where memory was refused: then none are
-  /// held.
+  /// Buffers a chunk of a streamed message until the windows allow sending it. The frontend writes the message prefix
+  /// itself; `begins` means that the chunk starts with it. Returns false, with nothing buffered, if allocation failed.
   package func hold(_ stream: HTTP2StreamPointer, begins: Bool, _ write: (inout OutBuffer) -> Void) -> Bool {
     let before = stream.pointee.held.count
     write(&stream.pointee.held)
-    guard !stream.pointee.held.isRefused else {
+    guard !stream.pointee.held.isRejected else {
       stream.pointee.held.truncate(to: before)
       return false
     }
@@ -238,25 +237,26 @@ extension HTTP2Session {
     return true
   }
 
-  // MARK: Ends
+  // MARK: Ending a response
 
-  /// Ends the answer: trailers behind what is held, or an answer that is nothing but its end.
+  /// Ends the response with trailers after any buffered bytes, or with a Trailers-Only response if nothing has been
+  /// sent.
   package func end(_ stream: HTTP2StreamPointer, _ code: UInt32, _ message: String) {
     guard stream.pointee.flags.isDisjoint(with: [.closed, .ending]) else { return }
-    stream.pointee.flags.formUnion([.ending, .answered])
+    stream.pointee.flags.formUnion([.ending, .responded])
     stream.pointee.code = code
     stream.pointee.text.removeAll()
     GRPCText.encode(message, into: &stream.pointee.text)
-    forgetInput(stream)
+    discardInput(stream)
     if stream.pointee.heldBytes == 0 { finish(stream) }
   }
 
-  /// Sends the fields that end the answer. Nothing more comes or goes on the stream.
+  /// Sends the trailers and closes the stream.
   func finish(_ stream: HTTP2StreamPointer) {
     if _slowPath(stream.pointee.flags.contains(.isHTTP)) { return finishHTTP(stream) }
     let isWhole = !stream.pointee.flags.contains(.begun)
     if _fastPath(stream.pointee.code == 0 && !isWhole) {
-      appendEnd(stream) { $0.appendGoodEnd(to: &$1) }
+      appendEnd(stream) { $0.appendOKTrailers(to: &$1) }
     } else {
       let (code, text) = (stream.pointee.code, stream.pointee.text.bytes)
       appendEnd(stream) { $0.appendEnd(code, text, isWhole: isWhole, to: &$1) }
@@ -265,31 +265,31 @@ extension HTTP2Session {
   }
 
   @inline(__always)
-  private func appendEnd(_ stream: HTTP2StreamPointer, _ write: (inout HTTP2AnswerHeads, inout OutBuffer) -> Void) {
+  private func appendEnd(_ stream: HTTP2StreamPointer, _ write: (inout HTTP2HeaderEncoder, inout OutBuffer) -> Void) {
     let connection = state.pointee.connection
     let at = connection.pointee.output.count
-    _ = connection.pointee.output.reserve(frameHeadSize)
-    connection.pointee.output.advance(frameHeadSize)
-    write(&state.pointee.answers, &connection.pointee.output)
+    _ = connection.pointee.output.reserve(frameHeaderSize)
+    connection.pointee.output.advance(frameHeaderSize)
+    write(&state.pointee.headerEncoder, &connection.pointee.output)
     state.pointee.budget.hasSent = true
     guard let start = connection.pointee.output.start else { return }
-    let length = connection.pointee.output.count &- at &- frameHeadSize
+    let length = connection.pointee.output.count &- at &- frameHeaderSize
     let flags = HTTP2Flag.endHeaders | HTTP2Flag.endStream
-    HTTP2FrameHead.store(length, HTTP2Kind.headers, flags, stream.pointee.id, to: start + at)
+    HTTP2FrameHeader.store(length, HTTP2Kind.headers, flags, stream.pointee.id, to: start + at)
   }
 
-  /// The response has been sent in full.
+  /// Closes a stream whose response has been sent in full. `endedBeforeRequest` handles a request that is still open.
   @inline(__always)
   func over(_ stream: HTTP2StreamPointer) {
     if _slowPath(!stream.pointee.flags.contains(.clientEnded)) { return endedBeforeRequest(stream) }
     closed(stream)
   }
 
-  /// As HTTP and not as gRPC says it: for those who don't speak that.
-  package func refuse(_ stream: HTTP2StreamPointer, status: StaticString) {
+  /// Rejects a request with a bare HTTP status, for clients that do not speak gRPC.
+  package func reject(_ stream: HTTP2StreamPointer, status: StaticString) {
     guard stream.pointee.flags.isDisjoint(with: [.closed, .ending]) else { return }
-    stream.pointee.flags.formUnion([.ending, .answered])
-    forgetInput(stream)
+    stream.pointee.flags.formUnion([.ending, .responded])
+    discardInput(stream)
     appendEnd(stream) { $0.appendStatus(status, to: &$1) }
     over(stream)
   }

@@ -1,12 +1,12 @@
-// One connection's HTTP/2 session: RFC 9113's frames, streams and windows over the connection's buffers. HPACK is nghttp2's.
+// The HTTP/2 session of one connection: the frames, streams and flow control of RFC 9113. nghttp2 only decodes HPACK.
 //
-// The idea that keeps it simple: what comes is only written down, with its stream (`HTTP2Session+Receive`, `+Heads`, `+Control`),
-// and the frontend serves what is ready when all of it has been read. What is sent goes straight into the connection's output
-// (`HTTP2Session+Send`): a message is written where its frames will be, with room for their heads (`FrameCuts`). What the client's
-// windows do not take is held with its stream until they open.
+// Receiving only records input in its stream (`HTTP2Session+Receive`, `+Heads`, `+Control`). The frontend serves the
+// ready streams after all input has been parsed. Responses go straight into the connection's output
+// (`HTTP2Session+Send`): a message is written in place, with gaps for its frame headers (`FrameCuts`). Bytes that
+// exceed the client's windows are buffered in the stream until the windows open.
 //
-// A client can make the session keep so many open streams, requests that are not served, and answers that it does not take, and
-// no more than that: see `HTTP2Limits`. Of what is closed it keeps numbers alone.
+// `HTTP2Limits` bounds the open streams, unserved requests and unread responses that a client can make the session
+// keep. For closed streams, only IDs are kept.
 import CNghttp2
 import CNeedletail
 import NeedletailBytes
@@ -14,64 +14,67 @@ import NeedletailBytes
 package struct HTTP2SessionState {
   var connection: ConnectionPointer
   var pool: HTTP2PoolPointer
-  /// HPACK's, for what comes.
+  /// The HPACK decoder.
   let inflater: OpaquePointer
-  /// The inflater keeps this pointer. It is the session's own, so that it can name another pool's memory after a move.
+  /// The inflater's allocation callbacks. The inflater keeps this pointer, so each session has a separate copy, which
+  /// `attach` overwrites when the session moves to another pool.
   let allocator: UnsafeMutablePointer<nghttp2_mem>
 
-  // What comes.
-  var reading = HTTP2Reading()
+  // Receive state.
+  var reading = HTTP2ParserState()
   var block = HTTP2Block()
-  var heads = HTTP2KnownHeads()
+  var heads = HTTP2HeaderCache()
   var streams: HTTP2StreamTable
   var abandoned = HTTP2AbandonedStreams()
-  /// The highest number of a stream that came, and of one that was taken up.
+  /// The highest stream ID received, and the highest accepted.
   var lastStream: UInt32 = 0
   var lastServed: UInt32 = 0
-  /// Bytes that the client may send ahead, in all and on a stream; and of the former, those that it does not know to be taken in.
+  /// The receive windows of the connection and of a stream, and the bytes received since the connection's last
+  /// WINDOW_UPDATE.
   let connectionWindow: Int
   private(set) var streamWindow: Int
   var receivedBytes = 0
-  /// The client knows the settings that it was sent.
+  /// The client has acknowledged the server's SETTINGS.
   private(set) var isAcknowledged = false
 
-  // What is sent.
-  var answers = HTTP2AnswerHeads()
-  /// Bytes that the client takes in all, and on a new stream.
+  // Send state.
+  var headerEncoder = HTTP2HeaderEncoder()
+  /// The connection's send window, and the initial send window of a stream.
   var sendWindow = 65_535
-  var firstSendWindow = 65_535
-  /// Streams with something to send for which they have a window, the one whose turn it is first.
+  var initialSendWindow = 65_535
+  /// The round-robin queue of streams with buffered bytes to send.
   var sendingFirst: HTTP2StreamPointer?
   var sendingLast: HTTP2StreamPointer?
 
   /// Streams with something to serve, oldest first.
   var readyFirst: HTTP2StreamPointer?
   var readyLast: HTTP2StreamPointer?
-  /// Streams that are over and not looked at yet.
+  /// Closed streams that the frontend has not released yet.
   var closedFirst: HTTP2StreamPointer?
   var openFirst: HTTP2StreamPointer?
   var openCount: Int { streams.count }
-  /// Of requests that are not served yet, of answers that wait for windows.
+  /// The bytes of unserved requests, and of responses that wait for a window.
   var waitingBytes = 0
   var heldBytes = 0
-  /// The same without streams whose senders have budgets of their own.
+  /// `heldBytes` without the streams that have their own backpressure.
   var heldCallBytes = 0
-  /// The frontend's: how many responses are streamed in chunks, and the streams that wait for the output to drain.
+  /// For the frontend: the number of responses being streamed in chunks, and the streams that wait for the output to
+  /// drain.
   var producing = 0
   var drainWaiters: [UInt32] = []
   var admission = HTTP2Admission()
-  /// As in etcd, only with TLS.
+  /// Whether the session also serves requests that are not gRPC. As in etcd, that requires TLS.
   let servesHTTP: Bool
   var hasServedHTTP = false
   /// The open streams with the flag `isHTTP`.
   var httpStreams: [UInt32] = []
-  /// Of the message at the end of the output: where its frames are cut.
+  /// The frame boundaries of the message at the end of the output.
   var cuts = FrameCuts(start: 0)
-  /// No request is taken any more; the client opens no more streams; nothing more is read.
+  /// The server has sent GOAWAY; the client has sent GOAWAY; a connection error has stopped all reading.
   var isLeaving = false
-  var clientLeaves = false
+  var hasReceivedGoAway = false
   var isBroken = false
-  var budget = HTTP2Budget()
+  var budget = HTTP2RateLimiter()
   /// The pool's list of sessions.
   var previous: UnsafeMutablePointer<HTTP2SessionState>?
   var next: UnsafeMutablePointer<HTTP2SessionState>?
@@ -86,10 +89,10 @@ package struct HTTP2SessionState {
     self.inflater = inflater
     servesHTTP = connection.pointee.secure != nil
     streams = HTTP2StreamTable(secret: pool.pointee.secret)
-    // Until a client has heard otherwise, it takes windows to be of HTTP/2's first size.
+    // Until the client has received the server's SETTINGS, it assumes HTTP/2's default window size.
     connectionWindow = max(65_535, Int(pool.pointee.limits.connectionWindow))
     streamWindow = max(65_535, Int(pool.pointee.limits.streamWindow))
-    budget.heard_ms = pool.pointee.now_ms
+    budget.lastReceived_ms = pool.pointee.now_ms
   }
 
   mutating func acknowledged() {
@@ -98,7 +101,7 @@ package struct HTTP2SessionState {
   }
 }
 
-/// A trivial handle; `close` once.
+/// A trivial handle; call `close` once.
 package struct HTTP2Session {
   let state: UnsafeMutablePointer<HTTP2SessionState>
 
@@ -118,12 +121,12 @@ package struct HTTP2Session {
     swap(&ids, &state.pointee.drainWaiters)
   }
 
-  /// For who writes a message: where its frames are cut.
+  /// The frame boundaries, for the code that writes a message.
   @inline(__always)
   package var cuts: UnsafeMutablePointer<FrameCuts>? { withUnsafeMutablePointer(to: &state.pointee.cuts) { $0 } }
   private var limits: HTTP2Limits { state.pointee.pool.pointee.limits }
 
-  /// A server's session on the connection, its SETTINGS on their way. Nil where memory is gone.
+  /// Creates a server session on the connection and queues its SETTINGS. Nil if allocation failed.
   package static func open(_ connection: ConnectionPointer, _ pool: HTTP2PoolPointer) -> HTTP2Session? {
     var made: OpaquePointer?
     let allocator = UnsafeMutablePointer<nghttp2_mem>.allocate(capacity: 1)
@@ -142,7 +145,7 @@ package struct HTTP2Session {
     return session
   }
 
-  /// Makes the session one of the pool's. Its streams and HPACK's blocks come from malloc, so any pool can take them back.
+  /// Adds the session to a pool. Its streams and HPACK blocks come from malloc, so any pool can recycle them.
   package func attach(_ connection: ConnectionPointer, _ pool: HTTP2PoolPointer) {
     (state.pointee.connection, state.pointee.pool) = (connection, pool)
     state.pointee.allocator.pointee = pool.pointee.memory.pointee.functions.pointee
@@ -160,7 +163,8 @@ package struct HTTP2Session {
     if pool.pointee.firstSession == state { pool.pointee.firstSession = state.pointee.next }
   }
 
-  /// Frees the session and its open streams. Those that were closed have been taken, and none has an owner.
+  /// Frees the session and its open streams. All closed streams must have been released, and no stream may have an
+  /// owner.
   package func close() {
     detach()
     while let stream = state.pointee.openFirst {
@@ -178,30 +182,31 @@ package struct HTTP2Session {
     state.deallocate()
   }
 
-  // MARK: What is to be served
+  // MARK: Ready streams
 
-  /// By what was sent since the last bytes came: resets that the client made necessary.
-  package var hasSpentBudget: Bool { state.pointee.budget.isSpent && !state.pointee.isLeaving }
-  package var whatWasSpent: StaticString { state.pointee.budget.why }
+  /// Whether the client is over a rate limit and has not been sent GOAWAY. This can become true after `feed`, because
+  /// the server's resets with an error also count against the client.
+  package var hasExceededRateLimit: Bool { state.pointee.budget.isExhausted && !state.pointee.isLeaving }
+  package var exceededLimit: StaticString { state.pointee.budget.why }
 
-  /// Whether requests may be served: the client takes its answers.
+  /// Whether more requests may be served. False while too many response bytes are blocked by flow control.
   package var mayServe: Bool {
     let held = state.pointee.heldCallBytes
-    return held < limits.heldBytes && (held < MemoryBudget.allowance || !state.pointee.pool.pointee.budget.isSpent)
+    return held < limits.heldBytes && (held < MemoryBudget.allowance || !state.pointee.pool.pointee.budget.isExhausted)
   }
 
-  /// What the budget of all connections is to know.
+  /// The bytes to charge to the shared memory budget.
   package var bytesInMemory: Int {
     state.pointee.waitingBytes &+ state.pointee.heldBytes &+ state.pointee.admission.overheadBytes
   }
 
-  /// Streams with something to serve, one by one; they stay in the queue.
+  /// Iterates over the ready streams without dequeuing them.
   @inline(__always)
   package var firstReady: HTTP2StreamPointer? { state.pointee.readyFirst }
   @inline(__always)
   package func ready(after stream: HTTP2StreamPointer) -> HTTP2StreamPointer? { stream.pointee.next }
 
-  /// The next stream with something to serve.
+  /// Dequeues the next ready stream.
   @inline(__always)
   package func nextReady() -> HTTP2StreamPointer? {
     guard let stream = state.pointee.readyFirst else { return nil }
@@ -217,7 +222,7 @@ package struct HTTP2Session {
     stream.pointee.flags.remove(.queued)
   }
 
-  /// Serves it again later.
+  /// Requeues the stream, to be served later.
   package func putBack(_ stream: HTTP2StreamPointer) {
     guard !stream.pointee.flags.contains(.queued), !stream.pointee.flags.contains(.closed) else { return }
     enqueue(stream)
@@ -232,7 +237,7 @@ package struct HTTP2Session {
     state.pointee.readyLast = stream
   }
 
-  /// The next stream that is over; the caller releases it.
+  /// The next closed stream. The caller must release it.
   @inline(__always)
   package func nextClosed() -> HTTP2StreamPointer? {
     guard let stream = state.pointee.closedFirst else { return nil }
@@ -241,15 +246,15 @@ package struct HTTP2Session {
     return stream
   }
 
-  /// Gives a closed stream's record back.
+  /// Returns a closed stream's record to the pool.
   package func release(_ stream: HTTP2StreamPointer) {
-    forgetInput(stream)
+    discardInput(stream)
     count(held: -stream.pointee.heldBytes, stream)
     state.pointee.admission.overheadBytes &-= stream.pointee.overheadBytes
     state.pointee.pool.pointee.giveBack(stream)
   }
 
-  /// The open stream with this number.
+  /// The open stream with this ID.
   package func stream(_ id: UInt32) -> HTTP2StreamPointer? { state.pointee.streams.find(id) }
 
   func count(held bytes: Int, _ stream: HTTP2StreamPointer) {
@@ -257,14 +262,14 @@ package struct HTTP2Session {
     if !stream.pointee.route.hasBudget { state.pointee.heldCallBytes += bytes }
   }
 
-  /// The open streams one by one. A look through them ends early where the stream it came to has closed meanwhile.
+  /// Iterates over the open streams. The iteration ends early if its current stream has closed.
   package var firstOpen: HTTP2StreamPointer? { state.pointee.openFirst }
   package func open(after stream: HTTP2StreamPointer) -> HTTP2StreamPointer? { stream.pointee.nextOpen }
 
   /// The reactor's next session.
   package var following: HTTP2Session? { state.pointee.next.map { HTTP2Session($0) } }
 
-  // MARK: Streams' lists
+  // MARK: Stream lists
 
   func link(_ stream: HTTP2StreamPointer) {
     stream.pointee.previousOpen = nil
@@ -287,7 +292,7 @@ package struct HTTP2Session {
     if _slowPath(stream.pointee.flags.contains(.sends)) { stopSending(stream) }
   }
 
-  /// Nothing more comes or goes on it.
+  /// Moves the stream to the closed list. Nothing more is sent or received on it.
   func closed(_ stream: HTTP2StreamPointer) {
     unlink(stream)
     if _slowPath(stream.pointee.flags.contains(.isHTTP)) {
@@ -302,12 +307,12 @@ package struct HTTP2Session {
   // MARK: Requests
 
   package enum Message {
-    /// None is whole.
+    /// No message is complete.
     case none
     case message(UnsafeRawBufferPointer, isCompressed: Bool)
   }
 
-  /// The oldest message that is whole, in place; `took` ends it.
+  /// The oldest complete message, in place. `took` consumes it.
   @inline(__always)
   package func message(_ stream: HTTP2StreamPointer) -> Message {
     let count = stream.pointee.waitingBytes
@@ -319,11 +324,11 @@ package struct HTTP2Session {
     return .message(body, isCompressed: prefix.load(as: UInt8.self) != 0)
   }
 
-  /// Whether bytes have come that are no whole message.
+  /// Whether unconsumed request bytes remain, such as an incomplete message.
   package func hasRest(_ stream: HTTP2StreamPointer) -> Bool { stream.pointee.waitingBytes > 0 }
 
-  /// The message of `count` bytes has been served. A stream that ended with it has forgotten it, and is not counted
-  /// twice.
+  /// Consumes a served message of `count` bytes. Does nothing if the stream ended meanwhile and has discarded its
+  /// input.
   package func took(_ stream: HTTP2StreamPointer, _ count: Int) {
     guard stream.pointee.waitingBytes > 0 else { return }
     took(bytes: count + GRPCPrefix.byteCount, of: stream)
@@ -340,8 +345,8 @@ package struct HTTP2Session {
     consume(stream)
   }
 
-  /// What has come of a request is not wanted, or served: its memory is let go.
-  package func forgetInput(_ stream: HTTP2StreamPointer) {
+  /// Discards the stream's buffered request bytes, which are served or no longer needed.
+  package func discardInput(_ stream: HTTP2StreamPointer) {
     state.pointee.waitingBytes -= stream.pointee.waitingBytes
     if _slowPath(stream.pointee.reservedBytes != 0) { endReservation(stream) }
     stream.pointee.inputStart = 0
@@ -349,14 +354,14 @@ package struct HTTP2Session {
     if _slowPath(stream.pointee.input.capacity > 4 << 10) { stream.pointee.input.free() }
   }
 
-  /// The path of a request that leads nowhere.
+  /// The path of a request that has no route.
   package func path(_ stream: HTTP2StreamPointer) -> String {
     String(decoding: stream.pointee.path.bytes, as: UTF8.self)
   }
 
-  // MARK: The end
+  // MARK: Shutdown and timeouts
 
-  /// Tells the client that no further request is taken; those that were are still answered.
+  /// Sends GOAWAY. New streams are no longer accepted, but accepted ones are still served.
   package func goAway(_ code: HTTP2Error, _ why: StaticString) {
     guard !state.pointee.isLeaving || code != .none else { return }
     state.pointee.isLeaving = true
@@ -366,8 +371,8 @@ package struct HTTP2Session {
     (payload + 8).copyMemory(from: why.utf8Start, byteCount: why.utf8CodeUnitCount)
   }
 
-  /// Gives up requests and answers that stand still, and clients that are not there any more.
-  package func lookAtClock() {
+  /// Resets stalled streams, sends keepalive pings, and closes the connection if a ping times out.
+  package func checkTimeouts() {
     let now = state.pointee.pool.pointee.now_ms
     var next = firstOpen
     while let stream = next {
@@ -383,14 +388,14 @@ package struct HTTP2Session {
       if now > stream.pointee.active_ms + limits.stall_ms { reset(stream, .cancel) }
     }
     if state.pointee.budget.pinged_ms != 0 {
-      if now > state.pointee.budget.pinged_ms + limits.keepAliveAnswer_ms { connection.pointee.finish() }
-    } else if now > state.pointee.budget.heard_ms + limits.keepAlive_ms {
+      if now > state.pointee.budget.pinged_ms + limits.keepAliveTimeout_ms { connection.pointee.finish() }
+    } else if now > state.pointee.budget.lastReceived_ms + limits.keepAlive_ms {
       state.pointee.budget.pinged_ms = now
       appendFrame(HTTP2Kind.ping, 0, 0, 8).storeBytes(of: 0, as: UInt64.self)
     }
   }
 
-  /// Ends the stream at once, whatever was to be sent on it.
+  /// Resets the stream immediately and drops its unsent data.
   package func reset(_ stream: HTTP2StreamPointer, _ code: HTTP2Error) {
     guard !stream.pointee.flags.contains(.closed) else { return }
     sendReset(stream.pointee.id, code)
@@ -398,8 +403,8 @@ package struct HTTP2Session {
     closed(stream)
   }
 
-  /// Nothing more comes or goes.
+  /// Either side has sent GOAWAY, and no stream is open.
   package var isOver: Bool {
-    state.pointee.openCount == 0 && (state.pointee.isLeaving || state.pointee.clientLeaves)
+    state.pointee.openCount == 0 && (state.pointee.isLeaving || state.pointee.hasReceivedGoAway)
   }
 }

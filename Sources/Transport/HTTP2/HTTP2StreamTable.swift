@@ -1,15 +1,15 @@
-// A session's open streams, by their numbers. Clients choose these, so that where a number lies in the table depends on one that
-// they don't know.
+// A hash table of a session's open streams by ID. Clients choose the IDs, so the hash uses a secret to prevent
+// deliberate collisions.
 
 struct HTTP2StreamTable {
   private var buckets: UnsafeMutablePointer<HTTP2StreamPointer?>
   private var bits = 3
   private let factor: UInt64
   private(set) var count = 0
-  /// The last that was asked for or added: a request's data follow its head.
+  /// The stream last found or added. A request's DATA usually follows its HEADERS directly.
   private var recent: HTTP2StreamPointer?
 
-  /// `secret`: any odd number, the same for all sessions of a server.
+  /// `secret` is any odd number. The sessions of a reactor share one.
   init(secret: UInt64) {
     factor = secret
     buckets = HTTP2StreamTable.empty(bits)
@@ -71,7 +71,7 @@ struct HTTP2StreamTable {
     old.deallocate()
   }
 
-  /// It is there.
+  /// The stream must be in the table.
   @inline(__always)
   mutating func remove(_ stream: HTTP2StreamPointer) {
     count &-= 1
@@ -87,8 +87,9 @@ struct HTTP2StreamTable {
   }
 }
 
-/// Streams that the server ended while their clients had more to say: what still comes on them is thrown away. On any other
-/// closed stream a frame is an error. Where there were too many to remember, older ones are taken for such.
+/// Streams that the server closed before the client ended its request. Late frames on them are discarded, whereas
+/// HEADERS or DATA on any other closed stream is an error. When entries are evicted, all IDs up to the highest evicted
+/// one count as abandoned.
 struct HTTP2AbandonedStreams {
   private var ids = InlineArray<16, UInt32>(repeating: 0)
   private var next = 0

@@ -1,5 +1,5 @@
-// How many connections each address has, on all reactors together. Asked when a connection opens or ends, and only where there
-// is a limit.
+// Counts the connections of each client address across all reactors. Used only if a per-address limit is set, and only
+// when a connection opens or closes.
 import NeedletailThreads
 
 final class AddressCounts: Sendable {

@@ -1,5 +1,6 @@
-// Decides when a reactor gives connections to another one. New connections are placed by count, because nothing is known about them
-// yet. But a client such as kube-apiserver has many idle connections and a few busy ones, which may all land on one reactor.
+// Decides when a reactor moves connections to another one. New connections are placed by count, because their load is
+// unknown. But a client such as kube-apiserver has many idle connections and a few busy ones, which may all land on one
+// reactor.
 
 package enum Balancing: String, Sendable, CaseIterable {
   case load, never
@@ -9,13 +10,14 @@ package enum Balancing: String, Sendable, CaseIterable {
 
 /// Loads are thousandths of the time that a reactor is busy.
 struct Balancer {
-  /// Below this load a request rarely waits for another, and one thread makes larger batches than two.
+  /// A reactor below this load moves no connections. Its requests rarely wait for each other, and one thread makes
+  /// larger batches than two.
   static var loadMin: Int { 300 }
   static var gapMin: Int { 200 }
   /// Consecutive sweeps with an imbalance. Counting starts again after a move, so that the loads can settle.
   private var sweeps = 0
 
-  /// The gap to close now; nil while there is none, or while it has not lasted.
+  /// The difference in load to even out now. Nil unless the imbalance has lasted for two consecutive sweeps.
   mutating func gap(own: Int, least: Int) -> Int? {
     sweeps = own >= Self.loadMin && own - least >= Self.gapMin ? sweeps + 1 : 0
     guard sweeps == 2 else { return nil }
@@ -23,8 +25,8 @@ struct Balancer {
     return own - least
   }
 
-  /// Whether moving a connection with this load narrows the gap enough. If so, updates the gap. A reactor's only busy connection
-  /// therefore stays.
+  /// Whether to move a connection with this load. If so, updates the gap. A load above three quarters of the gap would
+  /// mostly reverse the imbalance, so a reactor's only busy connection stays.
   static func takes(_ load: Int, from gap: inout Int) -> Bool {
     guard load > 0, 4 * load <= 3 * gap else { return false }
     gap -= 2 * load

@@ -1,14 +1,15 @@
-// The large output buffers of one reactor. Connections borrow them, so that consecutive large responses are built in the same
-// memory, which is mapped and still in the CPU cache. A buffer per connection would be neither, and would fill the memory budget.
+// The large output buffers of one reactor. Connections borrow them, so that consecutive large responses are built in
+// the same memory, which is already mapped and still in the CPU cache. Buffers per connection would cause page faults
+// and cache misses, and would fill the memory budget.
 
 struct BufferPool {
   /// Smaller buffers are not worth keeping.
   static var bytesMin: Int { 16 << 10 }
-  /// Of all buffers in the pool: the largest response that is built at once fits.
+  /// The limit for all buffers in the pool together. It fits the largest response that is built in one piece.
   static var bytesMax: Int { 8 << 20 }
 
   /// A stack: the buffer that was used last is the warmest.
-  private var buffers = InlineArray<4, OutBuffer>(repeating: .refusable)
+  private var buffers = InlineArray<4, OutBuffer>(repeating: .fallible)
   private var count = 0
   private(set) var bytes = 0
   private var wasUsed = false
@@ -16,7 +17,7 @@ struct BufferPool {
   /// Gives memory to a buffer that has none.
   mutating func lend(to buffer: inout OutBuffer) {
     wasUsed = true
-    guard count > 0, buffer.isEmpty, buffer.capacity == 0, !buffer.isRefused else { return }
+    guard count > 0, buffer.isEmpty, buffer.capacity == 0, !buffer.isRejected else { return }
     count -= 1
     buffer = buffers[count]
     bytes -= buffer.capacity
@@ -32,7 +33,7 @@ struct BufferPool {
     buffers[count] = buffer
     count += 1
     bytes += buffer.capacity
-    buffer = .refusable
+    buffer = .fallible
   }
 
   /// Frees the buffers if the pool has not been used since the last call.

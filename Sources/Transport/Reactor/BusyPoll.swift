@@ -10,14 +10,16 @@ struct BusyPoll {
 
   init(limit_ns: UInt64) { (self.limit_ns, idle_ns) = (limit_ns, 4 * limit_ns) }
 
-  /// A period that ended in sleep includes the time to wake up, which polling would have saved. Hence the factor.
+  /// Whether polling is likely to find a request. The average may be up to twice the limit, because an idle period that
+  /// ended in sleep includes the wake-up time, which polling would have saved.
   var pays: Bool { idle_ns < 2 * limit_ns }
 
-  /// One long pause is clamped, so that it does not disable polling for many requests.
+  /// Adds an idle period to the average. The period is clamped, so that one long pause does not disable polling for
+  /// many requests.
   mutating func record(idle_ns period: UInt64) { idle_ns = (7 * idle_ns + min(period, 4 * limit_ns)) / 8 }
 
-  /// `wait` waits for at most so many milliseconds, or without limit for -1, and returns whether the reactor has something to do.
-  /// Returns the time spent polling.
+  /// The `wait` closure blocks for at most the given milliseconds, or indefinitely for -1, and returns whether the
+  /// reactor has work. This function returns the time spent polling.
   @inline(__always)
   mutating func wait(sleep_ms: Int32, _ wait: (Int32) -> Bool) -> UInt64 {
     guard _slowPath(limit_ns > 0), sleep_ms != 0 else {

@@ -1,15 +1,14 @@
-// What a connection's record says of its client: which protocol it speaks, and what that protocol's frontend keeps for
-// it.
+// The protocol of a connection, and the per-connection state of that protocol's frontend.
 
-/// Trivial, as the record is. The pointers are the frontends' own: each knows what its one points to, and frees it.
+/// A trivial type, like the connection record. Each frontend owns its pointer and frees it.
 package enum ConnectionPayload {
-  /// The first bytes have not told yet.
+  /// The protocol has not been detected yet.
   case undecided
   case native(UnsafeMutableRawPointer?)
   case http(UnsafeMutableRawPointer?)
   case grpc(HTTP2Session)
 
-  /// A protocol is decided once, and stays.
+  /// The protocol cannot change once it is set.
   fileprivate func mayBecome(_ next: ConnectionPayload) -> Bool {
     switch (self, next) {
     case (.undecided, .native), (.undecided, .http), (.undecided, .grpc), (.native, .native), (.http, .http): true
@@ -19,9 +18,9 @@ package enum ConnectionPayload {
 }
 
 extension ReactorConnection {
-  /// Decides on the client's protocol, or changes what its frontend keeps.
+  /// Sets the connection's protocol, or replaces its frontend's state.
   package mutating func keep(_ next: ConnectionPayload) {
-    guard payload.mayBecome(next) else { return refuseStep("from \(payload) to \(next)") }
+    guard payload.mayBecome(next) else { return invalidTransition("from \(payload) to \(next)") }
     payload = next
   }
 }

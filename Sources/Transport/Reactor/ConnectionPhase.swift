@@ -1,22 +1,22 @@
-// A connection's life as a state machine: each step that it can take is listed here, and there is no way back.
+// The lifecycle of a connection as a state machine. All transitions are listed here, and none is reversible.
 //
 //     greeting ──▶ serving ──▶ finishing ──▶ lingering ──▶ dead
 //         └───────────────────────▲
 //
-// It may die in every phase: sockets break. The phases that were reached are bits of the connection's flags, so that
-// the loop learns several things with one test; `enter` alone sets them.
+// Any phase can lead to `dead`, because a socket can fail at any time. Each phase reached is a bit in the connection's
+// flags, so that the loop can check several conditions with one test. Transitions go through `enter`.
 
 package enum ConnectionPhase: Sendable, CaseIterable {
-  /// Accepted, and nothing of a known protocol has come.
+  /// Accepted; no known protocol has been detected yet.
   case greeting
-  /// Requests are read and answered.
+  /// Requests are read and served.
   case serving
-  /// No more requests are read; what is in `output` is still sent, deferred answers still come.
+  /// No more requests are read. The contents of `output` and deferred responses are still sent.
   case finishing
-  /// Everything is sent and our side shut. What the peer still sends is thrown away until it closes too, because a
-  /// close with unread bytes resets the connection and may destroy the last answer on its way.
+  /// All output is sent and the write side is shut down. Input is discarded until the peer closes too, because closing
+  /// with unread bytes resets the connection and may destroy the last response in transit.
   case lingering
-  /// Broken or over: freed as soon as the kernel holds nothing of it.
+  /// Failed or finished. The record is freed once no kernel operation refers to it.
   case dead
 
   package func mayBecome(_ next: ConnectionPhase) -> Bool {
@@ -47,13 +47,13 @@ extension ReactorConnection {
   }
 
   mutating func enter(_ next: ConnectionPhase) {
-    guard phase.mayBecome(next) else { return refuseStep("from \(phase) to \(next)") }
+    guard phase.mayBecome(next) else { return invalidTransition("from \(phase) to \(next)") }
     flags.insert(next.flag)
   }
 
-  /// The connection can't take this step: the server has a fault. Debug builds trap. Others end the connection, and its
-  /// client begins anew.
-  mutating func refuseStep(_ step: String) {
+  /// Handles an invalid transition, which is a server bug. Debug builds trap. Release builds close the connection, and
+  /// the client reconnects.
+  mutating func invalidTransition(_ step: String) {
     assertionFailure("a connection can't go \(step)")
     flags.formUnion([.finishing, .broken])
   }

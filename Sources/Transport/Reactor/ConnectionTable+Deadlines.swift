@@ -1,28 +1,22 @@
-// The periodic sweep, which ends connections that have passed a deadline, and the stop, which ends all of them.
+// The periodic sweep, which closes connections whose deadline has expired, and shutdown, which closes all of them.
 import CNeedletail
 import Glibc
 
 extension ConnectionTable {
-  /// Starts a pass over all deadlines when one is due.
+  /// Starts a sweep if one is due.
   mutating func beginSweep() {
-    if _slowPath(group.memory.isSpent != isMemoryShort) { adapt() }
-    guard now_ms >= nextSweep_ms else { return }
-    // A little early: the clock is coarse, and a sweep that is not yet due when the timer expires would wait a whole period.
-    nextSweep_ms = now_ms + (stopDeadline_ms == nil ? UInt64(SweepTimer.period_ms) - 10 : 20)
-    sweepSlot = 0
-    excusedCount = 0
+    if _slowPath(group.memory.isExhausted != isMemoryShort) { adapt() }
+    guard sweep.begin(now_ms: now_ms, isStopping: isStopping) else { return }
     buffers.trim()
     balance()
-    sweeping = true
   }
 
-  /// The next connection of the pass whose handler must be told; ends the others itself.
+  /// Continues the sweep and returns the next connection to report to the handler. Other expired connections are closed
+  /// here.
   @usableFromInline
   package mutating func nextExpired() -> (ConnectionPointer, AbandonReason)? {
-    guard sweeping else { return nil }
-    var slot = sweepSlot
-    defer { sweepSlot = slot }
-    while let connection = occupied(from: &slot) {
+    guard sweep.isRunning else { return nil }
+    while let connection = sweep.next(in: slots) {
       let flags = connection.pointee.flags
       let deadline = connection.pointee.deadline_ms
       if flags.contains(.dead) { continue }
@@ -31,7 +25,7 @@ extension ConnectionTable {
         kill(connection)
         continue
       }
-      if _slowPath(flags.contains(.crowded)) { excuse(connection) }
+      if _slowPath(flags.contains(.crowded)) { exemptFromThrottling(connection) }
       if deadline == 0 || now_ms < deadline {
         if hasLeft(connection) { return (connection, .left) }
         continue
@@ -44,14 +38,13 @@ extension ConnectionTable {
       touch(connection)
       return (connection, flags.contains(.greeted) ? .stalled : .greetingTimeout)
     }
-    sweeping = false
     return nil
   }
 
-  /// Whether the peer waits for something, and has been gone for a while, as far as can be told: to end one's side of a
-  /// connection and to close it look the same. gRPC's clients do only the latter.
+  /// Whether a peer with a pending request is presumed to have disconnected. A half-close looks the same as a close, so
+  /// the peer gets a grace period of `leave_ms`. gRPC clients get none, because they never half-close.
   private mutating func hasLeft(_ connection: ConnectionPointer) -> Bool {
-    let isWaiting = connection.pointee.deferredAnswers > 0 || connection.pointee.flags.contains(.resumed)
+    let isWaiting = connection.pointee.deferredResponses > 0 || connection.pointee.flags.contains(.resumed)
     let state = isWaiting && connection.pointee.backlog == 0 ? nt_peer_state(connection.pointee.socket) : 0
     if state == 2 { kill(connection) }
     guard state == 1 else {
@@ -63,10 +56,10 @@ extension ConnectionTable {
     return now_ms >= connection.pointee.left_ms + limits.leave_ms
   }
 
-  /// Ends an abandoned connection soon: what was appended gets a moment to leave.
+  /// Starts closing an abandoned connection. Its pending output gets `linger_ms` to be sent.
   @usableFromInline
   package mutating func abandon(_ connection: ConnectionPointer) {
-    if connection.pointee.secure != nil { giveUpHandshake(connection) }
+    if connection.pointee.secure != nil { expireHandshake(connection) }
     connection.pointee.finish()
     connection.pointee.input.free()
     connection.pointee.inputStart = 0
@@ -75,34 +68,27 @@ extension ConnectionTable {
     touch(connection)
   }
 
-  /// From here on nobody is accepted; connections that are not over after the time given are cut off.
+  /// Starts the shutdown. New connections are rejected, and those still open after `within_ms` are closed forcibly.
   mutating func beginStop(within_ms: Int32) {
-    guard stopDeadline_ms == nil else { return }
-    stopDeadline_ms = now_ms + UInt64(max(within_ms, 0))
-    nextSweep_ms = now_ms
+    guard !isStopping else { return }
+    stopDeadline.begin(now_ms: now_ms, within_ms: within_ms)
+    sweep.makeDue(now_ms: now_ms)
   }
 
-  @usableFromInline var isStopping: Bool { stopDeadline_ms != nil }
+  @usableFromInline var isStopping: Bool { stopDeadline.isStopping }
 
-  /// Lets a connection finish what was decoded and close, unless its handler sees to that.
+  /// Lets a connection complete its decoded requests and close, unless the handler closes it itself.
   @usableFromInline
   mutating func stop(_ connection: ConnectionPointer, handlerEnds: Bool) {
     if !handlerEnds { connection.pointee.finish() }
     touch(connection)
   }
 
-  /// True once, when the stop's time is over: what is said now has a moment to leave.
+  /// Returns true once, when the shutdown's grace period expires. The deadline is then extended briefly for a final
+  /// flush.
   @usableFromInline
-  mutating func takeTimeIsUp() -> Bool {
-    guard let deadline = stopDeadline_ms, !isTimeUp, now_ms >= deadline else { return false }
-    isTimeUp = true
-    stopDeadline_ms = now_ms + 100
-    return true
-  }
+  mutating func takeGracePeriodExpired() -> Bool { stopDeadline.takeGracePeriodExpired(now_ms: now_ms) }
 
-  /// After a stop: true when no connection is left, or when time is over.
-  var hasStopped: Bool {
-    guard let deadline = stopDeadline_ms else { return false }
-    return count == 0 || (isTimeUp && now_ms >= deadline)
-  }
+  /// Whether the shutdown is complete: no connection is left, or the deadline of the final flush has passed.
+  var hasStopped: Bool { isStopping && (count == 0 || stopDeadline.hasExpired(now_ms: now_ms)) }
 }

@@ -2,16 +2,17 @@
 // other threads find them, and the limits on connections and memory apply to them. The handler moves their bytes.
 
 extension ConnectionTable {
-  /// Nil if the reactor or the client's address has all the connections that it may have.
+  /// Opens an inner connection that `outer` carries. Nil during shutdown, if the reactor has no free slot, or if the
+  /// client's address is at its connection limit.
   package mutating func openInner(of outer: ConnectionPointer) -> ConnectionPointer? {
-    guard count < capacity, !isStopping, group.reserve(index, limit: capacity) else { return nil }
+    guard !slots.isFull, !isStopping, group.reserve(index, limit: capacity) else { return nil }
     guard admit(outer.pointee.source) else {
       group.release(index)
       return nil
     }
     let isOverLimit = count >= limits.connections
-    let (slot, generation) = occupy()
-    let inner = self[slot]
+    let (slot, generation) = slots.occupy()
+    let inner = slots[slot]
     inner.initialize(to: ReactorConnection(descriptor: -1, slot: slot, generation: generation, limits: limits))
     inner.pointee.flags.insert(isOverLimit ? [.inner, .overLimit] : .inner)
     (inner.pointee.source, inner.pointee.outer) = (outer.pointee.source, outer)
@@ -19,22 +20,22 @@ extension ConnectionTable {
     return inner
   }
 
-  /// Counts its buffers against the memory budget. False while it must not be given more of its request.
+  /// Charges the connection's buffers to the memory budget. False while it must not be given more request bytes.
   package mutating func mayFeed(inner: ConnectionPointer) -> Bool {
-    weigh(inner)
+    updateMemoryCharge(inner)
     return !inner.pointee.flags.contains(.crowded)
   }
 
-  /// The handler's `closed` follows at the end of the batch.
+  /// Closes an inner connection. The reactor calls the handler's `closed` at the end of the batch.
   package mutating func end(inner: ConnectionPointer) { kill(inner) }
 
-  /// Takes the transport's place for an inner connection that was touched: the handler is called for the outer one.
+  /// Replaces the transport's flush for a touched inner connection: schedules a handler call for the outer connection.
   @inline(never)
   mutating func passToOuter(_ inner: ConnectionPointer) {
-    if inner.pointee.output.isRefused || inner.pointee.flags.contains(.broken) { inner.pointee.die() }
+    if inner.pointee.output.isRejected || inner.pointee.flags.contains(.broken) { inner.pointee.die() }
     if inner.pointee.phase == .dead { bury(inner) }
     guard let outer = inner.pointee.outer, outer.pointee.phase != .dead else { return }
-    outer.pointee.workOn()
+    outer.pointee.scheduleWork()
     touch(outer)
   }
 

@@ -1,4 +1,4 @@
-// What connections hold in memory: weighed after each batch, and held against the budget of them all (`MemoryBudget`).
+// Memory accounting: after each batch, a connection's buffers are charged to the shared `MemoryBudget`.
 import CNeedletail
 
 extension ConnectionTable {
@@ -6,12 +6,12 @@ extension ConnectionTable {
     isMemoryShort ? min(limits.outputBacklog, MemoryBudget.allowance) : limits.outputBacklog
   }
 
-  /// Has the budget of all connections know what this one holds, if that is more than anybody may.
+  /// Updates the connection's charge to the memory budget. Connections within the allowance are not charged.
   @inline(__always)
-  mutating func weigh(_ connection: ConnectionPointer) {
+  mutating func updateMemoryCharge(_ connection: ConnectionPointer) {
     let largest =
       connection.pointee.output.capacity | connection.pointee.sending.capacity | connection.pointee.input.capacity
-      | connection.pointee.heldBytes | connection.pointee.countedBytes
+      | connection.pointee.heldBytes | connection.pointee.chargedBytes
     if _slowPath(largest >= MemoryBudget.allowance) { count(connection) }
   }
 
@@ -20,37 +20,33 @@ extension ConnectionTable {
     let received = connection.pointee.input.capacity + connection.pointee.heldBytes
     let held = received + connection.pointee.output.capacity + connection.pointee.sending.capacity
     let counted = held > MemoryBudget.allowance ? held : 0
-    if counted != connection.pointee.countedBytes {
-      group.memory.add(counted - connection.pointee.countedBytes)
-      connection.pointee.countedBytes = counted
+    if counted != connection.pointee.chargedBytes {
+      group.memory.add(counted - connection.pointee.chargedBytes)
+      connection.pointee.chargedBytes = counted
     }
-    if group.memory.isSpent != isMemoryShort { adapt() }
-    // HTTP/2 has windows for that, and says by the same way when answers may go on.
+    if group.memory.isExhausted != isMemoryShort { adapt() }
+    // HTTP/2 throttles both requests and responses through its own flow control.
     if case .grpc = connection.pointee.payload { return }
     if received <= MemoryBudget.allowance {
-      connection.pointee.flags.remove([.crowded, .excused])
-    } else if isMemoryShort, !connection.pointee.flags.contains(.excused) {
+      connection.pointee.flags.remove([.crowded, .exempt])
+    } else if isMemoryShort, !connection.pointee.flags.contains(.exempt) {
       connection.pointee.flags.insert(.crowded)
     }
   }
 
-  /// Where all wait for room with requests that are half there, a few at a time get it: each look some more. Whose peer sends no
-  /// more ends, or is served, with what has come.
-  mutating func excuse(_ connection: ConnectionPointer) {
+  /// Lets a throttled connection finish its partial request, so that connections cannot all wait for each other's
+  /// memory. Each sweep exempts only a few. A connection whose peer has stopped sending is always exempted, so that it
+  /// is served or closed.
+  mutating func exemptFromThrottling(_ connection: ConnectionPointer) {
     if nt_peer_state(connection.pointee.socket) == 0 {
-      guard excusedCount < ConnectionTable.excusedPerSweep,
-        group.memory.held < group.memory.bytesMax + MemoryBudget.reserve
-      else { return }
-      excusedCount += 1
+      guard group.memory.held < group.memory.bytesMax + MemoryBudget.reserve, sweep.takeExemption() else { return }
     }
     connection.pointee.flags.remove(.crowded)
-    connection.pointee.flags.insert(.excused)
+    connection.pointee.flags.insert(.exempt)
     touch(connection)
   }
 
-  private static var excusedPerSweep: Int { 4 }
-
-  /// Lets go of what a connection's buffers have kept from a peak, once it has been quiet from one look to the next.
+  /// Frees a connection's large buffers once it has been idle from one sweep to the next.
   mutating func giveBack(_ connection: ConnectionPointer) {
     let kept =
       connection.pointee.output.capacity | connection.pointee.sending.capacity | connection.pointee.input.capacity
@@ -59,12 +55,12 @@ extension ConnectionTable {
     else { return }
     guard connection.pointee.flags.contains(.idle) else { return connection.pointee.flags.formUnion(.idle) }
     connection.pointee.freeBuffers()
-    weigh(connection)
+    updateMemoryCharge(connection)
   }
 
   private static var keptBytes: Int { 16 << 10 }
 
-  /// The budget is spent, or has room again: what each connection may leave untaken. O(connections).
+  /// Updates every connection's backlog limit when the budget becomes exhausted or recovers. O(connections).
   @inline(never)
   mutating func adapt() {
     isMemoryShort.toggle()
@@ -73,7 +69,7 @@ extension ConnectionTable {
     while let connection = occupied(from: &slot) {
       connection.pointee.limitBacklog(to: backlogLimit)
       guard !isMemoryShort, connection.pointee.flags.contains(.crowded) else { continue }
-      connection.pointee.flags.remove([.crowded, .excused])
+      connection.pointee.flags.remove([.crowded, .exempt])
       touch(connection)
     }
   }

@@ -1,37 +1,15 @@
 // Moving a connection to another reactor, with its buffered input and its TLS state.
 //
-// A reply address names a reactor and a slot. So a connection moves only at a moment when no response is pending and the kernel has
-// completed everything that was queued for it. Nothing waits for that moment: a connection that has none before the next sweep stays.
-import CNeedletail
+// A reply address names a reactor and a slot. A connection therefore moves only while it has no pending response and no
+// kernel operation in flight. The reactor does not hold back requests to reach that state. If the connection does not
+// reach it before the next sweep, the move is dropped.
 import Glibc
 
-/// What a reactor measures between two sweeps.
-struct LoadMeter {
-  var balancer = Balancer()
-  /// Time spent polling, which is CPU time but not load.
-  var polled_ns: UInt64 = 0
-  private var cpu_ns = LoadMeter.threadCPU_ns
-  private var since_ns = nt_nanoseconds()
-
-  /// Since the last call, in thousandths.
-  mutating func takeLoad() -> Int {
-    let (cpu, now) = (LoadMeter.threadCPU_ns, nt_nanoseconds())
-    let busy = cpu - cpu_ns - min(polled_ns, cpu - cpu_ns)
-    defer { (cpu_ns, since_ns, polled_ns) = (cpu, now, 0) }
-    return Int(min(1_000, busy * 1_000 / max(1, now - since_ns)))
-  }
-
-  private static var threadCPU_ns: UInt64 {
-    var time = timespec()
-    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time)
-    return UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec)
-  }
-}
-
 extension ConnectionTable {
-  /// A connection's share of the load is estimated from its bytes. A receive and a send cost as much as so many bytes.
+  /// The cost of one receive and one send, expressed in bytes. A connection's share of the load is estimated from this
+  /// cost and the bytes that it transfers.
   private static var arrivalWork: Int { 8 << 10 }
-  /// How long a connection that its handler has kept is not chosen again.
+  /// How long a connection is not chosen again after its move was cancelled.
   private static var stay_ms: UInt64 { 5_000 }
 
   @inline(__always)
@@ -44,26 +22,28 @@ extension ConnectionTable {
 
   /// Once in each sweep: publishes this reactor's load, and marks the connections that are to move.
   mutating func balance() {
-    guard group.count > 1, limits.balancing != .never, stopDeadline_ms == nil else { return }
-    let load = meter.takeLoad()
-    group.publish(load: load, of: index)
-    let least = group.leastLoaded(besides: index)
-    moveTarget = limits.balancing == .always ? (index + 1) % group.count : least.reactor
-    var gap = meter.balancer.gap(own: load, least: least.load) ?? 0
-    var (work, slot) = (1, 0)
-    if gap > 0 { forEach { work &+= $0.pointee.work } }
+    guard group.count > 1, limits.balancing != .never, !isStopping else { return }
+    let (load, gap) = migration.chooseTarget(in: group, from: index, limits.balancing)
+    markForMove(load: load, gap: gap)
+  }
+
+  /// Marks connections whose estimated shares of `load` narrow the `gap` to the target. Earlier marks expire.
+  private mutating func markForMove(load: Int, gap: Int) {
+    var (gap, work, slot) = (gap, 1, 0)
+    if gap > 0 { slots.forEach { work &+= $0.pointee.work } }
     while let connection = occupied(from: &slot) {
       if connection.pointee.flags.contains(.moving) { touch(connection) }
       connection.pointee.flags.remove([.wantsMove, .moving])
-      // Rounded up: many small connections can make a large load.
+      // Round the share up. Otherwise a large load from many small connections would give each a share of 0.
       let share = (connection.pointee.work * load + work - 1) / work
       connection.pointee.work = 0
-      guard gap > 0, now_ms >= connection.pointee.staysUntil_ms, Balancer.takes(share, from: &gap) else { continue }
+      guard gap > 0, now_ms >= connection.pointee.noMoveUntil_ms, Balancer.takes(share, from: &gap) else { continue }
       connection.pointee.flags.insert(.wantsMove)
     }
   }
 
-  /// At the end of a batch. io_uring cancels the receive of a connection that is `moving`.
+  /// Marks a chosen connection as `moving` if it has no work pending. Called at the end of a batch. The io_uring
+  /// transport then cancels the connection's receive.
   @inline(never)
   func considerMove(_ connection: ConnectionPointer) {
     let busy: ConnectionFlags = [
@@ -72,67 +52,64 @@ extension ConnectionTable {
     ]
     let isStill =
       connection.pointee.flags.isDisjoint(with: busy) && connection.pointee.flags.contains(.greeted)
-      && connection.pointee.deferredAnswers == 0 && connection.pointee.parkedCalls == 0
-      && connection.pointee.innerCount == 0 && stopDeadline_ms == nil
+      && connection.pointee.deferredResponses == 0 && connection.pointee.parkedCalls == 0
+      && connection.pointee.innerCount == 0 && !isStopping
     if isStill { connection.pointee.flags.insert(.moving) } else { connection.pointee.flags.remove(.moving) }
   }
 
-  /// For a `moving` connection of which the kernel holds nothing. True if it leaves after this batch.
+  /// Call for a `moving` connection with no kernel operation in flight. True if it leaves after this batch.
   mutating func offerMove(_ connection: ConnectionPointer) -> Bool {
     guard connection.pointee.backlog == 0, !connection.pointee.flags.contains(.touched) else { return false }
-    leaving[leavingCount] = connection
-    leavingCount += 1
+    migration.addLeaving(connection)
     return true
   }
 
   /// The next connection that is ready to leave, with a place reserved for it at the other reactor.
   @usableFromInline
   mutating func takeLeaving() -> ConnectionPointer? {
-    while leavingCount > 0 {
-      leavingCount -= 1
-      let connection = leaving[leavingCount]
-      if group.reserve(moveTarget, limit: limits.connections) { return connection }
+    while let connection = migration.takeLeaving(slots) {
+      if group.reserve(migration.target, limit: limits.connections) { return connection }
       cancelMove(connection)
     }
     return nil
   }
 
-  /// After `takeLeaving`, if the handler cannot let the connection go.
+  /// Cancels the move after `takeLeaving`, if the handler cannot detach the connection.
   @usableFromInline
   mutating func keep(_ connection: ConnectionPointer) {
-    group.release(moveTarget)
+    group.release(migration.target)
     cancelMove(connection)
   }
 
   private mutating func cancelMove(_ connection: ConnectionPointer) {
     connection.pointee.flags.remove([.wantsMove, .moving])
-    connection.pointee.staysUntil_ms = now_ms + Self.stay_ms
-    // The next turn then comes at once, and receives again.
+    connection.pointee.noMoveUntil_ms = now_ms + Self.stay_ms
+    // Resume the connection, so that the next turn starts at once and restarts its receive.
     resume(connection)
   }
 
-  /// After `takeLeaving`. The record's buffers, its socket and its share of the memory budget become the other reactor's.
+  /// Call after `takeLeaving`. Transfers the connection's buffers, socket and memory charge to the other reactor.
   mutating func depart(_ connection: ConnectionPointer) {
     connection.pointee.flags.remove([.wantsMove, .moving])
     let record = connection.pointee
     vacate(connection)
     counters.add(.moved)
-    group.mailbox(moveTarget).move(record)
+    group.mailbox(migration.target).move(record)
   }
 
-  /// Nil if there is no free slot after all: then the connection is closed.
+  /// Takes over a moved connection. If no slot is free after all, closes it and returns nil.
   mutating func arrive(_ mail: UnsafeMutablePointer<Mail>) -> ConnectionPointer? {
     var record = mail.movedRecord
-    guard count < capacity else {
+    guard !slots.isFull else {
       if isLimited(record.source) { group.addresses.release(record.source) }
-      group.memory.add(-record.countedBytes)
+      group.memory.add(-record.chargedBytes)
       group.release(index)
       counters.add(.closed)
       record.discard()
       return nil
     }
-    (record.slot, record.generation) = occupy()
-    let connection = self[record.slot]
+    (record.slot, record.generation) = slots.occupy()
+    let connection = slots[record.slot]
     connection.initialize(to: record)
     connection.pointee.limitBacklog(to: backlogLimit)
     if record.secure != nil { plaintext.allocate() }
@@ -142,7 +119,7 @@ extension ConnectionTable {
 }
 
 extension ReactorConnection {
-  /// Closes a connection that no reactor has. The handler's few bytes are lost; this happens at a stop.
+  /// Closes a connection that no reactor owns, as happens during shutdown. The handler's few bytes of state are leaked.
   mutating func discard() {
     close(descriptor)
     freeBuffers()

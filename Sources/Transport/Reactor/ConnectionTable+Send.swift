@@ -1,10 +1,12 @@
-// Sending without waiting. Small outputs leave together at the end of a batch, which saves system calls. A large one leaves as soon
-// as it is built: the kernel copies it while it is in the CPU cache, and the next connection can use the same buffer.
+// Non-blocking sends. Small outputs are sent together at the end of a batch, which saves system calls. A large one is
+// sent as soon as it is built: the kernel copies it while it is in the CPU cache, and the next connection can reuse the
+// buffer.
 import CNeedletail
 import Glibc
 
 extension ConnectionTable {
-  /// Below this size, a system call and a wake-up of the client cost more than the cache misses that they avoid.
+  /// The output size from which a connection sends early. For a smaller output, the extra system call and client
+  /// wake-up cost more than the cache misses that they avoid.
   static var earlyBytes: Int { 48 << 10 }
 
   /// Call before responses are appended.
@@ -16,11 +18,13 @@ extension ConnectionTable {
   @inline(never)
   private mutating func borrow(_ connection: ConnectionPointer) {
     connection.pointee.flags.remove(.borrows)
-    // Only the socket limits a client that does not read, so such a client must not hold a large buffer for small responses.
+    // Lend only if all earlier output was sent. A client that does not read must not hold a large buffer for small
+    // responses.
     if connection.pointee.backlog == 0 { buffers.lend(to: &connection.pointee.output) }
   }
 
-  /// Call after whole responses were appended. The connection must be touched: the transport sends what the socket did not take.
+  /// Call after appending complete responses. The connection must be touched, so that the transport sends the bytes
+  /// that the socket did not accept.
   @inline(__always)
   package mutating func sendIfLarge(_ connection: ConnectionPointer) {
     if _slowPath(connection.pointee.output.count >= Self.earlyBytes || connection.pointee.referencedBytes != 0) {
@@ -47,7 +51,7 @@ extension ConnectionTable {
     if push(connection) { recycle(&connection.pointee.sending) }
   }
 
-  /// Sends the output with its references, and leaves in `sending` a copy of what the socket did not take.
+  /// Sends the output with its references, and copies the bytes that the socket did not accept to `sending`.
   private mutating func send(_ references: OutputReferences, _ connection: ConnectionPointer) {
     assert(connection.pointee.sending.isEmpty)
     let pieces = references.take(connection.pointee.output)
@@ -67,10 +71,10 @@ extension ConnectionTable {
     }
     connection.pointee.sent = 0
     clear(&connection.pointee.output)
-    if connection.pointee.sending.isRefused { kill(connection) }
+    if connection.pointee.sending.isRejected { kill(connection) }
   }
 
-  /// Sends what is in `sending`. True if the socket took all of it.
+  /// Sends the rest of `sending`. True if the socket accepted all of it.
   @inline(__always)
   mutating func push(_ connection: ConnectionPointer) -> Bool {
     let bytes = connection.pointee.sending.bytes
@@ -84,7 +88,7 @@ extension ConnectionTable {
     return noteSent(connection, count)
   }
 
-  /// True if that was the rest of `sending`.
+  /// Records that `count` bytes were sent. True if that completes `sending`.
   @inline(__always) @discardableResult
   mutating func noteSent(_ connection: ConnectionPointer, _ count: Int) -> Bool {
     counters.add(.sentBytes, count)
@@ -109,9 +113,10 @@ extension ConnectionTable {
 }
 
 extension ReactorConnection {
-  /// Nothing is before the output. A connection that ends may get one more error, which has to precede TLS's closing alert.
+  /// Whether the output may be sent before the batch ends. No earlier bytes may be waiting to be sent. A closing
+  /// connection never sends early: it may get one more error response, which must precede the TLS close alert.
   var maySendEarly: Bool {
     flags.isDisjoint(with: [.dead, .broken, .sendInFlight, .peerFinished, .finishing, .inner]) && sending.isEmpty
-      && !output.isRefused && !input.isRefused
+      && !output.isRejected && !input.isRejected
   }
 }

@@ -1,7 +1,7 @@
-// The connections of one reactor: records in one block of memory, found by slot, and the lists of those to look after.
+// The connections of one reactor: an array of records indexed by slot, and the lists of connections that need work.
 //
-// Both transports share this: what to do with bytes that came and bytes that go is theirs, when a connection pauses,
-// ends or is freed is decided here.
+// Both transports use this table. They move the bytes, and the table decides when a connection pauses, closes and is
+// freed.
 
 import CNeedletail
 import Glibc
@@ -13,85 +13,44 @@ package struct ConnectionTable {
   let group: ReactorGroup
   let index: Int
 
-  /// Slots [0, used) have been occupied at least once; `live` is a flag per slot.
-  private let records: UnsafeMutablePointer<ReactorConnection>
-  private let generations: UnsafeMutablePointer<UInt32>
-  private let live: UnsafeMutablePointer<Bool>
-  private let freeSlots: UnsafeMutablePointer<UInt32>
-  private var freeCount = 0
-  private(set) var used = 0
-  package private(set) var count = 0
-  let capacity: Int
+  @usableFromInline var slots: ConnectionSlots
+  private var lists: WorkLists
+  var sweep = Sweep()
+  var stopDeadline = StopDeadline()
+  var migration: Migration
+  private var notices = NoticeLimiter()
 
-  /// Lists of slots, each connection in each at most once (its flag tells).
-  private let touchedSlots: UnsafeMutablePointer<UInt32>
-  private(set) var touchedCount = 0
-  private let resumedSlots: UnsafeMutablePointer<UInt32>
-  private(set) var resumedCount = 0
-  private let drainedSlots: UnsafeMutablePointer<UInt32>
-  private var drainedCount = 0
-  private let deadSlots: UnsafeMutablePointer<UInt32>
-  private var deadCount = 0
-
-  /// The budget of all reactors' connections, as this one has acted on it.
+  /// Whether the shared memory budget was exhausted when this reactor last checked.
   var isMemoryShort = false
-  /// In this pass over all connections.
-  var excusedCount = 0
-
   var buffers = BufferPool()
-
-  var meter = LoadMeter()
-  /// The reactor to which connections move.
-  var moveTarget = 0
-  let leaving: UnsafeMutablePointer<ConnectionPointer>
-  var leavingCount = 0
-
-  /// Coarse clock, read once a batch.
-  private(set) var now_ms: UInt64 = 0
-  var nextSweep_ms: UInt64 = 0
-  var sweepSlot = 0
-  var sweeping = false
-  /// Set by a stop: when the last connections are cut off.
-  var stopDeadline_ms: UInt64?
-  /// The stop's time is over, and the deadline is that of last words.
-  var isTimeUp = false
-
   var plaintext = PlaintextArena()
 
-  /// The loop's next turn shall come by then.
+  /// A coarse clock, read once per batch.
+  private(set) var now_ms: UInt64 = 0
+  /// The latest time at which the loop's next turn must start.
   @usableFromInline package var wakeBy_ns = UInt64.max
 
-  private var pendingNotice: ReactorNotice?
-  private var noticeAllowed_ms: UInt64 = 0
-
-  /// Generations leave the top bits of a word with slot and generation free for the transports' tags.
-  static var generationMask: UInt32 { 0x0fff_ffff }
+  @inlinable package var count: Int { slots.count }
+  var capacity: Int { slots.capacity }
+  var resumedCount: Int { lists.resumedCount }
 
   init(limits: ReactorLimits, group: ReactorGroup, index: Int) {
-    OutBuffer.prepareForRefusal()
+    OutBuffer.prepareForAllocationFailure()
     self.limits = limits
     self.group = group
     self.index = index
     counters = group.counters(index)
-    capacity = limits.connections + limits.refusals
-    records = .allocate(capacity: capacity)
-    generations = .allocate(capacity: capacity)
-    generations.initialize(repeating: 0, count: capacity)
-    live = .allocate(capacity: capacity)
-    live.initialize(repeating: false, count: capacity)
-    freeSlots = .allocate(capacity: capacity)
-    touchedSlots = .allocate(capacity: capacity)
-    resumedSlots = .allocate(capacity: capacity)
-    deadSlots = .allocate(capacity: capacity)
-    drainedSlots = .allocate(capacity: capacity)
-    leaving = .allocate(capacity: capacity)
+    let capacity = limits.connections + limits.rejections
+    slots = ConnectionSlots(capacity: capacity)
+    lists = WorkLists(capacity: capacity)
+    migration = Migration(capacity: capacity)
     now_ms = nt_coarse_milliseconds()
   }
 
   /// How long the loop may sleep.
   var sleep_ms: Int32 {
     if resumedCount > 0 { return 0 }
-    let most: Int32 = stopDeadline_ms == nil ? SweepTimer.period_ms : 20
+    let most: Int32 = isStopping ? Sweep.stoppingPeriod_ms : SweepTimer.period_ms
     guard wakeBy_ns != .max else { return most }
     let now = nt_nanoseconds()
     return wakeBy_ns <= now ? 0 : min(most, Int32(clamping: (wakeBy_ns - now) / 1_000_000 + 1))
@@ -100,24 +59,26 @@ package struct ConnectionTable {
   /// The transport calls this when its wait has ended.
   mutating func beginBatch() {
     now_ms = nt_coarse_milliseconds()
+    lists.checkInvariants(capacity: capacity)
     plaintext.beginBatch()
     beginSweep()
   }
 
-  // MARK: - Life of a connection
+  // MARK: - Connection lifecycle
 
-  /// A record for an accepted socket, or nil (the socket is closed) when even the room for refusals is taken.
+  /// Creates the record for an accepted socket. Closes the socket and returns nil during shutdown, if the address is at
+  /// its limit, or if the slots reserved for rejections are full too.
   mutating func open(_ accepted: AcceptedSocket) -> ConnectionPointer? {
     let descriptor = accepted.descriptor
     let source = nt_peer_source(descriptor)
-    guard count < capacity, stopDeadline_ms == nil, admit(source) else {
-      refuse(descriptor)
+    guard !slots.isFull, !isStopping, admit(source) else {
+      reject(descriptor)
       group.release(index)
       return nil
     }
     let isOverLimit = count >= limits.connections
-    let (slot, generation) = occupy()
-    let connection = self[slot]
+    let (slot, generation) = slots.occupy()
+    let connection = slots[slot]
     connection.initialize(
       to: ReactorConnection(descriptor: descriptor, slot: slot, generation: generation, limits: limits))
     connection.pointee.source = source
@@ -125,7 +86,8 @@ package struct ConnectionTable {
     if isMemoryShort { connection.pointee.limitBacklog(to: backlogLimit) }
     if isOverLimit {
       connection.pointee.flags.insert(.overLimit)
-      // Others wait to be told, too, or want a page.
+      // Shorten the deadline. The slots beyond the limit are few, and other clients need them to receive a rejection or
+      // to reach an HTTP endpoint.
       connection.pointee.deadline_ms = now_ms + min(limits.greeting_ms, limits.linger_ms)
       counters.add(.refused)
       post(.connectionLimit(limits.connections))
@@ -136,73 +98,50 @@ package struct ConnectionTable {
     return connection
   }
 
-  subscript(slot: UInt32) -> ConnectionPointer { records + Int(slot) }
-
-  /// Takes a free slot, whose record the caller initializes.
-  mutating func occupy() -> (slot: UInt32, generation: UInt32) {
-    let slot: Int
-    if freeCount > 0 {
-      freeCount -= 1
-      slot = Int(freeSlots[freeCount])
-    } else {
-      slot = used
-      used += 1
-    }
-    generations[slot] = (generations[slot] &+ 1) & ConnectionTable.generationMask
-    live[slot] = true
-    count += 1
-    return (UInt32(slot), generations[slot])
-  }
-
   mutating func vacate(_ connection: ConnectionPointer) {
-    let slot = connection.pointee.slot
-    connection.deinitialize(count: 1)
-    live[Int(slot)] = false
-    freeSlots[freeCount] = slot
-    freeCount += 1
-    count -= 1
+    slots.vacate(connection)
     group.release(index)
   }
 
-  func isLimited(_ source: UInt64) -> Bool { limits.connectionsOfAddress > 0 && source != 0 }
+  func isLimited(_ source: UInt64) -> Bool { limits.connectionsPerAddress > 0 && source != 0 }
 
-  /// An address beyond its limit is not told so: that would let it take the room for refusals as well.
+  /// Counts a connection against its address's limit. Returns false if the address is at the limit. The client then
+  /// gets no error response, because one address could otherwise fill the slots reserved for rejections too.
   mutating func admit(_ source: UInt64) -> Bool {
-    guard isLimited(source), !group.addresses.admit(source, limit: limits.connectionsOfAddress) else { return true }
-    post(.connectionLimit(limits.connectionsOfAddress))
+    guard isLimited(source), !group.addresses.admit(source, limit: limits.connectionsPerAddress) else { return true }
+    post(.connectionLimit(limits.connectionsPerAddress))
     return false
   }
 
-  /// Closes a socket for which there is no room.
-  mutating func refuse(_ descriptor: Int32) {
+  /// Closes a socket that cannot be admitted.
+  mutating func reject(_ descriptor: Int32) {
     close(descriptor)
     counters.add(.refused)
-    if stopDeadline_ms == nil { post(.connectionLimit(limits.connections)) }
+    if !isStopping { post(.connectionLimit(limits.connections)) }
   }
 
-  /// The slot's occupant if it is still that generation.
+  /// The connection in the slot, if its generation still matches.
   package func find(slot: UInt32, generation: UInt32) -> ConnectionPointer? {
-    guard slot < UInt32(used), live[Int(slot)], generations[Int(slot)] == generation else { return nil }
-    return records + Int(slot)
+    slots.find(slot: slot, generation: generation)
   }
 
-  /// The connection that a deferred answer is for, counted as answered.
+  /// Finds the connection of a deferred response, and counts the response as delivered.
   @usableFromInline
-  package mutating func answered(_ address: ReplyAddress) -> ConnectionPointer? {
+  package mutating func responded(_ address: ReplyAddress) -> ConnectionPointer? {
     guard let connection = find(slot: address.slot, generation: address.generation) else { return nil }
     if _slowPath(address.isPatient) {
       connection.pointee.endParkedCall()
     } else {
-      connection.pointee.deferredAnswers -= 1
+      connection.pointee.deferredResponses -= 1
     }
     touch(connection)
     return connection
   }
 
-  /// Frees a dead connection's record. The kernel must hold nothing of it any more.
+  /// Frees a dead connection's record. No kernel operation may still refer to it.
   @usableFromInline
   package mutating func release(_ connection: ConnectionPointer) {
-    assert(live[Int(connection.pointee.slot)] && connection.pointee.flags.contains(.dead))
+    assert(connection.pointee.flags.contains(.dead))
     if isLimited(connection.pointee.source) { group.addresses.release(connection.pointee.source) }
     if connection.pointee.innerCount > 0 { killInnerConnections(of: connection) }
     connection.pointee.outer?.pointee.innerCount -= 1
@@ -210,15 +149,15 @@ package struct ConnectionTable {
       close(connection.pointee.descriptor)
       counters.add(.closed)
     }
-    if connection.pointee.countedBytes > 0 { group.memory.add(-connection.pointee.countedBytes) }
+    if connection.pointee.chargedBytes > 0 { group.memory.add(-connection.pointee.chargedBytes) }
     connection.pointee.freeBuffers()
-    if connection.pointee.secure != nil { letGoOfSecurity(connection) }
+    if connection.pointee.secure != nil { releaseTLS(connection) }
     vacate(connection)
   }
 
   // MARK: - Lists
 
-  /// A connection wants its input when nothing holds its requests back, and while what it sends is thrown away.
+  /// A connection is read while nothing throttles its requests, and also while it lingers and discards its input.
   @inline(__always)
   func wantsInput(_ connection: ConnectionPointer) -> Bool {
     let flags = connection.pointee.flags
@@ -227,80 +166,49 @@ package struct ConnectionTable {
       || (flags.contains(.working) && flags.isDisjoint(with: [.paused, .peerFinished, .finishing]))
   }
 
-  /// Has the transport look after the connection at the end of the batch.
+  /// Schedules the connection for the transport's flush at the end of the batch.
   @inline(__always)
-  package mutating func touch(_ connection: ConnectionPointer) {
-    if connection.pointee.flags.contains(.touched) { return }
-    connection.pointee.flags.insert(.touched)
-    touchedSlots[touchedCount] = connection.pointee.slot
-    touchedCount &+= 1
-  }
+  package mutating func touch(_ connection: ConnectionPointer) { lists.addTouched(connection) }
 
   mutating func takeTouched() -> ConnectionPointer? {
-    while touchedCount > 0 {
-      touchedCount &-= 1
-      let connection = records + Int(touchedSlots[touchedCount])
-      connection.pointee.flags.remove([.touched, .idle])
+    while let connection = lists.takeTouched(slots) {
       guard _slowPath(connection.pointee.flags.contains(.inner)) else { return connection }
       passToOuter(connection)
     }
     return nil
   }
 
-  mutating func takeResumed() -> ConnectionPointer? {
-    guard resumedCount > 0 else { return nil }
-    resumedCount -= 1
-    let connection = records + Int(resumedSlots[resumedCount])
-    connection.pointee.flags.remove([.resumed, .working])
-    return connection
-  }
+  mutating func resume(_ connection: ConnectionPointer) { lists.addResumed(connection) }
 
-  /// Marks it dead; the transport says by `bury` when the kernel holds nothing of it.
+  mutating func takeResumed() -> ConnectionPointer? { lists.takeResumed(slots) }
+
+  /// Marks the connection as dead. The transport calls `bury` once no kernel operation refers to it.
   mutating func kill(_ connection: ConnectionPointer) {
     guard !connection.pointee.flags.contains(.dead) else { return }
     connection.pointee.enter(.dead)
     touch(connection)
   }
 
-  /// Where memory was refused for a request, or for an answer that nobody took back, no byte of either can be trusted.
+  /// Kills a broken connection. After a failed allocation for a request, or for a response that was not rolled back,
+  /// the buffer's contents cannot be trusted.
   @inline(__always)
-  mutating func endIfRefused(_ connection: ConnectionPointer) {
-    let isRefused = connection.pointee.output.isRefused || connection.pointee.input.isRefused
-    if _slowPath(isRefused || connection.pointee.flags.contains(.broken)) { kill(connection) }
+  mutating func killIfBroken(_ connection: ConnectionPointer) {
+    let isRejected = connection.pointee.output.isRejected || connection.pointee.input.isRejected
+    if _slowPath(isRejected || connection.pointee.flags.contains(.broken)) { kill(connection) }
   }
 
-  mutating func bury(_ connection: ConnectionPointer) {
-    assert(connection.pointee.flags.contains(.dead))
-    deadSlots[deadCount] = connection.pointee.slot
-    deadCount += 1
-  }
+  mutating func bury(_ connection: ConnectionPointer) { lists.addDead(connection) }
 
   @usableFromInline
-  package mutating func takeDead() -> ConnectionPointer? {
-    guard deadCount > 0 else { return nil }
-    deadCount -= 1
-    let connection = records + Int(deadSlots[deadCount])
-    // A connection can't be in another list when its record goes.
-    if connection.pointee.flags.contains(.resumed) { dropResumed(connection.pointee.slot) }
-    return connection
-  }
-
-  private mutating func dropResumed(_ slot: UInt32) {
-    var kept = 0
-    for i in 0..<resumedCount where resumedSlots[i] != slot {
-      resumedSlots[kept] = resumedSlots[i]
-      kept += 1
-    }
-    resumedCount = kept
-  }
+  package mutating func takeDead() -> ConnectionPointer? { lists.takeDead(slots) }
 
   // MARK: - Input
 
-  /// The bytes to decode: the chunk itself, or with an unfinished rest before it, both together.
+  /// The bytes to decode: the chunk itself, or the buffered input with the chunk appended.
   @usableFromInline
   mutating func begin(_ connection: ConnectionPointer, _ chunk: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer {
     prepareOutput(connection)
-    // Whatever comes is progress, but for who has answers to take.
+    // Received bytes count as progress, unless the client has unread responses.
     if _slowPath(connection.pointee.deadline_ms != 0), !chunk.isEmpty, connection.pointee.backlog == 0 {
       connection.pointee.waitingMark = -1
     }
@@ -315,12 +223,12 @@ package struct ConnectionTable {
       connection.pointee.inputStart = 0
     }
     connection.pointee.input.append(chunk)
-    if _slowPath(connection.pointee.input.isRefused) { return UnsafeRawBufferPointer(start: nil, count: 0) }
+    if _slowPath(connection.pointee.input.isRejected) { return UnsafeRawBufferPointer(start: nil, count: 0) }
     return UnsafeRawBufferPointer(rebasing: connection.pointee.input.bytes[connection.pointee.inputStart...])
   }
 
-  /// Keeps what was not consumed, pauses a connection that may not be answered more, and looks after it. Returns true
-  /// when the peer's stream has ended within a request.
+  /// Buffers the unconsumed bytes, pauses a connection that is at its limits, and schedules the flush. Returns true if
+  /// the peer's stream has ended within a request.
   @usableFromInline
   mutating func end(
     _ connection: ConnectionPointer, _ bytes: UnsafeRawBufferPointer, consumed: Int
@@ -329,12 +237,12 @@ package struct ConnectionTable {
     if _slowPath(consumed != bytes.count || !connection.pointee.input.isEmpty) {
       keep(connection, bytes, consumed)
     }
-    // Before the send: the pause is what resumes the requests that the handler left.
-    if _slowPath(!connection.pointee.mayAnswer) { pause(connection) }
+    // Pause before the send: only a paused connection later resumes the requests that the handler did not consume.
+    if _slowPath(!connection.pointee.mayRespond) { pause(connection) }
     touch(connection)
     countWork(connection, consumed: consumed)
     sendIfLarge(connection)
-    weigh(connection)
+    updateMemoryCharge(connection)
     if _slowPath(connection.pointee.flags.contains(.peerFinished)) { return ended(connection) }
     return false
   }
@@ -363,7 +271,7 @@ package struct ConnectionTable {
     counters.add(.pauses)
   }
 
-  /// The peer sends nothing more and everything decodable is decoded: the connection ends once it is answered.
+  /// After the peer's EOF: whether an incomplete request remains although everything decodable has been decoded.
   private func ended(_ connection: ConnectionPointer) -> Bool {
     if !connection.pointee.flags.isDisjoint(with: [.paused, .finishing, .resumed]) { return false }
     return connection.pointee.isUnfinished || connection.pointee.input.count > connection.pointee.inputStart
@@ -371,10 +279,10 @@ package struct ConnectionTable {
 
   // MARK: - Output
 
-  /// Called when the transport has sent what it could. Decides what becomes of the connection; the transport then
-  /// arranges interest or receives accordingly.
+  /// Updates the connection's state and deadline after the transport has sent what it could. The transport then adjusts
+  /// its epoll interest or its io_uring receive.
   mutating func settle(_ connection: ConnectionPointer) {
-    weigh(connection)
+    updateMemoryCharge(connection)
     let flags = connection.pointee.flags
     if flags.contains(.dead) { return }
     if _slowPath(flags.contains(.drainWanted)) { noteDrained(connection) }
@@ -388,17 +296,17 @@ package struct ConnectionTable {
       } else if !flags.contains(.lingering) {
         connection.pointee.enter(.lingering)
         shutdown(connection.pointee.descriptor, Int32(SHUT_WR))
-        connection.pointee.deadline_ms = now_ms + (stopDeadline_ms == nil ? limits.linger_ms : 100)
+        connection.pointee.deadline_ms = now_ms + (isStopping ? 100 : limits.linger_ms)
       }
       return
     }
     guard flags.contains(.greeted) || flags.contains(.finishing) else { return }
-    // A connection that is ending gets one term, whatever trickles.
+    // A closing connection's deadline is never extended, even if bytes still trickle.
     if flags.contains(.finishing) && connection.pointee.deadline_ms != 0 { return }
     let isCut = !connection.pointee.input.isEmpty && !flags.contains(.paused)
     let waiting = connection.pointee.backlog > 0 || isCut || flags.contains(.unfinished)
     guard waiting else { return connection.pointee.deadline_ms = 0 }
-    // Who is only looked at makes no progress.
+    // Being touched is not progress: the number of pending bytes must change.
     let mark = connection.pointee.backlog &+ connection.pointee.input.count
     if connection.pointee.deadline_ms == 0 || mark != connection.pointee.waitingMark {
       connection.pointee.deadline_ms = now_ms + limits.stall_ms
@@ -410,80 +318,49 @@ package struct ConnectionTable {
   private mutating func noteDrained(_ connection: ConnectionPointer) {
     guard connection.pointee.backlog <= limits.drainMark else { return }
     connection.pointee.flags.remove(.drainWanted)
-    guard !connection.pointee.flags.contains(.drained) else { return }
-    connection.pointee.flags.insert(.drained)
-    drainedSlots[drainedCount] = connection.pointee.slot
-    drainedCount += 1
+    lists.addDrained(connection)
   }
 
-  /// The next connection whose answers have left as its handler wished. Taken before any record is released.
+  /// The next connection whose handler requested notice that its output has drained. Call before any record is
+  /// released.
   @usableFromInline
-  package mutating func takeDrained() -> ConnectionPointer? {
-    guard drainedCount > 0 else { return nil }
-    drainedCount -= 1
-    let connection = records + Int(drainedSlots[drainedCount])
-    connection.pointee.flags.remove(.drained)
-    return connection
-  }
+  package mutating func takeDrained() -> ConnectionPointer? { lists.takeDrained(slots) }
 
   func hasInput(_ connection: ConnectionPointer) -> Bool {
     !connection.pointee.flags.isDisjoint(with: [.paused, .resumed])
   }
 
   private mutating func resumeIfDrained(_ connection: ConnectionPointer) {
-    // A streaming answer goes on while the connection ends, no faster than it drains.
+    // A streamed response continues while the connection is closing, as fast as the output drains.
     let isEnding = connection.pointee.isFinishing && !connection.pointee.isProducing
     guard
       isEnding
         || (!connection.pointee.flags.contains(.held)
           && connection.pointee.backlog <= connection.pointee.backlogLimitOfConnection / 2
-          && connection.pointee.deferredAnswers <= limits.deferredAnswers / 2)
+          && connection.pointee.deferredResponses <= limits.deferredResponses / 2)
     else { return }
     connection.pointee.flags.remove(.paused)
     if !isEnding { resume(connection) }
   }
 
-  mutating func resume(_ connection: ConnectionPointer) {
-    guard !connection.pointee.flags.contains(.resumed) else { return }
-    connection.pointee.flags.insert(.resumed)
-    resumedSlots[resumedCount] = connection.pointee.slot
-    resumedCount += 1
-  }
-
   // MARK: - All connections
 
-  /// The first connection at this slot or behind it; the slot moves on.
+  /// The first connection at or after `slot`. Advances `slot` past it.
   @usableFromInline
-  func occupied(from slot: inout Int) -> ConnectionPointer? {
-    while slot < used {
-      slot += 1
-      if live[slot - 1] { return records + slot - 1 }
-    }
-    return nil
-  }
+  func occupied(from slot: inout Int) -> ConnectionPointer? { slots.occupied(from: &slot) }
 
-  func forEach(_ body: (ConnectionPointer) -> Void) {
-    for slot in 0..<used where live[slot] { body(records + slot) }
-  }
-
-  /// Ends what is left when the loop is left, and frees the table.
+  /// Closes the remaining connections after the loop has exited, and frees the table.
   mutating func free(_ closed: (ConnectionPointer) -> Void) -> Int {
-    var cutOff = 0
-    for slot in 0..<used where live[slot] {
-      if !records[slot].isQuiet { cutOff += 1 }
-      records[slot].die()
-      closed(records + slot)
-      release(records + slot)
+    var (cutOff, slot) = (0, 0)
+    while let connection = occupied(from: &slot) {
+      if !connection.pointee.isQuiet { cutOff += 1 }
+      connection.pointee.die()
+      closed(connection)
+      release(connection)
     }
-    records.deallocate()
-    generations.deallocate()
-    live.deallocate()
-    freeSlots.deallocate()
-    touchedSlots.deallocate()
-    resumedSlots.deallocate()
-    deadSlots.deallocate()
-    drainedSlots.deallocate()
-    leaving.deallocate()
+    slots.free()
+    lists.free()
+    migration.free()
     plaintext.free()
     buffers.free()
     return cutOff
@@ -491,17 +368,8 @@ package struct ConnectionTable {
 
   // MARK: - Notices
 
-  mutating func post(_ notice: ReactorNotice) {
-    if now_ms >= noticeAllowed_ms {
-      noticeAllowed_ms = now_ms + 1_000
-      pendingNotice = notice
-    }
-  }
+  mutating func post(_ notice: ReactorNotice) { notices.post(notice, now_ms: now_ms) }
 
   @usableFromInline
-  package mutating func takeNotice() -> ReactorNotice? {
-    guard pendingNotice != nil else { return nil }
-    defer { pendingNotice = nil }
-    return pendingNotice
-  }
+  package mutating func takeNotice() -> ReactorNotice? { notices.take() }
 }

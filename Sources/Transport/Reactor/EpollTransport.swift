@@ -1,7 +1,7 @@
 // The epoll transport: one receive per ready socket, one send per connection and batch.
 //
-// All receives of a batch happen in `wait`, packed one behind the other into one arena, before the handler decodes any
-// of them: what is decoded was received before the handler pinned its snapshot.
+// `wait` performs all receives of a batch, consecutively into one arena, before the handler decodes any of them. Every
+// request is therefore received before the handler pins its snapshot.
 
 import CNeedletail
 import Glibc
@@ -21,7 +21,7 @@ package struct EpollTransport: Transport {
   private(set) var eventCount = 0
   private var eventNext = 0
 
-  /// Input of this batch: connections and where in the arena theirs lies.
+  /// The input of this batch. `arrivals` locates each connection's bytes in the arena.
   private let arena: UnsafeMutableRawPointer
   private var arenaUsed = 0
   private let arrivals: UnsafeMutablePointer<(connection: ConnectionPointer, offset: Int, count: Int)>
@@ -37,7 +37,7 @@ package struct EpollTransport: Transport {
   private static let timerTag: UInt64 = 1 << 63 | 1
   private static let listenerTag: UInt64 = 1 << 62
 
-  /// `listeners` become the transport's: it closes them.
+  /// The transport takes ownership of `listeners` and closes them.
   package init(
     group: ReactorGroup, index: Int, listeners: [Int32], limits: ReactorLimits
   ) throws(ReactorError) {
@@ -61,7 +61,7 @@ package struct EpollTransport: Transport {
     }
   }
 
-  /// For edges: `Mailbox` and `Listeners` say why.
+  /// Edge-triggered: see `Mailbox` and `Listeners` for the reasons.
   private func watch(_ descriptor: Int32, _ tag: UInt64) throws(ReactorError) {
     let rc = nt_epoll_add(epoll, descriptor, EPOLLIN.rawValue | EPOLLET.rawValue, tag)
     if rc < 0 { throw ReactorError(call: "epoll_ctl", code: -rc) }
@@ -92,10 +92,11 @@ package struct EpollTransport: Transport {
   private mutating func poll() throws(ReactorError) {
     var n: Int32 = 0
     let sleep_ms = listeners.sleep_ms(table.sleep_ms, table.now_ms)
-    table.meter.polled_ns &+= busyPoll.wait(sleep_ms: SweepTimer.timeout(sleep_ms)) { [epoll, events] in
+    let polled_ns = busyPoll.wait(sleep_ms: SweepTimer.timeout(sleep_ms)) { [epoll, events] in
       n = nt_epoll_wait(epoll, events, Int32(EpollTransport.eventCapacity), $0)
       return n != 0
     }
+    table.migration.countPolling(polled_ns)
     guard n >= 0 else { throw ReactorError(call: "epoll_wait", code: -n) }
     eventCount = Int(n)
     eventNext = 0
@@ -117,7 +118,7 @@ package struct EpollTransport: Transport {
   @inline(__always)
   private mutating func receive(_ connection: ConnectionPointer, _ ready: UInt32) {
     if connection.pointee.interest & EPOLLIN.rawValue == 0 {
-      // Not reading, so this is EPOLLERR or EPOLLHUP: nobody is there to take an answer.
+      // EPOLLIN was not requested, so this is EPOLLERR or EPOLLHUP: no response can be delivered.
       table.kill(connection)
       return
     }
@@ -220,15 +221,15 @@ package struct EpollTransport: Transport {
   package mutating func flush() {
     if _slowPath(listeners.hasNews) { accept() }
     while let connection = table.takeTouched() {
-      table.endIfRefused(connection)
+      table.killIfBroken(connection)
       if _fastPath(connection.pointee.flags.isDisjoint(with: [.dead, .secure])) {
         send(connection)
       } else if !connection.pointee.flags.contains(.dead) {
-        sendSealed(connection)
+        sendEncrypted(connection)
       }
       table.settle(connection)
       if _slowPath(connection.pointee.flags.contains(.dead)) {
-        // `settle` may have put it back on the list: it is buried when it comes off for good.
+        // `settle` may have put the connection on the touched list again. Bury it only once it is off that list.
         if !connection.pointee.flags.contains(.touched) { table.bury(connection) }
         continue
       }
@@ -250,7 +251,7 @@ package struct EpollTransport: Transport {
   }
 
   @inline(never)
-  private mutating func sendSealed(_ connection: ConnectionPointer) {
+  private mutating func sendEncrypted(_ connection: ConnectionPointer) {
     while table.seal(connection) { if !table.push(connection) { return } }
   }
 

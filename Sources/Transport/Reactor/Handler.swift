@@ -1,64 +1,67 @@
-// The seam between bytes and meaning. The reactor is generic over it and specialises where the handler lives, so that
-// no call in the loop is dynamic; a handler is a struct whose hot fields are pointers and integers.
+// The interface between the reactor and the protocols. The reactor is generic over it and is specialized in the
+// handler's module, so the loop makes no dynamic call. A handler is a struct whose hot fields are pointers and
+// integers.
 
-/// What happens on one reactor, in order: `beginBatch`, then any number of the others, then `endBatch`, then everything
-/// appended to outputs is sent. All input of a batch was received before `beginBatch`: a snapshot pinned there includes
-/// every write that was acknowledged before any of the batch's requests was sent.
+/// A reactor calls `beginBatch`, passes the batch's mail and input, calls `endBatch`, and then sends the remaining
+/// output. `detach`, `drained`, `closed` and `notice` follow the send. All input of a batch is received before
+/// `beginBatch`. A snapshot pinned after that therefore includes every write that was acknowledged before any of the
+/// batch's requests was sent.
 @usableFromInline
 package protocol Handler {
   mutating func beginBatch()
   mutating func endBatch()
 
-  /// Decodes whole requests from the start of `bytes` and appends their answers to `connection.pointee.output`. Returns
-  /// how many bytes it consumed: an unfinished rest comes again with more behind it. Stops early when `mayAnswer` or
-  /// `isFinishing` says so. Of a connection that `isProducing` it appends the next chunks first, and consumes nothing
-  /// before the last.
+  /// Decodes complete requests from the start of `bytes` and appends their responses to `connection.pointee.output`.
+  /// Returns the number of bytes consumed; the rest is passed again with later input. Stops early if `mayRespond` is
+  /// false or `isFinishing` is true. If the connection `isProducing`, it first appends the next chunks of the streamed
+  /// response, and consumes nothing until the last one is appended.
   mutating func receive(_ connection: ConnectionPointer, _ bytes: UnsafeRawBufferPointer) -> Int
 
-  /// What `receive` will be given next, unless something comes between: what several requests need can be fetched at once.
+  /// A hint of the input that `receive` will get next, so that the handler can prefetch for several requests at once.
   mutating func expect(_ arrivals: UnsafeBufferPointer<Arrival>)
 
-  /// Of how many it wants to hear at a time; two at least.
+  /// The most arrivals to pass to `expect` at a time; at least two.
   static var expectedMax: Int { get }
 
-  /// A deferred answer. `connection` is nil when it has closed meanwhile.
+  /// Delivers a deferred response. `connection` is nil if it has closed in the meantime.
   mutating func complete(_ connection: ConnectionPointer?, _ reply: UnsafeMutablePointer<Mail>)
 
-  /// Messages on streams. The table finds their connections, and is told which of them were written to.
+  /// Delivers messages for streams. The handler looks up their connections in the table and touches those it writes to.
   mutating func delivered(_ delivery: AnyObject, _ table: inout ConnectionTable)
 
-  /// What was written to the connection has left, all but a little: it had asked to be told.
+  /// The connection's output has almost drained. Called only after `notifyWhenDrained`.
   mutating func drained(_ connection: ConnectionPointer)
 
-  /// Once in each turn of the loop, which comes at least twice a second: what is due by the clock. The table finds
-  /// connections, and is told which of them were written to.
+  /// Does time-based work, once in each turn of the loop and thus at least twice a second. The handler touches the
+  /// connections that it writes to.
   mutating func turn(_ table: inout ConnectionTable)
 
-  /// The server stops. True where the handler will end the connection itself, soon; otherwise nothing more is read from
-  /// it.
+  /// The server is shutting down. Returns true if the handler will soon close the connection itself. Otherwise the
+  /// reactor stops reading from it.
   mutating func stopping(_ connection: ConnectionPointer) -> Bool
 
-  /// The time that a stop may take is over: a last chance to append a word for those who are not answered yet.
-  mutating func timeIsUp(_ connection: ConnectionPointer)
+  /// The shutdown's grace period has expired. This is the last chance to append an error for pending requests.
+  mutating func gracePeriodExpired(_ connection: ConnectionPointer)
 
-  /// The next turn shall come by then (monotonic nanoseconds).
-  /// Mutating, so that the compiler does not copy the handler for it.
+  /// The latest time at which the next turn must start, in monotonic nanoseconds. The getter is mutating so that the
+  /// compiler does not copy the handler.
   var wakeBy_ns: UInt64 { mutating get }
 
-  /// The stream ended with an unfinished request in it, or a deadline passed: a last chance to append a word.
+  /// The input ended within a request, or a deadline expired. This is the last chance to append an error.
   mutating func abandoned(_ connection: ConnectionPointer, _ reason: AbandonReason)
 
-  /// The connection is to move to another reactor. It has no pending response. False if the handler has state that cannot move, such
-  /// as an open stream. After true the handler must not refer to the connection any more.
+  /// Releases a connection that is to move to another reactor. The connection has no pending response. Returns false if
+  /// the handler has state that cannot move, such as an open stream. After returning true, the handler must not refer
+  /// to the connection again.
   mutating func detach(_ connection: ConnectionPointer) -> Bool
 
   /// The connection has moved here, after another reactor's handler detached it.
   mutating func attach(_ connection: ConnectionPointer)
 
-  /// The connection's record is about to go.
+  /// The connection's record is about to be freed.
   mutating func closed(_ connection: ConnectionPointer)
 
-  /// Something an operator should see; at most about one of a kind each second.
+  /// An event that an operator should see. A reactor reports at most about one per second.
   mutating func notice(_ notice: ReactorNotice)
 }
 
@@ -72,19 +75,20 @@ extension Handler {
   @inlinable package mutating func stopping(_ connection: ConnectionPointer) -> Bool { false }
   @inlinable package mutating func detach(_ connection: ConnectionPointer) -> Bool { false }
   @inlinable package mutating func attach(_ connection: ConnectionPointer) {}
-  @inlinable package mutating func timeIsUp(_ connection: ConnectionPointer) {}
+  @inlinable package mutating func gracePeriodExpired(_ connection: ConnectionPointer) {}
   @inlinable package var wakeBy_ns: UInt64 { .max }
 }
 
 @usableFromInline
 package enum AbandonReason: Sendable {
-  /// No known protocol within the greeting's deadline.
+  /// No known protocol was detected within `greeting_ms`.
   case greetingTimeout
-  /// A request begun and not finished, or answers not taken, for too long.
+  /// An incomplete request or unread responses made no progress for too long.
   case stalled
-  /// The peer ended its stream inside a request.
+  /// The peer closed its side within a request.
   case truncated
-  /// The peer sent its last a while ago, and nothing was sent to it since: what takes long is in vain. Its connection goes on.
+  /// The peer has closed its side and is presumed gone, so its long-running calls can be cancelled. The connection
+  /// stays open.
   case left
 }
 
@@ -94,6 +98,6 @@ package enum ReactorNotice: Sendable, Equatable {
   case acceptFailed(Int32)
   /// The connection limit is reached.
   case connectionLimit(Int)
-  /// Connections cut off because they were not finished when the stop's time was over.
+  /// The number of unfinished connections that were closed forcibly at the shutdown deadline.
   case cutOff(Int)
 }

@@ -1,4 +1,4 @@
-// Where a server listens: http://host:port or unix://path, as in etcd's --listen-client-urls.
+// A listen address: http://host:port or unix://path, as in etcd's --listen-client-urls.
 
 import CNeedletail
 import Glibc
@@ -7,7 +7,7 @@ package enum ListenAddress: Equatable, Sendable {
   case tcp(host: String, port: UInt16)
   case unix(path: String)
 
-  /// Nil when the text is neither form; `ListenURL` knows those for TLS.
+  /// Nil if the text has neither form. `ListenURL` parses the TLS schemes.
   package init?(_ text: String) {
     if text.hasPrefix("unix://") || text.hasPrefix("unix:") {
       let path = String(text.dropFirst(text.hasPrefix("unix://") ? 7 : 5))
@@ -36,14 +36,14 @@ package enum ListenAddress: Equatable, Sendable {
     }
   }
 
-  /// The same with the port that the system chose, where it was to choose one.
+  /// This address with port 0 replaced by the port that the kernel assigned.
   package func resolved(_ descriptors: [Int32]) -> ListenAddress {
     guard case .tcp(let host, 0) = self, let first = descriptors.first else { return self }
     return .tcp(host: host, port: UInt16(truncatingIfNeeded: nt_local_port(first)))
   }
 
-  /// Listening sockets: one for a path, one for each address that the host name stands for. An empty host, 0.0.0.0 and
-  /// [::] are all addresses of both families, as Go has it. With a backlog below 0 nobody can connect yet.
+  /// Opens the listening sockets: one for a path, or one for each address that the host resolves to. As in Go, an empty
+  /// host, 0.0.0.0 and [::] mean all addresses of both families. With a negative backlog, clients cannot connect yet.
   package func listen(backlog: Int32 = 1024) throws(ReactorError) -> [Int32] {
     switch self {
     case .unix(let path):
@@ -51,7 +51,7 @@ package enum ListenAddress: Equatable, Sendable {
       guard descriptor >= 0 else { throw ReactorError(call: "listen on \(description)", code: -descriptor) }
       return [descriptor]
     case .tcp(let host, let port):
-      // A port that is free in one family may be taken in the other.
+      // Retry, because a port that is free in one address family may be in use in the other.
       for _ in 0..<8 where port == 0 {
         if let descriptors = try? listenTCP(host, port, backlog) { return descriptors }
       }
@@ -76,7 +76,7 @@ package enum ListenAddress: Equatable, Sendable {
       next = entry.pointee.ai_next
       guard let address = entry.pointee.ai_addr else { continue }
       if port == 0, let first = descriptors.first {
-        // Where both families have it.
+        // The port is at offset 2 in both `sockaddr_in` and `sockaddr_in6`.
         let chosen = UInt16(truncatingIfNeeded: nt_local_port(first)).bigEndian
         UnsafeMutableRawPointer(address).storeBytes(of: chosen, toByteOffset: 2, as: UInt16.self)
       }
@@ -85,7 +85,7 @@ package enum ListenAddress: Equatable, Sendable {
         descriptors.append(descriptor)
         continue
       }
-      // A host without IPv6 still has a localhost in both families.
+      // Skip an unavailable address family: a host without IPv6 still resolves localhost in both families.
       if !descriptors.isEmpty || next != nil, descriptor == -EAFNOSUPPORT || descriptor == -EADDRNOTAVAIL { continue }
       for descriptor in descriptors { close(descriptor) }
       throw ReactorError(call: "listen on \(self.description)", code: -descriptor)
@@ -94,7 +94,7 @@ package enum ListenAddress: Equatable, Sendable {
     return descriptors
   }
 
-  /// Takes a unix socket's file away again.
+  /// Removes a unix socket's file.
   package func cleanUp() {
     if case .unix(let path) = self { unlink(path) }
   }

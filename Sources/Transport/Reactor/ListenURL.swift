@@ -1,10 +1,10 @@
-// An address as a flag gives it, with how its connections begin: http and unix are plain, https and unixs are TLS.
+// A listen URL from a flag: an address and its security mode. http and unix are plaintext; https and unixs use TLS.
 
 package struct ListenURL: Equatable, Sendable {
   package enum Mode: Sendable {
     case plain
     case tls
-    /// Either: the address was given both ways.
+    /// The address was given both with and without TLS.
     case both
   }
 
@@ -16,7 +16,7 @@ package struct ListenURL: Equatable, Sendable {
     self.mode = mode
   }
 
-  /// Nil when the text is no such URL.
+  /// Nil if the text is not a valid listen URL.
   package init?(_ text: String) {
     for (scheme, plain) in [("https://", "http://"), ("unixs:", "unix:")] where text.hasPrefix(scheme) {
       guard let address = ListenAddress(plain + text.dropFirst(scheme.count)) else { return nil }
@@ -27,7 +27,7 @@ package struct ListenURL: Equatable, Sendable {
     self.init(address)
   }
 
-  /// As they were given.
+  /// The URLs with their original schemes.
   package var texts: [String] {
     let plain = address.description
     let colon = plain.firstIndex(of: ":") ?? plain.endIndex

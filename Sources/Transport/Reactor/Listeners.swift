@@ -1,9 +1,9 @@
-// The listening sockets of one reactor, and who may come in.
+// The listening sockets of one reactor, and the accepting of connections.
 //
-// The transports only say which socket has news. News are edges: a connection that has to wait in the socket's queue
-// wakes nobody again, so that a process without descriptors does not spin. And no accept is left armed in the kernel:
-// it takes its descriptor before anybody connects, and as many as there are connections, also those that the log wants
-// for a segment.
+// The transports only report which socket is ready. Readiness is edge-triggered: a connection that stays in the accept
+// queue causes no further wake-up, so a process that is out of descriptors does not spin. No accept stays armed in the
+// kernel. An armed accept would allocate a descriptor before a client connects, and another for every connection. It
+// could thus use up the descriptors that the WAL needs for a segment.
 
 import CNeedletail
 import Glibc
@@ -12,7 +12,7 @@ import Glibc
 @usableFromInline
 package struct AcceptedSocket {
   let descriptor: Int32
-  /// By which of the `SecureListeners` it came, counted from 1; 0 = by a plain one.
+  /// The 1-based index of its listener in `SecureListeners`; 0 for a plaintext listener.
   let security: UInt32
 }
 
@@ -26,13 +26,13 @@ struct Listeners {
 
   private let listeners: UnsafeMutablePointer<Listener>
   private(set) var count: Int
-  /// Whether any of them has news.
+  /// Whether any listener may have connections waiting.
   private(set) var hasNews = false
-  /// Nothing is accepted before: the process was short of something.
+  /// Accepting is paused until this time, after the process ran out of a resource.
   private var pausedUntil_ms: UInt64 = 0
-  private var leftInTurn = Listeners.atOnce
+  private var acceptsLeft = Listeners.atOnce
 
-  /// Bounded, so that a flood of connections doesn't starve those that are served.
+  /// Accepts per turn. Bounded, so that a flood of new connections does not starve the established ones.
   private static let atOnce = 64
   private static let pause_ms: UInt64 = 100
 
@@ -48,7 +48,7 @@ struct Listeners {
 
   func descriptor(_ i: Int) -> Int32 { listeners[i].descriptor }
 
-  /// Somebody has connected. False when it is none of these any more.
+  /// Marks a listener as ready. False if the descriptor is no longer a listener.
   @discardableResult
   mutating func note(_ descriptor: Int32) -> Bool {
     for i in 0..<count where listeners[i].descriptor == descriptor {
@@ -59,20 +59,20 @@ struct Listeners {
     return false
   }
 
-  /// How long the loop may sleep, of `most`, although connections wait.
+  /// How long the loop may sleep, up to `most`, given that connections may be waiting to be accepted.
   @inline(__always)
   func sleep_ms(_ most: Int32, _ now_ms: UInt64) -> Int32 {
     if _fastPath(!hasNews) { return most }
     return pausedUntil_ms <= now_ms ? 0 : min(most, Int32(clamping: pausedUntil_ms - now_ms))
   }
 
-  /// The next socket that this reactor is to serve; those of others are sent to them. Nil when nobody waits, or when
-  /// those who do must wait on.
+  /// The next accepted socket for this reactor. Sockets assigned to other reactors are posted to them. Nil if no
+  /// connection is waiting, or if no more may be accepted in this turn.
   mutating func next(_ table: inout ConnectionTable) -> AcceptedSocket? {
     guard pausedUntil_ms <= table.now_ms else { return nil }
     for i in 0..<count where listeners[i].hasNews {
-      while leftInTurn > 0 {
-        leftInTurn -= 1
+      while acceptsLeft > 0 {
+        acceptsLeft -= 1
         let descriptor = nt_accept(listeners[i].descriptor)
         if descriptor >= 0 {
           let accepted = AcceptedSocket(descriptor: descriptor, security: listeners[i].security)
@@ -80,29 +80,29 @@ struct Listeners {
         } else if descriptor == -EAGAIN {
           listeners[i].hasNews = false
           break
-        } else if !Listeners.concernsOne(-descriptor) {
+        } else if !Listeners.affectsOneConnection(-descriptor) {
           table.post(.acceptFailed(-descriptor))
           pausedUntil_ms = table.now_ms + Listeners.pause_ms
           return nil
         }
       }
     }
-    leftInTurn = Listeners.atOnce
+    acceptsLeft = Listeners.atOnce
     hasNews = (0..<count).contains { listeners[$0].hasNews }
     return nil
   }
 
-  /// The connection that was next is gone, or its network is: the one behind it may be well.
-  private static func concernsOne(_ code: Int32) -> Bool {
+  /// Whether the error affects only one pending connection or its network, so that the next accept may succeed.
+  private static func affectsOneConnection(_ code: Int32) -> Bool {
     [
       ECONNABORTED, EPROTO, ENETDOWN, ENOPROTOOPT, EHOSTDOWN, ENONET, EHOSTUNREACH, EOPNOTSUPP, ENETUNREACH,
     ].contains(code)
   }
 
-  /// Whether the acceptor serves it itself.
+  /// Assigns the socket to a reactor. True if that is this reactor.
   private func place(_ accepted: AcceptedSocket, _ table: inout ConnectionTable) -> Bool {
     guard let target = table.group.assign(acceptor: table.index, capacity: table.capacity) else {
-      table.refuse(accepted.descriptor)
+      table.reject(accepted.descriptor)
       return false
     }
     if target == table.index { return true }
@@ -110,10 +110,10 @@ struct Listeners {
     return false
   }
 
-  /// Nobody connects any more.
+  /// Stops listening.
   mutating func close() {
     for i in 0..<count {
-      // io_uring may hold on to the socket for a while: it must not listen meanwhile.
+      // Shut the socket down first. io_uring may keep it open after `close`, and it must not listen meanwhile.
       shutdown(listeners[i].descriptor, Int32(SHUT_RDWR))
       Glibc.close(listeners[i].descriptor)
     }

@@ -1,27 +1,27 @@
-// A reactor's mailbox: any thread posts, the reactor's thread takes everything at once.
+// A reactor's mailbox. Any thread can post, and the reactor takes all messages at once.
 //
-// Its queue is `MPSCQueue`, and messages are malloc'd, with their bodies. The reactor watches the eventfd for edges and
-// never reads it: each signal ends the wait that is under way, or the next one. The counter would overflow after 2^64
-// signals.
+// The queue is an `MPSCQueue`, and each message is one malloc block that includes its body. The reactor polls the
+// eventfd edge-triggered and never reads it: each signal ends the current wait or the next one. The counter would
+// overflow only after 2^64 signals.
 
 import CNeedletail
 import Glibc
 import NeedletailThreads
 
-/// What a message asks for.
+/// The type of a mailbox message.
 @usableFromInline
 package enum MailKind: UInt8, Sendable {
-  /// An answer to a request that was decoded earlier.
+  /// The response to a request that was decoded earlier.
   case reply
-  /// Messages on streams of several connections; the object says which.
+  /// Messages for streams of several connections, which the object identifies.
   case delivery
   /// A connection that another reactor accepted.
   case adopt
-  /// A connection that another reactor has served so far; the body is its record.
+  /// A connection that moves here from another reactor. The body is its record.
   case move
-  /// A handshake has gone on; the object is the connection's.
+  /// A TLS handshake step has completed. The object is the `SecureConnection`.
   case handshake
-  /// Stop accepting, finish what is in flight, leave the loop.
+  /// Stop accepting, finish the requests in flight, and exit the loop.
   case stop
 }
 
@@ -32,9 +32,9 @@ package struct Mail {
   var link: UInt = 0
   @usableFromInline
   package let kind: MailKind
-  /// reply: gRPC status code, 0 = OK. adopt: how the connection is secured. handshake: 1 = given up.
+  /// reply: the gRPC status code, 0 for OK. adopt: `AcceptedSocket.security`. handshake: 1 if it was aborted.
   package let status: UInt32
-  /// adopt: the socket. stop: milliseconds allowed for what is in flight.
+  /// adopt: the socket. stop: the grace period in milliseconds.
   package let number: Int32
   @usableFromInline
   package let address: ReplyAddress
@@ -43,10 +43,10 @@ package struct Mail {
   let object: UnsafeMutableRawPointer?
 }
 
-/// Trivial handle; copies name the same queue.
+/// A trivial handle; copies refer to the same queue.
 @usableFromInline
 package struct Mailbox: @unchecked Sendable {
-  // Sendable: the queue is, and the eventfd.
+  // Sendable: the queue and the eventfd are thread-safe.
   private let queue: MPSCQueue
   package let eventDescriptor: Int32
 
@@ -56,12 +56,12 @@ package struct Mailbox: @unchecked Sendable {
     queue = MPSCQueue()
   }
 
-  /// Posts the answer to a request. Copies the body. Any thread.
+  /// Posts the response to a request, copying the body. Any thread.
   package func reply(to address: ReplyAddress, status: UInt32, body: UnsafeRawBufferPointer) {
     post(kind: .reply, status: status, number: 0, address: address, body: body)
   }
 
-  /// The same, and the reactor is not woken. True: the caller must `wake` it.
+  /// Like `reply`, but does not wake the reactor. Returns true if the caller must call `wake`.
   func leave(_ address: ReplyAddress, status: UInt32, body: UnsafeRawBufferPointer) -> Bool {
     push(kind: .reply, status: status, number: 0, address: address, body: body, object: nil)
   }
@@ -80,20 +80,20 @@ package struct Mailbox: @unchecked Sendable {
     withUnsafeBytes(of: record) { post(kind: .move, status: 0, number: 0, address: .none, body: $0) }
   }
 
-  /// Hands a connection back whose handshake has gone on, or has taken too long. Any thread.
-  func shookHands(_ address: ReplyAddress, _ connection: SecureConnection, isOver: Bool = false) {
+  /// Returns a connection to its reactor after a handshake step, or after its handshake was evicted. Any thread.
+  func postHandshakeResult(_ address: ReplyAddress, _ connection: SecureConnection, isOver: Bool = false) {
     post(
       kind: .handshake, status: isOver ? 1 : 0, number: 0, address: address,
       body: UnsafeRawBufferPointer(start: nil, count: 0),
       object: Unmanaged.passRetained(connection).toOpaque())
   }
 
-  /// Asks the reactor to stop within the time given. Any thread; again does no harm.
+  /// Tells the reactor to stop within the given time. Idempotent. Any thread.
   package func stop(within_ms: Int32) {
     post(kind: .stop, status: 0, number: within_ms, address: .none, body: UnsafeRawBufferPointer(start: nil, count: 0))
   }
 
-  /// Hands over messages on streams. Any thread.
+  /// Posts messages for streams. Any thread.
   package func deliver(_ delivery: AnyObject) {
     post(
       kind: .delivery, status: 0, number: 0, address: .none, body: UnsafeRawBufferPointer(start: nil, count: 0),
@@ -124,11 +124,12 @@ package struct Mailbox: @unchecked Sendable {
     return queue.push(memory)
   }
 
-  /// Everything posted so far, oldest first; the caller walks it with `next(after:)`, which frees. Reactor thread only.
+  /// Takes all posted messages, oldest first. The caller iterates with `next(after:)`, which frees them. Reactor thread
+  /// only.
   @usableFromInline
   func takeAll() -> UnsafeMutablePointer<Mail>? { queue.takeAll()?.assumingMemoryBound(to: Mail.self) }
 
-  /// Frees the message and gives the following one.
+  /// Frees the message and returns the next one.
   @usableFromInline
   static func next(after mail: UnsafeMutablePointer<Mail>) -> UnsafeMutablePointer<Mail>? {
     let next = MPSCQueue.next(after: mail)
@@ -137,7 +138,7 @@ package struct Mailbox: @unchecked Sendable {
     return next?.assumingMemoryBound(to: Mail.self)
   }
 
-  /// Frees the queue. Nobody may post any more. Messages not taken are dropped, adopted sockets closed.
+  /// Frees the queue; no thread may post afterwards. Remaining messages are dropped, and their sockets are closed.
   package func free() {
     queue.leave()
     var mail = takeAll()
@@ -163,7 +164,7 @@ extension UnsafeMutablePointer where Pointee == Mail {
 
   var movedRecord: ReactorConnection { body.loadUnaligned(as: ReactorConnection.self) }
 
-  /// A delivery's or a handshake's object; the message holds it.
+  /// The object of a delivery or handshake message, which the message retains.
   @usableFromInline
   package var object: AnyObject? {
     pointee.object.map { Unmanaged<AnyObject>.fromOpaque($0).takeUnretainedValue() }

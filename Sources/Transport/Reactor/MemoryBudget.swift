@@ -1,25 +1,25 @@
-// What unfinished requests and untaken answers of all clients may hold together. Connections that hold little are not counted, so
-// that nobody whose requests are small ever waits because others used the budget up.
+// The memory limit for the incomplete requests and unread responses of all clients together. Connections that use
+// little memory are not counted, so a client with small requests never waits because others have exhausted the budget.
 import Synchronization
 
-/// Trivial handle, one for all reactors.
+/// A trivial handle, shared by all reactors.
 @usableFromInline
 package struct MemoryBudget: @unchecked Sendable {
   // Sendable: the words are atomic, and the limits never change.
   private struct Words: ~Copyable {
     let held = Atomic<Int>(0)
-    /// Every get reads `isSpent`, so it shares no cache line with `held` or with another allocation.
+    /// Every get reads `isExhausted`, so it shares no cache line with `held` or with another allocation.
     let before = InlineArray<16, UInt64>(repeating: 0)
-    let isSpent = Atomic<Bool>(false)
-    let timesSpent = Atomic<UInt64>(0)
+    let isExhausted = Atomic<Bool>(false)
+    let timesExhausted = Atomic<UInt64>(0)
     let after = InlineArray<16, UInt64>(repeating: 0)
   }
 
   private let words: UnsafeMutablePointer<Words>
   package let bytesMax: Int
-  /// What a connection may always hold.
+  /// The bytes that a connection may always use.
   package static var allowance: Int { 64 << 10 }
-  /// Beyond the budget: for a few that finish what they have begun.
+  /// Headroom beyond the budget, which lets a few connections finish their partial requests.
   static var reserve: Int { 16 << 20 }
 
   package init(bytesMax: Int) {
@@ -33,26 +33,27 @@ package struct MemoryBudget: @unchecked Sendable {
     words.deallocate()
   }
 
-  /// Of the connections that hold more than their allowance.
+  /// The bytes used by connections that exceed their allowance.
   package var held: Int { words.pointee.held.load(ordering: .relaxed) }
-  /// How often it was spent.
-  package var timesSpent: UInt64 { words.pointee.timesSpent.load(ordering: .relaxed) }
+  /// How many times the budget has been exhausted.
+  package var timesExhausted: UInt64 { words.pointee.timesExhausted.load(ordering: .relaxed) }
 
-  /// From when all of it is held until a quarter is free again. Each connection may then hold its allowance and no more.
+  /// True from when the budget is exhausted until a quarter of it is free again. Meanwhile, each connection is limited
+  /// to its allowance.
   @inline(__always)
-  package var isSpent: Bool { words.pointee.isSpent.load(ordering: .relaxed) }
+  package var isExhausted: Bool { words.pointee.isExhausted.load(ordering: .relaxed) }
 
   func add(_ bytes: Int) {
     let held = words.pointee.held.wrappingAdd(bytes, ordering: .relaxed).newValue
-    if held >= bytesMax, !isSpent {
-      if !words.pointee.isSpent.exchange(true, ordering: .relaxed) {
-        words.pointee.timesSpent.wrappingAdd(1, ordering: .relaxed)
+    if held >= bytesMax, !isExhausted {
+      if !words.pointee.isExhausted.exchange(true, ordering: .relaxed) {
+        words.pointee.timesExhausted.wrappingAdd(1, ordering: .relaxed)
       }
-    } else if held <= bytesMax / 4 * 3, isSpent {
-      words.pointee.isSpent.store(false, ordering: .relaxed)
+    } else if held <= bytesMax / 4 * 3, isExhausted {
+      words.pointee.isExhausted.store(false, ordering: .relaxed)
     }
   }
 
-  /// Whether an answer of another thread's may be brought to its connection.
-  func admits(_ bytes: Int) -> Bool { !isSpent || bytes <= MemoryBudget.allowance }
+  /// Whether a response of this size from another thread may be posted to its connection.
+  func admits(_ bytes: Int) -> Bool { !isExhausted || bytes <= MemoryBudget.allowance }
 }

@@ -1,14 +1,17 @@
-// Large values that belong in a connection's output and are not copied there: the kernel copies them straight from the database's
-// mapping. The send happens before the batch unpins its snapshot and never waits. What the socket does not take is copied then, so
-// a client that stops reading cannot hold a pin.
+// Large values that are part of a connection's output but are not copied into it: the kernel copies them straight from
+// the database's mapping. The send happens before the batch unpins its snapshot, and never blocks. Bytes that the
+// socket does not accept are copied then, so a client that stops reading cannot hold a pin.
 import CNeedletail
 import Glibc
 
-/// Trivial handle. A reactor has one, which one connection uses at a time: from `refer` to `ConnectionTable.sendIfLarge`.
+/// A trivial handle, one per reactor. Only one connection may use it at a time, from `refer` until
+/// `ConnectionTable.sendIfLarge`.
 package struct OutputReferences {
-  /// A smaller value is copied: its response is sent with the batch's others, which saves a system call.
+  /// The smallest value to send by reference. A smaller value is copied and sent with the batch's other responses,
+  /// which saves a system call.
   package static var bytesMin: Int { ConnectionTable.earlyBytes }
-  /// Each reference and the output before it are two pieces, and `sendmsg` takes 1,024.
+  /// The most references in one send. `sendmsg` takes 1,024 pieces, and each reference needs two: the output before it,
+  /// and the value.
   private static var countMax: Int { 511 }
 
   private struct State {
@@ -30,12 +33,13 @@ package struct OutputReferences {
 
   package var isEmpty: Bool { state.pointee.count == 0 }
 
-  /// Whether `refer` may be called so many times now.
+  /// Whether `refer` may be called `count` more times.
   package func admit(_ count: Int, on connection: ConnectionPointer) -> Bool {
     state.pointee.count + count <= Self.countMax && connection.pointee.secure == nil && connection.pointee.maySendEarly
   }
 
-  /// `bytes` follow what is in the connection's output now. The output must not be truncated to less afterwards.
+  /// Adds `bytes` to the connection's output by reference. The output must not be truncated below its current length
+  /// afterwards.
   package func refer(to bytes: UnsafeRawBufferPointer, on connection: ConnectionPointer) {
     precondition(state.pointee.count < Self.countMax && isEmpty == (connection.pointee.references == nil))
     let (at, end) = (2 * state.pointee.count, connection.pointee.output.count)
@@ -46,7 +50,7 @@ package struct OutputReferences {
     connection.pointee.referencedBytes += bytes.count
   }
 
-  /// The output and the references in their order; empty if memory for the output was refused. Valid until the next `refer`.
+  /// The output and the references in order; empty if the output's allocation failed. Valid until the next `refer`.
   func take(_ output: OutBuffer) -> UnsafeMutableBufferPointer<iovec> {
     defer { state.pointee = State() }
     guard var start = output.start else { return UnsafeMutableBufferPointer(start: pieces, count: 0) }

@@ -1,14 +1,15 @@
-// The loop of one reactor thread: wait, decode a batch, send its answers.
+// The loop of a reactor thread: wait, decode a batch, send its responses.
 //
-// It is inlinable so that it specialises where the handler is defined; the transport's calls stay calls, a few per
-// receive and none per request. Only the bodies of types that are `@usableFromInline` themselves cross a module border:
-// on a plain package type `@inlinable` is accepted and has no effect, which is why this folder's types carry both.
+// The loop is inlinable so that it is specialized in the handler's module. Calls into the transport are not inlined;
+// there are a few per receive and none per request. `@inlinable` crosses a module boundary only on a type that is
+// `@usableFromInline`. On a plain package type it is accepted but has no effect, so the types in this directory carry
+// both attributes.
 
 import Glibc
 
 @usableFromInline
 package enum Reactor {
-  /// Runs until a stop message. Returns the handler as it was left.
+  /// Runs until the shutdown that a stop message starts is complete.
   @inlinable
   package static func loop<T: Transport, H: Handler>(_ transport: inout T, _ handler: inout H) throws(ReactorError) {
     while try transport.wait() {
@@ -32,7 +33,7 @@ package enum Reactor {
         handler.abandoned(connection, reason)
         if reason != .left { transport.abandon(connection) }
       }
-      if transport.table.takeTimeIsUp() { timeIsUp(&transport, &handler) }
+      if transport.table.takeGracePeriodExpired() { gracePeriodExpired(&transport, &handler) }
       handler.endBatch()
       transport.table.wakeBy_ns = handler.wakeBy_ns
       transport.flush()
@@ -48,7 +49,7 @@ package enum Reactor {
     }
   }
 
-  /// Shows the handler what it will receive next, the arrival given first. Returns of how many it has heard.
+  /// Passes the upcoming arrivals to the handler's `expect`, starting with `arrival`. Returns how many there are.
   @inlinable @inline(__always)
   static func lookAhead<T: Transport, H: Handler>(_ transport: inout T, _ handler: inout H, _ arrival: Arrival) -> Int {
     var place = transport.place
@@ -72,7 +73,7 @@ package enum Reactor {
     while let message = mail {
       switch message.pointee.kind {
       case .reply:
-        let connection = transport.answered(message)
+        let connection = transport.responded(message)
         handler.complete(connection, message)
       case .delivery:
         if let object = message.object { handler.delivered(object, &transport.table) }
@@ -101,10 +102,10 @@ extension Reactor {
   }
 
   @inlinable
-  static func timeIsUp<T: Transport, H: Handler>(_ transport: inout T, _ handler: inout H) {
+  static func gracePeriodExpired<T: Transport, H: Handler>(_ transport: inout T, _ handler: inout H) {
     var slot = 0
     while let connection = transport.table.occupied(from: &slot) {
-      handler.timeIsUp(connection)
+      handler.gracePeriodExpired(connection)
       transport.table.stop(connection, handlerEnds: false)
     }
   }
@@ -120,15 +121,15 @@ package enum ReactorKind: String, Sendable, CaseIterable {
 }
 
 extension Reactor {
-  /// Runs a whole reactor on the calling thread until it is stopped: makes the transport, tells which it became through
-  /// `started` ("io_uring", "epoll", or "epoll (io_uring refused: …)"), loops, and frees everything. `listeners` are
-  /// the reactor's own from here on, whatever happens.
+  /// Runs a reactor on the calling thread until it is stopped. Creates the transport, reports its kind through
+  /// `started` ("io_uring", "epoll", or "epoll (io_uring refused: …)"), runs the loop and frees everything. Takes
+  /// ownership of `listeners`, even on failure.
   @inlinable
   package static func run<H: Handler>(
     _ kind: ReactorKind, group: ReactorGroup, index: Int, listeners: [Int32], limits: ReactorLimits,
     handler: inout H, started: (String) -> Void
   ) throws(ReactorError) {
-    var refusal = ""
+    var rejection = ""
     if kind != .epoll {
       switch openRing(kind, group: group, index: index, listeners: listeners, limits: limits) {
       case .success(var ring):
@@ -136,11 +137,11 @@ extension Reactor {
         return try serve(&ring, &handler)
       case .failure(let error):
         guard kind == .auto else { throw close(listeners, error) }
-        refusal = " (io_uring refused: \(error))"
+        rejection = " (io_uring refused: \(error))"
       }
     }
     var epoll = try openEpoll(group: group, index: index, listeners: listeners, limits: limits)
-    started("epoll" + refusal)
+    started("epoll" + rejection)
     try serve(&epoll, &handler)
   }
 
@@ -175,7 +176,7 @@ extension Reactor {
   @inlinable
   static func serve<T: Transport, H: Handler>(_ transport: inout T, _ handler: inout H) throws(ReactorError) {
     defer {
-      // The handler hears of each connection that is cut off here, as of any other.
+      // The handler gets `closed` for forcibly closed connections too.
       let cutOff = transport.endAll { handler.closed($0) }
       if cutOff > 0 { handler.notice(.cutOff(cutOff)) }
     }

@@ -1,4 +1,4 @@
-// What one reactor counts: written by its thread alone, read by whichever thread is scraped.
+// The counters of one reactor. Only its thread writes them; the thread that serves a metrics scrape reads them.
 
 import CNeedletail
 
@@ -11,7 +11,8 @@ package struct ReactorCounters: @unchecked Sendable {
   private let words: UnsafeMutablePointer<UInt64>
 
   package init() {
-    // On cache lines of their own: each reactor writes its counters in every batch. CPUs fetch lines in pairs.
+    // Align and pad the counters to 128 bytes, so that reactors share no cache line. Each reactor writes its counters
+    // in every batch, and CPUs fetch lines in pairs.
     let memory = UnsafeMutableRawPointer.allocate(byteCount: (8 * Field.allCases.count + 127) & ~127, alignment: 128)
     words = memory.initializeMemory(as: UInt64.self, repeating: 0, count: Field.allCases.count)
   }

@@ -1,4 +1,4 @@
-// The one error of this folder: a system call that failed.
+// The reactor's only error type: a failed system call.
 
 import Glibc
 

@@ -1,27 +1,28 @@
-// The reactors of one server as they know each other: their mailboxes, loads and counters.
+// The state that a server's reactors share: their mailboxes, loads and counters.
 
 import Synchronization
 
-/// Trivial handle; made before the reactors' threads start, freed after all of them ended and nobody posts any more.
+/// A trivial handle. Create it before the reactor threads start. Free it after they have exited and no thread posts any
+/// more.
 @usableFromInline
 package struct ReactorGroup: @unchecked Sendable {
   // Sendable: mailboxes are thread safe, loads atomic, and the arrays themselves never change.
   package let count: Int
   private let mailboxes: UnsafeMutablePointer<Mailbox>
   private let counterSets: UnsafeMutablePointer<ReactorCounters>
-  /// Connections that each reactor has or is about to be given.
+  /// The number of connections of each reactor, including those in transit to it.
   private let loads: UnsafeMutablePointer<Atomic<Int>>
   /// Thousandths of the time that each reactor was busy between its last two sweeps.
   private let busy: UnsafeMutablePointer<Atomic<Int>>
   package let memory: MemoryBudget
-  /// Unmanaged, so that a copy of this costs no reference counting.
+  /// Unmanaged, so that copying a `ReactorGroup` needs no reference counting.
   private let securing: Unmanaged<SecureListeners>?
-  /// Nil: all listeners are plain.
+  /// Nil if no listener uses TLS.
   package var secure: SecureListeners? { securing?.takeUnretainedValue() }
   private let addressCounts = Unmanaged.passRetained(AddressCounts())
   var addresses: AddressCounts { addressCounts.takeUnretainedValue() }
 
-  /// `heldBytesMax`: what unfinished requests and untaken answers may hold.
+  /// `heldBytesMax` is the memory budget for incomplete requests and unread responses.
   package init(
     count: Int, heldBytesMax: Int = 256 << 20, secure: SecureListeners? = nil
   ) throws(ReactorError) {
@@ -51,38 +52,39 @@ package struct ReactorGroup: @unchecked Sendable {
   }
   package func connections(_ reactor: Int) -> Int { loads[reactor].load(ordering: .relaxed) }
 
-  /// The answer of a request, from any thread. One that is larger than any client takes, or than there is memory for, is an
-  /// error in its place.
+  /// Posts the response to a request. Any thread. A response that exceeds the maximum size or the memory budget is
+  /// replaced by an error.
   package func reply(to address: ReplyAddress, status: UInt32, body: UnsafeRawBufferPointer) {
     if leave(address, status: status, body: body) { mailbox(Int(address.reactor)).wake() }
   }
 
-  /// The same, and the reactor is not woken. True: the caller must wake its mailbox.
+  /// Like `reply`, but does not wake the reactor. Returns true if the caller must wake its mailbox.
   package func leave(_ address: ReplyAddress, status: UInt32, body: UnsafeRawBufferPointer) -> Bool {
     let mailbox = mailbox(Int(address.reactor))
-    let isTooLarge = body.count > FrameLimits.answerBodyBytes
+    let isTooLarge = body.count > FrameLimits.responseBodyBytes
     guard isTooLarge || !memory.admits(body.count) else {
       return mailbox.leave(address, status: status, body: body)
     }
-    let refusal = isTooLarge ? StatusError.answerTooLarge(body.count) : .tooManyAnswers
-    var text = refusal.message
-    return text.withUTF8 { mailbox.leave(address, status: refusal.code.rawValue, body: UnsafeRawBufferPointer($0)) }
+    let rejection = isTooLarge ? StatusError.responseTooLarge(body.count) : .tooManyUnreadResponses
+    var text = rejection.message
+    return text.withUTF8 { mailbox.leave(address, status: rejection.code.rawValue, body: UnsafeRawBufferPointer($0)) }
   }
 
-  /// Asks every reactor to stop within the time given.
+  /// Tells every reactor to stop within the given time.
   package func stop(within_ms: Int32) {
     for i in 0..<count { mailboxes[i].stop(within_ms: within_ms) }
   }
 
-  /// Chooses the reactor for a new connection and counts the connection: the one with the fewest, where being fully busy counts as
-  /// four. Nil if all are at capacity, which includes the sockets that are on their way to a reactor.
+  /// Assigns a new connection to the reactor with the fewest connections, and counts it there. A fully busy reactor is
+  /// treated as having four more. Nil if all reactors are at capacity, including the sockets in transit to them.
   func assign(acceptor: Int, capacity: Int) -> Int? {
     var best: Int?
     var least = Int.max
     for step in 0..<count {
       let candidate = (acceptor + step) % count
       let connections = loads[candidate].load(ordering: .relaxed)
-      // The busy time is as old as the last sweep, so it must not attract a whole burst of connections to one reactor.
+      // Give the busy time little weight. It is updated only in each sweep, so a large weight would send a whole burst
+      // of connections to one reactor.
       let weight = connections + busy[candidate].load(ordering: .relaxed) / 250
       if connections < capacity, weight < least { (best, least) = (candidate, weight) }
     }
@@ -100,7 +102,8 @@ package struct ReactorGroup: @unchecked Sendable {
 
   func publish(load: Int, of reactor: Int) { busy[reactor].store(load, ordering: .relaxed) }
 
-  /// The search starts after `reactor`, so that two busy reactors do not both choose the first idle one.
+  /// The least busy other reactor. The search starts after `reactor`, so that two busy reactors do not both choose the
+  /// first idle one.
   func leastLoaded(besides reactor: Int) -> (reactor: Int, load: Int) {
     var least = (reactor: reactor, load: Int.max)
     for step in 1..<max(1, count) {

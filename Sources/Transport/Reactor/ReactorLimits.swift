@@ -1,31 +1,29 @@
-// What one reactor will hold at most. Over a limit a connection waits or is told so and closed; memory never just
-// grows.
+// The limits of one reactor. At a limit, a connection either waits or gets an error and is closed, so memory stays
+// bounded.
 
 @usableFromInline
 package struct ReactorLimits: Sendable {
-  /// Connections served by this reactor,
+  /// The most connections that this reactor serves.
   package var connections = 16384
-  /// and how many more are accepted only to be told that there are too many. What is beyond is closed at once.
-  package var refusals = 64
-  /// Connections from one address, on all reactors together; 0 = any number.
-  package var connectionsOfAddress = 0
-  /// Answer bytes a connection may leave untaken before its next requests wait.
+  /// Additional connections that are accepted only to report the limit. Any beyond these are closed immediately.
+  package var rejections = 64
+  /// The most connections from one address across all reactors; 0 for no limit.
+  package var connectionsPerAddress = 0
+  /// The unsent response bytes at which a connection's further requests wait.
   package var outputBacklog = 1 << 20
-  /// Answer bytes left untaken at which a handler that waits for it hears that they have drained.
+  /// The unsent response bytes at or below which a waiting handler is notified that the output has drained.
   package var drainMark = 128 << 10
-  /// Requests of one connection that other threads may be working on before its next requests wait.
-  package var deferredAnswers = Int32(FrameLimits.streams)
-  /// The largest request with its header: an unfinished one never takes more memory than this and one receive.
-  package var requestBytes = (1 << 20) * 2
-  /// From accept to the first bytes of a known protocol.
+  /// The number of a connection's requests in flight on other threads at which its further requests wait.
+  package var deferredResponses = Int32(FrameLimits.streams)
+  /// The timeout from accept to the first bytes of a known protocol.
   package var greeting_ms: UInt64 = 5_000
-  /// An unfinished request, or answers that the peer does not take, without any progress.
+  /// The timeout for an incomplete request or unread responses that make no progress.
   package var stall_ms: UInt64 = 60_000
-  /// For what a peer still waits for that has sent its last: it may be gone.
+  /// How long the pending calls of a half-closed peer continue before the peer is presumed gone.
   package var leave_ms: UInt64 = 5_000
-  /// After the last answer, for the peer to close.
+  /// How long to wait for the peer to close after the last response.
   package var linger_ms: UInt64 = 1_000
-  /// How long the reactor may poll before it sleeps; 0 = not at all.
+  /// How long the reactor may poll before it sleeps; 0 disables polling.
   package var busyPoll_ns: UInt64 = 0
   package var balancing = Balancing.load
 

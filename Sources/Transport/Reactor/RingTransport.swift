@@ -1,9 +1,9 @@
-// The io_uring transport: receives stay armed, data arrives in provided buffers, and everything that a batch queued
-// goes to the kernel together with the next wait.
+// The io_uring transport. Receives stay armed, data arrives in provided buffers, and a batch's operations are submitted
+// together with the next wait.
 //
-// A batch is the completions that were there when `wait` returned, not those that come while it is decoded: what is
-// decoded was received before the handler pinned its snapshot. A connection's memory is freed only when the kernel has
-// completed everything that was queued for it.
+// A batch consists of the completions that were present when `wait` returned, and excludes those that arrive during
+// decoding. Every request is therefore received before the handler pins its snapshot. A connection's memory is freed
+// only after the kernel has completed all its operations.
 
 import CNeedletail
 import CUring
@@ -15,23 +15,23 @@ package struct RingTransport: Transport {
   package var table: ConnectionTable
   @usableFromInline
   package let mailbox: Mailbox
-  /// liburing keeps pointers into it: it must not move.
+  /// The ring is on the heap and must not move, because liburing keeps pointers into it.
   private let ring: UnsafeMutablePointer<nt_reactor_ring>
   private var listeners: Listeners
   private var busyPoll: BusyPoll
   private let timer: SweepTimer
-  /// The kernel took no order to watch the mailbox or a listener: all are given again in the next turn.
+  /// A poll for the mailbox, the timer or a listener could not be submitted. All are submitted again in the next flush.
   private var mustWatch = false
 
-  /// Completions of this batch not looked at: [head, batchEnd).
+  /// The unprocessed completions of this batch: [head, batchEnd).
   private(set) var head: UInt32 = 0
   private(set) var batchEnd: UInt32 = 0
   private var resumedLeft = 0
-  /// Connections for which the kernel took no submission: tried again in the next turn.
+  /// Connections whose submission failed. They are retried in the next turn.
   private let retries: UnsafeMutablePointer<ConnectionPointer>
   private var retryCount = 0
 
-  /// What a completion belongs to: the top four bits of its data.
+  /// The kind of operation that a completion belongs to, in the top four bits of its user data.
   private enum Tag {
     static let receive: UInt64 = 1 << 60
     static let send: UInt64 = 2 << 60
@@ -47,8 +47,8 @@ package struct RingTransport: Transport {
   private static let bufferCount: UInt32 = 512
   private static let bufferSize: UInt32 = 8 << 10
 
-  /// `listeners` become the transport's once this has succeeded: it closes them. Call it on the thread that will use
-  /// it.
+  /// On success, the transport takes ownership of `listeners` and closes them. Call this on the thread that will use
+  /// the ring.
   package init(
     group: ReactorGroup, index: Int, listeners: [Int32], limits: ReactorLimits
   ) throws(ReactorError) {
@@ -81,8 +81,8 @@ package struct RingTransport: Transport {
     watchAll()
   }
 
-  /// Has the kernel tell each edge of the mailbox and the listeners. Of one that is watched already news come twice,
-  /// which does no harm.
+  /// Arms multishot polls for the mailbox, the timer and the listeners. A descriptor that is already polled then
+  /// reports each event twice, which is harmless.
   private mutating func watchAll() {
     mustWatch = false
     watch(mailbox.eventDescriptor, Tag.mail)
@@ -104,12 +104,14 @@ package struct RingTransport: Transport {
     nt_ring_publish_buffers(ring)
     let sleep_ms = listeners.sleep_ms(table.sleep_ms, table.now_ms)
     var rc: Int32 = 0
-    // While a submission is outstanding, neither its completion nor the timer's can be relied on.
+    // Wait at most 1 ms if a submission must be retried. The failed submission produces no completion to end the wait,
+    // and it may have been the timer's poll.
     let timeout_ms = retryCount > 0 || mustWatch ? min(sleep_ms, 1) : SweepTimer.timeout(sleep_ms)
-    table.meter.polled_ns &+= busyPoll.wait(sleep_ms: timeout_ms) { [ring, head] in
+    let polled_ns = busyPoll.wait(sleep_ms: timeout_ms) { [ring, head] in
       rc = nt_ring_wait(ring, $0)
       return rc != 0 || nt_ring_tail(ring) != head
     }
+    table.migration.countPolling(polled_ns)
     guard rc == 0 else { throw ReactorError(call: "io_uring_enter", code: -rc) }
     batchEnd = nt_ring_tail(ring)
     table.beginBatch()
@@ -173,7 +175,7 @@ package struct RingTransport: Transport {
   private func connection(_ data: UInt64) -> ConnectionPointer? {
     table.find(
       slot: UInt32(truncatingIfNeeded: data),
-      generation: UInt32(truncatingIfNeeded: data >> 32) & ConnectionTable.generationMask)
+      generation: UInt32(truncatingIfNeeded: data >> 32) & ConnectionSlots.generationMask)
   }
 
   private func data(_ connection: ConnectionPointer, _ tag: UInt64) -> UInt64 {
@@ -198,7 +200,7 @@ package struct RingTransport: Transport {
         giveBack(buffer)
         return nil
       }
-      if n > 0 && hasBuffer { return receivedSealed(connection, buffer, n) }
+      if n > 0 && hasBuffer { return receivedEncrypted(connection, buffer, n) }
     }
     if _fastPath(n > 0 && hasBuffer) {
       table.counters.add(.receivedBytes, n)
@@ -210,14 +212,15 @@ package struct RingTransport: Transport {
       connection.pointee.flags.insert(.peerFinished)
       return Arrival(connection: connection, chunk: UnsafeRawBufferPointer(start: nil, count: 0), buffer: -1)
     }
-    // Out of buffers, or cancelled: it is armed again when it is wanted and the batch's buffers are back.
+    // Out of buffers, or cancelled. The receive is rearmed when input is wanted and the batch's buffers have been
+    // returned.
     if n != -Int(ENOBUFS) && n != -Int(ECANCELED) && n != -Int(EINTR) && n != -Int(EAGAIN) { table.kill(connection) }
     return nil
   }
 
-  /// What it tells lies elsewhere: the buffer goes back at once.
+  /// Decrypts a received buffer and returns it to the ring at once, because the plaintext is stored elsewhere.
   @inline(never)
-  private mutating func receivedSealed(_ connection: ConnectionPointer, _ buffer: Int32, _ count: Int) -> Arrival? {
+  private mutating func receivedEncrypted(_ connection: ConnectionPointer, _ buffer: Int32, _ count: Int) -> Arrival? {
     table.counters.add(.receivedBytes, count)
     defer { giveBack(buffer) }
     return table.decrypted(
@@ -234,7 +237,7 @@ package struct RingTransport: Transport {
 
   // MARK: - Accepting
 
-  /// An edge of the mailbox, which is emptied in every turn, or of a listener.
+  /// Handles a poll event of a listener or of the mailbox. The mailbox is emptied in every turn anyway.
   private mutating func noticed(_ completion: nt_completion) {
     let isMail = completion.data == Tag.mail
     let descriptor = isMail ? mailbox.eventDescriptor : Int32(truncatingIfNeeded: completion.data)
@@ -283,11 +286,11 @@ package struct RingTransport: Transport {
     if _slowPath(listeners.hasNews) { accept() }
     if _slowPath(mustWatch) { watchAll() }
     while let connection = table.takeTouched() {
-      table.endIfRefused(connection)
+      table.killIfBroken(connection)
       if _fastPath(connection.pointee.flags.isDisjoint(with: [.dead, .secure])) {
         send(connection)
       } else if !connection.pointee.flags.contains(.dead) {
-        sendSealed(connection)
+        sendEncrypted(connection)
       }
       table.settle(connection)
       if _slowPath(connection.pointee.flags.contains(.dead)) {
@@ -301,12 +304,12 @@ package struct RingTransport: Transport {
     }
   }
 
-  /// The kernel has completed everything for the connection, and nothing is to be submitted again.
+  /// Whether the kernel has completed all operations of the connection, and no submission awaits a retry.
   private func isReleased(_ connection: ConnectionPointer) -> Bool {
     connection.pointee.flags.isDisjoint(with: [.receiving, .sendInFlight]) && retryCount == 0
   }
 
-  /// Buries a dead connection once the kernel has completed what was queued for it; a shutdown makes it do so.
+  /// Buries a dead connection once its kernel operations have completed. Shutting down the socket makes them complete.
   private mutating func letGo(_ connection: ConnectionPointer) {
     if connection.pointee.flags.isDisjoint(with: [.receiving, .sendInFlight]) {
       table.bury(connection)
@@ -327,11 +330,11 @@ package struct RingTransport: Transport {
   }
 
   @inline(never)
-  private mutating func sendSealed(_ connection: ConnectionPointer) {
+  private mutating func sendEncrypted(_ connection: ConnectionPointer) {
     if !connection.pointee.flags.contains(.sendInFlight), table.seal(connection) { submit(connection) }
   }
 
-  /// Has the kernel send what is in `sending`.
+  /// Submits a send of the rest of `sending`.
   @inline(__always)
   private mutating func submit(_ connection: ConnectionPointer) {
     let bytes = connection.pointee.sending.bytes
@@ -362,23 +365,23 @@ package struct RingTransport: Transport {
   }
 
   private mutating func retry(_ connection: ConnectionPointer) {
-    // Twice in the list (for a send and for a receive) is once too often.
+    // The send and the receive may both fail, but the connection must be listed only once.
     if retryCount > 0 && retries[retryCount - 1] == connection { return }
     guard retryCount < table.capacity else { return }
     retries[retryCount] = connection
     retryCount += 1
   }
 
-  // MARK: - The end
+  // MARK: - Shutdown
 
   @usableFromInline
   package mutating func endAll(_ closed: (ConnectionPointer) -> Void) -> Int {
     closeListeners()
-    table.forEach { connection in
+    table.slots.forEach { connection in
       connection.pointee.die()
       shutdown(connection.pointee.descriptor, Int32(SHUT_RDWR))
     }
-    // The kernel may still read from buffers of sends; after the shutdown it is done with them at once.
+    // The kernel may still be reading the send buffers. After the socket shutdown, those sends complete promptly.
     var turns = 0
     while anySendInFlight && turns < 100 {
       guard nt_ring_wait(ring, 10) == 0 else { break }
@@ -386,7 +389,7 @@ package struct RingTransport: Transport {
       while let arrival = next() { finished(arrival) }
       turns += 1
     }
-    table.forEach { connection in
+    table.slots.forEach { connection in
       // Never reuse memory that the kernel may still send from.
       if connection.pointee.flags.contains(.sendInFlight) { connection.pointee.sending = OutBuffer() }
     }
@@ -401,7 +404,7 @@ package struct RingTransport: Transport {
 
   private var anySendInFlight: Bool {
     var found = false
-    table.forEach { if $0.pointee.flags.contains(.sendInFlight) { found = true } }
+    table.slots.forEach { if $0.pointee.flags.contains(.sendInFlight) { found = true } }
     return found
   }
 }

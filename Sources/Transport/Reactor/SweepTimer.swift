@@ -1,5 +1,6 @@
-// Wakes a reactor for its periodic sweep. The timer stays armed, so a wait needs a timeout of its own only when something is due
-// sooner. The kernel starts and cancels a timer for each wait with a timeout, which is once per request at a low load.
+// Wakes a reactor for its periodic sweep. The timer stays armed, so a wait needs a timeout only if something is due
+// before the next sweep. Timeouts are costly: the kernel starts and cancels a timer for each one, which at a low load
+// means for each request.
 import CNeedletail
 import Glibc
 
@@ -13,10 +14,10 @@ struct SweepTimer {
     guard descriptor >= 0 else { throw ReactorError(call: "timerfd_create", code: -descriptor) }
   }
 
-  /// The timeout for a wait that must end within `sleep_ms`; -1 is none.
+  /// The timeout for a wait that must end within `sleep_ms`; -1 for no timeout.
   static func timeout(_ sleep_ms: Int32) -> Int32 { sleep_ms >= period_ms ? -1 : sleep_ms }
 
-  /// The kernel starts the next period only when the last one has been read.
+  /// Reads the timer. The kernel does not start the next period until then.
   func acknowledge() {
     var periods: UInt64 = 0
     _ = read(descriptor, &periods, 8)

@@ -1,19 +1,18 @@
-// What a reactor needs of the kernel: epoll and io_uring fill this seam, the loop above them is one.
+// The reactor's interface to the kernel. epoll and io_uring implement it, and one loop runs on either.
 
-/// Bytes that came for a connection; a count of 0 means that there is news without bytes (resumed, or the stream
-/// ended).
+/// Bytes received on a connection. An empty chunk signals an event without data: the connection resumed or reached EOF.
 @usableFromInline
 package struct Arrival {
   @usableFromInline
   package let connection: ConnectionPointer
   @usableFromInline
   package let chunk: UnsafeRawBufferPointer
-  /// io_uring: the provided buffer to give back, -1 = none.
+  /// io_uring: the provided buffer to return; -1 for none.
   let buffer: Int32
   /// The next arrival may overwrite the chunk.
   var isTransient = false
 
-  /// Whether the handler will receive these bytes at this address, which no other arrival of the batch has.
+  /// Whether the handler will receive `chunk` in place. If true, no other arrival of the batch has the same address.
   package var isReceivedAsIs: Bool { connection.pointee.input.isEmpty && !isTransient }
 }
 
@@ -22,28 +21,28 @@ package protocol Transport {
   var table: ConnectionTable { get set }
   var mailbox: Mailbox { get }
 
-  /// Sleeps until something happened, takes in all input that there is, and returns; `false` leaves the loop.
+  /// Blocks until there is an event, and collects the available input. Returns false to exit the loop.
   mutating func wait() throws(ReactorError) -> Bool
-  /// The next input taken in by `wait`.
+  /// The next input that `wait` collected.
   mutating func next() -> Arrival?
-  /// Where `next` goes on.
+  /// The position at which `next` continues.
   var place: UInt32 { get }
-  /// The bytes that `next` will return from `place` on, which moves past them. Nil ends the look ahead.
+  /// Previews the input that `next` will return at `place`, and advances `place` past it. Nil ends the lookahead.
   mutating func peek(_ place: inout UInt32) -> Arrival?
-  /// Gives the arrival's memory back. The bytes are consumed or copied.
+  /// Releases the arrival's memory. Its bytes must have been consumed or copied.
   mutating func finished(_ arrival: Arrival)
   /// Serves a socket accepted by another reactor.
   mutating func adopt(_ accepted: AcceptedSocket)
-  /// Hands a connection that `takeLeaving` has returned to another reactor.
+  /// Moves a connection that `takeLeaving` returned to the other reactor.
   mutating func depart(_ connection: ConnectionPointer)
   /// Serves a connection that has departed from another reactor; nil if it is closed instead.
   mutating func arrive(_ mail: UnsafeMutablePointer<Mail>) -> ConnectionPointer?
   /// Stops accepting.
   mutating func closeListeners()
-  /// Sends what the batch produced, as far as the kernel takes it, and buries the dead.
+  /// Sends as much of the batch's output as the kernel accepts, and queues dead connections for release.
   mutating func flush()
-  /// Frees everything, connections that are left included; `closed` is told of each. Returns how many of them had
-  /// something to send or to wait for.
+  /// Frees everything, and calls `closed` for each remaining connection. Returns how many of them had unsent output or
+  /// pending responses.
   mutating func endAll(_ closed: (ConnectionPointer) -> Void) -> Int
 }
 
@@ -53,7 +52,7 @@ extension Transport {
     table.begin(arrival.connection, arrival.chunk)
   }
 
-  /// Keeps what was not consumed; true when the peer's stream ended within a request.
+  /// Buffers the unconsumed bytes. Returns true if the peer's stream ended within a request.
   @inlinable @inline(__always)
   package mutating func end(_ arrival: Arrival, _ bytes: UnsafeRawBufferPointer, _ consumed: Int) -> Bool {
     let truncated = table.end(arrival.connection, bytes, consumed: consumed)
@@ -69,19 +68,19 @@ extension Transport {
   @inlinable package mutating func takeNotice() -> ReactorNotice? { table.takeNotice() }
   @inlinable package func takeMail() -> UnsafeMutablePointer<Mail>? { mailbox.takeAll() }
 
-  /// The connection that a deferred answer is for, if it is still there.
-  @inlinable package mutating func answered(_ reply: UnsafeMutablePointer<Mail>) -> ConnectionPointer? {
-    table.answered(reply.pointee.address)
+  /// The connection of a deferred response, if it still exists.
+  @inlinable package mutating func responded(_ reply: UnsafeMutablePointer<Mail>) -> ConnectionPointer? {
+    table.responded(reply.pointee.address)
   }
 
-  /// Carries out a message that is not an answer.
+  /// Handles an `adopt`, `handshake` or `stop` message.
   @usableFromInline
   package mutating func control(_ mail: UnsafeMutablePointer<Mail>) {
     switch mail.pointee.kind {
     case .adopt:
       adopt(AcceptedSocket(descriptor: mail.pointee.number, security: mail.pointee.status))
     case .handshake:
-      table.handshakeMoved(mail)
+      table.handshakeStepCompleted(mail)
     case .stop:
       closeListeners()
       table.beginStop(within_ms: mail.pointee.number)

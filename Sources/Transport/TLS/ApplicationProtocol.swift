@@ -1,4 +1,4 @@
-// What a client and a server can agree on while they shake hands (ALPN), by the names that go over the wire.
+// The protocols that ALPN can negotiate in a TLS handshake, with their wire names.
 
 package enum ApplicationProtocol: String, Sendable, CaseIterable {
   case native = "needletail/1"

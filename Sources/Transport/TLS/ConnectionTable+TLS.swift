@@ -1,15 +1,16 @@
-// Connections that speak TLS, between the transports, which move bytes, and the handler, which sees none that is enciphered.
+// The TLS layer between the transports, which move ciphertext, and the handler, which sees only plaintext.
 //
-// All that has come is deciphered at once, so that `input` never holds anything enciphered; `output` is enciphered when the
-// kernel is to take it. A handshake is the pool's (`HandshakePool`).
+// Received bytes are decrypted immediately, so `input` never holds ciphertext. `output` is encrypted just before it is
+// sent. Handshakes run in the `HandshakePool`.
 import CNeedletail
 import NeedletailTLS
 
 extension ConnectionTable {
-  /// What may wait while the pool has the connection; then no more is read until it is back.
+  /// The most bytes to buffer while the pool has the connection. Beyond this, reading pauses until the connection
+  /// returns.
   private static var waitingBytes: Int { 32 << 10 }
 
-  /// Makes a fresh connection one that speaks TLS, or may.
+  /// Sets up TLS state for a new connection of a TLS listener.
   mutating func secure(_ connection: ConnectionPointer, _ number: UInt32) {
     guard let listeners = group.secure else { return }
     plaintext.allocate()
@@ -23,14 +24,14 @@ extension ConnectionTable {
     connection.pointee.flags.insert(.secure)
   }
 
-  func letGoOfSecurity(_ connection: ConnectionPointer) {
+  func releaseTLS(_ connection: ConnectionPointer) {
     guard let held = connection.pointee.secure else { return }
     connection.pointee.secure = nil
     let secure = held.takeRetainedValue()
     if secure.stage != .open { secure.pool.forget(secure) }
   }
 
-  // MARK: - What comes
+  // MARK: - Input
 
   /// The arrival for a chunk of a TLS connection. Nil if it has nothing for the handler.
   @inline(never)
@@ -39,10 +40,10 @@ extension ConnectionTable {
     return Arrival(connection: connection, chunk: plain, buffer: -1, isTransient: plaintext.isShared(plain))
   }
 
-  /// The arrival that a chunk will become in its turn: see `Transport.peek`.
+  /// A preview of the arrival that a chunk will produce: see `Transport.peek`.
   @inline(__always)
   mutating func preview(_ connection: ConnectionPointer, _ chunk: UnsafeRawBufferPointer) -> Arrival? {
-    let plain = _slowPath(connection.pointee.flags.contains(.secure)) ? unsealEarly(connection, chunk) : chunk
+    let plain = _slowPath(connection.pointee.flags.contains(.secure)) ? decryptEarly(connection, chunk) : chunk
     return plain.map { Arrival(connection: connection, chunk: $0, buffer: -1) }
   }
 
@@ -63,10 +64,11 @@ extension ConnectionTable {
     return nil
   }
 
-  /// What `unseal` will return for a chunk that is not due yet. Nil if the chunk cannot be decrypted early; the caller must then
-  /// offer no later chunk, because it could be of the same connection.
+  /// Decrypts a chunk before its turn, and returns the plaintext that `unseal` will return later. Returns nil if the
+  /// chunk cannot be decrypted early. The caller must then preview no later chunk, because a connection's chunks must
+  /// be decrypted in order.
   @inline(never)
-  private mutating func unsealEarly(_ connection: ConnectionPointer, _ chunk: UnsafeRawBufferPointer)
+  private mutating func decryptEarly(_ connection: ConnectionPointer, _ chunk: UnsafeRawBufferPointer)
     -> UnsafeRawBufferPointer?
   {
     guard let secure = connection.pointee.secure?.takeUnretainedValue(), secure.stage == .open,
@@ -80,7 +82,7 @@ extension ConnectionTable {
   private mutating func decrypt(_ secure: SecureConnection, _ chunk: UnsafeRawBufferPointer) -> Decrypted {
     let kept = plaintext.room(forChunkOf: chunk.count)
     let room = kept ?? plaintext.shared
-    let reading = secure.stream?.read(chunk, into: room, answer: &secure.wire)
+    let reading = secure.stream?.read(chunk, into: room, response: &secure.wire)
     let count = reading?.count ?? 0
     if kept != nil { plaintext.keep(count) }
     return Decrypted(
@@ -88,7 +90,8 @@ extension ConnectionTable {
       failure: reading?.failure)
   }
 
-  /// The end of the stream and a failure take effect here, in the chunk's turn, even if it was decrypted early.
+  /// Returns a chunk's plaintext. A close alert or a TLS failure takes effect here, in the chunk's turn, even if the
+  /// chunk was decrypted early.
   private mutating func decipher(
     _ connection: ConnectionPointer, _ secure: SecureConnection, _ chunk: UnsafeRawBufferPointer
   ) -> UnsafeRawBufferPointer {
@@ -101,14 +104,14 @@ extension ConnectionTable {
       kill(connection)
       return UnsafeRawBufferPointer(start: nil, count: 0)
     }
-    // Who has it answer and takes no answer.
+    // Disconnect a peer that provokes TLS replies but does not read them.
     if secure.wire.count > ConnectionTable.waitingBytes { kill(connection) }
     return reading.bytes
   }
 
   // MARK: - Handshakes
 
-  /// The first byte tells whether this is TLS at all.
+  /// Detects from the first byte whether the client speaks TLS.
   private mutating func greet(
     _ connection: ConnectionPointer, _ secure: SecureConnection, _ chunk: UnsafeRawBufferPointer
   ) -> UnsafeRawBufferPointer? {
@@ -118,15 +121,15 @@ extension ConnectionTable {
       take(connection, secure, chunk)
       return nil
     }
-    if secure.listener.isPlainToo {
-      letGoOfSecurity(connection)
+    if secure.listener.allowsPlaintext {
+      releaseTLS(connection)
       connection.pointee.flags.remove(.secure)
       plaintext.shared.copyMemory(from: chunk)
       return UnsafeRawBufferPointer(rebasing: plaintext.shared[..<chunk.count])
     }
     let isHTTP = first >= UInt8(ascii: "A") && first <= UInt8(ascii: "Z")
-    if isHTTP { secure.wire.append(ConnectionTable.wantsHTTPS) }
-    refuse(
+    if isHTTP { secure.wire.append(ConnectionTable.httpsRequiredResponse) }
+    reject(
       connection, secure,
       TLSFailure(
         isHTTP
@@ -136,8 +139,8 @@ extension ConnectionTable {
   }
 
   private static var handshakeRecord: UInt8 { 0x16 }
-  /// Go's words.
-  private static var wantsHTTPS: String {
+  /// The response of Go's HTTP server.
+  private static var httpsRequiredResponse: String {
     "HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n"
   }
 
@@ -145,8 +148,8 @@ extension ConnectionTable {
     _ connection: ConnectionPointer, _ secure: SecureConnection, _ chunk: UnsafeRawBufferPointer
   ) {
     secure.received.append(chunk)
-    if secure.received.isRefused { return kill(connection) }
-    guard secure.isAway else { return handOver(connection, secure) }
+    if secure.received.isRejected { return kill(connection) }
+    guard secure.isInHandshakePool else { return handOver(connection, secure) }
     guard secure.received.count > ConnectionTable.waitingBytes, !connection.pointee.flags.contains(.held) else {
       return
     }
@@ -157,41 +160,42 @@ extension ConnectionTable {
 
   private func handOver(_ connection: ConnectionPointer, _ secure: SecureConnection) {
     swap(&secure.handed, &secure.received)
-    secure.isAway = true
-    // Who has sent all it has to say is not taken for gone.
-    connection.pointee.deferAnswer()
+    secure.isInHandshakePool = true
+    // Count the handshake step as a pending response, so that a half-closed peer is not disconnected during the step.
+    connection.pointee.deferResponse()
     secure.pool.take(secure)
   }
 
-  /// The pool gives a connection back.
+  /// Handles a connection that the handshake pool has returned.
   @usableFromInline
-  mutating func handshakeMoved(_ mail: UnsafeMutablePointer<Mail>) {
+  mutating func handshakeStepCompleted(_ mail: UnsafeMutablePointer<Mail>) {
     guard let secure = mail.object as? SecureConnection,
       let connection = find(slot: mail.pointee.address.slot, generation: mail.pointee.address.generation)
     else { return }
-    if secure.isAway { connection.pointee.deferredAnswers -= 1 }
+    if secure.isInHandshakePool { connection.pointee.deferredResponses -= 1 }
     touch(connection)
-    secure.isAway = false
+    secure.isInHandshakePool = false
     if mail.pointee.status != 0 {
-      if secure.stage != .over { refuse(connection, secure, TLSFailure("tls: too many pending handshakes")) }
+      if secure.stage != .over { reject(connection, secure, TLSFailure("tls: too many pending handshakes")) }
       return
     }
-    secure.wire.append(secure.answer.bytes)
-    secure.answer.free()
+    secure.wire.append(secure.response.bytes)
+    secure.response.free()
     if connection.pointee.isFinishing { return }
     switch secure.outcome {
     case .unfinished:
       secure.handed.removeAll()
       if !secure.received.isEmpty { handOver(connection, secure) }
     case .open: begin(connection, secure)
-    case .failed(let failure): refuse(connection, secure, failure)
+    case .failed(let failure): reject(connection, secure, failure)
     }
   }
 
-  /// Hands are shaken; the first request may have come with the last of it.
+  /// Opens the connection after a successful handshake. The first request may have arrived with the handshake's last
+  /// bytes.
   private mutating func begin(_ connection: ConnectionPointer, _ secure: SecureConnection) {
     secure.stage = .open
-    // The handshake went by the policy that it began with; a newer one may have come since.
+    // Check for revocation again. The handshake used the policy from its start, which may have been replaced since.
     if isRevoked(connection) {
       secure.pool.failed.wrappingAdd(1, ordering: .relaxed)
       return kill(connection)
@@ -203,15 +207,16 @@ extension ConnectionTable {
       connection.pointee.release()
       connection.pointee.flags.remove(.paused)
     }
-    decipherAll(connection, secure, UnsafeRawBufferPointer(rebasing: secure.handed.bytes[secure.taken...]))
-    if !secure.received.isEmpty { decipherAll(connection, secure, secure.received.bytes) }
+    decryptAll(connection, secure, UnsafeRawBufferPointer(rebasing: secure.handed.bytes[secure.taken...]))
+    if !secure.received.isEmpty { decryptAll(connection, secure, secure.received.bytes) }
     secure.handed.free()
     secure.received.free()
     if !connection.pointee.input.isEmpty { resume(connection) }
   }
 
-  /// At least once: OpenSSL may have kept what came behind the handshake.
-  private mutating func decipherAll(
+  /// Decrypts `bytes` into the connection's input. It calls OpenSSL even if `bytes` is empty, because OpenSSL may have
+  /// buffered bytes that followed the handshake.
+  private mutating func decryptAll(
     _ connection: ConnectionPointer, _ secure: SecureConnection, _ bytes: UnsafeRawBufferPointer
   ) {
     var at = 0
@@ -223,8 +228,8 @@ extension ConnectionTable {
     } while at < bytes.count && connection.pointee.flags.isDisjoint(with: [.dead, .peerFinished])
   }
 
-  /// What is to be said of it is still sent.
-  private mutating func refuse(_ connection: ConnectionPointer, _ secure: SecureConnection, _ failure: TLSFailure) {
+  /// Fails the handshake. A pending alert or error response is still sent.
+  private mutating func reject(_ connection: ConnectionPointer, _ secure: SecureConnection, _ failure: TLSFailure) {
     secure.stage = .over
     secure.pool.failed.wrappingAdd(1, ordering: .relaxed)
     report(connection, secure, failure)
@@ -236,8 +241,8 @@ extension ConnectionTable {
     group.secure?.report(secure.listener.endpoint, connection.pointee.peerName, failure)
   }
 
-  /// Its time is over.
-  func giveUpHandshake(_ connection: ConnectionPointer) {
+  /// Fails a handshake whose deadline has expired.
+  func expireHandshake(_ connection: ConnectionPointer) {
     guard let secure = connection.pointee.secure?.takeUnretainedValue(),
       secure.stage == .greeting || secure.stage == .handshaking
     else { return }
@@ -246,21 +251,21 @@ extension ConnectionTable {
     report(connection, secure, TLSFailure("tls: handshake deadline exceeded"))
   }
 
-  /// Whether the peer's certificate has been revoked since hands were shaken.
+  /// Whether the peer's certificate has been revoked since the handshake.
   func isRevoked(_ connection: ConnectionPointer) -> Bool {
     guard let secure = connection.pointee.secure?.takeUnretainedValue(), secure.stage == .open else { return false }
     let endpoint = secure.listener.endpoint
     let generation = endpoint.generation.load(ordering: .acquiring)
-    guard generation != secure.judgedBy, let policy = endpoint.policy else { return false }
-    secure.judgedBy = generation
+    guard generation != secure.checkedGeneration, let policy = endpoint.policy else { return false }
+    secure.checkedGeneration = generation
     guard let failure = secure.stream?.revocation(by: policy) else { return false }
     report(connection, secure, failure)
     return true
   }
 
-  // MARK: - What goes
+  // MARK: - Output
 
-  /// Has `sending` hold what is sent next, enciphered. False where that is nothing.
+  /// Fills `sending` with the next ciphertext. False if there is nothing to send.
   mutating func seal(_ connection: ConnectionPointer) -> Bool {
     if !connection.pointee.sending.isEmpty { return true }
     guard let secure = connection.pointee.secure?.takeUnretainedValue() else { return false }
@@ -274,18 +279,18 @@ extension ConnectionTable {
         secure.stage = .over
       }
     }
-    // What is said before hands are shaken, or after the end, nobody could read.
+    // Output from before the handshake completes or after the close alert cannot be encrypted, and is dropped.
     clear(&connection.pointee.output)
-    if secure.wire.isRefused { kill(connection) }
+    if secure.wire.isRejected { kill(connection) }
     guard !secure.wire.isEmpty, !connection.pointee.flags.contains(.dead) else { return false }
     swap(&connection.pointee.sending, &secure.wire)
     connection.pointee.sent = 0
     return true
   }
 
-  /// Nothing is answered behind what is in `output`: `settle` ends the connection when that has left.
+  /// Whether no response can follow the current `output`. `settle` closes the connection once that is sent.
   private func isOver(_ connection: ConnectionPointer) -> Bool {
-    guard connection.pointee.deferredAnswers == 0 else { return false }
+    guard connection.pointee.deferredResponses == 0 else { return false }
     let flags = connection.pointee.flags
     return flags.contains(.finishing) || (flags.contains(.peerFinished) && !hasInput(connection))
   }

@@ -1,29 +1,30 @@
-// The threads that shake hands. A handshake costs a hundred times what a get does, so that none runs on a reactor: a flood of them
-// takes these threads' time, which stand back behind the others, and not that of connections that are open.
+// The threads that perform TLS handshakes. A handshake costs as much as a hundred gets, so none runs on a reactor. A
+// flood of handshakes thus occupies only these low-priority threads, and does not slow established connections.
 //
-// Who has begun goes first: it ends, and gives its memory back. Newcomers take turns by the networks that they are from, so
-// that one that sends many waits for itself. How many may have begun is bounded for each network and for all. Beyond that a newcomer
-// takes the place of the oldest that is left half done, and the last who came goes first: he still waits.
+// Handshakes in progress have priority, because completing one frees its memory. New handshakes are scheduled
+// round-robin by source network, so a source that opens many delays only itself. The handshakes in progress are limited
+// per source and in total. At a limit, a new handshake evicts the oldest stalled one. Within a source the newest starts
+// first, because its client is the most likely to be still waiting.
 import CNeedletail
 import NeedletailThreads
 import Synchronization
 
-/// Sendable: the queues are touched under the monitor's lock alone, and the counters are atomic.
+/// Sendable: the monitor's lock guards the queues, and the counters are atomic.
 package final class HandshakePool: @unchecked Sendable {
   package struct Limits: Sendable {
     package var threads: Int
-    /// Handshakes that have begun, of one network and of all.
-    package var pendingOfSource = 64
+    /// The most handshakes in progress, per source network and in total.
+    package var pendingPerSource = 64
     package var pending = 1_024
-    /// What each may take before a newcomer gets its place.
+    /// How long a handshake may take before a new one can evict it.
     package var patience_ms: UInt64 = 500
 
     package init(threads: Int) { self.threads = threads }
   }
 
-  /// First in, first out.
+  /// A FIFO queue.
   private struct Row<Element> {
-    /// The next one last.
+    /// In reverse order: the next element is last.
     private var front: [Element] = []
     private var back: [Element] = []
 
@@ -44,10 +45,10 @@ package final class HandshakePool: @unchecked Sendable {
   }
 
   private struct Source {
-    /// Newcomers, the newest last. Some may have left.
+    /// Handshakes that have not started, newest last. Some connections may have closed.
     var waiting: [SecureConnection] = []
     var leftCount = 0
-    /// In the order in which they began; those that have ended may still be among them.
+    /// Started handshakes, oldest first. May still contain finished ones.
     var begun = Row<SecureConnection>()
     var pending = 0
     var hasTurn = false
@@ -57,12 +58,12 @@ package final class HandshakePool: @unchecked Sendable {
   private let monitor = Monitor()
   private var threads: [Thread] = []
   private var isStopping = false
-  /// They have begun and go on.
+  /// Started handshakes whose next step is ready to run.
   private var steps = Row<SecureConnection>()
-  /// As those of one source.
+  /// Like `Source.begun`, for all sources.
   private var begun = Row<SecureConnection>()
   private var sources: [UInt64: Source] = [:]
-  /// Sources with newcomers.
+  /// The round-robin queue of sources with waiting handshakes.
   private var turns = Row<UInt64>()
   private var pending = 0
 
@@ -78,7 +79,7 @@ package final class HandshakePool: @unchecked Sendable {
     }
   }
 
-  /// When no reactor runs any more.
+  /// Call after all reactors have stopped.
   package func stop() {
     monitor.locked {
       isStopping = true
@@ -86,22 +87,22 @@ package final class HandshakePool: @unchecked Sendable {
     }
     for thread in threads { thread.join() }
     threads = []
-    // They would hold each other.
+    // Break the reference cycles between the pool and the connections.
     steps = Row()
     begun = Row()
     sources = [:]
     turns = Row()
   }
 
-  /// Handshakes that have begun and not ended.
+  /// The number of handshakes in progress.
   package var pendingCount: Int { monitor.locked { pending } }
 
-  // MARK: - Reactors
+  // MARK: - Called by reactors
 
-  /// Has the connection's handshake go on; it comes back by mail.
+  /// Queues the connection's next handshake step. The connection returns through its reactor's mailbox.
   func take(_ connection: SecureConnection) {
     monitor.locked {
-      // It is told so already.
+      // The handshake was evicted, and its reactor has already been notified.
       if connection.hasLeft { return }
       connection.isWithPool = true
       if connection.isCounted {
@@ -114,7 +115,7 @@ package final class HandshakePool: @unchecked Sendable {
     }
   }
 
-  /// The connection has ended, in whatever state its handshake is.
+  /// Removes a closed connection, whatever the state of its handshake.
   func forget(_ connection: SecureConnection) {
     monitor.locked {
       guard !connection.hasLeft else { return }
@@ -123,7 +124,7 @@ package final class HandshakePool: @unchecked Sendable {
     }
   }
 
-  /// Newcomers that have left go when they are half of all.
+  /// Purges closed connections from a source's waiting list once they are more than half of it.
   private func noteLeft(_ key: UInt64) {
     guard sources[key] != nil else { return }
     sources[key]?.leftCount += 1
@@ -132,17 +133,17 @@ package final class HandshakePool: @unchecked Sendable {
     sources[key]?.waiting.removeAll { $0.hasLeft }
   }
 
-  // MARK: - The threads
+  // MARK: - Pool threads
 
   private func run() {
     while let connection = next() {
-      connection.shakeHands()
+      connection.performHandshake()
       monitor.locked {
         connection.isWithPool = false
         if case .unfinished = connection.outcome { return }
         uncount(connection)
       }
-      connection.mailbox.shookHands(connection.address, connection)
+      connection.mailbox.postHandshakeResult(connection.address, connection)
     }
   }
 
@@ -150,20 +151,20 @@ package final class HandshakePool: @unchecked Sendable {
     monitor.locked {
       while !isStopping {
         while let connection = steps.popFirst() { if !connection.hasLeft { return connection } }
-        if let connection = nextNewcomer() { return connection }
-        // Those whose places they wait for grow old.
+        if let connection = nextNewHandshake() { return connection }
+        // Wait with a timeout if handshakes are queued, because those in progress become evictable with time.
         if turns.isEmpty { monitor.wait() } else { monitor.wait(atMost_ms: 50) }
       }
       return nil
     }
   }
 
-  private func nextNewcomer() -> SecureConnection? {
+  private func nextNewHandshake() -> SecureConnection? {
     for _ in 0..<turns.count {
       guard let key = turns.popFirst() else { return nil }
       sources[key]?.hasTurn = false
       defer { settle(key) }
-      guard makeRoom(key), let connection = takeNewcomer(key) else { continue }
+      guard makeRoom(key), let connection = takeNewHandshake(key) else { continue }
       connection.isCounted = true
       connection.begunAt_ms = nt_coarse_milliseconds()
       pending += 1
@@ -175,13 +176,13 @@ package final class HandshakePool: @unchecked Sendable {
     return nil
   }
 
-  /// The newest: the older ones may have given up.
-  private func takeNewcomer(_ key: UInt64) -> SecureConnection? {
+  /// Takes the source's newest waiting handshake, because the clients of older ones may have given up.
+  private func takeNewHandshake(_ key: UInt64) -> SecureConnection? {
     while let connection = sources[key]?.waiting.popLast() { if !connection.hasLeft { return connection } }
     return nil
   }
 
-  /// Whether a newcomer of the source may begin, if need be in the place of another.
+  /// Whether the source may start a handshake. Evicts another one if necessary.
   private func makeRoom(_ key: UInt64) -> Bool {
     HandshakePool.dropEnded(&begun)
     guard var source = sources[key] else { return false }
@@ -189,7 +190,7 @@ package final class HandshakePool: @unchecked Sendable {
     HandshakePool.dropEnded(&source.begun)
     sources[key] = source
     if source.waiting.allSatisfy({ $0.hasLeft }) { return false }
-    if source.pending >= limits.pendingOfSource { return end(source.begun.first) }
+    if source.pending >= limits.pendingPerSource { return end(source.begun.first) }
     return pending < limits.pending || end(begun.first)
   }
 
@@ -197,14 +198,14 @@ package final class HandshakePool: @unchecked Sendable {
     while let first = row.first, !first.isCounted { _ = row.popFirst() }
   }
 
-  /// Ends a handshake that waits for its client for too long.
+  /// Evicts a handshake that is waiting for its client and is older than `patience_ms`.
   private func end(_ connection: SecureConnection?) -> Bool {
     guard let connection, !connection.isWithPool,
       nt_coarse_milliseconds() >= connection.begunAt_ms + limits.patience_ms
     else { return false }
     connection.hasLeft = true
     uncount(connection)
-    connection.mailbox.shookHands(connection.address, connection, isOver: true)
+    connection.mailbox.postHandshakeResult(connection.address, connection, isOver: true)
     return true
   }
 
@@ -217,7 +218,7 @@ package final class HandshakePool: @unchecked Sendable {
     monitor.signal()
   }
 
-  /// Puts the source in the row where it has newcomers; forgets one that has nothing.
+  /// Queues the source if it has waiting handshakes, and removes it if it has no handshakes at all.
   private func settle(_ key: UInt64) {
     guard let source = sources[key], !source.hasTurn else { return }
     if !source.waiting.isEmpty {

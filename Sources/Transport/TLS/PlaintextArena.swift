@@ -1,7 +1,7 @@
-// Where a reactor decrypts what it receives.
+// The memory into which a reactor decrypts received bytes.
 //
-// Small chunks get memory of their own until the batch ends, so that the requests of several connections can be decrypted first and
-// looked up together. All other chunks share one buffer, which stays in the CPU cache.
+// Small chunks get memory of their own until the batch ends, so that the requests of several connections can be
+// decrypted first and looked up together. All other chunks share one buffer, which stays in the CPU cache.
 import NeedletailTLS
 
 struct PlaintextArena {
@@ -14,7 +14,7 @@ struct PlaintextArena {
   private var memory = UnsafeMutableRawBufferPointer(start: nil, count: 0)
   private var used = PlaintextArena.sharedBytes
 
-  /// A reactor without TLS connections never calls this.
+  /// Allocates the memory on first use, so that a reactor without TLS connections needs none.
   mutating func allocate() {
     guard memory.baseAddress == nil else { return }
     memory = .allocate(byteCount: Self.sharedBytes + Self.keptBytes, alignment: 4_096)

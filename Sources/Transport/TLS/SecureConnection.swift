@@ -1,7 +1,7 @@
-// What a connection that speaks TLS has besides its record.
+// The TLS state of a connection.
 //
-// While hands are shaken its stream is at the reactor or at one of the pool's threads, never at both: it goes there with what
-// has come, and back with what is to be sent. What comes meanwhile waits at the reactor.
+// During the handshake, either the reactor or one pool thread owns the TLS stream, never both. The stream goes to the
+// pool with the received bytes, and returns with the bytes to send. The reactor buffers input that arrives meanwhile.
 import NeedletailTLS
 
 /// The result of decrypting one received chunk.
@@ -13,50 +13,52 @@ struct Decrypted {
   let failure: TLSFailure?
 }
 
-/// Sendable: what is the reactor's, only that touches; the rest belongs to who has the connection (`isAway`).
+/// Sendable: each group of fields below has one owner at a time. `isInHandshakePool` tells the reactor whether the pool
+/// owns the TLS stream and the handshake's buffers.
 final class SecureConnection: @unchecked Sendable {
   enum Stage {
-    /// Nothing has come yet.
+    /// Nothing has been received yet.
     case greeting
     case handshaking
     case open
-    /// Nothing more is enciphered or deciphered: what waits in `wire` is still sent.
+    /// Nothing more is encrypted or decrypted. The contents of `wire` are still sent.
     case over
   }
 
   let listener: ListenerSecurity
   let pool: HandshakePool
-  /// Valid during the handshake; afterwards the connection may move to another reactor.
+  /// The reactor's mailbox and the connection's address. They are valid only during the handshake, because the
+  /// connection may later move to another reactor.
   let mailbox: Mailbox
   let address: ReplyAddress
-  /// The network that the peer is in.
+  /// The peer's source network.
   let source: UInt64
 
-  // The reactor's.
+  // Owned by the reactor.
   var stage = Stage.greeting
-  var isAway = false
-  /// Enciphered bytes that came while it was away.
-  var received = OutBuffer.refusable
-  /// Enciphered bytes that are sent next.
-  var wire = OutBuffer.refusable
-  /// The endpoint's policy that its certificates were last held against.
-  var judgedBy: Int?
+  var isInHandshakePool = false
+  /// Ciphertext received while the pool had the connection.
+  var received = OutBuffer.fallible
+  /// The ciphertext to send next.
+  var wire = OutBuffer.fallible
+  /// The generation of the endpoint's policy against which the peer's certificates were last checked.
+  var checkedGeneration: Int?
   /// The next chunk of this batch, if it was decrypted before its turn.
   @exclusivity(unchecked) var early: Decrypted?
 
-  // Of who has it.
+  // Owned by the thread that has the connection.
   var stream: TLSStream?
-  var handed = OutBuffer.refusable
+  var handed = OutBuffer.fallible
   var taken = 0
-  var answer = OutBuffer.refusable
+  var response = OutBuffer.fallible
   var outcome = TLSStream.Handshake.unfinished
 
-  // The pool's, under its lock.
-  /// Its handshake has begun and not ended.
+  // Owned by the pool and guarded by its lock.
+  /// The handshake has started and counts against the pool's limits.
   var isCounted = false
   var begunAt_ms: UInt64 = 0
   var isWithPool = false
-  /// It does not come back any more.
+  /// The connection was closed or evicted, and the pool will not run it again.
   var hasLeft = false
 
   init(
@@ -73,14 +75,14 @@ final class SecureConnection: @unchecked Sendable {
     freeBuffers()
     received.free()
     handed.free()
-    answer.free()
+    response.free()
   }
 
-  /// What an idle connection need not keep.
+  /// Frees the buffer that an idle connection does not need.
   func freeBuffers() { if wire.isEmpty { wire.free() } }
 
-  /// Goes on with what it was handed. A thread of the pool.
-  func shakeHands() {
+  /// Runs a handshake step on the bytes in `handed`. Called on a pool thread.
+  func performHandshake() {
     if stream == nil {
       guard let policy = listener.endpoint.policy,
         let made = TLSStream(policy, protocols: listener.protocols.map(\.rawValue))
@@ -88,6 +90,6 @@ final class SecureConnection: @unchecked Sendable {
       stream = made
     }
     guard let stream else { return }
-    (taken, outcome) = stream.shakeHands(handed.bytes, answer: &answer)
+    (taken, outcome) = stream.performHandshake(handed.bytes, response: &response)
   }
 }

@@ -1,18 +1,18 @@
-// Which listening sockets speak TLS, and by what rules.
+// The listening sockets that use TLS, and their settings.
 import NeedletailTLS
 
 /// How a listener's connections are secured.
 package struct ListenerSecurity: Sendable {
   package let endpoint: TLSEndpoint
-  /// What is served over it, the preferred first.
+  /// The protocols served, in order of preference.
   package let protocols: [ApplicationProtocol]
-  /// Those without TLS are served on the same address: the first byte tells.
-  package let isPlainToo: Bool
+  /// The address also serves plaintext connections, which are detected by their first byte.
+  package let allowsPlaintext: Bool
 
-  package init(_ endpoint: TLSEndpoint, protocols: [ApplicationProtocol], isPlainToo: Bool = false) {
+  package init(_ endpoint: TLSEndpoint, protocols: [ApplicationProtocol], allowsPlaintext: Bool = false) {
     self.endpoint = endpoint
     self.protocols = protocols
-    self.isPlainToo = isPlainToo
+    self.allowsPlaintext = allowsPlaintext
   }
 }
 
@@ -20,7 +20,7 @@ package struct ListenerSecurity: Sendable {
 package final class SecureListeners: @unchecked Sendable {
   package let handshakes: HandshakePool
   private var listeners: [(descriptor: Int32, security: ListenerSecurity)] = []
-  /// Told of each connection that was refused: the endpoint, who it was, and why.
+  /// Called for each TLS failure with the endpoint, the peer's address and the reason.
   let report: @Sendable (TLSEndpoint, String, TLSFailure) -> Void
 
   package init(
@@ -30,17 +30,17 @@ package final class SecureListeners: @unchecked Sendable {
     self.report = report
   }
 
-  /// Before the reactors start.
+  /// Call before the reactors start.
   package func add(_ descriptor: Int32, _ security: ListenerSecurity) { listeners.append((descriptor, security)) }
 
-  /// Each once.
+  /// The distinct endpoints.
   package var endpoints: [TLSEndpoint] {
     listeners.reduce(into: []) { found, listener in
       if !found.contains(where: { $0 === listener.security.endpoint }) { found.append(listener.security.endpoint) }
     }
   }
 
-  /// What a connection of the listener is known by; 0 = plain.
+  /// The listener's 1-based index; 0 for a plaintext listener.
   func number(of descriptor: Int32) -> UInt32 {
     listeners.firstIndex { $0.descriptor == descriptor }.map { UInt32($0 + 1) } ?? 0
   }

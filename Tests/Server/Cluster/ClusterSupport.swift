@@ -13,14 +13,14 @@ final class RunningCluster {
   init(_ count: Int = 3, _ adjust: (inout NodeOptions) -> Void = { _ in }) throws {
     // All addresses must be known before the first member starts.
     let listeners = try (0..<count).map { _ in try ListenAddress.tcp(host: "127.0.0.1", port: 0).listen() }
-    let founders = listeners.enumerated().map { number, sockets in
-      ClusterPlan.Founder(name: "m\(number)", peerURLs: ["http://127.0.0.1:\(nt_local_port(sockets[0]))"])
+    let initialMembers = listeners.enumerated().map { number, sockets in
+      ClusterPlan.InitialMember(name: "m\(number)", peerURLs: ["http://127.0.0.1:\(nt_local_port(sockets[0]))"])
     }
-    servers = try founders.indices.map { number in
+    servers = try initialMembers.indices.map { number in
       try RunningServer(.auto, reactors: 2) { options in
-        options.cluster.founders = founders
-        options.cluster.name = founders[number].name
-        options.cluster.peerURLs = founders[number].peerURLs
+        options.cluster.initialMembers = initialMembers
+        options.cluster.name = initialMembers[number].name
+        options.cluster.peerURLs = initialMembers[number].peerURLs
         options.peerListeners = listeners[number].map { PeerListener($0, isSecure: false) }
         options.reactors = 2
         options.consensus.heartbeat_ms = 20

@@ -11,7 +11,9 @@ import Testing
     let served = MemberState.allCases.map { state in RequestClass.allCases.filter { state.admission(of: $0) == .serve }
     }
     let expected: [MemberState: [RequestClass]] = [
-      .joining: [.unauthenticated], .recovering: [.unauthenticated], .learner: [.local], .voter: RequestClass.allCases,
+      .joining: [.unauthenticated, .status], .rescuing: [.unauthenticated, .status],
+      .recovering: [.unauthenticated, .status], .learner: [.status, .local], .voter: RequestClass.allCases,
+      .denied: [.unauthenticated],
     ]
     #expect(served == MemberState.allCases.map { expected[$0] ?? [] })
   }
@@ -22,11 +24,11 @@ import Testing
       versions: PeerVersion.supported)
     var hello = PeerHello(clusterID: 1, from: 3, to: 2)
     #expect(handshake.objection(to: hello, MemberTable()) == nil && handshake.version(with: hello) == .first)
-    hello.versions = 2...9
+    hello.versions = 2...2
     #expect(handshake.objection(to: hello, MemberTable()) == nil && handshake.version(with: hello) == .envelopes)
     hello.origin = 6
     #expect(handshake.objection(to: hello, MemberTable())?.code == .otherOrigin)
-    hello.versions = 3...9
+    hello.versions = 4...9
     #expect(handshake.objection(to: hello, MemberTable())?.text.contains("no common peer protocol version") == true)
   }
 
@@ -71,6 +73,47 @@ import Testing
     forwarding.recountChanges()
     add(.memberAdd, count: 16)
     #expect(effects.list.isEmpty)
+  }
+
+  private func request(_ rpc: RPC, _ body: some ProtoEncodable) -> MemberRequest {
+    MemberRequest(
+      rpc: rpc, body: body.encoded(), reply: ReplyAddress(.recipes, method: 0, number: 1), caller: .server, target: nil,
+      received_ns: 0, deadline_ns: 100)
+  }
+
+  @Test func smallRequestsDoNotQueueBehindEntries() {
+    #expect(request(.leaseKeepAlive, LeaseRequest(7)).channel == .control)
+    #expect(request(.leaseTimeToLive, LeaseRequest(7)).channel == .control)
+    #expect(request(.leaseTimeToLive, LeaseRequest(7, keys: true)).channel == .data)
+    let large = MemberUpdateRequest(id: 1, peerURLs: [String(repeating: "x", count: 1_000)])
+    #expect(request(.memberUpdate, large).channel == .data)
+  }
+
+  @Test(arguments: [RPC.memberAdd, .memberPromote, .memberUpdate, .memberRemove])
+  func aForwardedChangeIsAcknowledgedWhenThisMemberHasIt(rpc: RPC) {
+    var third = Member()
+    (third.id, third.isLearner) = (3, true)
+    let before = MemberTable(listed: rpc == .memberAdd ? [] : [MemberRecord(third)])
+    var response = MemberResponse()
+    response.added = third
+    (third.isLearner, third.peerURLs) = (false, ["http://new:1"])
+    var after = MemberTable(listed: rpc == .memberRemove ? [] : [MemberRecord(third)])
+    if rpc == .memberRemove { after.removed = [3] }
+
+    var (forwarding, effects) = (Forwarding(1), Effects())
+    forwarding.follow(leader: 2, &effects)
+    forwarding.add(request(rpc, MemberUpdateRequest(id: 3, peerURLs: third.peerURLs)), &effects)
+    _ = forwarding.dispatch(now_ns: 1, &effects) { _, _ in PeerRoute(connection: ConnectionID(9), version: .histories) }
+    effects = Effects()
+    forwarding.receive(
+      PeerResponse(number: 1, status: 0, body: response.encoded()), on: ConnectionID(9), before, &effects)
+    // The change is made, whoever leads next.
+    forwarding.follow(leader: 4, &effects)
+    forwarding.confirmChanges(in: before, &effects)
+    #expect(effects.list.isEmpty)
+    forwarding.confirmChanges(in: after, &effects)
+    let successes = effects.list.count { if case .respond(_, status: 0, _) = $0 { true } else { false } }
+    #expect(successes == 1 && forwarding.isIdle)
   }
 
   // MARK: Snapshot downloads

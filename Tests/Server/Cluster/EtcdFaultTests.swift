@@ -15,7 +15,7 @@ import Testing
     var found: Set<[UInt32]> = []
     for client in clients {
       _ = try client.range(RangeRequest(.key([0])))
-      let body = try client.askAll(.hashKV, HashKVRequest(revision).encoded())[0].result.get()
+      let body = try client.callAll(.hashKV, HashKVRequest(revision).encoded())[0].result.get()
       let answer = try body.withUnsafeBytes { try HashResponse($0) }
       found.insert([answer.hash, UInt32(truncatingIfNeeded: answer.compactRevision)])
     }

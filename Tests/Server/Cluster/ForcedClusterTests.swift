@@ -50,8 +50,8 @@ import Testing
     var plan = ClusterPlan()
     plan.name = "a"
     plan.peerURLs = [addresses.urls[0]]
-    plan.founders = ["a", "b", "c"].enumerated().map {
-      ClusterPlan.Founder(name: $0.element, peerURLs: [addresses.urls[$0.offset]])
+    plan.initialMembers = ["a", "b", "c"].enumerated().map {
+      ClusterPlan.InitialMember(name: $0.element, peerURLs: [addresses.urls[$0.offset]])
     }
     func run(isForced: Bool, _ body: (RunningNode) throws -> Void) throws {
       let running = try RunningNode(directory.path) {
@@ -66,7 +66,7 @@ import Testing
     var member = Member()
     (member.id, member.peerURLs) = (99, [addresses.urls[3]])
     try append(
-      MemberChange(ProposalName(origin: 1, sequence: 1), member).proposal(.addVoter), to: directory.path)
+      MemberChange(ProposalID(origin: 1, sequence: 1), member).proposal(.addVoter), to: directory.path)
     for isForced in [true, false] {
       try run(isForced: isForced) { running in
         #expect(running.node.status.members.table.members.map(\.name) == ["a"])

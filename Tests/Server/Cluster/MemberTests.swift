@@ -12,10 +12,10 @@ import Testing
     #expect(lone.identity.memberID == 0x8e9e_05c5_2164_694d && lone.identity.clusterID == 0xcdf8_1819_4e3a_8c32)
     var three = ClusterPlan()
     three.token = "etcd-cluster-1"
-    three.founders = [12380, 22380, 32380].map {
-      ClusterPlan.Founder(name: "infra\($0 / 10000)", peerURLs: ["http://127.0.0.1:\($0)"])
+    three.initialMembers = [12380, 22380, 32380].map {
+      ClusterPlan.InitialMember(name: "infra\($0 / 10000)", peerURLs: ["http://127.0.0.1:\($0)"])
     }
-    let ids: [UInt64] = three.founders.map { founder in
+    let ids: [UInt64] = three.initialMembers.map { founder in
       three.name = founder.name
       return three.identity.memberID
     }
@@ -24,13 +24,13 @@ import Testing
   }
 
   @Test func clustersAreReadAsPeopleWriteThem() throws {
-    let founders = try ClusterPlan.founders(["a=http://h:1", "b=http://h:2", "a=http://i:1"])
-    #expect(founders.map(\.name) == ["a", "b"] && founders[0].peerURLs == ["http://h:1", "http://i:1"])
+    let initialMembers = try ClusterPlan.initialMembers(["a=http://h:1", "b=http://h:2", "a=http://i:1"])
+    #expect(initialMembers.map(\.name) == ["a", "b"] && initialMembers[0].peerURLs == ["http://h:1", "http://i:1"])
     for wrong in [["a"], ["a=h:1"], ["a=http://h"], ["a=http://h:1", "b=http://h:1"]] {
-      #expect(throws: ClusterPlanError.self) { try ClusterPlan.founders(wrong) }
+      #expect(throws: ClusterPlanError.self) { try ClusterPlan.initialMembers(wrong) }
     }
     var plan = ClusterPlan()
-    plan.founders = founders
+    plan.initialMembers = initialMembers
     #expect(plan.objection?.contains("couldn't find local name \"default\"") == true)
     plan.name = "b"
     #expect(plan.objection?.contains("missing from --initial-advertise-peer-urls") == true)
@@ -47,14 +47,14 @@ import Testing
     let hosts = ["a": ["10.0.0.1", "::1"], "b": ["10.0.0.2"], "both": ["10.0.0.1", "10.0.0.2"], "unknown": []]
     func resolve(_ host: String) -> [String] { hosts[host] ?? [host] }
     var plan = ClusterPlan()
-    plan.founders = try ClusterPlan.founders(["default=http://a:1", "other=http://b:1"])
+    plan.initialMembers = try ClusterPlan.initialMembers(["default=http://a:1", "other=http://b:1"])
     for (urls, isOwn) in [
       (["http://10.0.0.1:1"], true), (["http://[::1]:1"], true), (["http://10.0.0.1:2"], false),
       (["https://10.0.0.1:1"], false), (["http://10.0.0.2:1"], false), (["http://unknown:1"], false),
       (["http://a:1", "http://b:1"], false),
     ] {
       plan.peerURLs = urls
-      plan.adoptFounderURLs(resolve)
+      plan.adoptInitialMemberURLs(resolve)
       #expect((plan.objection == nil) == isOwn, "\(urls)")
     }
 
@@ -84,7 +84,7 @@ import Testing
 
   private func rules(_ records: [MemberRecord], connected: Set<UInt64>, reconnected: Set<UInt64> = []) -> MemberRules {
     MemberRules(
-      table: MemberTable(founders: records), live: connected.union(reconnected), stable: connected,
+      table: MemberTable(initialMembers: records), live: connected.union(reconnected), stable: connected,
       progress: ProgressMap(), leader: 1, learnersMax: 1, isStrict: true)
   }
 

@@ -205,17 +205,17 @@ private func meet(_ dialler: PeerSecurity, _ listener: PeerSecurity) throws -> (
   /// Silent ones can't keep a member out for long, and who speaks without TLS is told so.
   @Test func silentGuestsMakeRoom() throws {
     let listener = try security("member")
-    let greeter = PeerGreeter(listener)
+    let tlsAcceptor = PeerTLSAcceptor(listener)
     let welcomed = Atomic(0)
     var silent: [PeerConnection] = []
-    for _ in 0..<PeerGreeter.guestsOfSourceMax + 4 {
+    for _ in 0..<PeerTLSAcceptor.handshakesPerSourceMax + 4 {
       let (dialled, accepted) = try connect()
       silent.append(dialled)
-      greeter.greet(accepted) { _ in welcomed.wrappingAdd(1, ordering: .relaxed) }
+      tlsAcceptor.greet(accepted) { _ in welcomed.wrappingAdd(1, ordering: .relaxed) }
     }
     usleep(600_000)
     let (dialled, accepted) = try connect()
-    greeter.greet(accepted) { _ in welcomed.wrappingAdd(1, ordering: .relaxed) }
+    tlsAcceptor.greet(accepted) { _ in welcomed.wrappingAdd(1, ordering: .relaxed) }
     dialled.cipher = try listener.greet(dialled.descriptor, "127.0.0.1")
     #expect(eventually { welcomed.load(ordering: .relaxed) == 1 })
   }

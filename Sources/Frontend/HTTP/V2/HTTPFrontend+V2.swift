@@ -1,32 +1,33 @@
-// The v2 API over HTTP/1.1: from a request's head to its answer, which another thread may give, or a watch's many.
+// The v2 API over HTTP/1.1: request dispatch, immediate and deferred responses, and watches.
 import NeedletailMVCC
 import NeedletailServices
 import NeedletailTransport
 
 extension HTTPFrontend {
-  func isV2(_ calls: inout Calls, _ head: HTTPRequestHead) -> Bool {
+  func isV2(_ calls: inout Calls, _ head: HTTPRequestHeader) -> Bool {
     head.path.starts(with: "/v2/".utf8) && calls.server.v2 != nil
   }
 
   mutating func beginV2(
-    _ calls: inout Calls, _ connection: ConnectionPointer, _ head: HTTPRequestHead, _ manner: HTTPManner
+    _ calls: inout Calls, _ connection: ConnectionPointer, _ head: HTTPRequestHeader,
+    _ responseOptions: HTTPResponseOptions
   ) {
-    var manner = manner
+    var responseOptions = responseOptions
     if let (code, text) = v2Rejection(&calls) {
-      if head.hasBody { manner.keepsAlive = false }
-      return answer(connection, manner, code, text, type: HTTPFrontend.json)
+      if head.hasBody { responseOptions.keepsAlive = false }
+      return respond(connection, responseOptions, code, text, type: HTTPFrontend.json)
     }
     var isLarge = false
     if case .bytes(let count) = head.body { isLarge = count > textMax }
     guard !isLarge, !head.hasUnknownCoding, !head.isPacked else {
-      manner.keepsAlive = false
+      responseOptions.keepsAlive = false
       let (code, text) =
-        isLarge ? (413, "the request is too large\n") : (501, "unsupported transfer or content encoding\n")
-      return answer(connection, manner, code, text)
+        isLarge ? (413, "the request is too large\n") : (501, "unsupported content encoding\n")
+      return respond(connection, responseOptions, code, text)
     }
     let state = HTTPConnection.made(for: connection)
     state.lastNumber &+= 1
-    let exchange = V2Exchange(state.lastNumber, head, manner, startedAt_ns: calls.now_ns)
+    let exchange = V2Exchange(state.lastNumber, head, responseOptions, startedAt_ns: calls.now_ns)
     state.v2 = exchange
     if exchange.reader.isComplete { return serve(&calls, connection, exchange) }
     if head.expectsContinue { connection.pointee.output.append("HTTP/1.1 100 Continue\r\n\r\n") }
@@ -36,12 +37,12 @@ extension HTTPFrontend {
   /// The v2 API has no users, so it is served only while authentication is known to be disabled.
   private func v2Rejection(_ calls: inout Calls) -> (code: Int, text: String)? {
     if calls.state.isCatchingUp { return (503, "{\"message\":\(quoted([StatusError.catchingUp.message]))}") }
-    // Pinning reloads the setting: the request must not read data newer than it.
+    // Pin first, which reloads `isAuthEnabled`. The request must not read data that is newer than that setting.
     _ = calls.view()
-    return calls.asksForUsers ? (401, "{\"message\":\"Insufficient credentials\"}") : nil
+    return calls.isAuthEnabled ? (401, "{\"message\":\"Insufficient credentials\"}") : nil
   }
 
-  /// Goes on with the request under way. Nil where it takes nothing more now.
+  /// Continues the request in flight. Nil if it can consume nothing more now.
   mutating func continueExchange(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: V2Exchange, _ rest: UnsafeRawBufferPointer
   ) -> Int? {
@@ -52,8 +53,8 @@ extension HTTPFrontend {
       connection.pointee.hold()
       return nil
     case .watching:
-      // Who asks on before the change comes has the connection ended behind it.
-      exchange.manner.keepsAlive = false
+      // Requests pipelined after a watch are discarded, and the connection closes when the watch ends.
+      exchange.responseOptions.keepsAlive = false
       return rest.count
     }
   }
@@ -62,11 +63,11 @@ extension HTTPFrontend {
     _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: V2Exchange, _ bytes: UnsafeRawBufferPointer
   ) -> Int {
     let taken = try? exchange.reader.take(bytes, limit: textMax, into: &exchange.text)
-    guard let taken, !exchange.text.isRefused, exchange.text.count <= textMax else {
-      exchange.manner.keepsAlive = false
-      let manner = exchange.manner
+    guard let taken, !exchange.text.isRejected, exchange.text.count <= textMax else {
+      exchange.responseOptions.keepsAlive = false
+      let responseOptions = exchange.responseOptions
       release(connection, exchange)
-      answer(connection, manner, taken == nil ? 400 : 413, taken == nil ? "malformed body\n" : "too large\n")
+      respond(connection, responseOptions, taken == nil ? 400 : 413, taken == nil ? "malformed body\n" : "too large\n")
       return bytes.count
     }
     if exchange.reader.isComplete { serve(&calls, connection, exchange) }
@@ -83,7 +84,7 @@ extension HTTPFrontend {
     }
     let prefix = Array("/v2/keys".utf8)
     guard path.starts(with: prefix), path.count == prefix.count || path[prefix.count] == UInt8(ascii: "/") else {
-      return serveV2Page(&calls, connection, exchange, String(decoding: path, as: UTF8.self))
+      return serveV2Endpoint(&calls, connection, exchange, String(decoding: path, as: UTF8.self))
     }
     guard allow(V2KeyRequest.methods, connection, exchange) else { return }
     do throws(V2Failure) {
@@ -97,7 +98,7 @@ extension HTTPFrontend {
     }
   }
 
-  /// Whether the method is one of those; else that is the answer.
+  /// Whether the request's method is in `methods`. If not, responds with 405.
   mutating func allow(_ methods: [String], _ connection: ConnectionPointer, _ exchange: V2Exchange) -> Bool {
     if methods.contains(exchange.method) { return true }
     end(
@@ -121,24 +122,25 @@ extension HTTPFrontend {
       case .get(let query, let isQuorum):
         exchange.kind = .gets
         if isQuorum, calls.readsWait { return try calls.wait(connection, stream: exchange.number) }
-        var out = OutBuffer.refusable
+        var out = OutBuffer.fallible
         defer { out.free() }
         if try calls.server.getV2(calls.view(), query, reply: reply, into: &out) {
-          guard !out.isRefused else { throw StatusError.outOfMemory }
+          guard !out.isRejected else { throw StatusError.outOfMemory }
           return end(&calls, connection, exchange, out.bytes)
         }
       case .change(let command, let isSilent):
-        exchange.kind = V2Figures.Kind(command.action)
+        exchange.kind = V2Metrics.Kind(command.action)
         exchange.isSilent = isSilent
         try calls.server.changeV2(command, reply: reply)
       }
-      connection.pointee.deferAnswer()
+      connection.pointee.deferResponse()
     } catch {
       throw V2Failure(.raft, error.message)
     }
   }
 
-  /// The leader has confirmed a quorum read, or none will. Its path and query have all that it asks for.
+  /// Resumes a quorum read after ReadIndex has completed or failed. The request is parsed again from its path and
+  /// query.
   mutating func resume(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: V2Exchange, _ failure: StatusError?
   ) {
@@ -150,9 +152,9 @@ extension HTTPFrontend {
     calls.address(connection, method: 0, stream: exchange.number, requestBytes: 0, startedAt_ns: exchange.startedAt_ns)
   }
 
-  // MARK: - Answers
+  // MARK: - Responses
 
-  /// The exchange is over: what was held behind it may be decoded.
+  /// Ends the exchange, and resumes the requests that were held back.
   private func release(_ connection: ConnectionPointer, _ exchange: V2Exchange) {
     exchange.text.free()
     connection.pointee.isUnfinished = false
@@ -165,7 +167,7 @@ extension HTTPFrontend {
     fields: String = ""
   ) {
     release(connection, exchange)
-    answer(connection, exchange.manner, code, text, type: type, fields: fields)
+    respond(connection, exchange.responseOptions, code, text, type: type, fields: fields)
   }
 
   mutating func fail(
@@ -177,16 +179,16 @@ extension HTTPFrontend {
     end(&calls, connection, exchange, out.bytes)
   }
 
-  /// `bytes`: a `V2Answer` and its text.
+  /// `bytes` holds a `V2ResponseHeader` followed by the response body.
   private mutating func end(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: V2Exchange, _ bytes: UnsafeRawBufferPointer
   ) {
     release(connection, exchange)
-    guard let head = V2Answer(bytes) else { return connection.pointee.breakOff() }
+    guard let head = V2ResponseHeader(bytes) else { return connection.pointee.breakOff() }
     let isSuccess = head.status < 300
     if let kind = exchange.kind { calls.server.v2?.figures.count(kind, isSuccess: isSuccess) }
-    var text = Array(bytes[V2Answer.size...])
-    // {"action":"set","node":…
+    var text = Array(bytes[V2ResponseHeader.size...])
+    // Keep only the first member of {"action":"set","node":…}.
     if exchange.isSilent, isSuccess, exchange.kind != .delete, exchange.kind != .compareAndDelete,
       let comma = text.firstIndex(of: UInt8(ascii: ","))
     {
@@ -194,7 +196,7 @@ extension HTTPFrontend {
     }
     let fields = fields(&calls, index: head.index, isSuccess: isSuccess)
     text.withUnsafeBytes {
-      answer(connection, exchange.manner, Int(head.status), $0, type: HTTPFrontend.json, fields: fields)
+      respond(connection, exchange.responseOptions, Int(head.status), $0, type: HTTPFrontend.json, fields: fields)
     }
   }
 
@@ -212,7 +214,7 @@ extension HTTPFrontend {
     "X-Etcd-Cluster-Id: \(String(calls.server.store.identity.clusterID, radix: 16))\r\n"
   }
 
-  /// A deferred answer.
+  /// Handles a deferred response.
   mutating func complete(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: V2Exchange, _ mail: UnsafeMutablePointer<Mail>
   ) {
@@ -228,33 +230,33 @@ extension HTTPFrontend {
     _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: V2Exchange,
     _ items: ArraySlice<StreamDelivery.Item>, of delivery: StreamDelivery
   ) {
-    var message = OutBuffer.refusable
+    var message = OutBuffer.fallible
     defer { message.free() }
     for item in items where item.hasMessage {
-      // It may be over since the last item.
+      // The previous item may have ended the watch.
       guard case .watching(let stream) = exchange.phase, stream === item.stream, !connection.pointee.isFinishing else {
         return
       }
       message.removeAll()
       delivery.append(item, to: &message)
-      guard let head = V2Answer(message.bytes) else { return connection.pointee.breakOff() }
+      guard let head = V2ResponseHeader(message.bytes) else { return connection.pointee.breakOff() }
       exchange.unsentBytes += item.byteCount
       if head.status != 200 { return end(&calls, connection, exchange, message.bytes) }
       if !exchange.hasBegun {
         exchange.hasBegun = true
-        beginChunks(connection, exchange.manner, fields: fields(&calls, index: head.index, isSuccess: true))
+        beginChunks(connection, exchange.responseOptions, fields: fields(&calls, index: head.index, isSuccess: true))
       }
-      let text = UnsafeRawBufferPointer(rebasing: message.bytes[V2Answer.size...])
-      if !exchange.manner.isHead { appendChunk(connection, exchange.manner, text) }
+      let text = UnsafeRawBufferPointer(rebasing: message.bytes[V2ResponseHeader.size...])
+      if !exchange.responseOptions.isHead { appendChunk(connection, exchange.responseOptions, text) }
       if head.isLast { return endWatch(connection, exchange) }
     }
-    connection.pointee.tellDrained()
+    connection.pointee.notifyWhenDrained()
   }
 
   private func endWatch(_ connection: ConnectionPointer, _ exchange: V2Exchange) {
     exchange.phase = .waiting
     release(connection, exchange)
-    endChunks(connection, exchange.manner)
+    endChunks(connection, exchange.responseOptions)
   }
 
   func drained(_ exchange: V2Exchange) {
@@ -263,14 +265,14 @@ extension HTTPFrontend {
     exchange.unsentBytes = 0
   }
 
-  /// The connection has gone.
+  /// Ends the exchange's watch, if it has one.
   func closed(_ calls: inout Calls, _ exchange: V2Exchange) {
     if case .watching(let stream) = exchange.phase { calls.server.v2?.end(stream) }
   }
 
-  /// The server stops: what another thread answers is still awaited.
+  /// On shutdown, a pending response is still awaited. Other requests end immediately.
   mutating func stopping(_ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: V2Exchange) {
-    exchange.manner.keepsAlive = false
+    exchange.responseOptions.keepsAlive = false
     switch exchange.phase {
     case .waiting: break
     case .watching where exchange.hasBegun:

@@ -3,18 +3,18 @@ import NeedletailMessages
 import NeedletailServices
 import NeedletailTransport
 
-private struct Refusal: Error {
+private struct Rejection: Error {
   let code: Int
   let message: String
 }
 
 extension HTTPFrontend {
-  /// `name`: what stands behind /v2/members/.
+  /// `name` is the part of the path after /v2/members/.
   mutating func serveMembers(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: V2Exchange, _ name: String
   ) {
     guard allow(["GET", "POST", "DELETE", "PUT"], connection, exchange) else { return }
-    do throws(Refusal) {
+    do throws(Rejection) {
       guard exchange.method == "GET" else { return try changeMembers(&calls, connection, exchange, name) }
       let text = try membersText(calls.server, name)
       end(&calls, connection, exchange, 200, json: text + "\n")
@@ -23,12 +23,12 @@ extension HTTPFrontend {
     }
   }
 
-  private func membersText(_ server: KVServer, _ name: String) throws(Refusal) -> String {
+  private func membersText(_ server: KVServer, _ name: String) throws(Rejection) -> String {
     if name.isEmpty { return "{\"members\":[\(server.members.map(described).joined(separator: ","))]}" }
-    guard name == "leader" else { throw Refusal(code: 404, message: "Not found") }
+    guard name == "leader" else { throw Rejection(code: 404, message: "Not found") }
     let leader = server.leaderID
     guard let member = server.members.first(where: { $0.id == leader }) else {
-      throw Refusal(code: 503, message: "During election")
+      throw Rejection(code: 503, message: "During election")
     }
     return described(member)
   }
@@ -42,53 +42,53 @@ extension HTTPFrontend {
 
   private func changeMembers(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: V2Exchange, _ name: String
-  ) throws(Refusal) {
+  ) throws(Rejection) {
     let rpc: RPC = exchange.method == "POST" ? .memberAdd : exchange.method == "PUT" ? .memberUpdate : .memberRemove
-    var message = OutBuffer.refusable
+    var message = OutBuffer.fallible
     defer { message.free() }
     if rpc == .memberAdd {
       var request = MemberAddRequest()
       request.peerURLs = try peerURLs(exchange)
       request.encode(to: &message)
     } else {
-      guard let id = UInt64(name, radix: 16) else { throw refusal(.memberNotFound, name) }
+      guard let id = UInt64(name, radix: 16) else { throw rejection(.memberNotFound, name) }
       if rpc == .memberRemove, calls.server.wasRemoved(id) {
-        throw Refusal(code: 410, message: "Member permanently removed: \(name)")
+        throw Rejection(code: 410, message: "Member permanently removed: \(name)")
       }
       MemberUpdateRequest(id: id, peerURLs: rpc == .memberUpdate ? try peerURLs(exchange) : []).encode(to: &message)
     }
-    guard !message.isRefused else { throw refusal(.outOfMemory, name) }
-    guard message.count <= calls.context.requestBytesMax else { throw refusal(.requestTooLarge, name) }
+    guard !message.isRejected else { throw rejection(.outOfMemory, name) }
+    guard message.count <= calls.context.requestBytesMax else { throw rejection(.requestTooLarge, name) }
     let reply = address(&calls, connection, exchange)
-    do { try calls.server.changeMembers(rpc, message.bytes, reply: reply) } catch { throw refusal(error, name) }
+    do { try calls.server.changeMembers(rpc, message.bytes, reply: reply) } catch { throw rejection(error, name) }
     exchange.text.free()
     exchange.changedMember = name
     exchange.phase = .waiting
-    connection.pointee.deferAnswer()
+    connection.pointee.deferResponse()
   }
 
-  private func peerURLs(_ exchange: V2Exchange) throws(Refusal) -> [String] {
+  private func peerURLs(_ exchange: V2Exchange) throws(Rejection) -> [String] {
     guard exchange.contentType.prefix(while: { $0 != ";" && $0 != " " }) == "application/json" else {
-      throw Refusal(code: 415, message: "Bad Content-Type \(exchange.contentType), accept application/json")
+      throw Rejection(code: 415, message: "Bad Content-Type \(exchange.contentType), accept application/json")
     }
-    var message = OutBuffer.refusable
+    var message = OutBuffer.fallible
     defer { message.free() }
     guard let shape = MessageTable.services.message(RPC.memberAdd.row.request),
       let outcome = try? JSONToProto.convert(exchange.text.bytes, shape, into: &message), outcome != .incomplete,
       let request = try? MemberAddRequest(message.bytes)
-    else { throw Refusal(code: 400, message: "unexpected end of JSON input") }
+    else { throw Rejection(code: 400, message: "unexpected end of JSON input") }
     return request.peerURLs
   }
 
-  /// The cluster's answer to a change of the member `name`.
+  /// Handles the result of a membership change for the member `name`.
   mutating func completeChange(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: V2Exchange, _ name: String,
     _ mail: UnsafeMutablePointer<Mail>
   ) {
     let code = StatusCode(rawValue: mail.pointee.status) ?? .unknown
     if code != .ok {
-      let refusal = refusal(StatusError(code, String(decoding: mail.body, as: UTF8.self)), name)
-      end(&calls, connection, exchange, refusal.code, message: refusal.message)
+      let rejection = rejection(StatusError(code, String(decoding: mail.body, as: UTF8.self)), name)
+      end(&calls, connection, exchange, rejection.code, message: rejection.message)
     } else if exchange.method == "POST", let added = try? MemberResponse(mail.body, isAdd: true).added {
       end(&calls, connection, exchange, 201, json: described(added) + "\n")
     } else {
@@ -96,11 +96,11 @@ extension HTTPFrontend {
     }
   }
 
-  private func refusal(_ error: StatusError, _ name: String) -> Refusal {
+  private func rejection(_ error: StatusError, _ name: String) -> Rejection {
     switch error {
-    case .memberNotFound: Refusal(code: 404, message: "No such member: \(name)")
-    case .peerURLExists: Refusal(code: 409, message: error.message)
-    default: Refusal(code: error.code == .invalidArgument ? 400 : 500, message: error.message)
+    case .memberNotFound: Rejection(code: 404, message: "No such member: \(name)")
+    case .peerURLExists: Rejection(code: 409, message: error.message)
+    default: Rejection(code: error.code == .invalidArgument ? 400 : 500, message: error.message)
     }
   }
 }

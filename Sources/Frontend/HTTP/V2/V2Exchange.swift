@@ -1,14 +1,14 @@
-// A request of the v2 API under way. The reactor's thread alone touches it.
+// The state of a v2 API request in flight. Only the reactor's thread accesses it.
 import NeedletailServices
 import NeedletailTransport
 
 final class V2Exchange {
   enum Phase {
-    /// The body is not whole.
+    /// The body is incomplete.
     case body
-    /// Another thread answers, or the leader confirms a read.
+    /// Waiting for another thread's response, or for ReadIndex.
     case waiting
-    /// Changes come as they happen.
+    /// Events are sent as they occur.
     case watching(ResponseStream)
   }
 
@@ -18,25 +18,25 @@ final class V2Exchange {
   let query: [UInt8]
   let contentType: String
   let startedAt_ns: UInt64
-  var manner: HTTPManner
+  var responseOptions: HTTPResponseOptions
   var phase = Phase.body
   var reader: HTTPBodyReader
-  /// What of the body came.
-  var text = OutBuffer.refusable
-  /// What the figures count it as.
-  var kind: V2Figures.Kind?
-  /// Its answer names the action alone.
+  /// The body bytes received so far.
+  var text = OutBuffer.fallible
+  /// The operation under which the statistics count the request.
+  var kind: V2Metrics.Kind?
+  /// `noValueOnSuccess`: the response contains only the action.
   var isSilent = false
-  /// Of a change of the membership: the member as the path names it.
+  /// For a membership change: the member ID from the path.
   var changedMember: String?
-  /// The answer's head is out.
+  /// The response headers have been written.
   var hasBegun = false
-  /// Bytes of a watch that have not left the connection's buffers.
+  /// Watch bytes that are still in the connection's buffers.
   var unsentBytes = 0
 
-  init(_ number: UInt32, _ head: HTTPRequestHead, _ manner: HTTPManner, startedAt_ns: UInt64) {
+  init(_ number: UInt32, _ head: HTTPRequestHeader, _ responseOptions: HTTPResponseOptions, startedAt_ns: UInt64) {
     self.number = number
-    self.manner = manner
+    self.responseOptions = responseOptions
     self.startedAt_ns = startedAt_ns
     method = String(decoding: head.method, as: UTF8.self)
     path = Array(head.path)
@@ -47,7 +47,7 @@ final class V2Exchange {
 
   deinit { text.free() }
 
-  /// The body where it is a form that Go would read.
+  /// The body if Go would parse it as a form; otherwise empty.
   var form: UnsafeRawBufferPointer {
     let type = contentType.prefix { $0 != ";" && $0 != " " }
     let isForm = type == "application/x-www-form-urlencoded" && (method == "PUT" || method == "POST")

@@ -1,11 +1,11 @@
-// Fields of a v2 request as Go reads them: those of a form in the body, then those of the query.
+// The fields of a v2 request, parsed as Go does: first the form in the body, then the query.
 import NeedletailMVCC
 import NeedletailMessages
 
 struct V2Form {
   private var fields: [(name: [UInt8], value: [UInt8])] = []
 
-  /// What is no form is refused with Go's words.
+  /// Rejects malformed input with Go's error texts.
   init(body: UnsafeRawBufferPointer, query: [UInt8]) throws(V2Failure) {
     try read(Array(body))
     try read(query)
@@ -31,7 +31,7 @@ struct V2Form {
     return found
   }
 
-  /// Nil where a "%" has not two digits behind it; `wrong` is then what it has.
+  /// Nil if a "%" is not followed by two hex digits. `wrong` is then the invalid escape.
   static func unescaped(_ text: [UInt8], wrong: inout ArraySlice<UInt8>) -> [UInt8]? {
     var found: [UInt8] = []
     found.reserveCapacity(text.count)
@@ -53,10 +53,10 @@ struct V2Form {
     return found
   }
 
-  /// The first of that name.
+  /// The first value with that name.
   func value(_ name: String) -> [UInt8]? { fields.first { $0.name.elementsEqual(name.utf8) }?.value }
 
-  // MARK: - Values as Go's strconv takes them
+  // MARK: - Values, parsed as by Go's strconv
 
   func number(_ name: String, _ code: V2Failure.Code) throws(V2Failure) -> UInt64? {
     guard let text = value(name) else { return nil }

@@ -1,14 +1,14 @@
-// What a request on /v2/keys asks for. Its fields are judged in etcd's order, because the first fault is the answer.
+// A parsed request for /v2/keys. Fields are validated in etcd's order, because the first error determines the response.
 import NeedletailMVCC
 import NeedletailServices
 
 enum V2KeyRequest {
   static let methods = ["HEAD", "GET", "PUT", "POST", "DELETE"]
 
-  /// `isQuorum`: it must see all that the cluster has acknowledged.
+  /// `isQuorum` makes the read linearizable.
   case get(V2Query, isQuorum: Bool)
   case watch(V2Watch)
-  /// `isSilent`: the answer names the action alone.
+  /// With `isSilent`, the response contains only the action.
   case change(V2Command, isSilent: Bool)
 
   /// `method` is one of `methods`.
@@ -38,7 +38,7 @@ enum V2KeyRequest {
     }
   }
 
-  /// What lies beyond the year 2262 expires then.
+  /// The expiration time, clamped to the largest `Int64`, which is in the year 2262.
   private static func time(_ now_ns: Int64, in seconds: UInt64) -> Int64 {
     let (span, isLong) = Int64(clamping: seconds).multipliedReportingOverflow(by: 1_000_000_000)
     let (time, isLate) = now_ns.addingReportingOverflow(span)

@@ -1,0 +1,300 @@
+// The state that one reactor's frontends share during a batch: the clock, the snapshot, the interceptors and the
+// deadlines. It also dispatches unary calls for all protocols.
+//
+// The first request that reads pins the snapshot for the batch. On the hot path the struct uses only pointers and
+// integers; its class references are constants that the loop never copies.
+import CNeedletail
+import Glibc
+import NeedletailBackend
+import NeedletailMVCC
+import NeedletailMember
+import NeedletailServices
+import NeedletailTransport
+
+/// The result of dispatching a call.
+enum CallOutcome {
+  /// The response message is in the connection's output.
+  case responded
+  /// Another thread will respond to the reply address.
+  case deferred
+  /// The range response is too large to build in one piece. The frontend sends it in chunks.
+  case tooLarge
+}
+
+struct Calls {
+  let context: FrontendContext
+  let server: KVServer
+  let reactor: UInt16
+  var chain: InterceptorChain
+  /// When this batch began.
+  private(set) var now_ns: UInt64 = 0
+  var deadlines = CallDeadlines()
+  /// Connections to touch in the next turn: see `scheduleTouch`.
+  var changed: [ReplyAddress] = []
+
+  /// Other members may be ahead of this one, so linearizable reads need ReadIndex.
+  private(set) var needsReadIndex = false
+  /// Like `needsReadIndex`, but false under a read lease and while reads that are already confirmed are served.
+  var readsWait = false
+  var waiting = WaitingCalls()
+  /// The ReadIndex ticket that this batch's reads wait for; 0 if none waits.
+  var ticket: UInt64 = 0
+  var pacing = ReadPacing()
+  var disk = DiskWaits()
+  let references = OutputReferences()
+  /// The consensus thread is woken once, at the end of the batch.
+  var mustWake = false
+
+  /// Whether authentication is enabled: see Calls+Users.swift. Reloaded when the batch's snapshot is pinned.
+  private(set) var isAuthEnabled = false
+  var callers = Callers()
+
+  private let reader: ReaderHandle
+  private let memory: MemoryBudget
+  private var pinned: SnapshotView?
+
+  /// Call on the reactor's thread. `free` releases the reader slot.
+  init(_ context: FrontendContext, reactor: Int, metrics: ThreadMetrics) throws(ReactorError) {
+    self.context = context
+    server = context.server
+    memory = context.memory
+    self.reactor = UInt16(reactor)
+    do { reader = try context.server.makeReader() } catch {
+      throw ReactorError(call: "open a reader of the database: \(error)", code: EAGAIN)
+    }
+    chain = InterceptorChain(
+      metrics: MetricsInterceptor(metrics),
+      slowRequests: SlowRequestInterceptor(
+        threshold_ms: context.slowRequest_ms, log: SlowRequestLog(context.logger)),
+      limits: LimitsInterceptor(writesMax: context.writesMax))
+  }
+
+  func free() {
+    reader.free()
+    waiting.free()
+    disk.free()
+    references.free()
+    chain.metrics.free()
+  }
+
+  // MARK: - Batches
+
+  mutating func beginBatch() {
+    now_ns = nt_nanoseconds()
+    // Load the flag once per batch. That suffices because every request of the batch was sent before this load.
+    needsReadIndex = !server.status.reads.isOpen.load(ordering: .acquiring)
+    loadAuthState()
+    readsWait = needsReadIndex && !server.holdsLease
+    chain.metrics.beginBatch(at: now_ns)
+  }
+
+  @inline(__always)
+  mutating func loadAuthState() {
+    // A sole voter serves every RPC, because it has applied everything that was ever committed.
+    chain.limits.state = needsReadIndex ? server.state : .voter
+    isAuthEnabled = server.status.users.isEnabled.load(ordering: .relaxed)
+  }
+
+  var state: MemberState { chain.limits.state }
+
+  /// A request that waits for the authentication state may need its token afterwards.
+  var keepsTokens: Bool { isAuthEnabled || state.isCatchingUp }
+
+  mutating func endBatch() {
+    unpin()
+    ticket = 0
+    disk.endBatch()
+    if _slowPath(!pacing.isIdle), let due = pacing.endBatch(now_ns: now_ns), server.status.reads.want(due) {
+      mustWake = true
+    }
+    if _slowPath(mustWake) {
+      mustWake = false
+      server.wakeConsensus()
+    }
+    chain.metrics.endBatch()
+  }
+
+  mutating func unpin() {
+    guard pinned != nil else { return }
+    precondition(references.isEmpty, "a response refers to the snapshot")
+    reader.unpin()
+    pinned = nil
+  }
+
+  /// The batch's snapshot. It contains every write that was acknowledged before any request of the batch was sent.
+  @inline(__always)
+  mutating func view() -> SnapshotView {
+    if let pinned { return pinned }
+    let view = reader.pin()
+    pinned = view
+    // Reload after pinning, so that data is never read under an older authentication setting.
+    isAuthEnabled = server.status.users.isEnabled.load(ordering: .acquiring)
+    return view
+  }
+
+  // MARK: - Responses
+
+  /// The reply address for a deferred response. `stream` is the frontend's ID for the request.
+  @inline(__always)
+  func address(
+    _ connection: ConnectionPointer, method: UInt16, stream: UInt32, requestBytes: UInt32, startedAt_ns: UInt64
+  ) -> ReplyAddress {
+    ReplyAddress(
+      reactor: reactor, method: method, slot: connection.pointee.slot, generation: connection.pointee.generation,
+      stream: stream, requestBytes: requestBytes, startedAt_ns: startedAt_ns)
+  }
+
+  /// An address that only identifies the connection or, with `stream`, one of its calls.
+  func address(of connection: ConnectionPointer, stream: UInt32 = 0) -> ReplyAddress {
+    address(connection, method: 0, stream: stream, requestBytes: 0, startedAt_ns: 0)
+  }
+
+  /// The most response bytes to build in one piece. The store may have a lower limit.
+  @inline(__always)
+  private var atOnce: Int { isMemoryShort ? MemoryBudget.allowance : .max }
+
+  /// Logs a response that was aborted partway. Aborts that clients cause are logged only at debug level.
+  func logAbortedResponse(_ error: StatusError) {
+    let isTheirs = error.code == .cancelled || error.code == .resourceExhausted
+    context.logger.log(level: isTheirs ? .debug : .error, "a range response was aborted", metadata: ["why": "\(error)"])
+  }
+
+  /// The memory budget is exhausted, so each connection is limited to its allowance.
+  @inline(__always)
+  var isMemoryShort: Bool { memory.isExhausted }
+
+  /// Dispatches a unary call. After an error or `tooLarge`, the caller must truncate the output. `cuts` gives the frame
+  /// boundaries, for a frontend that has a range response written in place.
+  @inline(__always)
+  mutating func respond(
+    _ rpc: RPC, _ body: UnsafeRawBufferPointer, cuts: UnsafeMutablePointer<FrameCuts>? = nil,
+    _ connection: ConnectionPointer, _ reply: ReplyAddress
+  ) throws(StatusError) -> CallOutcome {
+    guard _fastPath(rpc == .range) else { return try dispatchOther(rpc, body, connection, reply) }
+    let view = view()
+    if _slowPath(isAuthEnabled) { try authorizeRange(body, connection, stream: reply.stream) }
+    let (before, atOnce) = (connection.pointee.output.count, atOnce)
+    switch try server.range(view, body, cuts: cuts, atOnce: atOnce, into: &connection.pointee.output) {
+    // Even a single key-value pair can exceed the limit.
+    case .appended: return connection.pointee.output.count &- before <= atOnce ? .responded : .tooLarge
+    case .tooLarge: return .tooLarge
+    }
+  }
+
+  @inline(never)
+  private mutating func dispatchOther(
+    _ rpc: RPC, _ body: UnsafeRawBufferPointer, _ connection: ConnectionPointer, _ reply: ReplyAddress
+  ) throws(StatusError) -> CallOutcome {
+    // These may read. Pin first, so that the data is not newer than the permissions that are checked.
+    if rpc == .txn || rpc == .leader || rpc == .alarm { _ = view() }
+    let caller = _slowPath(isAuthEnabled) ? try authorize(rpc, body, connection, stream: reply.stream) : nil
+    if rpc != .put { try server.checkSupported(rpc) }
+    switch rpc {
+    case .put:
+      try server.put(body, reply: reply, by: caller, wakes: false)
+      mustWake = true
+    case .deleteRange: try server.deleteRange(body, reply: reply, by: caller)
+    case .compact: try server.compact(body, reply: reply, by: caller)
+    case .leaseGrant: try server.grantLease(body, reply: reply, by: caller)
+    case .leaseRevoke: try server.revokeLease(body, reply: reply, by: caller)
+    case .leaseKeepAlive, .leaseTimeToLive, .leaseLeases:
+      try server.submitLeaseRequest(rpc, body, reply: reply, by: caller, wakes: false)
+      mustWake = true
+    case .snapshot: try server.snapshot(body, reply: reply)
+    case .hash: try server.hash(reply: reply)
+    case .hashKV: try server.hashKV(body, reply: reply)
+    case .txn:
+      let (limit, totals) = (atOnce, chain.metrics.operations)
+      let hasResponded = try server.txn(
+        body, pin: { view() }, reply: reply, by: caller, atOnce: limit, count: { totals.add($0) },
+        into: &connection.pointee.output)
+      if hasResponded { return .responded }
+    case .alarm:
+      let hasResponded = try server.alarm(
+        body, pin: { view() }, reply: reply, by: caller, into: &connection.pointee.output)
+      if hasResponded { return .responded }
+    case .status:
+      status().encode(to: &connection.pointee.output)
+      return .responded
+    case .health:
+      if let healthProblem = healthProblem() { throw StatusError(.unavailable, healthProblem) }
+      return .responded
+    case .leader:
+      let hasResponded = try server.leader(body, view(), reply: reply, by: caller, into: &connection.pointee.output)
+      if hasResponded { return .responded }
+    case .memberList:
+      try server.listMembers(body, into: &connection.pointee.output)
+      return .responded
+    case .moveLeader, .memberAdd, .memberRemove, .memberUpdate, .memberPromote:
+      try server.changeMembers(rpc, body, reply: reply, by: caller)
+    case .unlock: try server.unlock(body, reply: reply, by: caller)
+    case .proclaim: try server.proclaim(body, reply: reply, by: caller)
+    case .resign: try server.resign(body, reply: reply, by: caller)
+    case .downgrade: throw server.downgrade(body)
+    case .defragment: try server.defragment(reply: reply)
+    case .lock, .campaign:
+      try park(rpc, body, connection, reply, caller)
+      return .deferred
+    case .authStatus, .userGet, .userList, .roleGet, .roleList:
+      try server.readUsers(rpc, body, view(), into: &connection.pointee.output)
+      return .responded
+    case .authEnable, .authDisable, .authenticate, .userAdd, .userDelete, .userChangePassword, .userGrantRole,
+      .userRevokeRole, .roleAdd, .roleDelete, .roleGrantPermission, .roleRevokePermission:
+      try server.changeUsers(rpc, body, reply: reply, by: caller, from: connection.pointee.source)
+    case .range, .rangeStream, .watch, .observe, .healthWatch, .reflect, .reflectAlpha:
+      throw StatusError(.internal, "needletail: \(rpc.name) is not a unary method")
+    }
+    connection.pointee.deferResponse()
+    return .deferred
+  }
+
+  /// Starts a call that waits for another client's action. Such calls are counted separately from deferred ones.
+  private func park(
+    _ rpc: RPC, _ body: UnsafeRawBufferPointer, _ connection: ConnectionPointer, _ reply: ReplyAddress,
+    _ caller: Caller?
+  ) throws(StatusError) {
+    var reply = reply
+    reply.isPatient = true
+    guard connection.pointee.parkCall() else { throw StatusError.tooManyRequests }
+    do throws(StatusError) {
+      if rpc == .lock {
+        try server.lock(body, reply: reply, by: caller)
+      } else {
+        try server.campaign(body, reply: reply, by: caller)
+      }
+    } catch {
+      connection.pointee.endParkedCall()
+      throw error
+    }
+  }
+
+  /// Completes a call whose deferred response has arrived.
+  mutating func finished(
+    _ address: ReplyAddress, status: UInt32, responseBytes: Int, _ connection: ConnectionPointer?
+  ) {
+    guard let rpc = RPC(method: address.method) else { return }
+    let call = Call(rpc, requestBytes: Int(address.requestBytes), startedAt_ns: address.startedAt_ns)
+    chain.finished(
+      call, Outcome(code: StatusCode(rawValue: status) ?? .unknown, responseBytes: responseBytes), connection)
+  }
+
+  // MARK: - Streamed responses
+
+  /// Opens a chunked range response. Each holds a reader; the frontend has `open` of them and allows `openMax`. `id`
+  /// identifies the call on its connection.
+  mutating func rangeStream(
+    _ body: UnsafeRawBufferPointer, _ form: RangeStream.Form, _ connection: ConnectionPointer, _ id: UInt32, open: Int,
+    openMax: Int
+  ) throws(StatusError) -> RangeStream {
+    if isAuthEnabled { _ = try authorize(.rangeStream, body, connection, stream: id) }
+    // The gateway has no RangeStream method. It uses `.pieces` for Range.
+    let isGateway = if case .http = connection.pointee.payload { true } else { false }
+    let stream = try server.rangeStream(body, form, maySort: form == .measured || isGateway)
+    // Authorize again: the stream pins its own snapshot, which may be newer than the batch's.
+    if server.status.users.isEnabled.load(ordering: .acquiring) {
+      _ = try authorize(.rangeStream, body, connection, stream: id)
+    }
+    guard open < openMax else { throw StatusError.tooManyLargeRanges }
+    return stream
+  }
+}

@@ -1,0 +1,106 @@
+// The server's driver of `ReplicaCore`: it polls, takes a turn, and performs the effects. It decides nothing.
+import Glibc
+import Logging
+import NeedletailMember
+import NeedletailServices
+import NeedletailThreads
+
+/// Sendable: other threads use the inbox; the rest belongs to the thread from `start` until `stop` has joined it.
+final class UpstreamThread: NodeDriver, ReplicaHost, @unchecked Sendable {
+  private struct Page: Sendable {
+    let call: UpstreamCall
+    let bytes: [UInt8]
+    let beginsCopyAt: UInt64?
+  }
+
+  private let context: ServiceContext
+  private let runner: ReplicaRunner
+  private let connections: UpstreamConnections
+  private let applyThread: ApplyThread
+  private let files: ReplicaFiles
+  private let copyPath: String
+  /// Writes the pages of a base copy, so that keep-alives never wait for the disk.
+  private let copyWriter = Worker<Page>("base-copy", niceness: 10)
+  private let reactors: Int
+  private var hasExited = false
+  private var thread: Thread?
+
+  /// `signal` is the eventfd with which the inbox wakes this thread.
+  init(
+    _ opened: OpenedReplica, _ setup: ReplicaSetup, _ context: ServiceContext, reactors: Int, signal: Signal,
+    apply: ApplyThread, _ directory: DataDirectory
+  ) throws(RecoveryError) {
+    (self.context, applyThread, self.reactors) = (context, apply, reactors)
+    let user = setup.options.login?.name
+    (files, copyPath) = (ReplicaFiles(directory, user: user), SnapshotInstall(directory).downloadPath)
+    let local = setup.localAccess == nil ? nil : LocalStatus(opened.store.database)
+    let core = ReplicaCore(
+      setup.options, clusterID: directory.identity.clusterID, opened.position, try files.load(),
+      seed: .random(in: 0 ... .max), now_ns: monotonicNanoseconds())
+    runner = ReplicaRunner(
+      core, user: user.map { ($0, setup.passwordHash) }, context.inbox, sink: context.sink, local: local)
+    connections = UpstreamConnections(setup, signal)
+  }
+
+  func start() throws(ThreadError) {
+    try copyWriter.start { self.writePages() }
+    thread = try Thread("upstream") { self.run() }
+  }
+
+  func handOver() {}
+
+  /// Reactors have stopped proposing.
+  func stop() {
+    context.status.isStopping.store(true, ordering: .releasing)
+    context.inbox.deliver(.stop)
+    thread?.join()
+    copyWriter.stop()
+    context.inbox.rejectRest(context.sink, context.quota)
+  }
+
+  private func run() {
+    var due_ns: UInt64? = 0
+    while !hasExited {
+      let events = connections.exchange(timeout_ms: Poller.timeout_ms(until: due_ns))
+      due_ns = runner.turn(events, on: self, clock: monotonicNanoseconds)
+    }
+  }
+
+  func apply(_ entries: ProposalList) { applyThread.hand(entries) }
+
+  func grantReads(ticket: UInt64) { context.grantReads(ticket: ticket, reactors: reactors) }
+
+  func permissionsChanged() { applyThread.feed.permissionsChanged() }
+
+  func perform(_ effect: ReplicaEffect) {
+    switch effect {
+    case .connect(let endpoint): connections.connect(endpoint: endpoint)
+    case .disconnect: connections.disconnect()
+    case .useToken(let token): connections.useToken(token)
+    case .send(let call, let rpc, let body): connections.send(call, rpc, body)
+    case .cancel(let call): connections.cancel(call)
+    case .pauseEvents(let isPaused): connections.areEventsPaused = isPaused
+    case .storePage(let call, let bytes, let revision):
+      copyWriter.post(Page(call: call, bytes: bytes, beginsCopyAt: revision))
+    case .install: applyThread.install(copyPath)
+    case .save(let record): do { try files.save(record) } catch { context.latch.fail("\(error)") }
+    case .log(let record): context.logger.log(record)
+    case .exit: hasExited = true
+    case .apply, .respond, .grantReads, .publish: assertionFailure("the runner performs this effect")
+    }
+  }
+
+  /// The file is open only while a page is written, so that the install frees its space by removing it.
+  private func writePages() {
+    while let pages = copyWriter.next() {
+      for page in pages {
+        var failure: String?
+        do { try BaseCopyFile.append(page.bytes, to: copyPath, beginningCopyAt: page.beginsCopyAt) } catch {
+          failure = "\(error)"
+          unlink(copyPath)
+        }
+        context.inbox.report(.pageStored(page.call, failure: failure))
+      }
+    }
+  }
+}

@@ -1,0 +1,20 @@
+// The log's line formats.
+import Glibc
+import Logging
+import NeedletailServer
+import Testing
+
+@Suite struct LineLogTests {
+  @Test(arguments: LogFormat.allCases) func controlCharactersAreEscaped(_ format: LogFormat) throws {
+    var ends: [Int32] = [0, 0]
+    try #require(pipe(&ends) == 0)
+    defer { for end in ends { close(end) } }
+    let handler = LineLog(level: .info, format: format, outputs: [ends[1]])
+    Logger(label: "test") { _ in handler }.info("event", metadata: ["key": "a\tb\r\n\u{1}\"é"])
+    var bytes = [UInt8](repeating: 0, count: 1_024)
+    let count = read(ends[0], &bytes, 1_024)
+    let value = #""a\tb\r\n\u0001\"é""#
+    let end = format == .json ? "\"key\":\(value)}\n" : " key=\(value)\n"
+    #expect(String(decoding: bytes.prefix(max(0, count)), as: UTF8.self).hasSuffix(end))
+  }
+}
