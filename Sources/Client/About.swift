@@ -1,2 +1,2 @@
-// The client for Swift programs: async, or blocking where a program has nothing else to do. Links no part of a server:
-// messages and threads are all that both have in common.
+// The Swift client library, with an async and a blocking API. It links no server code: it shares only basic modules,
+// such as messages and threads, with the server.

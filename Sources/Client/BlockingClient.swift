@@ -1,15 +1,15 @@
-// The client for a program that has nothing else to do while it waits: no thread, no task, the caller turns the wheel.
+// The synchronous client. It has no thread or task of its own: each call runs the dispatcher on the caller's thread.
 
 import NeedletailMessages
 
-/// Calls that wait for their answers. Not thread-safe.
+/// Each call blocks until its response arrives. Not thread-safe.
 package final class BlockingClient {
   package let endpoints: [Endpoint]
-  /// How long a call may take in all; nil = as long as it takes.
+  /// The time limit for each call, including retries. Nil means no limit.
   package var timeout: Duration?
 
-  /// The message that the last call was answered with, as it came.
-  package private(set) var answer: [UInt8] = []
+  /// The encoded response of the last successful call.
+  package private(set) var response: [UInt8] = []
 
   package let dispatcher: Dispatcher
   let dialTimeout: Duration
@@ -52,18 +52,18 @@ package final class BlockingClient {
     try lease(.leaseGrant, LeaseGrantRequest(ttl: ttl, id: id), .write)
   }
 
-  /// Ends a lease and deletes its keys.
+  /// Revokes a lease and deletes its keys.
   @discardableResult
   package func revokeLease(_ id: Int64) throws(ClientError) -> LeaseResponse {
     try lease(.leaseRevoke, LeaseRequest(id), .write)
   }
 
-  /// Gives a lease all of its time again. The answer's TTL is 0 where there is no such lease.
+  /// Renews a lease once. The TTL in the response is 0 if the lease does not exist.
   package func keepLeaseAlive(_ id: Int64) throws(ClientError) -> LeaseResponse {
     try lease(.leaseKeepAlive, LeaseRequest(id), .read)
   }
 
-  /// The answer's TTL is -1 where there is no such lease.
+  /// The TTL in the response is -1 if the lease does not exist.
   package func leaseTimeToLive(_ id: Int64, keys: Bool = false) throws(ClientError) -> LeaseResponse {
     try lease(.leaseTimeToLive, LeaseRequest(id, keys: keys), .read)
   }
@@ -80,27 +80,27 @@ package final class BlockingClient {
     return try decode(body) { bytes throws(ProtoError) in try LeaseResponse(bytes) }
   }
 
-  /// Asks every endpoint the same at once. Answers come in the endpoints' order, each with the time it took.
-  package func askAll(
+  /// Sends one request to all endpoints concurrently. Returns the results in endpoint order, each with its latency.
+  package func callAll(
     _ method: Method, _ body: [UInt8] = []
   ) -> [(result: Result<[UInt8], ClientError>, took: Duration)] {
     let start = Instant.now
-    var answers: [(result: Result<[UInt8], ClientError>, took: Duration)] = endpoints.map { _ in
+    var responses: [(result: Result<[UInt8], ClientError>, took: Duration)] = endpoints.map { _ in
       (.failure(.closed), .zero)
     }
     var left = endpoints.count
     for at in endpoints.indices {
       dispatcher.submit(
         Operation(method, body: body, kind: .read, endpoint: at, deadline: deadline) { result in
-          answers[at] = (result, Instant.now - start)
+          responses[at] = (result, Instant.now - start)
           left -= 1
         })
     }
     while left > 0 { dispatcher.step(until: .never) }
-    return answers
+    return responses
   }
 
-  /// The endpoints, a healthy one first: for work that needs a connection of its own.
+  /// Returns the endpoints with a healthy one first, for work that needs a dedicated connection.
   package func rankedEndpoints() -> [Endpoint] {
     var ranked: [Endpoint] = []
     dispatcher.rankEndpoints(isSerializable: false, deadline: deadline) { ranked = $0 }
@@ -115,15 +115,15 @@ package final class BlockingClient {
     dispatcher.submit(Operation(method, body: body, kind: kind, deadline: deadline) { result = $0 })
     while true {
       if let result {
-        answer = try result.get()
-        return answer
+        response = try result.get()
+        return response
       }
       dispatcher.step(until: .never)
     }
   }
 }
 
-/// Reads an answer's message; broken bytes are the server's fault.
+/// Decodes a response. A malformed message is reported as a protocol violation.
 package func decode<Message>(
   _ body: [UInt8], _ read: (UnsafeRawBufferPointer) throws(ProtoError) -> Message
 ) throws(ClientError) -> Message {

@@ -1,8 +1,8 @@
-// From a thread to one task: what is sent and not yet taken is counted, so that the sender can stop in time.
+// A channel from a thread to one task. It counts the buffered bytes to apply backpressure to the sender.
 
 import NeedletailThreads
 
-/// Sendable: everything is guarded by the monitor, which tells of room.
+/// Sendable because `monitor` guards all state. The monitor is signaled when space frees up or the channel ends.
 final class BoundedChannel<Element: Sendable>: @unchecked Sendable {
   private enum End {
     case finished
@@ -12,13 +12,13 @@ final class BoundedChannel<Element: Sendable>: @unchecked Sendable {
   private let monitor = Monitor()
   private let bytesMax: Int
   private var elements: [(element: Element, size: Int)] = []
-  /// Elements before this one are taken.
+  /// The index of the first unread element.
   private var first = 0
   private var bytes = 0
   private var end: End?
-  /// Who waits for the next element; at most one.
+  /// The receiver, while it waits for the next element.
   private var waiter: CheckedContinuation<Element?, any Error>?
-  /// The sender was told that it is full, and has not been asked to go on.
+  /// Set when the buffer reaches `bytesMax`, and cleared when it has drained to half of that.
   private var isFull = false
 
   init(bytesMax: Int) {
@@ -27,8 +27,8 @@ final class BoundedChannel<Element: Sendable>: @unchecked Sendable {
 
   // MARK: The sender
 
-  /// False where so much waits that no more should come until the receiver has taken half of it. What is sent all the same
-  /// is kept.
+  /// Returns false if the buffer is full: the sender should then pause until half of it has been read. The element is
+  /// kept in either case.
   func send(_ element: Element, size: Int) -> Bool {
     let (hasRoom, taker) = monitor.locked { () -> (Bool, CheckedContinuation<Element?, any Error>?) in
       guard end == nil else { return (true, nil) }
@@ -45,7 +45,7 @@ final class BoundedChannel<Element: Sendable>: @unchecked Sendable {
     return hasRoom
   }
 
-  /// For a sender with a thread of its own: waits until half is taken. False where nobody will take anything any more.
+  /// Blocks the sender's thread until a full buffer has drained to half. Returns false if the channel has ended.
   func waitForRoom() -> Bool {
     monitor.locked {
       while isFull, end == nil { monitor.wait() }
@@ -53,7 +53,7 @@ final class BoundedChannel<Element: Sendable>: @unchecked Sendable {
     }
   }
 
-  /// What was sent can still be taken; then the receiver meets the end. Only the first end counts.
+  /// Ends the channel. The receiver still gets the buffered elements first. Only the first call has an effect.
   func finish(throwing error: (any Error)? = nil) {
     let taker = monitor.locked { () -> CheckedContinuation<Element?, any Error>? in
       guard end == nil else { return nil }
@@ -65,7 +65,7 @@ final class BoundedChannel<Element: Sendable>: @unchecked Sendable {
     if let error { taker?.resume(throwing: error) } else { taker?.resume(returning: nil) }
   }
 
-  /// The receiver goes: what was sent is dropped.
+  /// Ends the channel from the receiver's side and discards the buffered elements.
   func abandon() {
     finish()
     monitor.locked {
@@ -84,7 +84,7 @@ final class BoundedChannel<Element: Sendable>: @unchecked Sendable {
     case wait
   }
 
-  /// The next element; nil at the end. `onRoom` is called when the sender had been told to stop and may go on.
+  /// Returns the next element, or nil at the end. Calls `onRoom` when a paused sender may resume.
   func next(_ onRoom: () -> Void) async throws -> Element? {
     switch monitor.locked(takeOne) {
     case .element(let element, let wasFull):
@@ -95,15 +95,17 @@ final class BoundedChannel<Element: Sendable>: @unchecked Sendable {
     case .wait: break
     }
     return try await withCheckedThrowingContinuation { continuation in
-      // Between the look and here something may have come.
+      // An element may have arrived since the check above.
       let outcome = monitor.locked { () -> Outcome in
         let outcome = takeOne()
         if case .wait = outcome { waiter = continuation }
         return outcome
       }
       switch outcome {
-      // Nothing was there a moment ago: it cannot have been full.
-      case .element(let element, _): continuation.resume(returning: element)
+      case .element(let element, let wasFull):
+        // One large element can have filled the buffer since the first check.
+        if wasFull { onRoom() }
+        continuation.resume(returning: element)
       case .end(.finished): continuation.resume(returning: nil)
       case .end(.failed(let error)): continuation.resume(throwing: error)
       case .wait: break

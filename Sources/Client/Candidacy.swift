@@ -2,12 +2,13 @@
 
 import NeedletailMessages
 
-/// A key under a name, held by a session: the oldest of them has what the name stands for. etcd's recipe and names.
+/// A session's key under a lock or election name. The oldest key holds the lock or leads. The recipe and the key names
+/// are etcd's.
 struct Candidacy: Sendable {
   let session: Session
   let prefix: [UInt8]
   let key: [UInt8]
-  /// The revision at which the key came to be.
+  /// The key's create revision.
   let revision: Int64
 
   private enum Attempt {
@@ -17,11 +18,11 @@ struct Candidacy: Sendable {
   }
 
   static func key(_ session: Session, name: [UInt8]) -> [UInt8] {
-    // As Go prints it: a sign and the magnitude.
+    // The lease ID is formatted as in Go: a sign and the magnitude.
     name + Array("/\(String(session.lease, radix: 16))".utf8)
   }
 
-  /// Enters the queue and waits for its front. A task that fails or is cancelled withdraws.
+  /// Joins the queue and waits until this key is first. A task that fails or is cancelled withdraws.
   static func win(
     _ session: Session, name: [UInt8], value: [UInt8], mode: KeyClaims.Mode = .shared
   ) async throws(ClientError) -> Candidacy {
@@ -94,7 +95,7 @@ struct Candidacy: Sendable {
     }
   }
 
-  /// Waits until nobody who came before is left. Only the last of those is watched: when it goes, one waiter wakes.
+  /// Waits until all older keys are deleted. Only the immediate predecessor is watched, so a deletion wakes one waiter.
   func waitForTurn() async throws(ClientError) {
     while true {
       var request = RangeRequest(.prefix(prefix))
@@ -102,20 +103,20 @@ struct Candidacy: Sendable {
       request.sortTarget = .create
       request.sortOrder = .descend
       request.limit = 1
-      let answer = try await session.client.range(request)
-      guard let before = answer.kvs.first else { break }
+      let response = try await session.client.range(request)
+      guard let before = response.kvs.first else { break }
       var watch = WatchRequest(.key(before.key))
-      watch.startRevision = answer.header.revision.addingClamped(1)
+      watch.startRevision = response.header.revision.addingClamped(1)
       watch.skipsPuts = true
       try await session.client.waitForEvent(watch)
     }
-    // A session that ran out meanwhile has lost its place.
+    // If the session expired during the wait, its key is gone.
     guard try await session.client.range(RangeRequest(.key(key))).kvs.first?.createRevision == revision else {
       throw .server(StatusError(.failedPrecondition, "mutex: session is expired"))
     }
   }
 
-  /// Gives the place up, if it is still this one.
+  /// Deletes the key if it still has this candidacy's create revision.
   func leave() async throws(ClientError) {
     _ = try await session.client.txn(
       TxnRequest(
@@ -126,7 +127,7 @@ struct Candidacy: Sendable {
 }
 
 extension Client {
-  /// Returns at the watch's first event, or when events may have been missed because they are compacted: look anew.
+  /// Returns at the watch's first event, or if compaction may have removed events. The caller must then check again.
   func waitForEvent(_ request: WatchRequest) async throws(ClientError) {
     do {
       for try await response in watch(request) where !response.events.isEmpty { return }

@@ -9,7 +9,7 @@ extension Client {
   /// and throws if the lease cannot be renewed.
   public func keepingAlive(_ id: Int64) -> AsyncThrowingStream<LeaseResponse, any Error> {
     let driver = driver
-    let name = KeptName()
+    let name = LeaseState()
     return AsyncThrowingStream { continuation in
       continuation.onTermination = { _ in
         driver.run { loop in
@@ -30,8 +30,8 @@ extension Client {
   }
 }
 
-/// What the client's thread knows of a lease. Unchecked: that thread alone touches it.
-private final class KeptName: @unchecked Sendable {
-  var lease: LeaseKeeper.Kept?
+/// The client thread's state for one lease. Unchecked because only that thread accesses it.
+private final class LeaseState: @unchecked Sendable {
+  var lease: LeaseKeeper.RenewedLease?
   var isOver = false
 }

@@ -26,7 +26,7 @@ public struct RangePieces: AsyncSequence, Sendable {
   public func makeAsyncIterator() -> AsyncIterator { AsyncIterator(handle: handle) }
 }
 
-/// The reader's end.
+/// The consumer's handle. Releasing it cancels the read.
 private final class RangeHandle: Sendable {
   private let channel: BoundedChannel<[KeyValue]>
 
@@ -36,7 +36,7 @@ private final class RangeHandle: Sendable {
 
   func next() async throws -> [KeyValue]? {
     try await withTaskCancellationHandler {
-      // The sender waits for room by itself.
+      // No callback is needed: the sender blocks in `waitForRoom`.
       try await channel.next {}
     } onCancel: {
       channel.abandon()
@@ -67,7 +67,8 @@ extension Client {
   }
 }
 
-/// The thread that reads one range: it waits where its reader does. Sendable: the thread alone has it.
+/// The thread that downloads one range. It blocks while the channel is full. Sendable because only that thread accesses
+/// `download`.
 private final class RangeThread: @unchecked Sendable {
   private var download: RangeDownload
   private let channel: BoundedChannel<[KeyValue]>
@@ -77,7 +78,7 @@ private final class RangeThread: @unchecked Sendable {
     self.channel = channel
   }
 
-  /// False where the system has no thread to give.
+  /// Returns false if the thread cannot be created.
   static func start(_ download: RangeDownload, _ channel: BoundedChannel<[KeyValue]>) -> Bool {
     let reading = RangeThread(download, channel)
     do { try Thread("needletail-read") { reading.run() }.detach() } catch { return false }

@@ -30,13 +30,13 @@ public struct WatchResponses: AsyncSequence, Sendable {
   public func makeAsyncIterator() -> AsyncIterator { AsyncIterator(handle: handle) }
 }
 
-/// The reader's end: the watch is over when it goes.
+/// The consumer's handle. Releasing it cancels the watch.
 private final class WatchHandle: Sendable {
   private let driver: ClientDriver
-  private let name: WatchName
+  private let name: WatchState
   private let channel: BoundedChannel<WatchResponse>
 
-  init(_ driver: ClientDriver, _ name: WatchName, _ channel: BoundedChannel<WatchResponse>) {
+  init(_ driver: ClientDriver, _ name: WatchState, _ channel: BoundedChannel<WatchResponse>) {
     self.driver = driver
     self.name = name
     self.channel = channel
@@ -67,22 +67,22 @@ private final class WatchHandle: Sendable {
 }
 
 extension Client {
-  /// Bytes of events that wait for their reader, about.
-  static var watchBytes: Int { 1 << 20 }
+  /// The approximate limit on buffered events per watch, in bytes.
+  static var watchBufferLimit: Int { 1 << 20 }
 
   /// Starts a watch and returns its responses as a sequence that can be iterated once.
   ///
   ///     for try await response in client.watch(WatchRequest(.prefix(key))) { … response.events … }
   public func watch(_ request: WatchRequest) -> WatchResponses {
-    let name = WatchName()
-    let channel = BoundedChannel<WatchResponse>(bytesMax: Client.watchBytes)
+    let name = WatchState()
+    let channel = BoundedChannel<WatchResponse>(bytesMax: Client.watchBufferLimit)
     let isTaken = driver.run { loop in
       guard !name.isOver else { return }
       let watches = loop.watches
       name.watch = watches.watch(request) { [unowned watches, weak name] response in
-        // A refusal comes as the error.
+        // A cancellation by the server is reported as an error, through `ended`.
         guard !response.canceled else { return }
-        let hasRoom = channel.send(response, size: response.roughSize)
+        let hasRoom = channel.send(response, size: response.approximateSize)
         if !hasRoom, let watch = name?.watch { watches.pause(watch) }
       } ended: {
         channel.finish(throwing: $0)
@@ -98,16 +98,16 @@ extension Client {
 }
 
 extension WatchResponse {
-  /// About what it takes in memory.
-  fileprivate var roughSize: Int {
+  /// The approximate size in memory, in bytes.
+  fileprivate var approximateSize: Int {
     events.reduce(128) { sum, event in
       sum + 192 + event.kv.key.count + event.kv.value.count + (event.prevKV.map { $0.key.count + $0.value.count } ?? 0)
     }
   }
 }
 
-/// What the client's thread knows of a watch. Unchecked: that thread alone touches it.
-private final class WatchName: @unchecked Sendable {
+/// The client thread's state for one watch. Unchecked because only that thread accesses it.
+private final class WatchState: @unchecked Sendable {
   var watch: WatchSession.Watch?
   var isOver = false
 }

@@ -1,5 +1,5 @@
-// The client for programs that use async/await. Calls from any number of tasks are pipelined over the connections of one
-// `ClientDriver`.
+// The client for programs that use async/await. Calls from any number of tasks are pipelined over the connections of
+// one `ClientDriver`.
 
 import NeedletailMessages
 import NeedletailTLS
@@ -81,7 +81,8 @@ public final class Client: Sendable {
 
   deinit { driver.close() }
 
-  /// Closes the client. Calls in flight throw `ClientError.closed`; a write among them may still be executed.
+  /// Closes the client. A write that was already sent throws `ClientError.outcomeUnknown`, and every other call
+  /// throws `ClientError.closed`.
   public func close() { driver.close() }
 
   /// Reads the key-value pairs in a range. The whole response is held in memory; use `rangeStream(_:)` for large
@@ -123,7 +124,7 @@ public final class Client: Sendable {
     return try decode(body) { bytes throws(ProtoError) in try CompactionResponse(bytes) }
   }
 
-  // MARK: Leases. A TTL is in seconds; the server raises short ones to its least.
+  // MARK: Leases. TTLs are in seconds, and the server raises short ones to its minimum.
 
   /// Grants a lease with a TTL of `ttl` seconds. If `id` is 0, the server chooses the ID. Throws `ClientError.server`
   /// if the ID is in use.
@@ -166,7 +167,7 @@ public final class Client: Sendable {
     return try decode(body) { bytes throws(ProtoError) in try StatusResponse(bytes) }
   }
 
-  // MARK: Short forms for text keys
+  // MARK: Convenience methods for string keys
 
   /// Returns the key-value pair for `key`, or nil if the key does not exist.
   public func get(_ key: String) async throws(ClientError) -> KeyValue? {

@@ -1,30 +1,30 @@
-// How a connection tells who calls, before its first request: with the token that others of the client have, or one that it
-// gets by logging in.
+// Authenticates a connection before its first request. The connection presents the client's shared token, or logs in to
+// get one.
 
 import NeedletailMessages
 
-/// Where a connection stands with its token.
+/// The authentication state of a connection.
 struct LoginState {
   var isUnderWay = false
-  /// The streams of the login and of the token that are not answered; 0: none.
+  /// The streams of the pending Authenticate and Credential requests, or 0 if none is pending.
   var loginStream: UInt32 = 0
   var tokenStream: UInt32 = 0
-  /// What was presented last; empty: nothing.
+  /// The token that was presented last. Empty if there is none.
   var token = ""
-  /// Requests that end behind this byte were made with it.
+  /// Requests that end after this offset in `submittedBytes` use `token`.
   var since: UInt64 = 0
 }
 
 extension ClientConnection {
-  /// Presents the client's token, or begins to get one.
-  func tellWhoCalls() {
+  /// Presents the client's token, or starts a login if there is none.
+  func startAuthentication() {
     guard let identity = endpoint.identity else { return }
     if let token = identity.token { return present(token) }
     login.isUnderWay = identity.canLogIn
     logIn()
   }
 
-  /// The password goes to nobody who has not greeted as a server does.
+  /// The password is sent only after the server's Hello has arrived.
   func logIn() {
     guard login.isUnderWay, hello != nil, login.loginStream == 0, let request = endpoint.identity?.login else {
       return
@@ -32,8 +32,8 @@ extension ClientConnection {
     login.loginStream = submit(.authenticate, request)
   }
 
-  /// `token` holds for all that is submitted from here on. Its answer need not be waited for: where it is refused, so is
-  /// what follows.
+  /// Applies `token` to all later requests. They need not wait for the response: if the server rejects the token, it
+  /// also rejects them.
   private func present(_ token: String) {
     if !token.isEmpty || !login.token.isEmpty { login.tokenStream = submit(.credential, CredentialRequest(token)) }
     login.token = token
@@ -41,28 +41,30 @@ extension ClientConnection {
     login.isUnderWay = false
   }
 
-  /// False where the answer is to somebody else's request.
-  func takeLogin(_ answer: Answer) throws(ClientError) -> Bool {
-    if answer.stream == login.tokenStream {
+  /// Handles the response to a login or token request. Returns false for any other response.
+  func handleLoginResponse(_ response: ResponseFrame) throws(ClientError) -> Bool {
+    if response.stream == login.tokenStream {
       login.tokenStream = 0
       return true
     }
-    guard answer.stream == login.loginStream else { return false }
+    guard response.stream == login.loginStream else { return false }
     login.loginStream = 0
-    if let error = answer.error {
-      try takeRefusal(error)
+    if let error = response.error {
+      try handleLoginError(error)
       return true
     }
     let token: String
-    do { token = try AuthenticateResponse(answer.body).token } catch { throw reject("malformed response: \(error)") }
+    do { token = try AuthenticateResponse(response.body).token } catch { throw reject("malformed response: \(error)") }
     endpoint.identity?.keep(token)
     present(token)
     return true
   }
 
-  private func takeRefusal(_ error: StatusError) throws(ClientError) {
-    // Nobody is asked who calls, or the server is older than users are.
+  private func handleLoginError(_ error: StatusError) throws(ClientError) {
+    // Authentication is disabled, or the server does not implement it.
     if error == .authenticationNotEnabled || error.code == .unimplemented { return present("") }
+    // Closing the connection would fail the calls in flight. Its replacement logs in.
+    if error == .notProcessed, isDraining { return login.isUnderWay = false }
     switch error.code {
     case .unavailable, .deadlineExceeded, .resourceExhausted: break
     default:
@@ -71,14 +73,14 @@ extension ClientConnection {
     throw fail(.unreachable("\(endpoint): \(error.message)"))
   }
 
-  /// For a request that ended at `end` and was refused for its token. True: it can be made again, once the connection is
-  /// ready.
+  /// Handles an authentication failure of the request that ended at offset `end`. Returns true if the request can be
+  /// retried once the connection is ready.
   func renewsLogin(for end: UInt64) -> Bool {
     guard let identity = endpoint.identity, identity.canLogIn else { return false }
-    // What was made with an earlier token says nothing of this one.
+    // The failure of an earlier token does not invalidate the current one.
     if end > login.since {
       identity.forget(login.token)
-      if isReady { tellWhoCalls() }
+      if isReady { startAuthentication() }
     }
     return true
   }

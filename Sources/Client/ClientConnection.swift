@@ -1,33 +1,33 @@
-// One connection: many requests out, answers in, in whatever order the server gives them.
+// One connection with pipelined requests. Responses can arrive in any order.
 //
-// The low-level surface, for those who batch: `submit` only writes into a buffer, `flush` sends all of it at once,
-// `receive` hands out one answer after the other, in place. Not thread-safe: one thread owns a connection. All sockets
-// are non-blocking; only `flush`, `receive` and `connect` wait, each until a deadline.
+// This is the low-level API, for callers that batch: `submit` only appends to a buffer, `flush` sends the buffer, and
+// `receive` returns one response at a time without copying it. Not thread-safe: one thread owns a connection. All
+// sockets are non-blocking. Only `flush`, `receive` and `connect` wait, each until a deadline.
 //
-// An endpoint with a fallback may lead to etcd. With TLS, ALPN selects the protocol. Without, the connection waits for the
-// Hello, and connects again for gRPC if anything else happens. No request is sent before the protocol is known.
+// An endpoint with a fallback may lead to etcd. With TLS, ALPN selects the protocol. Without, the connection waits for
+// the Hello, and connects again for gRPC if anything else happens. No request is sent before the protocol is known.
 
 import Glibc
 import NeedletailMessages
 
-/// One answer of the server. Its body lies in the connection's buffer and is valid until the next call on it.
-package struct Answer {
+/// One response. Its body points into the connection's buffer and is valid until the next call on the connection.
+package struct ResponseFrame {
   package let stream: UInt32
   package let rawMethod: UInt16
   package let code: StatusCode
   package let isEndOfStream: Bool
-  /// The answer's message, or the error's text.
+  /// The response message, or the error text.
   package let body: UnsafeRawBufferPointer
 
-  /// The server's error, if the answer is one.
+  /// The server's error, or nil on success.
   package var error: StatusError? {
     code == .ok ? nil : StatusError(code, String(decoding: body, as: UTF8.self))
   }
 }
 
-/// Invariants: `sentBytes` ≤ `submittedBytes`; out[outSent…] are the bytes between both. The received bytes that are not
-/// handed out yet are in[inStart…]. With a translator, the bytes between both counts are the end of `out`, and what precedes
-/// them is translated.
+/// Invariants: `sentBytes` ≤ `submittedBytes`, and out[outSent…] holds the bytes between the two. inBytes[inStart…]
+/// holds the received bytes that are not parsed yet. With a translator, the bytes between the two counts are the tail
+/// of `out`, and the bytes before them are already translated.
 package final class ClientConnection {
   package enum State: Equatable {
     case connecting
@@ -37,38 +37,40 @@ package final class ClientConnection {
 
   package let endpoint: Endpoint
   @exclusivity(unchecked) package private(set) var state = State.connecting
-  /// What the server said of itself; nil until it came.
+  /// The server's Hello, or nil until it arrives.
   package private(set) var hello: Hello?
-  /// Whether requests can be made: it is open, and the server knows who calls.
+  /// Whether the connection accepts requests: it is open, its protocol is known, and no login is in progress.
   package var isReady: Bool { if case .open = state { !login.isUnderWay && !isDetecting } else { false } }
   /// Whether the server speaks gRPC. It then executes concurrent requests in any order.
   package var isTranslated: Bool { translator != nil }
+  /// The server finishes the requests that it has accepted. Further ones need a new connection.
+  package var isDraining: Bool { translator?.isDraining ?? false }
   var isConnecting: Bool { if case .connecting = state { true } else { false } }
-  /// The largest request that the server takes: what it says, or as long as it has not, what all do.
+  /// The server's limit on the request size. Until the Hello arrives, this is the size that every server accepts.
   var requestBytesMax: Int {
     guard let said = hello?.maxBodyBytes, said > 0 else { return FrameLimits.requestBodyBytes }
     return Int(UInt32(clamping: said))
   }
-  /// Bytes ever submitted and ever taken by the kernel, the preface included. A frame that ends beyond `sentBytes`
-  /// can't have been executed: the server hasn't got it whole.
+  /// The total bytes submitted, and the total accepted by the kernel, including the preface. A frame that ends beyond
+  /// `sentBytes` cannot have been executed, because the server has not received all of it.
   @exclusivity(unchecked) package private(set) var submittedBytes: UInt64 = 0
   @exclusivity(unchecked) package private(set) var sentBytes: UInt64 = 0
-  /// Requests without an answer.
+  /// The number of requests that await their last response.
   @exclusivity(unchecked) package private(set) var inFlight = 0
 
-  /// Whether the first thing that the other side said was no word of the protocol: no server of ours, which always
-  /// greets before it does anything.
-  package var isStranger: Bool {
+  /// Whether the peer violated the protocol before it sent a Hello. It has then executed nothing, because a Needletail
+  /// server always sends its Hello first.
+  package var isForeignPeer: Bool {
     if hello == nil, case .closed(.protocolViolation) = state { true } else { false }
   }
 
   /// The socket's address, followed by those not tried yet.
   private var addresses: [SocketAddress]
   private var socket: Socket
-  /// Where the endpoint has TLS.
+  /// Nil without TLS.
   private var secure: SecureSocket?
-  /// The socket is connected, and hands are shaken.
-  private var isShakingHands = false
+  /// The socket is connected, and the TLS handshake is in progress.
+  private var isHandshaking = false
   /// The server has yet to show that it speaks the protocol in use.
   @exclusivity(unchecked) private var isDetecting = false
   @exclusivity(unchecked) private var translator: (any FrameTranslator)?
@@ -79,7 +81,7 @@ package final class ClientConnection {
   @exclusivity(unchecked) private var nextStream: UInt32 = 1
   var login = LoginState()
 
-  /// Starts to connect; `state` tells when it is done.
+  /// Starts to connect without waiting. `state` reports the result.
   package init(to endpoint: Endpoint) throws(ClientError) {
     self.endpoint = endpoint
     addresses = try SocketAddress.resolve(endpoint)
@@ -92,9 +94,10 @@ package final class ClientConnection {
     isDetecting = endpoint.fallback != nil && secure == nil
     if isDetecting { Fallback.appendProbe(to: &out) }
     submittedBytes = UInt64(out.count)
+    if isDetecting, endpoint.upstream != nil { try startTranslating() }
   }
 
-  /// Connects, logs in where that is wanted, and waits until it is done.
+  /// Connects, logs in if the endpoint has credentials, and waits until the connection is ready.
   package static func connect(to endpoint: Endpoint, deadline: Instant) throws(ClientError) -> ClientConnection {
     let connection = try ClientConnection(to: endpoint)
     while !connection.isReady {
@@ -102,7 +105,7 @@ package final class ClientConnection {
         connection.close(.deadlineExceeded("connecting to \(endpoint)"))
         throw .deadlineExceeded("connecting to \(endpoint)")
       }
-      // Nobody has asked for anything yet: all that comes is about the login.
+      // The caller has submitted nothing yet, so every response belongs to the login.
       if connection.login.isUnderWay { _ = try connection.next() }
     }
     return connection
@@ -117,7 +120,7 @@ package final class ClientConnection {
 
   // MARK: Requests
 
-  /// Appends a request to what `flush` will send, and returns the stream that its answer will carry.
+  /// Buffers a request for `flush`, and returns the stream number that its response will carry.
   @inlinable
   package func submit(_ method: Method, _ message: some ProtoEncodable, deadlineMS: UInt32 = 0) -> UInt32 {
     let at = openRequest()
@@ -125,7 +128,7 @@ package final class ClientConnection {
     return closeRequest(at, method, deadlineMS)
   }
 
-  /// The same for a message that is already encoded.
+  /// Buffers a request that is already encoded.
   package func submit(_ method: Method, encoded body: UnsafeRawBufferPointer, deadlineMS: UInt32 = 0) -> UInt32 {
     let at = openRequest()
     out.append(body)
@@ -152,7 +155,7 @@ package final class ClientConnection {
     _ at: Int, _ method: Method, _ deadlineMS: UInt32, flags: UInt16 = FrameFlags.endOfStream
   ) -> UInt32 {
     let stream = nextStream
-    // Stream 0 is the connection's own.
+    // Stream 0 is reserved for connection-level frames.
     nextStream = nextStream == .max ? 1 : nextStream + 1
     out.closeFrame(
       at: at, rawMethod: method.rawValue, flags: flags, stream: stream, status: deadlineMS)
@@ -161,14 +164,15 @@ package final class ClientConnection {
     return stream
   }
 
-  /// Opens a stream with its first message, and returns its number. It counts as a request in flight until its last answer.
+  /// Opens a stream with its first message, and returns its number. The stream counts as in flight until its last
+  /// response.
   package func openStream(_ method: Method, _ body: UnsafeRawBufferPointer) -> UInt32 {
     let at = openRequest()
     out.append(body)
     return closeRequest(at, method, 0, flags: 0)
   }
 
-  /// Another message on an open stream.
+  /// Buffers a further message on an open stream.
   package func send(_ body: UnsafeRawBufferPointer, on stream: UInt32, _ method: Method) {
     let at = openRequest()
     out.append(body)
@@ -176,14 +180,14 @@ package final class ClientConnection {
     submittedBytes += UInt64(out.count - at)
   }
 
-  /// Says that no message follows.
+  /// Half-closes a stream: no further message follows.
   package func endStream(_ stream: UInt32, _ method: Method) {
     let at = openRequest()
     out.closeFrame(at: at, rawMethod: method.rawValue, flags: FrameFlags.endOfStream, stream: stream, status: 0)
     submittedBytes += UInt64(out.count - at)
   }
 
-  /// Sends everything submitted. Takes answers in meanwhile, so that two full sockets can't wait for each other.
+  /// Sends all submitted bytes. It also receives meanwhile, so that full socket buffers on both sides cannot deadlock.
   package func flush(deadline: Instant = .never) throws(ClientError) {
     while true {
       if state == .open { try sendSome() }
@@ -192,34 +196,34 @@ package final class ClientConnection {
     }
   }
 
-  // MARK: Answers
+  // MARK: Responses
 
-  /// The next answer; waits for it. Before it waits, it sends what is submitted: a caller that submits a request for
-  /// each answer it takes sends them in batches without a word about it.
-  package func receive(deadline: Instant = .never) throws(ClientError) -> Answer {
+  /// Waits for the next response. Submitted requests are flushed only before a wait, so a caller that submits one
+  /// request per response gets batching automatically.
+  package func receive(deadline: Instant = .never) throws(ClientError) -> ResponseFrame {
     while true {
-      if let answer = try next() { return answer }
+      if let response = try next() { return response }
       do { try exchange(deadline) } catch {
-        // What arrived before the end still counts, the server's reason for it above all.
-        if let answer = try next() { return answer }
+        // Responses that arrived before the failure are still valid, and may explain it.
+        if let response = try next() { return response }
         throw error
       }
     }
   }
 
-  /// Sends what is submitted, then takes in what there is, waiting for it if need be.
+  /// Flushes the submitted requests, then reads from the socket, waiting if necessary.
   private func exchange(_ deadline: Instant) throws(ClientError) {
     if !isSent { try flush(deadline: deadline) }
-    // Mostly the answer is there already: ask the socket before asking poll.
+    // The response has usually arrived already, so try to read before polling.
     if state == .open, try receiveSome() { return }
     guard try wait(until: deadline) else { throw .deadlineExceeded("waiting for \(endpoint)") }
   }
 
-  /// The next answer among the bytes already received, or nil.
-  package func next() throws(ClientError) -> Answer? {
+  /// Returns the next response that is already buffered, or nil.
+  package func next() throws(ClientError) -> ResponseFrame? {
     while true {
       let bytes = UnsafeRawBufferPointer(rebasing: inBytes.bytes.dropFirst(inStart))
-      var parser = FrameParser(bytes, side: .client, bodyLimit: FrameLimits.answerBodyBytes)
+      var parser = FrameParser(bytes, side: .client, bodyLimit: FrameLimits.responseBodyBytes)
       let frame: Frame?
       do { frame = try parser.next() } catch {
         let remedy = hello == nil && secure == nil ? "; if the server requires TLS, connect with TLS and its CA" : ""
@@ -232,24 +236,24 @@ package final class ClientConnection {
         continue
       }
       inStart += parser.consumed
-      let answer = Answer(
+      let response = ResponseFrame(
         stream: frame.header.stream, rawMethod: frame.header.rawMethod,
         code: StatusCode(rawValue: frame.header.status) ?? .unknown, isEndOfStream: frame.header.isEndOfStream,
         body: frame.body)
-      guard answer.stream != 0 else {
-        try takeConnectionFrame(answer)
+      guard response.stream != 0 else {
+        try handleConnectionFrame(response)
         continue
       }
-      if answer.isEndOfStream { inFlight -= 1 }
-      if try !takeLogin(answer) { return answer }
+      if response.isEndOfStream { inFlight -= 1 }
+      if try !handleLoginResponse(response) { return response }
     }
   }
 
-  /// Stream 0: the Hello, or the error for which the server is about to close the connection.
-  private func takeConnectionFrame(_ answer: Answer) throws(ClientError) {
-    if let error = answer.error { throw fail(.disconnected("\(endpoint) closed the connection: \(error.message)")) }
-    guard answer.rawMethod == Method.hello.rawValue else { return }
-    do { hello = try Hello(answer.body) } catch {
+  /// Handles stream 0, which carries the Hello, or an error before the server closes the connection.
+  private func handleConnectionFrame(_ response: ResponseFrame) throws(ClientError) {
+    if let error = response.error { throw fail(.disconnected("\(endpoint) closed the connection: \(error.message)")) }
+    guard response.rawMethod == Method.hello.rawValue else { return }
+    do { hello = try Hello(response.body) } catch {
       throw fail(.protocolViolation("\(endpoint) sent a malformed handshake: \(error)"))
     }
     logIn()
@@ -257,11 +261,11 @@ package final class ClientConnection {
 
   // MARK: The socket
 
-  /// What poll(2) shall look for.
+  /// The descriptor and the events for poll(2).
   package var descriptor: Int32 { socket.descriptor }
   package var pollEvents: Int16 {
     switch state {
-    case .connecting where isShakingHands: secure?.isSent == false ? Int16(POLLIN) | Int16(POLLOUT) : Int16(POLLIN)
+    case .connecting where isHandshaking: secure?.isSent == false ? Int16(POLLIN) | Int16(POLLOUT) : Int16(POLLIN)
     case .connecting: Int16(POLLOUT)
     // A translator can respond without input from the server. POLLOUT then ends the wait.
     case .open: isSent && translator?.hasResponses != true ? Int16(POLLIN) : Int16(POLLIN) | Int16(POLLOUT)
@@ -271,22 +275,22 @@ package final class ClientConnection {
 
   private var isSent: Bool { outSent == out.count && secure?.isSent ?? true && translator?.hasOutput != true }
 
-  /// Does what the socket is ready for.
+  /// Performs the I/O that the poll(2) `events` allow.
   package func advance(_ events: Int16) throws(ClientError) {
     if case .closed(let error) = state { throw error }
     if isConnecting {
-      if !isShakingHands {
+      if !isHandshaking {
         guard events & (Int16(POLLOUT) | Int16(POLLERR) | Int16(POLLHUP)) != 0 else { return }
         try finishConnecting()
       }
-      if isShakingHands { try shakeHands() }
+      if isHandshaking { try performHandshake() }
       if state != .open { return }
     }
     if isDetecting { try detect(events) } else { try transfer(events) }
   }
 
   private func transfer(_ events: Int16) throws(ClientError) {
-    // Answers first: even where sending fails, those that came before the end still count.
+    // Receive first, so that a failed send does not lose responses that have already arrived.
     if events & (Int16(POLLIN) | Int16(POLLERR) | Int16(POLLHUP)) != 0 { _ = try receiveSome() }
     if !isSent { try sendSome() }
   }
@@ -296,7 +300,7 @@ package final class ClientConnection {
     state = .closed(error)
   }
 
-  /// Waits for the socket and does what it is ready for; false when the deadline passed first.
+  /// Polls the socket and performs its I/O. Returns false if the deadline passed first.
   private func wait(until deadline: Instant) throws(ClientError) -> Bool {
     if case .closed(let error) = state { throw error }
     var entry = pollfd(fd: socket.descriptor, events: pollEvents, revents: 0)
@@ -310,7 +314,7 @@ package final class ClientConnection {
   private func finishConnecting() throws(ClientError) {
     let code = socket.pendingError()
     if code == 0 {
-      if secure == nil { open() } else { isShakingHands = true }
+      if secure == nil { open() } else { isHandshaking = true }
       return
     }
     addresses.removeFirst()
@@ -325,7 +329,7 @@ package final class ClientConnection {
     socket = next
   }
 
-  /// Starts to connect to the first address that does not refuse at once, and drops those before it.
+  /// Starts to connect to the first address that does not fail immediately, and removes those before it.
   private static func openFirst(
     _ addresses: inout [SocketAddress], _ endpoint: Endpoint
   ) throws(ClientError) -> Socket {
@@ -339,17 +343,17 @@ package final class ClientConnection {
 
   private func open() {
     state = .open
-    if !isDetecting { tellWhoCalls() }
+    if !isDetecting { startAuthentication() }
   }
 
-  private func shakeHands() throws(ClientError) {
+  private func performHandshake() throws(ClientError) {
     do throws(SecureSocketError) {
-      guard try secure?.shakeHands(socket, &inBytes) == .open else { return }
+      guard try secure?.performHandshake(socket, &inBytes) == .open else { return }
     } catch {
       throw fail(.unreachable("\(endpoint): \(text(error))"))
     }
-    isShakingHands = false
-    if secure?.choseHTTP2 == true {
+    isHandshaking = false
+    if secure?.choseHTTP2 == true || endpoint.upstream != nil {
       try startTranslating()
       try translateInput(from: 0)
     }
@@ -363,7 +367,7 @@ package final class ClientConnection {
     }
   }
 
-  /// The same as `sendSome` and `receiveSome`. What is enciphered counts as sent.
+  /// The TLS version of `sendSome`. Bytes count as sent once they are encrypted.
   private func sendSecured() throws(ClientError) {
     do throws(SystemError) {
       while try secure?.send(socket) == true, outSent < out.count {
@@ -389,7 +393,7 @@ package final class ClientConnection {
       }
     } catch {
       let why = "\(endpoint): \(text(error))"
-      // Before its first word the server has done nothing: in TLS 1.3 it may refuse a certificate so late.
+      // Before its Hello the server has executed nothing. TLS 1.3 can reject a client certificate this late.
       throw fail(hello == nil ? .protocolViolation(why) : .disconnected(why))
     }
     throw fail(.disconnected("\(endpoint) closed the connection"))
@@ -402,7 +406,7 @@ package final class ClientConnection {
       let rest = UnsafeRawBufferPointer(rebasing: out.bytes.dropFirst(outSent))
       let sent: Int
       do { sent = try socket.send(rest) } catch {
-        // The server may have said why before it closed: what it sent is still to be read.
+        // The server may have sent an error before it closed the connection, so read the remaining input.
         while try receiveSome() {}
         throw fail(.disconnected("\(endpoint): \(ClientError.systemText(error.code))"))
       }
@@ -412,7 +416,7 @@ package final class ClientConnection {
     }
   }
 
-  /// Takes in what the socket has; false when it has nothing now.
+  /// Reads from the socket. Returns false if no data is available.
   private func receiveSome() throws(ClientError) -> Bool {
     if inStart > 0 {
       inBytes.removeFirst(inStart)
@@ -425,7 +429,7 @@ package final class ClientConnection {
   }
 
   private func receivePlain() throws(ClientError) -> Bool {
-    // Room grows with what really came, never with what a header promises.
+    // The buffer grows with the bytes received, never with the length that a header announces.
     let room = max(1 << 16, inBytes.count)
     let start = inBytes.reserve(room)
     let size: Int?
@@ -454,14 +458,15 @@ package final class ClientConnection {
     if isConfirmed {
       isDetecting = false
       if let failure { throw failure }
-      return tellWhoCalls()
+      return startAuthentication()
     }
     guard isRejected else { return }
     if let failure, secure != nil { throw failure }
     state = .connecting
     guard translator == nil else {
       let remedy = "if the server requires TLS, connect with TLS and its CA"
-      throw fail(.unreachable("\(endpoint) does not speak Needletail's protocol or gRPC; \(remedy)"))
+      let protocols = endpoint.upstream == nil ? "Needletail's protocol or gRPC" : "gRPC"
+      throw fail(.unreachable("\(endpoint) does not speak \(protocols); \(remedy)"))
     }
     inBytes.removeAll()
     try startTranslating()
@@ -499,7 +504,7 @@ package final class ClientConnection {
     do { try translator.receive(UnsafeRawBufferPointer(rebasing: inBytes.bytes[start...])) } catch { throw fail(error) }
   }
 
-  /// What the server sent makes no sense.
+  /// Closes the connection because the server violated the protocol.
   func reject(_ why: String) -> ClientError { fail(.protocolViolation(why)) }
 
   func fail(_ error: ClientError) -> ClientError {

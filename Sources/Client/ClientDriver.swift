@@ -1,13 +1,14 @@
 // The client's thread and its mailbox. The thread owns the dispatcher, except while it waits in `poll`.
 //
-// A task that finds the thread waiting and nothing in flight writes its request to the socket itself, which saves a wake-up. Any other
-// task leaves its call in the mailbox, so that calls share a system call. Only the first of them has to wake the thread.
+// A task that finds the thread waiting and nothing in flight writes its request to the socket itself, which saves a
+// wake-up. Any other task leaves its call in the mailbox, so that calls share a system call. Only the first of them has
+// to wake the thread.
 
 import Glibc
 import NeedletailMessages
 import NeedletailThreads
 
-/// What the client's thread turns: calls, watches, leases.
+/// The state that the client's thread drives: calls, watches and leases.
 final class ClientLoop {
   let dispatcher: Dispatcher
   let watches: WatchSession
@@ -20,7 +21,8 @@ final class ClientLoop {
   }
 }
 
-/// Sendable: `mail` and `isAsleep` are guarded by `monitor`, and `loop` by `loopLock`. The thread holds the driver until `close`.
+/// Sendable: `mail` and `isAsleep` are guarded by `monitor`, and `loop` by `loopLock`. The thread holds the driver
+/// until `close`.
 final class ClientDriver: @unchecked Sendable {
   private struct Mail {
     var submitted: [Operation] = []
@@ -40,14 +42,14 @@ final class ClientDriver: @unchecked Sendable {
 
   let endpointIndices: Range<Int>
   private let loop: ClientLoop
-  /// A task only tries to take it, so it never waits for the thread.
+  /// Tasks only use `tryLock`, so they never wait for the thread.
   private let loopLock = PlainMutex()
   private let monitor = Monitor()
   /// The ends of the pipe that wakes the thread.
   private let wakeRead: Int32
   private let wakeWrite: Int32
   @exclusivity(unchecked) private var mail = Mail()
-  /// The thread will not look at the mailbox unless it is woken.
+  /// The thread will not check the mailbox until it is woken.
   @exclusivity(unchecked) private var isAsleep = false
 
   init(_ endpoints: [Endpoint], _ options: DispatcherOptions) throws(ClientError) {
@@ -82,7 +84,7 @@ final class ClientDriver: @unchecked Sendable {
     case .rejected(let error): operation.fail(error)
     case .mailbox(let wakes): if wakes { ring() }
     case .direct:
-      let isDone = loop.dispatcher.sendAtOnce(operation)
+      let isDone = loop.dispatcher.sendImmediately(operation)
       loopLock.unlock()
       if !isDone { ring() }
     }
@@ -101,7 +103,7 @@ final class ClientDriver: @unchecked Sendable {
     return .mailbox(wakes: exchange(&isAsleep, with: false))
   }
 
-  /// Has the thread run `job`. False if the client is closed.
+  /// Runs `job` on the client's thread. Returns false if the client is closed.
   @discardableResult
   func run(_ job: @escaping @Sendable (ClientLoop) -> Void) -> Bool {
     post { mail in
@@ -146,7 +148,7 @@ final class ClientDriver: @unchecked Sendable {
         isAsleep = mail.isEmpty
         return isAsleep
       }
-      // Bytes that one read leaves wake the thread once more, which does no harm.
+      // Bytes left in the pipe only cause a spurious wake-up.
       if dispatcher.wait(timeout_ms: sleeps ? timeout_ms : 0) { _ = read(wakeRead, &bell, bell.count) }
       monitor.locked { isAsleep = false }
       loopLock.lock()
@@ -155,7 +157,7 @@ final class ClientDriver: @unchecked Sendable {
     dispatcher.shutDown(.closed)
   }
 
-  /// False if the client is closed. The two mailboxes alternate, so that their arrays keep their memory.
+  /// Returns false if the client is closed. The two mailboxes alternate, so that their arrays keep their capacity.
   private func takeMail(_ taken: inout Mail) -> Bool {
     monitor.locked {
       swap(&taken, &mail)
@@ -163,7 +165,7 @@ final class ClientDriver: @unchecked Sendable {
     }
     for job in taken.jobs { job(loop) }
     for operation in taken.submitted { loop.dispatcher.submit(operation) }
-    // A finished operation does not finish again; the dispatcher drops it when it meets it.
+    // Failing a finished operation has no effect. The dispatcher removes finished operations lazily.
     for operation in taken.cancelled { operation.fail(.cancelled) }
     taken.submitted.removeAll(keepingCapacity: taken.submitted.capacity <= 4_096)
     taken.cancelled.removeAll()

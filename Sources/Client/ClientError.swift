@@ -1,4 +1,4 @@
-// What can go wrong between a caller and its answer.
+// The errors of client calls.
 
 import Glibc
 import NeedletailMessages
@@ -11,7 +11,7 @@ public enum ClientError: Error, Equatable, Sendable, CustomStringConvertible {
   case unreachable(String)
   /// The call timed out. A write may or may not have been executed.
   case deadlineExceeded(String)
-  /// The connection broke after the whole request was sent. The write may or may not have been executed.
+  /// The connection broke, or the client was closed, after the request was sent. The write may have been executed.
   case outcomeUnknown(String)
   /// The connection broke. This does not indicate whether a request was executed.
   case disconnected(String)
@@ -21,7 +21,7 @@ public enum ClientError: Error, Equatable, Sendable, CustomStringConvertible {
   case server(StatusError)
   /// A watch cannot continue because its next events have been compacted. The value is the compaction revision.
   case compacted(Int64)
-  /// The client was closed. A write that was already in flight may or may not have been executed.
+  /// The client was closed. A write was not executed.
   case closed
   /// The calling task was cancelled. A write may or may not have been executed.
   case cancelled
@@ -31,7 +31,7 @@ public enum ClientError: Error, Equatable, Sendable, CustomStringConvertible {
     switch self {
     case .invalidEndpoint(let text, let why): "invalid endpoint \"\(text)\": \(why)"
     case .unreachable(let why): "no endpoint can be reached: \(why)"
-    // etcd's words, which scripts look for.
+    // This is etcd's text, which scripts match.
     case .deadlineExceeded(let why): why.isEmpty ? "context deadline exceeded" : "context deadline exceeded (\(why))"
     case .outcomeUnknown(let why):
       "connection lost before the response arrived; the request may have been executed: \(why)"
@@ -44,7 +44,7 @@ public enum ClientError: Error, Equatable, Sendable, CustomStringConvertible {
     }
   }
 
-  /// The text of an errno.
+  /// The message for an errno, with a lowercase first letter.
   package static func systemText(_ code: Int32) -> String {
     guard let text = strerror(code) else { return "error \(code)" }
     let sentence = String(cString: text)

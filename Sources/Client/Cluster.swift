@@ -1,4 +1,4 @@
-// Calls about the servers themselves: who they are, and what they shall do for their files.
+// Cluster administration calls: membership, leadership transfer and defragmentation.
 
 import NeedletailMessages
 

@@ -1,4 +1,4 @@
-// Who a client is to servers that ask for users, and the token that its connections share.
+// A client's credentials, and the auth token that its connections share.
 
 import NeedletailMessages
 import NeedletailThreads
@@ -33,7 +33,7 @@ public struct Credentials: Sendable, CustomStringConvertible, CustomReflectable 
   public var customMirror: Mirror { Mirror(self, children: []) }
 }
 
-/// The credentials, and the token that came of them. Unchecked: `shared` is touched only under `monitor`.
+/// The credentials and the current token. Unchecked because `monitor` guards `shared`.
 package final class ClientIdentity: @unchecked Sendable, Equatable, CustomReflectable {
   private let kind: Credentials.Kind
   private let monitor = Monitor()
@@ -44,10 +44,10 @@ package final class ClientIdentity: @unchecked Sendable, Equatable, CustomReflec
     if case .token(let token) = kind { shared = token }
   }
 
-  /// What connections present; nil before the first login.
+  /// The token that connections present. Nil until a login succeeds, unless the credentials are a token.
   var token: String? { monitor.locked { shared } }
 
-  /// Nil where there is a token, and no more.
+  /// The login request, or nil if the credentials are only a token.
   var login: AuthenticateRequest? {
     guard case .password(let name, let password) = kind else { return nil }
     return AuthenticateRequest(name: name, password: password)
@@ -57,7 +57,7 @@ package final class ClientIdentity: @unchecked Sendable, Equatable, CustomReflec
 
   func keep(_ token: String) { monitor.locked { shared = token } }
 
-  /// A server does not take this token: unless another connection has got a new one meanwhile, there is none.
+  /// Discards a token that a server rejected, unless another connection has already replaced it.
   func forget(_ token: String) {
     guard canLogIn else { return }
     monitor.locked { if shared == token { shared = nil } }
@@ -69,7 +69,7 @@ package final class ClientIdentity: @unchecked Sendable, Equatable, CustomReflec
 }
 
 extension Endpoint {
-  /// The endpoint, to whose server connections say that they are `identity`.
+  /// Returns a copy of the endpoint whose connections authenticate as `identity`.
   package func called(by identity: ClientIdentity?) -> Endpoint {
     var endpoint = self
     endpoint.identity = identity
@@ -78,11 +78,11 @@ extension Endpoint {
 }
 
 extension StatusError {
-  /// The request was refused for its token, or for want of one: after a login it may be taken. It had no effect.
-  var wantsLogin: Bool { StatusError.wantingLogin.contains(self) }
+  /// The request had an invalid, stale or missing token. It had no effect, and may succeed after a login.
+  var requiresLogin: Bool { StatusError.loginErrors.contains(self) }
 
-  /// The same of a watch, whose end comes with the error's text.
-  static func wantsLogin(_ reason: String) -> Bool { wantingLogin.contains { reason.hasSuffix($0.message) } }
+  /// The same check for a watch's cancel reason, which contains only the error text.
+  static func requiresLogin(_ reason: String) -> Bool { loginErrors.contains { reason.hasSuffix($0.message) } }
 
-  private static let wantingLogin = [StatusError.invalidAuthToken, .oldAuthRevision, .emptyUserName]
+  private static let loginErrors = [StatusError.invalidAuthToken, .oldAuthRevision, .emptyUserName]
 }

@@ -1,16 +1,17 @@
-// Which endpoint gets a request: the healthy ones in turn or by preference, the others only when there is no better.
+// Endpoint selection: round-robin or by preference among the healthy endpoints. The others are a last resort.
 
 import NeedletailMessages
 
 extension Dispatcher {
-  /// Nil where nothing can be sent there now.
+  /// Nil if the slot cannot accept requests now.
   func standing(_ at: Int) -> Standing? {
     guard slots[at].isOpen, isTrusted(at) else { return nil }
     let standing = checksHealth ? slots[at].health.standing : .healthy
     return standing == .healthy && !slots[at].isListed ? .reserve : standing
   }
 
-  /// The connection for an operation, or without one for a stream. Starts to connect where that serves it or the next ones.
+  /// Selects the slot for `operation`, or for a stream if that is nil. Dials endpoints that this or a later request
+  /// needs.
   func openSlot(endpoint: Int?, for operation: Operation? = nil, _ now: Instant) -> Int? {
     if let at = endpoint {
       dial(at, now)
@@ -27,7 +28,7 @@ extension Dispatcher {
       turn = next
       return next
     }
-    // Those that were skipped get their connections for a later turn. A preference needs to know them all.
+    // Dial the skipped endpoints for later rounds. A routing preference needs a connection to every endpoint.
     for step in 0..<(options.routing.hasPreference ? count : skipped) where slots[(first + step) % count].isListed {
       dial((first + step) % count, now)
     }
@@ -43,7 +44,7 @@ extension Dispatcher {
     return healthy.min { slots[$0].health.roundTrip < slots[$1].health.roundTrip }
   }
 
-  /// No endpoint is known to be healthy: tries one after the other, and then settles for the best there is.
+  /// Used when no endpoint is known to be healthy. Dials the endpoints one by one, then selects the best available.
   private func lastResort(_ order: [Int], _ now: Instant) -> Int? {
     func isAwaited(_ at: Int) -> Bool {
       slots[at].connection != nil && standing(at) == nil && now < slots[at].dialedAt + options.patience
@@ -51,17 +52,17 @@ extension Dispatcher {
     if !order.contains(where: isAwaited) {
       for at in order where dial(at, now) { break }
     }
-    // One that has failed before is dialed again and again, and would be waited for each time.
-    guard !order.contains(where: { isAwaited($0) && slots[$0].failuresInRow == 0 }),
+    // Do not wait for an endpoint that has already failed: each redial would delay requests again.
+    guard !order.contains(where: { isAwaited($0) && slots[$0].consecutiveFailures == 0 }),
       let best = order.compactMap(standing).min(), let at = order.first(where: { standing($0) == best })
     else { return nil }
     turn = (at + 1) % slots.count
     return at
   }
 
-  /// For work that needs a connection of its own: the endpoints, beginning with the one that a request would go to.
+  /// Orders the endpoints for work that needs a dedicated connection. The first is the one that a request would use.
   func rankEndpoints(isSerializable: Bool, deadline: Instant, _ completion: @escaping ([Endpoint]) -> Void) {
-    guard checksHealth else { return completion(slots.map(\.endpoint)) }
+    guard checksHealth else { return completion(slots.filter { !$0.isDraining }.map(\.endpoint)) }
     weak var asked: Operation?
     let operation = Operation(.status, body: [], kind: .read, deadline: deadline) { [unowned self] _ in
       let order = slots.indices.map { ((asked?.slot ?? turn) + $0) % slots.count }

@@ -1,10 +1,13 @@
-// Checking on servers. One that is frozen or cut off from its cluster keeps its connections open, so only asking finds it
-// out. A client with one endpoint has no choice to make, and an idle one no need: neither asks.
+// Health checks. A server that is frozen or partitioned keeps its connections open, so only a probe detects it. A
+// client sends no probes if it has a single endpoint or is idle.
 
 import NeedletailMessages
 
 extension Dispatcher {
-  var checksHealth: Bool { slots.count > 1 && options.checkInterval != nil }
+  /// Without member discovery, further slots hold only draining connections.
+  var checksHealth: Bool {
+    (options.routing.syncEvery == nil ? configuredCount : slots.count) > 1 && options.checkInterval != nil
+  }
 
   var nextCheck: Instant {
     guard checksHealth else { return .never }
@@ -23,28 +26,29 @@ extension Dispatcher {
   }
 
   private func check(_ at: Int, _ now: Instant) {
-    if slots[at].health.probe != nil || !slots[at].isOpen { slots[at].health.silentChecks += 1 }
+    if slots[at].health.probe != nil || !slots[at].isOpen { slots[at].health.missedChecks += 1 }
     if slots[at].health.isCutOff || isRetired(at) { leave(at, now) }
     if isRetired(at), slots[at].inFlight.isEmpty, slots[at].streams.isEmpty { slots[at].connection = nil }
     probe(at)
   }
 
   private func probe(_ at: Int) {
-    guard let connection = slots[at].connection, connection.isReady, slots[at].health.probe == nil else { return }
+    guard let connection = slots[at].connection, slots[at].isOpen, slots[at].health.probe == nil else { return }
     let stream = connection.submit(.status, encoded: UnsafeRawBufferPointer(start: nil, count: 0))
     slots[at].health.probe = (stream, connection.submittedBytes, .now)
   }
 
-  /// False where the answer is to something else.
-  func takeForProbe(_ answer: Answer, _ at: Int, _ now: Instant) -> Bool {
-    guard let probe = slots[at].health.probe, probe.stream == answer.stream else { return false }
-    slots[at].health.answered(answer.error == nil ? try? StatusResponse(answer.body) : nil, after: now - probe.sentAt)
-    // A login that fails ends the connection, which a probe must not cost anybody's stream.
-    if answer.error?.wantsLogin == true, slots[at].streams.isEmpty { _ = renewsLogin(at, probe.frameEnd, now) }
+  /// Handles the response to a probe. Returns false for any other response.
+  func handleProbeResponse(_ response: ResponseFrame, _ at: Int, _ now: Instant) -> Bool {
+    guard let probe = slots[at].health.probe, probe.stream == response.stream else { return false }
+    slots[at].health.responded(
+      response.error == nil ? try? StatusResponse(response.body) : nil, after: now - probe.sentAt)
+    // A failed login closes the connection, so a probe triggers a login only if that cannot break a stream.
+    if response.error?.requiresLogin == true, slots[at].streams.isEmpty { _ = renewsLogin(at, probe.frameEnd, now) }
     return true
   }
 
-  /// Moves reads and streams to a healthy server, once there is one. Writes stay: they may yet be executed.
+  /// Moves reads and streams to a healthy server, if there is one. Writes stay, because they may still be executed.
   private func leave(_ at: Int, _ now: Instant) {
     let reads = slots[at].inFlight.filter { $0.value.kind == .read && $0.value.endpoint == nil }
     let streams = slots[at].streams.values.filter { $0.endpoint == nil }
@@ -60,8 +64,8 @@ extension Dispatcher {
     for call in streams { move(call, because: why, now) }
   }
 
-  /// Whether a refusal is a learner's, which executed nothing, and another endpoint may do better.
-  func passesOverLearner(_ error: StatusError, _ at: Int) -> Bool {
+  /// Whether a learner rejected the request, without executing it, and another endpoint may accept it.
+  func skipsLearner(_ error: StatusError, _ at: Int) -> Bool {
     guard error == .notForLearners else { return false }
     slots[at].health.isLearner = true
     return slots.indices.contains { !isRetired($0) && !slots[$0].health.isLearner }

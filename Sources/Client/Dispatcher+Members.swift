@@ -1,18 +1,18 @@
-// Following the cluster's membership. The endpoints that were given keep their slots, because callers name them by index;
-// those that members advertise come and go behind them.
+// Endpoint discovery from the member list. The configured endpoints keep their slots, because callers refer to them by
+// index. Advertised endpoints use the slots after them.
 
 import NeedletailMessages
 
 extension Dispatcher {
-  /// A server's answer must not make the client open connections without bound.
+  /// A member list must not make the client open an unbounded number of connections.
   private static let advertisedMax = 64
 
-  /// It was advertised once, and is not now.
-  func isRetired(_ at: Int) -> Bool { at >= givenCount && !slots[at].isListed }
+  /// The endpoint is no longer advertised, or the slot holds a draining connection.
+  func isRetired(_ at: Int) -> Bool { at >= configuredCount && !slots[at].isListed }
 
-  /// An advertised address, `localhost` above all, may lead to another cluster from where this client is.
+  /// An advertised address, especially `localhost`, may lead to a different cluster from this client's host.
   func isTrusted(_ at: Int) -> Bool {
-    at < givenCount || (slots[at].isListed && slots[at].health.clusterID == clusterID)
+    at < configuredCount || (slots[at].isListed && slots[at].health.clusterID == clusterID)
   }
 
   func syncMembers(_ now: Instant) {
@@ -22,29 +22,35 @@ extension Dispatcher {
     submit(
       Operation(.memberList, body: body, kind: .read, deadline: now + .seconds(5)) { [unowned self] result in
         syncAt = .now + max(interval, .milliseconds(100))
-        if let answer = try? result.get().withUnsafeBytes({ try MemberResponse($0) }) { follow(answer) }
+        if let response = try? result.get().withUnsafeBytes({ try MemberResponse($0) }) { follow(response) }
       })
   }
 
-  private func follow(_ answer: MemberResponse) {
-    let urls = answer.members.filter { !$0.isLearner }.flatMap(\.clientURLs)
+  private func follow(_ response: MemberResponse) {
+    let urls = response.members.filter { !$0.isLearner }.flatMap(\.clientURLs)
     let advertised = urls.prefix(Dispatcher.advertisedMax).compactMap(endpoint(advertisedAs:))
     guard !advertised.isEmpty else { return }
-    clusterID = answer.header.clusterID
-    for at in slots.indices { slots[at].isListed = advertised.contains(where: slots[at].leads(to:)) }
+    clusterID = response.header.clusterID
+    for at in slots.indices where !slots[at].isDraining {
+      slots[at].isListed = advertised.contains(where: slots[at].leads(to:))
+    }
     for endpoint in advertised where !slots.contains(where: { $0.leads(to: endpoint) }) {
-      if let free = slots.indices.first(where: { isRetired($0) && slots[$0].connection == nil }) {
-        slots[free] = Slot(endpoint: endpoint)
-      } else {
-        slots.append(Slot(endpoint: endpoint))
-      }
+      store(Slot(endpoint: endpoint))
     }
   }
 
-  /// Nil for what is no address, and for a plain one where the client uses TLS.
+  /// Adds a slot, in the place of an unused retired one if possible, and returns its index.
+  @discardableResult
+  func store(_ slot: Slot) -> Int {
+    let at = slots.indices.first { isRetired($0) && slots[$0].connection == nil } ?? slots.count
+    if at == slots.count { slots.append(slot) } else { slots[at] = slot }
+    return at
+  }
+
+  /// Nil if the URL is invalid, or if it is plaintext and the client uses TLS.
   private func endpoint(advertisedAs url: String) -> Endpoint? {
     guard let endpoint = try? Endpoint(url).called(by: slots[0].endpoint.identity) else { return nil }
-    guard let security = slots[..<givenCount].compactMap(\.endpoint.security).first else { return endpoint }
+    guard let security = slots[..<configuredCount].compactMap(\.endpoint.security).first else { return endpoint }
     return endpoint.scheme == .secure ? endpoint.secured(by: security) : nil
   }
 }

@@ -1,4 +1,4 @@
-// Streams: opening them where a server answers, and again where the last one was lost.
+// Opens streams on an available server, and reopens them when their connection is lost.
 
 import Glibc
 import NeedletailMessages
@@ -9,7 +9,8 @@ extension Dispatcher {
     waitingStreams.append(call)
   }
 
-  /// Sends a message on a stream; false where it is not open now, and `opened` will be asked what to send.
+  /// Sends a message on a stream. Returns false if the stream is not open: `opened` supplies the messages when it
+  /// opens.
   @discardableResult
   package func send(_ body: [UInt8], on call: StreamCall) -> Bool {
     guard let place = call.place, let connection = slots[place.slot].connection else { return false }
@@ -18,12 +19,12 @@ extension Dispatcher {
     return true
   }
 
-  /// Ends a stream. None of its closures runs any more.
+  /// Closes a stream. None of its callbacks runs afterwards.
   package func close(_ call: StreamCall) {
     call.isClosed = true
     waitingStreams.removeAll { $0 === call }
     guard let place = call.place, let connection = slots[place.slot].connection else { return }
-    // Its last frames are still to come, and go to nobody.
+    // Frames that still arrive for the stream are discarded.
     connection.endStream(place.stream, call.method)
     slots[place.slot].streams[place.stream] = nil
     call.place = nil
@@ -57,46 +58,46 @@ extension Dispatcher {
     for message in messages.dropFirst() { send(message, on: call) }
   }
 
-  /// An answer for a stream; false where it is for none.
-  func takeForStream(_ answer: Answer, _ at: Int, _ now: Instant) -> Bool {
-    guard let call = slots[at].streams[answer.stream] else { return false }
-    if answer.error == nil, !answer.isEndOfStream {
-      call.failuresInRow = 0
+  /// Handles a response on a stream. Returns false if it belongs to no open stream.
+  func handleStreamResponse(_ response: ResponseFrame, _ at: Int, _ now: Instant) -> Bool {
+    guard let call = slots[at].streams[response.stream] else { return false }
+    if response.error == nil, !response.isEndOfStream {
+      call.consecutiveFailures = 0
       call.hasRenewedLogin = false
-      call.received(answer.body)
+      call.received(response.body)
       return true
     }
-    slots[at].streams[answer.stream] = nil
+    slots[at].streams[response.stream] = nil
     call.place = nil
-    if let error = answer.error {
-      // The server throws away what else was sent until it is told that this was all.
-      slots[at].connection?.endStream(answer.stream, call.method)
-      if error.wantsLogin, !call.hasRenewedLogin, renewsLogin(at, call.frameEnd, now) {
+    if let error = response.error {
+      // The server discards further messages on the stream until the client ends it.
+      slots[at].connection?.endStream(response.stream, call.method)
+      if error.requiresLogin, !call.hasRenewedLogin, renewsLogin(at, call.frameEnd, now) {
         call.hasRenewedLogin = true
-        openAgain(call, now)
-      } else if call.endpoint == nil, passesOverLearner(error, at) {
+        reopenStream(call, now)
+      } else if call.endpoint == nil, skipsLearner(error, at) {
         end(call, .disconnected(error.message), now)
       } else {
         end(call, .server(error), now)
       }
     } else {
       call.isComplete = true
-      if answer.body.count > 0 { call.received(answer.body) }
+      if response.body.count > 0 { call.received(response.body) }
       end(call, .disconnected("\(slots[at].endpoint) ended the stream"), now)
     }
     return true
   }
 
-  /// For a stream whose server has refused something on it for its token: opens it anew after a login. False where there is
-  /// nothing to log in with.
+  /// Reopens a stream after a new login, because the server rejected its token. Returns false if the client has no
+  /// password to log in with.
   package func renewLogin(of call: StreamCall) -> Bool {
-    // Others on it have seen to that.
+    // The stream is already being reopened, or is closed.
     guard let place = call.place else { return !call.isClosed }
     let now = Instant.now
     guard renewsLogin(place.slot, call.frameEnd, now) else { return false }
     slots[place.slot].connection?.endStream(place.stream, call.method)
     slots[place.slot].streams[place.stream] = nil
-    openAgain(call, now)
+    reopenStream(call, now)
     return true
   }
 
@@ -104,7 +105,7 @@ extension Dispatcher {
     call.place.flatMap { slots[$0.slot].connection }?.isTranslated ?? false
   }
 
-  /// Ends a stream where it is, as if its connection were lost.
+  /// Ends a stream on its current connection, as if that connection were lost.
   func move(_ call: StreamCall, because why: String, _ now: Instant) {
     guard let place = call.place else { return }
     slots[place.slot].connection?.endStream(place.stream, call.method)
@@ -113,22 +114,22 @@ extension Dispatcher {
     end(call, .disconnected(why), now)
   }
 
-  private func openAgain(_ call: StreamCall, _ now: Instant) {
+  private func reopenStream(_ call: StreamCall, _ now: Instant) {
     call.place = nil
     call.waitingSince = now
     call.notBefore = now
     waitingStreams.append(call)
   }
 
-  /// Ends what waits for servers that refuse the login.
-  func refuseStreams(_ error: ClientError, _ now: Instant, where isRefused: (Int?) -> Bool) {
-    let calls = waitingStreams.filter { isRefused($0.endpoint) }
-    waitingStreams.removeAll { isRefused($0.endpoint) }
+  /// Ends the waiting streams whose endpoint rejected the login.
+  func failWaitingStreams(_ error: ClientError, _ now: Instant, where isRejected: (Int?) -> Bool) {
+    let calls = waitingStreams.filter { isRejected($0.endpoint) }
+    waitingStreams.removeAll { isRejected($0.endpoint) }
     for call in calls { end(call, error, now) }
   }
 
-  /// The connection of a slot is gone, and its streams with it.
-  func loseStreams(_ at: Int, _ error: ClientError, _ now: Instant) {
+  /// Ends the streams of a slot whose connection was lost.
+  func endLostStreams(_ at: Int, _ error: ClientError, _ now: Instant) {
     let lost = slots[at].streams.sorted { $0.key < $1.key }.map(\.value)
     slots[at].streams = [:]
     for call in lost {
@@ -144,9 +145,9 @@ extension Dispatcher {
       call.isClosed = true
       return
     }
-    call.failuresInRow += 1
+    call.consecutiveFailures += 1
     call.waitingSince = now
-    call.notBefore = call.failuresInRow == 1 ? now : now + pause(call.failuresInRow - 1)
+    call.notBefore = call.consecutiveFailures == 1 ? now : now + pause(call.consecutiveFailures - 1)
     waitingStreams.append(call)
   }
 }

@@ -1,27 +1,27 @@
-// Sends operations to whichever server answers: round-robin, failover, retry. It knows nothing of
-// threads: whoever owns a dispatcher calls `submit`, and `step` again and again.
+// Routes operations to servers, with round-robin, failover and retries. It has no thread of its own: the owner calls
+// `submit`, and calls `step` in a loop.
 //
-// The rules are those of etcd's client. Reads go again, to another server, when one is unavailable. A write goes again
-// only when it was surely not executed: the end of its frame has not left this process, or what answered was a learner or
-// no server of ours. Otherwise its caller is told that the outcome is unknown. What was refused for its token had no effect:
-// it goes again once, after a login.
+// The retry rules are those of etcd's client. A read is retried on another server if one is unavailable. A write is
+// retried only if it was certainly not executed: its frame was not sent completely, the peer is a learner or not a
+// Needletail server, or the server refused its HTTP/2 stream. Otherwise it fails with an unknown outcome. A request
+// that was rejected for its token had no effect, and is retried once after a login.
 
 import Glibc
 import NeedletailMessages
 
 package struct DispatcherOptions: Sendable {
-  /// How long one server may take to accept a connection, and how long an operation waits for any to be reachable.
+  /// The time limit for a connection attempt, and for an operation's wait until any server is reachable.
   package var dialTimeout = Duration.seconds(2)
-  /// When the server tried first has not accepted after this long, the next one is tried beside it.
+  /// If a connection attempt takes longer than this, the next server is dialed concurrently.
   package var patience = Duration.milliseconds(250)
-  /// Pause before a server that failed is tried again; doubles with each failure in a row.
-  package var firstPause = Duration.milliseconds(25)
-  package var longestPause = Duration.seconds(1)
-  /// Endpoint to begin with; nil = any, so that many clients spread.
+  /// The initial backoff before a failed server is dialed again. It doubles with each consecutive failure.
+  package var initialBackoff = Duration.milliseconds(25)
+  package var backoffMax = Duration.seconds(1)
+  /// The first endpoint to use. Nil selects a random one, which spreads clients over the servers.
   package var startIndex: Int?
-  /// False: requests stay with one endpoint as long as it is healthy.
+  /// Enables round-robin. If false, requests stay on one endpoint while it is healthy.
   package var takesTurns = true
-  /// How often servers are asked for their status; nil = never, and each that was given counts as healthy.
+  /// The interval between health checks. Nil disables them, and every configured endpoint counts as healthy.
   package var checkInterval: Duration? = .seconds(1)
   package var routing = Routing()
 
@@ -29,57 +29,68 @@ package struct DispatcherOptions: Sendable {
 }
 
 package final class Dispatcher {
-  /// What is known of one endpoint. Invariant: `inFlight` is empty while `connection` is nil.
+  /// The state of one endpoint. Invariant: `inFlight` is empty while `connection` is nil.
   struct Slot {
     let endpoint: Endpoint
     var connection: ClientConnection?
     var dialedAt = Instant(nanoseconds: 0)
     var retryAt = Instant(nanoseconds: 0)
-    var failuresInRow = 0
+    var consecutiveFailures = 0
     var lastFailure: ClientError?
     var inFlight: [UInt32: Operation] = [:]
     var streams: [UInt32: StreamCall] = [:]
     var health = EndpointHealth()
-    /// False where the cluster was asked for its members, and did not name this address.
+    /// False if the last member list did not contain this address.
     var isListed = true
+    /// The slot only holds another slot's draining connection.
+    var isDraining = false
+    /// The last connection drained instead of failing, so `health` also applies to the next one.
+    var keepsHealth = false
 
-    var isOpen: Bool { connection?.isReady ?? false }
+    var isOpen: Bool { !isDraining && connection?.isReady ?? false }
+
+    /// Whether the server may have executed a write that is in flight.
+    func mayHaveExecuted(_ operation: Operation) -> Bool {
+      guard operation.kind == .write, let connection else { return false }
+      return operation.frameEnd <= connection.sentBytes && !connection.isForeignPeer
+    }
   }
 
   let options: DispatcherOptions
   @exclusivity(unchecked) var slots: [Slot]
-  /// The first slots are the caller's endpoints.
-  let givenCount: Int
+  /// The number of configured endpoints. They occupy the first slots.
+  let configuredCount: Int
   @exclusivity(unchecked) var turn: Int
-  /// When health is checked next, and whether an operation came since the last time.
+  /// The time of the next health check, and whether an operation was submitted since the last one.
   var checkAt = Instant(nanoseconds: 0)
   @exclusivity(unchecked) var wasUsed = false
-  /// When the members are asked for next, and the cluster that they belong to.
+  /// The time of the next member list request, and the cluster ID in the last response.
   var syncAt: Instant
   var clusterID: UInt64?
   @exclusivity(unchecked) private var waiting: [Operation] = []
   var waitingStreams: [StreamCall] = []
-  /// No operation's time runs out before this. May lie too early, never too late.
+  /// A lower bound on the deadlines of all pending operations.
   @exclusivity(unchecked) private var nextExpiry = Instant.never
-  /// Whether this step has told somebody something: whoever waits for just that must get the turn before any more waiting.
+  /// This step has already delivered a result. It must not block in `poll`, because the owner may be waiting for
+  /// exactly that result.
   var hasNews = false
-  /// Of the current step: an entry for each slot and one for `wake`, and when its wait ends.
+  /// The current step's poll set, with an entry for each slot and one for `wake`, and the time at which its wait ends.
   private var polls: [pollfd] = []
   private var waitsUntil = Instant.never
-  /// The memory of `waiting`, kept for the next step.
+  /// The spare array that alternates with `waiting`, to avoid an allocation per step.
   private var candidates: [Operation] = []
 
-  /// `endpoints` must hold at least one.
+  /// `endpoints` must not be empty.
   package init(_ endpoints: [Endpoint], _ options: DispatcherOptions = DispatcherOptions()) {
     precondition(!endpoints.isEmpty, "a dispatcher needs an endpoint")
     self.options = options
     slots = endpoints.map { Slot(endpoint: $0) }
-    givenCount = endpoints.count
+    configuredCount = endpoints.count
     syncAt = options.routing.syncEvery == nil ? .never : .now
     turn = (options.startIndex ?? Int.random(in: 0..<endpoints.count)) % endpoints.count
   }
 
-  /// Operations that are not finished.
+  /// The number of operations that are waiting or in flight.
   package var pendingCount: Int { slots.indices.reduce(waiting.count) { $0 + slots[$1].inFlight.count } }
 
   package func submit(_ operation: Operation) {
@@ -96,27 +107,28 @@ package final class Dispatcher {
     nextExpiry = min(nextExpiry, operation.deadline)
   }
 
-  /// Whether `sendAtOnce` may be called: nothing could share the system call, and no name has to be resolved, which would block.
+  /// Whether `sendImmediately` may be called: nothing could share the system call, and no name has to be resolved, which
+  /// would block.
   var isIdle: Bool { pendingCount == 0 && slots.indices.allSatisfy { slots[$0].isOpen || isRetired($0) } }
 
-  /// As `submit`, and writes the request to its socket. For another thread than the one in `wait`. False if that wait must be ended,
-  /// because something remains to be done or is due before the wait ends.
-  func sendAtOnce(_ operation: Operation) -> Bool {
+  /// Submits the operation and writes it to its socket immediately. Called while another thread is in `wait`. Returns
+  /// false if that thread must be woken, because work remains or is due before its wait ends.
+  func sendImmediately(_ operation: Operation) -> Bool {
     let now = Instant.now
     accept(operation, now)
     guard let at = operation.endpoint ?? healthySlot(for: operation, now), let connection = slots[at].connection,
-      !isTooEarly(operation, at)
+      !awaitsSizeLimit(operation, at)
     else {
       waiting.append(operation)
       return false
     }
     send(operation, at, now)
-    // The next step deals with a failure: the socket must stay open while it is polled.
+    // The next step handles a failure, because the socket must stay open while it is polled.
     try? connection.advance(Int16(POLLOUT))
     return connection.pollEvents == Int16(POLLIN) && min(nextExpiry, nextCheck) >= waitsUntil
   }
 
-  /// Waits until something happens, `wake` is readable or `deadline` comes, and does what there is to do.
+  /// Waits for a socket event, a timer, input on `wake` or `deadline`, and then performs the pending work.
   package func step(until deadline: Instant, wake: Int32 = -1) {
     wait(timeout_ms: beginStep(until: deadline, wake: wake))
     endStep()
@@ -140,7 +152,7 @@ package final class Dispatcher {
     return waitsUntil.pollTimeout(from: now)
   }
 
-  /// Touches nothing but `polls`, so `sendAtOnce` may run meanwhile. True if `wake` is readable.
+  /// Accesses only `polls`, so `sendImmediately` may run concurrently. Returns true if `wake` is readable.
   @discardableResult
   func wait(timeout_ms: Int32) -> Bool {
     poll(&polls, nfds_t(polls.count), timeout_ms) > 0 && polls[polls.count - 1].revents != 0
@@ -161,15 +173,20 @@ package final class Dispatcher {
     assign(now)
   }
 
-  /// Finishes everything with `error` and closes the connections.
+  /// Closes the connections and fails all calls with `error`. A write that was sent fails with an unknown outcome.
   package func shutDown(_ error: ClientError) {
-    let operations = waiting + slots.flatMap { $0.inFlight.values }
+    var failures = waiting.map { ($0, error) }
+    for slot in slots {
+      failures += slot.inFlight.values.map {
+        ($0, slot.mayHaveExecuted($0) ? .outcomeUnknown(error.description) : error)
+      }
+    }
     waiting = []
     for at in slots.indices {
       slots[at].inFlight = [:]
       slots[at].connection = nil
     }
-    for operation in operations { operation.fail(error) }
+    for (operation, failure) in failures { operation.fail(failure) }
     let streams = waitingStreams + slots.flatMap { $0.streams.values }
     waitingStreams = []
     for at in slots.indices { slots[at].streams = [:] }
@@ -184,9 +201,9 @@ package final class Dispatcher {
     operation.fail(error)
   }
 
-  // MARK: From waiting to in flight
+  // MARK: Sending waiting operations
 
-  /// Gives waiting operations to connections, and starts connections where none is open.
+  /// Assigns waiting operations to connections, and dials if none is open.
   private func assign(_ now: Instant) {
     assignStreams(now)
     guard !waiting.isEmpty else { return }
@@ -196,7 +213,7 @@ package final class Dispatcher {
       if operation.notBefore > now {
         stillWaiting.append(operation)
       } else if let at = openSlot(endpoint: operation.endpoint, for: operation, now) {
-        if isTooEarly(operation, at) { stillWaiting.append(operation) } else { send(operation, at, now) }
+        if awaitsSizeLimit(operation, at) { stillWaiting.append(operation) } else { send(operation, at, now) }
       } else if let why = unreachable(endpoint: operation.endpoint, since: operation.waitingSince, now) {
         fail(operation, why)
       } else {
@@ -207,14 +224,18 @@ package final class Dispatcher {
     waiting += stillWaiting
     for at in slots.indices where slots[at].isOpen {
       guard let connection = slots[at].connection else { continue }
-      do { try connection.advance(Int16(POLLOUT)) } catch { lose(at, error, now) }
+      do { try connection.advance(Int16(POLLOUT)) } catch {
+        // The responses that arrived before the failure may show which requests were not processed.
+        hasNews = true
+        serve(at, Int16(POLLERR), now)
+      }
     }
   }
 
   @discardableResult
   func dial(_ at: Int, _ now: Instant) -> Bool {
     guard slots[at].connection == nil, slots[at].retryAt <= now, !isRetired(at) else { return false }
-    slots[at].health = EndpointHealth()
+    if !exchange(&slots[at].keepsHealth, with: false) { slots[at].health = EndpointHealth() }
     slots[at].dialedAt = now
     do {
       slots[at].connection = try ClientConnection(to: slots[at].endpoint)
@@ -225,15 +246,15 @@ package final class Dispatcher {
     }
   }
 
-  /// What is larger than every server takes waits for this one to say what it takes.
-  private func isTooEarly(_ operation: Operation, _ at: Int) -> Bool {
+  /// A request above the default size limit waits for the Hello, which carries this server's limit.
+  private func awaitsSizeLimit(_ operation: Operation, _ at: Int) -> Bool {
     guard let connection = slots[at].connection, connection.hello == nil else { return false }
     return operation.body.count > connection.requestBytesMax
   }
 
   private func send(_ operation: Operation, _ at: Int, _ now: Instant) {
     guard let connection = slots[at].connection else { return }
-    // The server would end the connection, and with it what others have on it.
+    // The server would close the connection, which would fail the other requests on it.
     guard operation.body.count <= connection.requestBytesMax else {
       return fail(operation, .server(.requestTooLarge))
     }
@@ -247,7 +268,7 @@ package final class Dispatcher {
     slots[at].inFlight[stream] = operation
   }
 
-  /// Why an operation has waited long enough for a server, or nil if it shall go on waiting.
+  /// Returns the error for a call that has waited too long for a reachable server, or nil if it should keep waiting.
   func unreachable(endpoint: Int?, since: Instant, _ now: Instant) -> ClientError? {
     guard since + options.dialTimeout <= now else { return nil }
     let tried = endpoint.map { [slots[$0]] } ?? slots.indices.filter { !isRetired($0) }.map { slots[$0] }
@@ -259,91 +280,97 @@ package final class Dispatcher {
     return .unreachable(whys.joined(separator: "; "))
   }
 
-  // MARK: Answers and failures
+  // MARK: Responses and failures
 
   private func serve(_ at: Int, _ events: Int16, _ now: Instant) {
     guard let connection = slots[at].connection else { return }
-    // A probe's answer may be queued behind a large one: any bytes show that the server is there.
-    if events & Int16(POLLIN) != 0 { slots[at].health.silentChecks = 0 }
+    // A probe's response may be queued behind a large one, so any input shows that the server is alive.
+    if events & Int16(POLLIN) != 0 { slots[at].health.missedChecks = 0 }
     var failure: ClientError?
     do { try connection.advance(events) } catch { failure = error }
-    // Whatever arrived before the end of a connection still counts.
+    // Responses that arrived before the connection failed are still valid.
     do {
-      while let answer = try connection.next() { take(answer, at, now) }
+      while let response = try connection.next() { take(response, at, now) }
     } catch {
       failure = error
     }
-    if let failure { lose(at, failure, now) }
+    if let failure { lose(at, failure, now) } else { drain(at) }
   }
 
-  private func take(_ answer: Answer, _ at: Int, _ now: Instant) {
-    slots[at].failuresInRow = 0
+  private func take(_ response: ResponseFrame, _ at: Int, _ now: Instant) {
+    slots[at].consecutiveFailures = 0
     slots[at].lastFailure = nil
-    defer { if answer.code == .unavailable { slots[at].health.wasUnavailable = true } }
-    if takeForProbe(answer, at, now) || takeForStream(answer, at, now) { return }
-    // The answer to an operation whose time ran out has no taker any more.
-    guard let operation = slots[at].inFlight.removeValue(forKey: answer.stream) else { return }
-    guard let error = answer.error else { return operation.succeed(answer.body) }
-    if error.wantsLogin, !operation.hasRenewedLogin, renewsLogin(at, operation.frameEnd, now) {
+    defer {
+      if response.code == .unavailable, response.error != .notProcessed { slots[at].health.wasUnavailable = true }
+    }
+    if handleProbeResponse(response, at, now) || handleStreamResponse(response, at, now) { return }
+    // The response to an operation that has timed out is discarded.
+    guard let operation = slots[at].inFlight.removeValue(forKey: response.stream) else { return }
+    guard let error = response.error else { return operation.succeed(response.body) }
+    if error.requiresLogin, !operation.hasRenewedLogin, renewsLogin(at, operation.frameEnd, now) {
       operation.hasRenewedLogin = true
       retry(operation, after: .zero, now)
-    } else if error.code == .unavailable && operation.kind == .read
-      || operation.endpoint == nil && passesOverLearner(error, at)
+    } else if error == .notProcessed, operation.attempts == 1 {
+      retry(operation, after: .zero, now)
+    } else if error == .notProcessed || error.code == .unavailable && operation.kind == .read
+      || operation.endpoint == nil && skipsLearner(error, at)
     {
       operation.lastFailure = error.message
-      // Varied, so that the clients of a server that failed don't all come back at once.
-      let pause = min(options.longestPause, options.firstPause * operation.attempts) * Double.random(in: 0.9...1.1)
+      // The jitter keeps the clients of a failed server from all retrying at once.
+      let pause = min(options.backoffMax, options.initialBackoff * operation.attempts) * Double.random(in: 0.9...1.1)
       retry(operation, after: pause, now)
     } else if error.code == .deadlineExceeded {
-      // The server's clock was a little ahead of ours.
+      // The deadline expired on the server slightly before it did here.
       fail(operation, .deadlineExceeded(operation.lastFailure))
     } else {
       fail(operation, .server(error))
     }
   }
 
-  /// The connection of a slot is gone: what it carried goes again or fails, each by the rules.
+  /// Handles the loss of a slot's connection: each call on it is retried or fails, by the rules at the top of this
+  /// file.
   private func lose(_ at: Int, _ error: ClientError, _ now: Instant) {
-    let sentBytes = slots[at].connection?.sentBytes ?? 0
-    let isStranger = slots[at].connection?.isStranger ?? false
+    let lost = slots[at]
+    let isForeignPeer = lost.connection?.isForeignPeer ?? false
     let operations = slots[at].inFlight.sorted { $0.value.frameEnd < $1.value.frameEnd }.map(\.value)
     slots[at].inFlight = [:]
     slots[at].connection = nil
     slots[at].lastFailure = error
-    slots[at].retryAt = now + pause(slots[at].failuresInRow + 1)
-    slots[at].failuresInRow += 1
+    slots[at].retryAt = now + pause(slots[at].consecutiveFailures + 1)
+    slots[at].consecutiveFailures += 1
     for operation in operations {
       operation.lastFailure = error.description
-      if operation.kind == .read || operation.frameEnd > sentBytes || isStranger {
-        // At a stranger's it has only waited on.
-        let waitingSince = isStranger ? operation.waitingSince : now
+      if !lost.mayHaveExecuted(operation) {
+        // Time spent on a peer that is not a Needletail server counts as waiting for a connection.
+        let waitingSince = isForeignPeer ? operation.waitingSince : now
         retry(operation, after: .zero, now)
         operation.waitingSince = waitingSince
       } else {
         fail(operation, .outcomeUnknown(error.description))
       }
     }
-    loseStreams(at, error, now)
-    if case .server(let refusal) = error { refuse(at, refusal, now) }
+    endLostStreams(at, error, now)
+    if case .server(let rejection) = error { reject(at, rejection, now) }
   }
 
-  /// Whether a request that was refused for its token can be made again after a login, which is under way then.
+  /// Whether a request that was rejected for its token can be retried. Starts a new login if one is needed.
   func renewsLogin(_ at: Int, _ frameEnd: UInt64, _ now: Instant) -> Bool {
     guard slots[at].connection?.renewsLogin(for: frameEnd) == true else { return false }
-    // No other server is tried before this one has had its time.
+    // Give the login `options.patience` to finish before another server is tried.
     slots[at].dialedAt = now
     return true
   }
 
-  /// The login was refused, and would be again: who waits for this server, or for any while none is open, is told.
-  private func refuse(_ at: Int, _ refusal: StatusError, _ now: Instant) {
-    let error = ClientError.server(refusal)
-    let isOnly = !slots.contains(where: \.isOpen) && !passesOverLearner(refusal, at)
-    func isRefused(_ endpoint: Int?) -> Bool { endpoint.map { $0 == at } ?? isOnly }
-    let operations = waiting.filter { isRefused($0.endpoint) }
-    waiting.removeAll { isRefused($0.endpoint) }
+  /// Handles a rejected login, which a retry would not fix. Fails the calls that wait for this server. If no connection
+  /// is open, it also fails those that wait for any server.
+  private func reject(_ at: Int, _ rejection: StatusError, _ now: Instant) {
+    let error = ClientError.server(rejection)
+    let isOnly = !slots.contains(where: \.isOpen) && !skipsLearner(rejection, at)
+    func isRejected(_ endpoint: Int?) -> Bool { endpoint.map { $0 == at } ?? isOnly }
+    let operations = waiting.filter { isRejected($0.endpoint) }
+    waiting.removeAll { isRejected($0.endpoint) }
     for operation in operations { fail(operation, error) }
-    refuseStreams(error, now, where: isRefused)
+    failWaitingStreams(error, now, where: isRejected)
   }
 
   func retry(_ operation: Operation, after pause: Duration, _ now: Instant) {
@@ -353,10 +380,10 @@ package final class Dispatcher {
   }
 
   func pause(_ failures: Int) -> Duration {
-    min(options.longestPause, options.firstPause * (1 << min(max(failures - 1, 0), 10)))
+    min(options.backoffMax, options.initialBackoff * (1 << min(max(failures - 1, 0), 10)))
   }
 
-  // MARK: Time
+  // MARK: Timeouts
 
   private func dropSlowDials(_ now: Instant) {
     for at in slots.indices {
@@ -367,14 +394,14 @@ package final class Dispatcher {
     }
   }
 
-  /// Finishes the operations whose time ran out. They leave their places first: a completion may submit anew.
+  /// Fails the operations whose deadline has passed. They are removed first, because a completion may submit another.
   private func expire(_ now: Instant) {
     guard nextExpiry <= now else { return }
     nextExpiry = .never
     var expired: [(Operation, String)] = []
     var kept: [Operation] = []
     for operation in waiting where !operation.isFinished {
-      if isDue(operation, now) { expired.append((operation, whyWaiting(operation))) } else { kept.append(operation) }
+      if isDue(operation, now) { expired.append((operation, waitReason(operation))) } else { kept.append(operation) }
     }
     waiting = kept
     for at in slots.indices {
@@ -386,14 +413,14 @@ package final class Dispatcher {
     for (operation, why) in expired { fail(operation, .deadlineExceeded(why)) }
   }
 
-  /// Whether the operation's time ran out; if not, takes note of when it will.
+  /// Whether the operation's deadline has passed. If not, `nextExpiry` is updated to include it.
   private func isDue(_ operation: Operation, _ now: Instant) -> Bool {
     if operation.deadline <= now { return true }
     nextExpiry = min(nextExpiry, operation.deadline)
     return false
   }
 
-  private func whyWaiting(_ operation: Operation) -> String {
+  private func waitReason(_ operation: Operation) -> String {
     if !operation.lastFailure.isEmpty { return operation.lastFailure }
     let tried = operation.endpoint.map { [slots[$0]] } ?? slots
     return tried.compactMap { slot in
@@ -401,7 +428,7 @@ package final class Dispatcher {
     }.joined(separator: "; ")
   }
 
-  /// When there is something to do even if no socket says so.
+  /// The time of the next timer event.
   private func nextEvent(_ now: Instant) -> Instant {
     var next = min(nextExpiry, nextCheck, syncAt)
     for at in slots.indices where slots[at].connection?.isConnecting == true {
@@ -414,12 +441,12 @@ package final class Dispatcher {
     return next
   }
 
-  /// When there is something to do for who waits for a connection.
+  /// The time of the next timer event for a call that waits for a connection.
   private func next(_ endpoint: Int?, _ waitingSince: Instant, _ notBefore: Instant, _ now: Instant) -> Instant {
     if notBefore > now { return notBefore }
     var next = max(waitingSince + options.dialTimeout, now + .milliseconds(10))
     for slot in endpoint.map({ [slots[$0]] }) ?? slots {
-      // A server that may be tried again, or one whose turn comes because the first is slow.
+      // The end of this server's backoff, or the time at which its slow dial lets the next server be tried.
       let due = slot.connection == nil ? slot.retryAt : slot.dialedAt + options.patience
       if due > now { next = min(next, due) }
     }

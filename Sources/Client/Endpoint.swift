@@ -1,5 +1,5 @@
-// Where a server listens, as people write it: `host:port`, `http://host:port`, `[::1]:2379`, `unix:/path`; `https://` and
-// `unixs:` are the same with TLS.
+// Parses server addresses: `host:port`, `http://host:port`, `[::1]:2379` and `unix:/path`. The schemes `https://` and
+// `unixs:` select TLS.
 
 /// The address of a server.
 public struct Endpoint: Sendable, Equatable, CustomStringConvertible {
@@ -9,7 +9,7 @@ public struct Endpoint: Sendable, Equatable, CustomStringConvertible {
   }
 
   package enum Scheme: Sendable {
-    /// Plain or with TLS, as the client is told.
+    /// The client's configuration decides whether TLS is used.
     case none
     case plain
     case secure
@@ -19,17 +19,17 @@ public struct Endpoint: Sendable, Equatable, CustomStringConvertible {
   public let text: String
   package let address: Address
   package let scheme: Scheme
-  /// Nil: plain.
+  /// Nil for plaintext.
   package var security: ClientSecurity?
-  /// Nil: nobody in particular calls.
+  /// Nil if the client has no credentials.
   package internal(set) var identity: ClientIdentity?
-  /// Nil: only the native protocol is spoken.
+  /// Nil if only the native protocol is used.
   var fallback: Fallback?
 
   /// The endpoint as it was given.
   public var description: String { text }
 
-  /// The port when the text names none: etcd's client port.
+  /// etcd's client port, for addresses without a port.
   package static var defaultPort: UInt16 { 2379 }
 
   /// Parses `host`, `host:port`, `http://host:port`, `[::1]:2379`, `:2379` (the local host) or `unix:/path`.
@@ -41,7 +41,7 @@ public struct Endpoint: Sendable, Equatable, CustomStringConvertible {
     if let (path, scheme) = Endpoint.unixPath(rest) {
       self.scheme = scheme
       security = scheme == .secure ? .standard : nil
-      // sockaddr_un holds 108 bytes, the closing zero included.
+      // sockaddr_un holds 108 bytes, including the terminating NUL.
       guard !path.isEmpty, path.utf8.count < 108, !path.utf8.contains(0) else {
         throw .invalidEndpoint(text, "a Unix socket path must have 1 to 107 bytes")
       }
@@ -63,7 +63,7 @@ public struct Endpoint: Sendable, Equatable, CustomStringConvertible {
     guard !host.isEmpty || rest.first == ":", !host.utf8.contains(0) else {
       throw .invalidEndpoint(text, "the host is missing")
     }
-    // A port alone is this machine's, as Go dials it.
+    // An address without a host refers to the local host, as in Go.
     address = .network(host: host.isEmpty ? "127.0.0.1" : String(host), port: port)
   }
 
@@ -85,7 +85,7 @@ public struct Endpoint: Sendable, Equatable, CustomStringConvertible {
     return nil
   }
 
-  /// Splits `host:port`; an IPv6 host stands in brackets.
+  /// Splits `host:port`. An IPv6 host is in brackets.
   private static func split(_ text: Substring, _ whole: String) throws(ClientError) -> (Substring, UInt16) {
     var host = text
     var portText: Substring?
@@ -112,7 +112,7 @@ public struct Endpoint: Sendable, Equatable, CustomStringConvertible {
 }
 
 extension Substring {
-  /// Where `needle` first stands. (The standard library's own search would bring in the regex engine.)
+  /// The first occurrence of `needle`. The standard library's search would link the regex engine.
   fileprivate func firstRange(of needle: String) -> Range<Index>? {
     var at = startIndex
     while at < endIndex {

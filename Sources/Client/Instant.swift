@@ -1,8 +1,8 @@
-// Time on the monotonic clock. (ContinuousClock would do; this one costs a load and no generics.)
+// Time on the monotonic clock. It is cheaper than `ContinuousClock` and needs no generics.
 
 import NeedletailThreads
 
-/// A point of time, in `monotonicNanoseconds`. `never` lies beyond any other.
+/// A point in time, in `monotonicNanoseconds`. `never` is later than any other.
 package struct Instant: Comparable, Sendable {
   package let nanoseconds: Int64
 
@@ -22,13 +22,13 @@ package struct Instant: Comparable, Sendable {
     return overflow ? .never : Instant(nanoseconds: sum)
   }
 
-  /// Saturates at the longest that 64 bits of nanoseconds hold.
+  /// Saturates at `Int64.max` nanoseconds.
   package static func - (later: Instant, earlier: Instant) -> Duration {
     let (difference, overflow) = later.nanoseconds.subtractingReportingOverflow(earlier.nanoseconds)
     return .nanoseconds(overflow ? .max : difference)
   }
 
-  /// Milliseconds for poll(2): rounded up, so that waiting that long reaches the instant; -1 for `never`.
+  /// The timeout for poll(2) in milliseconds, rounded up so that the wait does not end early. It is -1 for `never`.
   package func pollTimeout(from now: Instant) -> Int32 {
     if self == .never { return -1 }
     if self <= now { return 0 }

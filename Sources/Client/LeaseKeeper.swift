@@ -1,25 +1,25 @@
-// Keeping leases alive: one stream of pings for all leases of a client, opened again whenever it is lost. No threads here.
+// Renews all leases of a client on one keep-alive stream, which is reopened whenever it is lost. It has no thread.
 
 import NeedletailMessages
 
 package final class LeaseKeeper {
-  /// One lease that is kept.
-  package final class Kept {
+  /// A lease that is being renewed.
+  package final class RenewedLease {
     package let id: Int64
-    /// Seconds that the last answer gave it; 0 before the first.
+    /// The TTL in the last response, in seconds. It is 0 before the first response.
     package fileprivate(set) var ttl: Int64 = 0
-    /// When the next ping is due, and when the lease is surely over if no answer comes.
+    /// When the next renewal is due, and when the lease has certainly expired if no response arrives.
     fileprivate var due: Instant
     fileprivate var end: Instant
     fileprivate var isOver = false
-    fileprivate let answered: (LeaseResponse) -> Void
+    fileprivate let onResponse: (LeaseResponse) -> Void
     fileprivate let ended: (ClientError?) -> Void
 
     fileprivate init(
-      _ id: Int64, ttl: Int64, answered: @escaping (LeaseResponse) -> Void, ended: @escaping (ClientError?) -> Void
+      _ id: Int64, ttl: Int64, onResponse: @escaping (LeaseResponse) -> Void, ended: @escaping (ClientError?) -> Void
     ) {
       self.id = id
-      self.answered = answered
+      self.onResponse = onResponse
       self.ended = ended
       due = .now
       end = ttl > 0 ? .now + .seconds(min(ttl, 1 << 30)) : .never
@@ -28,23 +28,25 @@ package final class LeaseKeeper {
 
   private let dispatcher: Dispatcher
   private var call: StreamCall?
-  private var kept: [Kept] = []
+  private var kept: [RenewedLease] = []
 
   package init(_ dispatcher: Dispatcher) { self.dispatcher = dispatcher }
 
-  /// Pings three times a TTL. `ended` is called at most once: with nil when the lease is over, because the server says so
-  /// or no answer came for as long as it lived; else with why it can't be kept. `ttl`: what it has now, 0 = not known.
+  /// Renews a lease three times per TTL. `ttl` is its current TTL, or 0 if unknown.
+  ///
+  /// `ended` is called at most once. It gets nil if the server reports that the lease is gone, or if no response
+  /// arrived for a whole TTL. Otherwise it gets the error that prevents renewal.
   package func keep(
-    _ id: Int64, ttl: Int64 = 0, answered: @escaping (LeaseResponse) -> Void, ended: @escaping (ClientError?) -> Void
-  ) -> Kept {
-    let lease = Kept(id, ttl: ttl, answered: answered, ended: ended)
+    _ id: Int64, ttl: Int64 = 0, onResponse: @escaping (LeaseResponse) -> Void, ended: @escaping (ClientError?) -> Void
+  ) -> RenewedLease {
+    let lease = RenewedLease(id, ttl: ttl, onResponse: onResponse, ended: ended)
     kept.append(lease)
     if call == nil { open() }
     return lease
   }
 
-  /// Lets a lease run out.
-  package func drop(_ lease: Kept) {
+  /// Stops renewing a lease, so that it expires.
+  package func drop(_ lease: RenewedLease) {
     lease.isOver = true
     kept.removeAll { $0 === lease }
     guard kept.isEmpty, let call else { return }
@@ -52,14 +54,14 @@ package final class LeaseKeeper {
     self.call = nil
   }
 
-  /// Sends the pings that are due, and ends what has run out; returns when it must be called again.
+  /// Sends the renewals that are due and ends the expired leases. Returns the time at which to call it again.
   package func turn() -> Instant {
     let now = Instant.now
     for lease in kept where lease.end <= now { end(lease, nil) }
     var next = Instant.never
     for lease in kept {
       if lease.due <= now, let call, dispatcher.send(LeaseRequest(lease.id).encoded(), on: call) {
-        // Until the answer says more.
+        // The response resets this, using the TTL that it carries.
         lease.due = now + interval(lease)
       }
       next = min(next, lease.end, call?.isOpen == true ? lease.due : .never)
@@ -67,7 +69,9 @@ package final class LeaseKeeper {
     return next
   }
 
-  private func interval(_ lease: Kept) -> Duration { .milliseconds(max(100, min(lease.ttl, 1 << 30) * 1000 / 3)) }
+  private func interval(_ lease: RenewedLease) -> Duration {
+    .milliseconds(max(100, min(lease.ttl, 1 << 30) * 1000 / 3))
+  }
 
   private func open() {
     let call = StreamCall(
@@ -94,14 +98,14 @@ package final class LeaseKeeper {
       lease.ttl = response.ttl
       lease.due = now + interval(lease)
       lease.end = now + .seconds(min(response.ttl, 1 << 30))
-      lease.answered(response)
+      lease.onResponse(response)
     }
   }
 
   private func lost(_ error: ClientError) -> Bool {
     switch error {
     case .disconnected, .outcomeUnknown, .unreachable:
-      // Those that were never answered have no end of their own.
+      // A lease with an unknown TTL has no expiry time here, so it would otherwise wait forever.
       if case .unreachable = error { for lease in kept where lease.end == .never { end(lease, error) } }
       return !kept.isEmpty
     case .server(let status) where status.code == .unavailable: return !kept.isEmpty
@@ -111,7 +115,7 @@ package final class LeaseKeeper {
     return false
   }
 
-  private func end(_ lease: Kept, _ error: ClientError?) {
+  private func end(_ lease: RenewedLease, _ error: ClientError?) {
     guard !lease.isOver else { return }
     lease.isOver = true
     kept.removeAll { $0 === lease }

@@ -1,4 +1,4 @@
-// A lock that one session of many holds, by etcd's recipe: `needletailctl lock` and etcd's clients honour each other's.
+// Locks and elections. They follow etcd's recipes, so they interoperate with `needletailctl` and etcd's clients.
 
 import NeedletailMessages
 
@@ -72,9 +72,9 @@ public struct Election: Sendable {
   public func proclaim(_ value: [UInt8]) async throws(ClientError) {
     var put = PutRequest(key: key, value: value)
     put.lease = candidacy.session.lease
-    let answer = try await candidacy.session.client.txn(
+    let response = try await candidacy.session.client.txn(
       TxnRequest(if: [Compare(.key(key), .equal, .createRevision(revision))], then: [.put(put)]))
-    guard answer.succeeded else { throw .server(StatusError(.failedPrecondition, "election: not leader")) }
+    guard response.succeeded else { throw .server(StatusError(.failedPrecondition, "election: not leader")) }
   }
 
   /// Gives up the leadership, so that the next candidate is elected.
@@ -104,23 +104,24 @@ public struct Election: Sendable {
     }
   }
 
-  /// Tells of one leader until it goes.
+  /// Reports the current leader and its proclamations until its key is deleted. Without a leader, waits for a
+  /// candidate.
   private static func follow(
     _ name: String, _ client: Client, _ tell: (RangeResponse) -> Void
   ) async throws {
-    let answer = try await leader(name, client)
-    guard let pair = answer.kvs.first else {
+    let response = try await leader(name, client)
+    guard let pair = response.kvs.first else {
       var anybody = WatchRequest(.prefix(Array(name.utf8) + [UInt8(ascii: "/")]))
-      anybody.startRevision = answer.header.revision.addingClamped(1)
+      anybody.startRevision = response.header.revision.addingClamped(1)
       anybody.skipsDeletes = true
       return try await client.waitForEvent(anybody)
     }
     var shown = RangeResponse()
-    shown.header = answer.header
+    shown.header = response.header
     shown.kvs = [pair]
     tell(shown)
     var watch = WatchRequest(.key(pair.key))
-    watch.startRevision = answer.header.revision.addingClamped(1)
+    watch.startRevision = response.header.revision.addingClamped(1)
     do {
       for try await response in client.watch(watch) {
         for event in response.events {

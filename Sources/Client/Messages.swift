@@ -1,3 +1,3 @@
-// The answers' types are the server's, too, and lie in a module that both share. Who imports this one gets their members with it, also
-// where the compiler asks for the module that each member is from.
+// The response types are in a module that the client shares with the server. Re-exporting it makes their members
+// visible to importers, even if they enable `MemberImportVisibility`.
 @_exported import NeedletailMessages

@@ -1,23 +1,24 @@
-// One call on its way: what to send, until when, and whom to tell.
+// One unary call in progress: its request, deadline and completion.
 
 import NeedletailMessages
 
-/// Owned by the dispatcher that it was submitted to, from then until it succeeds or fails, which happens once.
+/// The dispatcher owns an operation from submission until it succeeds or fails, which happens exactly once.
 ///
-/// Sendable: a task that submits one hands it over under the locks of `ClientDriver`, and does not touch it afterwards.
+/// Sendable because the submitting task hands it over under the locks of `ClientDriver` and does not access it
+/// afterwards.
 package final class Operation: @unchecked Sendable {
   /// Whether the request may be sent twice.
   package enum Kind: Sendable {
-    /// Has no effect: sent again whenever a server was unavailable.
+    /// Has no side effects, so it is retried whenever a server is unavailable.
     case read
-    /// Sent again only when the first one was surely not executed.
+    /// Retried only if the previous attempt was certainly not executed.
     case write
   }
 
   package let method: Method
   package let body: [UInt8]
   package let kind: Kind
-  /// Index of the only endpoint that may answer, or nil for any.
+  /// The index of the only endpoint that may serve it, or nil for any.
   package let endpoint: Int?
   package let deadline: Instant
 
@@ -27,7 +28,7 @@ package final class Operation: @unchecked Sendable {
     case closure((Outcome) -> Void)
     /// A closure that resumes the task would be one more allocation for every call.
     case task(UnsafeContinuation<Outcome, Never>)
-    /// A task that wants a range's first pair. The pair is copied straight from the connection's buffer.
+    /// A task that needs only the first key-value pair of a range. It is copied straight from the connection's buffer.
     case get(UnsafeContinuation<Result<KeyValue?, ClientError>, Never>)
   }
 
@@ -37,19 +38,19 @@ package final class Operation: @unchecked Sendable {
   @exclusivity(unchecked) var isSubmitted = false
   @exclusivity(unchecked) var isCancelled = false
 
-  /// While it waits for a connection: since when, and not before when it shall be tried (again).
+  /// When the operation began to wait for a connection, and the earliest time for its next attempt.
   @exclusivity(unchecked) var waitingSince = Instant(nanoseconds: 0)
   @exclusivity(unchecked) var notBefore = Instant(nanoseconds: 0)
   @exclusivity(unchecked) var attempts = 0
-  /// Any member may answer from what it has.
+  /// A serializable read, which any member may serve from its local state.
   var isSerializable = false
-  /// Where it was sent last.
+  /// The slot of the last attempt.
   @exclusivity(unchecked) var slot: Int?
   /// While in flight: the connection's `submittedBytes` at the end of the request.
   @exclusivity(unchecked) var frameEnd: UInt64 = 0
-  /// It was refused for its token once, and has been made again.
+  /// The operation has already been retried once after its token was rejected.
   var hasRenewedLogin = false
-  /// Why the last attempt failed, for the report when time runs out.
+  /// Why the last attempt failed, for the timeout error.
   var lastFailure = ""
 
   package convenience init(

@@ -1,24 +1,27 @@
-// Reading a range of any size piece by piece: KV.RangeStream over a connection of its own, so that who reads slowly holds up
-// nobody else, and the server makes no more than the connection takes.
+// Reads a range of any size in chunks, with KV.RangeStream on a dedicated connection. A slow consumer thus blocks no
+// other call, and TCP backpressure paces the server.
 //
-// All pieces are of one revision, which is asked for first. So a reading that lost its connection goes on behind the last
-// pair, on this server or another.
+// All chunks are read at one revision, which a first request determines. After a lost connection, the download resumes
+// after the last key received, on any server.
 
 import NeedletailMessages
 
-/// Where a reading is. The caller's thread alone uses it.
+/// The state of one download. Only the caller's thread uses it.
 struct RangeDownload {
   private let endpoints: [Endpoint]
   private let timeout: Duration?
   private let dialTimeout: Duration
   private var request: RangeRequest
   private var at = 0
-  /// What the first answer said: of the whole range.
+  /// The response to the initial count request, which covers the whole range.
   private var total: RangeResponse?
   private var given: Int64 = 0
-  private var failuresInRow = 0
+  private var consecutiveFailures = 0
+  /// The endpoint that is known to lack RangeStream. A new connection need not spend a request on finding that out.
+  private var pagedEndpoint: Int?
+  private var pairsMax: Int64 = 128
 
-  /// - Parameter timeout: for each piece.
+  /// - Parameter timeout: The time limit for each chunk.
   init(_ endpoints: [Endpoint], _ request: RangeRequest, timeout: Duration?, dialTimeout: Duration) {
     self.endpoints = endpoints
     self.request = request
@@ -31,51 +34,63 @@ struct RangeDownload {
     case stopped
   }
 
-  /// Gives all pairs to `take`, which stops the reading by answering false; then it is nil. The answer is that of a Range,
-  /// without the pairs.
+  /// Passes all key-value pairs to `take`, and returns the Range response without them. If `take` returns false, the
+  /// download stops and the result is nil.
   mutating func run(_ take: ([KeyValue]) -> Bool) throws(ClientError) -> RangeResponse? {
     while true {
       do throws(ClientError) {
         switch try attempt(take) {
-        case .over(let answer): return answer
+        case .over(let response): return response
         case .stopped: return nil
         }
       } catch {
-        guard passes(error), failuresInRow < 2 * endpoints.count else { throw error }
-        failuresInRow += 1
+        guard passes(error), consecutiveFailures < 2 * endpoints.count else { throw error }
+        consecutiveFailures += 1
         at = (at + 1) % endpoints.count
       }
     }
   }
 
-  /// Whether another try may go better.
+  /// Whether a retry may succeed.
   private func passes(_ error: ClientError) -> Bool {
     switch error {
     case .disconnected, .unreachable, .outcomeUnknown: true
     case .server(.notForLearners): true
-    // This member is behind the one where the reading began.
+    // This member lags behind the one on which the download began.
     case .server(.futureRevision): total != nil
     case .server(let status):
-      status.code == .unavailable || status.wantsLogin && endpoints[at].identity?.canLogIn == true
+      status.code == .unavailable || status.requiresLogin && endpoints[at].identity?.canLogIn == true
     default: false
     }
   }
 
   private mutating func attempt(_ take: ([KeyValue]) -> Bool) throws(ClientError) -> Step {
-    let connection = try ClientConnection.connect(to: endpoints[at], deadline: Instant.now + dialTimeout)
-    defer { connection.close() }
+    while true {
+      let connection = try ClientConnection.connect(to: endpoints[at], deadline: Instant.now + dialTimeout)
+      defer { connection.close() }
+      let before = (total == nil, pagedEndpoint, given)
+      do { return try read(connection, take) } catch {
+        // A proxy drained a connection that made progress, so stay on this endpoint.
+        guard connection.isDraining, passes(error), before != (total == nil, pagedEndpoint, given) else { throw error }
+      }
+    }
+  }
+
+  private mutating func read(_ connection: ClientConnection, _ take: ([KeyValue]) -> Bool) throws(ClientError) -> Step {
     let whole: RangeResponse
     if let total { whole = total } else { whole = try ask(connection) }
     total = whole
     if request.revision <= 0 { request.revision = whole.header.revision }
-    // All that was wanted had come when the connection was lost.
+    // The limit had already been reached when the connection was lost.
     if request.limit < 0 { return .over(summary(whole, more: whole.count > given)) }
+    if pagedEndpoint == at { return try readPages(connection, whole, take) }
     do {
       return try stream(connection, whole, take)
     } catch {
       guard connection.isTranslated, case .server(let status) = error, status.code == .unimplemented else {
         throw error
       }
+      pagedEndpoint = at
       return try readPages(connection, whole, take)
     }
   }
@@ -85,25 +100,25 @@ struct RangeDownload {
   ) throws(ClientError) -> Step {
     _ = request.encoded().withUnsafeBytes { connection.submit(.rangeStream, encoded: $0) }
     while true {
-      let answer = try receive(connection)
+      let response = try receive(connection)
       let piece: RangeResponse
-      do { piece = try RangeResponse(streamed: answer.body) } catch {
+      do { piece = try RangeResponse(streamed: response.body) } catch {
         throw connection.reject("malformed response: \(error)")
       }
-      failuresInRow = 0
+      consecutiveFailures = 0
       if !piece.kvs.isEmpty {
         guard take(piece.kvs) else { return .stopped }
         advance(behind: piece.kvs)
       }
-      if answer.isEndOfStream { return .over(summary(whole, more: piece.more)) }
+      if response.isEndOfStream { return .over(summary(whole, more: piece.more)) }
     }
   }
 
-  /// For etcd, which has no RangeStream. etcd counts the rest of the range for each page, so pages grow to about 16 MiB.
+  /// For etcd, which has no RangeStream. etcd counts the rest of the range for each page, so pages grow to about 16
+  /// MiB.
   private mutating func readPages(
     _ connection: ClientConnection, _ whole: RangeResponse, _ take: ([KeyValue]) -> Bool
   ) throws(ClientError) -> Step {
-    var pairsMax: Int64 = 128
     while true {
       var page = request
       // With any explicit order, etcd loads the whole range for each page. Ascending is its default.
@@ -112,7 +127,7 @@ struct RangeDownload {
         page.limit = request.limit > 0 ? min(request.limit, pairsMax) : pairsMax
       }
       let piece = try range(page, connection)
-      failuresInRow = 0
+      consecutiveFailures = 0
       guard piece.kvs.isEmpty || take(piece.kvs) else { return .stopped }
       advance(behind: piece.kvs)
       if !piece.more || piece.kvs.isEmpty || request.limit < 0 { return .over(summary(whole, more: piece.more)) }
@@ -121,7 +136,7 @@ struct RangeDownload {
     }
   }
 
-  /// The revision to read at, and how many keys the whole range has: no walk for the server.
+  /// Requests the revision to read at and the number of keys in the range. Needletail counts them without a scan.
   private func ask(_ connection: ClientConnection) throws(ClientError) -> RangeResponse {
     var counting = RangeRequest(request.keys)
     counting.revision = request.revision
@@ -132,29 +147,29 @@ struct RangeDownload {
 
   private func range(_ request: RangeRequest, _ connection: ClientConnection) throws(ClientError) -> RangeResponse {
     _ = request.encoded().withUnsafeBytes { connection.submit(.range, encoded: $0) }
-    let answer = try receive(connection)
+    let response = try receive(connection)
     do {
-      return try RangeResponse(answer.body)
+      return try RangeResponse(response.body)
     } catch {
       throw connection.reject("malformed response: \(error)")
     }
   }
 
-  private func receive(_ connection: ClientConnection) throws(ClientError) -> Answer {
-    let answer = try connection.receive(deadline: timeout.map { Instant.now + $0 } ?? .never)
-    guard let error = answer.error else { return answer }
-    // The next try logs in.
-    if error.wantsLogin { endpoints[at].identity?.forget(connection.login.token) }
+  private func receive(_ connection: ClientConnection) throws(ClientError) -> ResponseFrame {
+    let response = try connection.receive(deadline: timeout.map { Instant.now + $0 } ?? .never)
+    guard let error = response.error else { return response }
+    // Discard the token, so that the next attempt logs in.
+    if error.requiresLogin { endpoints[at].identity?.forget(connection.login.token) }
     throw .server(error)
   }
 
-  /// What is left to read, should the connection be lost now.
+  /// Narrows `request` to the part that is still unread, for the next page or a retry.
   private mutating func advance(behind pairs: [KeyValue]) {
     guard let last = pairs.last else { return }
     given += Int64(pairs.count)
     let (start, end) = request.keys.bounds
     if end.isEmpty {
-      // The one key has been read: nothing is left.
+      // The request was for a single key, so the remaining range is empty.
       request.keys = .range(last.key, end: last.key)
     } else if request.sortOrder == .descend {
       request.keys = .range(start, end: last.key)
@@ -163,7 +178,7 @@ struct RangeDownload {
     }
     guard request.limit > 0 else { return }
     request.limit -= Int64(pairs.count)
-    // Nothing more is wanted; 0 would be no limit.
+    // -1 marks the limit as reached, because 0 means no limit.
     if request.limit == 0 { request.limit = -1 }
   }
 
@@ -175,7 +190,7 @@ struct RangeDownload {
 }
 
 extension RangeResponse {
-  /// RangeStreamResponse {range_response 1}.
+  /// Decodes a RangeStreamResponse, whose field 1 is `range_response`.
   fileprivate init(streamed message: UnsafeRawBufferPointer) throws(ProtoError) {
     self.init()
     var reader = ProtoReader(message)
@@ -186,9 +201,9 @@ extension RangeResponse {
 }
 
 extension BlockingClient {
-  /// Reads a range of any size, in the order of keys, piece by piece, all of one revision. `take` gets the pairs and stops
-  /// the reading by answering false. The answer is that of a Range without the pairs; nil where it was stopped. What `timeout`
-  /// bounds is each piece, not the whole.
+  /// Reads a range of any size in chunks, in key order and at one revision. Passes the key-value pairs to `take`, and
+  /// returns the Range response without them. If `take` returns false, the download stops and the result is nil.
+  /// `timeout` applies to each chunk.
   @discardableResult
   package func readRange(_ request: RangeRequest, _ take: ([KeyValue]) -> Bool) throws(ClientError) -> RangeResponse? {
     var download = RangeDownload(rankedEndpoints(), request, timeout: timeout, dialTimeout: dialTimeout)

@@ -1,4 +1,4 @@
-// Requests as a caller builds them: they own their bytes.
+// The public request types, which own their bytes, and aliases for the response types.
 
 import NeedletailMessages
 
@@ -43,8 +43,8 @@ public enum KeyRange: Sendable, Equatable {
   case from([UInt8])
   case all
 
-  /// The two fields of a request that say this. etcd's rules: an empty end means the one key, a zero byte as the end
-  /// means no end, and an empty start is written as a zero byte, because an empty key is refused.
+  /// The `key` and `range_end` fields, by etcd's rules. An empty end selects a single key, and a zero byte as the end
+  /// means no upper bound. An empty start is encoded as a zero byte, because servers reject an empty key.
   package var bounds: (key: [UInt8], rangeEnd: [UInt8]) {
     switch self {
     case .key(let key): (key, [])
@@ -55,7 +55,8 @@ public enum KeyRange: Sendable, Equatable {
     }
   }
 
-  /// The first key after all that begin with `prefix`: its last byte below 0xFF plus one. All 0xFF: there is no end.
+  /// The first key after all keys with `prefix`: increments the last byte below 0xFF and drops the bytes after it. If
+  /// all bytes are 0xFF, there is no upper bound.
   static func end(ofPrefix prefix: [UInt8]) -> [UInt8] {
     guard let last = prefix.lastIndex(where: { $0 < 0xFF }) else { return [0] }
     return prefix[..<last] + [prefix[last] + 1]
@@ -102,7 +103,7 @@ public struct RangeRequest: Sendable, Equatable {
         view.limit = limit
         view.revision = revision
         view.rawSortTarget = sortTarget.rawValue
-        // etcd's clients do the same: keys come in ascending order anyhow, and a limit stays cheap.
+        // As in etcd's clients, omit the default order, so that a read with a limit stays cheap.
         view.rawSortOrder = sortTarget == .key && sortOrder == .ascend ? 0 : sortOrder.rawValue
         view.serializable = serializable
         view.keysOnly = keysOnly
@@ -172,7 +173,7 @@ public struct WatchRequest: Sendable, Equatable {
   /// Creates a request for all future changes to `keys`.
   public init(_ keys: KeyRange) { self.keys = keys }
 
-  /// A WatchRequest that creates the watch from `revision` on. Large responses may come in pieces.
+  /// Encodes the request that creates the watch at `revision`. It allows the server to fragment large responses.
   func encoded(from revision: Int64) -> [UInt8] {
     let (key, rangeEnd) = keys.bounds
     return key.withUnsafeBytes { key in

@@ -1,4 +1,4 @@
-// What a caller may say about which member gets which request.
+// The public options for routing requests to members.
 
 /// The policy that selects a member for each request. By default, requests go round-robin to the healthy endpoints.
 public struct Routing: Sendable, Equatable {

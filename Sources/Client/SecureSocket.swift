@@ -1,4 +1,4 @@
-// What a client's connection has for TLS: a socket's bytes on one side, the protocol's on the other. Waits for nothing.
+// The TLS layer between a client connection and its socket. It never blocks.
 
 import NeedletailMessages
 import NeedletailTLS
@@ -10,16 +10,17 @@ struct SecureSocket {
   }
 
   private let stream: TLSStream
-  /// Enciphered bytes that the kernel has not taken: wire[wireSent…].
+  /// Ciphertext for the socket. wire[wireSent…] is not sent yet.
   private var wire = OutBuffer()
   private var wireSent = 0
-  /// Room for what comes, and what came behind the handshake.
+  /// The receive buffer for ciphertext.
   private var room = OutBuffer()
 
-  /// Nil where memory is refused.
-  init?(_ security: ClientSecurity, _ endpoint: Endpoint) {
+  /// Returns nil if memory cannot be allocated. `protocols` replaces those that a client connection offers by ALPN.
+  init?(_ security: ClientSecurity, _ endpoint: Endpoint, protocols: [String]? = nil) {
     // Needletail prefers its own protocol to HTTP/2.
-    let protocols = endpoint.fallback == nil ? ["needletail/1"] : ["needletail/1", "h2"]
+    let protocols =
+      protocols ?? (endpoint.upstream == nil ? ["needletail/1"] : []) + (endpoint.fallback == nil ? [] : ["h2"])
     guard let stream = TLSStream(security.policy, protocols: protocols, serverName: endpoint.serverName(security))
     else { return nil }
     self.stream = stream
@@ -32,10 +33,10 @@ struct SecureSocket {
 
   var choseHTTP2: Bool { stream.chosenProtocol == "h2" }
 
-  /// Everything that was given has left.
+  /// All buffered ciphertext has been sent.
   var isSent: Bool { wireSent == wire.count }
 
-  /// Sends what is enciphered; false when the kernel does not take all of it now.
+  /// Sends the buffered ciphertext. Returns false if the kernel does not accept all of it.
   mutating func send(_ socket: Socket) throws(SystemError) -> Bool {
     while wireSent < wire.count {
       let sent = try socket.send(UnsafeRawBufferPointer(rebasing: wire.bytes[wireSent...]))
@@ -47,14 +48,14 @@ struct SecureSocket {
     return true
   }
 
-  /// Enciphers the bytes, to be sent next. False where the connection is broken.
+  /// Encrypts `bytes` for the next `send`. Returns false if the TLS session has failed.
   mutating func write(_ bytes: UnsafeRawBufferPointer) -> Bool { stream.write(bytes, into: &wire) }
 
-  /// Goes on with the handshake as far as it goes now. What came behind it is appended to `text`.
-  mutating func shakeHands(_ socket: Socket, _ text: inout OutBuffer) throws(SecureSocketError) -> Progress {
+  /// Advances the handshake as far as possible without blocking. Plaintext that follows it is appended to `text`.
+  mutating func performHandshake(_ socket: Socket, _ text: inout OutBuffer) throws(SecureSocketError) -> Progress {
     var incoming = UnsafeRawBufferPointer(start: nil, count: 0)
     while true {
-      let (taken, state) = stream.shakeHands(incoming, answer: &wire)
+      let (taken, state) = stream.performHandshake(incoming, response: &wire)
       do { _ = try send(socket) } catch {
         if case .failed(let failure) = state { throw .refused(failure.description) }
         throw .system(error)
@@ -73,14 +74,14 @@ struct SecureSocket {
   }
 
   enum Arrival {
-    /// There is nothing now.
+    /// No data is available.
     case nothing
-    /// Bytes, if not of a whole record.
+    /// Data arrived, though possibly less than a whole TLS record.
     case bytes
     case end
   }
 
-  /// Appends what comes to `text`.
+  /// Reads from the socket and appends the plaintext to `text`.
   mutating func receive(_ socket: Socket, _ text: inout OutBuffer) throws(SecureSocketError) -> Arrival {
     guard let count = try receive(socket) else { return .nothing }
     guard count > 0 else { return .end }
@@ -88,22 +89,23 @@ struct SecureSocket {
   }
 
   private mutating func receive(_ socket: Socket) throws(SecureSocketError) -> Int? {
-    let start = room.reserve(SecureSocket.roomBytes)
+    let start = room.reserve(SecureSocket.receiveBufferBytes)
     do throws(SystemError) {
-      return try socket.receive(into: UnsafeMutableRawBufferPointer(start: start, count: SecureSocket.roomBytes))
+      return try socket.receive(
+        into: UnsafeMutableRawBufferPointer(start: start, count: SecureSocket.receiveBufferBytes))
     } catch { throw .system(error) }
   }
 
-  private static let roomBytes = 64 << 10
+  private static let receiveBufferBytes = 64 << 10
 
   private mutating func read(
     _ bytes: UnsafeRawBufferPointer, _ text: inout OutBuffer
   ) throws(SecureSocketError) -> Arrival {
     let most = bytes.count + TLSStream.recordBytes
     let target = UnsafeMutableRawBufferPointer(start: text.reserve(most), count: most)
-    let reading = stream.read(bytes, into: target, answer: &wire)
+    let reading = stream.read(bytes, into: target, response: &wire)
     text.advance(reading.count)
-    // What came before it counts; it comes again.
+    // Deliver the plaintext first. The next read reports a failure or the end of the stream again.
     if reading.count > 0 { return .bytes }
     if let failure = reading.failure { throw .refused(failure.description) }
     return reading.isEnd ? .end : .bytes
@@ -112,6 +114,6 @@ struct SecureSocket {
 
 enum SecureSocketError: Error {
   case system(SystemError)
-  /// What the other side has against this one, or this one against it.
+  /// A TLS failure, detected by either side.
   case refused(String)
 }

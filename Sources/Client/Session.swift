@@ -1,4 +1,4 @@
-// A lease that is kept alive as long as its owner lives: what locks and elections hang their keys on.
+// A lease that is renewed for the lifetime of its owner. Locks and elections attach their keys to it.
 
 import NeedletailMessages
 
@@ -46,14 +46,14 @@ public final class Session: Sendable {
 
   deinit {
     let kept = kept
-    // Nobody keeps it any more: it runs out.
+    // Stop the renewals, so that the lease expires.
     _ = client.driver.run { _ in if let lease = kept.lease { kept.keeper?.drop(lease) } }
   }
 }
 
-/// What the client's thread knows of a session. Unchecked: that thread alone touches the variables.
+/// The client thread's state for one session. Unchecked because only that thread accesses the variables.
 private final class SessionLease: @unchecked Sendable {
-  var lease: LeaseKeeper.Kept?
+  var lease: LeaseKeeper.RenewedLease?
   weak var keeper: LeaseKeeper?
   let over: AsyncStream<Never>
   private let end: AsyncStream<Never>.Continuation

@@ -1,17 +1,17 @@
-// Reading a snapshot from a server: some requests on their way at a time, their answers in order.
+// Downloads a snapshot over the native protocol, with pipelined requests. Chunks are delivered in order.
 
 import NeedletailMessages
 
-/// One piece of a snapshot.
+/// One chunk of a snapshot.
 package struct SnapshotPiece {
   package var snapshotID: UInt64 = 0
   package var offset: UInt64 = 0
   package var bytes: [UInt8] = []
   package var entries: UInt64 = 0
   package var entriesInAll: UInt64 = 0
-  /// Whether the file ends with this piece.
+  /// Whether the file ends with this chunk.
   package var isLast = false
-  /// The store's revision that the snapshot shows.
+  /// The store revision of the snapshot.
   package var revision: Int64 = 0
 
   init(_ message: UnsafeRawBufferPointer) throws(ProtoError) {
@@ -28,21 +28,21 @@ package struct SnapshotPiece {
 
 extension BlockingClient {
   private static var pieceBytes: UInt32 { 256 << 10 }
-  private static var requestsAtATime: Int { 4 }
+  private static var pipelineDepth: Int { 4 }
 
-  /// Reads a snapshot to its end, from `offset` of the one named `snapshotID`, or a new one from its start. `take` gets
-  /// the pieces in order and stops the reading by answering false; what it keeps is what a later call can go on with.
+  /// Downloads the snapshot `snapshotID` from `offset` to its end, or by default a new snapshot. `take` gets the chunks
+  /// in order, and returns false to stop. A later call can resume after the last chunk that the caller kept.
   ///
-  /// Each request may take as long as any call of this client may, and is sent again when its connection is lost. Throws
-  /// `server` with `notFound` when the server has let the snapshot go.
+  /// `timeout` applies to each request, and a request is retried if its connection is lost. Throws `server` with
+  /// `notFound` if the server has released the snapshot.
   package func readSnapshot(
     _ snapshotID: UInt64 = 0, from offset: UInt64 = 0, _ take: (SnapshotPiece) -> Bool
   ) throws(ClientError) {
     var id = snapshotID
     var next = offset
     var wanted = offset
-    // By the offset asked for.
-    var answers: [UInt64: Result<[UInt8], ClientError>] = [:]
+    // Keyed by the requested offset.
+    var responses: [UInt64: Result<[UInt8], ClientError>] = [:]
     var isOver = false
     defer { isOver = true }
     func ask() {
@@ -54,16 +54,16 @@ extension BlockingClient {
       next += UInt64(BlockingClient.pieceBytes)
       dispatcher.submit(
         Operation(.snapshot, body: request.encoded(), kind: .read, deadline: deadline) { result in
-          if !isOver { answers[at] = result }
+          if !isOver { responses[at] = result }
         })
     }
     ask()
     while true {
-      guard let answer = answers.removeValue(forKey: wanted) else {
+      guard let response = responses.removeValue(forKey: wanted) else {
         dispatcher.step(until: .never)
         continue
       }
-      let piece = try decode(try answer.get()) { bytes throws(ProtoError) in try SnapshotPiece(bytes) }
+      let piece = try decode(try response.get()) { bytes throws(ProtoError) in try SnapshotPiece(bytes) }
       id = piece.snapshotID
       guard piece.offset == wanted, piece.isLast || piece.bytes.count == Int(BlockingClient.pieceBytes) else {
         throw .protocolViolation("a snapshot response does not match the requested range")
@@ -71,12 +71,12 @@ extension BlockingClient {
       guard take(piece) else { return }
       if piece.isLast { break }
       wanted += UInt64(piece.bytes.count)
-      while next < wanted + UInt64(BlockingClient.requestsAtATime) * UInt64(BlockingClient.pieceBytes) { ask() }
+      while next < wanted + UInt64(BlockingClient.pipelineDepth) * UInt64(BlockingClient.pieceBytes) { ask() }
     }
     release(id)
   }
 
-  /// Tells the server that nothing more is wanted; it would find out by itself.
+  /// Lets the server release the snapshot now. It would otherwise do so later by itself.
   private func release(_ id: UInt64) {
     var request = SnapshotRequest()
     request.snapshotID = id

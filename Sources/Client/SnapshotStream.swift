@@ -3,8 +3,8 @@
 import NeedletailMessages
 
 extension BlockingClient {
-  /// Passes the snapshot of the first endpoint to `take`, which returns false to stop the download. The socket is not read
-  /// while `take` runs, so a slow disk slows the server down. `timeout` applies to each message.
+  /// Passes the snapshot of the first endpoint to `take`, which returns false to stop the download. The socket is not
+  /// read while `take` runs, so a slow disk slows the server down. `timeout` applies to each message.
   ///
   /// Returns false, without a request, if the server speaks the native protocol: `readSnapshot` then applies.
   package func streamSnapshot(_ take: @escaping (SealedSnapshotPart) -> Bool) throws(ClientError) -> Bool {
@@ -23,6 +23,7 @@ extension BlockingClient {
       } catch { outcome = .failure(error) }
       due = deadline
     } ended: { error in
+      if error == .server(.notProcessed) { return true }
       outcome = outcome ?? .failure(error)
       return false
     }

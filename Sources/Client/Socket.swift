@@ -1,4 +1,4 @@
-// Plain non-blocking sockets: name look-up, connect, read, write. No call here waits, but the look-up of a name.
+// Non-blocking sockets: name resolution, connect, read and write. Only name resolution blocks.
 
 import CNeedletail
 import Glibc
@@ -69,26 +69,26 @@ struct SocketAddress {
     family = AF_UNIX
   }
 
-  /// Calls `body` with the address as the system wants it.
+  /// Calls `body` with the address as a `sockaddr` and its length.
   func withSystemAddress<R>(_ body: (UnsafePointer<sockaddr>, socklen_t) -> R) -> R {
     withUnsafeBytes(of: storage) { bytes in
-      // sockaddr_storage is as aligned as any address is.
+      // sockaddr_storage is suitably aligned for every address type.
       body(bytes.baseAddress.unsafelyUnwrapped.assumingMemoryBound(to: sockaddr.self), length)
     }
   }
 }
 
-/// A descriptor of a non-blocking stream socket. Whoever holds it closes it.
+/// A non-blocking stream socket. The owner must call `close`.
 struct Socket {
   let descriptor: Int32
 
-  /// Starts to connect. Throws the errno of an immediate refusal.
+  /// Starts to connect. Throws the errno if the attempt fails immediately.
   static func connect(to address: SocketAddress) throws(SystemError) -> Socket {
     let type = Int32(SOCK_STREAM.rawValue) | Int32(SOCK_NONBLOCK.rawValue) | Int32(SOCK_CLOEXEC.rawValue)
     let descriptor = Glibc.socket(address.family, type, 0)
     guard descriptor >= 0 else { throw SystemError(code: errno) }
     if address.family != AF_UNIX {
-      // Requests are gathered by us: waiting for more in the kernel would only add latency.
+      // The client batches requests itself, so Nagle's algorithm would only add latency.
       var on: Int32 = 1
       setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_NODELAY, &on, socklen_t(MemoryLayout<Int32>.size))
     }
@@ -101,7 +101,7 @@ struct Socket {
     return Socket(descriptor: descriptor)
   }
 
-  /// The pending error of the socket: how a connect ended.
+  /// Returns SO_ERROR, which holds the result of a non-blocking connect.
   func pendingError() -> Int32 {
     var code: Int32 = 0
     var size = socklen_t(MemoryLayout<Int32>.size)
@@ -109,7 +109,7 @@ struct Socket {
     return code
   }
 
-  /// Bytes taken by the kernel; 0 when it takes none now.
+  /// Returns the number of bytes sent, or 0 if the call would block.
   func send(_ bytes: UnsafeRawBufferPointer) throws(SystemError) -> Int {
     while true {
       let sent = Glibc.send(descriptor, bytes.baseAddress, bytes.count, Int32(MSG_NOSIGNAL))
@@ -119,7 +119,7 @@ struct Socket {
     }
   }
 
-  /// Bytes received; nil when there are none now; 0 at the end of the stream.
+  /// Returns the number of bytes received, 0 at the end of the stream, or nil if the call would block.
   func receive(into room: UnsafeMutableRawBufferPointer) throws(SystemError) -> Int? {
     while true {
       let received = recv(descriptor, room.baseAddress, room.count, 0)

@@ -1,14 +1,14 @@
-// Transactions written as plain code: reads first, all as of one revision; then the writes go through as one step, if nothing
-// that was read has changed; else all of it runs again.
+// Optimistic transactions, like etcd's STM. All reads see one revision. The writes commit atomically if no key that was
+// read has changed. Otherwise the whole transaction runs again.
 
 import NeedletailMessages
 
 /// One attempt of `Client.transaction(_:)`. Use it only inside the closure that receives it.
 public final class StoreTransaction {
   private let client: Client
-  /// What was read: the pair, or nil where there was none.
+  /// The read set. A nil value means that the key did not exist.
   private var reads: [[UInt8]: KeyValue?] = [:]
-  /// Values to put, nil = delete.
+  /// The write set. A nil value deletes the key.
   private var writes: [[UInt8]: [UInt8]?] = [:]
   private var order: [[UInt8]] = []
   private var revision: Int64 = 0
@@ -21,10 +21,10 @@ public final class StoreTransaction {
     if let read = reads[key] { return read?.value }
     var request = RangeRequest(.key(key))
     request.revision = revision
-    let answer = try await client.range(request)
-    if revision == 0 { revision = answer.header.revision }
-    reads[key] = .some(answer.kvs.first)
-    return answer.kvs.first?.value
+    let response = try await client.range(request)
+    if revision == 0 { revision = response.header.revision }
+    reads[key] = .some(response.kvs.first)
+    return response.kvs.first?.value
   }
 
   /// Sets `key` to `value` when the transaction commits.
@@ -36,13 +36,13 @@ public final class StoreTransaction {
     if writes.updateValue(value, forKey: key) == nil { order.append(key) }
   }
 
-  /// The answer where it went through; nil where something read has changed since.
+  /// Returns the response if the transaction committed, or nil on a conflict.
   nonisolated(nonsending) fileprivate func commit() async throws(ClientError) -> TxnResponse? {
-    // As of one revision they were read: they hold together as they are.
+    // All reads saw one revision, so a read-only transaction needs no validation.
     if writes.isEmpty { return TxnResponse() }
     var comparisons = reads.map { key, pair in Compare(.key(key), .equal, .modRevision(pair?.modRevision ?? 0)) }
     if revision != 0 {
-      // What is written unread must not be newer than what was read.
+      // A key that is written without being read must not have changed since the read revision.
       for key in order where reads[key] == nil {
         comparisons.append(Compare(.key(key), .less, .modRevision(revision.addingClamped(1))))
       }
@@ -51,8 +51,8 @@ public final class StoreTransaction {
       if case .some(.some(let value)) = writes[key] { return .put(PutRequest(key: key, value: value)) }
       return .deleteRange(DeleteRangeRequest(.key(key)))
     }
-    let answer = try await client.txn(TxnRequest(if: comparisons, then: operations))
-    return answer.succeeded ? answer : nil
+    let response = try await client.txn(TxnRequest(if: comparisons, then: operations))
+    return response.succeeded ? response : nil
   }
 }
 
@@ -70,7 +70,7 @@ extension Client {
         let result = try await body(attempt)
         if try await attempt.commit() != nil { return result }
       } catch ClientError.server(let status) where status.message.hasSuffix("required revision has been compacted") {
-        // The snapshot is gone: a new one.
+        // The read revision was compacted. Retry at the current one.
       }
       try Task.checkCancellation()
     }

@@ -1,21 +1,21 @@
-// A stream to whichever server answers: it outlives connections. When one is lost, the dispatcher opens the stream again
-// elsewhere, and its owner says what to send first.
+// A stream that outlives its connection. When the connection is lost, the dispatcher reopens the stream on any
+// available server, and the owner supplies the initial messages.
 
 import NeedletailMessages
 
-/// Owned by the dispatcher that it was given to, until `ended` gave false or it was closed. The closures run on the thread
-/// that turns the dispatcher's wheel.
+/// The dispatcher owns the call until it is closed or `ended` returns false. The callbacks run on the thread that
+/// drives the dispatcher.
 package final class StreamCall {
   package let method: Method
   /// Index of the only endpoint that may serve it, or nil for any.
   package let endpoint: Int?
-  /// The stream is open anew: the messages that it begins with, at least one.
+  /// Called each time the stream opens. Returns the initial messages. If there are none, the stream keeps waiting.
   let opened: () -> [[UInt8]]
   let received: (UnsafeRawBufferPointer) -> Void
-  /// The stream, or the attempt to open it, came to an end. True: it shall be opened again.
+  /// Called when the stream ends or cannot be opened. Returns true to reopen it.
   let ended: (ClientError) -> Bool
 
-  /// Where it is open: the slot of the dispatcher, and its number on that connection.
+  /// While the stream is open: its slot in the dispatcher, and its number on that connection.
   var place: (slot: Int, stream: UInt32)?
   var isClosed = false
   /// The server has ended the stream without an error.
@@ -24,10 +24,10 @@ package final class StreamCall {
   var notBefore = Instant(nanoseconds: 0)
   /// The connection's `submittedBytes` at the end of its last message.
   var frameEnd: UInt64 = 0
-  /// It was refused for its token, and has had no answer since.
+  /// The stream's token was rejected, and no response has arrived since.
   var hasRenewedLogin = false
-  /// Endings in a row without an answer between them.
-  var failuresInRow = 0
+  /// The number of times that the stream has ended since its last response.
+  var consecutiveFailures = 0
 
   package init(
     _ method: Method, endpoint: Int? = nil, opened: @escaping () -> [[UInt8]],

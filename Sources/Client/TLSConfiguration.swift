@@ -1,4 +1,4 @@
-// How connections to a server are secured.
+// The client's TLS configuration.
 
 import NeedletailTLS
 
@@ -23,7 +23,7 @@ public struct TLSConfiguration: Sendable {
   public init() {}
 }
 
-/// The same, read.
+/// A `TLSConfiguration` with its files loaded.
 package final class ClientSecurity: Sendable, Equatable {
   let policy: TLSPolicy
   let serverName: String?
@@ -33,7 +33,7 @@ package final class ClientSecurity: Sendable, Equatable {
     self.serverName = serverName
   }
 
-  /// The flags are what errors name the files by.
+  /// `flags` holds the names by which error messages refer to the files.
   package init(
     _ configuration: TLSConfiguration, flags: (authorities: String, certificate: String, key: String)
   ) throws(TLSFileError) {
@@ -46,26 +46,27 @@ package final class ClientSecurity: Sendable, Equatable {
     serverName = configuration.serverName
   }
 
-  /// For endpoints that ask for TLS and say no more. Without files nothing can be wrong with them.
+  /// The default for TLS endpoints without a configuration. It names no files, so it has no file errors to report.
   static let standard = (try? TLSPolicy(TLSOptions(.client))).map { ClientSecurity($0) }
 
   package static func == (a: ClientSecurity, b: ClientSecurity) -> Bool { a === b }
 }
 
 extension Endpoint {
-  /// The endpoint, secured so if it may be: `http://` stays plain. `onlyWhereAsked`: what has no scheme does, too.
-  package func secured(by security: ClientSecurity, onlyWhereAsked: Bool = false) -> Endpoint {
+  /// Returns a copy that uses `security`. An `http://` endpoint stays plaintext. With `requiresTLSScheme`, so does an
+  /// endpoint without a scheme.
+  package func secured(by security: ClientSecurity, requiresTLSScheme: Bool = false) -> Endpoint {
     var endpoint = self
-    if scheme == .secure || (scheme == .none && !onlyWhereAsked) { endpoint.security = security }
+    if scheme == .secure || (scheme == .none && !requiresTLSScheme) { endpoint.security = security }
     return endpoint
   }
 
-  /// The name that the server's certificate must be for.
+  /// The name that the server's certificate must match.
   func serverName(_ security: ClientSecurity) -> String {
     if let name = security.serverName { return name }
     return switch address {
     case .network(let host, _): host
-    // As Go has it: the path's last part.
+    // As in Go, the name is the last component of the path.
     case .unix(let path): path.split(separator: "/").last.map(String.init) ?? path
     }
   }

@@ -1,4 +1,4 @@
-// Transactions as a caller builds them.
+// The public transaction request types and their encoding.
 
 import NeedletailMessages
 
@@ -96,7 +96,7 @@ public struct TxnRequest: Sendable, Equatable {
     self.failure = failure
   }
 
-  /// True where neither branch changes anything: then it may be sent twice.
+  /// True if neither branch writes. Such a transaction is safe to retry.
   var isReadOnly: Bool {
     (success + failure).allSatisfy { operation in
       switch operation {
@@ -120,7 +120,7 @@ public struct TxnRequest: Sendable, Equatable {
   }
 }
 
-/// Protobuf fields appended to an array, where speed is no matter and messages nest.
+/// A simple protobuf encoder for nested messages that are not on a hot path.
 struct MessageBytes {
   private(set) var content: [UInt8] = []
 
@@ -135,7 +135,7 @@ struct MessageBytes {
     message(field) { $0.raw(value) }
   }
 
-  /// A message field; there even if it is empty.
+  /// Appends a message field, even if the message is empty.
   mutating func message(_ field: Int, _ body: (inout MessageBytes) -> Void) {
     var part = MessageBytes()
     body(&part)

@@ -1,9 +1,9 @@
-// Calls about users, their roles, and what these permit.
+// Calls of the Auth service: users, roles and permissions.
 
 import NeedletailMessages
 
 extension BlockingClient {
-  /// A change of users or roles: all of them are answered alike.
+  /// Sends any request that changes users or roles. All of their responses contain only a header.
   package func changeUsers(_ method: Method, _ request: some ProtoEncodable = AuthNameRequest()) throws(ClientError)
     -> HeaderResponse
   {
@@ -11,7 +11,7 @@ extension BlockingClient {
     return try decode(body) { bytes throws(ProtoError) in try HeaderResponse(bytes) }
   }
 
-  /// A user's roles, or all users, or all roles.
+  /// Lists a user's roles, all users or all roles, depending on `method`.
   package func userNames(_ method: Method, of name: String = "") throws(ClientError) -> AuthNamesResponse {
     let body = try call(method, AuthNameRequest(name).encoded(), .read)
     return try decode(body) { bytes throws(ProtoError) in try AuthNamesResponse(bytes) }

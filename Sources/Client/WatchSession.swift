@@ -1,28 +1,28 @@
-// Watches of one client, all on one stream that is opened again whenever it is lost. No threads here: whoever turns the
-// dispatcher's wheel owns a session.
+// Multiplexes a client's watches on one stream, which is reopened whenever it is lost. It has no thread: the thread
+// that drives the dispatcher owns the session.
 //
-// What makes it right: a watch knows the first revision that it has not seen. After each reconnect it is created from there,
-// so nothing is missed; events below it are dropped, so nothing comes twice. A response moves it to one behind the last
-// event's revision: no response ends within a revision, unless the next one goes on with it.
+// Each watch tracks the first revision that it has not seen. After a reconnection it is created again at that revision,
+// so no event is missed. Events before that revision are dropped, so none is duplicated. A response advances it past
+// the last event's revision, which is safe because only a fragment can end within a revision.
 
 import NeedletailMessages
 
 package final class WatchSession {
-  /// One watch. Its closures are called until `ended` was.
+  /// One watch. No callback runs after `ended`.
   package final class Watch {
     package let request: WatchRequest
-    /// The first revision not seen; 0 = what comes after the watch is created.
+    /// The first revision not yet seen. 0 means the first revision after the watch is created.
     package fileprivate(set) var nextRevision: Int64
     /// The key in `watches`. It increases with each watch.
     fileprivate var number: UInt64 = 0
     fileprivate var id: Int64?
     fileprivate var isOver = false
-    /// Its reader has enough for now: the server has no such watch until it is resumed.
+    /// The consumer's buffer is full. The watch is cancelled on the server until it is resumed.
     fileprivate var isPaused = false
     fileprivate var hasBegun = false
-    /// It was refused for its token, and has not been taken since.
+    /// The watch's token was rejected, and the server has not accepted the watch since.
     fileprivate var hasRenewedLogin = false
-    /// Events of a response that came in pieces.
+    /// The events received so far of a fragmented response.
     fileprivate var pieces: [WatchEvent] = []
     fileprivate let received: (WatchResponse) -> Void
     fileprivate let ended: (ClientError) -> Void
@@ -43,21 +43,22 @@ package final class WatchSession {
   private var watches: [UInt64: Watch] = [:]
   private var lastNumber: UInt64 = 0
   private var byID: [Int64: Watch] = [:]
-  /// Created on the present stream, not answered yet: answers come in this order.
+  /// The watches whose create request on the current stream is pending. Responses arrive in this order.
   private var creating: ArraySlice<Watch> = []
   private var hasBeenOpen = false
 
   package init(_ dispatcher: Dispatcher) { self.dispatcher = dispatcher }
 
-  /// `received` gets a response with `created` once, then events and progress; `ended` is called at most once: by the
-  /// server's refusal, by compaction (in both cases the response that says so comes first), when no server can be reached
-  /// at first, or at the client's end.
+  /// `received` gets one response with `created`, then events and progress notifications.
+  ///
+  /// `ended` is called at most once: if the server cancels the watch, if its revision is compacted, if no server is
+  /// reachable initially, or if the client closes. In the first two cases, `received` gets the server's response first.
   package func watch(
     _ request: WatchRequest, received: @escaping (WatchResponse) -> Void, ended: @escaping (ClientError) -> Void
   ) -> Watch {
     let watch = Watch(request, received: received, ended: ended)
     let message = request.encoded(from: watch.nextRevision)
-    // No server takes it: it would only cost the others their stream.
+    // The server would reject a request of this size, and the other watches would lose their stream.
     guard message.count <= FrameLimits.requestBodyBytes else {
       watch.isOver = true
       ended(.server(.requestTooLarge))
@@ -74,7 +75,7 @@ package final class WatchSession {
     return watch
   }
 
-  /// Ends a watch: none of its closures is called any more.
+  /// Cancels a watch. None of its callbacks runs afterwards.
   package func cancel(_ watch: Watch) {
     guard !watch.isOver else { return }
     forget(watch)
@@ -85,7 +86,7 @@ package final class WatchSession {
     closeIfIdle()
   }
 
-  /// Stops a watch where it is: what the server sends of it from here on is dropped, to be asked for again.
+  /// Suspends a watch. Events that still arrive are dropped, and `resume` requests them again.
   package func pause(_ watch: Watch) {
     guard !watch.isOver, !watch.isPaused else { return }
     watch.isPaused = true
@@ -96,7 +97,7 @@ package final class WatchSession {
     dispatcher.send(WatchRequestView.cancel(watchID: id).encoded(), on: call)
   }
 
-  /// A paused watch goes on with the first revision that it has not seen.
+  /// Resumes a paused watch at the first revision that it has not seen.
   package func resume(_ watch: Watch) {
     guard !watch.isOver, watch.isPaused else { return }
     watch.isPaused = false
@@ -104,7 +105,7 @@ package final class WatchSession {
     if dispatcher.send(watch.request.encoded(from: watch.nextRevision), on: call) { creating.append(watch) }
   }
 
-  /// Asks how far the server is; the answer goes to every watch, once each has all up to it.
+  /// Requests a progress notification. Every watch receives it once all have caught up with the server's revision.
   package func requestProgress() {
     if let call { dispatcher.send(WatchRequestView.progress.encoded(), on: call) }
   }
@@ -132,7 +133,7 @@ package final class WatchSession {
     dispatcher.open(call)
   }
 
-  /// A new stream: all watches go on where they are.
+  /// Returns the create requests for a new stream. Each watch that is not paused resumes at its `nextRevision`.
   private func begin() -> [[UInt8]] {
     byID = [:]
     creating = oldestFirst.filter { !$0.isPaused }[...]
@@ -162,7 +163,7 @@ package final class WatchSession {
     return false
   }
 
-  /// Whether a lost stream is wanted again now: a paused watch opens one when it goes on.
+  /// Whether to reopen a lost stream now. If all watches are paused, `resume` opens a new one later.
   private var reopens: Bool {
     if watches.values.contains(where: { !$0.isPaused }) { return true }
     call = nil
@@ -177,36 +178,36 @@ package final class WatchSession {
       return endAll(.protocolViolation("malformed watch response: \(error)"))
     }
     hasBeenOpen = true
-    if response.created { return takeCreated(response) }
+    if response.created { return handleCreated(response) }
     if response.watchID == -1 {
-      for watch in oldestFirst where watch.id != nil { takeProgress(response, watch) }
+      for watch in oldestFirst where watch.id != nil { handleProgress(response, watch) }
       return
     }
-    // A watch that was cancelled here may still be spoken of.
+    // Responses can still arrive for a watch that the client has cancelled.
     guard let watch = byID[response.watchID] else { return }
     if response.compactRevision != 0 {
       watch.received(response)
       end(watch, .compacted(response.compactRevision))
     } else if response.canceled {
-      refuse(watch, response)
+      reject(watch, response)
     } else if response.events.isEmpty, !response.fragment, watch.pieces.isEmpty {
-      takeProgress(response, watch)
+      handleProgress(response, watch)
     } else {
-      takeEvents(response, watch)
+      handleEvents(response, watch)
     }
   }
 
-  private func takeCreated(_ response: WatchResponse) {
+  private func handleCreated(_ response: WatchResponse) {
     guard let watch = creating.popFirst() else { return }
     // A slice retains the elements that it has dropped.
     if creating.isEmpty { creating = [] }
     if watch.isOver || watch.isPaused {
-      // Cancelled, or paused, before its id was known.
+      // The watch was cancelled or paused before its ID was known.
       guard !response.canceled, let call else { return }
       dispatcher.send(WatchRequestView.cancel(watchID: response.watchID).encoded(), on: call)
       return
     }
-    guard !response.canceled else { return refuse(watch, response) }
+    guard !response.canceled else { return reject(watch, response) }
     watch.hasRenewedLogin = false
     watch.id = response.watchID
     byID[response.watchID] = watch
@@ -216,10 +217,10 @@ package final class WatchSession {
     watch.received(response)
   }
 
-  /// The server ends a watch. If that is for its token, all watches go on after a login: they share the stream.
-  private func refuse(_ watch: Watch, _ response: WatchResponse) {
-    if !watch.hasRenewedLogin, let call, mayBeForItsToken(response.cancelReason, call), dispatcher.renewLogin(of: call)
-    {
+  /// Handles a cancellation by the server. After a token error, the shared stream reopens with a new login, and all
+  /// watches resume.
+  private func reject(_ watch: Watch, _ response: WatchResponse) {
+    if !watch.hasRenewedLogin, let call, mayBeTokenError(response.cancelReason, call), dispatcher.renewLogin(of: call) {
       watch.hasRenewedLogin = true
       return
     }
@@ -228,17 +229,17 @@ package final class WatchSession {
   }
 
   /// etcd 3.4 and early releases of 3.5 report an invalid token as a denied permission when they cancel a watch.
-  private func mayBeForItsToken(_ reason: String, _ call: StreamCall) -> Bool {
-    StatusError.wantsLogin(reason)
+  private func mayBeTokenError(_ reason: String, _ call: StreamCall) -> Bool {
+    StatusError.requiresLogin(reason)
       || dispatcher.usesGRPC(call) && reason.hasSuffix(StatusError.permissionDenied.message)
   }
 
-  private func takeProgress(_ response: WatchResponse, _ watch: Watch) {
+  private func handleProgress(_ response: WatchResponse, _ watch: Watch) {
     watch.nextRevision = max(watch.nextRevision, response.header.revision.addingClamped(1))
     watch.received(response)
   }
 
-  private func takeEvents(_ response: WatchResponse, _ watch: Watch) {
+  private func handleEvents(_ response: WatchResponse, _ watch: Watch) {
     watch.pieces += response.events
     guard !response.fragment else { return }
     var whole = response

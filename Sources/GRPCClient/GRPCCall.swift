@@ -14,14 +14,15 @@ final class GRPCCall {
   var status = GRPCStatus()
   /// No request message follows those in `unsent`.
   private let isHalfClosed: Bool
+  private let responseBytesMax: Int
   private var unsent: ArraySlice<UInt8> = []
   /// The start of an incomplete message. For a unary call, the whole message until the status arrives.
   private var received: [UInt8] = []
 
   /// Nil if gRPC has no equivalent of the request.
-  init?(_ frame: Frame) {
-    request = frame.header
-    // A unary Snapshot request asks for a part of Needletail's resumable download.
+  init?(_ frame: Frame, responseBytesMax: Int) {
+    (request, self.responseBytesMax) = (frame.header, responseBytesMax)
+    // A unary Snapshot call fetches one part of Needletail's resumable download, which gRPC does not offer.
     guard let rpc = RPC(method: request.rawMethod), rpc != .snapshot || !request.isEndOfStream else { return nil }
     // gRPC's health service does not check for a quorum, so etcdctl reads this key instead.
     self.rpc = rpc == .health ? .range : rpc
@@ -53,7 +54,7 @@ final class GRPCCall {
 
   /// Accepts the payload of a DATA frame. Memory grows with the bytes that arrive, not with the announced length.
   func receive(_ data: UnsafeRawBufferPointer, _ responses: inout OutBuffer) throws(StatusError) {
-    // The body of a proxy's error page contains no messages.
+    // Ignore a body that is not gRPC, such as a proxy's error page.
     guard status.isGRPC else { return }
     received += data
     var start = 0
@@ -62,7 +63,7 @@ final class GRPCCall {
         guard end == received.count else { throw StatusError(.internal, "grpc: a unary call has several responses") }
         return
       }
-      respond(received[(start + Self.prefixBytes)..<end], flags: FrameFlags.answer, &responses)
+      respond(received[(start + Self.prefixBytes)..<end], flags: FrameFlags.response, &responses)
       start = end
     }
     if start > 0 { received.removeFirst(start) }
@@ -70,8 +71,8 @@ final class GRPCCall {
 
   /// Appends the call's last frame. `error` is nil if the server reported success.
   func finish(_ error: StatusError?, _ responses: inout OutBuffer) {
-    let last = FrameFlags.answer | FrameFlags.endOfStream
-    // A member that checks permissions has a quorum.
+    let last = FrameFlags.response | FrameFlags.endOfStream
+    // A health check also succeeds on "permission denied", because a member that checks permissions has a quorum.
     if request.method == .health, error == nil || error == .permissionDenied {
       return respond([], flags: last, &responses)
     }
@@ -89,9 +90,9 @@ final class GRPCCall {
     guard body <= received.count else { return nil }
     guard received[start] == 0 else { throw StatusError(.internal, "grpc: the response is compressed") }
     let length = received[(start + 1)..<body].reduce(0) { $0 << 8 | Int($1) }
-    guard length <= FrameLimits.answerBodyBytes else {
+    guard length <= responseBytesMax else {
       throw StatusError(
-        .resourceExhausted, "grpc: received message larger than max (\(length) vs. \(FrameLimits.answerBodyBytes))")
+        .resourceExhausted, "grpc: received message larger than max (\(length) vs. \(responseBytesMax))")
     }
     return body + length <= received.count ? body + length : nil
   }

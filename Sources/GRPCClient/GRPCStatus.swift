@@ -10,7 +10,9 @@ struct GRPCStatus {
 
   var isGRPC: Bool { httpStatus == "200" && hasGRPCContent }
 
-  /// nghttp2 limits a field to 64 KiB.
+  var hasHeaders: Bool { !httpStatus.isEmpty }
+
+  /// Records one header or trailer field. Its size needs no check, because nghttp2 limits a field to 64 KiB.
   mutating func note(_ name: String, _ value: UnsafeRawBufferPointer) {
     let text = String(decoding: value, as: UTF8.self)
     switch name {
@@ -32,7 +34,7 @@ struct GRPCStatus {
       return StatusError(isTemporary ? .unavailable : .unknown, "the response is not gRPC (HTTP status \(httpStatus))")
     }
     if code == .ok { return nil }
-    // The client recognizes this error by its code, which differs between etcd's releases.
+    // Normalize this error's code. The client recognizes the error by its code, which differs between etcd's releases.
     if message == StatusError.notForLearners.message { return .notForLearners }
     return StatusError(code, message.isEmpty ? code.name : message)
   }

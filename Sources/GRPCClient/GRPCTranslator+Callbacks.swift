@@ -19,9 +19,11 @@ extension GRPCTranslator {
       return 0
     }
     nghttp2_session_callbacks_set_on_frame_recv_callback(callbacks) { _, frame, owner in
-      guard let header = frame?.pointee.hd else { return 0 }
+      guard let frame else { return 0 }
+      let header = frame.pointee.hd
       switch UInt32(header.type) {
       case NGHTTP2_SETTINGS.rawValue: GRPCTranslator.of(owner)?.receivedSettings()
+      case NGHTTP2_GOAWAY.rawValue: GRPCTranslator.of(owner)?.receivedGoAway(last: frame.pointee.goaway.last_stream_id)
       case NGHTTP2_HEADERS.rawValue, NGHTTP2_DATA.rawValue:
         guard UInt32(header.flags) & NGHTTP2_FLAG_END_STREAM.rawValue != 0 else { break }
         GRPCTranslator.of(owner)?.receivedEnd(of: header.stream_id)

@@ -17,6 +17,7 @@ package final class GRPCTranslator: FrameTranslator {
   private var lastStream: UInt32 = 0
   private var token = ""
   private var isGreeted = false
+  package private(set) var isDraining = false
   private var responses = OutBuffer()
 
   package init(for endpoint: Endpoint) throws(ClientError) {
@@ -52,7 +53,8 @@ package final class GRPCTranslator: FrameTranslator {
         lastStream = frame.header.stream
         try open(frame)
       } else if let id = streamIDs[frame.header.stream] {
-        // The client ends a stream only to abandon it, and etcd continues a watch after a half-close.
+        // Cancel the call instead of half-closing it. The client ends a stream only to abandon it, and etcd would
+        // continue a watch after a half-close.
         if frame.header.isEndOfStream {
           cancel(id, .cancelled)
         } else {
@@ -65,8 +67,9 @@ package final class GRPCTranslator: FrameTranslator {
   }
 
   private func open(_ frame: Frame) throws(ClientError) {
-    guard let call = GRPCCall(frame) else { return respondLocally(to: frame) }
-    // After a GOAWAY, the client sends the request on another connection.
+    let bytesMax = endpoint.upstream?.responseBytesMax ?? FrameLimits.responseBodyBytes
+    guard let call = GRPCCall(frame, responseBytesMax: bytesMax) else { return respondLocally(to: frame) }
+    guard !isDraining else { return call.finish(.notProcessed, &responses) }
     guard nghttp2_session_check_request_allowed(session) != 0 else {
       throw .disconnected("\(endpoint) is closing the connection")
     }
@@ -87,7 +90,7 @@ package final class GRPCTranslator: FrameTranslator {
     token = credential.token
     let at = responses.openFrame()
     responses.closeFrame(
-      at: at, rawMethod: header.rawMethod, flags: FrameFlags.answer | FrameFlags.endOfStream, stream: header.stream,
+      at: at, rawMethod: header.rawMethod, flags: FrameFlags.response | FrameFlags.endOfStream, stream: header.stream,
       status: 0)
   }
 
@@ -96,15 +99,17 @@ package final class GRPCTranslator: FrameTranslator {
       (":method", "POST"), (":scheme", endpoint.security == nil ? "http" : "https"), (":path", call.rpc.path),
       (":authority", authority), ("content-type", "application/grpc"), ("te", "trailers"),
     ]
-    // A timeout has at most eight digits.
+    // grpc-timeout allows at most eight digits, so a longer timeout is sent in seconds.
     let timeout_ms = call.request.status
     if timeout_ms > 0 {
       fields.append(("grpc-timeout", timeout_ms < 100_000_000 ? "\(timeout_ms)m" : "\(timeout_ms / 1000 + 1)S"))
     }
     // etcd rejects a login that carries an expired token.
     if !token.isEmpty, call.rpc != .authenticate { fields.append(("token", token)) }
-    // A member without a leader then ends the stream, and the client reopens it elsewhere.
+    // With this header, a member without a leader ends the stream, and the client reopens it elsewhere.
     if call.isLongLived { fields.append(("hasleader", "true")) }
+    // etcd takes this header to mean that its gateway sent the request, and then ignores the client certificate's name.
+    if endpoint.upstream != nil { fields.append(("grpcgateway-accept", "*/*")) }
     return fields
   }
 
@@ -139,8 +144,11 @@ package final class GRPCTranslator: FrameTranslator {
       guard count > 0, let bytes else { break }
       out.append(bytes, count)
     }
-    // The server has sent a GOAWAY and finished its calls, or nghttp2 has found a protocol error.
-    if nghttp2_session_want_read(session) == 0 { throw .disconnected("\(endpoint): the HTTP/2 session has ended") }
+    // nghttp2 stops reading after a protocol error, or when the last call has ended after a GOAWAY. Only the former is
+    // a failure.
+    guard nghttp2_session_want_read(session) != 0 || isDraining && calls.isEmpty else {
+      throw .disconnected("\(endpoint): the HTTP/2 session has ended")
+    }
   }
 
   // MARK: Responses
@@ -162,15 +170,32 @@ package final class GRPCTranslator: FrameTranslator {
     isGreeted = true
   }
 
+  /// Fails the calls that the server will not process: those above `last`, and those still queued in nghttp2. nghttp2
+  /// would report a queued call only at its next send, and the connection may close before that.
+  func receivedGoAway(last: Int32) {
+    isDraining = true
+    for id in calls.keys.sorted() where id > last || nghttp2_session_find_stream(session, id) == nil {
+      refused(id)
+    }
+  }
+
+  /// Fails the call as not processed, unless response headers have arrived. A server that has begun its response has
+  /// processed the request, whatever it claims afterwards.
+  private func refused(_ id: Int32) {
+    if calls[id]?.status.hasHeaders == false { finish(id, .notProcessed) }
+  }
+
   func received(_ data: UnsafeRawBufferPointer, on id: Int32) {
     do { try calls[id]?.receive(data, &responses) } catch { cancel(id, error) }
   }
 
   /// The response is complete, or the stream was reset.
   func ended(_ id: Int32, code: UInt32) {
+    if code == NGHTTP2_REFUSED_STREAM.rawValue { refused(id) }
     guard let call = calls[id] else { return }
     var error = call.status.error(reset: String(cString: nghttp2_http2_strerror(code)))
-    // The client did not cancel this stream, so the server is stopping. The client reopens a stream that is unavailable.
+    // Report a cancellation as unavailable, so that the client reopens the stream. The client did not cancel it, so the
+    // server must be stopping.
     if let status = error, status.code == .cancelled, call.isLongLived {
       error = StatusError(.unavailable, status.message)
     }

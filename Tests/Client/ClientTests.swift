@@ -106,6 +106,20 @@ import Testing
     await #expect(throws: ClientError.closed) { try await client.get("a") }
   }
 
+  @Test func closingLeavesTheOutcomeOfASentWriteUnknown() async throws {
+    let server = try FakeServer()
+    defer { server.stop() }
+    server.onRequest { _ in .ignore }
+    let client = try Client(endpoints: [server.endpoint], timeout: .seconds(60))
+    let task = Task { () -> ClientError? in
+      await failure { () async throws(ClientError) in _ = try await client.put("a", "1") }
+    }
+    while server.received.isEmpty { try await Task.sleep(for: .milliseconds(1)) }
+    client.close()
+    #expect(await task.value == .outcomeUnknown("client is closed"))
+    await #expect(throws: ClientError.closed) { try await client.put("a", "2") }
+  }
+
   @Test func noEndpoints() {
     #expect(throws: ClientError.unreachable("no endpoints are given")) { try Client(endpoints: []) }
   }

@@ -61,7 +61,7 @@ private func put(_ key: String, _ value: String) -> PutRequest { PutRequest(key:
     for timeout in [Duration.zero, .nanoseconds(1)] {
       client.timeout = timeout
       #expect(throws: ClientError.deadlineExceeded("")) { try client.range(get("a")) }
-      #expect(client.askAll(.status).count == 1)
+      #expect(client.callAll(.status).count == 1)
     }
   }
 
@@ -252,7 +252,7 @@ private func put(_ key: String, _ value: String) -> PutRequest { PutRequest(key:
     let (alive, dead) = (try FakeServer(), try FakeServer())
     defer { alive.stop() }
     dead.stop()
-    let answers = makeClient([alive, dead]).askAll(.status)
+    let answers = makeClient([alive, dead]).callAll(.status)
     #expect(try StatusResponse(answers[0].result.get()).raftIndex == 23)
     guard case .failure(.unreachable) = answers[1].result else {
       Issue.record("\(answers[1].result)")

@@ -52,7 +52,7 @@ private let put = PutRequest(key: [1], value: [2])
     let client = makeClient(servers, Credentials(user: "ann", password: "wrong"))
     let start = Instant.now
     for _ in 0..<2 { #expect(throws: ClientError.server(.authenticationFailed)) { try client.put(put) } }
-    for answer in client.askAll(.status) {
+    for answer in client.callAll(.status) {
       #expect(throws: ClientError.server(.authenticationFailed)) { try answer.result.get() }
     }
     #expect(Instant.now - start < .seconds(10), "a rejection does not wait for the dial timeout")
@@ -195,6 +195,6 @@ private func frame(_ message: WatchResponse, _ stream: UInt32) -> [UInt8] {
   defer { out.free() }
   let at = out.openFrame()
   message.encode(to: &out)
-  out.closeFrame(at: at, rawMethod: Method.watch.rawValue, flags: FrameFlags.answer, stream: stream, status: 0)
+  out.closeFrame(at: at, rawMethod: Method.watch.rawValue, flags: FrameFlags.response, stream: stream, status: 0)
   return [UInt8](out.bytes)
 }

@@ -16,7 +16,7 @@ private func frame(_ request: FakeServer.Request, _ body: [UInt8], isLast: Bool 
   defer { out.free() }
   let at = out.openFrame()
   body.withUnsafeBytes { out.append($0) }
-  let flags = isLast ? FrameFlags.answer | FrameFlags.endOfStream : FrameFlags.answer
+  let flags = isLast ? FrameFlags.response | FrameFlags.endOfStream : FrameFlags.response
   out.closeFrame(
     at: at, rawMethod: request.method?.rawValue ?? 0, flags: flags, stream: request.stream, status: 0)
   return [UInt8](out.bytes)

@@ -290,7 +290,7 @@ package final class FakeServer: @unchecked Sendable {
         out.advance(writer.cursor - start)
         out.closeFrame(
           at: at, rawMethod: request.header.rawMethod,
-          flags: isLast ? FrameFlags.answer | FrameFlags.endOfStream : FrameFlags.answer,
+          flags: isLast ? FrameFlags.response | FrameFlags.endOfStream : FrameFlags.response,
           stream: request.header.stream, status: 0)
       }
       do throws(StatusError) {
@@ -323,7 +323,7 @@ package final class FakeServer: @unchecked Sendable {
       do throws(StatusError) {
         try locked { () throws(StatusError) in try appendAnswer(request, &out) }
         out.closeFrame(
-          at: at, rawMethod: request.header.rawMethod, flags: FrameFlags.answer | FrameFlags.endOfStream,
+          at: at, rawMethod: request.header.rawMethod, flags: FrameFlags.response | FrameFlags.endOfStream,
           stream: request.header.stream, status: 0)
       } catch {
         out.truncate(to: at)

@@ -78,12 +78,12 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
     let standard = try limits()
     #expect(standard.messageBytes == 1_572_864 + 524_288 && standard.streams == .max)
     #expect(standard.pingInterval_ms == 5_000 && standard.keepAlive_ms == 7_200_000)
-    #expect(standard.keepAliveAnswer_ms == 20_000)
+    #expect(standard.keepAliveTimeout_ms == 20_000)
     let given = try limits(
       "--max-request-bytes=1000", "--max-concurrent-streams=7", "--grpc-keepalive-min-time=1s",
       "--grpc-keepalive-interval=2s", "--grpc-keepalive-timeout=3s")
     #expect(given.messageBytes == 1_000 + 524_288 && given.streams == 7 && given.pingInterval_ms == 1_000)
-    #expect(given.keepAlive_ms == 2_000 && given.keepAliveAnswer_ms == 3_000)
+    #expect(given.keepAlive_ms == 2_000 && given.keepAliveTimeout_ms == 3_000)
     #expect(try limits("--grpc-keepalive-interval=0").keepAlive_ms > 1 << 39)
   }
 
@@ -204,13 +204,13 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
     }
     var plan = ClusterPlan()
     (plan.name, plan.peerURLs) = ("b", ["http://127.0.0.1:2"])
-    plan.founders = try discovery.founders(plan)
-    #expect(plan.founders.map(\.name) == ["0", "b", "2"] && plan.objection == nil)
-    #expect(plan.founders.map(\.peerURLs) == [1, 2, 3].map { ["http://127.0.0.1:\($0)"] })
+    plan.initialMembers = try discovery.initialMembers(plan)
+    #expect(plan.initialMembers.map(\.name) == ["0", "b", "2"] && plan.objection == nil)
+    #expect(plan.initialMembers.map(\.peerURLs) == [1, 2, 3].map { ["http://127.0.0.1:\($0)"] })
     plan.peerURLs = ["http://127.0.0.1:9"]
-    #expect(throws: JoinError.self) { try discovery.founders(plan) }
+    #expect(throws: JoinError.self) { try discovery.initialMembers(plan) }
     discovery.ask = { _ in nil }
-    #expect(throws: JoinError.self) { try discovery.founders(plan) }
+    #expect(throws: JoinError.self) { try discovery.initialMembers(plan) }
   }
 
   @Test func variablesGiveWayToFlags() throws {
@@ -324,7 +324,7 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
 
   @Test func standardsAreWhatTheFlagsTake() {
     for flag in FlagTable.server.flags where flag.kind != .text && !flag.standard.contains(" ") {
-      #expect(flag.takes(flag.standard) && flag.isStandard(flag.standard), "\(flag.name)")
+      #expect(flag.takes(flag.standard) && flag.isDefaultValue(flag.standard), "\(flag.name)")
     }
     let names = FlagTable.server.flags.flatMap { [$0.name] + $0.aliases }
     #expect(Set(names).count == names.count)

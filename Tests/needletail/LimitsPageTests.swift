@@ -1,11 +1,12 @@
 // docs/reference/limits.md says what the code does.
 import Foundation
+import NeedletailLocal
 import NeedletailMVCC
-import NeedletailMember
 import NeedletailServer
 import Testing
 
 @testable import NeedletailBackend
+@testable import NeedletailMember
 @testable import NeedletailTransport
 @testable import needletail
 
@@ -79,7 +80,7 @@ private func constant(_ name: String, in file: String) throws -> UInt64 {
   @Test func saysWhatTheCodeDoes() throws {
     let rows = try page()
     let expected = try data().merging(connections()) { $1 }.merging(times()) { $1 }.merging(watches()) { $1 }
-      .merging(engine()) { $1 }
+      .merging(replicas()) { $1 }.merging(engine()) { $1 }
     for name in Set(rows.keys).union(expected.keys).sorted() {
       #expect(rows[name] == expected[name], "\(name): the page has \(rows[name] ?? "nothing")")
     }
@@ -96,8 +97,8 @@ private func constant(_ name: String, in file: String) throws -> UInt64 {
       "Comparisons and operations, including nested transactions": count(
         try constant("partsPerOperation", in: "Services/KVServer") * UInt64(standard.txnOperationsMax)),
       "Key size": size(Database.keyLengthMax - 8),
-      "Range response": size(node.answerLimit),
-      "Response to a transaction, or a delete with `prev_kv`": size(node.reads.wholeAnswerBytes),
+      "Range response": size(node.responseLimit),
+      "Response to a transaction, or a delete with `prev_kv`": size(node.reads.bufferedResponseBytes),
       "Keys per delete without `prev_kv`": "none",
       "Records scanned by a transaction that can write": count(node.reads.appliedRecords),
       "Records scanned by a read-only transaction": count(node.reads.transactionRecords),
@@ -119,17 +120,16 @@ private func constant(_ name: String, in file: String) throws -> UInt64 {
     let http2 = standard.http2
     let http = "Frontend/HTTP/HTTPFrontend"
     #expect(try text("Sources/\(http).swift").contains("textMax = context.requestBytesMax * 2 + 64 << 10"))
-    let ranges = try constant("chunkedMax", in: "Frontend/Native/NativeFrontend+Chunks")
-    #expect(try constant("rangesMax", in: "Frontend/GRPC/GRPCFrontend+Chunks") == ranges)
+    let ranges = "Frontend/Common/LargeRanges"
     let handshakes = HandshakePool.Limits(threads: 1)
     return [
       "Connections per reactor": count(reactor.connections),
-      "Gets waiting for the disk per reactor": count(try constant("keysMax", in: "Frontend/Shared/DiskWaits")),
+      "Gets waiting for the disk per reactor": count(try constant("keysMax", in: "Frontend/Common/DiskWaits")),
       "Pooled output buffers per reactor": size(BufferPool.bytesMax),
       "Connections per address": "none",
       "Queued logins": count(try constant("waitingMax", in: "Services/Users/PasswordQueue")),
       "TLS handshake": time(reactor.greeting_ms),
-      "TLS handshakes in flight per address": count(handshakes.pendingOfSource),
+      "TLS handshakes in flight per address": count(handshakes.pendingPerSource),
       "TLS handshakes in flight": count(handshakes.pending),
       "gRPC streams per connection": http2.streams == UInt32.max ? "none" : count(http2.streams),
       "Streams per connection outside `--max-client-buffer-bytes`": count(HTTP2Admission.exemptStreams),
@@ -143,13 +143,16 @@ private func constant(_ name: String, in file: String) throws -> UInt64 {
       "HTTP request headers": size(try constant("headLimit", in: http)),
       "HTTP request body": "\(count((standard.requestBytesMax * 2 + 64 << 10) >> 10)) KiB",
       "Message in an HTTP stream": size(try constant("messageTextMax", in: http + "+Streams")),
+      "WebSocket message on a streaming path": size(try constant("messageTextMax", in: http + "+Streams")),
+      "HTTP chunk extensions": size(try constant("extensionBytesMax", in: "Transport/HTTP/HTTPBodyReader")),
+      "HTTP trailers": size(try constant("trailerBytesMax", in: "Transport/HTTP/HTTPBodyReader")),
       "JSON nesting depth": count(JSONScanner.depthMax),
       "Native requests in flight per connection": count(FrameLimits.streams),
       "Unread responses per connection": size(reactor.outputBacklog),
       "Incomplete requests and unread responses of all clients": sixteenth(Configuration.clientBufferBytesMax),
-      "Concurrent native or gRPC ranges over \(size(node.inlineAnswerLimit)) per reactor": count(
-        ranges),
-      "Concurrent HTTP ranges of that size per reactor": count(try constant("rangesMax", in: http + "+Chunks")),
+      "Concurrent native or gRPC ranges over \(size(node.inlineResponseLimit)) per reactor": count(
+        try constant("slotsMax", in: ranges)),
+      "Concurrent HTTP ranges of that size per reactor": count(try constant("gatewaySlotsMax", in: ranges)),
     ]
   }
 
@@ -164,7 +167,7 @@ private func constant(_ name: String, in file: String) throws -> UInt64 {
       "Request, until `request timed out`": time(standard.requestTimeout_ms),
       "Minimum interval of gRPC client pings": time(standard.http2.pingInterval_ms),
       "Idle time before a gRPC client is pinged": time(standard.http2.keepAlive_ms),
-      "Response to that ping": time(standard.http2.keepAliveAnswer_ms),
+      "Response to that ping": time(standard.http2.keepAliveTimeout_ms),
       "Long read on a half-closed connection": time(reactor.leave_ms),
       "Requests in flight at shutdown": time(standard.stop_ms),
     ]
@@ -181,6 +184,21 @@ private func constant(_ name: String, in file: String) throws -> UInt64 {
       "Interval of `progress_notify` on an idle watch": time(standard.watchProgress_ms),
       "Concurrent snapshot downloads": count(node.snapshots.sessionsMax),
       "Idle time before a snapshot download is dropped": time(node.snapshots.idle_ms),
+    ]
+  }
+
+  private func replicas() -> [String: String] {
+    [
+      "Forwarded writes in flight": count(ForwardedCalls.inFlightMax),
+      "Lease renewals and queries in flight": count(ForwardedCalls.inFlightMax),
+      "Requests waiting to be forwarded": count(ForwardedCalls.unsentMax),
+      "Response from the upstream": size(ReplicaOptions.responseBytesMax),
+      "Events received but not yet applied": size(ReplicaOptions(endpoints: []).unpublishedBytesMax),
+      "Silence of the upstream while a response or event is due": time(ReplicaTime.silence / 1_000_000),
+      "Pause between connection attempts": time(ReplicaTime.backoffMax / 1_000_000),
+      "Forwarded compaction, until `request timed out`": time(ForwardedCalls.compaction_ns / 1_000_000),
+      "Maximum staleness of [local reads](../develop/local-reads.md)":
+        "at least " + time(LocalSource.stalenessLimitMin_ns / 1_000_000),
     ]
   }
 

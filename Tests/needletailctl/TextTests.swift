@@ -99,7 +99,7 @@ private func text(_ body: (inout OutBuffer) -> Void) -> String {
 
   @Test func jsonStrings() {
     func json(_ string: String, _ likeGo: Bool) -> String {
-      text { JSONText.appendString(Array(string.utf8), likeGo: likeGo, to: &$0) }
+      text { $0.appendJSONString(Array(string.utf8), escapingHTML: likeGo) }
     }
     #expect(json("a<b>&\u{2028}\u{2029}é", true) == #""a\u003cb\u003e\u0026\u2028\u2029é""#)
     #expect(json("a<b>&\u{2028}é", false) == "\"a<b>&\u{2028}é\"")

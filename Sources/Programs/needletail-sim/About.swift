@@ -1,1 +1,1 @@
-// The program that runs the simulator, Raft's scripts and the checker by hand. What it runs is in Proof.
+// The command-line tool for the simulator, the Raft scripts and the history checker. Their code is in Sources/Verification.

@@ -1,4 +1,4 @@
-// `needletail-sim check-history FILE…`: were the answers in these histories those of one copy of the data?
+// `needletail-sim check-history FILE…`: checks recorded histories for linearizability.
 
 import ArgumentParser
 import NeedletailChecker
@@ -56,12 +56,12 @@ struct CheckHistoryCommand: ParsableCommand {
 }
 
 extension Verdict {
-  /// What to add behind the file's name.
+  /// The explanation that --explain appends to the file name.
   fileprivate var reason: String? {
     switch self {
     case .linearizable: nil
     case .notLinearizable(let refutation):
-      ":\(refutation.answerLine): no linearization explains this response (the call is on line \(refutation.callLine))"
+      ":\(refutation.responseLine): no linearization explains this response (the call is on line \(refutation.callLine))"
     case .unknown(.time): ": no verdict within the time limit; raise --seconds"
     case .unknown(.memory): ": no verdict within the memory limit; raise --memory-mib"
     }

@@ -1,4 +1,4 @@
-// `needletail-sim raft-script FILE…`: replays scripts in etcd-raft's format and prints what actually came out.
+// `needletail-sim raft-script FILE…`: replays scripts in etcd-raft's format and prints the actual output.
 
 import ArgumentParser
 import NeedletailRaftScript

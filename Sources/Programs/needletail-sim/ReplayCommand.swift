@@ -1,4 +1,4 @@
-// `needletail-sim replay` and `needletail-sim shrink`: one seed that is looked at.
+// `needletail-sim replay` and `needletail-sim shrink`: investigate a single seed.
 
 import ArgumentParser
 import Glibc
@@ -38,7 +38,8 @@ struct ReplayCommand: ParsableCommand {
     settings.clients = clients.flatMap(ClusterSettings.numbers)
     let report = SimulationReport.run(seed: seed, settings: settings) { print($0) }
     if let history { try write(report.history, to: history) }
-    print("seed \(seed): \(report.steps) steps, \(report.answered) responses, hash \(String(report.hash, radix: 16))")
+    print(
+      "seed \(seed): \(report.steps) steps, \(report.responseCount) responses, hash \(String(report.hash, radix: 16))")
     print(report.faults.summary)
     print(report.failure.map { "FAILED: \($0)" } ?? "passed")
     if report.failure != nil { throw ExitCode(1) }
@@ -71,7 +72,7 @@ struct ShrinkCommand: ParsableCommand {
   func run() throws { try Story(seed, options.settings).tell() }
 }
 
-/// A failing run, made small.
+/// Minimizes a failing run and prints its trace.
 struct Story {
   private let seed: UInt64
   private let settings: ClusterSettings
@@ -81,7 +82,7 @@ struct Story {
     self.settings = settings
   }
 
-  /// Always ends with an exit status: 1, or 2 where the seed does not fail.
+  /// Always throws an exit status: 1, or 2 if the seed does not fail.
   func tell() throws {
     guard var shrinker = FailureShrinker(seed: seed, settings: settings) else {
       complain("seed \(seed) does not fail")

@@ -1,4 +1,4 @@
-// `needletail-sim run`: simulated clusters, one seed after another.
+// `needletail-sim run`: simulates one cluster for each of a range of seeds.
 
 import ArgumentParser
 import Glibc
@@ -7,7 +7,7 @@ import NeedletailSimulator
 
 extension ClusterSettings.Clocks: ExpressibleByArgument {}
 
-/// What `run`, `replay` and `shrink` have in common.
+/// The options that `run`, `replay` and `shrink` share.
 struct RunOptions: ParsableArguments {
   @Option(help: "Seconds of virtual time with faults, for each seed.")
   var seconds = 2.0
@@ -68,7 +68,7 @@ struct RunCommand: ParsableCommand {
   func run() throws {
     var failed = 0
     var steps = 0
-    var answered = 0
+    var responseCount = 0
     var (faults, coverage) = (FaultCounts(), CoreCoverage())
     let settings = options.settings
     let clock = ContinuousClock()
@@ -87,18 +87,18 @@ struct RunCommand: ParsableCommand {
         if first { throw ExitCode(1) }
       }
       steps += report.steps
-      answered += report.answered
+      responseCount += report.responseCount
       faults.add(report.faults)
       coverage.add(report.coverage)
       let done = seed - from + 1
       if done % 50 == 0 { complain("\(done) of \(seeds) seeds, \(failed) failed, \(clock.now - start)") }
     }
-    print("\(seeds) seeds, \(failed) failed, \(steps) steps, \(answered) responses, in \(clock.now - start)")
+    print("\(seeds) seeds, \(failed) failed, \(steps) steps, \(responseCount) responses, in \(clock.now - start)")
     print(faults.summary)
     if !isCovered(faults, coverage) || failed > 0 { throw ExitCode(1) }
   }
 
-  /// Few seeds may not meet everything; many that meet too little prove nothing.
+  /// A short run may miss some faults and events. A long run that misses any has incomplete coverage, and fails.
   private func isCovered(_ faults: FaultCounts, _ coverage: CoreCoverage) -> Bool {
     var missing = seeds >= 300 ? faults.missing.map(\.name) + coverage.missingSteps : []
     if seeds >= 10_000 { missing += coverage.missingTransitions }
@@ -107,7 +107,7 @@ struct RunCommand: ParsableCommand {
   }
 }
 
-/// A line on standard error.
+/// Writes a line to standard error.
 func complain(_ text: String) {
   let line = Array("needletail-sim: \(text)\n".utf8)
   _ = Glibc.write(STDERR_FILENO, line, line.count)

@@ -1,4 +1,4 @@
-// `needletail-sim`: what Needletail's correctness is checked with, by hand. One file per subcommand.
+// The entry point of `needletail-sim`, the tool for manual correctness checks. The subcommands are in separate files.
 
 import ArgumentParser
 
@@ -8,6 +8,7 @@ struct NeedletailSim: ParsableCommand {
     abstract: "Test Needletail's consensus: replay Raft scripts, check histories and simulate clusters.",
     subcommands: [
       RaftScriptCommand.self, CheckHistoryCommand.self, RunCommand.self, ReplayCommand.self, ShrinkCommand.self,
+      ReplicaCommand.self,
     ])
 }
 

@@ -1,2 +1,2 @@
-// The server's program: flags, configuration file, signals, and the commands for a stopped server's files. What a
-// server does is in Server and below.
+// The server executable: flags, the configuration file, signals, and offline commands for a server's files. The
+// server's logic is in the Server module and its dependencies.

@@ -1,14 +1,14 @@
-// The flags that say which cluster this member founds or joins, checked in etcd's words.
+// The flags for bootstrapping or joining a cluster, validated with etcd's error messages.
 import NeedletailMember
 import NeedletailServer
 import NeedletailTransport
 
 struct ClusterConfiguration {
-  /// Nil: none was named. Then the standard one is taken, if it is free.
+  /// Nil without --listen-peer-urls. The default address is then used if it is free.
   let listenAddresses: [ListenURL]?
   let security: PeerSecurityConfiguration
   let plan: ClusterPlan
-  /// Finds those who found the cluster, where the flags name none.
+  /// Finds the initial members in DNS. Nil without --discovery-srv.
   let discovery: ClusterDiscovery?
   let joins: Bool
   let heartbeat_ms: UInt64
@@ -21,19 +21,20 @@ struct ClusterConfiguration {
   let retainedBytes: Int
   let forcesNewCluster: Bool
   let comparison: ComparisonOptions
-  /// What would keep a new member from starting; one that has its data starts all the same.
+  /// Configuration errors that stop a new member. A member that already has data starts despite them.
   let objections: [String]
 
-  static let standardListener = ListenAddress.tcp(host: "localhost", port: 2380)
+  static let defaultListener = ListenAddress.tcp(host: "localhost", port: 2380)
 
   init(_ flags: FlagValues, name: String, heartbeat_ms: Int, election_ms: Int) throws(FlagError) {
     var plan = ClusterPlan()
     plan.name = name
     plan.peerURLs = flags.list("initial-advertise-peer-urls") ?? plan.peerURLs
     plan.token = flags["initial-cluster-token"] ?? plan.token
-    // Where the cluster is not said to be anybody's, it is this member's alone.
-    do throws(ClusterPlanError) { plan.founders = try ClusterPlan.founders(flags.list("initial-cluster") ?? []) } catch
-    {
+    // Without --initial-cluster, this member bootstraps a single-member cluster.
+    do throws(ClusterPlanError) {
+      plan.initialMembers = try ClusterPlan.initialMembers(flags.list("initial-cluster") ?? [])
+    } catch {
       throw FlagError(description: "--initial-cluster: \(error)")
     }
     joins = flags["initial-cluster-state"] == "existing"
@@ -41,7 +42,7 @@ struct ClusterConfiguration {
     discovery = try ClusterDiscovery(flags)
     listenAddresses = try ClusterConfiguration.listeners(flags.list("listen-peer-urls"))
     security = try PeerSecurityConfiguration(
-      flags, listeners: listenAddresses ?? [], others: plan.peerURLs + plan.founders.flatMap(\.peerURLs))
+      flags, listeners: listenAddresses ?? [], others: plan.peerURLs + plan.initialMembers.flatMap(\.peerURLs))
     self.heartbeat_ms = UInt64(heartbeat_ms)
     self.election_ms = UInt64(election_ms)
     preVote = flags["pre-vote"].flatMap { Flag.boolean($0) } ?? true
@@ -96,7 +97,7 @@ struct ClusterConfiguration {
 }
 
 extension ListenURL {
-  /// etcd binds to addresses alone, since a name may become another's.
+  /// etcd binds only to IP addresses and localhost, because a host name may come to resolve to another machine.
   var hasHostName: Bool {
     guard case .tcp(let host, _) = address else { return false }
     return host != "localhost" && !host.contains(":") && !host.allSatisfy { $0.isNumber || $0 == "." }

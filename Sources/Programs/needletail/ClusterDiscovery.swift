@@ -1,5 +1,5 @@
-// The founders of a cluster from the domain name system, for --discovery-srv: by etcd's names for them. Which of them this member is, its
-// address tells.
+// Finds a cluster's initial members in DNS SRV records for --discovery-srv, using etcd's service names. The local
+// member is identified by its address.
 import NeedletailMember
 import NeedletailNames
 import NeedletailServer
@@ -7,12 +7,12 @@ import NeedletailTransport
 
 struct ClusterDiscovery: Sendable {
   let domain: String
-  /// What ends the services' names.
+  /// The suffix of the service names, from --discovery-srv-name.
   let suffix: String
-  /// Gives a name server's answer; nil where nobody answers.
+  /// Returns the DNS response for a name, or nil if there is none.
   var ask: @Sendable (String) -> [UInt8]? = { ServiceRecords.ask($0) }
 
-  /// Nil where the flags ask for none.
+  /// Returns nil without --discovery-srv.
   init?(_ flags: FlagValues) throws(FlagError) {
     guard let domain = flags["discovery-srv"], !domain.isEmpty else { return nil }
     guard flags.list("initial-cluster") == nil else {
@@ -24,7 +24,7 @@ struct ClusterDiscovery: Sendable {
     suffix = flags["discovery-srv-name"] ?? ""
   }
 
-  func founders(_ plan: ClusterPlan) throws(JoinError) -> [ClusterPlan.Founder] {
+  func initialMembers(_ plan: ClusterPlan) throws(JoinError) -> [ClusterPlan.InitialMember] {
     let own = Set(plan.peerURLs.flatMap { ClusterDiscovery.addresses(of: $0) })
     var parts: [String] = []
     var problems: [String] = []
@@ -38,7 +38,7 @@ struct ClusterDiscovery: Sendable {
       for server in servers {
         let url = "\(scheme)://\(server.host):\(server.port)"
         let isOwn = plan.peerURLs.contains(url) || !own.isDisjoint(with: ClusterDiscovery.addresses(of: url))
-        // Names of others say nothing: ids come of addresses.
+        // The other members get placeholder names, because member IDs derive from the URLs.
         parts.append("\(isOwn ? plan.name : String(parts.count))=\(url)")
       }
     }
@@ -46,10 +46,10 @@ struct ClusterDiscovery: Sendable {
       let why = (["cannot find local etcd member \"\(plan.name)\" in SRV records"] + problems).joined(separator: "; ")
       throw JoinError(why)
     }
-    do throws(ClusterPlanError) { return try ClusterPlan.founders(parts) } catch { throw JoinError("\(error)") }
+    do throws(ClusterPlanError) { return try ClusterPlan.initialMembers(parts) } catch { throw JoinError("\(error)") }
   }
 
-  /// What a URL's host stands for, each with the port.
+  /// The addresses that a URL's host resolves to, each with the port.
   private static func addresses(of url: String) -> [String] {
     guard case .tcp(let host, let port)? = ListenURL(url)?.address else { return [] }
     return HostLookup.addresses(of: host).map { "\($0) \(port)" }

@@ -1,4 +1,4 @@
-// What a start has to settle with the rest of the cluster: who this member is, and where others reach it.
+// Cluster setup at startup: determines this member's identity and opens its peer listeners.
 import Glibc
 import Logging
 import NeedletailMember
@@ -18,32 +18,34 @@ struct ClusterStart {
     self.logger = logger
   }
 
-  /// Of a member that has its data, only what it says of itself counts; what would keep a new one from starting is told.
+  /// For a member that already has data, only its own attributes in the plan matter. Errors that would stop a new
+  /// member are then logged as warnings.
   func plan(_ clientURLs: [String]) throws(ServerError) -> ClusterPlan {
     let cluster = configuration.cluster
     var plan = cluster.plan
     plan.clientURLs = clientURLs
     plan.joins = cluster.joins
     guard !DataDirectory.isMade(configuration.dataDirectory) else {
-      plan.adoptFounderURLs(HostLookup.addresses)
+      plan.adoptInitialMemberURLs(HostLookup.addresses)
       for objection in configuration.objections + [plan.objection].compactMap({ $0 }) { logger.warning("\(objection)") }
       return plan
     }
     try discover(&plan)
     if let objection = configuration.objections.first { throw .cluster(JoinError(objection)) }
     let deadline_ns = monotonicNanoseconds() + ClusterStart.resolution_ns
-    plan.adoptFounderURLs { addresses(of: $0, retryingUntil: deadline_ns) }
+    plan.adoptInitialMemberURLs { addresses(of: $0, retryingUntil: deadline_ns) }
     if let objection = plan.objection { throw .cluster(JoinError(objection)) }
     guard cluster.joins else { return plan }
     let others = ClusterStart.otherURLs(plan)
     guard !others.isEmpty else { throw .recovery(.nothingToJoin(path: configuration.dataDirectory)) }
     do throws(JoinError) {
-      plan.joined = try PeerQuestion.identity(of: plan, asking: others, security)
+      plan.joined = try JoinProbe.invitation(for: plan, asking: others, security)
     } catch { throw .cluster(error) }
     return plan
   }
 
-  /// How long a first start waits for DNS records, as in etcd. An orchestrator may publish them after it starts the member.
+  /// How long a first start waits for DNS records, as in etcd. An orchestrator may publish them after it starts the
+  /// member.
   private static let resolution_ns: UInt64 = 30_000_000_000
 
   private func addresses(of host: String, retryingUntil deadline_ns: UInt64) -> [String] {
@@ -61,47 +63,31 @@ struct ClusterStart {
     return sigpending(&pending) == 0 && [SIGTERM, SIGINT].contains { sigismember(&pending, $0) == 1 }
   }
 
-  /// Where the others are.
+  /// The peer URLs of the other initial members.
   private static func otherURLs(_ plan: ClusterPlan) -> [String] {
-    plan.founders.filter { $0.name != plan.name }.flatMap(\.peerURLs)
+    plan.initialMembers.filter { $0.name != plan.name }.flatMap(\.peerURLs)
   }
 
   private func discover(_ plan: inout ClusterPlan) throws(ServerError) {
     guard let discovery = configuration.cluster.discovery else { return }
-    do throws(JoinError) { plan.founders = try discovery.founders(plan) } catch { throw .cluster(error) }
-    let found = plan.founders.flatMap { founder in founder.peerURLs.map { "\(founder.name)=\($0)" } }
+    do throws(JoinError) { plan.initialMembers = try discovery.initialMembers(plan) } catch { throw .cluster(error) }
+    let found = plan.initialMembers.flatMap { founder in founder.peerURLs.map { "\(founder.name)=\($0)" } }
     logger.info("got bootstrap from DNS", metadata: ["initial-cluster": "\(found.joined(separator: ","))"])
   }
 
   /// Repeats DNS discovery for an interrupted first start. False if discovery is not configured.
   func rediscover(_ plan: inout ClusterPlan) throws(ServerError) -> Bool {
     try discover(&plan)
-    plan.adoptFounderURLs(HostLookup.addresses)
+    plan.adoptInitialMemberURLs(HostLookup.addresses)
     return configuration.cluster.discovery != nil
   }
 
-  /// Where the tree can't be used, other members have the same data. False: they can't be asked, and nothing has changed.
-  func replaceTree(_ error: RecoveryError) -> Bool {
-    var plan = configuration.cluster.plan
-    try? discover(&plan)
-    let others = ClusterStart.otherURLs(plan)
-    guard !others.isEmpty else { return false }
-    logger.error("the database is unusable: fetching a copy from another member", metadata: ["why": "\(error)"])
-    do throws(RecoveryError) {
-      let rescue = try TreeRescue(configuration.dataDirectory, log: configuration.walDirectory, security, logger)
-      defer { rescue.close() }
-      return rescue.fetch(from: others)
-    } catch {
-      logger.error("cannot fetch the database from another member", metadata: ["why": "\(error)"])
-      return false
-    }
-  }
-
-  /// Sockets for other members. Several servers on one machine, each alone, have only one standard port between them.
+  /// Opens the peer listeners. A failure on the default port is not fatal, because several single-member servers may
+  /// share a machine.
   func listen() throws(ServerError) -> [PeerListener] {
     guard let addresses = configuration.cluster.listenAddresses else {
       do throws(ReactorError) {
-        return try ClusterConfiguration.standardListener.listen().map { PeerListener($0, isSecure: false) }
+        return try ClusterConfiguration.defaultListener.listen().map { PeerListener($0, isSecure: false) }
       } catch {
         logger.notice(
           "cannot listen on the default peer URL, so no other member can join: set --listen-peer-urls",
@@ -116,7 +102,7 @@ struct ClusterStart {
         sockets += try url.address.listen().map { PeerListener($0, isSecure: url.mode == .tls) }
         served += url.texts
       } catch {
-        // Only a member that has its data may start with a name, and it is not kept from its clients for that.
+        // Only a member that already has data can start with a host name here. It must still serve its clients.
         if url.hasHostName {
           logger.warning("cannot listen on peer URL \(url.texts[0])", metadata: ["why": "\(error)"])
           continue

@@ -1,9 +1,11 @@
-// What the flags mean, checked.
+// The server's configuration, parsed and validated from the flags.
 import Glibc
 import Logging
 import NeedletailBackend
+import NeedletailMessages
 import NeedletailTransport
 import NeedletailFrontend
+import NeedletailServer
 import NeedletailServices
 import NeedletailThreads
 import NeedletailWAL
@@ -14,33 +16,36 @@ struct Configuration {
   let usesDefaultDataDirectory: Bool
   let walDirectory: String?
   let clientAddresses: [ListenURL]
-  /// Of HTTP/1 alone; with them the client addresses serve none of it.
+  /// Addresses that serve only HTTP/1. If there are any, the client addresses do not serve it.
   let httpAddresses: [ListenURL]
   let metricsAddresses: [ListenURL]
   let security: SecurityConfiguration
   let users: UserConfiguration
-  /// Nil: the client addresses.
+  /// If nil, the client addresses are advertised.
   let advertisedURLs: [String]?
   let cluster: ClusterConfiguration
-  /// What keeps a new member from starting. One that has its data may have run with it for long, and is only warned.
+  /// Nil for a member.
+  let replica: ReplicaSetup?
+  /// Configuration errors that stop a new member. A member that already has data may have run with them for a long
+  /// time, so it only logs warnings.
   let objections: [String]
   let log: LogConfiguration
   let http: HTTPOptions
   let http2: HTTP2Limits
   let autoCompaction: AutoCompactionOptions.Mode
-  let askedRequestBytes: Int
+  let configuredRequestBytes: Int
   let requestBytesMax: Int
   let txnOperationsMax: Int
   let servesV2: Bool
   let checkpointBytes: Int
-  /// 0: by their size alone.
+  /// With 0, the number of entries does not trigger a checkpoint.
   let checkpointEntries: Int
   let slack: Double
   let slowRequest_ms: UInt64
   let slowApply_ms: UInt64
   let compactionBatch: Int
   let leaseTTLMin: Int64
-  /// When a write whose outcome isn't known is answered.
+  /// The time after which a write with an unknown outcome gets a timeout response.
   let requestTimeout_ms: Int
   let reactors: Int
   let reactorKind: ReactorKind
@@ -52,14 +57,14 @@ struct Configuration {
   let pageBytes: Int
   let searchesOneByOne: Bool
   let connectionsMax: Int?
-  /// 0: any number.
-  let connectionsOfAddress: Int
+  /// The connection limit per client address. 0 means no limit.
+  let connectionsPerAddress: Int
   let stop_ms: Int32
   let scrubRate_mib: Int
   let warmsCache: Bool
   let quotaBytes: Int64
   let watchProgress_ms: UInt64
-  /// What all clients together may have on their way: requests and answers, and events.
+  /// The buffer limits for all clients together: one for requests and responses, and one for watch events.
   let clientBufferBytes: Int
   let watchBufferBytes: Int
 
@@ -78,17 +83,18 @@ struct Configuration {
         + metricsAddresses.map { ("listen-metrics-urls", $0) })
     var objections: [String] = []
     users = try Configuration.users(flags, &objections)
+    replica = try ReplicaSetup(flags, clientURLs: clientAddresses + httpAddresses, users.options)
     advertisedURLs = flags.list("advertise-client-urls")
     log = try LogConfiguration(flags)
     http = try Configuration.http(flags)
     txnOperationsMax = try flags.integer("max-txn-ops", in: 1...1 << 20) ?? 128
     servesV2 = flags.isOn("enable-v2")
     autoCompaction = try flags.autoCompaction()
-    askedRequestBytes = try flags.integer("max-request-bytes", in: 1...Int.max) ?? 1_572_864
-    requestBytesMax = min(askedRequestBytes, Configuration.requestBytesCeiling)
+    configuredRequestBytes = try flags.integer("max-request-bytes", in: 1...Int.max) ?? 1_572_864
+    requestBytesMax = min(configuredRequestBytes, Configuration.requestBytesCeiling)
     http2 = try Configuration.http2(flags, requestBytes: requestBytesMax)
     checkpointBytes = (try flags.integer("checkpoint-mib", in: 1...1 << 20) ?? 64) << 20
-    // More would be taken for worth shrinking.
+    // With more than 100% slack, the file would qualify for shrinking.
     slack = Double(try flags.integer("experimental-backend-slack-percent", in: 0...100) ?? 0) / 100
     checkpointEntries = try flags.integer("snapshot-count", in: 0...Int.max) ?? 0
     slowRequest_ms = try flags.milliseconds("warning-unary-request-duration") ?? 300
@@ -96,7 +102,7 @@ struct Configuration {
     compactionBatch = try flags.integer("compaction-batch-limit", in: 1...1 << 30) ?? 1_000
     let election = try Configuration.electionTimeout(flags)
     leaseTTLMin = election.leaseTTLMin
-    // etcd's rule: time for the disk, and for two elections.
+    // etcd's formula: 5 s for the disk, plus two election timeouts.
     requestTimeout_ms = 5_000 + 2 * election.timeout_ms
     cluster = try ClusterConfiguration(
       flags, name: name, heartbeat_ms: election.heartbeat_ms, election_ms: election.timeout_ms)
@@ -121,10 +127,11 @@ struct Configuration {
     }
     searchesOneByOne = try flags.choice("experimental-head-search", HeadSearch.self) == .scalar
     connectionsMax = try flags.integer("max-connections", in: 1...1 << 20)
-    connectionsOfAddress = try flags.integer("max-connections-per-address", in: 0...1 << 20) ?? 0
+    connectionsPerAddress = try flags.integer("max-connections-per-address", in: 0...1 << 20) ?? 0
     warmsCache = flags["experimental-warm-cache"] == nil || flags.isOn("experimental-warm-cache")
     scrubRate_mib = try flags.integer("experimental-scrub-rate", in: 0...1 << 20) ?? 8
-    quotaBytes = Int64(try flags.integer("quota-backend-bytes", in: Int.min...Int.max) ?? 0)
+    // A replica must store whatever its upstream has.
+    quotaBytes = replica != nil ? -1 : Int64(try flags.integer("quota-backend-bytes", in: Int.min...Int.max) ?? 0)
     watchProgress_ms = try flags.milliseconds("watch-progress-notify-interval") ?? 600_000
     let memory = Int(clamping: MemoryLimit.forAllocation)
     // The largest request must fit as JSON, in a buffer that grows by doubling.
@@ -142,14 +149,14 @@ struct Configuration {
   static let requestBytesCeiling = 60 << 20
   static let requestBytesRecommended = 10 << 20
 
-  /// Bounds of what is a sixteenth of the memory that this process may use.
+  /// The bounds on the default buffer limits, which are a sixteenth of the memory that this process may use.
   static let bufferBytesMin = 16 << 20
   static let clientBufferBytesMax = 512 << 20
   static let watchBufferBytesMax = 256 << 20
 
   private static func users(_ flags: FlagValues, _ objections: inout [String]) throws(FlagError) -> UserConfiguration {
     do { return try UserConfiguration(flags) } catch {
-      // Whoever asks for signed tokens must not get others.
+      // An invalid JWT configuration must not fall back to simple tokens.
       guard flags["auth-token"]?.hasPrefix("jwt") == false else { throw error }
       objections.append("\(error.description): use simple, which is the default, or jwt")
       return try UserConfiguration(flags.without("auth-token"))
@@ -178,15 +185,15 @@ struct Configuration {
     return addresses
   }
 
-  /// A connection's port or path alone tells what it may be used for.
+  /// A connection's role is derived from its port or path alone, so listeners with different roles must not share one.
   private func checkAddresses() throws(FlagError) {
     for (flag, addresses) in [("listen-metrics-urls", metricsAddresses), ("listen-client-http-urls", httpAddresses)] {
-      for address in addresses where clientAddresses.contains(where: { $0.sharesPlace(with: address) }) {
+      for address in addresses where clientAddresses.contains(where: { $0.sharesPortOrPath(with: address) }) {
         throw FlagError(
           description: "--\(flag): \(address.texts[0]) uses the same port or path as --listen-client-urls")
       }
     }
-    for address in metricsAddresses where httpAddresses.contains(where: { $0.sharesPlace(with: address) }) {
+    for address in metricsAddresses where httpAddresses.contains(where: { $0.sharesPortOrPath(with: address) }) {
       throw FlagError(
         description:
           "--listen-metrics-urls: \(address.texts[0]) uses the same port or path as --listen-client-http-urls")
@@ -201,7 +208,7 @@ struct Configuration {
       options.hosts = hosts.map { $0.lowercased() }
     }
     options.showsHandlingTimes = flags["metrics"] == "extensive"
-    if let streams = try streams(flags) { options.places = GatewayPlaces(streams) }
+    if let streams = try streams(flags) { options.places = GatewayPermits(streams) }
     return options
   }
 
@@ -211,7 +218,7 @@ struct Configuration {
 
   private static func http2(_ flags: FlagValues, requestBytes: Int) throws(FlagError) -> HTTP2Limits {
     var limits = HTTP2Limits()
-    // etcd's rule: what is around a request in its message may be so large.
+    // As in etcd, a gRPC message may exceed the request limit by this overhead.
     limits.messageBytes = requestBytes + 512 << 10
     if let streams = try streams(flags) { limits.streams = UInt32(clamping: streams) }
     func time(_ name: String, _ standard: UInt64) throws(FlagError) -> UInt64 {
@@ -220,14 +227,15 @@ struct Configuration {
     }
     limits.pingInterval_ms = try flags.milliseconds("grpc-keepalive-min-time", min: 0) ?? limits.pingInterval_ms
     limits.keepAlive_ms = try time("grpc-keepalive-interval", limits.keepAlive_ms)
-    limits.keepAliveAnswer_ms = try time("grpc-keepalive-timeout", limits.keepAliveAnswer_ms)
+    limits.keepAliveTimeout_ms = try time("grpc-keepalive-timeout", limits.keepAliveTimeout_ms)
     return limits
   }
 
-  /// Some decades.
+  /// About 35 years.
   private static let never_ms: UInt64 = 1 << 40
 
-  /// How long an election may take, and etcd's rule for leases: half as long again, in whole seconds.
+  /// Returns the heartbeat interval, the election timeout and the minimum lease TTL. As in etcd, that TTL is 1.5
+  /// election timeouts, rounded up to seconds.
   private static func electionTimeout(
     _ flags: FlagValues
   ) throws(FlagError) -> (heartbeat_ms: Int, timeout_ms: Int, leaseTTLMin: Int64) {
@@ -252,15 +260,15 @@ private enum HeadSearch: String, CaseIterable {
 }
 
 extension ListenAddress {
-  /// Two of them are two ports.
+  /// Port 0 lets the kernel choose, so two such addresses get different ports.
   fileprivate var isAnyPort: Bool { if case .tcp(_, 0) = self { true } else { false } }
 
   static var standard: ListenAddress { .tcp(host: "127.0.0.1", port: 2379) }
 }
 
 extension ListenURL {
-  /// True where connections to both could not be told apart by port or path.
-  func sharesPlace(with other: ListenURL) -> Bool {
+  /// True if the two URLs have the same port or path, so that their connections cannot be distinguished.
+  func sharesPortOrPath(with other: ListenURL) -> Bool {
     switch (address, other.address) {
     case (.tcp(_, let port), .tcp(_, let otherPort)): port == otherPort && port != 0
     case (.unix(let path), .unix(let otherPath)): path == otherPath

@@ -12,17 +12,18 @@ extension DatabaseCommand {
       FILE is compressed and checksummed (docs/internals/format-snapshot.md). It is written atomically and replaces an
       existing file. Inspect it with needletailctl snapshot status. Restore it with needletailctl snapshot restore for
       a server, or with needletail db restore for a database file. Back up a running server with
-      needletailctl snapshot save.
+      needletailctl snapshot save. For a data directory, the command reports the log entries that the file lacks.
       A corrupt or unreadable page fails the command. With --skip-damaged, the command saves all other pages and lists
       the skipped ones. This temporarily needs disk space for a second copy next to FILE.
       """,
     flags: [Flag("skip-damaged", isSwitch: true, "skip corrupt or unreadable pages, and list them")]
   ) { line throws(Failure) in
     try line.expect(2)
+    do { try OfflineCopy(of: file(in: line.arguments[0]))?.requireMember() } catch { throw .failed("\(error)") }
     if line.isOn("skip-damaged") { return try salvage(line.arguments[0], to: line.arguments[1]) }
     let database = try open(line.arguments[0])
     defer { database.close() }
-    warnOfLog(line.arguments[0])
+    try requireData(in: database, line.arguments[0])
     let bar = ProgressLine("backed up")
     let stream: SnapshotStream
     let header: SnapshotHeader
@@ -31,19 +32,24 @@ extension DatabaseCommand {
       header = try stream.save(to: line.arguments[1]) { bar.show($0) }
     } catch { throw .failed("\(error)") }
     bar.end()
+    warnOfMissingWrites(line.arguments[0], applied: header.store.index)
     print("\(line.arguments[1]): \(header.entries) entries, \(stream.progress.bytes) bytes")
   }
 
   private static func salvage(_ path: String, to output: String) throws(Failure) {
     let bar = ProgressLine("backed up")
+    if let database = try? open(path, immutable: true) {
+      defer { database.close() }
+      try requireData(in: database, path)
+    }
     let salvage: Salvage
     let header: SnapshotHeader
     do { salvage = try Salvage(file(in: path)) } catch { throw .failed("\(error)") }
-    warnOfLog(path)
     do {
       header = try salvage.backup(to: output, describe: StoreFields.describe) { bar.show($0) }
     } catch { throw .failed("\(error)") }
     bar.end()
+    warnOfMissingWrites(path, applied: header.store.index)
     for loss in salvage.losses {
       let entries = loss.entries == 1 ? "1 entry" : "\(loss.entries) entries"
       print("skipped page \(loss.page): \(entries) of tree \(loss.tree): \(loss.why)")
@@ -88,7 +94,7 @@ extension DatabaseCommand {
     do {
       header = try Database.restore(
         line.arguments[0], to: line.arguments[1], pageSize: pageSize, progress: { bar.show($0) },
-        check: StoreJudge.entryCheck
+        check: StoreValidator.entryCheck
       ) { $0.words }
     } catch { throw .failed("\(error)") }
     bar.end()
@@ -100,10 +106,12 @@ extension DatabaseCommand {
     return stat(path, &status) == 0 ? UInt64(status.st_size) : 0
   }
 
-  private static func warnOfLog(_ path: String) {
-    guard isDirectory(path) else { return }
-    printError(
-      "note: after a crash the write-ahead log may hold writes that the database file lacks: to include them, "
-        + "start and stop the server first")
+  /// Rejects the placeholder database of an unfinished rescue, which would look like an intact, empty store.
+  static func requireData(in database: Database, _ path: String) throws(Failure) {
+    do { try OfflineCopy(of: file(in: path))?.requireData(in: database) } catch { throw .failed("\(error)") }
+  }
+
+  private static func warnOfMissingWrites(_ path: String, applied: UInt64) {
+    if let warning = OfflineCopy(of: file(in: path))?.warning(applied: applied) { printError("warning: " + warning) }
   }
 }

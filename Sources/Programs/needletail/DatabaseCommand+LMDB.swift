@@ -13,7 +13,7 @@ extension DatabaseCommand {
         mdb_dump -a DIR | needletail db import FILE                    all named databases
         (mdb_dump DIR; mdb_dump -a DIR) | needletail db import FILE    both
 
-      FILE is created if it does not exist. Otherwise the entries are added, and replace those with the same key.
+      A missing FILE is created, with its directory. Otherwise the entries are added, and replace those with the same key.
       The import is atomic: if it fails, nothing changes. FILE must not be a server's database.
       Databases with dupsort, integerkey or reversekey are rejected. Avoid mdb_dump -p: some versions do not escape
       backslashes, which makes the dump ambiguous.
@@ -34,6 +34,11 @@ extension DatabaseCommand {
       printError(
         "warning: line \(number): a backslash was read as an escape, but some versions of mdb_dump -p do not escape "
           + "backslashes. To be sure of the data, dump without -p")
+    }
+    if let number = job.reader.trimmedLine {
+      printError(
+        "warning: line \(number): an editor seems to have removed trailing spaces. Keys and values that ended in a "
+          + "space have lost it. To be sure of the data, dump without -p")
     }
     print("\(path): \(job.entries) entries imported")
   }

@@ -1,15 +1,15 @@
-// `needletail db …` and `needletail wal …`: looking at and putting right what a stopped server's directory holds.
+// `needletail db …` and `needletail wal …`: offline commands that inspect and repair a server's files.
 
 import Glibc
 import NeedletailBackend
 import NeedletailSnapshot
 
-/// A command of one of the groups: what it was given, and how it ends.
+/// A subcommand: its name, help, flags and implementation.
 struct DatabaseCommand: Sendable {
   enum Failure: Error {
     /// The command line is wrong: exit status 2.
     case usage(String)
-    /// It was not done, or what was looked at is damaged: exit status 1.
+    /// The operation failed or found corruption: exit status 1.
     case failed(String)
   }
 
@@ -45,7 +45,7 @@ struct DatabaseCommand: Sendable {
         """,
       commands: [logCheck, logRepair])
 
-    /// Runs `arguments`, those after the group's word; returns the exit status.
+    /// Runs the subcommand in `arguments`, which exclude the group's name. Returns the exit status.
     func run(_ arguments: [String]) -> Int32 { DatabaseCommand.run(arguments, self) }
   }
 
@@ -61,7 +61,7 @@ struct DatabaseCommand: Sendable {
     return command.run(Array(arguments.dropFirst()), behind: "needletail \(group.word)")
   }
 
-  /// `program`: the words before the command's own.
+  /// `program` is the command line before this command's name, for help and error messages.
   func run(_ arguments: [String], behind program: String) -> Int32 {
     do throws(Failure) {
       let line = try Line(arguments, self)
@@ -116,7 +116,7 @@ struct DatabaseCommand: Sendable {
 }
 
 extension DatabaseCommand {
-  /// A `db` command's own part of the line.
+  /// A subcommand's parsed arguments and flags.
   struct Line {
     private(set) var arguments: [String] = []
     private var values: [String: String] = [:]
@@ -150,7 +150,7 @@ extension DatabaseCommand {
 
     func isOn(_ name: String) -> Bool { values[name] == "true" }
 
-    /// Exactly so many arguments.
+    /// Requires exactly `count` arguments.
     func expect(_ count: Int) throws(Failure) {
       guard arguments.count == count else {
         throw .usage(arguments.count < count ? "arguments are missing" : "too many arguments")
@@ -168,7 +168,8 @@ extension DatabaseCommand {
 
   static let pageSizeFlag = Flag("page-size", "page size of the new file in bytes, 512 to 65536 (default: unchanged)")
 
-  /// The database file in a server's or a Python environment's directory, or the file itself.
+  /// The database file in a server's data directory or in a Python environment's directory. A file path is returned
+  /// unchanged.
   static func file(in path: String) -> String {
     guard isDirectory(path) else { return path }
     return path
@@ -180,7 +181,7 @@ extension DatabaseCommand {
     return stat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFDIR
   }
 
-  /// Opens without changing a byte. Unless `immutable`, it joins a shared file.
+  /// Opens the database read-only. Unless `immutable` is set, it attaches to a shared file as a reader.
   static func open(_ path: String, immutable: Bool = false) throws(Failure) -> Database {
     var options = DatabaseOptions()
     (options.readOnly, options.immutable) = (true, immutable)

@@ -3,6 +3,7 @@
 // Needletail's files have other names than etcd's. Without this check the server would create an empty store next to
 // etcd's data and serve it.
 import Glibc
+import NeedletailSnapshot
 
 enum EtcdDirectory {
   /// Throws with the migration commands if the configuration points at etcd's data. Creates and changes nothing.
@@ -10,6 +11,10 @@ enum EtcdDirectory {
     let directory = configuration.dataDirectory
     // The identity file takes precedence: etcd fails on a Needletail directory, but leaves a member/snap/db behind.
     guard !exists(directory + "/member/identity") else { return try checkNewLog(configuration) }
+    guard configuration.replica == nil else {
+      guard let file = etcdFile(in: directory) else { return }
+      throw FlagError(description: "\(file) belongs to etcd: choose another --data-dir for the replica")
+    }
     if configuration.usesDefaultDataDirectory, !exists(directory) { try checkDefaultOfEtcd(configuration) }
     guard let file = etcdFile(in: directory) ?? configuration.walDirectory.flatMap(etcdSegment) else { return }
     var stem = directory[...]
@@ -67,11 +72,6 @@ enum EtcdDirectory {
 
   private static func exists(_ path: String) -> Bool { access(path, F_OK) == 0 }
 
-  private static func isSameFile(_ first: String, _ second: String) -> Bool {
-    var (a, b) = (stat(), stat())
-    return stat(first, &a) == 0 && stat(second, &b) == 0 && a.st_dev == b.st_dev && a.st_ino == b.st_ino
-  }
-
   // MARK: - The error
 
   private static func migration(_ configuration: Configuration, found: String, to target: String) -> FlagError {
@@ -94,7 +94,7 @@ enum EtcdDirectory {
   /// A restore stores the membership, so it needs the cluster flags of this start.
   private static func restoreArguments(_ configuration: Configuration, _ target: String) -> [String] {
     let plan = configuration.cluster.plan
-    let members = plan.founders.flatMap { member in member.peerURLs.map { "\(member.name)=\($0)" } }
+    let members = plan.initialMembers.flatMap { member in member.peerURLs.map { "\(member.name)=\($0)" } }
     let own = [
       "--data-dir", target, "--name", plan.name, "--initial-advertise-peer-urls", plan.peerURLs.joined(separator: ","),
     ]
@@ -102,7 +102,7 @@ enum EtcdDirectory {
     return own + ["--initial-cluster", members.joined(separator: ","), "--initial-cluster-token", plan.token]
   }
 
-  /// The word as a POSIX shell must be given it.
+  /// Quotes a word for a POSIX shell.
   private static func quoted(_ word: String) -> String {
     let isPlain = !word.isEmpty && word.allSatisfy { $0.isLetter || $0.isNumber || "-_./:,=@+".contains($0) }
     return isPlain ? word : "'" + word.map { $0 == "'" ? #"'\''"# : String($0) }.joined() + "'"

@@ -1,4 +1,4 @@
-// check, repair: what is in a write-ahead log, and cutting one that is corrupt.
+// check, repair: verify a write-ahead log, and truncate a corrupt one.
 
 import NeedletailMember
 import NeedletailWAL
@@ -56,7 +56,7 @@ extension DatabaseCommand {
     do { return try LogCare(path) } catch { throw .failed("\(error)") }
   }
 
-  private static func show(_ findings: LogFindings) {
+  private static func show(_ findings: LogInspection) {
     if let report = findings.report {
       print("segments   \(report.segments), \(report.records) records")
     }
@@ -79,7 +79,7 @@ extension DatabaseCommand {
     }
   }
 
-  private static func range(_ findings: LogFindings) -> String {
+  private static func range(_ findings: LogInspection) -> String {
     ": \(findings.first.index), term \(findings.first.term), to \(findings.last.index), term \(findings.last.term)"
   }
 }

@@ -1,4 +1,4 @@
-// The log's flags.
+// The logging flags.
 import Logging
 import NeedletailServer
 
@@ -6,7 +6,7 @@ struct LogConfiguration: Equatable {
   let level: Logger.Level
   let format: LogFormat
   let outputs: [LogOutput]
-  /// Words of --log-outputs that name nothing here.
+  /// The items of --log-outputs that are not supported.
   let missing: [String]
 
   init(_ flags: FlagValues) throws(FlagError) {
@@ -37,7 +37,7 @@ struct LogConfiguration: Equatable {
 }
 
 extension LogConfiguration {
-  /// Opens the outputs; from here on everything is logged to them.
+  /// Opens the outputs and installs them as the process's logging backend.
   func start() throws(FlagError) -> Logger {
     var descriptors: [Int32] = []
     for output in outputs {

@@ -1,4 +1,4 @@
-// TLS between members, from the files to the rules that their connections go by.
+// Sets up peer TLS: loads, generates and reloads the certificates for peer connections.
 import Logging
 import NeedletailServer
 import NeedletailTLS
@@ -12,7 +12,8 @@ struct MemberSecurity {
   private let years: Int
   let rules: PeerSecurity
 
-  /// Nil where no member has TLS. Reads the files that were given: a start with bad ones shall leave nothing behind.
+  /// Returns nil if no peer URL uses TLS. Loads the configured files now, so that a bad one fails the start before
+  /// anything is created.
   init?(_ configuration: Configuration, _ logger: Logger) throws(ServerError) {
     let cluster = configuration.cluster
     guard let sides = cluster.security.sides else { return nil }
@@ -23,11 +24,12 @@ struct MemberSecurity {
     hosts = ServerSecurity.hosts(cluster.listenAddresses ?? [])
     years = configuration.security.years
     if cluster.security.isAutomatic {
-      // They are made when the data directory is. Who dials needs none: nobody would verify it.
+      // `start` generates these files once the data directory exists. Outgoing connections need no certificate, because
+      // no peer would verify it.
       accepting.certificate = TLSFile(flag: "--peer-auto-tls", path: folder + "/cert.pem")
       accepting.key = TLSFile(flag: "--peer-auto-tls", path: folder + "/key.pem")
     }
-    let lines = LineBudget()
+    let lines = LogRateLimiter()
     rules = PeerSecurity(
       accepting: TLSEndpoint("peer", accepting), dialling: TLSEndpoint("peer", sides.dialling),
       checksOrigins: cluster.security.checksOrigins
@@ -40,26 +42,20 @@ struct MemberSecurity {
     if !cluster.security.isAutomatic { try rules.accepting.load(logger) }
   }
 
-  /// The data directory is there, and no member has connected yet.
+  /// Call this after the data directory exists and before any peer connects.
   func start() throws(ServerError) {
     if configuration.isAutomatic {
       logger.info("automatically generate certificates", metadata: ["folder": "\(folder)"])
       do throws(TLSFileError) {
-        _ = try SelfSigned.files(in: folder, hosts: hosts, years: years, isClientToo: true, flag: "--peer-auto-tls")
+        _ = try SelfSigned.files(
+          in: folder, hosts: hosts, years: years, allowsClientAuth: true, flag: "--peer-auto-tls")
       } catch { throw .security(error) }
       try rules.accepting.load(logger)
     }
-    let options = rules.accepting.options
-    logger.info(
-      "starting with peer TLS",
-      metadata: [
-        "cert": "\(options.certificate?.path ?? "")", "key": "\(options.key?.path ?? "")",
-        "trusted-ca": "\(options.trusted?.path ?? "")", "client-cert-auth": "\(options.verifies)",
-        "crl-file": "\(options.revoked?.path ?? "")",
-      ])
+    rules.accepting.logStart(logger, "peer")
   }
 
-  /// Takes over files that have changed.
+  /// Reloads the files that have changed.
   func look() {
     rules.accepting.look(logger, "for incoming peer connections")
     rules.dialling.look(logger, "for outgoing peer connections")

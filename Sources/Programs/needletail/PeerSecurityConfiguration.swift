@@ -1,21 +1,21 @@
-// What etcd's flags for TLS between members mean, checked as etcd checks them.
+// The peer TLS flags, validated as in etcd.
 import NeedletailTLS
 import NeedletailTransport
 
 struct PeerSecurityConfiguration: Sendable {
-  /// For those who connect to this member, and for those whom it connects to. Nil: no URL of members has TLS.
+  /// The options for incoming and outgoing peer connections. Nil if no peer URL uses TLS.
   private(set) var sides: (accepting: TLSOptions, dialling: TLSOptions)?
-  /// The certificate is made at the start, and nobody verifies it.
+  /// A self-signed certificate is generated at startup, and peers do not verify it.
   private(set) var isAutomatic = false
-  /// A member that connects must come from where its certificate says it is.
+  /// The source address of an incoming peer connection must match its certificate.
   let checksOrigins: Bool
   private(set) var warnings: [FlagValues.Warning] = []
 
-  /// `others`: URLs that this member and others are reached at.
+  /// `others` holds the advertised peer URLs of this member and of the other initial members.
   init(_ flags: FlagValues, listeners: [ListenURL], others: [String]) throws(FlagError) {
     checksOrigins = !flags.isOn("peer-skip-client-san-verification")
     let isDefault = flags["listen-peer-urls"] == nil
-    warnAboutPlain(flags, isDefault ? [ListenURL(ClusterConfiguration.standardListener)] : listeners)
+    warnAboutPlaintext(flags, isDefault ? [ListenURL(ClusterConfiguration.defaultListener)] : listeners)
     let dialsTLS = others.contains { $0.hasPrefix("https:") || $0.hasPrefix("unixs:") }
     guard listeners.contains(where: { $0.mode != .plain }) || dialsTLS else { return }
     let certificate = flags["peer-cert-file"] ?? ""
@@ -42,7 +42,7 @@ struct PeerSecurityConfiguration: Sendable {
     warnings.append(FlagValues.Warning(message: message, name: name, why: why))
   }
 
-  private mutating func warnAboutPlain(_ flags: FlagValues, _ listeners: [ListenURL]) {
+  private mutating func warnAboutPlaintext(_ flags: FlagValues, _ listeners: [ListenURL]) {
     for url in listeners where url.mode == .plain {
       if !(flags["peer-cert-file"] ?? "").isEmpty || !(flags["peer-key-file"] ?? "").isEmpty {
         warn(
@@ -109,7 +109,7 @@ struct PeerSecurityConfiguration: Sendable {
       accepting.hosts = flags.list("peer-cert-allowed-hostname") ?? []
     }
     accepting.verifies = accepting.trusted != nil
-    // The same rules, whoever connects.
+    // Outgoing connections use the same rules as incoming ones.
     var dialling = accepting
     dialling.side = .client
     dialling.verifies = !isAutomatic

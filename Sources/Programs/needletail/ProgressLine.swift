@@ -1,4 +1,4 @@
-// The progress of a long command: a line that is rewritten on a terminal, and nothing elsewhere.
+// Shows the progress of a long command on one terminal line. Prints nothing if standard error is not a terminal.
 
 import Glibc
 import NeedletailSnapshot

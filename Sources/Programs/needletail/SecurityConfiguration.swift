@@ -1,16 +1,16 @@
-// What etcd's flags for TLS mean, checked as etcd checks them.
+// The client TLS flags, validated as in etcd.
 import NeedletailTLS
 import NeedletailTransport
 
 struct SecurityConfiguration: Sendable {
-  /// Nil: every URL is plain.
+  /// Nil if no URL uses TLS.
   private(set) var options: TLSOptions?
-  /// The certificate is made at the start.
+  /// A self-signed certificate is generated at startup.
   private(set) var isAutomatic = false
   let years: Int
   private(set) var warnings: [FlagValues.Warning] = []
 
-  /// `urls` are all that clients connect to, each with its flag.
+  /// `urls` holds every URL that clients connect to, with the flag that lists it.
   init(_ flags: FlagValues, urls: [(flag: String, url: ListenURL)]) throws(FlagError) {
     var options = TLSOptions(.server)
     (options.minVersion, options.maxVersion) = try SecurityConfiguration.versions(flags)
@@ -37,7 +37,7 @@ struct SecurityConfiguration: Sendable {
     options.commonNames = flags.list("client-cert-allowed-cn") ?? []
     options.verifies = options.trusted != nil
     self.options = options
-    warnAboutPlain(flags, urls)
+    warnAboutPlaintext(flags, urls)
   }
 
   private static let files = [
@@ -45,7 +45,7 @@ struct SecurityConfiguration: Sendable {
     "client-cert-allowed-cn", "auto-tls",
   ]
 
-  /// Nothing is promised to anybody where no URL has TLS.
+  /// If no URL uses TLS, the TLS flags guarantee nothing, so they only cause warnings.
   private static func unused(_ flags: FlagValues) -> [FlagValues.Warning] {
     files.filter { flags.isSet($0) }.map {
       FlagValues.Warning(
@@ -56,7 +56,7 @@ struct SecurityConfiguration: Sendable {
   private mutating func checkFiles(_ flags: FlagValues, _ first: (flag: String, url: ListenURL)) throws(FlagError) {
     let certificate = flags["cert-file"] ?? ""
     let key = flags["key-file"] ?? ""
-    let asksForCertificates = flags.isOn("client-cert-auth")
+    let requiresClientCertificates = flags.isOn("client-cert-auth")
     if flags.isOn("auto-tls") {
       isAutomatic = certificate.isEmpty && key.isEmpty
       if !isAutomatic {
@@ -75,8 +75,8 @@ struct SecurityConfiguration: Sendable {
     guard isAutomatic || (!certificate.isEmpty && !key.isEmpty) else {
       throw FlagError(description: "KeyFile and CertFile must both be present[key: \(key), cert: \(certificate)]")
     }
-    // etcd would verify by the system's roots, and let in whoever has a certificate of the public web.
-    guard !asksForCertificates || !(flags["trusted-ca-file"] ?? "").isEmpty else {
+    // etcd would use the system's root CAs, and so admit any client with a publicly issued certificate.
+    guard !requiresClientCertificates || !(flags["trusted-ca-file"] ?? "").isEmpty else {
       throw FlagError(
         description: "--client-cert-auth needs --trusted-ca-file, the CA that verifies client certificates")
     }
@@ -87,7 +87,7 @@ struct SecurityConfiguration: Sendable {
     }
   }
 
-  private mutating func warnAboutPlain(_ flags: FlagValues, _ urls: [(flag: String, url: ListenURL)]) {
+  private mutating func warnAboutPlaintext(_ flags: FlagValues, _ urls: [(flag: String, url: ListenURL)]) {
     for (flag, url) in urls where url.mode != .tls {
       let text = url.texts[0]
       if !isAutomatic {

@@ -1,6 +1,7 @@
-// The server as a process: signals, the order of starting and stopping, and how it ends.
+// The server process: signals, the startup and shutdown order, and the exit status.
 //
-// The main thread starts everything, then waits for signals; once a second it samples what scrapes must not wait for.
+// The main thread starts everything and then waits for signals. Once a second it samples the metrics that a scrape must
+// not block on.
 import CNeedletail
 import CProcessor
 import Glibc
@@ -41,19 +42,22 @@ struct ServerProcess {
     { warning.log(logger) }
     let security = try ServerSecurity(configuration, logger)
     let memberSecurity = try MemberSecurity(configuration, logger)
+    var replica = configuration.replica
+    let isNew = !DataDirectory.isMade(configuration.dataDirectory)
+    if isNew, replica?.awaitUpstream(logger, pause: { ServerProcess.pause(&signals) }) == false { return 0 }
     let group: ReactorGroup
     do throws(ReactorError) {
       group = try ReactorGroup(
         count: configuration.reactors, heldBytesMax: configuration.clientBufferBytes, secure: security?.listeners)
     } catch { throw .listen(error) }
-    // First, since a start whose port is taken shall leave nothing behind.
+    // Bind the ports first, so that a start that fails on a port in use creates no files.
     let reactors = try ReactorThreads(reactorOptions(security), group: group, logger: logger)
-    let ending = ProcessEnding()
-    let node = try makeNode(reactors, group, memberSecurity?.rules, ending)
+    let ending = ExpulsionSignal()
+    let node = try makeNode(reactors, group, memberSecurity?.rules, ending, replica)
     _ = nt_report_unreadable_pages(node.database.pageSize)
     logger.info("enabled capabilities for version", metadata: ["cluster-version": "\(Version.cluster)"])
 
-    let figures = ServerFigures(node.database.sizes, readers: ReaderWatch(logger: logger))
+    let figures = ServerMetrics(node.database.sizes, readers: ReaderMonitor(logger: logger))
     figures.sample(node.database)
     let metrics = (0..<group.count).map { _ in ThreadMetrics() }
     let page = MetricsPage(
@@ -67,10 +71,10 @@ struct ServerProcess {
       metricsPage: page.render)
     try memberSecurity?.start()
     do { try node.start() } catch { throw .thread(error) }
-    let others = node.differentMembers()
+    let others = node.mismatchedMembers()
     guard others.isEmpty else { throw .inconsistent(members: others) }
     try security?.start()
-    announceQuota()
+    if replica == nil { announceQuota() }
     announceRequestLimit()
     let latch = node.latch
     let transports = try reactors.start(context, metrics: metrics) { latch.fail($0) }
@@ -88,7 +92,7 @@ struct ServerProcess {
     manager?.notify("STOPPING=1")
     node.handOver()
     node.endWaitingCalls()
-    // Reactors first: answers of their writes still come, because the node runs on.
+    // Stop the reactors first. The node still runs, so their in-flight writes get responses.
     reactors.stop(within_ms: configuration.stop_ms)
     security?.stop()
     node.stop()
@@ -98,22 +102,21 @@ struct ServerProcess {
   }
 
   private func makeNode(
-    _ reactors: ReactorThreads, _ group: ReactorGroup, _ security: PeerSecurity?, _ ending: ProcessEnding
+    _ reactors: ReactorThreads, _ group: ReactorGroup, _ security: PeerSecurity?, _ ending: ExpulsionSignal,
+    _ replica: ReplicaSetup?
   ) throws(ServerError) -> Node {
     do throws(ServerError) {
       var options = nodeOptions(reactors)
       let start = ClusterStart(configuration, security, logger)
-      options.peerSecurity = security
-      options.cluster = try start.plan(options.member.clientURLs)
-      options.peerListeners = try start.listen()
+      (options.peerSecurity, options.replica) = (security, replica)
+      if replica == nil {
+        options.cluster = try start.plan(options.member.clientURLs)
+        options.peerListeners = try start.listen()
+      }
       options.reactors = group.count
       options.isExpelled = { ending.begin($0) }
       do throws(RecoveryError) { return try makeNode(options, group) } catch {
-        if case .bootstrapInterrupted = error {
-          guard try start.rediscover(&options.cluster) else { throw .recovery(error) }
-        } else {
-          guard error.isOfTree, start.replaceTree(error) else { throw .recovery(error) }
-        }
+        guard case .bootstrapInterrupted = error, try start.rediscover(&options.cluster) else { throw .recovery(error) }
       }
       do throws(RecoveryError) { return try makeNode(options, group) } catch { throw .recovery(error) }
     } catch {
@@ -124,12 +127,12 @@ struct ServerProcess {
 
   private func makeNode(_ options: NodeOptions, _ group: ReactorGroup) throws(RecoveryError) -> Node {
     try Node(options, sink: ReactorSink(group), logger: logger) { reason in
-      // The log has said why. Nothing after the failure may be acknowledged: no orderly stop.
+      // The failure is already logged. Skip the graceful shutdown, because nothing may be acknowledged after it.
       _exit(1)
     }
   }
 
-  /// What etcd shows: below 0 as it was given, 0 as the default.
+  /// The quota as etcd reports it: 0 becomes the default, and a negative value is unchanged.
   private var quotaBytes: Int64 {
     configuration.quotaBytes == 0 ? QuotaOptions.standardBytes : configuration.quotaBytes
   }
@@ -149,7 +152,7 @@ struct ServerProcess {
   }
 
   private func announceRequestLimit() {
-    let (asked, limit) = (configuration.askedRequestBytes, configuration.requestBytesMax)
+    let (asked, limit) = (configuration.configuredRequestBytes, configuration.requestBytesMax)
     guard asked > Configuration.requestBytesRecommended else { return }
     let size: Logger.Metadata = [
       "max-request-bytes": "\(asked)", "recommended-request-bytes": "\(Configuration.requestBytesRecommended)",
@@ -163,8 +166,8 @@ struct ServerProcess {
     let connectionsMax = reactors.connectionsMax
     let served = ServedAddresses(configuration, reactors)
     let identity = node.directory.identity
-    // Where there are others, it is when they know.
-    if node.status.members.table.config.isAlone(identity.memberID) {
+    // In a cluster, this is logged once the member's attributes have been replicated.
+    if configuration.replica == nil, node.status.members.table.config.isAlone(identity.memberID) {
       logger.info(
         "published local member to cluster",
         metadata: [
@@ -258,7 +261,7 @@ struct ServerProcess {
     let pages = configuration.httpAddresses + configuration.metricsAddresses
     options.addresses = (configuration.clientAddresses + pages).map(\.address)
     if let security {
-      // In the order of preference. A gRPC client may offer both versions of HTTP.
+      // ALPN protocols in order of preference. A gRPC client may offer both HTTP versions.
       let calls: [ApplicationProtocol] = [.native, .http2] + (configuration.httpAddresses.isEmpty ? [.http1] : [])
       options.security =
         security.security(of: configuration.clientAddresses, protocols: calls)
@@ -266,7 +269,7 @@ struct ServerProcess {
     }
     options.limits.balancing = configuration.balancing
     options.limits.busyPoll_ns = configuration.busyPoll_ns
-    options.limits.connectionsOfAddress = configuration.connectionsOfAddress
+    options.limits.connectionsPerAddress = configuration.connectionsPerAddress
     if let connections = configuration.connectionsMax {
       options.limits.connections = max(1, (connections + configuration.reactors - 1) / configuration.reactors)
     }
@@ -275,21 +278,21 @@ struct ServerProcess {
 
   // MARK: - Signals
 
-  /// SIGTERM and SIGINT are waited for, in every thread: those started later inherit the mask. A write to a closed pipe, or
-  /// beyond the largest file allowed, is an error and not an end.
+  /// Blocks the signals that `wait` receives. Threads that start later inherit the mask. SIGPIPE and SIGXFSZ are
+  /// ignored, so that a write to a closed pipe or beyond the file size limit fails instead of killing the process.
   private static func blockSignals(_ signals: inout sigset_t) {
     sigemptyset(&signals)
     sigaddset(&signals, SIGTERM)
     sigaddset(&signals, SIGINT)
-    sigaddset(&signals, ProcessEnding.signal)
+    sigaddset(&signals, ExpulsionSignal.signal)
     pthread_sigmask(SIG_BLOCK, &signals, nil)
     signal(SIGPIPE, SIG_IGN)
     signal(SIGXFSZ, SIG_IGN)
   }
 
-  /// Returns the first signal that ends the server. `sample` runs at least once a second meanwhile.
+  /// Waits for a signal that stops the server, and returns it. Calls `sample` at least once a second meanwhile.
   private func wait(
-    _ signals: inout sigset_t, _ ending: ProcessEnding, _ manager: ServiceManager?, _ status: NodeStatus,
+    _ signals: inout sigset_t, _ ending: ExpulsionSignal, _ manager: ServiceManager?, _ status: NodeStatus,
     sample: () -> Void
   ) -> Int32 {
     var unnotified = manager
@@ -297,11 +300,17 @@ struct ServerProcess {
       if status.hasJoinedQuorum { unnotified.take()?.notify("READY=1") }
       var pause = unnotified == nil ? timespec(tv_sec: 1, tv_nsec: 0) : timespec(tv_sec: 0, tv_nsec: 100_000_000)
       let signal = sigtimedwait(&signals, nil, &pause)
-      if signal == SIGTERM || signal == SIGINT || (signal == ProcessEnding.signal && ending.hasBegun(logger)) {
+      if signal == SIGTERM || signal == SIGINT || (signal == ExpulsionSignal.signal && ending.hasBegun(logger)) {
         return signal
       }
       sample()
     }
+  }
+
+  /// Waits for half a second. False if a signal has come that stops the server.
+  private static func pause(_ signals: inout sigset_t) -> Bool {
+    var pause = timespec(tv_sec: 0, tv_nsec: 500_000_000)
+    return ![SIGTERM, SIGINT].contains(sigtimedwait(&signals, nil, &pause))
   }
 
   private static func name(_ signal: Int32) -> String {
@@ -309,12 +318,12 @@ struct ServerProcess {
   }
 }
 
-/// The addresses by what they serve, with the ports that the system chose.
+/// The listen addresses by role, with the ports that were actually bound.
 private struct ServedAddresses {
   let clients: [ListenURL]
   let http: [ListenURL]
   let metrics: [ListenURL]
-  /// What other members and clients are told.
+  /// The client URLs that are advertised to peers and clients.
   let advertised: [String]
 
   init(_ configuration: Configuration, _ reactors: ReactorThreads) {

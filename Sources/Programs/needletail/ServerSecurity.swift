@@ -1,22 +1,23 @@
-// TLS for clients, from the files to the threads that shake hands.
+// Sets up client TLS: loads, generates and reloads the certificates, and runs the handshake threads.
 import Logging
 import NeedletailServer
 import NeedletailTLS
 import NeedletailThreads
 import NeedletailTransport
 
-/// Sendable: set up, asked each second and stopped by the main thread.
+/// Sendable because only the main thread starts, polls and stops it.
 final class ServerSecurity: @unchecked Sendable {
   private let configuration: SecurityConfiguration
   private let logger: Logger
   private let handshakes: HandshakePool
-  private let lines: LineBudget
+  private let lines: LogRateLimiter
   let listeners: SecureListeners
   private(set) var endpoint: TLSEndpoint
   private let folder: String
   private let hosts: [String]
 
-  /// Nil where every URL is plain. Reads the files that were given: a start with bad ones shall leave nothing behind.
+  /// Returns nil if no URL uses TLS. Loads the configured files now, so that a bad one fails the start before anything
+  /// is created.
   init?(_ configuration: Configuration, _ logger: Logger) throws(ServerError) {
     guard var options = configuration.security.options else { return nil }
     self.configuration = configuration.security
@@ -25,13 +26,13 @@ final class ServerSecurity: @unchecked Sendable {
     let urls = configuration.clientAddresses + configuration.httpAddresses + configuration.metricsAddresses
     hosts = ServerSecurity.hosts(urls)
     if configuration.security.isAutomatic {
-      // They are made when the data directory is.
+      // `start` generates these files once the data directory exists.
       options.certificate = TLSFile(flag: "--auto-tls", path: folder + "/cert.pem")
       options.key = TLSFile(flag: "--auto-tls", path: folder + "/key.pem")
     }
     endpoint = TLSEndpoint("client", options)
     handshakes = HandshakePool(HandshakePool.Limits(threads: max(1, configuration.reactors / 2)))
-    let lines = LineBudget()
+    let lines = LogRateLimiter()
     self.lines = lines
     listeners = SecureListeners(handshakes) { endpoint, peer, failure in
       guard lines.take() else { return }
@@ -42,7 +43,7 @@ final class ServerSecurity: @unchecked Sendable {
     if !configuration.security.isAutomatic { try endpoint.load(logger) }
   }
 
-  /// What a certificate that is made for the URLs shall be for.
+  /// The host names that a generated certificate must cover for `urls`.
   static func hosts(_ urls: [ListenURL]) -> [String] {
     var hosts = ["localhost"]
     for url in urls where url.mode != .plain {
@@ -51,37 +52,30 @@ final class ServerSecurity: @unchecked Sendable {
     return hosts
   }
 
-  /// The data directory is there. From here on hands are shaken.
+  /// Starts the handshake threads. The data directory must exist.
   func start() throws(ServerError) {
     if configuration.isAutomatic {
       logger.info("automatically generate certificates", metadata: ["folder": "\(folder)"])
       do throws(TLSFileError) {
         _ = try SelfSigned.files(
-          in: folder, hosts: hosts, years: configuration.years, isClientToo: false, flag: "--auto-tls")
+          in: folder, hosts: hosts, years: configuration.years, allowsClientAuth: false, flag: "--auto-tls")
       } catch { throw .security(error) }
       try endpoint.load(logger)
     }
     do { try handshakes.start() } catch { throw .thread(error) }
-    let options = endpoint.options
-    logger.info(
-      "starting with client TLS",
-      metadata: [
-        "cert": "\(options.certificate?.path ?? "")", "key": "\(options.key?.path ?? "")",
-        "trusted-ca": "\(options.trusted?.path ?? "")", "client-cert-auth": "\(options.verifies)",
-        "crl-file": "\(options.revoked?.path ?? "")",
-      ])
+    endpoint.logStart(logger, "client")
   }
 
-  /// Takes over files that have changed.
+  /// Reloads the files that have changed.
   func look() { endpoint.look(logger, "for clients") }
 
-  /// No reactor runs any more.
+  /// Call this after all reactors have stopped.
   func stop() { handshakes.stop() }
 
-  /// How the listeners of some addresses are secured.
+  /// The TLS settings of the listener for each URL, or nil for a plaintext one.
   func security(of urls: [ListenURL], protocols: [ApplicationProtocol]) -> [ListenerSecurity?] {
     urls.map { url in
-      url.mode == .plain ? nil : ListenerSecurity(endpoint, protocols: protocols, isPlainToo: url.mode == .both)
+      url.mode == .plain ? nil : ListenerSecurity(endpoint, protocols: protocols, allowsPlaintext: url.mode == .both)
     }
   }
 }

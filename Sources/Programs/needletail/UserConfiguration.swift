@@ -1,17 +1,18 @@
-// What the flags say of how users prove who they are: etcd's flags, its checks and its words.
+// The authentication flags, with etcd's validation and messages.
 import Glibc
+import NeedletailMessages
 import NeedletailServices
 
 struct UserConfiguration: Sendable {
   private(set) var options = UserOptions()
   private(set) var warnings: [FlagValues.Warning] = []
-  /// The common name of a client's certificate is its user's.
+  /// The common name of a client certificate is used as the user name. On a replica it never is.
   let usesCertificates: Bool
-  /// Of the key that signs tokens.
+  /// The path of the private key that signs JWTs.
   private(set) var privateKeyPath: String?
 
   init(_ flags: FlagValues) throws(FlagError) {
-    usesCertificates = flags.isOn("client-cert-auth")
+    usesCertificates = flags.isOn("client-cert-auth") && !flags.isSet("replica-of")
     let ttl = try flags.integer("auth-token-ttl", in: 0...Int(Int32.max)) ?? 0
     if ttl > 0 { options.tokenTTL = ttl }
     let cost = try flags.integer("bcrypt-cost", in: 0...1_000) ?? UserOptions.standardCost
@@ -63,7 +64,7 @@ struct UserConfiguration: Sendable {
 
   private static var invalid: FlagError { FlagError(description: "--auth-token: auth: invalid auth options") }
 
-  /// Keys are some thousand bytes long.
+  /// Reads at most 64 KiB, which is ample for a key.
   private static func file(_ path: String) throws(FlagError) -> [UInt8] {
     guard let file = fopen(path, "r") else {
       throw FlagError(description: "--auth-token: \(path): \(String(cString: strerror(errno)))")

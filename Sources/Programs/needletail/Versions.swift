@@ -1,4 +1,4 @@
-// What --version prints. Scripts cut etcd's version from the line that begins with "etcd Version: ".
+// The output of --version. Scripts parse etcd's version from the line that begins with "etcd Version: ".
 import NeedletailTransport
 
 enum Versions {

@@ -1,9 +1,10 @@
-// The server executable. Under the name etcd it is the same program: only its --version begins with etcd's line.
+// The server's entry point. It behaves the same under the name etcd, except that --version prints etcd's line first.
 import CArguments
 import CNeedletail
 import Glibc
 import Logging
 import NeedletailCommit
+import NeedletailThreads
 
 func variables() -> [String: String] {
   var found: [String: String] = [:]
@@ -16,14 +17,25 @@ func variables() -> [String: String] {
   return found
 }
 
+/// Swift replaces invalid bytes, so such a path would name another file.
+func requireUTF8Arguments() throws(FlagError) {
+  for argument in (1..<nt_argument_count()).compactMap({ nt_argument($0) })
+  where String(validatingCString: argument) == nil {
+    throw FlagError(
+      description: "'\(String(cString: argument))' is not UTF-8: use a relative path or a symbolic link instead")
+  }
+}
+
 func start() throws(FlagError) -> Int32 {
   let words = (0..<nt_argument_count()).compactMap { at in nt_argument(at).map { String(cString: $0) } }
   let arguments = Array(words.dropFirst())
   if let group = DatabaseCommand.Group.all.first(where: { $0.word == arguments.first }) {
+    try requireUTF8Arguments()
+    Termination.enableForInit()
     return group.run(Array(arguments.dropFirst()))
   }
-  if arguments.first == TrialCluster.command.name {
-    return TrialCluster.command.run(Array(arguments.dropFirst()), behind: "needletail")
+  if arguments.first == LocalCluster.command.name {
+    return LocalCluster.command.run(Array(arguments.dropFirst()), behind: "needletail")
   }
   if let mode = arguments.first, ["gateway", "grpc-proxy", "proxy"].contains(mode) {
     throw FlagError(

@@ -1,2 +1,2 @@
-// The command line client, in etcdctl's words. It speaks to servers through Client and links none; of a server it has
-// only what restores a data directory.
+// The command-line client, compatible with etcdctl. It reaches servers through the Client module. Of the server's code
+// it uses only the parts that handle snapshot files and restore a data directory.

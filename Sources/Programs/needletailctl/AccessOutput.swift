@@ -1,48 +1,49 @@
-// How answers about users and roles are shown: etcdctl's forms, to the byte.
+// The output of the user and role commands, byte for byte as in etcdctl.
 
 import NeedletailClient
 import NeedletailMessages
 
-/// What commands about users and roles have in common.
+/// Code shared by the user and role commands.
 enum AccessCommand {
-  /// Has a change made, and says so with `done`, or shows the answer.
+  /// Sends a change request. Prints `done` or the response, depending on the output format.
   static func change(
     _ line: ParsedLine, _ method: Method, _ request: some ProtoEncodable, _ done: String
   ) throws(Failure) {
     let options = try GlobalOptions(line, protobuf: true)
     let output = try AccessOutput(options)
     let client = options.makeClient()
-    let answer: HeaderResponse
-    do { answer = try client.changeUsers(method, request) } catch { throw .client(error) }
-    if !options.showsMessage(of: client) { output.changed(answer, done) }
+    let response: HeaderResponse
+    do { response = try client.changeUsers(method, request) } catch { throw .client(error) }
+    if !options.printsProtobuf(of: client) { output.changed(response, done) }
   }
 
   static func list(_ line: ParsedLine, _ method: Method) throws(Failure) {
-    let isOfRoles = method == .roleList
+    let listsRoles = method == .roleList
     guard line.arguments.isEmpty else {
-      throw .arguments("\(isOfRoles ? "role" : "user") list command requires no arguments")
+      throw .arguments("\(listsRoles ? "role" : "user") list command requires no arguments")
     }
     let options = try GlobalOptions(line, protobuf: true)
-    let output = try AccessOutput(options, hasFields: isOfRoles)
+    let output = try AccessOutput(options, hasFields: listsRoles)
     let client = options.makeClient()
-    let answer: AuthNamesResponse
-    do { answer = try client.userNames(method) } catch { throw .client(error) }
-    if !options.showsMessage(of: client) { output.names(answer, isOfRoles ? "roles" : "users") }
+    let response: AuthNamesResponse
+    do { response = try client.userNames(method) } catch { throw .client(error) }
+    if !options.printsProtobuf(of: client) { output.names(response, listsRoles ? "roles" : "users") }
   }
 }
 
 struct AccessOutput {
   let format: OutputFormat
 
-  /// What can't be shown is refused before anything is changed. `hasFields`: whether etcdctl has that form of the answer.
+  /// Rejects an unsupported format before anything is changed. `hasFields`: whether etcdctl supports the fields format
+  /// for this response.
   init(_ options: GlobalOptions, hasFields: Bool = true) throws(Failure) {
     format = options.format
     if format == .table { throw KeyValueOutput.noTable }
     if format == .fields, !hasFields { throw .feature("fields not supported as output format") }
   }
 
-  func changed(_ answer: HeaderResponse, _ done: String) {
-    let header = answer.header ?? ResponseHeader()
+  func changed(_ response: HeaderResponse, _ done: String) {
+    let header = response.header ?? ResponseHeader()
     switch format {
     case .json: json(header) { _, _ in }
     case .fields: FieldLines.header(header)
@@ -50,62 +51,63 @@ struct AccessOutput {
     }
   }
 
-  func status(_ answer: AuthStatusResponse) {
+  func status(_ response: AuthStatusResponse) {
     guard format == .json else {
       return StandardOutput.write(
-        "Authentication Status: \(answer.enabled)\nAuthRevision: \(answer.authRevision)\n")
+        "Authentication Status: \(response.enabled)\nAuthRevision: \(response.authRevision)\n")
     }
-    json(answer.header) { object, out in
-      object.boolean("enabled", answer.enabled, &out)
-      object.number("authRevision", answer.authRevision, &out)
+    json(response.header) { object, out in
+      object.boolean("enabled", response.enabled, &out)
+      object.number("authRevision", response.authRevision, &out)
     }
   }
 
-  func names(_ answer: AuthNamesResponse, _ member: String) {
+  func names(_ response: AuthNamesResponse, _ member: String) {
     switch format {
-    case .json: json(answer.header) { AccessOutput.strings(member, answer.names, &$0, &$1) }
+    case .json: json(response.header) { AccessOutput.strings(member, response.names, &$0, &$1) }
     case .fields:
-      FieldLines.header(answer.header)
+      FieldLines.header(response.header)
       StandardOutput.write { out in
         out.append("\"Roles\" :")
-        for name in answer.names {
+        for name in response.names {
           out.append(" ")
           out.appendQuoted(Array(name.utf8))
         }
         out.append("\n")
       }
-    default: for name in answer.names { StandardOutput.write(name + "\n") }
+    default: for name in response.names { StandardOutput.write(name + "\n") }
     }
   }
 
-  func user(_ name: String, _ answer: AuthNamesResponse) {
+  func user(_ name: String, _ response: AuthNamesResponse) {
     guard format == .json else {
-      return StandardOutput.write("User: \(name)\nRoles:\(answer.names.map { " " + $0 }.joined())\n")
+      return StandardOutput.write("User: \(name)\nRoles:\(response.names.map { " " + $0 }.joined())\n")
     }
-    json(answer.header) { AccessOutput.strings("roles", answer.names, &$0, &$1) }
+    json(response.header) { AccessOutput.strings("roles", response.names, &$0, &$1) }
   }
 
-  func role(_ name: String, _ answer: RoleGetResponse) {
+  func role(_ name: String, _ response: RoleGetResponse) {
     switch format {
     case .json:
-      json(answer.header) { object, out in
-        guard !answer.permissions.isEmpty else { return }
-        object.member("perm", &out) { JSONText.array(answer.permissions, &$0, AccessOutput.json) }
+      json(response.header) { object, out in
+        guard !response.permissions.isEmpty else { return }
+        object.member("perm", &out) { JSONText.array(response.permissions, &$0, AccessOutput.json) }
       }
     case .fields:
-      FieldLines.header(answer.header)
-      for permission in answer.permissions { AccessOutput.fields(permission) }
+      FieldLines.header(response.header)
+      for permission in response.permissions { AccessOutput.fields(permission) }
     default:
       StandardOutput.write("Role \(name)\nKV Read:\n")
-      for permission in answer.permissions where permission.kind != .write { AccessOutput.simple(permission) }
+      for permission in response.permissions where permission.kind != .write { AccessOutput.simple(permission) }
       StandardOutput.write("KV Write:\n")
-      for permission in answer.permissions where permission.kind != .read { AccessOutput.simple(permission) }
+      for permission in response.permissions where permission.kind != .read { AccessOutput.simple(permission) }
     }
   }
 
   // MARK: Permissions
 
-  /// `[a, b) (prefix a)`: whether somebody asked for a prefix is not known, only that it is one.
+  /// Prints a permission, such as `[a, b) (prefix a)`. A prefix is inferred from the range, because the server does not
+  /// record how it was granted.
   private static func simple(_ permission: Permission) {
     let (key, end) = (permission.key, permission.rangeEnd)
     StandardOutput.write { out in
@@ -129,7 +131,7 @@ struct AccessOutput {
 
   private static func fields(_ permission: Permission) {
     StandardOutput.write { out in
-      // Two blanks, as in etcdctl.
+      // Two spaces, as in etcdctl.
       out.append("\"PermType\" :  \("\(permission.kind)".uppercased())\n\"Key\" : ")
       out.appendQuoted(permission.key)
       out.append("\n\"RangeEnd\" : ")
@@ -149,12 +151,11 @@ struct AccessOutput {
   // MARK: JSON
 
   private func json(_ header: ResponseHeader, _ members: (inout JSONObject, inout OutBuffer) -> Void) {
-    StandardOutput.write { out in
+    StandardOutput.writeLine { out in
       var object = JSONObject()
       object.member("header", &out) { JSONMessages.header(header, &$0) }
       members(&object, &out)
       object.close(&out)
-      out.append("\n")
     }
   }
 
@@ -163,7 +164,7 @@ struct AccessOutput {
   ) {
     guard !names.isEmpty else { return }
     object.member(member, &out) { out in
-      JSONText.array(names, &out) { JSONText.appendString(Array($0.utf8), likeGo: true, to: &$1) }
+      JSONText.array(names, &out) { $1.appendJSONString(Array($0.utf8), escapingHTML: true) }
     }
   }
 }

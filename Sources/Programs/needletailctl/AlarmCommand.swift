@@ -19,14 +19,14 @@ enum AlarmCommand {
     let options = try options(line)
     let client = options.makeClient()
     do {
-      let answer = try client.alarms()
-      if !options.showsMessage(of: client) { AlarmOutput(format: options.format).show(answer, hasHeader: true) }
+      let response = try client.alarms()
+      if !options.printsProtobuf(of: client) { AlarmOutput(format: options.format).show(response, hasHeader: true) }
     } catch {
       throw .client(error)
     }
   }
 
-  /// Takes back what the list names, one after the other, as etcdctl does.
+  /// Lists the alarms and disarms them one by one, as etcdctl does.
   static func disarm(_ line: ParsedLine) throws(Failure) {
     guard line.arguments.isEmpty else { throw .arguments("alarm disarm command accepts no arguments") }
     let options = try options(line)
@@ -38,7 +38,7 @@ enum AlarmCommand {
       throw .client(error)
     }
     guard !options.isProtobuf else {
-      // The empty header's tag and length.
+      // Drop the empty header's tag and length.
       return StandardOutput.write { out in all.encoded().dropFirst(2).withUnsafeBytes { out.append($0) } }
     }
     AlarmOutput(format: options.format).show(all, hasHeader: false)
@@ -51,35 +51,30 @@ enum AlarmCommand {
   }
 }
 
-/// etcdctl 3.4's forms. The answers of a disarming are gathered without their headers.
+/// The formats of etcdctl 3.4. The responses of `alarm disarm` are merged and have no header.
 struct AlarmOutput {
   let format: OutputFormat
 
-  func show(_ answer: AlarmResponse, hasHeader: Bool) {
+  func show(_ response: AlarmResponse, hasHeader: Bool) {
     switch format {
     case .json:
-      StandardOutput.write { out in
+      StandardOutput.writeLine { out in
         var object = JSONObject()
-        if hasHeader { object.member("header", &out) { JSONMessages.header(answer.header, &$0) } }
-        if !answer.alarms.isEmpty {
+        if hasHeader { object.member("header", &out) { JSONMessages.header(response.header, &$0) } }
+        if !response.alarms.isEmpty {
           object.member("alarms", &out) { out in
-            for (at, alarm) in answer.alarms.enumerated() {
-              out.append(at == 0 ? "[" : ",")
-              AlarmOutput.json(alarm, &out)
-            }
-            out.append("]")
+            JSONText.array(response.alarms, &out) { alarm, out in AlarmOutput.json(alarm, &out) }
           }
         }
         object.close(&out)
-        out.append("\n")
       }
     case .fields:
-      if hasHeader { FieldLines.header(answer.header) }
-      for alarm in answer.alarms {
+      if hasHeader { FieldLines.header(response.header) }
+      for alarm in response.alarms {
         StandardOutput.write("\"MemberID\" : \(alarm.memberID)\n\"AlarmType\" : \(alarm.name)\n\n")
       }
     default:
-      for alarm in answer.alarms { StandardOutput.write("\(alarm)\n") }
+      for alarm in response.alarms { StandardOutput.write("\(alarm)\n") }
     }
   }
 

@@ -1,4 +1,4 @@
-// auth enable, disable, status: whether servers ask who calls.
+// auth enable, disable, status: controls authentication.
 
 import NeedletailClient
 import NeedletailMessages
@@ -44,9 +44,9 @@ enum AuthCommand {
   static func status(_ line: ParsedLine) throws(Failure) {
     let (client, options) = try client(line, "status")
     let output = try AccessOutput(options, hasFields: false)
-    let answer: AuthStatusResponse
-    do { answer = try client.authStatus() } catch { throw .client(error) }
-    if !options.showsMessage(of: client) { output.status(answer) }
+    let response: AuthStatusResponse
+    do { response = try client.authStatus() } catch { throw .client(error) }
+    if !options.printsProtobuf(of: client) { output.status(response) }
   }
 
   private static func client(

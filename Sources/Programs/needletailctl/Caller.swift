@@ -1,9 +1,9 @@
-// Who calls, by etcdctl's flags.
+// The client's credentials, from etcdctl's flags.
 
 import NeedletailClient
 
 enum Caller {
-  /// Nil: nobody in particular.
+  /// Nil if no credentials are given.
   static func identity(_ line: ParsedLine) throws(Failure) -> ClientIdentity? {
     let token = try PasswordInput.text(line.bytes("auth-jwt-token") ?? [])
     guard !token.isEmpty else { return try identity(line, user: "user", password: "password") }
@@ -13,7 +13,7 @@ enum Caller {
     return ClientIdentity(Credentials(token: token))
   }
 
-  /// The same from the two flags of these names.
+  /// Reads credentials from the flags named `user` and `password`. Prompts if a user is given without a password.
   static func identity(_ line: ParsedLine, user: String, password: String) throws(Failure) -> ClientIdentity? {
     let given = try PasswordInput.text(line.bytes(user) ?? [])
     if let password = line.bytes(password), !password.isEmpty {
@@ -26,7 +26,7 @@ enum Caller {
     }
   }
 
-  /// `name:password`; nil where there is no colon.
+  /// Splits `name:password`. The password is nil if there is no colon.
   static func split(_ text: String) -> (name: String, password: String?) {
     guard let colon = text.firstIndex(of: ":") else { return (text, nil) }
     return (String(text[..<colon]), String(text[text.index(after: colon)...]))

@@ -1,5 +1,4 @@
-// check perf, check datascale: whether the servers keep up with a workload, and what memory data takes. etcdctl's
-// workloads, criteria and words.
+// check perf, check datascale: measure write performance and memory use, with etcdctl's workloads, criteria and output.
 
 import NeedletailClient
 
@@ -53,7 +52,7 @@ enum CheckCommand {
   static func perf(_ line: ParsedLine) throws(Failure) {
     let options = try Options(line, prefix: "/etcdctl-check-perf/")
     let client = options.global.makeClient()
-    try refuseUsedPrefix(options.prefix, client)
+    try requireEmptyPrefix(options.prefix, client)
     let workload = PerformanceWorkload(options.model)
     var interruption = Interruption()
     let driver = CheckDriver(options.global, clients: workload.clients, interruption)
@@ -68,7 +67,7 @@ enum CheckCommand {
     let options = try Options(line, prefix: "/etcdctl-check-datascale/")
     let first = options.global.endpoints[0]
     let client = BlockingClient([first], timeout: options.global.commandTimeout)
-    try refuseUsedPrefix(options.prefix, client)
+    try requireEmptyPrefix(options.prefix, client)
     let workload = DatascaleWorkload(options.model)
     let before = try memory(of: first, "before")
     StandardOutput.write(
@@ -86,7 +85,7 @@ enum CheckCommand {
     StandardOutput.write("PASS: Approximate system memory used : \(CheckReport.fixed(megabytes, 2)) MB.\n")
   }
 
-  private static func refuseUsedPrefix(_ prefix: [UInt8], _ client: BlockingClient) throws(Failure) {
+  private static func requireEmptyPrefix(_ prefix: [UInt8], _ client: BlockingClient) throws(Failure) {
     var request = RangeRequest(.prefix(prefix))
     request.limit = 1
     do {
@@ -97,12 +96,12 @@ enum CheckCommand {
       "prefix \"\(text)\" has keys. Delete with `needletailctl del --prefix \(text)` first")
   }
 
-  /// Also where the check was interrupted, which ends the command here.
+  /// Deletes the test keys, even after an interrupt. An interrupted check then fails.
   private static func cleanUp(
     _ options: Options, _ client: BlockingClient, _ interruption: inout Interruption
   ) throws(Failure) {
     let isCut = interruption.hasCome
-    interruption.letThrough()
+    interruption.unblockSignals()
     try removeKeys(options, client)
     if isCut { throw .message("interrupted; the test keys were deleted", status: ExitStatus.interrupted) }
   }
@@ -117,9 +116,9 @@ enum CheckCommand {
         StandardOutput.write("Compacted with revision \(revision)\n")
       }
       guard options.defragments else { return }
-      for (endpoint, answer) in zip(client.endpoints, client.askAll(.defragment)) {
+      for (endpoint, response) in zip(client.endpoints, client.callAll(.defragment)) {
         StandardOutput.write("Defragmenting \"\(endpoint.text)\"\n")
-        _ = try answer.result.get()
+        _ = try response.result.get()
         StandardOutput.write("Defragmented \"\(endpoint.text)\"\n")
       }
     } catch { throw .client(error) }
@@ -151,7 +150,7 @@ enum WorkloadModel {
   }
 }
 
-/// etcdctl's figures.
+/// etcdctl's workload parameters.
 struct PerformanceWorkload {
   let rate: Int
   let clients: Int

@@ -1,12 +1,12 @@
-// Many clients that put at once, each on a connection of its own with one request at a time, fed from one queue.
+// The load generator for `check`. Concurrent clients take puts from one queue. Each has its own connection and one
+// request in flight.
 
 import Glibc
 import NeedletailClient
 import NeedletailThreads
 
-/// What the clients are given to do.
 enum CheckLoad {
-  /// So many puts a second, evenly, for so long. What the clients fall behind is not made up for.
+  /// Evenly spaced puts for a fixed time. Clients that fall behind do not catch up with a burst.
   case rate(perSecond: Int, seconds: Int)
   case count(Int)
 }
@@ -17,7 +17,7 @@ final class CheckDriver: @unchecked Sendable {
   private let clients: Int
   private let interruption: Interruption
   private let monitor = Monitor()
-  /// Puts that wait for a client: at most as many as there are clients.
+  /// The number of puts that wait for a client, at most one per client.
   private var queued = 0
   private var isOver = false
   private var latencies: [Double] = []
@@ -72,7 +72,7 @@ final class CheckDriver: @unchecked Sendable {
         let now = Instant.now
         guard now < end, !interruption.hasCome else { break }
         if now < due { usleep(UInt32(clamping: (due - now).wholeNanoseconds / 1_000 + 1)) }
-        // A put that had to wait for room delays those after it, too.
+        // A put that waited for space in the queue also delays the later ones.
         due = max(due + interval, now)
         push()
         let passed = Int((now - started).wholeNanoseconds / 1_000_000_000)
@@ -144,7 +144,7 @@ struct CheckReport {
     return false
   }
 
-  /// etcdctl's four criteria; true where all are met.
+  /// Prints the results for etcdctl's four criteria. Returns true if all are met.
   func show(rate wanted: Int) -> Bool {
     var passes = showErrors()
     let writes = Int(rate) + 1
@@ -170,7 +170,7 @@ struct CheckReport {
     return passes
   }
 
-  /// As C's %.*f.
+  /// Formats like C's %.*f.
   static func fixed(_ value: Double, _ digits: Int) -> String {
     let scale = (0..<digits).reduce(1) { scale, _ in scale * 10 }
     let rounded = Int64((abs(value) * Double(scale)).rounded())

@@ -1,17 +1,18 @@
-// Running another program and waiting for it.
+// Runs a child process and waits for it.
 
 import Glibc
 import NeedletailMessages
 
 enum ChildProcess {
-  /// Why another program failed, in Go's words, and the exit status that a shell would show.
-  struct Trouble {
+  /// A child's failure: the message as Go words it, and the exit status that a shell would report.
+  struct ChildFailure {
     let why: String
     var status = ExitStatus.failure
   }
 
-  /// Runs `words` with more variables in its environment; it shares our output. Nil: it ended well.
-  static func run(_ words: [[UInt8]], variables: [[UInt8]]) -> Trouble? {
+  /// Runs the command `words` with additional environment variables. The child inherits the standard streams. Returns
+  /// nil on success.
+  static func run(_ words: [[UInt8]], variables: [[UInt8]]) -> ChildFailure? {
     var inherited: [[UInt8]] = []
     var entry = environ
     while let text = entry.pointee {
@@ -20,9 +21,9 @@ enum ChildProcess {
     }
     var child: pid_t = 0
     let code = withStrings(words) { arguments in
-      withStrings(inherited + variables) { environment -> Int32 in
+      withStrings(merge(variables, into: inherited)) { environment -> Int32 in
         guard let program = arguments[0] else { return ENOENT }
-        // Signals that are kept from this program's threads are the other's to take.
+        // Clear the signal mask: the child must not inherit the signals that this process blocks.
         var attributes = posix_spawnattr_t()
         posix_spawnattr_init(&attributes)
         defer { posix_spawnattr_destroy(&attributes) }
@@ -34,22 +35,29 @@ enum ChildProcess {
       }
     }
     if code == ENOENT {
-      return Trouble(why: "exec: \(quoted(words.first ?? [])): executable file not found in $PATH")
+      return ChildFailure(why: "exec: \(quoted(words.first ?? [])): executable file not found in $PATH")
     }
-    guard code == 0 else { return Trouble(why: "fork/exec: \(String(cString: strerror(code)).lowercased())") }
+    guard code == 0 else { return ChildFailure(why: "fork/exec: \(String(cString: strerror(code)).lowercased())") }
     var status: Int32 = 0
     while waitpid(child, &status, 0) < 0 {
-      guard errno == EINTR else { return Trouble(why: "wait: \(String(cString: strerror(errno)).lowercased())") }
+      guard errno == EINTR else { return ChildFailure(why: "wait: \(String(cString: strerror(errno)).lowercased())") }
     }
     let signal = status & 0x7f
     if signal != 0 {
-      return Trouble(why: "signal: \(String(cString: strsignal(signal)).lowercased())", status: 128 + signal)
+      return ChildFailure(why: "signal: \(String(cString: strsignal(signal)).lowercased())", status: 128 + signal)
     }
     let exit = status >> 8 & 0xff
-    return exit == 0 ? nil : Trouble(why: "exit status \(exit)", status: exit)
+    return exit == 0 ? nil : ChildFailure(why: "exit status \(exit)", status: exit)
   }
 
-  /// Go's %q of bytes.
+  /// Each `NAME=value` of `variables` replaces the inherited ones of that name, as in Go. `getenv` would find the first.
+  static func merge(_ variables: [[UInt8]], into inherited: [[UInt8]]) -> [[UInt8]] {
+    func name(_ variable: [UInt8]) -> ArraySlice<UInt8> { variable.prefix { $0 != UInt8(ascii: "=") } }
+    let names = Set(variables.map(name))
+    return inherited.filter { !names.contains(name($0)) } + variables
+  }
+
+  /// Quotes bytes like Go's %q.
   static func quoted(_ bytes: [UInt8]) -> String {
     var text = OutBuffer()
     defer { text.free() }

@@ -1,9 +1,9 @@
-// What a command is: its words, its flags, its help, and what it does.
+// The definition of a command, the table of all commands, and command lookup.
 
 struct Command: Sendable {
   /// The words that name it, such as `endpoint status`.
   let words: [String]
-  /// What follows the words in a usage line.
+  /// The arguments, as shown in the usage line.
   let usage: String
   let summary: String
   var details = ""
@@ -13,7 +13,7 @@ struct Command: Sendable {
   var name: String { words.joined(separator: " ") }
   var allFlags: [Flag] { flags + GlobalOptions.flags }
 
-  /// All of them, in the order of the help text.
+  /// All commands, in the order of the help text.
   static let all: [Command] = [
     .get, .put, .del, .txn, .watch, .compaction, .leaseGrant, .leaseRevoke, .leaseTimeToLive, .leaseList,
     .leaseKeepAlive, .lock, .elect, .alarmList, .alarmDisarm, .memberList, .memberAdd, .memberRemove,
@@ -25,7 +25,7 @@ struct Command: Sendable {
     .completion, .version,
   ]
 
-  /// What stands for no command: the overview, of a group's commands where only the group is named.
+  /// Runs if the arguments name no command. Prints the overview, or a group's commands if only the group is named.
   static let root = Command(
     words: [], usage: "", summary: "", flags: [Flag("version", "print the version")]
   ) { line throws(Failure) in
@@ -34,10 +34,11 @@ struct Command: Sendable {
     StandardOutput.write(Help.overview(of: words == ["help"] ? all : try all(under: words)))
   }
 
-  /// Those that etcdctl does not have: its abbreviations mean here what they mean there.
+  /// Commands that etcdctl does not have. They lose on an ambiguous prefix, so etcdctl's abbreviations keep their
+  /// meaning.
   private static let own: Set<String> = ["load", "dump"]
 
-  /// The commands that begin with these words. Each may be cut short as long as it is clear which is meant.
+  /// Returns the commands that begin with `words`. Each word may be abbreviated to an unambiguous prefix.
   static func all(under words: [String]) throws(Failure) -> [Command] {
     var found = all
     for (at, word) in words.enumerated() {
@@ -55,7 +56,8 @@ struct Command: Sendable {
     return found
   }
 
-  /// Finds the command that the line names, and the tokens that are not its words; nil where it names none, or a group.
+  /// Returns the command that `tokens` name and the remaining tokens. Returns nil if they name no command, or only a
+  /// group.
   static func find(_ tokens: [[UInt8]]) throws(Failure) -> (command: Command, rest: [[UInt8]])? {
     var words: [String] = []
     var flags: [[UInt8]] = []

@@ -1,4 +1,4 @@
-// compaction: gives up history below a revision.
+// compaction: discards the history before a revision.
 
 import NeedletailClient
 

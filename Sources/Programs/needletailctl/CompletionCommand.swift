@@ -1,4 +1,4 @@
-// completion: what a shell offers behind a half-typed word, written from the tables of commands and flags.
+// completion: generates shell completion scripts from the tables of commands and flags.
 
 extension Command {
   static let completion = Command(
@@ -19,7 +19,7 @@ extension Command {
 }
 
 enum Completion {
-  /// What may follow: the commands' next words, and each command's flags.
+  /// The completions after each sequence of command words: subcommands, or the flags of a complete command.
   private static var steps: [(words: [String], next: [String])] {
     let groups = Set(Command.all.filter { $0.words.count == 2 }.map { $0.words[0] }).sorted()
     var steps = [(words: [String](), next: unique(Command.all.map { $0.words[0] }))]
@@ -59,7 +59,7 @@ enum Completion {
     """
   }
 
-  /// zsh runs what is written for bash.
+  /// zsh runs the bash script through bashcompinit.
   static var zsh: String { "autoload -U +X bashcompinit && bashcompinit\n" + bash }
 
   static var fish: String {

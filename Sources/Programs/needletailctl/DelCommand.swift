@@ -22,7 +22,7 @@ enum DelCommand {
     let response: DeleteRangeResponse
     let client = options.makeClient()
     do { response = try client.deleteRange(request) } catch { throw .client(error) }
-    if options.showsMessage(of: client) { return }
+    if options.printsProtobuf(of: client) { return }
     try KeyValueOutput(format: options.format, hex: options.hex).deleteRange(response)
   }
 

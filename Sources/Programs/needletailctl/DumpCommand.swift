@@ -1,7 +1,7 @@
-// dump: every pair as a JSON line that `load` takes back.
+// dump: writes each key-value pair as a JSON line, in the format that `load` reads.
 //
-// The server sends the range piece by piece, all of one revision: what comes out is the store at one moment, however long
-// it takes, and neither side holds more than a piece or two.
+// The server streams the range in chunks at one revision. The output is therefore consistent however long it takes, and
+// neither side buffers more than a chunk or two.
 
 import NeedletailClient
 import NeedletailMessages

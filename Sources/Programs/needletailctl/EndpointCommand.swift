@@ -1,4 +1,4 @@
-// endpoint status, health, hashkv: how each of the given servers is. All are asked at once.
+// endpoint status, health, hashkv: query all given endpoints concurrently.
 
 import NeedletailClient
 import NeedletailMessages
@@ -37,9 +37,9 @@ enum EndpointCommand {
     let client = try options.makeClient(forAll: line)
     var rows: [EndpointStatus] = []
     var failed = false
-    for (endpoint, answer) in zip(client.endpoints, try client.askEach(.status)) {
+    for (endpoint, response) in zip(client.endpoints, try client.callEach(.status)) {
       do throws(ClientError) {
-        let body = try answer.result.get()
+        let body = try response.result.get()
         let status = try decode(body) { bytes throws(ProtoError) in try StatusResponse(bytes) }
         rows.append(EndpointStatus(endpoint: endpoint.text, status: status))
       } catch {
@@ -57,10 +57,10 @@ enum EndpointCommand {
     let client = try options.makeClient(forAll: line)
     var rows: [EndpointHash] = []
     var failure: ClientError?
-    for (endpoint, answer) in zip(client.endpoints, try client.askEach(.hashKV, request.encoded())) {
+    for (endpoint, response) in zip(client.endpoints, try client.callEach(.hashKV, request.encoded())) {
       do throws(ClientError) {
-        let hash = try decode(try answer.result.get()) { bytes throws(ProtoError) in try HashResponse(bytes) }
-        rows.append(EndpointHash(endpoint: endpoint.text, answer: hash))
+        let hash = try decode(try response.result.get()) { bytes throws(ProtoError) in try HashResponse(bytes) }
+        rows.append(EndpointHash(endpoint: endpoint.text, response: hash))
       } catch {
         StandardError.write("Failed to get the hash of endpoint \(endpoint) (\(error))\n")
         failure = error
@@ -73,37 +73,39 @@ enum EndpointCommand {
   static func health(_ line: ParsedLine) throws(Failure) {
     let options = try GlobalOptions(line)
     let client = try options.makeClient(forAll: line)
-    let answers = try client.askEach(.health)
-    let alarms = try client.askEach(.alarm, AlarmRequest().encoded())
+    let responses = try client.callEach(.health)
+    let alarms = try client.callEach(.alarm, AlarmRequest().encoded())
     let rows = client.endpoints.indices.map { at in
       let failure: String?
-      switch answers[at].result {
+      switch responses[at].result {
       case .failure(let error): failure = error.description
       case .success: failure = activeAlarms(alarms[at].result)
       }
-      let took = DurationText.format(answers[at].took)
+      let took = DurationText.format(responses[at].took)
       return EndpointHealth(endpoint: client.endpoints[at].text, took: took, failure: failure)
     }
     EndpointOutput(format: options.format).healths(rows)
     if rows.contains(where: { $0.failure != nil }) { throw .message("unhealthy cluster") }
   }
 
-  /// A server that has raised an alarm is not healthy, as etcdctl has it from 3.5 on.
-  private static func activeAlarms(_ answer: Result<[UInt8], ClientError>) -> String? {
+  /// A server with an active alarm is unhealthy, as in etcdctl 3.5 and later.
+  private static func activeAlarms(_ response: Result<[UInt8], ClientError>) -> String? {
     do throws(ClientError) {
-      let raised = try decode(try answer.get()) { bytes throws(ProtoError) in try AlarmResponse(bytes) }.alarms
+      let raised = try decode(try response.get()) { bytes throws(ProtoError) in try AlarmResponse(bytes) }.alarms
       return raised.isEmpty ? nil : "Active Alarm(s): " + raised.map { $0.name + " " }.joined()
     } catch { return error == .server(.emptyUserName) ? error.description : "Unable to fetch the alarm list" }
   }
 }
 
 extension BlockingClient {
-  /// Asks all endpoints at once. That they refuse the login is said once, and ends the command.
-  func askEach(
+  /// Queries all endpoints concurrently. A rejected login fails the whole command with a single error.
+  func callEach(
     _ method: Method, _ body: [UInt8] = []
   ) throws(Failure) -> [(result: Result<[UInt8], ClientError>, took: Duration)] {
-    let answers = askAll(method, body)
-    for case (.failure(let error), _) in answers where error == .server(.authenticationFailed) { throw .client(error) }
-    return answers
+    let responses = callAll(method, body)
+    for case (.failure(let error), _) in responses where error == .server(.authenticationFailed) {
+      throw .client(error)
+    }
+    return responses
   }
 }

@@ -1,4 +1,4 @@
-// How servers' states are shown, in etcdctl 3.4's forms.
+// The output of the endpoint commands, in the formats of etcdctl 3.4.
 
 import NeedletailClient
 import NeedletailMessages
@@ -9,7 +9,7 @@ struct EndpointStatus {
 
   var isLeader: Bool { status.leader == status.header.memberID }
 
-  /// The items of a simple line and of a table's row.
+  /// The columns of the simple and table formats.
   var items: [String] {
     [
       endpoint, String(status.header.memberID, radix: 16), status.version, SizeText.format(status.dbSize),
@@ -22,13 +22,13 @@ struct EndpointStatus {
 struct EndpointHealth {
   let endpoint: String
   let took: String
-  /// Nil when it is healthy.
+  /// Nil if the endpoint is healthy.
   let failure: String?
 }
 
 struct EndpointHash {
   let endpoint: String
-  let answer: HashResponse
+  let response: HashResponse
 }
 
 struct EndpointOutput {
@@ -41,7 +41,7 @@ struct EndpointOutput {
     case .json:
       array(rows) { row, out in
         var object = JSONObject()
-        object.member("Endpoint", &out) { JSONText.appendString(Array(row.endpoint.utf8), likeGo: true, to: &$0) }
+        object.member("Endpoint", &out) { $0.appendJSONString(Array(row.endpoint.utf8), escapingHTML: true) }
         object.member("Status", &out) { json(row.status, &$0) }
         object.close(&out)
       }
@@ -70,7 +70,7 @@ struct EndpointOutput {
     case .json:
       array(rows) { row, out in
         var object = JSONObject()
-        object.member("endpoint", &out) { JSONText.appendString(Array(row.endpoint.utf8), likeGo: true, to: &$0) }
+        object.member("endpoint", &out) { $0.appendJSONString(Array(row.endpoint.utf8), escapingHTML: true) }
         object.member("health", &out) { $0.append("\(row.failure == nil)") }
         object.text("took", row.took, &out)
         object.text("error", row.failure ?? "", &out)
@@ -96,47 +96,43 @@ struct EndpointOutput {
   func hashes(_ rows: [EndpointHash]) {
     switch format {
     case .simple:
-      for row in rows { StandardOutput.write("\(row.endpoint), \(row.answer.hash)\n") }
+      for row in rows { StandardOutput.write("\(row.endpoint), \(row.response.hash)\n") }
     case .json:
       guard !rows.isEmpty else { return StandardOutput.write("[]\n") }
       array(rows) { row, out in
         var object = JSONObject()
-        object.member("Endpoint", &out) { JSONText.appendString(Array(row.endpoint.utf8), likeGo: true, to: &$0) }
+        object.member("Endpoint", &out) { $0.appendJSONString(Array(row.endpoint.utf8), escapingHTML: true) }
         object.member("HashKV", &out) { out in
           var hash = JSONObject()
-          hash.member("header", &out) { JSONMessages.header(row.answer.header, &$0) }
-          hash.number("hash", UInt64(row.answer.hash), &out)
-          hash.number("compact_revision", row.answer.compactRevision, &out)
-          hash.number("hash_revision", row.answer.hashRevision, &out)
+          hash.member("header", &out) { JSONMessages.header(row.response.header, &$0) }
+          hash.number("hash", UInt64(row.response.hash), &out)
+          hash.number("compact_revision", row.response.compactRevision, &out)
+          hash.number("hash_revision", row.response.hashRevision, &out)
           hash.close(&out)
         }
         object.close(&out)
       }
     case .fields:
       for row in rows {
-        FieldLines.header(row.answer.header)
+        FieldLines.header(row.response.header)
         StandardOutput.write { out in
           out.append("\"Endpoint\" : ")
           out.appendQuoted(Array(row.endpoint.utf8))
-          out.append("\n\"Hash\" : \(row.answer.hash)\n\n")
+          out.append("\n\"Hash\" : \(row.response.hash)\n\n")
         }
       }
     case .table:
       let table = Table(
-        headings: ["ENDPOINT", "HASH"], rows: rows.map { [$0.endpoint, "\($0.answer.hash)"] })
+        headings: ["ENDPOINT", "HASH"], rows: rows.map { [$0.endpoint, "\($0.response.hash)"] })
       StandardOutput.write(table.text)
     }
   }
 
   private func array<Row>(_ rows: [Row], _ body: (Row, inout OutBuffer) -> Void) {
-    StandardOutput.write { out in
-      // Go writes an empty list that was never filled as null.
-      guard !rows.isEmpty else { return out.append("null\n") }
-      for (at, row) in rows.enumerated() {
-        out.append(at == 0 ? "[" : ",")
-        body(row, &out)
-      }
-      out.append("]\n")
+    StandardOutput.writeLine { out in
+      // Go encodes a nil slice as null.
+      guard !rows.isEmpty else { return out.append("null") }
+      JSONText.array(rows, &out, body)
     }
   }
 
@@ -151,11 +147,7 @@ struct EndpointOutput {
     object.number("raftAppliedIndex", status.raftAppliedIndex, &out)
     if !status.errors.isEmpty {
       object.member("errors", &out) { out in
-        for (at, text) in status.errors.enumerated() {
-          out.append(at == 0 ? "[" : ",")
-          JSONText.appendString(Array(text.utf8), likeGo: true, to: &out)
-        }
-        out.append("]")
+        JSONText.array(status.errors, &out) { text, out in out.appendJSONString(Array(text.utf8), escapingHTML: true) }
       }
     }
     object.number("dbSizeInUse", status.dbSizeInUse, &out)

@@ -1,14 +1,14 @@
-// Why a command fails: a line on standard error, and an exit status that scripts know from etcdctl.
+// Command failures: a message on standard error, and the exit status that etcdctl would use.
 
 import NeedletailClient
 
-/// etcdctl's numbers.
+/// etcdctl's exit statuses.
 enum ExitStatus {
   static let failure: Int32 = 1
   static let badConnection: Int32 = 2
-  /// What txn or watch read from standard input is no request.
+  /// txn or watch read an invalid request from standard input.
   static let invalidInput: Int32 = 3
-  /// A flag's value that does not exist, an output format that a command does not have, a failed check.
+  /// An unknown flag value, or an output format that the command does not support.
   static let badFeature: Int32 = 4
   static let interrupted: Int32 = 5
   static let io: Int32 = 6
@@ -16,11 +16,11 @@ enum ExitStatus {
 }
 
 enum Failure: Error {
-  /// The command line is wrong; points to the command's help.
+  /// The command line is invalid. The message refers to the command's help.
   case usage(String, Command)
-  /// Anything else.
+  /// Any other failure.
   case message(String, status: Int32 = ExitStatus.failure)
-  /// Everything is said already.
+  /// The error has already been printed.
   case reported(status: Int32 = ExitStatus.failure)
 
   static func arguments(_ why: String) -> Failure { .message(why, status: ExitStatus.badArguments) }
@@ -31,7 +31,7 @@ enum Failure: Error {
     switch error {
     case .unreachable: .message(error.description, status: ExitStatus.badConnection)
     case .invalidEndpoint: .arguments(error.description)
-    // To etcdctl that is a connection that was not made.
+    // etcdctl reports a failed login as a connection failure.
     case .server(.authenticationFailed): .message(error.description, status: ExitStatus.badConnection)
     default: .message(error.description)
     }

@@ -1,8 +1,8 @@
-// Command lines as etcdctl takes them: flags anywhere, `--flag value` and `--flag=value`, `-w json`, `-wjson`, `-w=json`,
-// `--switch` and `--switch=false`, and `--` before arguments that begin with a dash.
+// Parses etcdctl's command-line syntax. Flags can appear anywhere, as `--flag value`, `--flag=value`, `-w json`,
+// `-wjson`, `-w=json`, `--switch` or `--switch=false`. Arguments that begin with a dash go after `--`.
 //
-// Written by hand for two reasons: arguments are bytes here (a key needs not be UTF-8), and a library that parses with
-// reflection costs more time at start than a put over the network.
+// No library is used, for two reasons. Arguments are bytes, because a key need not be UTF-8. And a parser based on
+// reflection takes longer to start than a put takes over the network.
 
 /// A flag that a command takes.
 struct Flag: Sendable {
@@ -35,13 +35,13 @@ struct Flag: Sendable {
   var isToggle: Bool { if case .toggle = kind { true } else { false } }
 }
 
-/// A command line taken apart.
+/// A parsed command line.
 struct ParsedLine {
-  /// What is no flag, the command's own words left out. Bytes, because keys and values are.
+  /// The positional arguments, without the command words. They are bytes because keys and values are.
   var arguments: [[UInt8]] = []
-  /// How many of the arguments stood before `--`; nil where there was none.
+  /// The number of arguments before `--`, or nil if there is no `--`.
   private(set) var separatorAt: Int?
-  /// Given flags by name; the last of several counts. A toggle's text is "true" or "false".
+  /// The values of the given flags, by name. The last occurrence wins. A toggle's value is "true" or "false".
   private(set) var texts: [String: [UInt8]] = [:]
 
   mutating func markSeparator() { separatorAt = arguments.count }
@@ -55,7 +55,7 @@ struct ParsedLine {
     }
   }
 
-  /// The spellings of Go's strconv.ParseBool, which etcdctl takes.
+  /// Accepts the same spellings as Go's strconv.ParseBool, which etcdctl uses.
   private static func boolean(_ text: [UInt8]) -> Bool? {
     switch String(decoding: text, as: UTF8.self) {
     case "1", "t", "T", "true", "TRUE", "True": true
@@ -80,7 +80,7 @@ struct ParsedLine {
   /// A duration such as `500ms`, `5s`, `1m30s`.
   func duration(_ name: String) throws(Failure) -> Duration? {
     guard let text = texts[name] else { return nil }
-    guard let duration = DurationText.parse(text), duration >= .zero else {
+    guard let duration = DurationText.parse(text) else {
       throw .badFlag(name, text, "expected a duration with a unit, such as 500ms or 5s")
     }
     return duration
@@ -88,8 +88,7 @@ struct ParsedLine {
 }
 
 extension Command {
-  /// Takes a command's part of the line apart. `tokens` are the arguments without the command's own words; flags given
-  /// before those are among them.
+  /// Parses the command's flags and arguments. `tokens` excludes the command words, but includes the flags before them.
   func parse(_ tokens: [[UInt8]]) throws(Failure) -> ParsedLine {
     var line = ParsedLine()
     var rest = tokens[...]
@@ -128,7 +127,7 @@ extension Command {
     }
   }
 
-  /// One or more one-letter toggles, the last of which may take a value.
+  /// Parses a group of one-letter flags. Only the last may take a value.
   private func takeShort(
     _ token: [UInt8], _ rest: inout ArraySlice<[UInt8]>, _ line: inout ParsedLine
   ) throws(Failure) {

@@ -35,7 +35,7 @@ enum GetCommand {
     do {
       guard isStreamed(request, options.format), !options.isProtobuf else {
         let response = try client.range(request)
-        return options.showsMessage(of: client) ? () : output.range(response)
+        return options.printsProtobuf(of: client) ? () : output.range(response)
       }
       try client.readRange(request) { pairs in
         var piece = RangeResponse()
@@ -48,8 +48,8 @@ enum GetCommand {
     }
   }
 
-  /// Whether pairs are shown as they come: those of a range without a limit, in the order of keys. The other formats show
-  /// first, or in one piece, what is only known at the end.
+  /// Whether to print key-value pairs as they arrive. This applies to an unlimited range in key order, in the simple
+  /// format. The other formats need the complete response.
   private static func isStreamed(_ request: RangeRequest, _ format: OutputFormat) -> Bool {
     guard format == .simple, !request.countOnly, request.limit == 0, request.sortTarget == .key else { return false }
     if case .key = request.keys { return false }

@@ -1,10 +1,10 @@
-// Flags that every command takes, and their places in the environment.
+// The flags that every command takes, and their environment variables.
 
 import Glibc
 import NeedletailClient
 import NeedletailGRPCClient
 
-/// How answers are shown.
+/// The values of --write-out, except protobuf.
 enum OutputFormat: String {
   case simple, json, fields, table
 }
@@ -36,16 +36,16 @@ struct GlobalOptions {
   ]
 
   let endpoints: [Endpoint]
-  private let security: Security
+  let security: Security
   private let identity: ClientIdentity?
   let format: OutputFormat
-  /// Answers are shown as they came, in protobuf; `format` says nothing then.
+  /// Responses are written as raw protobuf, and `format` does not apply.
   let isProtobuf: Bool
   let hex: Bool
   let dialTimeout: Duration
   let commandTimeout: Duration
 
-  /// `protobuf`: whether the command can show its answer as the message that it is. `connects`: whether it asks any server.
+  /// `protobuf`: whether the command supports protobuf output. `connects`: whether it contacts a server.
   init(_ given: ParsedLine, protobuf: Bool = false, connects: Bool = true) throws(Failure) {
     var line = given
     for flag in GlobalOptions.flags where flag.name != "help" && given.bytes(flag.name) == nil {
@@ -70,13 +70,13 @@ struct GlobalOptions {
     let dialTimeout = try line.duration("dial-timeout") ?? .seconds(2)
     self.dialTimeout = dialTimeout == .zero ? commandTimeout : dialTimeout
     _ = try (line.duration("keepalive-time"), line.duration("keepalive-timeout"))
-    // Last: it may ask for a password.
+    // This comes last because it may prompt for a password.
     let identity = connects ? try Caller.identity(line) : nil
     self.identity = identity
     endpoints = security.secure(plain).map { $0.called(by: identity).fallingBack(to: GRPCTranslator.self) }
   }
 
-  /// What the domain's records name; nil where none is given.
+  /// The endpoints in the domain's SRV records. Nil without --discovery-srv, or if all of them are ignored as insecure.
   private static func discovered(_ line: ParsedLine) throws(Failure) -> String? {
     guard let domain = line.text("discovery-srv"), !domain.isEmpty else { return nil }
     let found = try ServiceDiscovery.endpoints(of: domain, suffix: line.text("discovery-srv-name") ?? "")
@@ -90,19 +90,21 @@ struct GlobalOptions {
 
   func makeClient() -> BlockingClient { makeClient(ready: endpoints) }
 
-  /// Of other endpoints than those given. `identity`: who calls there, which may be another cluster.
-  func makeClient(of others: [Endpoint], as identity: ClientIdentity?) -> BlockingClient {
+  /// Creates a client for other endpoints. They may belong to another cluster, so it takes its own credentials and TLS
+  /// settings.
+  func makeClient(of others: [Endpoint], as identity: ClientIdentity?, _ security: Security) -> BlockingClient {
     makeClient(ready: security.secure(others).map { $0.called(by: identity).fallingBack(to: GRPCTranslator.self) })
   }
 
-  /// Of such as another client has.
+  /// Creates a client for endpoints that already have their TLS settings and credentials.
   func makeClient(ready endpoints: [Endpoint]) -> BlockingClient {
     var options = DispatcherOptions()
     options.dialTimeout = dialTimeout
     return BlockingClient(endpoints, timeout: commandTimeout, options: options)
   }
 
-  /// One of many that share the endpoints evenly: it keeps to its own as long as that is healthy.
+  /// Creates one of many clients that are spread evenly over the endpoints. Each stays on its endpoint while that is
+  /// healthy.
   func makeClient(number: Int) -> BlockingClient {
     var options = DispatcherOptions()
     options.dialTimeout = dialTimeout
@@ -111,26 +113,26 @@ struct GlobalOptions {
     return BlockingClient(endpoints, timeout: commandTimeout, options: options)
   }
 
-  /// A client of the endpoints that were given; with --cluster of all members that they know.
+  /// Creates a client for the given endpoints or, with --cluster, for all members of their cluster.
   func makeClient(forAll line: ParsedLine) throws(Failure) -> BlockingClient {
     let client = makeClient()
     guard line.isOn("cluster") else { return client }
     do {
-      // A cluster without a leader is when people most need to look at its members.
+      // The read is serializable because operators most need this command when the cluster has no leader.
       let urls = try client.members(linearizable: false).members.flatMap(\.clientURLs)
-      return makeClient(of: try Endpoint.list(urls.joined(separator: ",")), as: identity)
+      return makeClient(of: try Endpoint.list(urls.joined(separator: ",")), as: identity, security)
     } catch {
       throw .client(error)
     }
   }
 
-  /// Shows the last answer as it came, if that is wanted.
-  func showsMessage(of client: BlockingClient) -> Bool {
-    if isProtobuf { StandardOutput.write { out in client.answer.withUnsafeBytes { out.append($0) } } }
+  /// Writes the last response as raw protobuf if that format is selected, and returns whether it is.
+  func printsProtobuf(of client: BlockingClient) -> Bool {
+    if isProtobuf { StandardOutput.write { out in client.response.withUnsafeBytes { out.append($0) } } }
     return isProtobuf
   }
 
-  /// Whether a flag that stands before the command has its value in the token after it.
+  /// Whether `token` is a global flag whose value is the next token.
   static func takesNextToken(_ token: [UInt8]) -> Bool {
     let text = String(decoding: token, as: UTF8.self)
     return flags.contains { flag in

@@ -1,4 +1,4 @@
-// Help texts, from the same tables that the command lines are parsed with.
+// Generates help text from the tables that the parser uses.
 
 enum Help {
   static func overview(of commands: [Command]) -> String {

@@ -3,17 +3,17 @@
 import Glibc
 import NeedletailMessages
 
-/// Lines of a descriptor. Owns its buffer, and the descriptor too if it opened it.
+/// A line reader. It owns its buffer, and closes the descriptor unless that is standard input.
 final class InputFile {
-  /// No honest line is longer: the largest request in base64, and room for its JSON.
+  /// The maximum line length. It covers the largest request in base64, with its JSON syntax.
   static let longestLine = 64 << 20
 
   let name: String
-  /// Bytes of the whole file, or nil where that isn't known (a pipe).
+  /// The file size in bytes, or nil if unknown, as for a pipe.
   let size: Int64?
-  /// Bytes read from it so far.
+  /// The number of bytes read so far.
   private(set) var position: Int64 = 0
-  /// Lines given so far.
+  /// The number of lines returned so far.
   private(set) var lineCount = 0
 
   private let descriptor: Int32
@@ -41,8 +41,8 @@ final class InputFile {
     if descriptor != STDIN_FILENO { close(descriptor) }
   }
 
-  /// The next line without its newline, valid until the next call; nil at the end. The last line needs no newline, and a
-  /// byte-order mark in front of the first is passed over.
+  /// Returns the next line without its newline, or nil at the end. The line is valid until the next call. The last line
+  /// needs no newline, and a leading UTF-8 byte-order mark is skipped.
   func nextLine() throws(Failure) -> UnsafeRawBufferPointer? {
     guard var line = try nextWholeLine() else { return nil }
     if lineCount == 0 {
@@ -55,8 +55,8 @@ final class InputFile {
     return line
   }
 
-  /// The next line that has more than white space.
-  func nextFilledLine() throws(Failure) -> UnsafeRawBufferPointer? {
+  /// Returns the next line that is not blank.
+  func nextNonblankLine() throws(Failure) -> UnsafeRawBufferPointer? {
     while let line = try nextLine() {
       if !line.allSatisfy(TxnScript.isSpace) { return line }
     }
@@ -106,7 +106,7 @@ final class InputFile {
     }
   }
 
-  /// Everything that a descriptor has.
+  /// Reads a descriptor until end of file.
   static func readAll(_ descriptor: Int32) throws(Failure) -> [UInt8] {
     var buffer = OutBuffer()
     defer { buffer.free() }

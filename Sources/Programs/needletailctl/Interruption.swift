@@ -1,11 +1,11 @@
-// SIGINT and SIGTERM for commands that must tidy up: they are kept until somebody looks.
+// Blocks SIGINT and SIGTERM for commands that must clean up. The signals stay pending, and the command polls for them.
 
 import Glibc
 
 struct Interruption {
   private var signals = sigset_t()
 
-  /// To be made before any thread: they all leave these signals alone.
+  /// Must be called before any thread is created, so that all threads inherit the signal mask.
   init() {
     sigemptyset(&signals)
     for signal in [SIGINT, SIGTERM] { sigaddset(&signals, signal) }
@@ -18,8 +18,8 @@ struct Interruption {
     return [SIGINT, SIGTERM].contains { sigismember(&pending, $0) == 1 }
   }
 
-  /// From here on the next signal ends the program.
-  mutating func letThrough() {
+  /// Discards the pending signals and unblocks them, so that the next one terminates the process.
+  mutating func unblockSignals() {
     var none = timespec()
     while sigtimedwait(&signals, nil, &none) > 0 {}
     pthread_sigmask(SIG_UNBLOCK, &signals, nil)

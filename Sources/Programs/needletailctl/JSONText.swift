@@ -1,8 +1,8 @@
-// JSON as Go's encoder writes it: fields in the message's order, zero fields left out, bytes in base64.
+// Writes JSON as Go's encoder does: fields in message order, zero values omitted, bytes in base64.
 
 import NeedletailMessages
 
-/// Writes one object's members; each names itself and leaves itself out when it is zero.
+/// Writes the members of one object. The typed methods omit zero values.
 struct JSONObject {
   private var isFirst = true
 
@@ -33,7 +33,14 @@ struct JSONObject {
   }
 
   mutating func text(_ name: String, _ value: String, _ out: inout OutBuffer) {
-    if !value.isEmpty { member(name, &out) { JSONText.appendString(Array(value.utf8), likeGo: true, to: &$0) } }
+    if !value.isEmpty { member(name, &out) { $0.appendJSONString(Array(value.utf8), escapingHTML: true) } }
+  }
+
+  mutating func members(of header: ResponseHeader, _ out: inout OutBuffer) {
+    number("cluster_id", header.clusterID, &out)
+    number("member_id", header.memberID, &out)
+    number("revision", header.revision, &out)
+    number("raft_term", header.raftTerm, &out)
   }
 
   mutating func close(_ out: inout OutBuffer) { out.append(isFirst ? "{}" : "}") }
@@ -48,45 +55,5 @@ enum JSONText {
       append(element, &out)
     }
     out.append("]")
-  }
-
-  /// A JSON string. `bytes` must be UTF-8. Like Go: <, >, & and U+2028, U+2029 are escaped too, and nothing has a short
-  /// escape but \n, \r and \t; otherwise only what JSON demands is escaped.
-  static func appendString(_ bytes: [UInt8], likeGo: Bool, to out: inout OutBuffer) {
-    out.append(byte: UInt8(ascii: "\""))
-    var plain = 0
-    var at = 0
-    while at < bytes.count {
-      let (escape, size) = self.escape(bytes, at, likeGo)
-      if let escape {
-        bytes[plain..<at].withUnsafeBytes { out.append($0) }
-        out.append(escape)
-        plain = at + size
-      }
-      at += size
-    }
-    bytes[plain...].withUnsafeBytes { out.append($0) }
-    out.append(byte: UInt8(ascii: "\""))
-  }
-
-  private static func escape(_ bytes: [UInt8], _ at: Int, _ likeGo: Bool) -> (String?, Int) {
-    let byte = bytes[at]
-    switch byte {
-    case UInt8(ascii: "\""): return ("\\\"", 1)
-    case UInt8(ascii: "\\"): return ("\\\\", 1)
-    case UInt8(ascii: "\n"): return ("\\n", 1)
-    case UInt8(ascii: "\r"): return ("\\r", 1)
-    case UInt8(ascii: "\t"): return ("\\t", 1)
-    case 0..<0x20: return (unicodeEscape(byte), 1)
-    case UInt8(ascii: "<"), UInt8(ascii: ">"), UInt8(ascii: "&"): return (likeGo ? unicodeEscape(byte) : nil, 1)
-    case 0xE2 where likeGo && at + 2 < bytes.count && bytes[at + 1] == 0x80 && bytes[at + 2] & 0xFE == 0xA8:
-      return (bytes[at + 2] == 0xA8 ? "\\u2028" : "\\u2029", 3)
-    default: return (nil, 1)
-    }
-  }
-
-  private static func unicodeEscape(_ byte: UInt8) -> String {
-    let digits = String(byte, radix: 16)
-    return "\\u00" + (digits.count == 1 ? "0" : "") + digits
   }
 }

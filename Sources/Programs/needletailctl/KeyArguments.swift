@@ -1,9 +1,9 @@
-// Which keys a command line names: KEY, KEY END, --prefix, --from-key.
+// The key range of a command line: KEY, KEY END, --prefix or --from-key.
 
 import NeedletailClient
 
 extension ParsedLine {
-  /// The keys that the arguments and flags name together; etcdctl's rules and words.
+  /// Returns the range that the arguments and flags select, with etcdctl's rules and error messages.
   func keyRange(_ command: String) throws(Failure) -> KeyRange {
     let isPrefix = isOn("prefix")
     let isFrom = isOn("from-key")

@@ -1,16 +1,16 @@
-// How the answers of get, put and del are shown. JSON and fields are etcdctl 3.4's to the byte.
+// The output of get, put, del and txn. The JSON and fields formats match etcdctl 3.4 byte for byte.
 
 import NeedletailClient
 import NeedletailMessages
 
 struct KeyValueOutput {
   let format: OutputFormat
-  /// Simple and table show bytes as \x..; the other formats have their own form for bytes.
+  /// Prints bytes as \x.. escapes in the simple and table formats. The other formats have their own encoding.
   var hex = false
   var valueOnly = false
   var countOnly = false
 
-  // MARK: The three answers
+  // MARK: Responses
 
   func range(_ response: RangeResponse) {
     switch format {
@@ -18,10 +18,7 @@ struct KeyValueOutput {
       if countOnly { return StandardOutput.write("\(response.count)\n") }
       for pair in response.kvs { simple(pair) }
     case .json:
-      StandardOutput.write { out in
-        json(response, &out)
-        out.append("\n")
-      }
+      StandardOutput.writeLine { out in json(response, &out) }
     case .fields:
       fields(response.header)
       for pair in response.kvs { fields(pair, "") }
@@ -37,10 +34,7 @@ struct KeyValueOutput {
       StandardOutput.write("OK\n")
       if let pair = response.prevKV { simple(pair) }
     case .json:
-      StandardOutput.write { out in
-        json(response, &out)
-        out.append("\n")
-      }
+      StandardOutput.writeLine { out in json(response, &out) }
     case .fields:
       fields(response.header)
       if let pair = response.prevKV { fields(pair, "Prev") }
@@ -54,10 +48,7 @@ struct KeyValueOutput {
       StandardOutput.write("\(response.deleted)\n")
       for pair in response.prevKVs { simple(pair) }
     case .json:
-      StandardOutput.write { out in
-        json(response, &out)
-        out.append("\n")
-      }
+      StandardOutput.writeLine { out in json(response, &out) }
     case .fields:
       fields(response.header)
       StandardOutput.write("\"Deleted\" : \(response.deleted)\n")
@@ -66,30 +57,27 @@ struct KeyValueOutput {
     }
   }
 
-  /// Each answer of the branch that ran, as its own command would show it.
+  /// Prints each response of the executed branch as its own command would.
   func txn(_ response: TxnResponse) throws(Failure) {
     switch format {
     case .simple:
       StandardOutput.write(response.succeeded ? "SUCCESS\n" : "FAILURE\n")
-      for answer in response.responses {
+      for result in response.responses {
         StandardOutput.write("\n")
-        try show(answer)
+        try show(result)
       }
     case .json:
-      StandardOutput.write { out in
-        json(response, &out)
-        out.append("\n")
-      }
+      StandardOutput.writeLine { out in json(response, &out) }
     case .fields:
       fields(response.header)
       StandardOutput.write("\"Succeeded\" : \(response.succeeded)\n")
-      for answer in response.responses { try show(answer) }
+      for result in response.responses { try show(result) }
     case .table: throw KeyValueOutput.noTable
     }
   }
 
-  private func show(_ answer: TxnAnswer) throws(Failure) {
-    switch answer {
+  private func show(_ result: TxnAnswer) throws(Failure) {
+    switch result {
     case .range(let response): range(response)
     case .put(let response): try put(response)
     case .deleteRange(let response): try deleteRange(response)
@@ -104,20 +92,16 @@ struct KeyValueOutput {
     object.boolean("succeeded", response.succeeded, &out)
     if !response.responses.isEmpty {
       object.member("responses", &out) { out in
-        for (at, answer) in response.responses.enumerated() {
-          out.append(at == 0 ? "[" : ",")
-          json(answer, &out)
-        }
-        out.append("]")
+        JSONText.array(response.responses, &out) { result, out in json(result, &out) }
       }
     }
     object.close(&out)
   }
 
-  /// Go's encoder shows the oneof and its wrapper by their names.
-  private func json(_ answer: TxnAnswer, _ out: inout OutBuffer) {
+  /// Go's encoder writes the oneof field and its wrapper under their Go names.
+  private func json(_ result: TxnAnswer, _ out: inout OutBuffer) {
     out.append("{\"Response\":{")
-    switch answer {
+    switch result {
     case .range(let response):
       out.append("\"ResponseRange\":")
       json(response, &out)
@@ -159,10 +143,10 @@ struct KeyValueOutput {
     object.close(&out)
   }
 
-  /// What etcdctl says too; to be known before anything is sent.
+  /// etcdctl's error. Commands throw it before they send a request.
   static let noTable = Failure.feature("table not supported as output format")
 
-  // MARK: Pieces
+  // MARK: Helpers
 
   func simple(_ pair: KeyValue) {
     StandardOutput.write { out in
@@ -192,11 +176,7 @@ struct KeyValueOutput {
   private func json(_ name: String, _ pairs: [KeyValue], _ object: inout JSONObject, _ out: inout OutBuffer) {
     guard !pairs.isEmpty else { return }
     object.member(name, &out) { out in
-      for (at, pair) in pairs.enumerated() {
-        out.append(at == 0 ? "[" : ",")
-        json(pair, &out)
-      }
-      out.append("]")
+      JSONText.array(pairs, &out) { pair, out in json(pair, &out) }
     }
   }
 
@@ -228,7 +208,7 @@ struct KeyValueOutput {
     StandardOutput.write(table.text)
   }
 
-  /// Bytes on one line: escapes for what would break the table.
+  /// Escapes the bytes that would break the table's layout.
   private func cell(_ bytes: [UInt8]) -> String {
     var text = OutBuffer()
     defer { text.free() }
@@ -237,19 +217,16 @@ struct KeyValueOutput {
   }
 }
 
-/// JSON of messages that several commands show.
+/// The JSON encoding of messages that several commands print.
 enum JSONMessages {
   static func header(_ header: ResponseHeader, _ out: inout OutBuffer) {
     var object = JSONObject()
-    object.number("cluster_id", header.clusterID, &out)
-    object.number("member_id", header.memberID, &out)
-    object.number("revision", header.revision, &out)
-    object.number("raft_term", header.raftTerm, &out)
+    object.members(of: header, &out)
     object.close(&out)
   }
 }
 
-/// Lines of the fields format that several commands show.
+/// Lines of the fields format that several commands print.
 enum FieldLines {
   static func header(_ header: ResponseHeader) {
     StandardOutput.write(

@@ -45,7 +45,7 @@ enum LeaseCommand {
 
   static func revoke(_ line: ParsedLine) throws(Failure) {
     let id = try id(line, "lease revoke command needs 1 argument")
-    // etcdctl revokes the lease, and then fails because it can't show the answer.
+    // Reject protobuf output up front. etcdctl revokes the lease and then fails to print the response.
     let (client, output) = try prepare(line, protobuf: false)
     do { output.revoked(id, try client.revokeLease(id)) } catch { throw .message("failed to revoke lease (\(error))") }
   }
@@ -63,23 +63,23 @@ enum LeaseCommand {
     do { output.list(try client.listLeases()) } catch { throw .client(error) }
   }
 
-  /// Renews three times a TTL, until the lease is gone.
+  /// Renews the lease three times per TTL until it expires or is revoked.
   static func keepAlive(_ line: ParsedLine) throws(Failure) {
     let id = try id(line, "lease keep-alive command needs lease ID as argument")
     let (client, output) = try prepare(line)
     if line.isOn("once") {
-      let answer: LeaseResponse
-      do { answer = try client.keepLeaseAlive(id) } catch { throw .client(error) }
-      guard answer.ttl > 0 else {
+      let response: LeaseResponse
+      do { response = try client.keepLeaseAlive(id) } catch { throw .client(error) }
+      guard response.ttl > 0 else {
         throw .message("etcdserver: requested lease not found", status: ExitStatus.badConnection)
       }
-      return output.keptAlive(answer)
+      return output.keptAlive(response)
     }
     let keeper = LeaseKeeper(client.dispatcher)
     var end: Result<Void, ClientError>?
     var isRead = true
-    _ = keeper.keep(id) { answer in
-      output.keptAlive(answer)
+    _ = keeper.keep(id) { response in
+      output.keptAlive(response)
       isRead = StandardOutput.flush()
     } ended: { error in
       end = error.map { .failure($0) } ?? .success(())

@@ -1,11 +1,12 @@
-// How answers about leases are shown: etcdctl 3.4's forms, to the byte.
+// The output of the lease commands, byte for byte as in etcdctl 3.4.
 
 import NeedletailClient
 import NeedletailMessages
 
 struct LeaseOutput {
   let format: OutputFormat
-  /// Only the header is shown, as etcdctl does it: its types of these answers encode as the header that they embed.
+  /// Protobuf output contains only the header, as in etcdctl, whose lease response types encode as their embedded
+  /// header.
   var isProtobuf = false
 
   static func hex(_ id: Int64) -> String {
@@ -13,62 +14,61 @@ struct LeaseOutput {
     return String(repeating: "0", count: 16 - digits.count) + digits
   }
 
-  func granted(_ answer: LeaseResponse) {
-    if isProtobuf { return StandardOutput.write(answer.header) }
+  func granted(_ response: LeaseResponse) {
+    if isProtobuf { return StandardOutput.write(response.header) }
     switch format {
     case .json:
-      object(answer.header) { object, out in
-        LeaseOutput.number("ID", answer.id, &object, &out)
-        LeaseOutput.number("TTL", answer.ttl, &object, &out)
+      object(response.header) { object, out in
+        LeaseOutput.number("ID", response.id, &object, &out)
+        LeaseOutput.number("TTL", response.ttl, &object, &out)
         object.member("Error", &out) { $0.append("\"\"") }
       }
-    case .fields: fields(answer.header, [("ID", answer.id), ("TTL", answer.ttl)])
+    case .fields: fields(response.header, [("ID", response.id), ("TTL", response.ttl)])
     default:
-      StandardOutput.write("lease \(LeaseOutput.hex(answer.id)) granted with TTL(\(answer.ttl)s)\n")
+      StandardOutput.write("lease \(LeaseOutput.hex(response.id)) granted with TTL(\(response.ttl)s)\n")
     }
   }
 
-  func revoked(_ id: Int64, _ answer: LeaseResponse) {
+  func revoked(_ id: Int64, _ response: LeaseResponse) {
     switch format {
     case .json:
-      StandardOutput.write { out in
+      StandardOutput.writeLine { out in
         var object = JSONObject()
-        object.member("header", &out) { JSONMessages.header(answer.header, &$0) }
+        object.member("header", &out) { JSONMessages.header(response.header, &$0) }
         object.close(&out)
-        out.append("\n")
       }
-    case .fields: fields(answer.header, [])
+    case .fields: fields(response.header, [])
     default: StandardOutput.write("lease \(LeaseOutput.hex(id)) revoked\n")
     }
   }
 
-  func keptAlive(_ answer: LeaseResponse) {
-    if isProtobuf { return StandardOutput.write(answer.header) }
+  func keptAlive(_ response: LeaseResponse) {
+    if isProtobuf { return StandardOutput.write(response.header) }
     switch format {
     case .json:
-      object(answer.header) { object, out in
-        LeaseOutput.number("ID", answer.id, &object, &out)
-        LeaseOutput.number("TTL", answer.ttl, &object, &out)
+      object(response.header) { object, out in
+        LeaseOutput.number("ID", response.id, &object, &out)
+        LeaseOutput.number("TTL", response.ttl, &object, &out)
       }
-    case .fields: fields(answer.header, [("ID", answer.id), ("TTL", answer.ttl)])
+    case .fields: fields(response.header, [("ID", response.id), ("TTL", response.ttl)])
     default:
-      StandardOutput.write("lease \(LeaseOutput.hex(answer.id)) keepalived with TTL(\(answer.ttl))\n")
+      StandardOutput.write("lease \(LeaseOutput.hex(response.id)) keepalived with TTL(\(response.ttl))\n")
     }
   }
 
-  func timeToLive(_ answer: LeaseResponse, keys: Bool) {
-    if isProtobuf { return StandardOutput.write(answer.header) }
+  func timeToLive(_ response: LeaseResponse, keys: Bool) {
+    if isProtobuf { return StandardOutput.write(response.header) }
     switch format {
     case .json:
-      object(answer.header) { object, out in
-        LeaseOutput.number("id", answer.id, &object, &out)
-        LeaseOutput.number("ttl", answer.ttl, &object, &out)
-        LeaseOutput.number("granted-ttl", answer.grantedTTL, &object, &out)
-        object.member("keys", &out) { LeaseOutput.keys(answer.keys, &$0) }
+      object(response.header) { object, out in
+        LeaseOutput.number("id", response.id, &object, &out)
+        LeaseOutput.number("ttl", response.ttl, &object, &out)
+        LeaseOutput.number("granted-ttl", response.grantedTTL, &object, &out)
+        object.member("keys", &out) { LeaseOutput.keys(response.keys, &$0) }
       }
     case .fields:
-      fields(answer.header, [("ID", answer.id), ("TTL", answer.ttl), ("GrantedTTL", answer.grantedTTL)])
-      for key in answer.keys {
+      fields(response.header, [("ID", response.id), ("TTL", response.ttl), ("GrantedTTL", response.grantedTTL)])
+      for key in response.keys {
         StandardOutput.write { out in
           out.append("\"Key\" : ")
           out.appendQuoted(key)
@@ -76,15 +76,15 @@ struct LeaseOutput {
         }
       }
     default:
-      let name = LeaseOutput.hex(answer.id)
-      guard answer.ttl > 0 || answer.grantedTTL > 0 else {
+      let name = LeaseOutput.hex(response.id)
+      guard response.ttl > 0 || response.grantedTTL > 0 else {
         return StandardOutput.write("lease \(name) already expired\n")
       }
       StandardOutput.write { out in
-        out.append("lease \(name) granted with TTL(\(answer.grantedTTL)s), remaining(\(answer.ttl)s)")
+        out.append("lease \(name) granted with TTL(\(response.grantedTTL)s), remaining(\(response.ttl)s)")
         if keys {
           out.append(", attached keys([")
-          for (at, key) in answer.keys.enumerated() {
+          for (at, key) in response.keys.enumerated() {
             if at > 0 { out.append(" ") }
             key.withUnsafeBytes { out.append($0) }
           }
@@ -95,35 +95,31 @@ struct LeaseOutput {
     }
   }
 
-  func list(_ answer: LeaseListResponse) {
-    if isProtobuf { return StandardOutput.write(answer.header) }
+  func list(_ response: LeaseListResponse) {
+    if isProtobuf { return StandardOutput.write(response.header) }
     switch format {
     case .json:
-      object(answer.header) { object, out in
+      object(response.header) { object, out in
         object.member("leases", &out) { out in
-          out.append("[" + answer.ids.map { "{\"id\":\($0)}" }.joined(separator: ",") + "]")
+          out.append("[" + response.ids.map { "{\"id\":\($0)}" }.joined(separator: ",") + "]")
         }
       }
-    case .fields: fields(answer.header, answer.ids.map { ("ID", $0) })
+    case .fields: fields(response.header, response.ids.map { ("ID", $0) })
     default:
-      StandardOutput.write("found \(answer.ids.count) leases\n")
-      for id in answer.ids { StandardOutput.write(LeaseOutput.hex(id) + "\n") }
+      StandardOutput.write("found \(response.ids.count) leases\n")
+      for id in response.ids { StandardOutput.write(LeaseOutput.hex(id) + "\n") }
     }
   }
 
-  // MARK: Pieces
+  // MARK: Helpers
 
-  /// The header's fields stand beside the answer's own; zero is shown.
+  /// Writes an object with the header's fields inlined. The response's own fields are written even if they are zero.
   private func object(_ header: ResponseHeader, _ body: (inout JSONObject, inout OutBuffer) -> Void) {
-    StandardOutput.write { out in
+    StandardOutput.writeLine { out in
       var object = JSONObject()
-      object.number("cluster_id", header.clusterID, &out)
-      object.number("member_id", header.memberID, &out)
-      object.number("revision", header.revision, &out)
-      object.number("raft_term", header.raftTerm, &out)
+      object.members(of: header, &out)
       body(&object, &out)
       object.close(&out)
-      out.append("\n")
     }
   }
 
@@ -131,7 +127,7 @@ struct LeaseOutput {
     object.member(name, &out) { $0.append(String(value)) }
   }
 
-  /// Go shows no keys as null.
+  /// Go encodes an empty key list as null.
   private static func keys(_ keys: [[UInt8]], _ out: inout OutBuffer) {
     guard !keys.isEmpty else { return out.append("null") }
     for (at, key) in keys.enumerated() {

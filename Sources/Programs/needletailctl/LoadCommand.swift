@@ -1,8 +1,8 @@
-// load: puts pairs from a file of JSON lines, many at once on one connection.
+// load: puts key-value pairs from a file of JSON lines, pipelined on one connection.
 //
-// What counts is what is surely stored: the longest start of the file of which every line was answered. Answers may come
-// in any order, so lines answered beyond a gap are remembered until the gap closes. Stopped anywhere, the same file goes
-// on with --skip at that count; lines after it that were stored already are simply put again, in order.
+// Progress is the longest prefix of the file in which every line is acknowledged. Responses can arrive in any order, so
+// lines that are acknowledged after a gap are remembered until the gap closes. An interrupted load resumes with --skip
+// at that count. Later lines that were already stored are put again, in order.
 
 import Glibc
 import NeedletailClient
@@ -36,8 +36,9 @@ enum LoadCommand {
       throw .badFlag("window", line.bytes("window") ?? [], "must be between 1 and 1048576")
     }
     let file = try InputFile(path)
-    let connection = try connect(options)
-    let loader = Loader(file, connection, window: Int(window), timeout: options.commandTimeout)
+    let loader = try Loader(file, window: Int(window), timeout: options.commandTimeout) { () throws(Failure) in
+      try connect(options)
+    }
     var failure: Failure?
     do {
       try loader.skip(UInt64(skip))
@@ -53,7 +54,7 @@ enum LoadCommand {
     throw failure
   }
 
-  /// A healthy server, or else the first that accepts. Goes on asking as long as a server may take to accept.
+  /// Connects to a healthy server, or else to the first that accepts. Retries until the dial timeout.
   private static func connect(_ options: GlobalOptions) throws(Failure) -> ClientConnection {
     let start = Instant.now
     let endpoints = options.makeClient().rankedEndpoints()
@@ -63,7 +64,7 @@ enum LoadCommand {
         do {
           return try ClientConnection.connect(to: endpoint, deadline: Instant.now + options.dialTimeout)
         } catch {
-          // Who is not let in will not be the next time.
+          // A rejected login would also fail on a retry.
           if case .server = error { throw .client(error) }
           whys.append(error.description)
         }
@@ -74,72 +75,90 @@ enum LoadCommand {
   }
 }
 
-/// Invariants: lines [0, stored) are stored; `ahead` holds lines > stored that are too; `linesInFlight` maps streams to
-/// the lines sent and not answered, and its bytes are `bytesInFlight`.
+/// Invariants: lines [0, stored) are stored, and `ahead` holds the later lines that are also stored. `linesInFlight`
+/// maps streams to the unacknowledged lines, whose total size is `bytesInFlight`.
 final class Loader {
-  /// Bytes on their way at a time: enough for any link, little for any memory.
+  private struct Put {
+    let line: UInt64
+    /// The line's number in the file, including blank lines.
+    let place: Int
+    let bytes: Int
+    /// The encoded request. It is kept only over gRPC, where a server can refuse to process it.
+    var request: [UInt8] = []
+  }
+
+  /// The limit on bytes in flight. It is enough to fill any link, and needs little memory.
   static let bytesWindow = 16 << 20
 
   private(set) var stored: UInt64 = 0
   var progress = Progress()
 
   private let file: InputFile
-  private let connection: ClientConnection
+  private let connect: () throws(Failure) -> ClientConnection
+  private var connection: ClientConnection
   private let window: Int
   private let timeout: Duration
   private var lineNumber: UInt64 = 0
   private var ahead: Set<UInt64> = []
-  /// `place`: which line of the file it is, blank ones counted too.
-  private var linesInFlight: [UInt32: (line: UInt64, place: Int, bytes: Int)] = [:]
+  private var linesInFlight: [UInt32: Put] = [:]
   private var bytesInFlight = 0
   /// Over gRPC: the hashes of the keys that may be in flight.
   private var recentKeys: Set<Int> = []
+  /// The puts that the server did not process, which are sent again on a new connection.
+  private var refused: [Put] = []
+  /// When to stop reconnecting. Nil if a put has succeeded since the last reconnection.
+  private var retriesEnd: Instant?
 
-  init(_ file: InputFile, _ connection: ClientConnection, window: Int, timeout: Duration) {
+  init(
+    _ file: InputFile, window: Int, timeout: Duration, connect: @escaping () throws(Failure) -> ClientConnection
+  ) throws(Failure) {
     self.file = file
-    self.connection = connection
+    self.connect = connect
+    connection = try connect()
     self.window = window
     self.timeout = timeout
   }
 
-  /// Steps over the first lines, which are stored already.
+  /// Skips the first `count` lines, which are already stored.
   func skip(_ count: UInt64) throws(Failure) {
     while lineNumber < count {
-      guard try file.nextFilledLine() != nil else {
+      guard try file.nextNonblankLine() != nil else {
         throw .message("\(file.name) has only \(lineNumber) lines, but --skip is \(count)")
       }
       lineNumber += 1
       stored += 1
     }
-    progress.begin(stored, file)
+    progress.begin(stored)
   }
 
   func load() throws(Failure) {
     var reader = PairLineReader()
     var inputFailure: Failure?
     do {
-      while let line = try file.nextFilledLine() {
+      while let line = try file.nextNonblankLine() {
         try submit(line, &reader)
-        try takeAnswers(downTo: window - 1)
+        try receiveResponses(downTo: window - 1)
         progress.update(stored, file)
       }
     } catch {
-      // A broken line or file does not undo what is on its way: it is waited for, and then reported.
+      // An input error does not cancel the puts in flight. Wait for them before reporting it.
       inputFailure = error
       if case .closed = connection.state { throw error }
     }
-    try takeAnswers(downTo: 0)
+    try receiveResponses(downTo: 0)
     if let inputFailure { throw inputFailure }
   }
 
   private func submit(_ line: UnsafeRawBufferPointer, _ reader: inout PairLineReader) throws(Failure) {
     do { try reader.read(line) } catch { throw .message("\(file.name), line \(file.lineCount): \(error)") }
     if connection.isTranslated { try waitForEarlierPut(of: reader.key) }
+    if connection.isDraining { try reconnect() }
     var request = PutRequestView()
     request.key = reader.key
     request.value = reader.value
-    let stream = connection.submit(.put, request)
-    linesInFlight[stream] = (lineNumber, file.lineCount, line.count)
+    var put = Put(line: lineNumber, place: file.lineCount, bytes: line.count)
+    if connection.isTranslated { put.request = request.encoded() }
+    linesInFlight[connection.submit(.put, request)] = put
     bytesInFlight += line.count
     lineNumber += 1
   }
@@ -150,44 +169,62 @@ final class Loader {
     hasher.combine(bytes: key)
     let hash = hasher.finalize()
     if recentKeys.contains(hash) || recentKeys.count >= 1 << 16 {
-      try takeAnswers(downTo: 0)
+      try receiveResponses(downTo: 0)
       recentKeys = []
     }
     recentKeys.insert(hash)
   }
 
-  /// Takes answers until at most `limit` requests and the window of bytes are on their way. Between two answers at most
-  /// the timeout passes.
-  private func takeAnswers(downTo limit: Int) throws(Failure) {
-    do throws(ClientError) {
-      while linesInFlight.count > limit || bytesInFlight > Loader.bytesWindow && !linesInFlight.isEmpty {
-        try take(try connection.receive(deadline: Instant.now + timeout))
+  /// Receives responses until at most `limit` requests and `bytesWindow` bytes are in flight. The timeout applies to
+  /// each response. A connection that must be replaced is drained completely.
+  private func receiveResponses(downTo limit: Int) throws(Failure) {
+    while !linesInFlight.isEmpty {
+      let isFull = linesInFlight.count > limit || bytesInFlight > Loader.bytesWindow
+      guard isFull || connection.isDraining || !refused.isEmpty else { return }
+      do throws(ClientError) { try take(try connection.receive(deadline: Instant.now + timeout)) } catch {
+        receiveBufferedResponses()
+        throw .client(error)
       }
-    } catch {
-      takeLastAnswers()
-      throw .client(error)
+      if linesInFlight.isEmpty, !refused.isEmpty { try reconnect() }
     }
   }
 
-  /// Answers that came before the connection broke still count.
-  private func takeLastAnswers() {
+  /// Replaces the connection, on which nothing is in flight, and sends the refused puts again.
+  private func reconnect() throws(Failure) {
+    connection.close()
+    if let retriesEnd {
+      guard Instant.now < retriesEnd else { throw .client(.deadlineExceeded(StatusError.notProcessed.message)) }
+      usleep(25_000)
+    }
+    retriesEnd = retriesEnd ?? Instant.now + timeout
+    connection = try connect()
+    for put in exchange(&refused, with: []).sorted(by: { $0.line < $1.line }) {
+      linesInFlight[put.request.withUnsafeBytes { connection.submit(.put, encoded: $0) }] = put
+      bytesInFlight += put.bytes
+    }
+  }
+
+  /// Counts the responses that arrived before the connection failed.
+  private func receiveBufferedResponses() {
     do throws(ClientError) {
-      while let answer = try connection.next() { try take(answer) }
+      while let response = try connection.next() { try take(response) }
     } catch {
-      // The first error is the one to report.
+      // Only the first error is reported.
     }
   }
 
-  private func take(_ answer: Answer) throws(ClientError) {
-    guard let (line, place, bytes) = linesInFlight.removeValue(forKey: answer.stream) else {
+  private func take(_ response: ResponseFrame) throws(ClientError) {
+    guard let put = linesInFlight.removeValue(forKey: response.stream) else {
       throw .protocolViolation("\(connection.endpoint) sent a response that matches no request")
     }
-    bytesInFlight -= bytes
-    if let error = answer.error {
-      throw .server(StatusError(error.code, "\(file.name), line \(place): \(error.message)"))
+    bytesInFlight -= put.bytes
+    if let error = response.error {
+      if error == .notProcessed, connection.isTranslated { return refused.append(put) }
+      throw .server(StatusError(error.code, "\(file.name), line \(put.place): \(error.message)"))
     }
-    guard line == stored else {
-      ahead.insert(line)
+    retriesEnd = nil
+    guard put.line == stored else {
+      ahead.insert(put.line)
       return
     }
     stored += 1

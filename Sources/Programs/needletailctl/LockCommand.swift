@@ -1,4 +1,4 @@
-// lock and elect: held as long as this program, or the one that it runs, lives.
+// lock and elect: hold a lock or leadership until this process is interrupted or its child exits.
 
 import Glibc
 import NeedletailClient
@@ -86,7 +86,7 @@ enum LockCommand {
     }
   }
 
-  /// What must be done though the task is cancelled.
+  /// Runs cleanup that must complete even if the task is cancelled.
   private static func finish(
     _ body: @escaping @Sendable () async throws(ClientError) -> Void
   ) async throws(ClientError) {
@@ -101,20 +101,20 @@ enum LockCommand {
     if let outcome { throw outcome }
   }
 
-  // MARK: A task that signals cancel
+  // MARK: Cancellation by signal
 
   private typealias Body = @Sendable (Client, KeyValueOutput) async throws(ClientError) -> Failure?
 
-  /// What the task came to. Sendable: written before the signal that is read after.
+  /// The task's result. Sendable because it is written before SIGUSR1 is sent, and read after that signal is received.
   private final class Outcome: @unchecked Sendable {
     var failure: Failure?
   }
 
-  /// Runs the body in a task, which SIGINT and SIGTERM cancel, and waits for its end.
+  /// Runs `body` in a task and waits for it. SIGINT and SIGTERM cancel the task.
   private static func perform(_ line: ParsedLine, _ body: @escaping Body) throws(Failure) {
     let options = try GlobalOptions(line)
     if options.format == .table { throw KeyValueOutput.noTable }
-    // Every thread made from here on leaves these signals to this one.
+    // Threads created later inherit this mask, so only `sigwait` below receives these signals.
     var signals = sigset_t()
     sigemptyset(&signals)
     for signal in [SIGINT, SIGTERM, SIGUSR1] { sigaddset(&signals, signal) }

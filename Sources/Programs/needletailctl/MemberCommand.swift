@@ -52,8 +52,8 @@ enum MemberCommand {
     let client = options.makeClient()
     let isSerializable = try GetCommand.isSerializable(line)
     do {
-      let answer = try client.members(linearizable: !isSerializable)
-      if !options.showsMessage(of: client) { MemberOutput(format: options.format).list(answer) }
+      let response = try client.members(linearizable: !isSerializable)
+      if !options.printsProtobuf(of: client) { MemberOutput(format: options.format).list(response) }
     } catch {
       throw .client(error)
     }
@@ -66,13 +66,13 @@ enum MemberCommand {
     var request = MemberAddRequest()
     request.peerURLs = try urls(line)
     request.isLearner = line.isOn("learner")
-    let (answer, options) = try ask(line, .memberAdd, request) {
+    let (response, options) = try ask(line, .memberAdd, request) {
       "Member \(String($0.added?.id ?? 0, radix: 16)) added to cluster"
     }
-    guard !options.isProtobuf, options.format == .simple, let added = answer.added else { return }
-    // As variables, with which the new member only has to be started.
+    guard !options.isProtobuf, options.format == .simple, let added = response.added else { return }
+    // Print the environment variables that start the new member.
     let name = String(decoding: line.arguments[0], as: UTF8.self)
-    let parts = answer.members.flatMap { member in
+    let parts = response.members.flatMap { member in
       member.peerURLs.map { "\(member.id == added.id ? name : member.name)=\($0)" }
     }
     StandardOutput.write(
@@ -108,13 +108,13 @@ enum MemberCommand {
       "Leadership transferred from \(String(leader, radix: 16)) to \(String(target, radix: 16))\n")
   }
 
-  /// Only the leader hands leadership over: all that were given are asked who it is.
+  /// Only the leader can transfer leadership, so this queries all given endpoints to find it.
   private static func findLeader(_ options: GlobalOptions) throws(Failure) -> (Endpoint, UInt64) {
     let client = options.makeClient()
     var failure: ClientError?
-    for (endpoint, answer) in zip(client.endpoints, client.askAll(.status)) {
+    for (endpoint, response) in zip(client.endpoints, client.callAll(.status)) {
       do throws(ClientError) {
-        let status = try decode(try answer.result.get()) { bytes throws(ProtoError) in try StatusResponse(bytes) }
+        let status = try decode(try response.result.get()) { bytes throws(ProtoError) in try StatusResponse(bytes) }
         if status.leader == status.header.memberID { return (endpoint, status.leader) }
       } catch {
         failure = error
@@ -128,8 +128,8 @@ enum MemberCommand {
     let options = try GlobalOptions(line)
     let client = try options.makeClient(forAll: line)
     var failed = false
-    for (endpoint, answer) in zip(client.endpoints, try client.askEach(.defragment)) {
-      switch answer.result {
+    for (endpoint, response) in zip(client.endpoints, try client.callEach(.defragment)) {
+      switch response.result {
       case .success: StandardOutput.write("Finished defragmenting etcd member[\(endpoint.text)]\n")
       case .failure(let error):
         StandardError.write("Failed to defragment etcd member[\(endpoint.text)] (\(error))\n")
@@ -139,24 +139,24 @@ enum MemberCommand {
     if failed { throw .reported() }
   }
 
-  // MARK: Parts
+  // MARK: Helpers
 
-  /// Asks for a change, and shows the answer; `what` is done, in words.
+  /// Sends a membership change and prints the response. `what` returns the message for the text formats.
   @discardableResult
   private static func ask(
     _ line: ParsedLine, _ method: Method, _ request: some ProtoEncodable, _ what: (MemberResponse) -> String
-  ) throws(Failure) -> (answer: MemberResponse, options: GlobalOptions) {
+  ) throws(Failure) -> (response: MemberResponse, options: GlobalOptions) {
     let options = try GlobalOptions(line, protobuf: true)
     let client = options.makeClient()
-    let answer: MemberResponse
-    do { answer = try client.changeMember(method, request) } catch { throw .client(error) }
-    if options.showsMessage(of: client) { return (answer, options) }
+    let response: MemberResponse
+    do { response = try client.changeMember(method, request) } catch { throw .client(error) }
+    if options.printsProtobuf(of: client) { return (response, options) }
     if options.format == .json {
-      MemberOutput(format: .json).list(answer)
+      MemberOutput(format: .json).list(response)
     } else {
-      StandardOutput.write("\(what(answer)) \(String(answer.header.clusterID, radix: 16))\n")
+      StandardOutput.write("\(what(response)) \(String(response.header.clusterID, radix: 16))\n")
     }
-    return (answer, options)
+    return (response, options)
   }
 
   private static func urls(_ line: ParsedLine) throws(Failure) -> [String] {
@@ -165,7 +165,7 @@ enum MemberCommand {
     return urls
   }
 
-  /// As Go reads it, and says so where it can't.
+  /// Parses a hexadecimal member ID as Go does, with the same error message.
   private static func id(_ argument: [UInt8], _ before: String, _ after: String) throws(Failure) -> UInt64 {
     let text = String(decoding: argument, as: UTF8.self)
     guard let id = UInt64(text, radix: 16), !text.hasPrefix("+") else {
@@ -175,23 +175,20 @@ enum MemberCommand {
   }
 }
 
-/// etcdctl 3.4's forms.
+/// The formats of etcdctl 3.4.
 struct MemberOutput {
   let format: OutputFormat
 
-  func list(_ answer: MemberResponse) {
+  func list(_ response: MemberResponse) {
     switch format {
-    case .simple: for member in answer.members { StandardOutput.write(items(member).joined(separator: ", ") + "\n") }
+    case .simple: for member in response.members { StandardOutput.write(items(member).joined(separator: ", ") + "\n") }
     case .table:
       var table = Table(headings: ["ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER"])
-      table.rows = answer.members.map(items)
+      table.rows = response.members.map(items)
       StandardOutput.write(table.text)
     case .json:
-      StandardOutput.write { out in
-        json(answer, &out)
-        out.append("\n")
-      }
-    case .fields: fields(answer)
+      StandardOutput.writeLine { out in json(response, &out) }
+    case .fields: fields(response)
     }
   }
 
@@ -202,12 +199,12 @@ struct MemberOutput {
     ]
   }
 
-  private func json(_ answer: MemberResponse, _ out: inout OutBuffer) {
+  private func json(_ response: MemberResponse, _ out: inout OutBuffer) {
     var object = JSONObject()
-    object.member("header", &out) { JSONMessages.header(answer.header, &$0) }
-    if let added = answer.added { object.member("member", &out) { json(added, &$0) } }
-    if !answer.members.isEmpty {
-      object.member("members", &out) { out in JSONText.array(answer.members, &out, json) }
+    object.member("header", &out) { JSONMessages.header(response.header, &$0) }
+    if let added = response.added { object.member("member", &out) { json(added, &$0) } }
+    if !response.members.isEmpty {
+      object.member("members", &out) { out in JSONText.array(response.members, &out, json) }
     }
     object.close(&out)
   }
@@ -218,16 +215,16 @@ struct MemberOutput {
     object.text("name", member.name, &out)
     for (name, urls) in [("peerURLs", member.peerURLs), ("clientURLs", member.clientURLs)] where !urls.isEmpty {
       object.member(name, &out) { out in
-        JSONText.array(urls, &out) { JSONText.appendString(Array($0.utf8), likeGo: true, to: &$1) }
+        JSONText.array(urls, &out) { $1.appendJSONString(Array($0.utf8), escapingHTML: true) }
       }
     }
     object.boolean("isLearner", member.isLearner, &out)
     object.close(&out)
   }
 
-  private func fields(_ answer: MemberResponse) {
-    FieldLines.header(answer.header)
-    for member in answer.members {
+  private func fields(_ response: MemberResponse) {
+    FieldLines.header(response.header)
+    for member in response.members {
       StandardOutput.write("\"ID\" : \(member.id)\n\"Name\" : \"\(member.name)\"\n")
       for url in member.peerURLs { StandardOutput.write("\"PeerURL\" : \"\(url)\"\n") }
       for url in member.clientURLs { StandardOutput.write("\"ClientURL\" : \"\(url)\"\n") }

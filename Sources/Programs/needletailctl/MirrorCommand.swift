@@ -1,4 +1,4 @@
-// make-mirror: copies keys to another cluster, then every change of them as it happens.
+// make-mirror: copies keys to another cluster, then replicates their changes continuously.
 
 import NeedletailClient
 
@@ -9,6 +9,7 @@ extension Command {
       DESTINATION lists the endpoints of another cluster. The command copies all keys at one revision, then replays
       each transaction in order until it is stopped. It prints the number of changes every 30 seconds.
       Keys that exist only at the destination are retained. Leases are not mirrored.
+      The global TLS flags also apply to the destination, unless --dest-cacert or --dest-cert is given.
       """,
     flags: [
       Flag("prefix", value: "PREFIX", "mirror only keys that begin with PREFIX"),
@@ -17,7 +18,10 @@ extension Command {
       Flag("rev", value: "REVISION", "skip the initial copy, and mirror changes from this revision"),
       Flag("dest-user", value: "NAME[:PASSWORD]", "user at the destination; --user applies only to the source"),
       Flag("dest-password", value: "PASSWORD", "password at the destination; --dest-user is then only the name"),
-      Flag("dest-insecure-transport", "accepted for compatibility; the global TLS flags apply to both clusters"),
+      Flag("dest-cacert", value: "FILE", "CA certificates that verify the destination; enables TLS"),
+      Flag("dest-cert", value: "FILE", "client certificate for the destination"),
+      Flag("dest-key", value: "FILE", "private key of --dest-cert"),
+      Flag("dest-insecure-transport", "use plaintext if DESTINATION has no scheme (default: as for the source)"),
     ]
   ) { line throws(Failure) in
     let mirror = try Mirror(line)
@@ -25,9 +29,9 @@ extension Command {
   }
 }
 
-/// One thread reads here and writes there, in turns.
+/// One thread alternates between reading the source and writing the destination.
 private final class Mirror {
-  /// What every server takes in one transaction.
+  /// The limits of one transaction, which every server accepts by default.
   private static let operationsMax = 128
   private static let bytesMax = 1 << 20
 
@@ -48,10 +52,11 @@ private final class Mirror {
       throw .arguments("`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one")
     }
     newPrefix = given.isEmpty && !line.isOn("no-dest-prefix") ? prefix : given
+    let security = try options.security.forDestination(line)
     let identity = try Caller.identity(line, user: "dest-user", password: "dest-password")
     do {
       let others = try Endpoint.list(String(decoding: line.arguments[0], as: UTF8.self))
-      (source, destination) = (options.makeClient(), options.makeClient(of: others, as: identity))
+      (source, destination) = (options.makeClient(), options.makeClient(of: others, as: identity, security))
     } catch { throw .client(error) }
   }
 
@@ -80,7 +85,7 @@ private final class Mirror {
     }
   }
 
-  /// All pairs of one revision; gives the next one.
+  /// Copies all key-value pairs at one revision, and returns the next revision.
   private func copyAll() throws(Failure) -> Int64 {
     var trouble: Failure?
     let whole: RangeResponse?
@@ -99,11 +104,11 @@ private final class Mirror {
     return (whole?.header.revision ?? 0) + 1
   }
 
-  /// What has come, a transaction for each revision: a key may change but once in one.
+  /// Applies the buffered events. Each revision gets its own transactions, because one cannot change a key twice.
   private func apply() throws(Failure) {
     let events = waiting
     waiting = []
-    for events in events.split(whereNeighbours: { $0.kv.modRevision != $1.kv.modRevision }) {
+    for events in events.split(whereAdjacent: { $0.kv.modRevision != $1.kv.modRevision }) {
       try commit(
         events.map { event in
           let key = renamed(event.kv.key)
@@ -138,8 +143,8 @@ private final class Mirror {
 }
 
 extension Array {
-  /// The runs between neighbours that don't belong together.
-  fileprivate func split(whereNeighbours differ: (Element, Element) -> Bool) -> [ArraySlice<Element>] {
+  /// Splits the array between each two adjacent elements for which `differ` is true.
+  fileprivate func split(whereAdjacent differ: (Element, Element) -> Bool) -> [ArraySlice<Element>] {
     var runs: [ArraySlice<Element>] = []
     var start = startIndex
     for at in indices where at + 1 == endIndex || differ(self[at], self[at + 1]) {

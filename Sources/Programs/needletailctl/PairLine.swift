@@ -1,18 +1,19 @@
-// One pair as a line of JSON: {"key": "...", "value": "..."}, or "key64" and "value64" in base64 for what is not UTF-8.
+// A key-value pair as a JSON line: {"key": "...", "value": "..."}. Data that is not UTF-8 uses "key64" and "value64",
+// in base64.
 //
-// A strict reader of exactly this form, not of JSON at large: an object with one key and one value, each once, in any
-// order, and nothing else. Everything else is refused with its place in the line.
+// This is not a general JSON parser. It accepts only an object with exactly one key and one value, in either order. It
+// rejects any other input and reports the position in the line.
 
 import NeedletailMessages
 
-/// What is wrong with a line, and at which byte of it (from 1).
+/// A parse error, with its 1-based byte position in the line.
 struct PairLineError: Error, Equatable, CustomStringConvertible {
   let why: String
   let column: Int
   var description: String { "\(why) at byte \(column)" }
 }
 
-/// Reads lines into two buffers that it uses again for each.
+/// Parses lines into key and value buffers, which it reuses.
 struct PairLineReader: ~Copyable {
   private var keyBytes = OutBuffer()
   private var valueBytes = OutBuffer()
@@ -25,7 +26,7 @@ struct PairLineReader: ~Copyable {
     scratch.free()
   }
 
-  /// The pair of the last line read; valid until the next.
+  /// The key and value of the last line. They are valid until the next `read`.
   var key: UnsafeRawBufferPointer { keyBytes.bytes }
   var value: UnsafeRawBufferPointer { valueBytes.bytes }
 
@@ -76,9 +77,9 @@ struct PairLineReader: ~Copyable {
       String(validating: pair.key, as: UTF8.self) != nil && String(validating: pair.value, as: UTF8.self) != nil
     if isText {
       out.append("{\"key\": ")
-      JSONText.appendString(pair.key, likeGo: false, to: &out)
+      out.appendJSONString(pair.key, escapingHTML: false)
       out.append(", \"value\": ")
-      JSONText.appendString(pair.value, likeGo: false, to: &out)
+      out.appendJSONString(pair.value, escapingHTML: false)
       out.append("}\n")
     } else {
       out.append("{\"key64\": \"")
@@ -90,7 +91,7 @@ struct PairLineReader: ~Copyable {
   }
 }
 
-/// A place in a line that is known to be UTF-8. Invariant: 0 ≤ at ≤ line.count.
+/// A position in a line of valid UTF-8. Invariant: 0 ≤ at ≤ line.count.
 private struct Cursor {
   let line: UnsafeRawBufferPointer
   var at = 0
@@ -104,7 +105,7 @@ private struct Cursor {
     while let byte = next, byte == 0x20 || byte == 0x09 || byte == 0x0D { at += 1 }
   }
 
-  /// Steps over `byte` if it comes next, space aside.
+  /// Skips white space, then consumes `byte` if it is next.
   mutating func take(_ byte: UInt8) -> Bool {
     skipSpace()
     guard next == byte else { return false }
@@ -134,7 +135,7 @@ private struct Cursor {
     }
   }
 
-  /// A JSON string's contents.
+  /// Parses a JSON string and appends its unescaped contents.
   mutating func string(into out: inout OutBuffer) throws(PairLineError) {
     guard take(UInt8(ascii: "\"")) else { throw fail("expected a string") }
     var plain = at
@@ -175,7 +176,7 @@ private struct Cursor {
     }
   }
 
-  /// \uXXXX, or two of them for a character beyond U+FFFF.
+  /// Parses \uXXXX, or a surrogate pair for a character beyond U+FFFF.
   private mutating func unicodeEscape(into out: inout OutBuffer) throws(PairLineError) {
     var value = try fourDigits()
     if value >= 0xD800 && value < 0xDC00, next == UInt8(ascii: "\\"), at + 1 < line.count,

@@ -1,21 +1,22 @@
-// Passwords that are typed, or come through a pipe.
+// Reads passwords from a terminal or a pipe.
 
 import Glibc
+import NeedletailThreads
 
 enum PasswordInput {
-  /// Asks on the terminal, which does not show what is typed. Where the input is none, it is a line of it.
+  /// Prompts for a password with echo disabled. If standard input is not a terminal, reads one line from it.
   static func ask(_ question: String) throws(Failure) -> String {
     StandardOutput.write(question)
     StandardOutput.flush()
-    let line = HiddenTyping.during { readLine() }
+    let line = EchoSuppression.during { readLine() }
     StandardOutput.write("\n")
     return try text(line ?? [])
   }
 
-  /// A new one: typed twice, or, where that is not `interactive`, a line of standard input.
-  static func askForNew(of user: String, isInteractive: Bool) throws(Failure) -> String {
+  /// Reads a new password. It is typed twice if `isInteractive`, and otherwise is one line of standard input.
+  static func promptForNew(of user: String, isInteractive: Bool) throws(Failure) -> String {
     guard isInteractive else {
-      // An empty line is an empty password. No line is a command in front of the pipe that failed.
+      // An empty line is an empty password. No line at all suggests that the command that feeds the pipe failed.
       guard let line = readLine() else { throw .arguments("no password on standard input") }
       return try text(line)
     }
@@ -27,7 +28,8 @@ enum PasswordInput {
     return password
   }
 
-  /// A line without its end, which is CR or LF; nil at the input's end. Takes no byte behind it: that may be a value to put.
+  /// Reads a line, which CR or LF ends, or returns nil at end of file. It reads byte by byte, because the rest of the
+  /// input may be the value for a put.
   private static func readLine() -> [UInt8]? {
     var line: [UInt8] = []
     var byte: UInt8 = 0
@@ -40,7 +42,7 @@ enum PasswordInput {
     }
   }
 
-  /// What messages hold. Bytes that are no text would all be turned into the same character, and passwords into others.
+  /// Requires valid UTF-8. Lossy decoding would map all invalid bytes to one character, and so change passwords.
   static func text(_ bytes: [UInt8]) throws(Failure) -> String {
     guard let text = String(validating: bytes, as: UTF8.self) else {
       throw .arguments("names and passwords must be UTF-8 text")
@@ -49,21 +51,20 @@ enum PasswordInput {
   }
 }
 
-/// A terminal that does not show what is typed, and does again whatever ends the program.
-private enum HiddenTyping {
-  /// Written before the signals' handler can run, and read by it.
+/// Disables terminal echo, and restores it even if a signal terminates the process.
+private enum EchoSuppression {
+  /// The original terminal settings. They are written before the signal handler that reads them is installed.
   nonisolated(unsafe) private static var shown = termios()
 
   static func during<R>(_ body: () -> R) -> R {
     guard tcgetattr(STDIN_FILENO, &shown) == 0 else { return body() }
     var hidden = shown
     hidden.c_lflag &= ~tcflag_t(ECHO)
-    let signals = [SIGINT, SIGTERM, SIGHUP, SIGQUIT]
+    let signals = Termination.signals
     let handlers = signals.map { number in
       signal(number) { number in
-        tcsetattr(STDIN_FILENO, TCSANOW, &HiddenTyping.shown)
-        signal(number, SIG_DFL)
-        raise(number)
+        tcsetattr(STDIN_FILENO, TCSANOW, &EchoSuppression.shown)
+        Termination.exit(on: number)
       }
     }
     tcsetattr(STDIN_FILENO, TCSAFLUSH, &hidden)

@@ -1,4 +1,4 @@
-// From the process's arguments to its exit status.
+// Parses the arguments, runs the command and returns the exit status.
 
 import CArguments
 import Glibc

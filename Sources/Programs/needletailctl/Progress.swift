@@ -1,23 +1,21 @@
-// How far a long command is, on standard error: a bar on a terminal, a plain line now and then elsewhere.
+// Reports the progress of `load` on standard error: a bar on a terminal, and periodic lines otherwise.
 
 import NeedletailClient
 
 struct Progress {
   private var startedAt = Instant.now
   private var startLines: UInt64 = 0
-  private var startPosition: Int64 = 0
   private var nextAt = Instant.never
   private var calls = 0
   private let isTerminal = StandardError.isTerminal
 
-  mutating func begin(_ lines: UInt64, _ file: InputFile) {
+  mutating func begin(_ lines: UInt64) {
     startedAt = .now
     startLines = lines
-    startPosition = file.position
     nextAt = startedAt + interval
   }
 
-  /// Called for every line; looks at the clock only now and then.
+  /// Called for every line. Reads the clock only on every 64th call.
   mutating func update(_ lines: UInt64, _ file: InputFile) {
     calls += 1
     guard calls % 64 == 0 else { return }
@@ -49,7 +47,7 @@ struct Progress {
   }
 
   private func write(_ text: String) {
-    // A shorter text leaves nothing of a longer one before it.
+    // The escape sequence erases the rest of the previous line.
     StandardError.write(isTerminal ? "\r\(text)\u{1B}[K" : text + "\n")
   }
 }

@@ -1,4 +1,4 @@
-// put: gives a key a value.
+// put: sets the value of a key.
 
 import Glibc
 import NeedletailClient
@@ -30,11 +30,11 @@ enum PutCommand {
     let response: PutResponse
     let client = options.makeClient()
     do { response = try client.put(request) } catch { throw .client(error) }
-    if options.showsMessage(of: client) { return }
+    if options.printsProtobuf(of: client) { return }
     try KeyValueOutput(format: options.format, hex: options.hex).put(response)
   }
 
-  /// `readsInput`: a missing value is read from standard input; in a transaction's script it is an error.
+  /// `readsInput`: whether a missing value is read from standard input. In a transaction script it is an error.
   static func request(_ line: ParsedLine, readsInput: Bool = true) throws(Failure) -> PutRequest {
     let ignoreValue = line.isOn("ignore-value")
     if ignoreValue && line.arguments.count > 1 {
@@ -52,7 +52,7 @@ enum PutCommand {
       }
       lease = id
     }
-    // The input is read last: everything else about the line is known to be right by then.
+    // Standard input is read last, after the rest of the command line has been validated.
     let value = line.arguments.count == 2 ? line.arguments[1] : ignoreValue ? [] : try inputValue()
     var request = PutRequest(key: key, value: value)
     request.lease = lease
@@ -64,8 +64,8 @@ enum PutCommand {
 
   private static let noValue = Failure.arguments("put command needs 1 argument and input from stdin or 2 arguments")
 
-  /// An input without a byte is a command that failed, or none at all: it must not wipe out what the key has. An empty value
-  /// is given as one: put KEY "".
+  /// Empty input usually means that a pipeline failed or is missing, so it must not erase the key's value. To store an
+  /// empty value, use put KEY "".
   private static func inputValue() throws(Failure) -> [UInt8] {
     let value = try InputFile.readAll(STDIN_FILENO)
     guard !value.isEmpty else { throw noValue }

@@ -53,9 +53,9 @@ enum RoleCommand {
     let options = try GlobalOptions(line, protobuf: true)
     let output = try AccessOutput(options)
     let client = options.makeClient()
-    let answer: RoleGetResponse
-    do { answer = try client.role(role) } catch { throw .client(error) }
-    if !options.showsMessage(of: client) { output.role(role, answer) }
+    let response: RoleGetResponse
+    do { response = try client.role(role) } catch { throw .client(error) }
+    if !options.printsProtobuf(of: client) { output.role(role, response) }
   }
 
   static func grant(_ line: ParsedLine) throws(Failure) {
@@ -93,7 +93,7 @@ enum RoleCommand {
     }
   }
 
-  /// The two fields of a permission. No key is empty: the first is a zero byte.
+  /// Returns a permission's key and range end. An empty key becomes a zero byte, the smallest valid key.
   private static func keys(
     _ line: ParsedLine, _ words: ArraySlice<[UInt8]>
   ) throws(Failure) -> (key: [UInt8], end: [UInt8]) {

@@ -1,10 +1,10 @@
-// Passwords and tokens that stand on the command line: everybody on the machine can read it with `ps`, so they are
-// overwritten as soon as they are read.
+// Overwrites passwords and tokens on the command line right after parsing, because any local user can read it with
+// `ps`.
 
 import CArguments
 
 enum Secrets {
-  /// Flags whose whole value is one, and those that name a user and may have the password behind a colon.
+  /// The flags whose value is a secret, and the user flags, whose value may have a password after a colon.
   private static let flags = ["password", "auth-jwt-token", "new-user-password", "dest-password"]
   private static let users = ["user", "dest-user"]
 
@@ -14,12 +14,13 @@ enum Secrets {
     for secret in secrets where !secret.isEmpty { hide(secret) }
   }
 
-  /// What stands behind the first colon.
+  /// The bytes after the first colon.
   private static func password(_ user: [UInt8]) -> [UInt8] {
     user.firstIndex(of: UInt8(ascii: ":")).map { Array(user[($0 + 1)...]) } ?? []
   }
 
-  /// Wherever it is a word, or ends one behind `=` or `:`. Other words that are the same go too: all have been copied.
+  /// Overwrites `secret` wherever it is a whole argument, or the suffix of one after `=` or `:`. Unrelated matches are
+  /// overwritten too, which is harmless because all arguments have been copied.
   private static func hide(_ secret: [UInt8]) {
     for (at, word) in Program.arguments().enumerated() where word.suffix(secret.count).elementsEqual(secret) {
       let start = word.count - secret.count

@@ -1,10 +1,11 @@
-// Endpoints from the domain name system, for --discovery-srv: etcd's names, and what a name server answers.
+// Finds endpoints in DNS SRV records for --discovery-srv, using etcd's service names.
 
 import NeedletailClient
 import NeedletailNames
 
 enum ServiceDiscovery {
-  /// The endpoints of a domain's servers, those with TLS first. `ask` gives a name server's answer; nil where nobody answers.
+  /// Returns a domain's endpoints, those with TLS first. `ask` returns the DNS response for a name, or nil if there is
+  /// none.
   static func endpoints(
     of domain: String, suffix: String, ask: (String) -> [UInt8]? = { ServiceRecords.ask($0) }
   ) throws(Failure) -> [String] {
@@ -12,11 +13,11 @@ enum ServiceDiscovery {
     var problems: [String] = []
     for (service, scheme) in [("etcd-client-ssl", "https"), ("etcd-client", "http")] {
       let name = "_\(service)\(suffix.isEmpty ? "" : "-")\(suffix)._tcp.\(domain)"
-      guard let answer = ask(name) else {
+      guard let response = ask(name) else {
         problems.append("error querying DNS SRV records for \(name): no response")
         continue
       }
-      guard let servers = ServiceRecords.servers(in: answer) else {
+      guard let servers = ServiceRecords.servers(in: response) else {
         problems.append("error querying DNS SRV records for \(name): malformed response")
         continue
       }

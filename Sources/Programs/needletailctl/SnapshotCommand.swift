@@ -1,4 +1,4 @@
-// snapshot save, status, restore: the whole store in one file, and back.
+// snapshot save and status: download a snapshot of the store, and verify a snapshot file.
 
 import Glibc
 import NeedletailClient
@@ -43,10 +43,10 @@ enum SnapshotCommand {
     guard options.endpoints.count == 1 else {
       throw .arguments("snapshot must be requested to one selected node, not multiple \(options.endpoints)")
     }
-    try refuseSpecial(path)
+    try rejectSpecialFile(path)
     let client = options.makeClient()
     if try StreamedSnapshot(path).save(from: client) { return }
-    if let part = SnapshotPart.sound(path + ".part") {
+    if let part = PartialSnapshot.sound(path + ".part") {
       do throws(Failure) {
         try receive(client, path, resuming: (part.header.snapshotID, part.bytes))
         return
@@ -58,9 +58,9 @@ enum SnapshotCommand {
     try receive(client, path, resuming: nil)
   }
 
-  /// The finished file takes the place of what has its name: of a pipe, a device or a link to one, such as /dev/stdout,
-  /// it must not.
-  private static func refuseSpecial(_ path: String) throws(Failure) {
+  /// The finished file is renamed over `path`. That must not replace a pipe, a device or a link to one, such as
+  /// /dev/stdout.
+  private static func rejectSpecialFile(_ path: String) throws(Failure) {
     for name in [path, path + ".part"] {
       var information = stat()
       guard stat(name, &information) == 0, information.st_mode & S_IFMT != S_IFREG else { continue }
@@ -69,7 +69,7 @@ enum SnapshotCommand {
     }
   }
 
-  /// Throws `reported` when there is nothing to resume at the server.
+  /// Throws `reported` if the server no longer has the snapshot to resume.
   private static func receive(
     _ client: BlockingClient, _ path: String, resuming: (id: UInt64, bytes: UInt64)?
   ) throws(Failure) {
@@ -80,10 +80,10 @@ enum SnapshotCommand {
     do throws(ClientError) {
       try client.readSnapshot(resuming?.id ?? 0, from: resuming?.bytes ?? 0) { piece in
         do throws(SnapshotError) {
-          // Only now: an old part is not given up before there is something better.
+          // Open the file only now, so that an earlier partial file survives until new data arrives.
           if file == nil { file = try open(path, at: resuming?.bytes) }
           guard let target = file else { return false }
-          try piece.bytes.withUnsafeBytesTyped { (bytes) throws(SnapshotError) in try target.write(bytes) }
+          try piece.bytes.withBytes { (bytes) throws(SnapshotError) in try target.write(bytes) }
         } catch {
           failure = error
           return false
@@ -98,7 +98,7 @@ enum SnapshotCommand {
     } catch {
       bar.end()
       if resuming != nil, file == nil, case .server(let status) = error, status.code == .notFound { throw .reported() }
-      file?.keepPart()
+      file?.keepPartialFile()
       throw .client(error)
     }
     bar.end()
@@ -107,7 +107,7 @@ enum SnapshotCommand {
     try finish(file, path, revision)
   }
 
-  /// Nothing gets the name that was not read back and found whole.
+  /// Reads the file back and verifies it before it gets its final name.
   private static func finish(_ file: AtomicFile, _ path: String, _ revision: Int64) throws(Failure) {
     do throws(SnapshotError) {
       try SnapshotReader(file.temporaryPath).verify()
@@ -132,8 +132,8 @@ enum SnapshotCommand {
     let path = try file(line, "status")
     let options = try GlobalOptions(line, connects: false)
     do throws(SnapshotError) {
-      let isEtcds = EtcdSnapshot.isOne(path)
-      let status = isEtcds ? try SnapshotStatus(EtcdSnapshot(path)) : try SnapshotStatus(SnapshotReader(path))
+      let isEtcdFormat = EtcdSnapshot.isOne(path)
+      let status = isEtcdFormat ? try SnapshotStatus(EtcdSnapshot(path)) : try SnapshotStatus(SnapshotReader(path))
       status.write(options.format)
     } catch {
       throw .message("\(error)")
@@ -141,16 +141,16 @@ enum SnapshotCommand {
   }
 }
 
-/// What `snapshot status` tells, in etcdctl's forms.
+/// The result of `snapshot status`, in etcdctl's formats.
 struct SnapshotStatus {
   let hash: UInt32
   let revision: UInt64
   let totalKeys: UInt64
   let totalSize: UInt64
 
-  /// Reads the file to its end, and judges all that is in it.
+  /// Reads and validates the whole file.
   init(_ reader: SnapshotReader) throws(SnapshotError) {
-    let check = try StoreJudge.entryCheck(reader.header)
+    let check = try StoreValidator.entryCheck(reader.header)
     let current = reader.header.trees.firstIndex { $0.name == "current" }
     let log = reader.header.trees.firstIndex { $0.name == "log" }
     var versions: UInt64 = 0
@@ -160,7 +160,7 @@ struct SnapshotStatus {
     }) {}
     hash = reader.digest.prefix(4).reduce(0) { $0 << 8 | UInt32($1) }
     revision = reader.header.store.revision
-    // A database that is embedded by itself has no versions.
+    // A snapshot of an embedded database has no MVCC versions.
     totalKeys = current == nil ? reader.header.entries : versions
     totalSize = reader.position
   }
@@ -171,8 +171,8 @@ struct SnapshotStatus {
     (hash, revision, totalKeys, totalSize) = (status.hash, status.revision, status.entries, status.size)
   }
 
-  /// What a row of the log stands for beside the trees of keys: its deletion, and the record that its change replaced
-  /// (docs/internals/format-mvcc.md).
+  /// The number of versions that a log row adds to those in the key trees: its deletion, and the record that its change
+  /// replaced (docs/internals/format-mvcc.md).
   private static func versions(in row: UnsafeRawBufferPointer) -> UInt64 {
     guard let kind = row.first else { return 0 }
     return (kind & 0b11 == 2 ? 1 : 0) + (kind >> 4 & 0b11 == 1 ? 1 : 0)
@@ -197,7 +197,7 @@ struct SnapshotStatus {
   }
 }
 
-/// How far a snapshot is, on standard error: a bar on a terminal, a line now and then elsewhere.
+/// Reports a snapshot's progress on standard error: a bar on a terminal, and periodic lines otherwise.
 struct SnapshotBar {
   private let verb: String
   private let startedAt = Instant.now
@@ -226,15 +226,5 @@ struct SnapshotBar {
 
   func end() {
     if isTerminal, hasShown { StandardError.write("\n") }
-  }
-}
-
-extension [UInt8] {
-  /// The standard library's call throws `any Error`.
-  func withUnsafeBytesTyped<E: Error>(_ body: (UnsafeRawBufferPointer) throws(E) -> Void) throws(E) {
-    let result: Result<Void, E> = withUnsafeBytes { bytes in
-      do throws(E) { return .success(try body(bytes)) } catch { return .failure(error) }
-    }
-    try result.get()
   }
 }

@@ -1,4 +1,4 @@
-// snapshot restore: a server's data directory of a snapshot file.
+// snapshot restore: creates a server's data directory from a snapshot file.
 
 import Glibc
 import NeedletailMember
@@ -10,7 +10,8 @@ extension Command {
     words: ["snapshot", "restore"], usage: "FILE", summary: "Restores a snapshot to a server's data directory",
     details: """
       The data directory must be empty or not exist. It may be a mount point or a symbolic link, and may hold
-      lost+found. The data appears only after the whole snapshot is verified and durable.
+      lost+found. The data appears only after the whole snapshot is verified and durable. If root runs the command,
+      the data gets the owner of the data directory or, if that does not exist, of its parent.
 
       Keys, history and revisions are restored, but the membership is not: the restored server forms a new cluster.
       Start it with needletail --data-dir DIR. For several members, restore the same file once per member, with
@@ -52,7 +53,7 @@ extension Command {
     }
     bar.end()
     if options.skipsHashCheck, EtcdSnapshot.isDatabaseCopy(path) { StandardError.write(databaseCopyWarning(path)) }
-    // etcdctl's words, which scripts look for.
+    // This is etcdctl's text, which scripts match.
     for member in options.cluster.everybody {
       StandardError.write("added member \(member.name) [\(member.peerURLs.joined(separator: " "))]\n")
     }
@@ -74,7 +75,8 @@ extension Command {
 
   private static func failure(_ error: RecoveryError, _ path: String) -> Failure {
     switch error {
-    // A snapshot whose first bytes are damaged looks like any other file. A device may have no end to read to.
+    // A snapshot with a corrupt header looks like any other file, so check its digest. Only regular files are read,
+    // because a device may have no end.
     case .snapshot(.damaged), .snapshot(.notASnapshot):
       var file = stat()
       guard stat(path, &file) == 0, file.st_mode & S_IFMT == S_IFREG, let digest = try? FileDigest(path),
@@ -95,9 +97,9 @@ extension Command {
       guard let count = UInt64(String(decoding: text, as: UTF8.self)) else {
         throw .badFlag("bump-revision", text, "expected a number of revisions")
       }
-      options.revisionsPassed = count
+      options.revisionBump = count
     }
-    guard line.isOn("mark-compacted") == (options.revisionsPassed > 0) else {
+    guard line.isOn("mark-compacted") == (options.revisionBump > 0) else {
       throw .arguments("--mark-compacted required if --bump-revision > 0")
     }
     return options
@@ -109,10 +111,12 @@ extension Command {
     plan.name = line.text("name") ?? plan.name
     plan.token = line.text("initial-cluster-token") ?? plan.token
     plan.peerURLs = list("initial-advertise-peer-urls") ?? plan.peerURLs
-    do throws(ClusterPlanError) { plan.founders = try ClusterPlan.founders(list("initial-cluster") ?? []) } catch {
+    do throws(ClusterPlanError) {
+      plan.initialMembers = try ClusterPlan.initialMembers(list("initial-cluster") ?? [])
+    } catch {
       throw Failure.message("--initial-cluster: \(error)")
     }
-    plan.adoptFounderURLs(HostLookup.addresses)
+    plan.adoptInitialMemberURLs(HostLookup.addresses)
     if let objection = plan.objection { throw Failure.message(objection) }
     return plan
   }

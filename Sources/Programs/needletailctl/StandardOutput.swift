@@ -1,4 +1,4 @@
-// Standard output, gathered into large writes; standard error, written at once.
+// Buffered standard output and unbuffered standard error.
 
 import Glibc
 import NeedletailMessages
@@ -10,16 +10,23 @@ enum StandardOutput {
 
   static func write(_ text: String) { write { $0.append(text) } }
 
-  /// The message's bytes, and nothing behind them.
+  /// Writes the encoded message without a trailing newline.
   static func write(_ message: some ProtoEncodable) { write { message.encode(to: &$0) } }
 
-  /// Appends with `body`, and sends what has gathered when it is much.
+  /// Appends with `body`, and flushes once the buffer reaches 64 KiB.
   static func write(_ body: (inout OutBuffer) -> Void) {
     body(&pending)
     if pending.count >= 1 << 16 { flush() }
   }
 
-  /// Sends everything. False when the output is gone: nobody has read all of it.
+  static func writeLine(_ body: (inout OutBuffer) -> Void) {
+    write { out in
+      body(&out)
+      out.append("\n")
+    }
+  }
+
+  /// Writes out the buffer. Returns false if this or an earlier write failed, so that the output is incomplete.
   @discardableResult
   static func flush() -> Bool {
     if !isBroken && !writeAll(STDOUT_FILENO, pending.bytes) {
@@ -40,7 +47,7 @@ enum StandardError {
   }
 }
 
-/// Writes all bytes, however often the system takes only some.
+/// Writes all bytes, continuing after partial writes.
 private func writeAll(_ descriptor: Int32, _ bytes: UnsafeRawBufferPointer) -> Bool {
   var rest = bytes
   while !rest.isEmpty {

@@ -1,4 +1,4 @@
-// Tables as etcdctl draws them: headings centred, cells to the right.
+// Formats tables as etcdctl does, with centered headings and right-aligned cells.
 
 struct Table {
   let headings: [String]
@@ -10,7 +10,7 @@ struct Table {
     }
     let rule = "+" + widths.map { String(repeating: "-", count: $0 + 2) + "+" }.joined() + "\n"
     var text = rule + line(headings, widths, centred) + rule
-    for row in rows { text += line(row, widths, toTheRight) }
+    for row in rows { text += line(row, widths, rightAligned) }
     return text + rule
   }
 
@@ -23,7 +23,7 @@ struct Table {
     return String(repeating: " ", count: room / 2) + text + String(repeating: " ", count: room - room / 2)
   }
 
-  private func toTheRight(_ text: String, _ width: Int) -> String {
+  private func rightAligned(_ text: String, _ width: Int) -> String {
     String(repeating: " ", count: max(0, width - text.count)) + text
   }
 }

@@ -1,10 +1,11 @@
-// Bytes, sizes and durations as etcdctl writes them: Go's formats, rebuilt here to the letter.
+// Formats bytes, sizes and durations exactly as etcdctl does in Go.
 
 import NeedletailMessages
 
 /// Go's time.Duration as text.
 enum DurationText {
-  /// `2.91681ms`, `1.001346894s`, `1m30s`: the largest unit below a second that fits, without trailing zeros.
+  /// Formats as `2.91681ms`, `1.001346894s` or `1m30s`, without trailing zeros. A duration below a second uses the
+  /// largest unit that fits.
   static func format(_ duration: Duration) -> String {
     let (seconds, attoseconds) = duration.components
     let nanoseconds = attoseconds / 1_000_000_000
@@ -29,31 +30,10 @@ enum DurationText {
     return "\(value / unit).\(digits)"
   }
 
-  /// Reads Go's form: numbers with units, such as `1m30s` or `1.5h`. Nil when it isn't one.
+  /// Parses Go's syntax, such as `1m30s` or `1.5h`. Returns nil if the text is invalid or the duration is negative.
   static func parse(_ text: [UInt8]) -> Duration? {
-    var rest = text[...]
-    if rest == Array("0".utf8)[...] { return .zero }
-    var total = 0.0
-    guard !rest.isEmpty else { return nil }
-    while !rest.isEmpty {
-      let digits = rest.prefix { ($0 >= UInt8(ascii: "0") && $0 <= UInt8(ascii: "9")) || $0 == UInt8(ascii: ".") }
-      guard let number = Double(String(decoding: digits, as: UTF8.self)) else { return nil }
-      rest = rest[digits.endIndex...]
-      let unit = rest.prefix { $0 > UInt8(ascii: "9") }
-      rest = rest[unit.endIndex...]
-      switch String(decoding: unit, as: UTF8.self) {
-      case "ns": total += number / 1e9
-      case "us", "µs", "μs": total += number / 1e6
-      case "ms": total += number / 1e3
-      case "s": total += number
-      case "m": total += number * 60
-      case "h": total += number * 3_600
-      default: return nil
-      }
-    }
-    // Go's longest duration is about 292 years.
-    guard total < 9_223_372_036 else { return nil }
-    return .nanoseconds(Int64(total * 1e9))
+    guard let parsed = GoDuration(String(decoding: text, as: UTF8.self)), parsed.nanoseconds >= 0 else { return nil }
+    return .nanoseconds(parsed.nanoseconds)
   }
 }
 
@@ -85,8 +65,8 @@ extension OutBuffer {
     }
   }
 
-  /// The text between quotes with escapes, as Go's %q writes it: printable characters stand as they are, bytes that are
-  /// not UTF-8 as \x.., other characters as \u.... .
+  /// Quotes like Go's %q. Printable characters are unchanged, invalid UTF-8 bytes become \x.., and other characters get
+  /// escapes such as \u....
   mutating func appendQuoted(_ bytes: [UInt8]) {
     append(byte: UInt8(ascii: "\""))
     appendQuotedContents(bytes)
@@ -149,7 +129,7 @@ private func isPrintable(_ scalar: Unicode.Scalar) -> Bool {
   }
 }
 
-/// The character at `at` and its bytes; nil and 1 when the bytes there are not UTF-8 (as Go steps over them).
+/// Returns the scalar at `at` and its length in bytes. For invalid UTF-8 it returns nil and 1, as Go skips one byte.
 private func decodeScalar(_ bytes: [UInt8], _ at: Int) -> (Unicode.Scalar?, Int) {
   let first = bytes[at]
   if first < 0x80 { return (Unicode.Scalar(first), 1) }

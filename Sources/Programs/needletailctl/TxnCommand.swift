@@ -1,4 +1,4 @@
-// txn: conditions and two lists of requests, read from standard input, done as one step.
+// txn: reads comparisons and two lists of requests from standard input, and executes them as one transaction.
 
 import Glibc
 import NeedletailClient
@@ -41,7 +41,7 @@ enum TxnCommand {
     let response: TxnResponse
     let client = options.makeClient()
     do { response = try client.txn(request) } catch { throw .client(error) }
-    if options.showsMessage(of: client) { return }
+    if options.printsProtobuf(of: client) { return }
     try KeyValueOutput(format: options.format, hex: options.hex).txn(response)
   }
 
@@ -51,8 +51,8 @@ enum TxnCommand {
     StandardOutput.flush()
   }
 
-  /// The next line without white space around it; nil for the empty line that ends a part. The input may not end before
-  /// all three parts have: a script that was cut off must not run.
+  /// Returns the next line, trimmed, or nil for the empty line that ends a section. End of file is an error, because a
+  /// truncated script must not run.
   private static func nextLine(_ input: InputFile) throws(Failure) -> [UInt8]? {
     guard let line = try input.nextLine() else { throw .input("EOF before the empty line that ends a section") }
     let text = TxnScript.trim([UInt8](line))

@@ -1,4 +1,4 @@
-// The lines of a transaction's script: etcdctl's language, its error texts included.
+// Parses the lines of a transaction script, with etcdctl's syntax and error messages.
 
 import NeedletailClient
 
@@ -87,7 +87,7 @@ enum TxnScript {
     }
   }
 
-  /// Words apart by white space; quoted ones may hold some. A quotation mark without its partner is passed over.
+  /// Splits at white space outside quotes. An unmatched quotation mark is skipped.
   static func words(_ line: [UInt8]) throws(Failure) -> [[UInt8]] {
     var words: [[UInt8]] = []
     var rest = line[...]
@@ -121,7 +121,8 @@ enum TxnScript {
 
 /// Go's quoted strings: "with \n escapes" or `raw`.
 enum QuotedText {
-  /// Bytes of the double-quoted text that `rest` begins with, marks included; nil where it is not closed.
+  /// The length in bytes of the double-quoted string at the start of `rest`, with its quotes. Nil if it is
+  /// unterminated.
   static func length(_ rest: ArraySlice<UInt8>) -> Int? {
     var at = rest.startIndex + 1
     while at < rest.endIndex {
@@ -131,7 +132,7 @@ enum QuotedText {
     return nil
   }
 
-  /// Takes quoted text off the front, white space before it too; nil where there is none or it is malformed.
+  /// Consumes leading white space and a quoted string, and returns its contents. Nil if it is missing or malformed.
   static func take(_ rest: inout ArraySlice<UInt8>) -> [UInt8]? {
     while let first = rest.first, TxnScript.isSpace(first) { rest.removeFirst() }
     if rest.first == UInt8(ascii: "`") {
@@ -154,7 +155,7 @@ enum QuotedText {
     return text
   }
 
-  /// What follows a backslash.
+  /// Decodes the escape sequence after a backslash.
   private static func escape(_ rest: inout ArraySlice<UInt8>) -> [UInt8]? {
     guard let letter = rest.popFirst() else { return nil }
     switch Unicode.Scalar(letter) {

@@ -78,7 +78,7 @@ enum UserCommand {
   }
 
   private static func newPassword(_ line: ParsedLine, _ user: String) throws(Failure) -> String {
-    try PasswordInput.askForNew(of: user, isInteractive: line.text("interactive") != "false")
+    try PasswordInput.promptForNew(of: user, isInteractive: line.text("interactive") != "false")
   }
 
   static func get(_ line: ParsedLine) throws(Failure) {
@@ -89,19 +89,19 @@ enum UserCommand {
     let client = options.makeClient()
     do throws(ClientError) {
       let user = try client.userNames(.userGet, of: name)
-      guard isDetailed else { return options.showsMessage(of: client) ? () : output.user(name, user) }
+      guard isDetailed else { return options.printsProtobuf(of: client) ? () : output.user(name, user) }
       StandardOutput.write("User: \(name)\n")
       for role in user.names {
         StandardOutput.write("\n")
-        let answer = try client.role(role)
-        if !options.showsMessage(of: client) { output.role(role, answer) }
+        let response = try client.role(role)
+        if !options.printsProtobuf(of: client) { output.role(role, response) }
       }
     } catch { throw .client(error) }
   }
 }
 
 extension ParsedLine {
-  /// The one argument.
+  /// Returns the only argument, or fails with `usage`.
   func name(_ usage: String) throws(Failure) -> String {
     guard let name = arguments.first, arguments.count == 1 else { throw .arguments(usage) }
     return try PasswordInput.text(name)

@@ -1,4 +1,4 @@
-// version: of this program and of the API it follows.
+// version: prints the versions of this program and of the API that it implements.
 
 import NeedletailMessages
 

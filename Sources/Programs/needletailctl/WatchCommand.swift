@@ -1,4 +1,4 @@
-// watch: what happens to keys, as it happens or from a revision on; with a program to run for each event, or interactive.
+// watch: prints changes to keys, from now or from a revision. It can run a program for each event, or be interactive.
 
 import Glibc
 import NeedletailClient
@@ -47,7 +47,7 @@ enum WatchCommand {
   }
 }
 
-/// Keys that the environment names.
+/// The watch range from the environment variables.
 struct WatchEnvironment {
   let key: [UInt8]?
   let rangeEnd: [UInt8]?
@@ -66,7 +66,7 @@ struct WatchEnvironment {
   }
 }
 
-/// What one watch is to be: its request, and the program to run.
+/// One parsed watch command: its request, and the program to run for each event.
 struct WatchLine {
   let request: WatchRequest
   let program: [[UInt8]]
@@ -82,7 +82,7 @@ struct WatchLine {
       }
     }
     if let key = environment.key {
-      // The arguments can only be the program.
+      // The key comes from the environment, so all arguments belong to the program.
       program = keys + program
       keys = [key] + (environment.rangeEnd.map { [$0] } ?? [])
     }
@@ -104,7 +104,7 @@ struct WatchLine {
   }
 }
 
-/// Turns the client's wheel, shows what comes, and obeys standard input.
+/// Drives the dispatcher, prints responses, and executes interactive commands from standard input.
 private final class WatchLoop {
   private let client: BlockingClient
   private let session: WatchSession
@@ -132,7 +132,7 @@ private final class WatchLoop {
   private func take(_ response: WatchResponse, _ program: [[UInt8]]) {
     guard failure == nil, !response.created || response.canceled else { return }
     if response.canceled {
-      // What was shown before comes first.
+      // Flush first, so that earlier events appear before the error.
       StandardOutput.flush()
       let reason = response.compactRevision != 0 ? ClientError.compacted(0).description : response.cancelReason
       StandardError.write("watch was canceled (\(reason))\n")
@@ -156,7 +156,7 @@ private final class WatchLoop {
   }
 
   private func end(_ error: ClientError) {
-    // Interactively, others may go on.
+    // In interactive mode, the other watches continue.
     if isInteractive, case .server = error { return }
     if isInteractive, case .compacted = error { return }
     switch error {
@@ -183,7 +183,7 @@ private final class WatchLoop {
     if let failure { throw failure }
   }
 
-  /// Takes in what standard input has, if it has anything.
+  /// Reads the available standard input without blocking, and executes each complete line.
   private func readInput(_ environment: WatchEnvironment) throws(Failure) {
     var entry = pollfd(fd: STDIN_FILENO, events: Int16(POLLIN), revents: 0)
     guard poll(&entry, 1, 0) > 0 else { return }

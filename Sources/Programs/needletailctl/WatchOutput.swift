@@ -1,4 +1,4 @@
-// How a watch's responses are shown: etcdctl 3.4's forms, to the byte.
+// The output of watch, byte for byte as in etcdctl 3.4.
 
 import NeedletailClient
 import NeedletailMessages
@@ -12,10 +12,7 @@ struct WatchOutput {
     if isProtobuf { return StandardOutput.write(WatchOutput.known(response)) }
     switch format {
     case .json:
-      StandardOutput.write { out in
-        json(response, &out)
-        out.append("\n")
-      }
+      StandardOutput.writeLine { out in json(response, &out) }
     case .fields:
       let pairs = KeyValueOutput(format: .fields)
       FieldLines.header(response.header)
@@ -34,7 +31,7 @@ struct WatchOutput {
     }
   }
 
-  /// What etcd's client knows of a response.
+  /// Keeps only the fields that etcd's Go client retains.
   private static func known(_ response: WatchResponse) -> WatchResponse {
     var known = WatchResponse()
     if !response.created { known.header = response.header }
@@ -46,14 +43,14 @@ struct WatchOutput {
 
   static func name(_ kind: WatchEvent.Kind) -> String { kind == .put ? "PUT" : "DELETE" }
 
-  /// Go's encoder shows the client's own type: its fields by their names, zero or not.
+  /// etcdctl encodes the Go client's own type, so the fields have their Go names and zero values are included.
   private func json(_ response: WatchResponse, _ out: inout OutBuffer) {
-    // What etcd's client makes of a watch that was refused has no header.
-    let isRefusal = response.created
+    // etcd's client omits the header from the response to a rejected watch.
+    let isRejection = response.created
     out.append("{\"Header\":")
-    JSONMessages.header(isRefusal ? ResponseHeader() : response.header, &out)
+    JSONMessages.header(isRejection ? ResponseHeader() : response.header, &out)
     out.append(",\"Events\":")
-    if isRefusal {
+    if isRejection {
       out.append("null")
     } else {
       out.append("[")

@@ -1,5 +1,7 @@
-// needletailctl: etcdctl's commands for the native protocol.
+// The entry point of needletailctl.
 
 import Glibc
+import NeedletailThreads
 
+Termination.enableForInit()
 exit(Program.run(Program.arguments()))

@@ -1,8 +1,9 @@
-// --auto-compaction-mode and --auto-compaction-retention, in etcd's words.
+// Parses --auto-compaction-mode and --auto-compaction-retention as etcd does.
+import NeedletailMessages
 import NeedletailServices
 
 extension FlagValues {
-  /// Periodic retention is hours where it is a plain number, else a duration such as 30m or 1h30m; 0 is off.
+  /// In periodic mode, the retention is a number of hours, or a duration such as 30m or 1h30m. 0 disables compaction.
   func autoCompaction() throws(FlagError) -> AutoCompactionOptions.Mode {
     let text = self["auto-compaction-retention"] ?? "0"
     let mode = self["auto-compaction-mode"] ?? "periodic"
@@ -15,7 +16,7 @@ extension FlagValues {
         return period == 0 ? .off : .periodic(UInt64(period))
       }
     case "revision":
-      // etcd takes a duration's nanoseconds for the number.
+      // etcd also accepts a duration, and uses its nanoseconds as the number of revisions.
       if let revisions = Int64(text) ?? GoDuration(text)?.nanoseconds, revisions >= 0 {
         return revisions == 0 ? .off : .revision(revisions)
       }

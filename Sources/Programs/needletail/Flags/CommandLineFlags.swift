@@ -1,10 +1,11 @@
-// A command line cut as Go's flag package cuts it, which etcd uses: one dash or two, a value after = or as the next word,
-// switches without one, `--` or the first word that is no flag ends it.
+// Parses the command line like Go's flag package, which etcd uses. A flag has one dash or two. Its value follows `=` or
+// is the next argument, and a boolean flag needs none. Parsing stops at `--` or at the first argument that is not a
+// flag.
 
 struct CommandLineFlags {
-  /// By the flags' own names.
+  /// Keyed by canonical flag name.
   var values: [String: String] = [:]
-  /// What is left behind the flags.
+  /// The arguments after the flags.
   private(set) var arguments: [String] = []
   /// The obsolete flags that were given.
   private(set) var ignored: [String] = []

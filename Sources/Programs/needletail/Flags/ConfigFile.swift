@@ -1,8 +1,8 @@
-// The configuration file: etcd's YAML, read with libyaml. A mapping of flag names to values; certificates lie in mappings of
-// their own.
+// Reads etcd's YAML configuration file with libyaml. The file maps flag names to values, with nested mappings for TLS
+// and a few other options.
 //
-// libyaml and not Yams, which wraps the same parser: Yams brings Foundation into the process, which starts more than twice
-// as long with it and takes 9 MiB more, file or not.
+// Yams wraps the same parser, but links Foundation. That more than doubles the startup time and adds 9 MiB of memory,
+// even without a configuration file.
 import Glibc
 import NeedletailYAML
 
@@ -21,7 +21,7 @@ struct ConfigFile: Equatable {
 
   static let bytesMax = 1 << 20
 
-  /// A switch as YAML 1.1 spells it, which etcd reads, in the flags' own words; anything else as it is.
+  /// Converts a YAML 1.1 boolean, which etcd accepts, to "true" or "false". Returns any other value unchanged.
   static func switchText(_ value: String) -> String {
     switch value {
     case "y", "Y", "yes", "Yes", "YES", "on", "On", "ON": "true"
@@ -70,7 +70,7 @@ struct ConfigFile: Equatable {
     }
   }
 
-  /// What a key of a mapping for certificates is called as a flag.
+  /// The flag name for a key of client-transport-security or peer-transport-security.
   private static func flag(_ name: String, of side: String) -> String {
     switch name {
     case "allowed-cn", "allowed-hostname": "\(side)-cert-\(name)"
@@ -79,7 +79,7 @@ struct ConfigFile: Equatable {
     }
   }
 
-  /// A list stands for its parts with commas between.
+  /// A sequence becomes a comma-separated list.
   private mutating func add(_ name: String, _ node: YAMLNode) {
     switch node {
     case .scalar(nil): break

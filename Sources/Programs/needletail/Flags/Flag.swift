@@ -1,4 +1,6 @@
-// One flag: its names, what it takes, and what is said about it.
+// The definition of one server flag: its names, type, default and help text.
+
+import NeedletailMessages
 
 struct Flag: Sendable {
   enum Kind: Sendable {
@@ -9,20 +11,20 @@ struct Flag: Sendable {
   }
 
   enum Meaning: Sendable {
-    /// Has its effect.
+    /// The flag takes effect.
     case used
-    /// Taken because etcd takes it; without effect here, which is said when it is given another value than its standard.
+    /// Accepted for compatibility with etcd, but without effect. A non-default value logs a warning.
     case idle(String)
-    /// Promises something that is not kept here, so that a server that went on would be another than was asked for: with
-    /// another value than its standard it is refused.
+    /// Requests behavior that the server does not provide, and that is unsafe to ignore. A non-default value is
+    /// rejected.
     case refused(String)
   }
 
   let name: String
-  /// Names of the same in other releases of etcd.
+  /// The flag's names in other etcd releases.
   let aliases: [String]
   let kind: Kind
-  /// What holds where it is not given, as it is shown.
+  /// The default value, as shown in the help.
   let standard: String
   let meaning: Meaning
   let help: String
@@ -46,7 +48,7 @@ struct Flag: Sendable {
     self.init(name, isSwitch ? .boolean : .text, "", help)
   }
 
-  /// True where it may stand without a value.
+  /// Whether the flag can be given without a value.
   var isSwitch: Bool { kind == .boolean }
 
   /// data-dir → ETCD_DATA_DIR.
@@ -54,7 +56,7 @@ struct Flag: Sendable {
     "ETCD_" + String(name.map { $0 == "-" ? "_" : Character($0.uppercased()) })
   }
 
-  /// Whether the text is a value of this kind, as Go's flag package judges.
+  /// Whether `text` is valid for this flag's type, by the rules of Go's flag package.
   func takes(_ text: String) -> Bool {
     switch kind {
     case .text: true
@@ -64,7 +66,7 @@ struct Flag: Sendable {
     }
   }
 
-  func isStandard(_ text: String) -> Bool {
+  func isDefaultValue(_ text: String) -> Bool {
     switch kind {
     case .text: text == standard
     case .boolean: Flag.boolean(text) == (Flag.boolean(standard) ?? false)
@@ -100,11 +102,11 @@ struct Flag: Sendable {
   }
 }
 
-/// What is wrong with a command line, a variable or a configuration file.
+/// An error in the command line, an environment variable or the configuration file.
 struct FlagError: Error, CustomStringConvertible, Equatable {
   let description: String
-  /// Go's flag package ends a process that was called wrongly with 2, etcd's own checks with 1.
+  /// The exit status: 2 for syntax errors, as in Go's flag package, and 1 for validation errors, as in etcd.
   var status: Int32 = 1
-  /// Worth showing how it is called.
+  /// Whether to print the usage text after the error.
   var showsUsage = false
 }

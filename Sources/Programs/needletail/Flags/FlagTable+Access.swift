@@ -1,4 +1,4 @@
-// The flags of etcd's help about who may come in, and about what is told of the server.
+// The flag groups for the configuration file, security, authentication, monitoring, logging and earlier etcd releases.
 
 extension FlagTable {
   static let file = Group(
@@ -83,7 +83,7 @@ extension FlagTable {
     ])
 
   /// Whether the flag restricts access or detects corruption. Such a setting is never dropped without a warning.
-  static func isProtective(_ flag: Flag) -> Bool {
+  static func isSafetyCritical(_ flag: Flag) -> Bool {
     let others = [
       "enable-grpc-gateway", "feature-gates", "initial-corrupt-check", "corrupt-check-time",
       "compact-hash-check-enabled", "listen-client-urls", "listen-client-http-urls", "listen-peer-urls",

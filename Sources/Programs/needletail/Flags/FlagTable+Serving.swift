@@ -1,4 +1,4 @@
-// The flags of etcd's help about the member, its cluster and the tuning of both.
+// The flag groups for the member, clustering and tuning, and the unsafe and Needletail-specific flags.
 
 extension FlagTable {
   static let member = Group(

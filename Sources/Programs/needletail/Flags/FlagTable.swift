@@ -1,4 +1,4 @@
-// All flags of the server in their groups: etcd's names, old and new, and this server's own.
+// All server flags by group: etcd's current and earlier flags, and Needletail's own.
 import NeedletailYAML
 
 struct FlagTable: Sendable {
@@ -29,7 +29,7 @@ struct FlagTable: Sendable {
   }
 
   static let server = FlagTable([
-    file, member, clustering, security, auth, monitoring, logging, tuning, unsafe, own, past,
+    file, member, clustering, replica, security, auth, monitoring, logging, tuning, unsafe, own, past,
   ])
 
   static let defaultWhenEmpty = [
@@ -42,12 +42,12 @@ struct FlagTable: Sendable {
     "max-request-bytes", "max-txn-ops",
   ]
 
-  /// By its name or one of its names in another release.
+  /// Looks up a flag by its name or an alias.
   func flag(_ name: String) -> Flag? { byName[name].map { flags[$0] } }
 
   func flag(variable: String) -> Flag? { byVariable[variable].map { flags[$0] } }
 
-  /// The name that was probably meant, if there is one.
+  /// The closest flag name, to suggest for a misspelling.
   func nearest(_ name: String) -> String? {
     guard name.count >= 3, name.count <= 64 else { return nil }
     return NeedletailYAML.nearest(to: name, among: byName.keys, edits: max(1, name.count / 4))

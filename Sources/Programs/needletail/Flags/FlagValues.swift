@@ -1,14 +1,15 @@
-// What was given on the command line, in variables or in the configuration file, read as etcd reads it: the command line
-// goes before the variables, and a configuration file stands for both.
+// Flag values from the command line, the environment or the configuration file, with etcd's precedence. The command
+// line overrides the environment, and a configuration file replaces both.
 import Logging
+import NeedletailMessages
 
 struct FlagValues {
   private var values: [String: String] = [:]
-  /// To be logged: what was given without effect, and why.
+  /// Warnings about ignored settings, for the caller to log.
   private(set) var warnings: [Warning] = []
   private(set) var wantsHelp = false
   private(set) var wantsVersion = false
-  /// The file that everything came from, if one did.
+  /// The path of the configuration file, if the values came from one.
   private(set) var configFile: String?
   private let table: FlagTable
 
@@ -22,14 +23,14 @@ struct FlagValues {
 
   subscript(name: String) -> String? { values[name] }
 
-  /// As if that flag had not been given.
+  /// Returns a copy in which the flag `name` is not set.
   func without(_ name: String) -> FlagValues {
     var rest = self
     rest.values[name] = nil
     return rest
   }
 
-  /// `arguments` without the program's name; `environment` is all variables; `load` reads a configuration file's text.
+  /// `arguments` excludes the program name. `environment` is the whole environment. `load` reads a configuration file.
   init(
     _ arguments: [String], environment: [String: String], table: FlagTable,
     load: (String) throws(FlagError) -> ConfigFile
@@ -48,21 +49,21 @@ struct FlagValues {
       for name in line.values.keys.sorted() {
         warn("flag is ignored: set it in the configuration file", "--\(name)", "--config-file is given")
       }
-      warnAboutProtective(environment)
+      warnAboutSafetyCritical(environment)
     } else {
       values = line.values
       try take(environment, shadowedBy: line.values)
     }
     for name in line.ignored { warn("flag has no effect", "--\(name)", "it is obsolete in etcd, too") }
-    dropRequestsForDefaults()
-    try judge()
+    dropUnsetValues()
+    try validate()
     let gates = try FeatureGates(values["feature-gates"] ?? "")
     try gates.apply(to: &values)
     warnings += gates.warnings
   }
 
-  /// Tools that generate etcd's configuration write these for "not set".
-  private mutating func dropRequestsForDefaults() {
+  /// Drops the empty and zero values that configuration generators for etcd write to mean "not set".
+  private mutating func dropUnsetValues() {
     for name in FlagTable.defaultWhenEmpty where values[name] == "" { values[name] = nil }
     for name in FlagTable.defaultWhenZero {
       guard let text = values[name], Flag.integer(text) == 0 || GoDuration(text)?.nanoseconds == 0 else { continue }
@@ -75,9 +76,9 @@ struct FlagValues {
   }
 
   /// A configuration file replaces all environment variables, as in etcd.
-  private mutating func warnAboutProtective(_ environment: [String: String]) {
+  private mutating func warnAboutSafetyCritical(_ environment: [String: String]) {
     for variable in environment.keys.sorted() where environment[variable] != "" {
-      guard let flag = table.flag(variable: variable), FlagTable.isProtective(flag) else { continue }
+      guard let flag = table.flag(variable: variable), FlagTable.isSafetyCritical(flag) else { continue }
       warn("environment variable is ignored: set it in the configuration file", variable, "--config-file is given")
     }
   }
@@ -86,7 +87,7 @@ struct FlagValues {
     warnings.append(Warning(message: message, name: name, why: why))
   }
 
-  /// Variables, in the order of their names.
+  /// Reads the ETCD_ environment variables in sorted order.
   private mutating func take(_ environment: [String: String], shadowedBy line: [String: String]) throws(FlagError) {
     for variable in environment.keys.sorted() where variable.hasPrefix("ETCD_") {
       guard let value = environment[variable], !value.isEmpty else { continue }
@@ -109,7 +110,7 @@ struct FlagValues {
     }
   }
 
-  /// Variables of etcdctl and of Debian's packaging, which are nobody's mistake.
+  /// Environment variables of etcdctl and of Debian's packaging, which do not warrant a warning.
   private static func isTool(_ variable: String) -> Bool {
     variable.hasPrefix("ETCDCTL_") || variable == "ETCD_UNSUPPORTED_ARCH" || variable == "ETCD_VERSION"
   }
@@ -129,11 +130,11 @@ struct FlagValues {
         warn("unknown key in the configuration file", name, "no flag has this name")
         continue
       }
-      // Templates write an empty text for a key that is not set.
+      // Templates write an empty string for a key that is not set.
       if value.isEmpty, flag.kind != .text { continue }
       let text =
         switch flag.kind {
-        // etcd's file has durations as nanoseconds.
+        // etcd's file format gives durations in nanoseconds.
         case .duration where Int64(value) != nil && value != "0": value + "ns"
         // Helm writes large numbers as 8.589934592e+09.
         case .integer where Flag.integer(value) == nil:
@@ -149,10 +150,10 @@ struct FlagValues {
     }
   }
 
-  /// Says what has no effect, refuses what can't be.
-  private mutating func judge() throws(FlagError) {
+  /// Warns about flags that have no effect, and rejects unsupported ones.
+  private mutating func validate() throws(FlagError) {
     for flag in table.flags {
-      guard let value = values[flag.name], !flag.isStandard(value) else { continue }
+      guard let value = values[flag.name], !flag.isDefaultValue(value) else { continue }
       switch flag.meaning {
       case .used: break
       case .idle(let why): warn("flag has no effect", "--\(flag.name)", why)
@@ -161,10 +162,10 @@ struct FlagValues {
     }
   }
 
-  /// Given, with another value than its standard.
+  /// Whether the flag is given with a non-default value.
   func isSet(_ name: String) -> Bool {
     guard let value = values[name], let flag = table.flag(name) else { return false }
-    return !flag.isStandard(value)
+    return !flag.isDefaultValue(value)
   }
 
   func isOn(_ name: String) -> Bool { values[name].flatMap { Flag.boolean($0) } ?? false }
@@ -190,7 +191,7 @@ struct FlagValues {
 
   func list(_ name: String) -> [String]? { values[name].map(FlagValues.parts) }
 
-  /// The parts between commas, without the spaces around them and without the empty ones.
+  /// Splits at commas, trims spaces and drops empty items.
   static func parts(_ text: String) -> [String] {
     text.split(separator: ",").compactMap { part in
       let start = part.drop { $0 == " " }

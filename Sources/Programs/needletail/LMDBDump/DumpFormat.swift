@@ -1,7 +1,7 @@
 // The text format of LMDB's mdb_dump and mdb_load.
 //
-// A dump is a sequence of sections, one for each database. A section has `keyword=value` lines, `HEADER=END`, a key line
-// and a value line for each entry, and `DATA=END`. Key and value lines start with a space.
+// A dump is a sequence of sections, one for each database. A section has `keyword=value` lines, `HEADER=END`, a key
+// line and a value line for each entry, and `DATA=END`. Key and value lines start with a space.
 
 /// How keys and values are written. The raw value is that of the header's `format`.
 enum DumpEncoding: String {

@@ -21,6 +21,8 @@ struct DumpReader {
   private(set) var line = 0
   /// The first line with an escape that mdb_dump 0.9.24 writes for other bytes: it does not escape backslashes.
   private(set) var ambiguousLine: Int?
+  /// The first line that shows an editor to have trimmed a dump in print format, where trailing spaces can be data.
+  private(set) var trimmedLine: Int?
 
   private let limits: Limits
   private let read: () throws(DumpError) -> [UInt8]
@@ -36,11 +38,14 @@ struct DumpReader {
 
   /// Reads the next header. Returns nil at the end of the input.
   mutating func nextSection() throws(DumpError) -> Section? {
+    if line == 0 { try rejectForeignFormat() }
     var text: [UInt8]
     repeat {
       guard try peek() != nil else { return nil }
       text = try textLine()
-    } while text.isEmpty
+      // Concatenated dumps may each have a byte order mark.
+      if text.starts(with: "\u{FEFF}".utf8) { text.removeFirst(3) }
+    } while text.allSatisfy(" \t".utf8.contains)
     guard text.starts(with: "VERSION=".utf8) else { throw failure("expected VERSION=3: this is not mdb_dump's format") }
     var section = Section()
     while !text.elementsEqual("HEADER=END".utf8) {
@@ -61,13 +66,20 @@ struct DumpReader {
     }
     key = try dataLine("key", limit: limits.key)
     guard !key.isEmpty else { throw failure("the key is empty") }
-    guard let next = try peek() else { throw truncated }
-    guard next == UInt8(ascii: " ") else { throw DumpError(line: line + 1, "expected a value after one space") }
-    value = try dataLine("value", limit: limits.value)
+    value = try valueLine()
     return true
   }
 
   // MARK: Headers
+
+  private mutating func rejectForeignFormat() throws(DumpError) {
+    while chunk.count < ForeignFormat.signatureBytes {
+      let more = try read()
+      if more.isEmpty { break }
+      chunk += more
+    }
+    if let explanation = ForeignFormat.explanation(start: chunk) { throw DumpError(explanation) }
+  }
 
   private func apply(_ text: [UInt8], to section: inout Section) throws(DumpError) {
     guard let equals = text.firstIndex(of: UInt8(ascii: "=")) else {
@@ -118,6 +130,16 @@ struct DumpReader {
       text.append(byte)
     }
     return text
+  }
+
+  private mutating func valueLine() throws(DumpError) -> [UInt8] {
+    guard let first = try peek() else { throw truncated }
+    if first == UInt8(ascii: " ") { return try dataLine("value", limit: limits.value) }
+    // An editor that trims trailing spaces turns an empty value into an empty line.
+    line += 1
+    guard try nextInLine() == nil else { throw failure("expected a value after one space") }
+    if encoding == .print, trimmedLine == nil { trimmedLine = line }
+    return []
   }
 
   /// Decodes a line whose leading space is the next byte.

@@ -2,7 +2,9 @@
 
 import Glibc
 import NeedletailBackend
+import NeedletailMember
 import NeedletailSnapshot
+import NeedletailThreads
 
 enum ImportTarget {
   /// A C string, because a signal handler must not allocate. It is set before the handler is installed.
@@ -10,7 +12,7 @@ enum ImportTarget {
 
   /// Opens or creates the database at `path` for `body`, which must commit durably.
   static func with(_ path: String, _ body: (Database) throws -> Void) throws {
-    guard !DatabaseCommand.isDirectory(path) else {
+    guard !DatabaseCommand.isDirectory(path), !path.hasSuffix("/") else {
       throw DumpError("\(path) is a directory: name a database file outside any server's data directory")
     }
     guard access(path, F_OK) == 0 else { return try create(path, body) }
@@ -32,7 +34,8 @@ enum ImportTarget {
   }
 
   private static func create(_ path: String, _ body: (Database) throws -> Void) throws {
-    let temporary = "\(path).importing-\(getpid())"
+    // Missing directories are created last, so that a failed import leaves none.
+    let temporary = "\(DataDirectory.missing(path).last ?? path).importing-\(getpid())"
     unlink(temporary)
     removeOnSignal(temporary)
     defer { unlink(temporary) }
@@ -41,23 +44,15 @@ enum ImportTarget {
       defer { database.close() }
       try body(database)
     }
-    try AtomicFile.syncFile(temporary)
-    // Unlike a rename, a link does not replace a file that has appeared meanwhile.
-    guard link(temporary, path) == 0 else { throw AtomicFile.error("link", path, errno) }
-    unlink(temporary)
-    try AtomicFile.syncDirectory(of: path)
+    try DataDirectory.makeDirectory(DataDirectory.parent(of: path))
+    try AtomicFile.publish(temporary, as: path)
   }
 
   private static func removeOnSignal(_ path: String) {
     temporaryPath = strdup(path)
-    for number in [SIGHUP, SIGINT, SIGTERM] {
-      let previous = signal(number) { number in
-        if let path = ImportTarget.temporaryPath { unlink(path) }
-        signal(number, SIG_DFL)
-        raise(number)
-      }
-      // The signal was ignored, as under nohup.
-      if previous != nil { signal(number, previous) }
+    Termination.handle { number in
+      if let path = ImportTarget.temporaryPath { unlink(path) }
+      Termination.exit(on: number)
     }
   }
 }

@@ -1,4 +1,4 @@
-// check, stats, dump-page: what is in a database file.
+// check, stats, dump-page: inspect a database file.
 
 import Glibc
 import NeedletailBackend
@@ -25,11 +25,12 @@ extension DatabaseCommand {
       let more = report.problems.count == CheckReport.problemsMax ? "at least " : ""
       throw .failed("\(file): \(more)\(report.problems.count) problems")
     }
-    if let problem = StoreJudge.problem(of: database) {
+    if let problem = StoreValidator.problem(of: database) {
       throw .failed(
         "\(file): the pages are intact, but their contents are invalid: \(problem). Restore a snapshot: "
           + "needletailctl snapshot restore FILE --data-dir DIR")
     }
+    try requireData(in: database, file)
     print("\(file): clean")
   }
 

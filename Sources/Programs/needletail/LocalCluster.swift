@@ -1,17 +1,18 @@
-// `needletail cluster`: several members in one terminal, to try a cluster out. Each is a process of its own, whose log lines come
-// with its name in front; one that ends is started again a little later, so that one can see the others go on without it.
+// `needletail cluster`: runs a test cluster in one terminal. Each member is a child process, and its log lines are
+// prefixed with its name. A member that exits is restarted after a delay, so that the user can watch the others
+// continue without it.
 import CNeedletail
 import Glibc
 
-struct TrialCluster {
+struct LocalCluster {
   private struct Member {
     let name: String
     let words: [String]
     var process: pid_t = 0
     var output: Int32 = -1
-    /// The beginning of a line whose end has not come.
+    /// Output after the last complete line.
     var rest: [UInt8] = []
-    /// When it is to be started again, in milliseconds; 0: it runs.
+    /// The time of the next restart, in milliseconds. It is 0 while the member runs.
     var startDue_ms: UInt64 = 0
   }
 
@@ -39,7 +40,7 @@ struct TrialCluster {
     }
     let count = try number("members", 1...9, 3)
     let port = try number("port", 1...65_000, 2379)
-    var trial = TrialCluster(count, port, line["dir"] ?? "./cluster.needletail", line.arguments)
+    var trial = LocalCluster(count, port, line["dir"] ?? "./cluster.needletail", line.arguments)
     trial.run()
   }
 
@@ -63,7 +64,7 @@ struct TrialCluster {
     }
   }
 
-  /// Until the user has had enough, and all members have ended.
+  /// Runs until a termination signal has arrived and all members have exited.
   private mutating func run() {
     var signals = sigset_t()
     sigemptyset(&signals)
@@ -104,7 +105,7 @@ struct TrialCluster {
     defer { posix_spawn_file_actions_destroy(&actions) }
     posix_spawn_file_actions_adddup2(&actions, ends[1], STDOUT_FILENO)
     posix_spawn_file_actions_adddup2(&actions, ends[1], STDERR_FILENO)
-    // In a group of its own: the terminal's Ctrl-C is for this process, which tells the others.
+    // Use a separate process group, so that Ctrl-C reaches only this process, which then stops the members.
     var attributes = posix_spawnattr_t()
     posix_spawnattr_init(&attributes)
     defer { posix_spawnattr_destroy(&attributes) }
@@ -127,7 +128,7 @@ struct TrialCluster {
     say("\(members[place].name) is process \(process)")
   }
 
-  /// Passes on what members say, a line at a time.
+  /// Forwards the members' output line by line.
   private mutating func forward() {
     var descriptors = members.map { pollfd(fd: $0.output, events: Int16(POLLIN), revents: 0) }
     _ = poll(&descriptors, nfds_t(descriptors.count), 200)
@@ -147,7 +148,7 @@ struct TrialCluster {
     }
   }
 
-  /// Notes who has ended, and starts them again when it is time.
+  /// Reaps the members that have exited, and restarts those that are due.
   private mutating func collect(_ isEnding: Bool) {
     let now_ms = nt_nanoseconds() / 1_000_000
     for place in members.indices {
@@ -155,10 +156,10 @@ struct TrialCluster {
       var status: Int32 = 0
       if member.process > 0, waitpid(member.process, &status, WNOHANG) == member.process {
         members[place].process = 0
-        members[place].startDue_ms = now_ms + TrialCluster.pause_ms
+        members[place].startDue_ms = now_ms + LocalCluster.pause_ms
         let how = status & 0x7f == 0 ? "with status \(status >> 8 & 0xff)" : "on signal \(status & 0x7f)"
         say(
-          "\(member.name) exited \(how)" + (isEnding ? "" : "; restarting in \(TrialCluster.pause_ms / 1000) s")
+          "\(member.name) exited \(how)" + (isEnding ? "" : "; restarting in \(LocalCluster.pause_ms / 1000) s")
         )
       }
       if !isEnding, member.process == 0, member.startDue_ms > 0, member.startDue_ms <= now_ms { start(place) }

@@ -1,24 +1,24 @@
-// The end of a member that its cluster wants nothing of any more, told to the main thread as a signal is.
+// Stops a member that its cluster has expelled, by signaling the main thread.
 import Glibc
 import Logging
 import NeedletailThreads
 
-final class ProcessEnding: Sendable {
+final class ExpulsionSignal: Sendable {
   static let signal = SIGUSR2
 
   private let reason = Guarded<String?>(nil)
 
-  /// Any thread; the first reason counts.
+  /// Callable from any thread. Only the first reason is kept.
   func begin(_ why: String) {
     let isFirst = reason.withLock { reason in
       guard reason == nil else { return false }
       reason = why
       return true
     }
-    if isFirst { kill(getpid(), ProcessEnding.signal) }
+    if isFirst { kill(getpid(), ExpulsionSignal.signal) }
   }
 
-  /// False where somebody else has sent the signal.
+  /// Logs the reason and returns true if `begin` was called. Returns false if another process sent the signal.
   func hasBegun(_ logger: Logger) -> Bool {
     guard let why = reason.withLock({ $0 }) else { return false }
     logger.error("\(why)")

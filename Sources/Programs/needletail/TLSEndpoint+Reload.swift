@@ -1,17 +1,29 @@
-// An endpoint's files as whoever runs the server hears of them.
+// Loads and reloads a TLS endpoint's files, and logs the results for the operator.
 import Logging
 import NeedletailServer
 import NeedletailTLS
 import NeedletailThreads
 
 extension TLSEndpoint {
-  /// At a start: a file that can't be used ends it.
+  /// Loads the files at startup, where an unusable file is fatal.
   func load(_ logger: Logger) throws(ServerError) {
     do throws(TLSFileError) { try load() } catch { throw .security(error) }
     if let key = options.key { FileModes.check(privateKey: key.path, logger) }
   }
 
-  /// Takes over files that have changed. `who` are the certificates for.
+  /// Logs the files in use. `side` is "client" or "peer".
+  func logStart(_ logger: Logger, _ side: String) {
+    let options = options
+    logger.info(
+      "starting with \(side) TLS",
+      metadata: [
+        "cert": "\(options.certificate?.path ?? "")", "key": "\(options.key?.path ?? "")",
+        "trusted-ca": "\(options.trusted?.path ?? "")", "client-cert-auth": "\(options.verifies)",
+        "crl-file": "\(options.revoked?.path ?? "")",
+      ])
+  }
+
+  /// Reloads the files that have changed. `who` names the certificates' use in the log.
   func look(_ logger: Logger, _ who: String) {
     switch look() {
     case nil: break
@@ -22,8 +34,8 @@ extension TLSEndpoint {
   }
 }
 
-/// Ten lines a second: whoever is refused again and again does not fill the log.
-final class LineBudget: Sendable {
+/// Limits logging to ten lines per second, so that a client that is rejected repeatedly cannot flood the log.
+final class LogRateLimiter: Sendable {
   private let state = Guarded((second: UInt64(0), left: 0))
 
   func take() -> Bool {
