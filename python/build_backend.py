@@ -78,6 +78,8 @@ def record_line(name: str, content: bytes) -> str:
 def build_wheel(wheel_directory: str, config_settings: object = None, metadata_directory: str | None = None) -> str:
     if sys.platform != "linux":
         raise fail("only Linux is supported")
+    if sysconfig.get_config_var("Py_GIL_DISABLED"):
+        raise fail("free-threaded Python is not supported, because the extension relies on the GIL; use a standard build of CPython")
     headers = Path(sysconfig.get_path("include"))
     if not (headers / "Python.h").exists():
         raise fail(f"building from source requires {headers}/Python.h; on Debian, install python3-dev")

@@ -49,7 +49,7 @@ import NeedletailBackend
 }
 
 @c @implementation public func nt_cursor_close(_ cursor: OpaquePointer?) {
-  // In a forked child, the transaction's list of cursors may be in the middle of a change.
+  // Do nothing in a forked child, where the transaction's list of cursors may be in the middle of a change.
   guard let cursor = CursorPointer(cursor), cursor.pointee.home.isHere else { return }
   cursor.destroy()
 }

@@ -10,10 +10,14 @@ import Synchronization
 @c @implementation public func nt_open(
   _ path: UnsafePointer<CChar>?, _ options: UnsafePointer<nt_options>?, _ db: UnsafeMutablePointer<OpaquePointer?>?
 ) -> Int32 {
-  status { () throws(Failure) in
+  Forks.delay()
+  defer { Forks.allow() }
+  // Initialize the thread-specific key for error messages now, while forks are delayed.
+  _ = nt_last_error()
+  return status { () throws(Failure) in
     db?.pointee = nil
     guard let path, let db else { throw .null }
-    let name = try utf8String(path, "path")
+    let name = String(systemPath: path)
     let options = try DatabaseOptions(options)
     do throws(DatabaseError) {
       db.pointee = OpaquePointer(DatabasePointer.make(try Database.open(name, options), isReadOnly: options.readOnly))
@@ -33,8 +37,10 @@ extension DatabaseOptions {
     guard bytes[MemoryLayout<nt_options>.size...].allSatisfy({ $0 == 0 }) else {
       throw .invalid("nt_options sets a field that this release does not have")
     }
-    let flags = try Flags(options.pointee.flags, allowed: NT_CREATE | NT_READ_ONLY | NT_SHARED | NT_IMMUTABLE)
-    shared = flags.hasAny(NT_SHARED)
+    let flags = try Flags(
+      options.pointee.flags, allowed: NT_CREATE | NT_READ_ONLY | NT_SHARED | NT_IMMUTABLE | NT_TAKE_TURNS)
+    shared = flags.hasAny(NT_SHARED | NT_TAKE_TURNS)
+    takesTurns = flags.hasAny(NT_TAKE_TURNS)
     immutable = flags.hasAny(NT_IMMUTABLE)
     readOnly = flags.hasAny(NT_READ_ONLY | NT_IMMUTABLE)
     create = flags.hasAny(NT_CREATE)
@@ -56,7 +62,8 @@ extension DatabaseOptions {
   status { () throws(Failure) in
     guard let handle = DatabasePointer(db) else { return NT_OK }
     guard handle.pointee.home.isHere else {
-      // This only unmaps and closes the file. The memory stays, because a thread of the parent may have held its locks.
+      // In a forked child, only unmap and close the file. The handle is not freed, because a thread of the parent may
+      // have held the locks in it.
       handle.pointee.database.close()
       throw .forked
     }
@@ -83,6 +90,18 @@ extension DatabaseOptions {
       file_bytes: statistics.fileBytes, live_bytes: statistics.liveBytes, max_bytes: database.fileBytesMax,
       last_txn_id: statistics.transaction, readers: UInt64(statistics.readers), max_readers: UInt64(database.readersMax)
     )
+    return NT_OK
+  }
+}
+
+@c @implementation public func nt_readers(
+  _ db: OpaquePointer?, _ visit: (@convention(c) (UnsafeMutableRawPointer?, Int32, UInt64) -> Void)?,
+  _ context: UnsafeMutableRawPointer?
+) -> Int32 {
+  status { () throws(Failure) in
+    let transactions = try DatabasePointer(checking: db).pointee.database.readTransactions
+    guard let visit else { throw .null }
+    for (process, transaction) in transactions { visit(context, process, transaction) }
     return NT_OK
   }
 }

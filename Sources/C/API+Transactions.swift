@@ -13,9 +13,9 @@ import Synchronization
     guard let txn else { throw .null }
     txn.pointee = nil
     let handle = try DatabasePointer(checking: db)
-    let flags = try Flags(flags, allowed: NT_WRITE | NT_NO_SYNC)
-    let durability: Durability = flags.hasAny(NT_NO_SYNC) ? .published : .durable
-    txn.pointee = OpaquePointer(flags.hasAny(NT_WRITE) ? try beginWrite(handle, durability) : try beginRead(handle))
+    guard _fastPath(handle.pointee.local == nil) else { throw .localHandle }
+    let flags = try Flags(flags, allowed: NT_WRITE | NT_NO_SYNC | NT_TIMED)
+    txn.pointee = OpaquePointer(flags.hasAny(NT_WRITE) ? try beginWrite(handle, flags) : try beginRead(handle))
     return NT_OK
   }
 }
@@ -39,20 +39,25 @@ import Synchronization
 }
 
 @inline(never)
-private func beginWrite(_ handle: DatabasePointer, _ durability: Durability) throws(Failure) -> TransactionPointer {
+private func beginWrite(_ handle: DatabasePointer, _ flags: Flags) throws(Failure) -> TransactionPointer {
   try handle.checkWritable()
-  try engine { () throws(DatabaseError) in try handle.pointee.database.checkOutside() }
+  try engine { () throws(DatabaseError) in try handle.pointee.database.checkOutsideUpdate() }
   handle.pointee.writes.add(1, ordering: .relaxed)
   handle.pointee.writeTurn.lock()
   let write: OpenWrite
-  do { write = try handle.pointee.database.beginWrite() } catch {
+  let end_ns = flags.hasAny(NT_TIMED) ? monotonicNanoseconds() + 100_000_000 : .max
+  do { write = try handle.pointee.database.beginWrite(turnBy_ns: end_ns) } catch {
     endTurn(handle)
-    throw Failure(error)
+    guard case .inUse(let path) = error else { throw Failure(error) }
+    throw Failure(
+      NT_BUSY,
+      "cannot write to \(path): it is open immutable, or has a writer that does not take turns, or this thread has a write "
+        + "transaction through another open. Close that first")
   }
   let transaction = handle.pointee.writer
   transaction.pointee.write = write
   transaction.pointee.id = write.transaction
-  transaction.pointee.durability = durability
+  transaction.pointee.durability = flags.hasAny(NT_NO_SYNC) ? .published : .durable
   transaction.pointee.hasLent = false
   return transaction
 }

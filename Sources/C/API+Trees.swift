@@ -11,6 +11,7 @@ import NeedletailBackend
     guard let tree else { throw .null }
     tree.pointee = nil
     let transaction = try TransactionPointer(checking: txn)
+    try transaction.checkHasTrees()
     let creates = try Flags(flags, allowed: NT_CREATE).hasAny(NT_CREATE)
     let name = if let name { try utf8String(name, "tree name") } else { TreeRegistry.defaultName }
     guard Database.isValidTreeName(name) else { throw Failure(.treeName(name)) }
@@ -64,6 +65,7 @@ private func exists(_ name: String, in transaction: TransactionPointer) throws(F
     guard let names, let count else { throw .null }
     (names.pointee, count.pointee) = (nil, 0)
     let transaction = try TransactionPointer(checking: txn)
+    try transaction.checkHasTrees()
     let all = try engine { () throws(DatabaseError) in
       if let write = transaction.pointee.write { return try write.treeNames() }
       return try transaction.pointee.snapshot?.allTreeNames() ?? []

@@ -3,7 +3,7 @@
 import CNeedletailAPI
 
 extension nt_bytes {
-  /// A NULL `data` means that a key is missing, so the engine's empty values need an address.
+  /// Gives an empty value a non-NULL address, because a NULL `data` means that the key is missing.
   @inline(__always) init(_ bytes: UnsafeRawBufferPointer) {
     self.init(data: bytes.baseAddress ?? UnsafeRawPointer(("" as StaticString).utf8Start), size: bytes.count)
   }

@@ -18,10 +18,12 @@ struct CursorHandle: ~Copyable {
   var transaction: TransactionPointer?
   let tree: TreePointer
   var entries: EntryCursor
-  /// The transaction's `edits` while `entries` is valid and agrees with `position`.
+  /// The transaction's `edits` when `entries` was last positioned. If it differs or is nil, `entries` is stale and the
+  /// cursor must seek again.
   var edits: UInt64?
   var position = Position.new
-  /// The key of `atKey`. It lies in `keyCopy` in a write transaction, and otherwise in the engine's cursor.
+  /// The current key while `position` is `atKey`. It lies in `keyCopy` in a write transaction, and otherwise in the
+  /// engine's cursor.
   var key = UnsafeRawBufferPointer(start: nil, count: 0)
   var keyCopy = UnsafeMutableRawBufferPointer(start: nil, count: 0)
   /// The transaction's other cursors.
@@ -67,7 +69,8 @@ extension CursorPointer {
     value: UnsafeMutablePointer<nt_bytes>?
   ) throws(Failure) -> Bool {
     let isStale = pointee.edits != transaction.pointee.edits
-    // A read transaction's cursor is stale only after an error, which has also ended its position.
+    // In a read transaction, `key` points into the cursor that `renew` destroys. That is safe: there the cursor is
+    // stale only after an error, which has also moved `position` off `atKey`.
     if _slowPath(isStale) { try renew(in: transaction) }
     do throws(DatabaseError) {
       pointee.edits = nil

@@ -2,6 +2,7 @@
 
 import CNeedletailAPI
 import NeedletailBackend
+import NeedletailLocal
 import NeedletailThreads
 import Synchronization
 
@@ -11,10 +12,13 @@ struct DatabaseHandle: ~Copyable {
   let database: Database
   let home: HomeProcess.Mark
   let isReadOnly: Bool
+  /// Set by `nt_local_open`, and owned by this handle.
+  let local: UnsafeMutablePointer<LocalSource>?
   let trees: TreeRegistry
   let readers = ReaderPool()
-  /// Held from the begin of a write transaction until its sync has ended. A sync needs the engine's writer lock, so
-  /// without this a commit would wait for the next transaction, which its caller may keep open indefinitely.
+  /// Held from the start of a write transaction until its sync has ended. A sync needs the engine's writer lock.
+  /// Without `writeTurn`, the next transaction could take the writer lock first and keep the commit waiting
+  /// indefinitely.
   let writeTurn = Lock()
   /// Reused by every write transaction, under `writeTurn`.
   let writer: TransactionPointer
@@ -25,13 +29,16 @@ struct DatabaseHandle: ~Copyable {
 }
 
 extension DatabasePointer {
-  static func make(_ database: Database, isReadOnly: Bool) -> DatabasePointer {
+  static func make(_ database: Database, isReadOnly: Bool, local: UnsafeMutablePointer<LocalSource>? = nil)
+    -> DatabasePointer
+  {
     let handle = allocate(capacity: 1)
     let trees = TreeRegistry(owner: handle)
     let writer = TransactionPointer.make(
       owner: handle, home: database.home, defaultTree: trees.defaultTree, reader: nil)
     handle.initialize(
-      to: DatabaseHandle(database: database, home: database.home, isReadOnly: isReadOnly, trees: trees, writer: writer))
+      to: DatabaseHandle(
+        database: database, home: database.home, isReadOnly: isReadOnly, local: local, trees: trees, writer: writer))
     return handle
   }
 
@@ -49,6 +56,7 @@ extension DatabasePointer {
   /// The database is closed, and its last transaction has ended.
   func destroy() {
     pointee.writer.destroy()
+    pointee.local?.deinitialize(count: 1).deallocate()
     deinitialize(count: 1)
     deallocate()
   }

@@ -21,6 +21,7 @@ struct Failure: Error {
   static let null = invalid("a required argument is NULL")
   static let forked = Failure(NT_FORKED, "the handle was inherited through fork: open the database again")
   static let ended = Failure(NT_CLOSED, "the transaction has ended")
+  static let localHandle = invalid("the handle is for local reads: use the functions that begin with nt_local")
 
   static func unknownFlags(_ flags: UInt32) -> Failure { invalid("invalid flags 0x\(String(flags, radix: 16))") }
 
@@ -46,7 +47,9 @@ struct Failure: Error {
     case .latched: self.init(NT_NOT_WRITABLE, error.description)
     case .unsorted: self.init(NT_EXISTS, "NT_APPEND needs a key that is greater than the tree's last key")
     case .readersFull(let maximum):
-      self.init(NT_READERS_FULL, "too many read transactions (the limit is \(maximum)) or reader processes (256)")
+      self.init(
+        NT_READERS_FULL,
+        "too many read transactions (the limit is \(maximum)) or reader processes (3584; 256 beside 0.3.0)")
     case .noSuchTree: self.init(NT_NOT_FOUND, error.description)
     case .batchClosed, .closed: self.init(NT_CLOSED, error.description)
     }
@@ -56,7 +59,7 @@ struct Failure: Error {
   @inline(never) func report() -> Int32 {
     if let key = messageKey {
       let old = pthread_getspecific(key)
-      let new = strdup(message)
+      let new = strdup(message.systemBytes)
       free(pthread_setspecific(key, new) == 0 ? old : UnsafeMutableRawPointer(new))
     }
     if let systemCode { errno = systemCode }
@@ -105,6 +108,8 @@ private func cString(_ text: StaticString) -> UnsafePointer<CChar> {
   case NT_CLOSED: cString("transaction or database is closed")
   case NT_FORKED: cString("handle was inherited through fork")
   case NT_REPLACED: cString("database file was replaced")
+  case NT_UNAVAILABLE: cString("no replica serves local reads")
+  case NT_STALE: cString("store is stale")
   default: cString("unknown error code")
   }
 }

@@ -26,7 +26,7 @@ struct ReaderPool: ~Copyable {
     var transaction: TransactionPointer?
   }
 
-  /// Unchecked Sendable: the lock guards the lists, and `phase` is atomic.
+  /// Unchecked Sendable: the lock of `state` guards these fields, and each listed transaction's `phase` is atomic.
   private struct State: @unchecked Sendable {
     var all: [TransactionPointer] = []
     var idle: [TransactionPointer] = []
@@ -34,7 +34,7 @@ struct ReaderPool: ~Copyable {
     var remaining: Int?
   }
 
-  /// A thread's hash has 8 bits, and it may take any of 4 reservations from there on.
+  /// A thread hashes to one of 256 indexes, and may take any of the 4 reservations that start there.
   private static var probes: Int { 4 }
   private static var capacity: Int { 256 + probes }
   private let reservations = UnsafeMutablePointer<Reservation>.allocate(capacity: capacity)
@@ -92,7 +92,7 @@ struct ReaderPool: ~Copyable {
   /// Ends a read transaction, and frees the database if it is closed and this was its last one.
   @inline(__always) static func end(_ transaction: TransactionPointer, _ reader: ReaderHandle) {
     transaction.pointee.phase.store(.ending, ordering: .relaxed)
-    let isClosing = reader.unpinAsksClosing()
+    let isClosing = reader.unpinAndCheckClosing()
     guard _fastPath(!isClosing && transaction.pointee.isReserved) else {
       return giveBack(transaction, isClosing: isClosing)
     }
@@ -102,8 +102,8 @@ struct ReaderPool: ~Copyable {
   @inline(never) private static func giveBack(_ transaction: TransactionPointer, isClosing: Bool) {
     transaction.pointee.phase.store(.reading, ordering: .relaxed)
     let owner = transaction.pointee.owner
-    if isClosing { owner.pointee.database.letGo() }
-    // Another thread may free the pool as soon as the lock is released.
+    if isClosing { owner.pointee.database.closeFileIfUnpinned() }
+    // Retain `state` in a local variable, because another thread may free the pool as soon as the lock is released.
     let state = owner.pointee.readers.state
     let isLast = state.withLock { state in
       transaction.pointee.phase.store(.idle, ordering: .relaxed)

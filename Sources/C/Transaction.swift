@@ -2,6 +2,7 @@
 
 import CNeedletailAPI
 import NeedletailBackend
+import NeedletailLocal
 import Synchronization
 
 typealias TransactionPointer = UnsafeMutablePointer<Transaction>
@@ -15,9 +16,10 @@ struct Transaction: ~Copyable {
   /// A tree that was found by name. Entries outlive the transaction, so the next one on the same snapshot finds them.
   struct CachedTree {
     var tree: TreePointer?
-    /// The snapshot that its entry in `slices` shows. The writer sets none, because every edit changes the slice.
+    /// The ID of the snapshot for which this tree's entry in `slices` is valid. A write transaction never sets it,
+    /// because every edit invalidates the slice.
     var transaction = UInt64.max
-    /// The writer keeps `place` instead, as of this `placesVersion`.
+    /// A write transaction caches `place`, which is valid while `OpenWrite.treeSlotGeneration` equals this value.
     var version: UInt64 = 0
     var place: TreePlace?
   }
@@ -44,10 +46,13 @@ struct Transaction: ~Copyable {
   // The write transaction.
   var write: OpenWrite?
   var durability = Durability.durable
-  /// Cursors compare it to find out whether they must seek again.
+  /// Counts the edits. A cursor compares it with its saved count to find out whether it must seek again.
   var edits: UInt64 = 0
   /// Whether the caller has received a pointer into pages that an edit can change.
   var hasLent = false
+
+  /// Set instead of `snapshot` by `nt_local_begin`.
+  var local: LocalView?
 }
 
 extension TransactionPointer {
@@ -94,6 +99,11 @@ extension TransactionPointer {
 
   // MARK: Trees
 
+  /// A transaction of `nt_local_begin` does not show the store's trees.
+  func checkHasTrees() throws(Failure) {
+    guard pointee.local == nil else { throw .localHandle }
+  }
+
   @inline(__always) func tree(_ tree: OpaquePointer?) -> TreePointer { TreePointer(tree) ?? pointee.defaultTree }
 
   /// The tree as the transaction sees it now. A pointer, valid until the next call: copying a slice slows a get down.
@@ -114,6 +124,7 @@ extension TransactionPointer {
       return
     }
     try checkOwner(of: tree)
+    try checkHasTrees()
     guard let snapshot = pointee.snapshot else { throw .ended }
     let found = try engine { () throws(DatabaseError) in try snapshot.slice(named: tree.pointee.name) }
     guard found != nil || tree == pointee.defaultTree else { throw Failure(.noSuchTree(tree.pointee.name)) }
@@ -124,7 +135,7 @@ extension TransactionPointer {
   /// Nil for the default tree before it is written.
   func place(of tree: TreePointer, _ write: OpenWrite) throws(Failure) -> TreePlace? {
     let cached = pointee.cache + tree.pointee.cacheIndex
-    let version = write.placesVersion
+    let version = write.treeSlotGeneration
     if cached.pointee.tree == tree, cached.pointee.version == version { return cached.pointee.place }
     try checkOwner(of: tree)
     guard let place = try engine({ () throws(DatabaseError) in try write.place(named: tree.pointee.name) }) else {
@@ -150,7 +161,8 @@ extension TransactionPointer {
     return write
   }
 
-  /// Gives `body` bytes that an edit cannot move. The caller's may lie in the very page that is edited.
+  /// Calls `body` with `bytes`, or with a copy if `hasLent` is set. The C caller's bytes may then lie in the page that
+  /// the edit changes.
   @inline(__always) func withStable<R>(
     _ bytes: UnsafeRawBufferPointer, _ body: (UnsafeRawBufferPointer) throws(DatabaseError) -> R
   ) throws(DatabaseError) -> R {

@@ -1,6 +1,7 @@
 /* Bad arguments, bad files and exhausted limits. */
 #include <errno.h>
 #include <fcntl.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "check.h"
@@ -18,6 +19,7 @@ static void null_pointers(void) {
   INVALID(nt_open("other", NULL, NULL));
   INVALID(nt_sync(NULL));
   INVALID(nt_info(db, NULL));
+  INVALID(nt_readers(db, NULL, NULL));
   INVALID(nt_begin(NULL, 0, &out));
   CHECK(!out);
   INVALID(nt_begin(db, 0, NULL));
@@ -85,7 +87,7 @@ static void sizes_and_flags(void) {
   nt_cursor_close(cursor);
   OK(nt_commit(txn));
   OK(nt_close(db));
-  for (int code = NT_OK; code <= NT_REPLACED; code++) CHECK(strcmp(nt_strerror(code), nt_strerror(-1)));
+  for (int code = NT_OK; code <= NT_STALE; code++) CHECK(strcmp(nt_strerror(code), nt_strerror(-1)));
 }
 
 static void options(void) {
@@ -182,5 +184,48 @@ static void corrupt_files(void) {
   GIVES(NT_CORRUPT, nt_open("db", NULL, &db));
 }
 
-const test argument_tests[] = {TEST(null_pointers), TEST(sizes_and_flags), TEST(options), TEST(wrong_handles),
-                               TEST(full_file),     TEST(corrupt_files),   {0}};
+static void open_errors_name_the_path(void) {
+  nt_db *db;
+  GIVES(NT_NOT_FOUND, nt_open("caf\xe9/db", NULL, &db));
+  CHECK(!strcmp(nt_last_error(), "open caf\xe9/db failed: No such file or directory (errno 2)"));
+}
+
+static void paths_are_bytes(void) {
+  nt_db *writer, *reader;
+  CHECK(mkdir("caf\xe9", 0700) == 0 && chdir("caf\xe9") == 0);
+  OK(try_open("\xff", NT_CREATE | NT_SHARED, &writer));
+  CHECK(access("\xff", F_OK) == 0 && access("\xff-shm", F_OK) == 0);
+  store(writer, "k", "v");
+  OK(try_open("../caf\xe9/\xff", NT_READ_ONLY, &reader));
+  nt_txn *txn = begin(reader, 0);
+  CHECK(holds(txn, NULL, "k", "v"));
+  nt_abort(txn);
+  OK(nt_close(reader));
+  OK(nt_close(writer));
+  CHECK(chdir("..") == 0);
+}
+
+/* Tests/EndToEnd/local-reads.c has the tests with a replica. */
+static void local_reads_without_a_replica(void) {
+  nt_db *db = open_db("db"), *local = db;
+  nt_txn *txn;
+  nt_local_kv kv;
+  GIVES(NT_UNAVAILABLE, nt_local_open(".", 0, &local));
+  CHECK(!local);
+  GIVES(NT_INVALID, nt_local_open(".", 1999, &local));
+  GIVES(NT_INVALID, nt_local_open(NULL, 0, &local));
+  GIVES(NT_INVALID, nt_local_open(".", 0, NULL));
+  GIVES(NT_INVALID, nt_local_begin(NULL, 0, &txn));
+  GIVES(NT_INVALID, nt_local_begin(db, 0, &txn));
+  GIVES(NT_INVALID, nt_local_get(NULL, text("k"), &kv));
+  txn = begin(db, 0);
+  GIVES(NT_INVALID, nt_local_get(txn, text("k"), &kv));
+  CHECK(nt_local_revision(txn) == 0 && nt_local_revision(NULL) == 0);
+  nt_abort(txn);
+  OK(nt_close(db));
+}
+
+const test argument_tests[] = {
+    TEST(null_pointers), TEST(sizes_and_flags),           TEST(options),         TEST(wrong_handles), TEST(full_file),
+    TEST(corrupt_files), TEST(open_errors_name_the_path), TEST(paths_are_bytes), TEST(local_reads_without_a_replica),
+    {0}};

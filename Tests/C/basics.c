@@ -1,4 +1,6 @@
 /* Every function, used correctly by one thread. */
+#include <unistd.h>
+
 #include "check.h"
 
 static void entries(void) {
@@ -171,6 +173,26 @@ static void large_transaction_spills(void) {
   OK(nt_close(db));
 }
 
+static void add_reader(void *sum, int32_t pid, uint64_t txn_id) {
+  CHECK(pid == getpid());
+  *(uint64_t *)sum += txn_id;
+}
+
+static void readers_are_listed(void) {
+  nt_db *db = open_db("db");
+  nt_txn *older = begin(db, 0);
+  store(db, "k", "v");
+  nt_txn *newer = begin(db, 0), *writer = begin(db, NT_WRITE);
+  nt_abort(begin(db, 0));
+  uint64_t sum = 0;
+  OK(nt_readers(db, add_reader, &sum));
+  CHECK(sum == nt_txn_id(older) + nt_txn_id(newer));
+  nt_abort(writer);
+  nt_abort(newer);
+  nt_abort(older);
+  OK(nt_close(db));
+}
+
 const test basic_tests[] = {
     TEST(entries), TEST(trees), TEST(statistics), TEST(cursors_outlive_transactions), TEST(readers_survive_close),
-    TEST(large_transaction_spills), {0}};
+    TEST(large_transaction_spills), TEST(readers_are_listed), {0}};

@@ -1,4 +1,4 @@
-/* How an environment opens its file: as the writer or as a reader, and again after a fork or a replacement. */
+/* How an environment opens its file, also after a fork or a replacement. */
 #include "engine.h"
 
 #include <errno.h>
@@ -35,7 +35,6 @@ void environment_adopt(Environment *env) {
   if (env->generation == process_generation) return;
   env->generation = process_generation;
   env->attachment = NULL;
-  env->readonly = true;
   env->opening = false;
   env->busy = 0;
   link_init(&env->transactions);
@@ -49,7 +48,7 @@ void environment_measure(Environment *env) {
 }
 
 void environment_follow_growth(Environment *env) {
-  if (env->attachment->writes || !env->attachment->shared) return;
+  if (!env->attachment->shared) return;
   int64_t now = milliseconds();
   if (now < env->attachment->next_measurement) return;
   env->attachment->next_measurement = now + RESIDENCY_MILLISECONDS;
@@ -60,30 +59,30 @@ void environment_follow_growth(Environment *env) {
 static int open_file(const char *file, uint32_t flags, Attachment *opened) {
   nt_options options = {.size = sizeof options, .flags = flags};
   int code = nt_open(file, &options, &opened->handle);
-  if (code == NT_IO && errno == ENOTSUP && flags & NT_SHARED) return open_file(file, flags & ~NT_SHARED, opened);
+  if (code == NT_IO && errno == ENOTSUP && flags & NT_SHARED)
+    return open_file(file, flags & ~(NT_SHARED | NT_TAKE_TURNS), opened);
   opened->shared = flags & NT_SHARED;
-  opened->writes = !(flags & (NT_READ_ONLY | NT_IMMUTABLE));
   return code;
 }
 
-/* Only the first open creates the file. A reader of a replaced file must not take the writer's role by reopening. */
-static uint32_t open_flags(const Environment *env, bool must_write) {
+static uint32_t open_flags(const Environment *env) {
   if (env->immutable) return NT_IMMUTABLE;
-  if (env->readonly || (env->role == ROLE_READER && !must_write)) return NT_SHARED | NT_READ_ONLY;
-  return NT_SHARED | (env->role == ROLE_NONE ? NT_CREATE : 0);
+  if (env->readonly) return NT_SHARED | NT_READ_ONLY;
+  return NT_SHARED | NT_TAKE_TURNS | (env->has_opened ? 0 : NT_CREATE);
 }
 
 /* Opens the file once. On success the result replaces the previous attachment, whose transactions stay valid. */
-static int try_attach(Environment *env, bool must_write, Attachment *opened) {
+static int try_attach(Environment *env, Attachment *opened) {
   const char *file = PyBytes_AsString(env->file);
-  uint32_t flags = open_flags(env, must_write);
+  uint32_t flags = open_flags(env);
   env->opening = true;
   env->busy++;
   PyThreadState *thread = PyEval_SaveThread();
+  FileID before = file_id(file);
   int code = open_file(file, flags, opened);
-  /* An unshared reader could never become the writer, because its own lock would exclude that. */
-  if (code == NT_BUSY && opened->writes && opened->shared && !must_write)
-    code = open_file(file, NT_SHARED | NT_READ_ONLY, opened);
+  /* Another file may have taken the name meanwhile. A file that this open has created had no name before. */
+  if (code == NT_OK) opened->file = file_id(file);
+  if (before.inode != 0 && !file_id_matches(before, opened->file)) opened->file = (FileID){0};
   PyEval_RestoreThread(thread);
   env->busy--;
   env->opening = false;
@@ -91,7 +90,7 @@ static int try_attach(Environment *env, bool must_write, Attachment *opened) {
   environment_detach(env);
   opened->id = ++last_id;
   env->attachment = attachment_retain(opened);
-  env->role = opened->writes ? ROLE_WRITER : ROLE_READER;
+  env->has_opened = true;
   environment_measure(env);
   return NT_OK;
 }
@@ -102,13 +101,13 @@ static void pause_before_retry(void) {
   PyEval_RestoreThread(thread);
 }
 
-/* Attaches, or pauses if the file is busy and the deadline allows another attempt. */
-static bool attach_or_pause(Environment *env, bool must_write, int64_t deadline) {
+/* Attaches, or pauses if the file is busy and the deadline allows another attempt. A writer's turn ends soon. */
+static bool attach_or_pause(Environment *env, int64_t deadline) {
   Attachment *opened = calloc(1, sizeof *opened);
   if (!opened) return PyErr_NoMemory();
-  int code = try_attach(env, must_write, opened);
+  int code = try_attach(env, opened);
   if (code == NT_OK) return true;
-  bool retries = code == NT_BUSY && opened->shared && milliseconds() < deadline;
+  bool retries = code == NT_BUSY && (opened->shared || env->immutable) && milliseconds() < deadline;
   if (retries) pause_before_retry();
   else raise_open_error(env, opened, code);
   free(opened);
@@ -116,16 +115,14 @@ static bool attach_or_pause(Environment *env, bool must_write, int64_t deadline)
 }
 
 /* Other threads and signal handlers run between the steps, so each step checks the environment again. */
-static bool attach(Environment *env, bool must_write) {
+static bool attach(Environment *env) {
   int64_t deadline = milliseconds() + LOCK_WAIT_MILLISECONDS;
   while (PyErr_CheckSignals() == 0) {
     if (env->closed || !env->file) return raise_error("Error", "the environment is closed");
     environment_adopt(env);
-    if (must_write && env->readonly)
-      return raise_error("ReadonlyError", "the environment is read-only in this process");
-    if (environment_is_attached(env, must_write)) return true;
+    if (environment_is_attached(env)) return true;
     if (!env->opening) {
-      if (!attach_or_pause(env, must_write, deadline)) return false;
+      if (!attach_or_pause(env, deadline)) return false;
     } else if (!yield_to_threads()) {
       return raise_error("LockError", "the interpreter is shutting down, and another thread is opening the file");
     }
@@ -133,11 +130,36 @@ static bool attach(Environment *env, bool must_write) {
   return false;
 }
 
-bool environment_is_attached(const Environment *env, bool must_write) {
-  return !env->closed && env->generation == process_generation && env->attachment &&
-         (env->attachment->writes || !must_write);
+bool environment_is_attached(const Environment *env) {
+  return !env->closed && env->generation == process_generation && env->attachment;
 }
 
-bool environment_enter(Environment *env) { return environment_is_attached(env, false) || attach(env, false); }
+bool environment_enter(Environment *env) { return environment_is_attached(env) || attach(env); }
 
-bool environment_enter_writer(Environment *env) { return environment_is_attached(env, true) || attach(env, true); }
+bool environment_enter_writer(Environment *env) {
+  if (env->readonly && !env->closed) return raise_error("ReadonlyError", "the environment is read-only");
+  return environment_enter(env);
+}
+
+/* An environment with lock=False excludes writers only to protect its snapshots. Those of this process that have none
+ * release the file, and open it again on their next use. */
+static bool detach_idle_readers(FileID file) {
+  bool found = false;
+  for (Link *node = environments.next; node != &environments; node = node->next) {
+    Environment *env = LINK_OWNER(Environment, node);
+    if (!env->immutable || !environment_is_attached(env) || env->busy || !link_is_empty(&env->transactions) ||
+        !file_id_matches(file, env->attachment->file))
+      continue;
+    environment_detach(env);
+    found = true;
+  }
+  return found;
+}
+
+bool environment_await_writing(Environment *env, int64_t *deadline) {
+  if (environment_is_attached(env) && detach_idle_readers(env->attachment->file)) return true;
+  if (*deadline == 0) *deadline = milliseconds() + LOCK_WAIT_MILLISECONDS;
+  if (milliseconds() >= *deadline) return raise_write_excluded(env);
+  pause_before_retry();
+  return true;
+}

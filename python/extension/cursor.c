@@ -6,25 +6,30 @@ static const nt_bytes EMPTY = {"", 0};
 PyObject *cursor_open(Transaction *txn, PyObject *db) {
   Database *database = txn->db;
   nt_tree *tree;
-  OWNED object = PyType_GenericAlloc(CursorType, 0);
+  OWNED object = PyType_GenericAlloc(txn->env->types->cursor, 0);
   Cursor *cursor = (Cursor *)object;
   if (!cursor || !parse_database(db, txn->env, &database) || !database_enter(database, txn, &tree) ||
       !succeeded(nt_cursor_open(txn->handle, tree, &cursor->handle)))
     return NULL;
   cursor->txn = (Transaction *)Py_NewRef((PyObject *)txn);
   cursor->db = (Database *)Py_XNewRef((PyObject *)database);
+  cursor->generation = process_generation;
   link_insert(&txn->cursors, &cursor->link);
   return Py_NewRef(object);
 }
 
 void cursor_free_handle(Cursor *cursor) {
-  nt_cursor_close(cursor->handle);
+  if (cursor->generation == process_generation) {
+    nt_cursor_close(cursor->handle);
+    link_remove(&cursor->link);
+  }
   cursor->handle = NULL;
-  link_remove(&cursor->link);
 }
 
 bool cursor_enter(Cursor *cursor) {
-  return transaction_enter(cursor->txn) && (cursor->handle || raise_error("Error", "the cursor is closed"));
+  if (!transaction_enter(cursor->txn)) return false;
+  if (!cursor->handle) return raise_error("Error", "the cursor is closed");
+  return cursor->generation == process_generation || cursor_inherit(cursor);
 }
 
 bool cursor_enter_tree(Cursor *cursor, nt_tree **tree) {
@@ -38,8 +43,9 @@ static int move_handle(Cursor *cursor, int operation, nt_bytes *key, nt_bytes *v
   if (stays && cursor->txn->write) stays = nt_cursor_get(cursor->handle, NT_CURRENT, NULL, NULL) == NT_OK;
   int code = nt_cursor_get(cursor->handle, operation, key, value);
   cursor->on_entry = code == NT_OK;
+  if (code == NT_OK) cursor->last_key = *key;
   if (code != NT_NOT_FOUND || !stays) return code;
-  code = nt_cursor_get(cursor->handle, operation == NT_NEXT ? NT_PREV : NT_NEXT, NULL, NULL);
+  code = nt_cursor_get(cursor->handle, operation == NT_NEXT ? NT_PREV : NT_NEXT, &cursor->last_key, NULL);
   cursor->on_entry = code == NT_OK;
   return code == NT_OK ? NT_NOT_FOUND : code;
 }
@@ -191,16 +197,17 @@ static PyObject *close_method(Cursor *cursor, PyObject *Py_UNUSED(args)) {
   Py_RETURN_NONE;
 }
 
-static PyObject *cursor_new(PyTypeObject *Py_UNUSED(type), PyObject *args, PyObject *kwargs) {
+static PyObject *cursor_new(PyTypeObject *type, PyObject *args, PyObject *kwargs) {
   PyObject *db, *txn;
   static char *names[] = {"db", "txn", NULL};
-  if (!PyArg_ParseTupleAndKeywords(args, kwargs, "OO!:Cursor", names, &db, TransactionType, &txn)) return NULL;
+  if (!PyArg_ParseTupleAndKeywords(args, kwargs, "OO!:Cursor", names, &db, types_of(type)->transaction, &txn))
+    return NULL;
   return cursor_open((Transaction *)txn, db);
 }
 
 static void cursor_dealloc(Cursor *cursor) {
   close_if_open(cursor);
-  if (cursor->handle) link_remove(&cursor->link);
+  if (cursor->handle && cursor->generation == cursor->txn->generation) link_remove(&cursor->link);
   Py_XDECREF((PyObject *)cursor->db);
   Py_XDECREF((PyObject *)cursor->txn);
   free_object(cursor);

@@ -3,7 +3,7 @@
 
 bool parse_database(PyObject *object, Environment *env, Database **db) {
   if (!object) return true;
-  if (!Py_IS_TYPE(object, DatabaseType))
+  if (!Py_IS_TYPE(object, env->types->database))
     return PyErr_Format(PyExc_TypeError, "db must be a result of open_db(), not %R", Py_TYPE(object));
   *db = (Database *)object;
   return (*db)->env == env || raise_error("InvalidParameterError", "the database belongs to another environment");
@@ -17,7 +17,7 @@ static bool find_tree(Database *db, Transaction *txn) {
   int code = db->attachment_id == txn->attachment_id ? nt_count(txn->handle, tree, &count)
                                                      : nt_tree_open(txn->handle, name, 0, &tree);
   if (code == NT_NOT_FOUND)
-    return raise_error("InvalidParameterError", "the database '%s' does not exist in this transaction", name);
+    return raise_error("_MissingDatabaseError", "the database '%s' does not exist in this transaction", name);
   if (!succeeded(code)) return false;
   db->attachment_id = txn->attachment_id;
   db->handle = txn->existing_tree = tree;
@@ -36,8 +36,8 @@ bool database_enter(Database *db, Transaction *txn, nt_tree **tree) {
 
 static PyObject *database_new(PyTypeObject *type, PyObject *args, PyObject *kwargs) {
   PyObject *env, *name;
-  if (!PyArg_ParseTupleAndKeywords(args, kwargs, "O!O", (char *[]){"env", "name", NULL}, EnvironmentType, &env, &name))
-    return NULL;
+  static char *names[] = {"env", "name", NULL};
+  if (!PyArg_ParseTupleAndKeywords(args, kwargs, "O!O", names, types_of(type)->environment, &env, &name)) return NULL;
   char *text;
   if (name != Py_None && PyBytes_AsStringAndSize(name, &text, NULL) < 0) return NULL;
   Database *db = (Database *)PyType_GenericAlloc(type, 0);
@@ -60,7 +60,7 @@ static PyObject *database_flags(Database *Py_UNUSED(db), FASTCALL_PARAMETERS) {
 }
 
 static PyObject *database_reduce(Database *db, NO_PARAMETERS) {
-  return Py_BuildValue("O(OO)", DatabaseType, db->env, db->name ? db->name : Py_None);
+  return Py_BuildValue("O(OO)", db->env->types->database, db->env, db->name ? db->name : Py_None);
 }
 
 static PyMethodDef methods[] = {

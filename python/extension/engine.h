@@ -45,28 +45,38 @@ static inline void link_remove(Link *link) {
 }
 #define LINK_OWNER(Type, node) ((Type *)((char *)(node) - offsetof(Type, link)))
 
+/* The inode is 0 if the file is unknown. */
+typedef struct {
+  uint64_t device, inode;
+} FileID;
+
+/* The state of the module. Each interpreter has its own, which is never freed. */
+typedef struct {
+  PyTypeObject *environment, *database, *transaction, *cursor, *iterator, *view, *local_store, *key_value;
+} Types;
+
 /* One result of nt_open. The environment, its write transaction and each sync hold a reference. Read transactions need
  * none, because they survive nt_close. */
 typedef struct {
   nt_db *handle;
   unsigned long id; /* unique in this process and its ancestors; never 0 */
   int references;
-  bool writes, shared;
+  bool shared;
+  FileID file;
   uint32_t page_size;
   int64_t next_measurement; /* see environment_follow_growth */
 } Attachment;
 
-typedef enum { ROLE_NONE, ROLE_READER, ROLE_WRITER } Role;
-
 typedef struct {
   PyObject_HEAD
+  const Types *types;
   PyObject *file;         /* bytes: the absolute path; NULL before __init__ */
   Attachment *attachment; /* NULL until the first use in this process, and after the file was replaced */
-  Role role;              /* of the latest attachment */
   unsigned long generation;
   bool readonly, immutable, durable, closed, exceeds_memory;
-  bool opening; /* a thread is in nt_open */
-  int busy;     /* calls that open or use an attachment without the GIL */
+  bool has_opened; /* only the first open creates the file */
+  bool opening;    /* a thread is in nt_open */
+  int busy;        /* calls that open or use an attachment without the GIL */
   Link transactions;
   /* Writers queue here instead of in the library, where neither a signal nor close() could end the wait. */
   sem_t write_lock;
@@ -95,6 +105,8 @@ typedef struct {
   nt_txn *handle; /* outlives the active state while views exist */
   nt_tree *existing_tree;
   unsigned long generation, attachment_id;
+  FileID file;       /* this and the next are for transaction_inherit */
+  uint64_t snapshot;
   uint32_t page_size;
   TransactionState state;
   bool write, buffers, busy;
@@ -111,6 +123,8 @@ typedef struct {
   Transaction *txn;
   Database *db;      /* or NULL */
   nt_cursor *handle; /* NULL once the cursor or its transaction has ended */
+  unsigned long generation;
+  nt_bytes last_key; /* for cursor_inherit; valid while on_entry in a read transaction */
   bool positioned;
   bool on_entry; /* the handle is on an entry, which an unpositioned cursor does not show */
   Link link;
@@ -121,9 +135,14 @@ typedef struct {
 /* Increases in a forked child. Objects of an earlier generation leak their handles, because a thread that no longer
  * exists may have been changing them. */
 extern unsigned long process_generation;
-extern PyTypeObject *EnvironmentType, *DatabaseType, *TransactionType, *CursorType, *IteratorType, *ViewType;
+/* All environments of the process. */
+extern Link environments;
 extern PyType_Spec environment_spec, database_spec, transaction_spec, cursor_spec, iterator_spec, view_spec;
 
+/* The types of the interpreter that owns type, which is one of them or a subclass. */
+const Types *types_of(PyTypeObject *type);
+/* Never 0. Unlike Python's identifier, it is not reused after the thread ends. */
+unsigned long thread_identity(void);
 void free_object(void *object);
 PyObject *return_self(PyObject *self, PyObject *unused);
 /* Lets a busy thread continue. Returns false at interpreter shutdown, when that thread never will. */
@@ -142,9 +161,10 @@ static inline void release_object(PyObject **object) { Py_XDECREF(*object); }
 
 bool import_errors(void);
 void *raise_error(const char *class_name, const char *format, ...);
+/* For these two, errno must still be that of the library's call. */
 void *raise_code(int code);
-/* errno must still be that of nt_open. */
 void *raise_open_error(Environment *env, const Attachment *attempt, int code);
+void *raise_write_excluded(Environment *env);
 /* Whether code is NT_OK. Raises otherwise. */
 bool succeeded(int code);
 /* The same for an edit. The library's message for a read transaction would name a flag of the C API. */
@@ -184,7 +204,9 @@ Attachment *attachment_retain(Attachment *attachment);
 void attachment_release(Attachment *attachment);
 /* Forgets the parent's state in a forked child. */
 void environment_adopt(Environment *env);
-bool environment_is_attached(const Environment *env, bool must_write);
+bool environment_is_attached(const Environment *env);
+/* Pauses after NT_BUSY. False with LockError when *deadline has passed, which is 0 before the first call. */
+bool environment_await_writing(Environment *env, int64_t *deadline);
 /* Opens the file unless env is attached. Python code may run meanwhile. */
 bool environment_enter(Environment *env);
 /* The same, and makes env the writer. Waits a short time for another writer to close. */
@@ -199,7 +221,6 @@ void environment_follow_growth(Environment *env);
 /* shutdown.c */
 
 bool shutdown_install(void);
-void shutdown_watch(Environment *env);
 /* Raises if the interpreter is shutting down and a write transaction is open, because a wait for it would never end. */
 bool shutdown_allows_wait(Environment *env);
 
@@ -223,6 +244,14 @@ void transaction_abort(Transaction *txn, TransactionState state);
 PyThreadState *transaction_suspend(Transaction *txn, bool wanted);
 void transaction_resume(Transaction *txn, PyThreadState *thread);
 
+/* inheritance.c */
+
+FileID file_id(const char *file);
+bool file_id_matches(FileID a, FileID b);
+/* Each gives an active object of an earlier generation a handle of this process, or raises. */
+bool transaction_inherit(Transaction *txn);
+bool cursor_inherit(Cursor *cursor);
+
 /* records.c: operations on single keys. */
 
 PyObject *record_get(Transaction *txn, FASTCALL_PARAMETERS);
@@ -239,6 +268,10 @@ PyObject *tree_open(Transaction *txn, FASTCALL_PARAMETERS);
 PyObject *tree_names(Transaction *txn, NO_PARAMETERS);
 PyObject *tree_drop(Transaction *txn, FASTCALL_PARAMETERS);
 PyObject *tree_stat(Transaction *txn, FASTCALL_PARAMETERS);
+
+/* readers.c */
+
+PyObject *readers_list(Environment *env, NO_PARAMETERS);
 
 /* batch.c */
 
@@ -265,6 +298,11 @@ void cursor_free_handle(Cursor *cursor);
 /* iterator.c */
 
 PyObject *iterator_new(Cursor *cursor, int step, Part parts);
+
+/* local.c */
+
+extern PyType_Spec local_store_spec;
+extern PyStructSequence_Desc key_value_description;
 
 /* view.c */
 

@@ -1,14 +1,17 @@
 /* The base class of needletail.Environment. attachment.c opens its file. */
 #include "engine.h"
 
+Link environments = {&environments, &environments};
+
 static PyObject *environment_new(PyTypeObject *type, PyObject *Py_UNUSED(args), PyObject *Py_UNUSED(kwargs)) {
   Environment *env = (Environment *)PyType_GenericAlloc(type, 0);
   if (!env) return NULL;
+  env->types = types_of(type);
   env->generation = process_generation;
   link_init(&env->transactions);
   sem_init(&env->write_lock, 0, 1);
   pthread_mutex_init(&env->writer_call, NULL);
-  shutdown_watch(env);
+  link_insert(&environments, &env->link);
   return (PyObject *)env;
 }
 
@@ -65,9 +68,7 @@ static PyObject *environment_close(Environment *env, NO_PARAMETERS) {
 static PyObject *environment_sync(Environment *env, FASTCALL_PARAMETERS) {
   PARSE(argument, "sync", 0, {"force"});
   if (!environment_enter(env)) return NULL;
-  if (env->readonly) Py_RETURN_NONE;
-  if (!environment_enter_writer(env)) return NULL;
-  if (env->durable) Py_RETURN_NONE;
+  if (env->readonly || env->durable) Py_RETURN_NONE;
   if (!shutdown_allows_wait(env)) return NULL;
   Attachment *attachment = attachment_retain(env->attachment);
   int code = call_unlocked(env, nt_sync, attachment->handle);
@@ -103,15 +104,16 @@ static PyMethodDef methods[] = {
              "LockError if another environment is the file's writer and does not close within 2 seconds."),
     FASTCALL("sync", environment_sync,
              "sync($self, /, force=False)\n--\n\n"
-             "Make all commits durable. Becomes the writer as begin(write=True) does, unless read-only."),
+             "Make all commits durable. "),
     NOARGS("close", environment_close, "close($self, /)\n--\n\nAbort all transactions, sync and close the file."),
     NOARGS("_describe", environment_describe, NULL),
+    NOARGS("_readers", readers_list, NULL),
     {"_configure", (PyCFunction)environment_configure, METH_VARARGS, NULL},
     {0},
 };
 
 static PyGetSetDef properties[] = {
-    {"readonly", (getter)environment_readonly, NULL, "Whether writes are rejected. True after fork.", NULL},
+    {"readonly", (getter)environment_readonly, NULL, "Whether writes are rejected.", NULL},
     {"_closed", (getter)environment_closed, NULL, NULL, NULL},
     {0},
 };

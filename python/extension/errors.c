@@ -3,17 +3,42 @@
 
 #include <errno.h>
 
-static PyObject *errors;
+/* Each interpreter has its own classes. They are kept in its dictionary, because imports fail during its shutdown. */
+#define ERRORS "needletail._errors"
+#define SYSTEM_ERRORS "needletail._system_errors"
 
-bool import_errors(void) { return (errors = PyImport_ImportModule("needletail._errors")) != NULL; }
+static bool keep_module(const char *name) {
+  OWNED module = PyImport_ImportModule(name);
+  if (!module) return false;
+  PyObject *kept = PyInterpreterState_GetDict(PyInterpreterState_Get());
+  if (!kept) return PyErr_NoMemory();
+  return PyDict_SetItemString(kept, name, module) == 0;
+}
+
+bool import_errors(void) { return keep_module(ERRORS) && keep_module(SYSTEM_ERRORS); }
+
+static PyObject *look_up(const char *module_name, const char *name) {
+  PyObject *kept = PyInterpreterState_GetDict(PyInterpreterState_Get());
+  PyObject *module = kept ? PyDict_GetItemString(kept, module_name) : NULL;
+  return module ? PyObject_GetAttrString(module, name) : PyErr_Format(PyExc_RuntimeError, "the interpreter has ended");
+}
 
 void *raise_error(const char *class_name, const char *format, ...) {
   va_list arguments;
   va_start(arguments, format);
   OWNED message = PyUnicode_FromFormatV(format, arguments);
   va_end(arguments);
-  OWNED type = message ? PyObject_GetAttrString(errors, class_name) : NULL;
+  OWNED type = message ? look_up(ERRORS, class_name) : NULL;
   if (type) PyErr_SetObject(type, message);
+  return NULL;
+}
+
+/* Consumes message, which may be NULL. */
+static void *raise_system_error(int cause, PyObject *message) {
+  OWNED text = message;
+  OWNED make = text ? look_up(SYSTEM_ERRORS, "system_error") : NULL;
+  OWNED error = make ? PyObject_CallFunction(make, "iO", cause, text) : NULL;
+  if (error) PyErr_SetObject((PyObject *)Py_TYPE(error), error);
   return NULL;
 }
 
@@ -22,32 +47,44 @@ static const char *error_class(int code) {
   case NT_NOT_FOUND: return "NotFoundError";
   case NT_INVALID: return "InvalidParameterError";
   case NT_BUSY: return "LockError";
-  case NT_NO_SPACE:
-  case NT_IO: return "DiskError";
+  case NT_NO_SPACE: return "DiskError";
   case NT_CORRUPT: return "CorruptedError";
   case NT_VERSION: return "VersionMismatchError";
   case NT_NOT_WRITABLE: return "ReadonlyError";
   case NT_READERS_FULL: return "ReadersFullError";
+  case NT_UNAVAILABLE: return "UnavailableError";
+  case NT_STALE: return "StaleError";
   default: return "Error";
   }
 }
 
-void *raise_code(int code) { return raise_error(error_class(code), "%s", nt_last_error()); }
+void *raise_code(int code) {
+  int cause = errno;
+  if (code == NT_IO) return raise_system_error(cause, PyUnicode_FromFormat("%s", nt_last_error()));
+  return raise_error(error_class(code), "%s", nt_last_error());
+}
+
+static void *raise_locked_by_view(const char *file) {
+  return raise_error("LockError",
+                     "%s is still locked by a memoryview from a closed environment. Release or delete the results of "
+                     "begin(buffers=True), including loop variables, or copy them with bytes().", file);
+}
+
+void *raise_write_excluded(Environment *env) {
+  const char *file = PyBytes_AsString(env->file);
+  if (views_lock_file(file)) return raise_locked_by_view(file);
+  return raise_error("LockError",
+                     "cannot write to %s: it is open with readonly=True and lock=False, or has a writer that does not "
+                     "take turns, or this thread has a write transaction in another environment. Close that first. "
+                     "`needletail db readers` shows a writer.", file);
+}
 
 static void *raise_busy(Environment *env, const Attachment *attempt) {
   const char *file = PyBytes_AsString(env->file);
-  if (views_lock_file(file))
-    return raise_error("LockError",
-                       "%s is still locked by a memoryview from a closed environment. Release or delete the results of "
-                       "begin(buffers=True), including loop variables, or copy them with bytes().", file);
-  if (attempt->shared && attempt->writes)
-    return raise_error("LockError",
-                       "cannot write to %s: another environment is its writer, or has it open with readonly=True and "
-                       "lock=False. A writer keeps its role until it closes. Close that environment, or send the "
-                       "writes to its process. `needletail db readers` shows the writer.", file);
+  if (views_lock_file(file)) return raise_locked_by_view(file);
   if (env->immutable)
     return raise_error("LockError",
-                       "%s is open for writing, which readonly=True with lock=False excludes. Omit lock=False to read "
+                       "%s is being written, which readonly=True with lock=False excludes. Omit lock=False to read "
                        "concurrently with the writer.", file);
   if (!attempt->shared)
     return raise_error("LockError",
@@ -61,10 +98,9 @@ void *raise_open_error(Environment *env, const Attachment *attempt, int code) {
   const char *file = PyBytes_AsString(env->file);
   if (code == NT_BUSY) return raise_busy(env, attempt);
   if (code == NT_CORRUPT) return raise_error("InvalidError", "cannot open %s: %s", file, nt_last_error());
-  if (code == NT_NOT_FOUND) return raise_error("NotFoundError", "cannot open %s: %s", file, strerror(ENOENT));
-  /* The offset means nothing here. Other messages of the library contain advice. */
-  if (code == NT_IO && strstr(nt_last_error(), " failed at byte 0:"))
-    return raise_error("DiskError", "cannot open %s: %s", file, strerror(cause));
+  /* The library's other messages contain advice. */
+  if (code == NT_NOT_FOUND || (code == NT_IO && strstr(nt_last_error(), " failed: ")))
+    return raise_system_error(cause, PyUnicode_FromFormat("cannot open %s: %s", file, strerror(cause)));
   return raise_code(code);
 }
 

@@ -12,7 +12,7 @@ PyObject *iterator_new(Cursor *cursor, int step, Part parts) {
   Entry entry;
   if (!cursor_enter(cursor)) return NULL;
   if (!cursor->positioned && !cursor_move(cursor, step == NT_NEXT ? NT_FIRST : NT_LAST, PART_KEY, &entry)) return NULL;
-  Iterator *iterator = (Iterator *)PyType_GenericAlloc(IteratorType, 0);
+  Iterator *iterator = (Iterator *)PyType_GenericAlloc(cursor->txn->env->types->iterator, 0);
   if (!iterator) return NULL;
   iterator->cursor = (Cursor *)Py_NewRef((PyObject *)cursor);
   iterator->operation = NT_CURRENT;

@@ -3,11 +3,13 @@
  * The library's exit handler syncs each open file, and must wait for its write transaction to do so. */
 #include "engine.h"
 
-static Link environments = {&environments, &environments};
+static bool is_installed;
 
 /* Runs after the last Python code, so atexit functions and finalizers can still commit. A daemon thread may be in the
  * library, but it stops when it next needs the GIL. */
 static void abort_writers(void) {
+  /* A program that embeds Python may initialize it again. */
+  is_installed = false;
   for (Link *node = environments.next; node != &environments; node = node->next) {
     Environment *env = LINK_OWNER(Environment, node);
     if (env->generation != process_generation || env->readonly) continue;
@@ -19,10 +21,9 @@ static void abort_writers(void) {
 }
 
 bool shutdown_install(void) {
-  return Py_AtExit(abort_writers) == 0 || PyErr_Format(PyExc_ImportError, "too many exit functions are registered");
+  if (!is_installed) is_installed = Py_AtExit(abort_writers) == 0;
+  return is_installed || PyErr_Format(PyExc_ImportError, "too many exit functions are registered");
 }
-
-void shutdown_watch(Environment *env) { link_insert(&environments, &env->link); }
 
 bool shutdown_allows_wait(Environment *env) {
   int available;

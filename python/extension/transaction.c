@@ -1,6 +1,8 @@
 /* Transaction: how it begins and ends, and how threads share it. */
 #include "engine.h"
 
+#include <errno.h>
+
 bool transaction_wait(Transaction *txn) {
   if (txn->generation != process_generation) return false;
   if (!txn->busy) return true;
@@ -12,8 +14,8 @@ bool transaction_wait(Transaction *txn) {
 
 bool transaction_enter(Transaction *txn) {
   if (transaction_wait(txn) && txn->state == TRANSACTION_ACTIVE) return true;
-  if (txn->generation != process_generation)
-    return raise_error("Error", "the transaction was inherited through fork; begin a new one in this process");
+  if (txn->generation != process_generation && txn->state == TRANSACTION_ACTIVE)
+    return transaction_inherit(txn) && transaction_enter(txn);
   if (txn->state == TRANSACTION_ENDED_BY_CLOSE)
     return raise_error("Error", "the transaction was aborted because its environment was closed");
   return raise_error("Error", "the transaction has ended");
@@ -36,7 +38,7 @@ void transaction_resume(Transaction *txn, PyThreadState *thread) {
 }
 
 static bool lock_writer(Environment *env) {
-  unsigned long self = PyThread_get_thread_ident();
+  unsigned long self = thread_identity();
   while (environment_enter_writer(env)) {
     if (env->writer_thread == self)
       return raise_error("LockError", "this thread already has a write transaction; commit or abort it first");
@@ -44,7 +46,7 @@ static bool lock_writer(Environment *env) {
     PyThreadState *thread = PyEval_SaveThread();
     bool locked = sem_wait(&env->write_lock) == 0;
     PyEval_RestoreThread(thread);
-    if (locked && environment_is_attached(env, true)) {
+    if (locked && environment_is_attached(env)) {
       env->writer_thread = self;
       env->writer_attachment = attachment_retain(env->attachment);
       return true;
@@ -66,22 +68,23 @@ static void unlock_writer(Environment *env) {
 static void note_attachment(Transaction *txn, const Attachment *attachment) {
   txn->attachment_id = attachment->id;
   txn->page_size = attachment->page_size;
-  txn->excludes_writers = attachment->writes || !attachment->shared;
+  txn->excludes_writers = !attachment->shared;
 }
 
 /* The begin functions return the library's code, or RAISED. They detach env from a file that was replaced. */
-enum { RAISED = -1 };
+enum { RAISED = -1, TURN_PENDING = -2 };
 
 static int begin_write(Environment *env, Transaction *txn) {
   if (!lock_writer(env)) return RAISED;
   Attachment *attachment = env->writer_attachment;
   note_attachment(txn, attachment);
-  uint32_t flags = NT_WRITE | (env->durable ? 0 : NT_NO_SYNC);
+  uint32_t flags = NT_WRITE | NT_TIMED | (env->durable ? 0 : NT_NO_SYNC);
   /* The library still waits for a sync of another thread. */
   env->busy++;
   pthread_mutex_lock(&env->writer_call);
   PyThreadState *thread = PyEval_SaveThread();
   int code = nt_begin(attachment->handle, flags, &txn->handle);
+  if (code == NT_IO && errno == ETIMEDOUT) code = TURN_PENDING;
   env->writer = txn->handle;
   pthread_mutex_unlock(&env->writer_call);
   PyEval_RestoreThread(thread);
@@ -95,17 +98,28 @@ static int begin_read(Environment *env, Transaction *txn) {
   if (!environment_enter(env)) return RAISED;
   note_attachment(txn, env->attachment);
   int code = nt_begin(env->attachment->handle, 0, &txn->handle);
-  if (code == NT_OK) environment_follow_growth(env);
+  if (code == NT_OK) {
+    txn->file = env->attachment->file;
+    txn->snapshot = nt_txn_id(txn->handle);
+    environment_follow_growth(env);
+  }
   if (code == NT_REPLACED) environment_detach(env);
   return code;
 }
 
-/* Each repetition needs another replacement of the file, and checks for signals. */
+/* A write waits for another process's turn without a limit, in steps, so that a signal or close() can end the wait. */
 static bool begin(Environment *env, Transaction *txn, bool writes) {
-  int code;
-  do code = writes ? begin_write(env, txn) : begin_read(env, txn);
-  while (code == NT_REPLACED);
-  return code != RAISED && succeeded(code);
+  int64_t deadline = 0;
+  while (true) {
+    int code = writes ? begin_write(env, txn) : begin_read(env, txn);
+    /* During the shutdown, the turn may belong to a daemon thread that never runs again. */
+    if ((code == NT_BUSY && writes) || (code == TURN_PENDING && !Py_IsInitialized())) {
+      if (!environment_await_writing(env, &deadline)) return false;
+    } else if (code != NT_REPLACED && code != TURN_PENDING) {
+      return code != RAISED && succeeded(code);
+    }
+    if (PyErr_CheckSignals() < 0) return false;
+  }
 }
 
 PyObject *transaction_begin(Environment *env, PyObject *db, PyObject *parent, PyObject *write, PyObject *buffers) {
@@ -114,7 +128,7 @@ PyObject *transaction_begin(Environment *env, PyObject *db, PyObject *parent, Py
   bool writes = false, has_buffers = false;
   if (!parse_database(db, env, &database) || !parse_flag(write, &writes) || !parse_flag(buffers, &has_buffers))
     return NULL;
-  OWNED object = PyType_GenericAlloc(TransactionType, 0);
+  OWNED object = PyType_GenericAlloc(env->types->transaction, 0);
   Transaction *txn = (Transaction *)object;
   if (!txn || !begin(env, txn, writes)) return NULL;
   txn->env = (Environment *)Py_NewRef((PyObject *)env);
@@ -146,6 +160,10 @@ void transaction_abort(Transaction *txn, TransactionState state) {
 }
 
 static void abort_if_active(Transaction *txn) {
+  if (txn->generation != process_generation && txn->state == TRANSACTION_ACTIVE && !txn->write) {
+    txn->state = TRANSACTION_ENDED;
+    link_init(&txn->link);
+  }
   if (transaction_wait(txn) && txn->state == TRANSACTION_ACTIVE) transaction_abort(txn, TRANSACTION_ENDED);
 }
 
@@ -184,11 +202,11 @@ static PyObject *cursor_method(Transaction *txn, FASTCALL_PARAMETERS) {
   return cursor_open(txn, argument[0]);
 }
 
-static PyObject *transaction_new(PyTypeObject *Py_UNUSED(type), PyObject *args, PyObject *kwargs) {
+static PyObject *transaction_new(PyTypeObject *type, PyObject *args, PyObject *kwargs) {
   static char *names[] = {"env", "db", "parent", "write", "buffers", NULL};
   PyObject *env, *db = NULL, *parent = NULL, *write = NULL, *buffers = NULL;
-  if (!PyArg_ParseTupleAndKeywords(args, kwargs, "O!|OOOO:Transaction", names, EnvironmentType, &env, &db, &parent,
-                                   &write, &buffers))
+  if (!PyArg_ParseTupleAndKeywords(args, kwargs, "O!|OOOO:Transaction", names, types_of(type)->environment, &env, &db,
+                                   &parent, &write, &buffers))
     return NULL;
   return transaction_begin((Environment *)env, db == Py_None ? NULL : db, parent == Py_None ? NULL : parent, write,
                            buffers);

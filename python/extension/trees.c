@@ -35,6 +35,10 @@ PyObject *tree_drop(Transaction *txn, FASTCALL_PARAMETERS) {
   if (!parse_database(argument[0], txn->env, &db) || !parse_flag(argument[1], &deletes) ||
       !database_enter(db, txn, &tree))
     return NULL;
+  /* In LMDB this name is a database of its own, so the program does not expect to lose the main one. */
+  if (db->name && strcmp(PyBytes_AsString(db->name), "default") == 0)
+    return raise_error("IncompatibleError",
+                       "cannot drop the database 'default', which is the main database; to empty that, drop open_db()");
   txn->existing_tree = NULL;
   PyThreadState *thread = transaction_suspend(txn, true);
   int code = deletes && tree ? nt_tree_drop(txn->handle, tree) : nt_tree_clear(txn->handle, tree);

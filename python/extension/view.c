@@ -34,7 +34,7 @@ PyObject *raw_copy(nt_bytes bytes) { return PyBytes_FromStringAndSize(bytes.data
 /* A write transaction's values are copied, because its next edit may overwrite them. */
 PyObject *raw_value(Transaction *txn, nt_bytes value) {
   if (!txn->buffers || txn->write) return raw_copy(value);
-  View *view = (View *)PyType_GenericAlloc(ViewType, 0);
+  View *view = (View *)PyType_GenericAlloc(txn->env->types->view, 0);
   if (!view) return NULL;
   view->txn = (Transaction *)Py_NewRef((PyObject *)txn);
   view->value = value;

@@ -3,13 +3,17 @@
 import contextlib
 import operator
 import os
+import warnings
+from collections.abc import Iterator
 from typing import Any, Self
 
 from ._engine import BaseEnvironment, Transaction, _Database
 from ._errors import BadValsizeError, Error, IncompatibleError, InvalidError, InvalidParameterError, NotFoundError
+from ._system_errors import directory_error
 from ._workers import close_when_worker_ends
 
 DATA_FILE = "data.ntdb"
+LMDB_FILE = "data.mdb"
 SHARED_SUFFIX = "-shm"
 # The engine's name for the main database.
 MAIN_TREE = b"default"
@@ -37,9 +41,12 @@ def is_lmdb_file(path: str) -> bool:
 
 def check_path(path: str, subdir: bool) -> None:
     """Explain the common mistakes. The library reports all other failures."""
-    is_lmdb_directory = os.path.exists(os.path.join(path, "data.mdb")) and not os.path.exists(os.path.join(path, DATA_FILE))
+    is_lmdb_directory = os.path.exists(os.path.join(path, LMDB_FILE)) and not os.path.exists(os.path.join(path, DATA_FILE))
     if is_lmdb_directory or is_lmdb_file(path):
-        raise InvalidError(f"{path} contains an LMDB database; convert it with mdb_dump and `needletail db import`")
+        import shlex
+
+        raise InvalidError(f"{path} contains an LMDB database; convert it with `python -m needletail convert "
+                           f"{shlex.quote(path)} NEW`, or with mdb_dump and `needletail db import`")
     if subdir and os.path.isfile(path):
         raise InvalidParameterError(f"{path} is a file, not a directory; open it with subdir=False")
     if not subdir and os.path.isdir(path):
@@ -51,7 +58,7 @@ def create_directory(path: str, mode: int) -> None:
         with contextlib.suppress(FileExistsError):
             os.mkdir(path, mode)
     except OSError as error:
-        raise Error(f"cannot create the directory {path}: {error.strerror}") from error
+        raise directory_error(error) from None
 
 
 def set_permissions(file: str, mode: int) -> None:
@@ -65,17 +72,29 @@ def set_permissions(file: str, mode: int) -> None:
                     os.chmod(path, mode & 0o666 & ~int(line.split()[1], 8))
 
 
+def check_copy_arguments(compact: bool, txn: object) -> None:
+    if txn is not None and not compact:
+        raise TypeError("txn needs compact=True, as in py-lmdb")
+
+
+def copy_mode(original: str) -> int:
+    """A copy admits no more users than its original, which may have been deleted."""
+    try:
+        return os.stat(original).st_mode | 0o600
+    except OSError:
+        return 0o600
+
+
 class Environment(BaseEnvironment):
     """A database file: path/data.ntdb, or path itself with subdir=False.
 
-    Any number of environments and processes may read the file while one writes. The first environment that opens it
-    without readonly=True is the writer until it closes. A later one reads, and becomes the writer when it needs to
-    write and the role is free. readonly=True with lock=False excludes all writers.
+    Any number of environments and processes may read the file and take turns at writing it. readonly=True with
+    lock=False excludes all writers.
 
-    With sync=False, a process that is killed loses its commits since the last sync(). create applies to the directory.
+    With sync=False, a process that is killed loses the commits of its last second. create applies to the directory.
     LMDB's tuning arguments are ignored.
 
-    After fork or unpickling, an environment opens its file read-only on first use.
+    After fork or unpickling, an environment opens its file again on first use. An unpickled one is read-only.
     """
 
     __slots__ = ("__weakref__", "_absolute_path", "_flags", "_path")
@@ -148,6 +167,9 @@ class Environment(BaseEnvironment):
         name = bytes(memoryview(key))
         if not name or b"\0" in name:
             raise BadValsizeError("a database name must not be empty or contain a zero byte")
+        if name == MAIN_TREE:
+            warnings.warn("the name 'default' means the main database, unlike in LMDB; use open_db() or another name",
+                          stacklevel=2)
         if not self._find_tree(name, txn, create):
             raise NotFoundError(f"the database {name!r} does not exist")
         return _Database(self, name)
@@ -165,9 +187,39 @@ class Environment(BaseEnvironment):
 
     def dbs(self, txn: Transaction[Any] | None = None) -> list[bytes]:
         """Return the names of the named databases."""
+        with self._snapshot(txn) as reader:
+            return [name for name in reader._tree_names() if name != MAIN_TREE]
+
+    @contextlib.contextmanager
+    def _snapshot(self, txn: Transaction[Any] | None) -> Iterator[Transaction[Any]]:
         with self.begin() if txn is None else contextlib.nullcontext(txn) as reader:
             self._check_owner(reader)
-            return [name for name in reader._tree_names() if name != MAIN_TREE]
+            yield reader
+
+    def copy(
+        self, path: str | bytes | os.PathLike[str] | os.PathLike[bytes], compact: bool = False,
+        txn: Transaction[Any] | None = None,
+    ) -> None:
+        """Write a durable copy of the latest commit, or of what txn sees. The copy is always compact.
+
+        path is an existing directory without a database, or a new file if the environment has subdir=False.
+        """
+        from ._copy import copy_to_file
+
+        check_copy_arguments(compact, txn)
+        if not (path := os.fsdecode(path)):
+            raise InvalidParameterError("the path must not be empty")
+        with self._snapshot(txn) as snapshot:
+            subdir = self._flags["subdir"]
+            copy_to_file(snapshot, data_file(path, subdir), copy_mode(data_file(self._absolute_path, subdir)))
+
+    def copyfd(self, fd: int, compact: bool = False, txn: Transaction[Any] | None = None) -> None:
+        """Write the same copy to a file descriptor, which may be a pipe. Needs room for it in the temporary directory."""
+        from ._copy import copy_to_descriptor
+
+        check_copy_arguments(compact, txn)
+        with self._snapshot(txn) as snapshot:
+            copy_to_descriptor(snapshot, operator.index(fd))
 
     def stat(self, *, pages: bool = False) -> dict[str, int]:
         """Return Transaction.stat() of the main database."""
@@ -206,6 +258,11 @@ class Environment(BaseEnvironment):
         """Do nothing: the file grows as needed."""
         self._check_open()
         check_size("map_size", map_size)
+
+    def readers(self) -> str:
+        """Return the open read transactions in the format of LMDB's reader table. The thread column is always 0."""
+        lines = [f"{pid:10} 0 {txn_id}\n" for pid, txn_id in self._readers()]
+        return "".join(["    pid     thread     txnid\n", *lines]) if lines else "(no active readers)\n"
 
     def reader_check(self) -> int:
         """Return 0: the writer frees the snapshots of dead reader processes by itself."""

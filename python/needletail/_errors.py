@@ -33,6 +33,10 @@ class LockError(Error):
     """Another environment is the writer or excludes this one, or the thread already has a write transaction."""
 
 
+class MemoryError(Error):
+    """A system call lacked memory or address space."""
+
+
 class NotFoundError(Error):
     """A file or a named database does not exist."""
 
@@ -42,15 +46,30 @@ class ReadersFullError(Error):
 
 
 class ReadonlyError(Error):
-    """The environment or transaction is read-only."""
+    """The environment or transaction is read-only, or permission to a file was denied."""
 
 
 class VersionMismatchError(Error):
     """The file needs a later release."""
 
 
+class BadDbiError(Error):
+    """A named database does not exist in the transaction, because it was dropped or its creation was aborted."""
+
+
+class UnavailableError(Error):
+    """No replica serves local reads in the data directory. py-lmdb does not have this class."""
+
+
+class StaleError(Error):
+    """A LocalStore is older than max_staleness or min_revision allows. py-lmdb does not have this class."""
+
+
+class _MissingDatabaseError(BadDbiError, InvalidParameterError):
+    """Programs for py-lmdb catch the first base class, and those for release 0.3.0 the second."""
+
+
 # Needletail never raises the following exceptions. They exist because programs for py-lmdb catch them.
-class BadDbiError(Error): ...
 class BadRslotError(Error): ...
 class BadTxnError(Error): ...
 class CursorFullError(Error): ...
@@ -58,7 +77,6 @@ class DbsFullError(Error): ...
 class KeyExistsError(Error): ...
 class MapFullError(Error): ...
 class MapResizedError(Error): ...
-class MemoryError(Error): ...
 class PageFullError(Error): ...
 class PageNotFoundError(Error): ...
 class PanicError(Error): ...

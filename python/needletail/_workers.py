@@ -4,6 +4,7 @@ Such a worker leaves through os._exit(), which skips the library's exit handler.
 """
 
 import contextlib
+import os
 import sys
 import weakref
 from typing import TYPE_CHECKING
@@ -22,12 +23,22 @@ finalizer: "Finalize | None" = None
 
 
 def close_when_worker_ends(env: BaseEnvironment) -> None:
+    environments[id(env)] = env
     # A process without this module is not a worker.
     if util := sys.modules.get("multiprocessing.util"):
-        environments[id(env)] = env
         install_finalizer()
         # A fork server's worker imports the main module first, and then discards all finalizers.
         util.register_after_fork(env, install_finalizer)
+
+
+def adopt_environments() -> None:
+    """A worker may write through an environment that its parent opened before it imported multiprocessing."""
+    if util := sys.modules.get("multiprocessing.util"):
+        for env in list(environments.values()):
+            util.register_after_fork(env, install_finalizer)
+
+
+os.register_at_fork(after_in_child=adopt_environments)
 
 
 def install_finalizer(_env: object = None) -> None:

@@ -51,6 +51,11 @@ def test_the_wheel_works_without_swift(venv):
     assert not [path for path in libraries if re.match("libswift|libdispatch|libFoundation", Path(path).name)]
 
 
+def test_the_wheel_suits_rhel_9():
+    [wheel] = Path(os.environ.get("NEEDLETAIL_DIST", ROOT / "dist")).glob("*.whl")
+    assert min(int(minor) for minor in re.findall(r"manylinux_2_(\d+)", wheel.name)) <= 34
+
+
 def test_a_build_without_swift_says_so(venv):
     done = venv.install(ROOT)
     assert done.returncode != 0

@@ -87,8 +87,9 @@ def test_a_dropped_database_stays_in_older_snapshots(env):
     with env.begin(write=True) as txn:
         txn.drop(named)
     assert old.get(b"key", db=named) == b"value"
-    with pytest.raises(needletail.InvalidParameterError, match="does not exist"):
+    with pytest.raises(needletail.InvalidParameterError, match="does not exist") as error:
         env.begin().get(b"key", db=named)
+    assert isinstance(error.value, needletail.BadDbiError)
 
 
 def test_stat_and_ids(env, records):

@@ -42,9 +42,11 @@ def test_views_survive_abort_overwrite_and_close(env, records, source, write):
     assert all(view.readonly for view in slices + keys)
 
 
-def test_the_last_view_of_a_writer_frees_its_role(env):
-    path, view = env.path(), env.begin(buffers=True).get(b"0001")
+def test_the_last_view_of_an_unlocked_reader_admits_writers(env):
+    path = env.path()
     env.close()
+    with needletail.open(path, readonly=True, lock=False) as reader:
+        view = reader.begin(buffers=True).get(b"0001")
     with needletail.open(f"{path}/../db") as second:
         with pytest.raises(needletail.LockError, match="locked by a memoryview"):
             second.begin(write=True)

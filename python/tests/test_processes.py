@@ -35,8 +35,6 @@ def test_a_worker_reopens(reader, records, method):
 
 
 def follow_the_writer(env, named, pipe):
-    with pytest.raises(needletail.ReadonlyError):
-        env.begin(write=True)
     first = env.begin(named)
     for value in (b"1", b"2"):
         pipe.send("ready")
@@ -64,8 +62,68 @@ def test_a_worker_follows_the_writer_of_its_parent(env, method, lock):
     assert worker.exitcode == 0
 
 
-def test_inherited_objects_raise_and_do_not_affect_the_parent(env, records):
-    writer, snapshot = env.begin(write=True), env.begin(buffers=True)
+@pytest.mark.parametrize("lock", [True, False])
+def test_workers_use_an_inherited_transaction_and_its_cursors(env, records, lock):
+    path, keys = env.path(), sorted(records)
+    env.close()
+    with needletail.open(path, readonly=True, lock=lock) as reader:
+        named, txn = reader.open_db(b"named"), reader.begin()
+        fresh, unused, moved = txn.cursor(), txn.cursor(), txn.cursor()
+        assert moved.set_key(keys[5]) and txn.get(b"key", db=named) == b"value"
+
+        def work(depth):
+            assert moved.key() == keys[5] and txn.get(b"key", db=named) == b"value"
+            if depth:
+                run_in_child(work, depth - 1)
+            assert list(moved.iternext(values=False)) == keys[5:] and dict(fresh) == records
+            unused.close()
+            txn.abort()
+            with pytest.raises(needletail.Error, match="ended"):
+                fresh.first()
+
+        run_in_child(work, 1)
+        assert moved.key() == keys[5]
+
+
+def test_an_inherited_snapshot_outlives_the_parents_transaction(env, records):
+    txn, (pipe, other_end) = env.begin(), multiprocessing.Pipe()
+
+    def work():
+        other_end.send(txn.id())
+        other_end.recv()
+        assert dict(txn.cursor()) == records
+
+    child = multiprocessing.get_context("fork").Process(target=work, daemon=True)
+    child.start()
+    assert pipe.poll(60) and pipe.recv() == txn.id()
+    txn.abort()
+    for filler in (b"x", b"y", b"z"):
+        with env.begin(write=True) as writer:
+            writer.cursor().putmulti((key, filler * 100) for key in records)
+    pipe.send("overwritten")
+    child.join(60)
+    assert child.exitcode == 0
+
+
+def test_an_inherited_transaction_never_reads_another_file(tmp_path):
+    for name in ("old", "new"):
+        with needletail.open(tmp_path / name, subdir=False) as env, env.begin(write=True) as txn:
+            txn.put(b"key", name.encode())
+    txn = needletail.open(tmp_path / "old", subdir=False, readonly=True, lock=False).begin()
+    os.rename(tmp_path / "new", tmp_path / "old")
+
+    def work():
+        with pytest.raises(needletail.Error, match="replaced"):
+            txn.get(b"key")
+
+    run_in_child(work)
+
+
+def test_outdated_inherited_objects_raise_and_do_not_affect_the_parent(env, records):
+    snapshot = env.begin(buffers=True)
+    with env.begin(write=True) as txn:
+        txn.put(b"newer", b"")
+    writer = env.begin(write=True)
     writer.put(b"new", b"")
     objects = [iter(writer.cursor()), snapshot.cursor(), snapshot.get(b"0001")]
 

@@ -1,16 +1,13 @@
-"""Several environments on one file: the writer's role, readers in other processes, and replacement."""
+"""Several environments on one file: readers in other processes, exclusion and replacement. test_turns.py has the writers."""
 
 import contextlib
-import functools
 import multiprocessing
 import os
 import shlex
 import signal
 import subprocess
 import sys
-import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import needletail
@@ -58,110 +55,6 @@ def path(env):
     return path
 
 
-@contextlib.contextmanager
-def other_writer(path):
-    """Another process is the writer. Yields a function that makes it close the file, or kills it."""
-    pipe, other_end = FORK.Pipe()
-
-    def write():
-        with needletail.open(path):
-            other_end.send("opened")
-            other_end.recv()
-
-    def stop(kill=False):
-        child.kill() if kill else pipe.send("close")
-        child.join(60)
-
-    with processes(write) as [child]:
-        assert pipe.poll(60)
-        yield stop
-        stop(kill=True)
-
-
-@pytest.fixture
-def stop_writer(path):
-    with other_writer(path) as stop:
-        yield stop
-
-
-def test_a_second_environment_reads_and_cannot_write(path, records, stop_writer):
-    with needletail.open(path, sync=False) as second, ThreadPoolExecutor(3) as pool:
-        calls = [pool.submit(second.begin, write=True), pool.submit(second.sync), pool.submit(second.open_db, b"new")]
-        assert second.begin(second.open_db(b"named")).get(b"key") == b"value"
-        for call in calls:
-            with pytest.raises(needletail.LockError, match="another environment is its writer.*Close that environment"):
-                call.result()
-        assert not second.readonly
-        assert dict(second.begin().cursor()) == records
-
-
-@pytest.mark.parametrize("kill", [False, True])
-def test_objects_stay_valid_when_a_reader_becomes_the_writer(path, records, stop_writer, kill):
-    with needletail.open(path, sync=False) as env:
-        named, old = env.open_db(b"named"), env.begin()
-        assert old.get(b"key", db=named) == b"value"
-        cursor, views = old.cursor(), env.begin(buffers=True).get_many(records)
-        stop_writer(kill)
-        put(env, b"key", b"new", named)
-        overwrite(env, records)
-        new = env.begin()
-        assert [txn.get(b"key", db=named) for txn in (old, new, old, new)] == [b"value", b"new"] * 2
-        assert dict(cursor) == records
-        assert old.stat() == new.stat()
-        old.abort()
-        overwrite(env, records)
-    assert views == list(records.values())
-
-
-def repeated_if_too_slow(test):
-    """For tests that must act within LOCK_WAIT_SECONDS. A busy machine can miss that once; a bug misses it every time."""
-    @functools.wraps(test)
-    def repeat(path):
-        for _ in range(9):
-            with contextlib.suppress(needletail.LockError):
-                return test(path)
-        return test(path)
-
-    return repeat
-
-
-@repeated_if_too_slow
-def test_waiting_threads_write_once_the_writer_closes(path):
-    with other_writer(path) as stop_writer, needletail.open(path) as env, ThreadPoolExecutor(3) as pool:
-        writes = [pool.submit(put, env, b"thread %d" % number, b"") for number in range(3)]
-        with pytest.raises(TimeoutError):
-            writes[0].result(0.05)
-        stop_writer()
-        for write in writes:
-            write.result()
-        assert env.begin().get_many(b"thread %d" % number for number in range(3)) == [b""] * 3
-
-
-@repeated_if_too_slow
-def test_close_ends_the_wait_for_the_role(path):
-    with needletail.open(path), needletail.open(path) as second, ThreadPoolExecutor(1) as pool:
-        write = pool.submit(second.begin, write=True)
-        with pytest.raises(TimeoutError):
-            write.result(0.05)
-        second.close()
-        if "the environment is closed" not in str(write.exception()):
-            raise write.exception()
-
-
-@repeated_if_too_slow
-def test_a_signal_handler_runs_during_the_wait_for_the_role(path):
-    with needletail.open(path) as env, needletail.open(path) as second:
-        previous = signal.signal(signal.SIGUSR1, lambda *_: env.close())
-        timer = threading.Timer(0.1, signal.pthread_kill, [threading.get_ident(), signal.SIGUSR1])
-        try:
-            timer.start()
-            put(second, b"new", b"")
-        finally:
-            # Without the handler, a late signal would kill the process.
-            timer.join()
-            signal.signal(signal.SIGUSR1, previous)
-
-
 def test_a_writer_opens_after_its_reader(reader, records):
     old = reader.begin()
     with needletail.open(reader.path()) as writer:
@@ -173,17 +66,18 @@ def test_a_writer_opens_after_its_reader(reader, records):
     assert dict(old.cursor()) == records
 
 
-def test_immutable_environments_and_writers_exclude_each_other(env, records):
+def test_immutable_environments_and_write_transactions_exclude_each_other(env, records):
     path = env.path()
-    with pytest.raises(needletail.LockError, match="Omit lock=False"):
+    with env.begin(write=True), pytest.raises(needletail.LockError, match="Omit lock=False"):
         needletail.open(path, readonly=True, lock=False)
-    env.close()
-    with needletail.open(path, readonly=True, lock=False) as immutable, needletail.open(path) as second:
-        with pytest.raises(needletail.LockError, match="lock=False"):
-            second.begin(write=True)
-        assert dict(immutable.begin().cursor()) == records
-        immutable.close()
-        put(second, b"new", b"")
+    with needletail.open(path, readonly=True, lock=False) as immutable:
+        with immutable.begin() as txn:
+            with pytest.raises(needletail.LockError, match="lock=False"):
+                env.begin(write=True)
+            assert dict(txn.cursor()) == records
+        # Without a transaction, it makes way for a writer of the same process.
+        put(env, b"new", b"")
+        assert immutable.begin().get(b"new") == b""
 
 
 def open_patiently(path):
@@ -272,7 +166,7 @@ def test_an_environment_follows_a_replacement(path, tmp_path, records, readonly)
     assert needletail.open(path).stat()["entries"] == (0 if readonly else 1)
 
 
-def test_a_replacement_keeps_the_roles(env, tmp_path):
+def test_a_write_transaction_stays_on_the_replaced_file(env, tmp_path):
     with needletail.open(env.path()) as second:
         named, earlier = env.open_db(b"named"), env.begin(write=True)
         replace(env.path(), tmp_path)
@@ -284,12 +178,14 @@ def test_a_replacement_keeps_the_roles(env, tmp_path):
         assert dict(second.begin(second.open_db(b"named")).cursor()) == {b"key": b"replaced", b"new file": b""}
 
 
-def test_becoming_the_writer_does_not_recreate_a_deleted_file(path, stop_writer):
-    with needletail.open(path) as env:
-        stop_writer()
-        (path / "data.ntdb").unlink()
+def test_a_forked_child_does_not_recreate_a_deleted_file(env):
+    def write():
         with pytest.raises(needletail.NotFoundError):
             env.begin(write=True)
+
+    Path(env.path(), "data.ntdb").unlink()
+    with processes(write):
+        pass
 
 
 def run_with_preload(tmp_path, source, program):

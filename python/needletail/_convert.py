@@ -1,0 +1,130 @@
+"""Converts an LMDB database. py-lmdb reads it, because the file format depends on LMDB's version and build."""
+
+import contextlib
+import importlib
+import os
+from collections.abc import Iterator
+from typing import Any
+
+from ._copy import Entry, append_all
+from ._engine import Transaction
+from ._environment import LMDB_FILE, MAIN_TREE, copy_mode, data_file, is_lmdb_file
+from ._errors import Error, IncompatibleError, InvalidError
+from ._progress import Progress
+from ._staging import new_database, sync
+
+# LMDB's maximum.
+DATABASES_MAX = 32765
+# The main database has a record of this size for each named one, on 64-bit systems.
+DATABASE_RECORD_BYTES = 48
+
+
+class Source:
+    """A snapshot of an LMDB environment."""
+
+    def __init__(self, lmdb: Any, env: Any) -> None:
+        self.lmdb, self.env, self.txn = lmdb, env, env.begin(buffers=True)
+        # Complete once `main_entries` is exhausted.
+        self.named: dict[bytes, Any] = {}
+        # LMDB 1.0 stores a name with its terminator. Releases of py-lmdb without lib_version have only LMDB 0.9.
+        self.terminator = b"\0" if hasattr(env, "lib_version") and env.lib_version()[0] >= 1 else b""
+
+    def main_entries(self) -> Iterator[Entry]:
+        for key, value in self.txn.cursor():
+            if len(value) != DATABASE_RECORD_BYTES or not self.open_named(bytes(key)):
+                yield key, value
+
+    def open_named(self, key: bytes) -> bool:
+        """Whether the key names a database. LMDB reveals that only by opening it."""
+        name = key.removesuffix(self.terminator)
+        if not name or b"\0" in name or not key.endswith(self.terminator):
+            return False
+        try:
+            self.named[name] = self.env.open_db(name, txn=self.txn, create=False)
+        except (self.lmdb.IncompatibleError, self.lmdb.NotFoundError):
+            return False
+        return True
+
+    def check_flags(self, db: Any, title: str) -> None:
+        if flags := [flag for flag, is_set in db.flags(self.txn).items() if is_set]:
+            raise IncompatibleError(f"{title} uses {' and '.join(flags)}, which Needletail does not support")
+
+
+def import_lmdb() -> Any:
+    try:
+        return importlib.import_module("lmdb")
+    except ImportError as error:
+        raise Error(f"reading LMDB's format needs py-lmdb ({error}); run `pip install lmdb`") from error
+
+
+@contextlib.contextmanager
+def open_source(file: str) -> Iterator[Source]:
+    lmdb = import_lmdb()
+    directory, name = os.path.split(file)
+    subdir = name == LMDB_FILE
+    # The lock protects the snapshot from writers. Without a lock file there are none, and none must be created.
+    lock = os.access(os.path.join(directory, "lock.mdb") if subdir else file + "-lock", os.W_OK)
+    path = os.fsencode((directory or os.curdir) if subdir else file)
+    try:
+        with lmdb.open(path, subdir=subdir, readonly=True, lock=lock, max_dbs=DATABASES_MAX) as env:
+            yield Source(lmdb, env)
+    except lmdb.Error as error:
+        raise Error(f"py-lmdb cannot read {file}: {error}") from error
+
+
+def check_name(name: bytes, title: str, main_entries: int) -> None:
+    if name == MAIN_TREE and main_entries:
+        raise IncompatibleError(f"{title} and the main database would share their keys; rename it first")
+    try:
+        name.decode()
+    except UnicodeDecodeError:
+        raise IncompatibleError(f"the name of {title} is not UTF-8; rename it first") from None
+
+
+def copy_databases(source: Source, txn: Transaction[Any]) -> int:
+    main, title = source.env.open_db(txn=source.txn), "the main database"
+    source.check_flags(main, title)
+    with Progress(title, source.txn.stat(main)["entries"]) as progress:
+        total = main_entries = append_all(txn, None, source.main_entries(), lambda done: progress.show(done + len(source.named)))
+    for name, db in source.named.items():
+        title = f"the database '{name.decode(errors='backslashreplace')}'"
+        source.check_flags(db, title)
+        check_name(name, title, main_entries)
+        with Progress(title, source.txn.stat(db)["entries"]) as progress:
+            total += append_all(txn, None if name == MAIN_TREE else name, source.txn.cursor(db), progress.show)
+    return total
+
+
+@contextlib.contextmanager
+def directory_made(path: str) -> Iterator[None]:
+    """Create the directory and its ancestors, and remove those again if the block raises."""
+    if not path or os.path.isdir(path):
+        yield
+        return
+    parent = os.path.dirname(path.rstrip(os.sep))
+    with directory_made(parent):
+        os.mkdir(path)
+        try:
+            sync(parent or os.curdir)
+            yield
+        except BaseException:
+            with contextlib.suppress(OSError):
+                os.rmdir(path)
+            raise
+
+
+def convert(old: str, new: str) -> tuple[str, int]:
+    """Return the new file and its number of entries."""
+    old_file = os.path.join(old, LMDB_FILE) if os.path.isdir(old) else old
+    # Reports a missing or unreadable file as such.
+    os.close(os.open(old_file, os.O_RDONLY | os.O_NONBLOCK))
+    if not is_lmdb_file(old_file):
+        raise InvalidError(f"{old_file} is not an LMDB database")
+    file = data_file(new, os.path.isdir(old) or os.path.isdir(new) or new.endswith(os.sep))
+    with (
+        open_source(old_file) as source,
+        directory_made(os.path.dirname(file)),
+        new_database(file, copy_mode(old_file)) as target,
+        target.begin(write=True) as txn,
+    ):
+        return file, copy_databases(source, txn)

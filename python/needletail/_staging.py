@@ -1,0 +1,48 @@
+"""Creates a database file that gets its name only when it is complete and durable."""
+
+import contextlib
+import errno
+import os
+import tempfile
+from collections.abc import Iterator
+
+from ._environment import Environment
+
+
+@contextlib.contextmanager
+def new_database(file: str, mode: int) -> Iterator[Environment]:
+    """Yield an empty environment, which becomes `file` unless the block raises. An existing file is never replaced."""
+    check_absent(file)
+    directory = os.path.dirname(file) or os.curdir
+    # A directory of its own also collects the -shm file.
+    with tempfile.TemporaryDirectory(prefix="needletail-partial-", dir=directory) as staging:
+        temporary = os.path.join(staging, "data")
+        with Environment(temporary, subdir=False, mode=mode) as env:
+            yield env
+        sync(temporary)
+        move(temporary, file)
+    sync(directory)
+
+
+def check_absent(file: str) -> None:
+    if os.path.lexists(file):
+        raise FileExistsError(errno.EEXIST, os.strerror(errno.EEXIST), file)
+
+
+def move(source: str, target: str) -> None:
+    try:
+        os.link(source, target)
+    except OSError as error:
+        if error.errno not in (errno.EPERM, errno.ENOTSUP, errno.ENOSYS):
+            raise
+        # The file system has no hard links. A rename would replace a file that has appeared meanwhile.
+        check_absent(target)
+        os.rename(source, target)
+
+
+def sync(path: str) -> None:
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)

@@ -1,0 +1,231 @@
+"""Writers in several processes take turns."""
+
+import multiprocessing
+import os
+import random
+import signal
+import subprocess
+import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import needletail
+import pytest
+
+FORK = multiprocessing.get_context("fork")
+KEYS = [b"copy %03d" % number for number in range(40)]
+
+
+def increment(env):
+    """Every key holds the counter, so a torn read shows."""
+    with env.begin(write=True) as txn:
+        count = int(txn.get(KEYS[0], b"0")[:9]) + 1
+        txn.cursor().putmulti((key, b"%09d" % count * 40) for key in KEYS)
+    return count
+
+
+def counter(txn):
+    [value] = {txn.get(key, b"0") for key in KEYS}
+    return int(value[:9])
+
+
+def start(function, *arguments):
+    child = FORK.Process(target=function, args=arguments, daemon=True)
+    child.start()
+    return child
+
+
+def finish(*children):
+    for child in children:
+        child.join(120)
+        child.kill()
+    assert [child.exitcode for child in children] == [0] * len(children)
+
+
+@pytest.mark.parametrize("sync", [True, False])
+def test_forked_workers_share_a_counter(tmp_path, sync):
+    def work():
+        for _ in range(25):
+            increment(env)
+
+    with needletail.open(tmp_path / "db", sync=sync) as env:
+        increment(env)
+        old = env.begin()
+        finish(*[start(work) for _ in range(4)])
+        assert (counter(old), counter(env.begin())) == (1, 101)
+
+
+def test_sync_saves_the_commits_of_another_process(tmp_path):
+    def work():
+        increment(env)
+        committed.set()
+        time.sleep(120)
+
+    committed = FORK.Event()
+    with needletail.open(tmp_path / "db", sync=False) as env:
+        child = start(work)
+        assert committed.wait(120)
+        env.sync(True)
+        child.kill()
+        child.join()
+        assert increment(env) == 2
+
+
+def test_opening_and_reading_leave_the_file_unchanged(env, records):
+    file = Path(env.path(), "data.ntdb")
+    env.close()
+    before = file.read_bytes(), file.stat().st_mtime_ns
+    with needletail.open(file.parent) as again, needletail.open(file.parent, readonly=True, lock=False) as unlocked:
+        assert dict(again.begin().cursor()) == dict(unlocked.begin().cursor()) == records
+    assert (file.read_bytes(), file.stat().st_mtime_ns) == before
+
+
+def test_an_unsynced_commit_becomes_durable_by_itself(tmp_path):
+    def commit_and_wait():
+        env = needletail.open(tmp_path / "db", sync=False)
+        increment(env)
+        committed.set()
+        time.sleep(120)
+
+    committed = FORK.Event()
+    child = start(commit_and_wait)
+    assert committed.wait(60)
+    # This open does not ask for the turn. It succeeds once the writer has synced, and reads only what is durable.
+    for _ in range(30):
+        try:
+            unlocked = needletail.open(tmp_path / "db", readonly=True, lock=False)
+            break
+        except needletail.LockError:
+            continue
+    child.kill()
+    assert counter(unlocked.begin()) == 1
+
+
+def test_a_worker_syncs_the_environment_of_a_parent_that_imported_multiprocessing_later(tmp_path):
+    program = """
+import needletail
+env = needletail.open("db", sync=False)
+import multiprocessing
+def work():
+    with env.begin(write=True) as txn:
+        txn.put(b"key", b"value")
+child = multiprocessing.get_context("fork").Process(target=work)
+child.start()
+child.join()
+assert env.begin(write=True).get(b"key") == b"value"
+"""
+    subprocess.run([sys.executable, "-c", program], cwd=tmp_path, check=True, timeout=60)
+
+
+def test_durable_commits_start_no_thread(tmp_path):
+    def work():
+        with needletail.open(tmp_path / "db") as env:
+            increment(env)
+            assert len(os.listdir("/proc/self/task")) == 1
+
+    finish(start(work))
+
+
+@pytest.fixture
+def holder(env):
+    """Another process, inside a write transaction."""
+    def hold():
+        txn = env.begin(write=True)
+        txn.put(KEYS[0], b"7")
+        begun.set()
+        time.sleep(120)
+
+    begun = FORK.Event()
+    child = start(hold)
+    assert begun.wait(60)
+    yield child
+    child.kill()
+
+
+def test_a_killed_writer_releases_its_turn(env, holder):
+    with ThreadPoolExecutor(1) as pool:
+        write = pool.submit(increment, env)
+        with pytest.raises(TimeoutError):
+            write.result(0.3)
+        holder.kill()
+        assert write.result(60) == 1
+
+
+def test_a_stopped_waiter_blocks_nobody(env, holder):
+    waiter = start(increment, env)
+    time.sleep(0.2)
+    os.kill(waiter.pid, signal.SIGSTOP)
+    holder.kill()
+    assert [increment(env), increment(env)] == [1, 2]
+    os.kill(waiter.pid, signal.SIGCONT)
+    finish(waiter)
+    assert counter(env.begin()) == 3
+
+
+def test_a_signal_ends_the_wait_for_a_turn(env, holder):
+    previous = signal.signal(signal.SIGUSR1, signal.default_int_handler)
+    timer = threading.Timer(0.1, signal.pthread_kill, [threading.get_ident(), signal.SIGUSR1])
+    try:
+        with pytest.raises(KeyboardInterrupt):
+            timer.start()
+            env.begin(write=True)
+    finally:
+        timer.join()
+        signal.signal(signal.SIGUSR1, previous)
+
+
+def test_close_ends_the_wait_for_a_turn(env, holder):
+    with ThreadPoolExecutor(1) as pool:
+        write = pool.submit(env.begin, write=True)
+        with pytest.raises(TimeoutError):
+            write.result(0.05)
+        env.close()
+        assert "the environment is closed" in str(write.exception(60))
+
+
+def test_a_thread_does_not_wait_for_itself(env):
+    with needletail.open(env.path()) as second, env.begin(write=True), pytest.raises(needletail.LockError, match="this thread"):
+        second.begin(write=True)
+
+
+def test_kills_lose_no_durable_commit_and_tear_no_read(tmp_path):
+    """NEEDLETAIL_KILLS sets the number of kills, and NEEDLETAIL_SEED their order."""
+    path, chance = tmp_path / "db", random.Random(int(os.environ.get("NEEDLETAIL_SEED", "1")))
+    acknowledged = FORK.RawArray("q", 8)
+
+    def write(number):
+        with needletail.open(path) as env:
+            while True:
+                known = max(acknowledged)
+                acknowledged[number] = increment(env)
+                assert acknowledged[number] > known
+
+    def read(number):
+        with needletail.open(path, readonly=True) as env:
+            while True:
+                known = max(acknowledged)
+                with env.begin() as txn:
+                    first = counter(txn)
+                    time.sleep(0.001 * number)
+                    assert counter(txn) == first >= known
+
+    roles = [(write, number) for number in range(8)] + [(read, number) for number in (1, 20)]
+    needletail.open(path).close()
+    children = [start(*role) for role in roles]
+    try:
+        for _ in range(int(os.environ.get("NEEDLETAIL_KILLS", "100"))):
+            time.sleep(chance.uniform(0, 0.02))
+            place = chance.randrange(len(children))
+            children[place].kill()
+            children[place].join()
+            assert children[place].exitcode == -signal.SIGKILL
+            children[place] = start(*roles[place])
+        assert all(child.is_alive() for child in children)
+    finally:
+        for child in children:
+            child.kill()
+            child.join()
+    with needletail.open(path) as env:
+        assert increment(env) > max(acknowledged) > 0
