@@ -14,11 +14,13 @@ enum Targets {
     "fuzz-grpc": fuzzGRPC,
     "fuzz-grpc-client": fuzzGRPCClient,
     "fuzz-log": fuzzLog,
+    "fuzz-record": fuzzRecord,
     "fuzz-shm": fuzzSharedMemory,
     "fuzz-snapshot": fuzzSnapshot,
     "fuzz-step": fuzzStep,
     "fuzz-tls": fuzzTLS,
     "fuzz-tokens": fuzzTokens,
+    "fuzz-websocket": fuzzWebSocket,
     "fuzz-words": fuzzWords,
   ]
 

@@ -49,13 +49,15 @@ import Testing
   }
 
   @Test func aConfigurationMustDeriveFromTheHistory() throws {
-    let (founders, later) = (ConfigState(voters: [1, 2, 3]), ConfigState(voters: [1, 2]))
-    var invariants = ClusterInvariants(founders)
+    let (initialMembers, later) = (ConfigState(voters: [1, 2, 3]), ConfigState(voters: [1, 2]))
+    var invariants = ClusterInvariants(initialMembers)
     _ = try invariants.check(membership: later, from: 10, at: 1)
-    for (config, index) in [(ConfigState(), 0), (founders, 1), (founders, 9), (later, 10)] as [(ConfigState, UInt64)] {
+    for (config, index) in [(ConfigState(), 0), (initialMembers, 1), (initialMembers, 9), (later, 10)]
+      as [(ConfigState, UInt64)]
+    {
       try invariants.check(config: config, at: index, of: "m")
     }
-    for (config, index) in [(ConfigState(voters: [4]), 0), (ConfigState(), 5), (founders, 10)]
+    for (config, index) in [(ConfigState(voters: [4]), 0), (ConfigState(), 5), (initialMembers, 10)]
       as [(ConfigState, UInt64)]
     {
       #expect(fails { try invariants.check(config: config, at: index, of: "m") })
@@ -103,33 +105,33 @@ import Testing
     func put(_ key: UInt8, lease: Int64 = 0) -> ClusterCommand {
       ClusterCommand(id: 1, key: [key], kind: .put(value: [9], lease: lease))
     }
-    try oracle.apply(put(1), at: 2, answer: answer(2))
+    try oracle.apply(put(1), at: 2, response: answer(2))
     // An entry goes in once.
-    try oracle.apply(put(1), at: 2, answer: answer(9))
-    #expect(fails { try oracle.apply(put(1), at: 3, answer: answer(2)) })
-    #expect(fails { try oracle.apply(put(2, lease: 5), at: 4, answer: answer(4)) })
-    try oracle.apply(put(2, lease: 5), at: 5, answer: refusal(.leaseNotFound))
-    try oracle.apply(ClusterCommand(id: 1, kind: .grant(lease: 5, ttl: 1)), at: 6, answer: answer(3))
-    #expect(fails { try oracle.apply(put(2, lease: 5), at: 7, answer: refusal(.leaseNotFound)) })
-    try oracle.apply(put(1, lease: 5), at: 8, answer: answer(5))
-    try oracle.apply(ClusterCommand(id: 1, kind: .revoke(lease: 5)), at: 9, answer: answer(6))
+    try oracle.apply(put(1), at: 2, response: answer(9))
+    #expect(fails { try oracle.apply(put(1), at: 3, response: answer(2)) })
+    #expect(fails { try oracle.apply(put(2, lease: 5), at: 4, response: answer(4)) })
+    try oracle.apply(put(2, lease: 5), at: 5, response: refusal(.leaseNotFound))
+    try oracle.apply(ClusterCommand(id: 1, kind: .grant(lease: 5, ttl: 1)), at: 6, response: answer(3))
+    #expect(fails { try oracle.apply(put(2, lease: 5), at: 7, response: refusal(.leaseNotFound)) })
+    try oracle.apply(put(1, lease: 5), at: 8, response: answer(5))
+    try oracle.apply(ClusterCommand(id: 1, kind: .revoke(lease: 5)), at: 9, response: answer(6))
     let ended = oracle.events(after: 5, through: 6)
     #expect(ended.map(\.kv.key) == [[1], [2]] && ended.allSatisfy { $0.kind == .delete && $0.prevKV?.lease == 5 })
     #expect(oracle.events(after: 0, through: 100).count == 6 && oracle.events(after: 6, through: 6).isEmpty)
-    try oracle.apply(ClusterCommand(id: 1, kind: .compact(4)), at: 10, answer: answer(6))
-    try oracle.apply(ClusterCommand(id: 1, kind: .compact(4)), at: 11, answer: refusal(.compacted))
-    try oracle.apply(ClusterCommand(id: 1, kind: .compact(7)), at: 12, answer: refusal(.futureRevision))
-    try oracle.apply(ClusterCommand(id: 1, key: [1], kind: .delete(end: [])), at: 13, answer: answer(6))
+    try oracle.apply(ClusterCommand(id: 1, kind: .compact(4)), at: 10, response: answer(6))
+    try oracle.apply(ClusterCommand(id: 1, kind: .compact(4)), at: 11, response: refusal(.compacted))
+    try oracle.apply(ClusterCommand(id: 1, kind: .compact(7)), at: 12, response: refusal(.futureRevision))
+    try oracle.apply(ClusterCommand(id: 1, key: [1], kind: .delete(end: [])), at: 13, response: answer(6))
   }
   /// An alarm refuses what needs space, until nobody has raised it any more.
   @Test func alarmsRefuse() throws {
     var oracle = StoreOracle()
     let put = ClusterCommand(id: 1, key: [1], kind: .put(value: [9]))
-    try oracle.apply(ClusterCommand(id: 1, kind: .raiseNoSpace(member: 2)), at: 2, answer: refusal(.noSpace))
-    try oracle.apply(put, at: 3, answer: refusal(.noSpace))
-    #expect(fails { try oracle.apply(put, at: 4, answer: answer(2)) })
-    try oracle.apply(ClusterCommand(id: 1, key: [1], kind: .delete(end: [])), at: 5, answer: answer(1))
-    try oracle.apply(ClusterCommand(id: 1, kind: .disarm(member: 2)), at: 6, answer: answer(1))
-    try oracle.apply(put, at: 7, answer: answer(2))
+    try oracle.apply(ClusterCommand(id: 1, kind: .raiseNoSpace(member: 2)), at: 2, response: refusal(.noSpace))
+    try oracle.apply(put, at: 3, response: refusal(.noSpace))
+    #expect(fails { try oracle.apply(put, at: 4, response: answer(2)) })
+    try oracle.apply(ClusterCommand(id: 1, key: [1], kind: .delete(end: [])), at: 5, response: answer(1))
+    try oracle.apply(ClusterCommand(id: 1, kind: .disarm(member: 2)), at: 6, response: answer(1))
+    try oracle.apply(put, at: 7, response: answer(2))
   }
 }

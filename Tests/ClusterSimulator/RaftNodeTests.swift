@@ -62,6 +62,25 @@ import Testing
       .contains { $0.type == .voteResponse && !$0.reject }
   }
 
+  /// A crash right after the acknowledgement must not take the change back.
+  @Test(arguments: [CommandTag.alarm, .noSpace, .configChange])
+  func aChangeOfMembersOrAlarmsIsAppliedOnlyWhenItsCommitIsDurable(tag: CommandTag) throws {
+    let disk = SimulatedLogDevice()
+    let replica = try start(disk)
+    let entries = [CommandTag.put, tag, .put].enumerated().map { place, tag in
+      [1, tag.rawValue].withUnsafeBytes { Entry(term: 5, index: UInt64(place + 1), bytes: $0) }
+    }
+    try answers(replica, to: Message(.append, to: 1, from: 2, term: 5, entries: entries))
+    try replica.step(Message(.heartbeat, to: 1, from: 2, term: 5, commit: 3))
+    try replica.work()
+    #expect(replica.output.committed.map(\.index) == [1])
+    try replica.log.reap(wait: true)
+    try replica.work()
+    #expect(replica.output.committed.map(\.index) == [1, 2, 3])
+    disk.killProcess()
+    #expect(try open(disk).handed == 3)
+  }
+
   /// A member that has acknowledged ten entries and voted in term 7, and whose log is then damaged at that place and given up.
   private func afterDamage(at offset: Int) throws -> SimulatedLogDevice {
     let disk = SimulatedLogDevice()
@@ -74,7 +93,7 @@ import Testing
     bytes[offset] ^= 1
     disk.overwrite(name, bytes)
     let error = try #require(throws: RecoveryError.self) { try open(disk) }
-    #expect(error.isOfLog)
+    #expect(error.isLogFailure)
     #expect(try opener(disk).giveUp(for: error))
     return disk.crashImage { _ in false }
   }

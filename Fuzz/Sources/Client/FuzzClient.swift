@@ -43,7 +43,7 @@ final class ClientUser {
       request.startRevision = revision
       watching.append(watches.watch(request, received: { _ in }, ended: { _ in }))
     }
-    _ = leases.keep(7, ttl: 1, answered: { _ in }, ended: { _ in })
+    _ = leases.keep(7, ttl: 1, onResponse: { _ in }, ended: { _ in })
     ask(.range) { bytes throws(ProtoError) in try RangeResponse(bytes) }
     ask(.put) { bytes throws(ProtoError) in try PutResponse(bytes) }
     ask(.deleteRange) { bytes throws(ProtoError) in try DeleteRangeResponse(bytes) }

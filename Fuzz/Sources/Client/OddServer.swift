@@ -86,7 +86,7 @@ final class OddServer {
     out.closeFrame(
       at: at, rawMethod: request.rawMethod,
       flags: mostly > 250
-        ? UInt16(input.byte()) : mostly & 1 == 0 ? FrameFlags.answer : FrameFlags.answer | FrameFlags.endOfStream,
+        ? UInt16(input.byte()) : mostly & 1 == 0 ? FrameFlags.response : FrameFlags.response | FrameFlags.endOfStream,
       stream: mostly > 245 ? UInt32(input.byte()) : request.stream, status: mostly & 30 == 0 ? UInt32(input.byte()) : 0)
     return Array(out.bytes)
   }
@@ -102,7 +102,7 @@ final class OddServer {
       }
     }
     guard input.byte() < 250, let rpc = RPC(method: request.rawMethod),
-      let shape = MessageTable.services.message(rpc.row.answer)
+      let shape = MessageTable.services.message(rpc.row.response)
     else { return input.take(Int(input.byte() & 63)) }
     return input.message(shape)
   }

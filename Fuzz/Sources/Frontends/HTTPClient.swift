@@ -12,16 +12,28 @@ enum HTTPClient {
   }
   private static let names = [
     "Content-Length", "Transfer-Encoding", "Content-Encoding", "Connection", "Expect", "Host", "Origin", "Content-Type",
+    "Grpc-Timeout",
   ]
   private static let values = [
     "0", "5", "-1", "999999999999999999", "9223372036854775807", "18446744073709551616", "chunked", "identity", "close",
-    "100-continue", "[::1]:99999", "gzip", "",
+    "100-continue", "[::1]:99999", "gzip", "", "1n", "1m",
   ]
 
   static func say(_ input: inout Input) -> [UInt8] {
     var out: [UInt8] = []
-    while !input.isEmpty { out += request(&input) }
+    while !input.isEmpty { out += input.byte() > 200 ? webSocket(&input) : request(&input) }
     return out
+  }
+
+  private static func webSocket(_ input: inout Input) -> [UInt8] {
+    let call = input.pick(calls)
+    var out = WebSocketClient.handshake("/v3/\(call.path)")
+    guard let shape = MessageTable.services.message(call.message) else { return out }
+    for _ in 0..<(input.byte() & 3) {
+      let text = json(shape, &input)
+      out += WebSocketClient.frame(0x81, Array(text.utf8), &input)
+    }
+    return out + WebSocketClient.anyFrames(&input)
   }
 
   private static func request(_ input: inout Input) -> [UInt8] {
@@ -34,6 +46,7 @@ enum HTTPClient {
       if input.byte() > 230 { body = input.take(Int(input.byte())) }
     }
     var head = "\(isCall ? "POST" : methods[Int(input.byte()) % methods.count]) \(path) HTTP/1.\(input.byte() & 15)\r\n"
+    if input.byte() < 250 { head += "Host: x\r\n" }
     let isChunked = input.byte() & 3 == 0
     if !body.isEmpty { head += isChunked ? "Transfer-Encoding: chunked\r\n" : "Content-Length: \(body.count)\r\n" }
     for _ in 0..<(input.byte() & 1) {
@@ -54,7 +67,7 @@ enum HTTPClient {
     "\"\"", "\"YQ==\"", "\"Yg==\"", "\"AA==\"", "\"YQ\"", "\"\\u0041A==\"", "\"\\ud800\"", "{}", "[]",
   ]
 
-  private static func json(_ shape: MessageShape, _ input: inout Input, depth: Int = 0) -> String {
+  private static func json(_ shape: MessageDescriptor, _ input: inout Input, depth: Int = 0) -> String {
     var members: [String] = []
     for field in shape.fields where input.byte() & 3 != 0 {
       let name = input.byte() & 1 == 0 ? field.name : MessageTable.camelCase(field.name)

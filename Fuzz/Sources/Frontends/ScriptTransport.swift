@@ -88,7 +88,7 @@ struct ScriptTransport: Transport {
   /// The client takes every answer at once.
   mutating func flush() {
     while let connection = table.takeTouched() {
-      table.endIfRefused(connection)
+      table.killIfBroken(connection)
       if !connection.pointee.flags.contains(.dead) {
         received += connection.pointee.output.bytes.prefix(4096 - received.count)
         connection.pointee.output.removeAll()

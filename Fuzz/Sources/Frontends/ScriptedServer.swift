@@ -40,7 +40,7 @@ final class ScriptedServer {
     options.log.segmentSize = 1 << 20
     options.log.groupSize = 256 << 10
     options.checkpoint.bytes = 4 << 20
-    options.inlineAnswerLimit = 4 << 10
+    options.inlineResponseLimit = 4 << 10
     options.scrub.rate_mib = 0
     var logger = Logger(label: "fuzz") { _ in SwiftLogNoOpLogHandler() }
     logger.logLevel = .critical
@@ -48,7 +48,7 @@ final class ScriptedServer {
       group = try ReactorGroup(count: 1)
       table = ConnectionTable(limits: ScriptTransport.limits, group: group, index: 0)
       node = try Node(options, sink: ReactorSink(group), logger: logger) { fatalError("the node stopped: \($0)") }
-      let figures = ServerFigures(node.database.sizes)
+      let figures = ServerMetrics(node.database.sizes)
       let metrics = ThreadMetrics()
       let page = MetricsPage(
         node.status, figures: figures, group: group, threads: [metrics], quotaBytes: 0,

@@ -107,7 +107,7 @@ final class SessionClient {
 
   /// Takes in what the server has said since the last look: whole frames, whatever was said to it.
   func look() {
-    guard !server.connection.pointee.output.isRefused else { return }
+    guard !server.connection.pointee.output.isRejected else { return }
     let output = server.connection.pointee.output.bytes
     while seen < output.count {
       precondition(seen + 9 <= output.count, "a frame's head is cut")

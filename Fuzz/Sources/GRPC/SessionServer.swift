@@ -33,7 +33,7 @@ final class SessionServer {
 
   /// `refusing`: how much memory a buffer may have, if not all that it wants.
   init?(refusing: UInt8) {
-    OutBuffer.refusedBeyond.store(refusing < 240 ? .max : 1 << (Int(refusing) - 240 + 8), ordering: .relaxed)
+    OutBuffer.allocationLimit.store(refusing < 240 ? .max : 1 << (Int(refusing) - 240 + 8), ordering: .relaxed)
     let routes = HTTP2Routes([
       (SessionServer.unary, HTTP2Route(number: 1, isStream: false, hasBudget: false)),
       (SessionServer.stream, HTTP2Route(number: 2, isStream: true, hasBudget: false)),
@@ -53,7 +53,7 @@ final class SessionServer {
     HTTP2Pool.destroy(pool)
     connection.pointee.freeBuffers()
     connection.deallocate()
-    OutBuffer.refusedBeyond.store(.max, ordering: .relaxed)
+    OutBuffer.allocationLimit.store(.max, ordering: .relaxed)
   }
 
   func receive(_ bytes: [UInt8]) {
@@ -71,7 +71,7 @@ final class SessionServer {
 
   func advanceClock(_ ms: UInt64) {
     pool.pointee.now_ns += ms * 1_000_000
-    session.lookAtClock()
+    session.checkTimeouts()
     pump()
     settle()
   }
@@ -79,7 +79,7 @@ final class SessionServer {
   private func pump() {
     session.pump()
     if session.hasLargeMessagesWaiting { session.admitLargeMessages() }
-    while session.connection.pointee.mayAnswer, session.mayServe, let stream = session.nextReady() { serve(stream) }
+    while session.connection.pointee.mayRespond, session.mayServe, let stream = session.nextReady() { serve(stream) }
   }
 
   private func settle() {
@@ -91,14 +91,14 @@ final class SessionServer {
     precondition(
       state.heldBytes >= 0 && state.heldBytes <= SessionServer.limits.heldBytes + 2 * SessionClient.answerMax,
       "too much is held")
-    if session.isOver || connection.pointee.isFinishing || connection.pointee.output.isRefused { isOver = true }
+    if session.isOver || connection.pointee.isFinishing || connection.pointee.output.isRejected { isOver = true }
   }
 
   private func serve(_ stream: HTTP2StreamPointer) {
     let flags = stream.pointee.flags
-    if !flags.isDisjoint(with: [.answered, .ending]) { return }
-    switch session.refusal(stream) {
-    case .http(let status): return session.refuse(stream, status: status)
+    if !flags.isDisjoint(with: [.responded, .ending]) { return }
+    switch session.rejection(stream) {
+    case .http(let status): return session.reject(stream, status: status)
     case .error(let error): return session.end(stream, error.code.rawValue, error.message)
     case .none: break
     }
@@ -106,10 +106,10 @@ final class SessionServer {
     case 1:
       guard case .message(let body, _) = session.message(stream) else { return session.end(stream, 13, "cut") }
       answer(stream, body, isLast: true)
-      session.forgetInput(stream)
+      session.discardInput(stream)
     case 2:
       while case .message(let body, _) = session.message(stream) {
-        guard connection.pointee.mayAnswer, session.mayServe else { return session.putBack(stream) }
+        guard connection.pointee.mayRespond, session.mayServe else { return session.putBack(stream) }
         answer(stream, body, isLast: false)
         session.took(stream, body.count)
       }

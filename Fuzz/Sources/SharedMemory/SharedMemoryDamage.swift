@@ -8,9 +8,9 @@ enum SharedMemoryDamage {
   /// Byte offsets, and the number of words there.
   private static let regions: [(start: Int, words: Int)] =
     [
-      (0, 7), (8 * SharedMemory.Word.current.rawValue, 3), (8 * SharedMemory.Word.protectedBefore.rawValue, 4),
-      // The bitmap of blocks, the writer's process and the first block records.
-      (256, 4), (512, 4), (12288, 24),
+      (0, 8), (8 * SharedMemory.Word.current.rawValue, 3), (8 * SharedMemory.Word.protectedBefore.rawValue, 4),
+      // The bitmaps of blocks, the writer's process and the first block records.
+      (256, 4), (1024, 4), (512, 5), (12288, 24),
       // The first slot of the first two blocks.
       (SharedMemory.headerBytes, 10), (SharedMemory.headerBytes + SharedMemory.blockSlots * ReaderTable.stride, 10),
     ]

@@ -15,7 +15,7 @@ func fuzzSnapshot(_ bytes: UnsafeRawBufferPointer) {
   Scratch.write(parts.packed(), to: path)
   defer { unlink(path) }
   do { try SnapshotReader(path).verify() } catch { precondition(changes > 0, "a valid snapshot is rejected: \(error)") }
-  _ = SnapshotPart.sound(path)
+  _ = PartialSnapshot.sound(path)
   restore(path, isValid: changes == 0)
 }
 

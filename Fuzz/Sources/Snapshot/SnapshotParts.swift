@@ -23,9 +23,9 @@ struct SnapshotParts {
       for i in 0..<12 {
         let key = Array("key-\(100 + i)".utf8)
         let value = [UInt8](repeating: UInt8(i), count: i == 7 ? 900 : 10 + i)
-        var head = [UInt8](repeating: 0, count: RecordHead.size())
+        var head = [UInt8](repeating: 0, count: SnapshotRecordHeader.size())
         head.withUnsafeMutableBytes {
-          RecordHead(tree: tree, keyLength: key.count, valueLength: value.count).encode(into: $0)
+          SnapshotRecordHeader(tree: tree, keyLength: key.count, valueLength: value.count).encode(into: $0)
         }
         records += head + key + value
       }
@@ -91,9 +91,9 @@ struct SnapshotParts {
   private var begun: UInt32 {
     var count: UInt32 = 0
     var at = 0
-    while at + RecordHead.size() <= records.count {
-      let head = records.withUnsafeBytes { RecordHead(UnsafeRawBufferPointer(rebasing: $0[at...])) }
-      at += RecordHead.size() + head.keyLength + head.valueLength
+    while at + SnapshotRecordHeader.size() <= records.count {
+      let head = records.withUnsafeBytes { SnapshotRecordHeader(UnsafeRawBufferPointer(rebasing: $0[at...])) }
+      at += SnapshotRecordHeader.size() + head.keyLength + head.valueLength
       count += 1
     }
     return count

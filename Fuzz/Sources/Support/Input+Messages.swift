@@ -23,7 +23,7 @@ extension Input {
   }
 
   /// A message of that shape in its wire form.
-  mutating func message(_ shape: MessageShape, depth: Int = 0) -> [UInt8] {
+  mutating func message(_ shape: MessageDescriptor, depth: Int = 0) -> [UInt8] {
     var out: [UInt8] = []
     for field in shape.fields where byte() & 3 != 0 {
       for _ in 0..<(field.isRepeated ? Int(byte() & 3) : 1) { append(field, to: &out, depth) }

@@ -11,7 +11,7 @@ struct Policies {
 
   private init() throws {
     let folder = Scratch.directory("tls")
-    let files = try SelfSigned.files(in: folder, hosts: ["localhost"], years: 1, isClientToo: true, flag: "fuzz")
+    let files = try SelfSigned.files(in: folder, hosts: ["localhost"], years: 1, allowsClientAuth: true, flag: "fuzz")
     func policy(_ side: TLSOptions.Side, _ version: TLSVersion, verifies: Bool) throws -> TLSPolicy {
       var options = TLSOptions(side)
       (options.certificate, options.key, options.trusted) = (files.certificate, files.key, files.certificate)

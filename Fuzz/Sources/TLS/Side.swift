@@ -30,14 +30,14 @@ final class Side {
     other.outgoing.removeFirst(bytes.count)
     if case .unfinished = state {
       var taken = 0
-      sending { wire in (taken, state) = bytes.withUnsafeBytes { stream.shakeHands($0, answer: &wire) } }
+      sending { wire in (taken, state) = bytes.withUnsafeBytes { stream.performHandshake($0, response: &wire) } }
       bytes.removeFirst(taken)
     }
     guard isOpen else { return }
     let room = UnsafeMutableRawBufferPointer.allocate(byteCount: bytes.count + TLSStream.recordBytes, alignment: 16)
     defer { room.deallocate() }
     sending { wire in
-      let reading = bytes.withUnsafeBytes { stream.read($0, into: room, answer: &wire) }
+      let reading = bytes.withUnsafeBytes { stream.read($0, into: room, response: &wire) }
       read += UnsafeRawBufferPointer(rebasing: room[..<reading.count])
       if let failure = reading.failure { state = .failed(failure) }
     }

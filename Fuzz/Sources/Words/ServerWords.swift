@@ -1,5 +1,6 @@
 // The server's.
 
+@testable import NeedletailMessages
 @testable import needletail
 
 enum ServerWords {

@@ -71,7 +71,7 @@ enum ToolWords {
         case 3: try output.txn(try TxnResponse(bytes))
         case 4:
           EndpointOutput(format: format).statuses([EndpointStatus(endpoint: "a", status: try StatusResponse(bytes))])
-        case 5: EndpointOutput(format: format).hashes([EndpointHash(endpoint: "a", answer: try HashResponse(bytes))])
+        case 5: EndpointOutput(format: format).hashes([EndpointHash(endpoint: "a", response: try HashResponse(bytes))])
         case 6: LeaseOutput(format: format).timeToLive(try LeaseResponse(bytes), keys: true)
         case 7: MemberOutput(format: format).list(try MemberResponse(bytes))
         default: WatchOutput(format: format, hex: false).show(try WatchResponse(bytes))

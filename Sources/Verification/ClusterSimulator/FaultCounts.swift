@@ -1,0 +1,102 @@
+// Counts the faults and notable events of a run, so that a run that exercised nothing does not pass unnoticed.
+
+package struct FaultCounts: Sendable, Equatable {
+  package enum Kind: Int, CaseIterable, Sendable {
+    case powerCut, kill, crashBetweenEffects, gracefulStop, restart, interruptedBootstrap, oldVersion
+    case partition, lopsidedPartition, clog, loss, dialFailure, bandwidthLimit, latency, heal, pause, skew
+    case slowDisk, logError, shortLogWrite, fullLogDisk, treeError, fullTreeDisk, tornTail, overlappingWrite
+    case logDamage, misdirectedLogWrite, treeDamage, misdirectedTreeWrite, wipedDisk, damageNoticed, logGivenUp
+    case treeReplaced, memberReplaced, snapshotInstalled, installCut, entryFromDisk
+    case transfer, voterAdded, learnerAdded, promotion, removal, leaderRemoval, lastPeerRemoval, stranded
+    case wipedFirstMember, lostDatabase, forcedCluster, restoredCluster, superseded, outvoted
+    case leasedRead, expiredRead, leaseExpiry, lateRenewal, authChange, watchEvents, watchProgress, watchNotification,
+      watchCompacted,
+      quotaReached
+
+    package var name: String {
+      switch self {
+      case .powerCut: "power cuts"
+      case .kill: "kills"
+      case .restart: "restarts"
+      case .partition: "partitions"
+      case .lopsidedPartition: "asymmetric partitions"
+      case .clog: "clogged links"
+      case .loss: "messages lost"
+      case .pause: "pauses"
+      case .skew: "clocks skewed"
+      case .slowDisk: "slow disks"
+      case .logError: "log errors"
+      case .shortLogWrite: "short log writes"
+      case .fullLogDisk: "full log disks"
+      case .treeError: "tree errors"
+      case .fullTreeDisk: "full tree disks"
+      case .tornTail: "torn log tails"
+      case .logDamage: "corrupt log sectors"
+      case .misdirectedLogWrite: "misdirected log writes"
+      case .treeDamage: "corrupt tree sectors"
+      case .misdirectedTreeWrite: "misdirected tree writes"
+      case .damageNoticed: "corruptions detected"
+      case .treeReplaced: "trees replaced"
+      case .memberReplaced: "members replaced after log loss"
+      case .transfer: "leadership transfers"
+      case .installCut: "power cuts during snapshot installs"
+      case .logGivenUp: "logs discarded"
+      case .entryFromDisk: "entries read from disk for followers"
+      case .snapshotInstalled: "snapshots installed"
+      case .voterAdded: "voters added"
+      case .learnerAdded: "learners added"
+      case .promotion: "learners promoted"
+      case .removal: "members removed"
+      case .leaderRemoval: "leaders removed"
+      case .leasedRead: "reads under a lease"
+      case .leaseExpiry: "leases expired"
+      case .watchEvents: "watch responses with events"
+      case .watchProgress: "watch progress responses"
+      case .watchNotification: "periodic watch progress notifications"
+      case .watchCompacted: "watchers behind a compaction"
+      case .overlappingWrite: "overlapping writes"
+      case .quotaReached: "quotas reached"
+      case .heal: "healings"
+      case .crashBetweenEffects: "crashes between effects"
+      case .gracefulStop: "graceful stops"
+      case .interruptedBootstrap: "interrupted bootstraps"
+      case .oldVersion: "starts with an earlier peer protocol"
+      case .dialFailure: "one-way dial failures"
+      case .bandwidthLimit: "bandwidth limits"
+      case .latency: "runs with lasting latency"
+      case .wipedDisk: "wiped disks"
+      case .lastPeerRemoval: "leaders of two removed"
+      case .stranded: "runs that need --force-new-cluster"
+      case .wipedFirstMember: "first members wiped"
+      case .lostDatabase: "databases removed"
+      case .forcedCluster: "clusters forced"
+      case .restoredCluster: "clusters restored"
+      case .superseded: "single members stopped for good"
+      case .outvoted: "members outvoted"
+      case .expiredRead: "waiting requests expired"
+      case .lateRenewal: "last-moment renewals"
+      case .authChange: "auth changes"
+      }
+    }
+  }
+
+  private var counts = [Int](repeating: 0, count: Kind.allCases.count)
+
+  package init() {}
+
+  package subscript(kind: Kind) -> Int {
+    get { counts[kind.rawValue] }
+    set { counts[kind.rawValue] = newValue }
+  }
+
+  package mutating func add(_ other: FaultCounts) {
+    for kind in Kind.allCases { self[kind] += other[kind] }
+  }
+
+  /// The kinds that never occurred. `stranded` is excluded: it is an outcome, not a coverage goal.
+  package var missing: [Kind] { Kind.allCases.filter { self[$0] == 0 && $0 != .stranded } }
+
+  package var summary: String {
+    Kind.allCases.map { "\(self[$0]) \($0.name)" }.joined(separator: ", ")
+  }
+}

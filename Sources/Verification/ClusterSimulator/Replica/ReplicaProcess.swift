@@ -1,0 +1,112 @@
+// One run of a simulated replica: the server's own runner, core, applier and store, on a simulated disk.
+import NeedletailBackend
+import NeedletailBytes
+import NeedletailMVCC
+import NeedletailMember
+import NeedletailMessages
+import NeedletailSimulator
+import NeedletailThreads
+import Synchronization
+
+final class ReplicaProcess {
+  /// Collects the responses to clients.
+  final class Responses: ResponseSink {
+    let list = Guarded<[(number: UInt32, status: UInt32, body: [UInt8])]>([])
+
+    func reply(to address: ReplyAddress, status: UInt32, body: UnsafeRawBufferPointer) {
+      let body = [UInt8](body)
+      list.withLock { $0.append((address.stream, status, body)) }
+    }
+  }
+
+  final class Clock: Sendable { let now_ns = Atomic<UInt64>(0) }
+
+  let store: Store
+  let inbox: MemberInbox
+  let publisher: CommitPublisher
+  let runner: ReplicaRunner
+  let responses = Responses()
+  private let reader: ReaderHandle
+  /// The work of the apply thread.
+  var unapplied = ProposalList()
+  var mustInstall = false
+  var isApplyScheduled = false
+  /// The file of the base copy.
+  var copy: (revision: UInt64, pages: [[UInt8]]) = (0, [])
+  /// When the next turn is scheduled.
+  var turn_ns: UInt64?
+
+  var status: NodeStatus { inbox.status }
+
+  init(
+    _ pages: SimulatedPageStore, _ options: ReplicaOptions, _ record: ReplicaRecord, clusterID: UInt64, seed: UInt64,
+    clock: Clock
+  ) throws {
+    var databaseOptions = DatabaseOptions()
+    (databaseOptions.membarrier, databaseOptions.readersMax, databaseOptions.savesAtClose) = (false, 8, false)
+    let database = try Database(store: pages, path: "simulated", options: databaseOptions)
+    store = try Store.open(database, identity: StoreIdentity(clusterID: clusterID, memberID: 9), isReplica: true)
+    reader = try database.makeReader()
+    let opened = try OpenedReplica(store)
+    let status = try NodeStatus(opened, ConsensusOptions())
+    inbox = MemberInbox(opened, status, ConsensusOptions(), clock: { clock.now_ns.load(ordering: .relaxed) }, wake: {})
+    publisher = CommitPublisher(opened.applier, inbox, Quota(QuotaOptions(), used: 0)) { _ in }
+    let core = ReplicaCore(
+      options, clusterID: clusterID, opened.position, record, seed: seed, now_ns: clock.now_ns.load(ordering: .relaxed))
+    runner = ReplicaRunner(core, user: options.login.map { ($0.name, "hash") }, inbox, sink: responses)
+  }
+
+  deinit {
+    unapplied.freeAll()
+    reader.free()
+    store.database.close()
+  }
+
+  /// Applies the first `count` entries in one commit, as `ApplyThread` does.
+  func apply(count: Int) throws {
+    var part = unapplied
+    unapplied = part.removeAll(after: count)
+    defer { part.freeAll() }
+    do { try publisher.applier.commit(part) } catch .diverged(let why) {
+      return publisher.reportDivergence(part, why: why)
+    }
+    try publisher.publish(part)
+    try publisher.reportToReplica()
+    while try publisher.applier.removeCompacted(rowsMax: 5) {}
+  }
+
+  func install(succeeds: Bool) throws {
+    mustInstall = false
+    var pages = copy.pages[...]
+    if succeeds {
+      try publisher.applier.install(baseCopyAt: copy.revision) { pages.popFirst() }
+      try publisher.publishInstall()
+      try publisher.applier.checkpoint()
+    }
+    try publisher.finishInstall(succeeded: succeeds)
+  }
+
+  /// All keys at the published revision.
+  func read() throws -> RangeResponse {
+    var out = OutBuffer()
+    defer { out.free() }
+    defer { reader.unpin() }
+    try withUnsafeBytes(of: UInt8(0)) { try store.range(reader.pin(), RangeQuery(key: $0, rangeEnd: $0), into: &out) }
+    return try RangeResponse(out.bytes)
+  }
+
+  /// The events that a watcher at `position` gets next, and its new position. Nil if it is canceled as compacted.
+  func events(after position: UInt64) throws -> (events: [WatchEvent], reached: UInt64)? {
+    var out = OutBuffer()
+    defer { out.free() }
+    defer { reader.unpin() }
+    do {
+      let reached = try store.changes(reader.pin(), after: position, wants: { _ in true }) {
+        $0.append(to: &out, withPrevious: false)
+      }
+      return (try WatchResponse(out.bytes).events, reached)
+    } catch MVCCError.compacted {
+      return nil
+    }
+  }
+}

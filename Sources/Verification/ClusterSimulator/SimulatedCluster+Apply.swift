@@ -1,0 +1,161 @@
+// The apply and checkpoint threads of a process, and the checks of every entry that it applies.
+
+import NeedletailBackend
+import NeedletailMVCC
+import NeedletailMember
+import NeedletailMessages
+import NeedletailRaft
+import NeedletailServices
+import NeedletailSimulator
+
+extension SimulatedCluster {
+  /// The number of bytes by which a member may exceed its quota.
+  private static let quotaSlack: UInt64 = 25_000
+
+  func applySoon(_ member: SimulatedMember, _ process: SimulatedProcess) {
+    guard !process.isApplying else { return }
+    process.isApplying = true
+    // Occasionally the apply thread lags far behind.
+    let isSlow = isHostile && random.chance(perMille: 50) || process.status.isApplyStalled.load(ordering: .relaxed)
+    schedule(.apply, member, after: random.between(0...(isSlow ? 100_000_000 : 2_000_000)))
+  }
+
+  func runApplyThread(_ member: SimulatedMember, _ process: SimulatedProcess) throws {
+    process.isApplying = false
+    if !process.unapplied.isEmpty {
+      _ = try applyNext(member, process)
+    } else if process.transfers.isInstalling {
+      try install(member, process)
+    }
+    guard member.process === process, !process.unapplied.isEmpty || process.transfers.isInstalling else { return }
+    applySoon(member, process)
+  }
+
+  /// Applies some of the waiting lists in one commit. Returns false if the disk is full.
+  func applyNext(_ member: SimulatedMember, _ process: SimulatedProcess) throws -> Bool {
+    while process.unapplied.count > 1, random.chance(perMille: 800) {
+      process.unapplied[0].append(process.unapplied.remove(at: 1))
+    }
+    let (applier, before) = (process.publisher.applier, process.tree.applied.index)
+    process.hub.feed.prepare(applier)
+    let run: AppliedRun
+    do { run = try AppliedRun(process.unapplied[0], applier) } catch {
+      guard case .storage(.noSpace) = error else { throw error }
+      if !process.status.isApplyStalled.exchange(true, ordering: .relaxed) { checkpointSoon(member, process) }
+      let timeout = RequestTimeout(process.status, sink: process.signals)
+      for list in process.unapplied { timeout.rejectExpired(in: list, now_ns: process.signals.now_ns) }
+      return false
+    }
+    process.status.isApplyStalled.store(false, ordering: .relaxed)
+    var list = process.unapplied.removeFirst()
+    defer { list.freeAll() }
+    guard run.entries.first?.index == before + 1 else {
+      throw Violation("\(member) applies \(run.entries.first?.index ?? 0) after \(before)")
+    }
+    try validate(run, member)
+    try process.publisher.publish(list)
+    publishToWatchers(member, process)
+    for outcome in run.outcomes {
+      if let reply = outcome.reply { process.signals.responses.append((reply, outcome.status, outcome.body)) }
+    }
+    if run.changeIndex != nil || list.lastIndex > process.status.checkpointed.load(ordering: .relaxed) + 60 {
+      checkpointSoon(member, process)
+    }
+    if random.chance(perMille: 200) { try removeCompacted(rowsMax: 1 + random.below(20), process) }
+    try checkQuota(member, process)
+    return true
+  }
+
+  /// False if the disk is full.
+  @discardableResult
+  private func removeCompacted(rowsMax: Int, _ process: SimulatedProcess) throws -> Bool {
+    let applier = process.publisher.applier
+    do { process.status.isRemoving.store(try applier.removeCompacted(rowsMax: rowsMax), ordering: .relaxed) } catch {
+      guard case .storage(.noSpace) = error else { throw error }
+      return false
+    }
+    process.quota.settle(0, used: applier.bytesInUse)
+    return true
+  }
+
+  // MARK: Checkpoints
+
+  func checkpointSoon(_ member: SimulatedMember, _ process: SimulatedProcess) {
+    guard !process.isCheckpointing else { return }
+    process.isCheckpointing = true
+    schedule(.checkpoint, member, after: random.between(member.disk_ns))
+  }
+
+  /// False if the disk is full.
+  @discardableResult
+  func checkpoint(_ member: SimulatedMember, _ process: SimulatedProcess) throws -> Bool {
+    process.isCheckpointing = false
+    do { try process.tree.database.checkpoint() } catch {
+      guard case .noSpace = error else { throw error }
+      return false
+    }
+    member.promise.applied = process.tree.applied.index
+    process.status.checkpointed.store(member.promise.applied, ordering: .releasing)
+    process.inbox.wake()
+    return true
+  }
+
+  // MARK: Checks
+
+  /// Compares the results with those of other members, and with the model.
+  func validate(_ run: AppliedRun, _ member: SimulatedMember) throws {
+    if let lineage = member.lineage { return try checkCommitted(run, at: member, of: lineage) }
+    for entry in run.entries where try invariants.check(committed: entry, at: member.id) {
+      try invariants.check(holders: { [self] in mayHold($0, entry) }, of: entry)
+    }
+    if let index = run.changeIndex { try membersChanged(run.members, at: index, member) }
+    for outcome in run.outcomes {
+      let (entry, response) = (outcome.entry, Response(status: outcome.status, body: outcome.body))
+      switch AppliedRun.Subject(entry) {
+      case .request(let number):
+        guard let command = requests[number].command else { throw Violation("request \(number) is not a write") }
+        try invariants.check(command: number, at: entry.index)
+        try requests[number].checkApplied(inTerm: entry.term)
+        try validate(command, entry, response, member)
+        try history.applied(command.id, response, now_ns)
+      case .expiry(_, isAnonymous: true) where auth.state(at: entry.index).isEnabled:
+        guard response.error != nil else { throw Violation("the anonymous entry \(entry.index) was accepted") }
+      case .expiry(let lease, _):
+        if entry.index > oracle.applied, response.error == nil { try expired(lease) }
+        try validate(ClusterCommand(id: 0, kind: .revoke(lease: lease)), entry, response, member)
+      case .other: break
+      }
+    }
+  }
+
+  private func validate(_ command: ClusterCommand, _ entry: Entry, _ response: Response, _ member: SimulatedMember)
+    throws
+  {
+    var digest = TraceHash()
+    // Hash the formatted response rather than its bytes, because the header contains the member ID.
+    digest.add(try response.error?.message ?? ClientRequest.command(command).words(for: response).words)
+    hash.add(digest.value)
+    try invariants.check(outcome: digest.value, of: entry.index, at: member.id)
+    guard case .auth(let change) = command.kind else {
+      return try oracle.apply(command, at: entry.index, response: response)
+    }
+    if response.error == nil { auth.apply(change, at: entry.index) }
+  }
+
+  /// Checks that the store exceeds its quota by at most `quotaSlack`. Deletions and the clients of other members can
+  /// add only a little to a full store.
+  private func checkQuota(_ member: SimulatedMember, _ process: SimulatedProcess) throws {
+    let applier = process.publisher.applier
+    guard let quota = process.quota.bytes, applier.bytesInUse > quota + Self.quotaSlack else { return }
+    // Remove compacted rows and check again. Other members may have removed them sooner, and accepted writes with the
+    // freed quota.
+    guard try removeCompacted(rowsMax: 1 << 20, process), applier.bytesInUse > quota + Self.quotaSlack else { return }
+    throw Violation("\(member) has \(applier.bytesInUse) bytes in use, with a quota of \(quota)")
+  }
+
+  /// Whether the member may have the entry on disk. True if it is down or has lost its log.
+  private func mayHold(_ id: NodeID, _ entry: Entry) -> Bool {
+    guard let entries = member(id).process?.node.entries, !member(id).isLogDamaged else { return true }
+    return entry.index < entries.firstIndex || (try? entries.term(at: entry.index)) == entry.term
+  }
+}

@@ -1,0 +1,174 @@
+// The kinds of faults, and their injection.
+//
+// Each fault has its own random numbers, derived from its number, so omitting one does not change the others.
+
+import Glibc
+import NeedletailMember
+import NeedletailSimulator
+
+enum Fault: CaseIterable {
+  case powerCut, powerCutForAll, powerCutInWrite, kill, crashBetweenEffects, gracefulStop, pause, skew
+  case partition, stall, reset, blockDialing, limitBandwidth
+  case slowDisk, breakLog, breakTree, fillDisk, damageLog, damageTree, wipeDisk
+  case reconfigure, transfer
+
+  var weight: Int {
+    switch self {
+    case .reconfigure: 5
+    case .powerCut, .powerCutInWrite, .crashBetweenEffects, .partition, .transfer: 2
+    default: 1
+    }
+  }
+}
+
+extension SimulatedCluster {
+  func injectFault(_ number: Int) throws {
+    var random = SimulatedRandom(seed &* 0x9E37_79B9 &+ UInt64(number) &* 0xD1B5_4A32_D192_ED03 &+ 1)
+    queue.add(.fault(number + 1), after: random.between(20_000_000...200_000_000))
+    faultsSeen = number + 1
+    let fault = random.pick(profile.faults)
+    guard settings.faults?.contains(number) ?? true, let member = pickMember(&random) else { return }
+    note("fault \(number): \(fault)")
+    try inject(fault, at: member, &random)
+  }
+
+  func inject(_ fault: Fault, at member: SimulatedMember, _ random: inout SimulatedRandom) throws {
+    switch fault {
+    case .powerCut, .kill: if member.process != nil { stop(member, powerCut: fault == .powerCut) }
+    case .powerCutForAll: for member in members where member.process != nil { stop(member, powerCut: true) }
+    case .powerCutInWrite: member.process?.losesPowerInWrite = true
+    case .crashBetweenEffects: member.process?.effectsLeft = random.below(60)
+    case .gracefulStop: try guarded(member) { beginGracefulStop(member, $0) }
+    case .pause: pause(member, &random)
+    case .skew: skew(member, &random)
+    case .partition: partition(&random)
+    case .stall, .blockDialing, .limitBandwidth: impair(member, fault, &random)
+    case .reset: resetConnections(of: member)
+    case .slowDisk: slowDown(member, &random)
+    case .breakLog: breakLog(member, &random)
+    case .breakTree: breakTree(member, &random)
+    case .fillDisk: fillDisk(member, &random)
+    case .damageLog: if canSpare(member) { damageLog(member, &random) }
+    case .damageTree: if canSpare(member) { damageTree(member, &random) }
+    case .wipeDisk: if canSpare(member) { try wipeDisk(member) }
+    case .reconfigure: try reconfigure(&random)
+    case .transfer: try moveLeader(&random)
+    }
+  }
+
+  /// Sometimes makes a device fail at a random step of the bootstrap.
+  func interruptFirstStart(_ member: SimulatedMember) {
+    guard isHostile, disaster == nil, settings.faults == nil, random.chance(perMille: 100) else { return }
+    faults[.interruptedBootstrap] += 1
+    if random.chance(perMille: 500) {
+      member.log.faults[member.log.operations + 1 + random.below(25)] = .error(EIO)
+    } else {
+      member.pages.faults[member.pages.operations + random.below(12)] = .error
+    }
+  }
+
+  // MARK: Time
+
+  private func pause(_ member: SimulatedMember, _ random: inout SimulatedRandom) {
+    guard member.isAwake else { return }
+    let pause_ns = random.between(50_000_000...500_000_000)
+    member.process?.pausedUntil_ns = now_ns + pause_ns
+    faults[.pause] += 1
+    note("\(member) pauses")
+    schedule(.resume, member, after: pause_ns)
+  }
+
+  /// Slows the member's clock. With read leases, it slows by at most the tenth that they tolerate
+  /// (docs/internals/raft.md).
+  private func skew(_ member: SimulatedMember, _ random: inout SimulatedRandom) {
+    setClock(of: member, perMille: random.between(options.readsByLease ? 900...1000 : 500...1000))
+    faults[.skew] += 1
+    note("the clock of \(member) runs at \(member.clock.ratePerMille) per mille")
+  }
+
+  func setClock(of member: SimulatedMember, perMille: Int64) {
+    member.clock.setRate(perMille: perMille, at: now_ns)
+    guard let process = member.process else { return }
+    scheduleTurn(member, process)
+    wakeReactor(member, process)
+  }
+
+  // MARK: Network
+
+  /// Some network faults outlast the request timeout.
+  private func healLater(_ random: inout SimulatedRandom) {
+    queue.add(.heal, after: random.between(100_000_000...1_200_000_000))
+  }
+
+  private func partition(_ random: inout SimulatedRandom) {
+    let side = members.filter { _ in random.chance(perMille: 400) }.map(\.number)
+    let isOneWay = random.chance(perMille: 400)
+    network.partition(side, from: members.map(\.number).filter { !side.contains($0) }, isOneWay: isOneWay)
+    faults[isOneWay ? .lopsidedPartition : .partition] += 1
+    note("\(side) \(isOneWay ? "cannot send to" : "are partitioned from") the others")
+    healLater(&random)
+  }
+
+  private func impair(_ member: SimulatedMember, _ fault: Fault, _ random: inout SimulatedRandom) {
+    let others = members.filter { $0 !== member && random.chance(perMille: 700) }
+    note("the links between \(member) and \(others) are impaired")
+    switch fault {
+    case .stall:
+      for other in others {
+        network.stall(link(member, other), until_ns: now_ns + random.between(50_000_000...400_000_000))
+      }
+      return faults[.clog] += 1
+    case .blockDialing:
+      for other in others { network.blockDialing(link(member, other)) }
+      resetConnections(of: member)
+      faults[.dialFailure] += 1
+    default:
+      for other in others { network.limit(link(other, member), bytesPerSecond: random.pick([5_000, 20_000, 100_000])) }
+      faults[.bandwidthLimit] += 1
+    }
+    healLater(&random)
+  }
+
+  // MARK: Disks
+
+  private func slowDown(_ member: SimulatedMember, _ random: inout SimulatedRandom) {
+    let isSlow = member.disk_ns.upperBound < 5_000_000
+    member.disk_ns = isSlow ? 5_000_000...150_000_000 : 100_000...1_000_000
+    if isSlow { faults[.slowDisk] += 1 }
+    note("the disk of \(member) is \(isSlow ? "slow" : "fast again")")
+  }
+
+  /// Makes one of the next operations of the WAL's device fail.
+  private func breakLog(_ member: SimulatedMember, _ random: inout SimulatedRandom) {
+    let isShort = random.chance(perMille: 400)
+    let operation = member.log.operations + 1 + random.below(30)
+    member.log.faults[operation] = isShort ? .short : .error(EIO)
+    faults[isShort ? .shortLogWrite : .logError] += 1
+    note("operation \(operation) of \(member)'s log \(isShort ? "will be short" : "fails")")
+  }
+
+  private func breakTree(_ member: SimulatedMember, _ random: inout SimulatedRandom) {
+    let operation = member.pages.operations + random.below(12)
+    member.pages.faults[operation] = random.pick(Array(SimulatedPageStore.Fault.allCases))
+    faults[.treeError] += 1
+    note("operation \(operation) of \(member)'s tree fails")
+  }
+
+  /// Fills a disk temporarily, so that the WAL cannot add a segment or the database cannot grow.
+  private func fillDisk(_ member: SimulatedMember, _ random: inout SimulatedRandom) {
+    if random.chance(perMille: 600) {
+      member.log.capacity = 0
+      faults[.fullLogDisk] += 1
+    } else {
+      member.pages.spaceLimit = member.pages.size
+      faults[.fullTreeDisk] += 1
+    }
+    note("the disk of \(member) is full")
+    queue.add(.room(member), after: random.between(50_000_000...600_000_000))
+  }
+
+  func makeRoom(_ member: SimulatedMember) {
+    member.log.capacity = .max
+    member.pages.spaceLimit = .max
+  }
+}

@@ -1,0 +1,29 @@
+import Testing
+
+@testable import NeedletailClusterSimulator
+
+@Suite struct ReplicaSimulationTests {
+  @Test func seedsOfAReplicaHold() {
+    var counts: [String: Int] = [:]
+    for seed: UInt64 in 1...120 {
+      let simulation = ReplicaSimulation(seed: seed)
+      #expect(throws: Never.self, "seed \(seed)") { try simulation.run() }
+      counts.merge(simulation.counts, uniquingKeysWith: +)
+    }
+    let expected = [
+      "crash", "partition", "compaction", "revocation", "token expiry", "restore", "gap", "pause", "write",
+      "linearizable read", "watcher canceled as compacted", "installed a base copy", "the upstream denies access",
+      "the upstream was restored from a backup",
+    ]
+    #expect(expected.filter { counts[$0] == nil } == [])
+  }
+
+  @Test func aSeedDecidesAReplicasRun() throws {
+    let traces = try [1, 1, 2].map { (seed: UInt64) in
+      var lines: [String] = []
+      try ReplicaSimulation(seed: seed) { lines.append($0) }.run()
+      return lines
+    }
+    #expect(traces[0] == traces[1] && traces[0] != traces[2])
+  }
+}
