@@ -1,4 +1,4 @@
-// Gets through the public Swift client, whose cost the suite's own load generator does not show. Prints one JSON line.
+// Measures gets through the public Swift client, which needletail-bench does not use. Prints one JSON line.
 import Glibc
 import NeedletailClient
 

@@ -6,9 +6,10 @@ struct CompareCommand: ParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "compare", abstract: "Compares two runs and detects regressions.",
     discussion: """
-      Compares the throughput, median latency, p99 latency and server CPU time of each test that both files contain. \
-      A single file must have been measured with --against: each configuration is then compared with its older \
-      version, repetition by repetition. This detects smaller changes than two separate runs do.
+      Compares the throughput, capacity, median latency, p99 latency and server CPU time of each test and operation \
+      that both files contain. A single file must have been measured with --against: each configuration is then \
+      compared with its older version, repetition by repetition. This detects smaller changes than two separate \
+      runs do.
 
       The exit status is 1 for a statistically significant regression of Needletail or of a --target, and 0 \
       otherwise. It is 2 if no verdict is possible: the files have no test in common, have fewer than 3 repetitions, \
@@ -25,7 +26,13 @@ struct CompareCommand: ParsableCommand {
 
   @Option(help: "Changes up to this size are ignored.") var threshold = "5%"
   @Option(help: "The significance level.") var alpha = 0.05
-  @Option(help: "Metrics to compare: rate, cpu and any percentile, such as p99.9.") var metrics = "rate,p50,p99,cpu"
+  @Option(
+    help: """
+      Metrics to compare: rate, capacity, cpu, upstream-cpu, replica-cpu, disk (bytes per write), memory and any \
+      percentile, such as p99.9.
+      """)
+  var metrics = "rate,capacity,p50,p99,cpu"
+  @Option(help: operationHelp) var operation: String?
   @Option(help: ArgumentHelp("Compare only results with this field value. Repeatable.", valueName: "key=value"))
   var filter: [String] = []
   @Option(help: "The output format. All except text also list unchanged metrics.") var format = ResultTable.Format.text
@@ -37,7 +44,9 @@ struct CompareCommand: ParsableCommand {
     guard alpha > 0, alpha <= 0.5 else {
       throw ValidationError("invalid value \(alpha) for --alpha: expected a number above 0 and up to 0.5")
     }
-    let figures = try Figure.list(metrics, "--metrics", "rate, cpu or a percentile such as p99.9") { _ in true }
+    let figures = try Metric.list(
+      metrics, "--metrics", "rate, capacity, cpu, upstream-cpu, replica-cpu, disk, memory or a percentile such as p99.9"
+    ) { _ in true }
     return Comparison.Rules(figures: figures, threshold: percent / 100, alpha: alpha)
   }
 
@@ -56,8 +65,10 @@ struct CompareCommand: ParsableCommand {
     let (rules, filters) = (try rules(), try filters())
     let comparison: Comparison
     do {
-      let first = try ResultFile(path: old, filters: filters)
-      let sides = try new.map { (old: first, new: try ResultFile(path: $0, filters: filters)) } ?? first.sides()
+      let first = try ResultFile(path: old, filters: filters, operation: operation)
+      let sides =
+        try new.map { (old: first, new: try ResultFile(path: $0, filters: filters, operation: operation)) }
+        ?? first.sides()
       comparison = try Comparison(old: sides.old, new: sides.new, rules: rules)
     } catch {
       FileHandle.standardError.write(Data("Error: \(error)\n".utf8))

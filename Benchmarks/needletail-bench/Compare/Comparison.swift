@@ -1,9 +1,9 @@
-// Each figure of each test that two sides share, and what follows from all of them.
+// Compares each metric of each test that two result sets share, and derives the overall verdict.
 import Foundation
 
 struct Comparison {
   struct Rules {
-    let figures: [Figure]
+    let figures: [Metric]
     /// The largest relative change that is ignored.
     let threshold: Double
     let alpha: Double
@@ -12,27 +12,29 @@ struct Comparison {
   fileprivate struct Row {
     let cell: Cell
     let name: String
-    let figure: Figure
+    let figure: Metric
     let old: Series
     let new: Series
     let difference: Difference
     var verdict = Verdict.unclear
-    /// The smallest change that would have been sure.
+    /// The smallest change that would have been significant.
     var detectable = 1.0
 
-    /// How many times worse; below 1 where it is better.
-    var loss: Double { figure == .rate ? 1 / difference.ratio : difference.ratio }
+    /// The slowdown factor; below 1 for an improvement.
+    var loss: Double { figure.isRate ? 1 / difference.ratio : difference.ratio }
   }
 
   private static let rowsMax = 20
   private let rows: [Row]
-  /// Why nobody can tell.
-  private let doubt: String?
-  /// Results with errors, and client-bound ones.
+  /// The reason why no verdict is possible, if there is one.
+  private let noVerdictReason: String?
+  /// Warnings about individual results, such as errors or a withheld verdict.
   private let caveats: [String]
+  /// Regressions that leave no value to compare.
+  private let collapses: [String]
 
   init(old: ResultFile, new: ResultFile, rules: Rules) throws {
-    let shared = Set(old.entrants.keys).intersection(new.entrants.keys)
+    let shared = Set(old.participants.keys).intersection(new.participants.keys)
     let mismatch = Self.consistencyMismatch(old, new)
     if shared.isEmpty { throw BenchError(mismatch ?? "the files have no test in common") }
     if old.hosts != new.hosts {
@@ -44,8 +46,8 @@ struct Comparison {
       test.load = cell.load.test
       return test
     }
-    // A change of the program shows under every load. Over all of a test's loads there is less noise, and there are fewer figures
-    // to correct for; single loads are looked at besides, for what only one of them shows.
+    // A change of the binary usually affects every load. The mean over a test's loads has less noise, and needs a
+    // correction for fewer comparisons. Single loads are tested as well, to detect a change that affects only one.
     let whole = tests.flatMap { test, cells in
       let name =
         cells.count == 1
@@ -55,48 +57,91 @@ struct Comparison {
     let single = tests.values.filter { $0.count > 1 }.joined().flatMap {
       Self.rows([$0], names[$0.load], old, new, rules)
     }
-    if whole.isEmpty && single.isEmpty {
-      throw BenchError("fewer than 3 repetitions have these metrics: run again with --reps 10, or change --metrics")
+    let withheld = shared.flatMap { Self.withheld($0, names[$0.load], old, new, rules) }.sorted()
+    collapses = shared.compactMap { Self.collapse($0, names[$0.load], old, new, rules) }.sorted()
+    if whole.isEmpty && single.isEmpty && collapses.isEmpty {
+      throw BenchError(
+        withheld.first ?? "fewer than 3 repetitions have these metrics: run again with --reps 10, or change --metrics")
     }
     let looks = single.isEmpty ? 1.0 : 2
-    rows = (Self.judged(whole, looks, rules) + Self.judged(single, looks, rules)).sorted {
+    rows = (Self.withVerdicts(whole, looks, rules) + Self.withVerdicts(single, looks, rules)).sorted {
       ($0.rank, $1.loss, $0.title, $0.figure.key) < ($1.rank, $0.loss, $1.title, $1.figure.key)
     }
     let drifted = rows.first { row in
       row.verdict == .sure && !row.cell.isSubject && old.programs[row.cell.label] == new.programs[row.cell.label]
     }
-    doubt = mismatch ?? drifted.map { "\($0.title) changed although its binary did not: the machine's speed differed" }
-    caveats = shared.flatMap { cell in
-      [("before", old), ("after", new)].compactMap { side, file -> String? in
-        guard let entrant = file.entrants[cell], !entrant.caveats.isEmpty else { return nil }
-        return "\(names[cell.load]), \(cell.label.harmless), \(side): \(entrant.caveats.joined(separator: ", "))"
-          + (entrant.isClientBound ? "; raise client-threads" : "")
-      }
-    }.sorted()
+    noVerdictReason =
+      mismatch ?? drifted.map { "\($0.title) changed although its binary did not: the machine's speed differed" }
+    caveats =
+      withheld
+      + shared.filter { $0.load["operation"].isEmpty || !shared.map(\.load).contains($0.load.whole) }.flatMap { cell in
+        [("before", old), ("after", new)].compactMap { side, file -> String? in
+          guard let participant = file.participants[cell], !participant.caveats.isEmpty else { return nil }
+          return "\(names[cell.load]), \(cell.label.sanitized), \(side): \(participant.caveats.joined(separator: ", "))"
+            + (participant.isClientBound ? "; raise client-threads" : "")
+        }
+      }.sorted()
   }
 
-  /// The default consistency of gRPC reads changed after 0.2.0. Skipping such results would hide a regression.
+  /// Describes a failure that occurs in every new repetition and in no old one: no rate meets the latency limit, or a
+  /// background load misses its rate. Nil if there is no such failure.
+  private static func collapse(_ cell: Cell, _ name: String, _ old: ResultFile, _ new: ResultFile, _ rules: Rules)
+    -> String?
+  {
+    guard cell.isSubject, !cell.load.isBackground, let before = old.participants[cell],
+      let after = new.participants[cell],
+      min(before.lines.count, after.lines.count) >= 3
+    else { return nil }
+    let title = "\(name), \(cell.label.sanitized): worse, "
+    if rules.figures.contains(.capacity), before.failedSearches == 0, after.failedSearches == after.lines.count {
+      return title + "no rate meets the limit any more"
+    }
+    let isNewlyMissed =
+      !before.lines.contains(where: \.missesBackgroundRate) && after.lines.allSatisfy(\.missesBackgroundRate)
+    return isNewlyMissed ? title + "a background load misses its rate" : nil
+  }
+
+  /// Describes a result whose read consistency differs between the files, if there is one. The default for gRPC reads
+  /// changed after 0.2.0, and silently skipping these results would hide a regression.
   private static func consistencyMismatch(_ old: ResultFile, _ new: ResultFile) -> String? {
-    let added = new.entrants.keys.filter { old.entrants[$0] == nil }
-    return old.entrants.keys.filter { new.entrants[$0] == nil }.flatMap { before in
+    let added = new.participants.keys.filter { old.participants[$0] == nil }
+    return old.participants.keys.filter { new.participants[$0] == nil }.flatMap { before in
       added.compactMap { after -> String? in
         var same = before
         same.reads = after.reads
         guard same == after else { return nil }
         return
           ("\(before.label) has \(before.reads) reads before and \(after.reads) reads after; "
-          + "measure again with --reads \(before.reads), or select other results with --filter").harmless
+          + "measure again with --reads \(before.reads), or select other results with --filter").sanitized
       }
     }.min()
   }
 
-  /// A row for each figure, of the geometric mean over the cells.
+  /// The reasons why metrics that both sides measured are not compared.
+  private static func withheld(_ cell: Cell, _ name: String, _ old: ResultFile, _ new: ResultFile, _ rules: Rules)
+    -> [String]
+  {
+    [("before", old), ("after", new)].flatMap { side, file -> [String] in
+      guard let participant = file.participants[cell] else { return [] }
+      let paused = rules.figures.filter { participant.series($0, allowsGaps: true)?.isPaused == true }
+      let reasons =
+        paused.map { "no verdict on \($0.key): pauses of the machine could explain it" }
+        + (participant.failedSearches > 0
+          ? ["no rate meets the limit" + participant.share(participant.failedSearches)] : [])
+      return reasons.map { "\(name), \(cell.label.sanitized), \(side): \($0)" }
+    }
+  }
+
+  /// One row for each metric, with the geometric mean over the cells.
   private static func rows(_ cells: [Cell], _ name: String, _ old: ResultFile, _ new: ResultFile, _ rules: Rules)
     -> [Row]
   {
-    rules.figures.compactMap { figure in
+    // Skip the rate of a single operation, because it is a fixed share of the whole load's rate.
+    rules.figures.filter { $0 != .rate || cells[0].load["operation"].isEmpty }.compactMap { figure in
       let pairs = cells.map { cell in
-        [old, new].compactMap { $0.entrants[cell]?.series(figure, allowsGaps: true) }.filter { $0.values.count > 2 }
+        [old, new].compactMap { $0.participants[cell]?.series(figure, allowsGaps: true) }.filter {
+          $0.values.count > 2 && !$0.isPaused
+        }
       }.filter { $0.count == 2 }
       guard let before = Series.mean(of: pairs.map { $0[0] }), let after = Series.mean(of: pairs.map { $0[1] }),
         let difference = after.difference(from: before, alpha: rules.alpha)
@@ -105,8 +150,8 @@ struct Comparison {
     }
   }
 
-  /// `looks`: looking twice finds twice as many differences where there are none.
-  private static func judged(_ rows: [Row], _ looks: Double, _ rules: Rules) -> [Row] {
+  /// `looks` is the number of test families. The p-values are multiplied by it, because each adds false positives.
+  private static func withVerdicts(_ rows: [Row], _ looks: Double, _ rules: Rules) -> [Row] {
     zip(rows, holm(rows.map(\.difference.p))).map { row, corrected in
       var row = row
       row.verdict = Verdict(
@@ -117,11 +162,11 @@ struct Comparison {
   }
 
   var code: Int32 {
-    if doubt != nil { return 2 }
-    return rows.contains { $0.isWorse } ? 1 : 0
+    if noVerdictReason != nil { return 2 }
+    return !collapses.isEmpty || rows.contains { $0.isWorse } ? 1 : 0
   }
 
-  /// Every figure, changed or not.
+  /// Every metric, changed or not.
   var table: ResultTable { ResultTable(rows: rows.map(\.cells)) }
 
   var text: String {
@@ -132,7 +177,7 @@ struct Comparison {
   }
 
   var notes: [String] {
-    var lines = caveats.map { "! " + $0 }
+    var lines = collapses + caveats.map { "! " + $0 }
     lines.append(
       "\(rows.count) metrics, \(rows.count(where: \.verdict.isChange)) changed, \(rows.count(where: \.isWorse)) significantly worse"
     )
@@ -142,7 +187,7 @@ struct Comparison {
         "smallest detectable change: \(Self.factor(least)) in the steadiest metric, \(Self.factor(most)) in the noisiest"
       )
     }
-    if let doubt { lines.append("no verdict: \(doubt)") }
+    if let noVerdictReason { lines.append("no verdict: \(noVerdictReason)") }
     return lines
   }
 
@@ -152,9 +197,9 @@ struct Comparison {
 }
 
 extension Comparison.Row {
-  fileprivate var title: String { name + ", " + cell.label.harmless }
+  fileprivate var title: String { name + ", " + cell.label.sanitized }
   fileprivate var isWorse: Bool { cell.isSubject && verdict == .sure && loss > 1 }
-  /// What counts most stands first.
+  /// The sort key: significant regressions come first.
   fileprivate var rank: Int { isWorse ? 0 : verdict == .sure ? 1 : verdict == .likely ? 2 : 3 }
 
   private var word: String { (verdict == .unclear ? "" : loss > 1 ? "worse, " : "better, ") + verdict.rawValue }
@@ -162,7 +207,7 @@ extension Comparison.Row {
   fileprivate var text: String {
     let range = difference.interval
     let medians = [old, new].compactMap(\.repetitionMedian).map(figure.text)
-    return padded(title + " ", -44) + padded(figure.key, -6) + padded(figure.text(old.value), 10) + " → "
+    return padded(title + " ", -44) + padded(figure.key + " ", -6) + padded(figure.text(old.value), 10) + " → "
       + padded(figure.text(new.value), -11) + Comparison.factor(difference.ratio)
       + " [\(Comparison.factor(range.lowerBound)) … \(Comparison.factor(range.upperBound))]  " + word
       + (medians.count == 2 ? "  (median of repetitions \(medians[0]) → \(medians[1]))" : "")
@@ -170,12 +215,14 @@ extension Comparison.Row {
 
   fileprivate var cells: ResultTable.Row {
     let figures: ResultTable.Row = [
-      .text("load", name), .text("metric", figure.key.lowercased()), .text("configuration", cell.label.harmless),
+      .text("load", name), .text("metric", figure.key.lowercased()), .text("configuration", cell.label.sanitized),
       .number("before", old.value, figure.text), .number("after", new.value, figure.text), .data("unit", figure.unit),
       .number("median_of_repetitions_before", old.repetitionMedian, figure.text),
       .number("median_of_repetitions_after", new.repetitionMedian, figure.text),
       .number("ratio", difference.ratio, times),
     ]
-    return figures + ResultTable.Cell.interval(difference.interval) + [.text("verdict", word)]
+    return figures + ResultTable.Cell.interval(difference.interval) + [
+      .text("verdict", word), .data("operation", cell.load["operation"].sanitized),
+    ]
   }
 }

@@ -1,16 +1,16 @@
-// The table that ends a run: every configuration as a multiple of one, and which of these differences mean anything. Both were
-// measured in turns, so a disturbance hit both: what counts is the ratio within each repetition.
+// The ratios in the table at the end of a run: each configuration relative to a baseline, with its significance. The
+// configurations are interleaved, so a disturbance affects all of them, and repetitions are compared in pairs.
 import Foundation
 
 enum Verdict: String {
   case sure, likely
   case unclear = "too close to call"
-  /// The figures are far apart, but the repetitions disagree, as they do after a single stall.
+  /// The values are far apart, but the repetitions disagree, as they do after a single stall.
   case noisy = "not significant"
 
   var isChange: Bool { self == .sure || self == .likely }
 
-  /// Nothing behind a ratio that is sure.
+  /// The suffix of a ratio. A significant ratio has none.
   var mark: String {
     switch self {
     case .sure: ""
@@ -25,7 +25,7 @@ enum Verdict: String {
       self = .unclear
     } else if difference.isConsistent, corrected < alpha, !difference.interval.contains(1) {
       self = .sure
-    } else if difference.isConsistent, difference.p < alpha || difference.isApart {
+    } else if difference.isConsistent, difference.p < alpha || difference.isSeparated {
       self = .likely
     } else {
       self = factor > 1.25 ? .noisy : .unclear
@@ -34,26 +34,26 @@ enum Verdict: String {
 }
 
 struct Ratios {
-  private struct Place: Hashable {
+  private struct CellKey: Hashable {
     let row: String
     let label: String
   }
 
-  private var cells: [Place: String] = [:]
-  /// What the marks mean, or why there are none.
+  private var cells: [CellKey: String] = [:]
+  /// Explains the marks, or why there are none.
   let legend: String
 
-  /// `rates` of each row, by label, one for each repetition.
+  /// `rates` is keyed by row and then by label, and has one value per repetition.
   init(to base: String, _ rates: [String: [String: [Double]]]) {
-    var found: [(Place, Difference)] = []
+    var found: [(CellKey, Difference)] = []
     for (row, byLabel) in rates {
       let reference = byLabel[base] ?? []
       for (label, values) in byLabel {
         let ratio = median(values) / median(reference)
-        cells[Place(row: row, label: label)] = JSONLine.figure((ratio * 100).rounded() / 100) + "×"
+        cells[CellKey(row: row, label: label)] = JSONLine.figure((ratio * 100).rounded() / 100) + "×"
         if label != base, let old = Self.series(reference), let difference = Self.series(values)?.difference(from: old)
         {
-          found.append((Place(row: row, label: label), difference))
+          found.append((CellKey(row: row, label: label), difference))
         }
       }
     }
@@ -72,9 +72,9 @@ struct Ratios {
 
   private static func series(_ values: [Double]) -> Series? {
     guard !values.isEmpty, values.allSatisfy({ $0 > 0 && $0.isFinite }) else { return nil }
-    let turns = values.indices.map { Turn(run: "", rep: $0, nth: 0) }
+    let turns = values.indices.map { RepetitionID(run: "", rep: $0, nth: 0) }
     return Series(turns, values, isMerged: false) { drawn in median(drawn.map { values[$0] }) }
   }
 
-  func cell(_ row: String, _ label: String) -> String { cells[Place(row: row, label: label)] ?? "" }
+  func cell(_ row: String, _ label: String) -> String { cells[CellKey(row: row, label: label)] ?? "" }
 }

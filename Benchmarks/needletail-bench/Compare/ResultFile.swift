@@ -1,13 +1,13 @@
-// The figures of one result file, as `compare` takes them: every configuration by its name.
+// One result file as `compare` reads it: the results grouped by load and configuration.
 
-/// What was measured: the same on both sides, or there is nothing to compare.
+/// Identifies a measurement. Results are compared only if their cells are equal.
 struct Cell: Hashable {
   var load: Load
-  /// A configuration by its name.
+  /// The configuration's name.
   var label: String
   let axes: [String]
   var reads: String
-  /// Needletail or a target. The others are comparison systems, which reveal changes of the machine.
+  /// Needletail, its replicas or a target. The others are comparison systems, which reveal changes of the machine.
   let isSubject: Bool
 }
 
@@ -25,20 +25,20 @@ struct ResultFilter {
 }
 
 struct ResultFile {
-  /// What `--against` calls the older program of each configuration.
+  /// The suffix that `--against` adds to the label of the older binary.
   private static let before = " before"
 
-  private(set) var entrants: [Cell: Entrant] = [:]
+  private(set) var participants: [Cell: ConfigurationResults] = [:]
   private(set) var hosts: Set<String> = []
-  /// SHA-256 of the servers' programs, by label.
+  /// The SHA-256 of the server binaries, by label.
   private(set) var programs: [String: Set<String>] = [:]
 
   /// A line must match one filter of each key.
-  init(path: String, filters: [ResultFilter]) throws {
-    let results = try Results(paths: [path])
+  init(path: String, filters: [ResultFilter], operation: String?) throws {
+    let results = try Results(paths: [path], operation: operation)
     for run in results.runs.values {
       hosts.insert(run.host)
-      for label in run.programs.keys { programs[label, default: []].insert(run.program(label).text("sha256")) }
+      for label in run.programs.keys { programs[label, default: []].insert(run.hashes(label)) }
     }
     let byKey = Dictionary(grouping: filters, by: \.key).values
     let lines = results.lines.filter { line in
@@ -54,28 +54,30 @@ struct ResultFile {
       let text = filters.map { "--filter \($0.key)=\($0.value)" }.joined(separator: " ")
       throw BenchError("no result of \(path) matches \(text); use a field and a value of its lines")
     }
-    let cells = Dictionary(grouping: lines) {
+    // Drop the steps of capacity searches. Each step's rate depends on earlier results, so they are not a random
+    // sample.
+    let cells = Dictionary(grouping: lines.filter { !Load($0.fields).isSearchStep }) {
       Cell(
         load: Load($0.fields), label: $0.label, axes: $0.axes, reads: $0.fields.text("reads"),
-        isSubject: $0.isOurs || $0.isTarget)
+        isSubject: $0.isNeedletailSystem || $0.hasReplicas || $0.isTarget)
     }
-    entrants = cells.mapValues { Entrant(label: $0[0].label, lines: $0) }
+    participants = cells.mapValues { ConfigurationResults(label: $0[0].label, lines: $0) }
   }
 
-  /// Each configuration of one run, before and after: its repetitions are pairs.
+  /// Splits an `--against` run into its old and new binaries. Their repetitions are paired.
   func sides() throws -> (old: ResultFile, new: ResultFile) {
     var (old, new) = (self, self)
-    (old.entrants, new.entrants) = ([:], [:])
-    for (cell, entrant) in entrants {
+    (old.participants, new.participants) = ([:], [:])
+    for (cell, participant) in participants {
       var now = cell
       if cell.label.hasSuffix(Self.before) {
         now.label.removeLast(Self.before.count)
-        old.entrants[now] = entrant
+        old.participants[now] = participant
       } else {
-        new.entrants[now] = entrant
+        new.participants[now] = participant
       }
     }
-    if old.entrants.isEmpty {
+    if old.participants.isEmpty {
       throw BenchError("the file has no baseline: measure with --against OLD-BINARY, or pass two files")
     }
     return (old, new)

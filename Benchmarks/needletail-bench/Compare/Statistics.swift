@@ -1,22 +1,22 @@
-// Is it another value, or the same one on another day? The unit is the repetition: requests of one run share its luck.
+// Significance tests. The sampling unit is the repetition, because the requests of one repetition are not independent.
 import Foundation
 
-/// Two samples of a figure that is a time or a rate: what counts is their ratio, so all is done on logarithms.
+/// Compares two samples of a time or a rate. Their ratio is what matters, so the test uses logarithms.
 struct Difference {
-  /// Of the printed figures, new by old.
+  /// The new printed value divided by the old one.
   let ratio: Double
   /// The bootstrap interval of `ratio`.
   let interval: ClosedRange<Double>
-  /// Student's test: how often equal programs would differ as much.
+  /// The two-sided p-value of Student's t-test.
   let p: Double
-  /// All repetitions of one side beyond all of the other.
-  let isApart: Bool
+  /// Every pair moved in the same direction or, for unpaired samples, the two ranges do not overlap.
+  let isSeparated: Bool
   /// The repetitions' mean moved the same way as `ratio`.
   let isConsistent: Bool
-  /// The smallest ratio above 1 that would have been found at the level given.
+  /// The smallest ratio above 1 that would be significant at the given level.
   let detectable: (Double) -> Double
 
-  /// `isPaired`: one run interleaved both sides, so a disturbance hit both. Nil with fewer than 3 repetitions on a side.
+  /// `isPaired` means that one run interleaved both sides. Nil if a side has fewer than 3 repetitions.
   init?(old: [Double], new: [Double], isPaired: Bool, ratio: Double, interval: ClosedRange<Double>) {
     guard old.count >= 3, new.count >= 3 else { return nil }
     let (a, b) = (old.map { log($0) }, new.map { log($0) })
@@ -24,17 +24,17 @@ struct Difference {
     if isPaired {
       let shifts = zip(a, b).map { $1 - $0 }
       (variance, freedom) = (Self.variance(shifts) / Double(a.count), Double(a.count - 1))
-      isApart = shifts.allSatisfy { $0 > 0 } || shifts.allSatisfy { $0 < 0 }
+      isSeparated = shifts.allSatisfy { $0 > 0 } || shifts.allSatisfy { $0 < 0 }
     } else {
       let (va, vb) = (Self.variance(a) / Double(a.count), Self.variance(b) / Double(b.count))
       let parts = va * va / Double(a.count - 1) + vb * vb / Double(b.count - 1)
       (variance, freedom) = (va + vb, max(1, (va + vb) * (va + vb) / max(1e-300, parts)))
-      isApart = (a.max() ?? 0) < (b.min() ?? 0) || (b.max() ?? 0) < (a.min() ?? 0)
+      isSeparated = (a.max() ?? 0) < (b.min() ?? 0) || (b.max() ?? 0) < (a.min() ?? 0)
     }
     (self.ratio, self.interval) = (ratio, interval)
     let shift = Self.mean(b) - Self.mean(a)
     isConsistent = shift * log(ratio) > 0
-    // Figures have four digits: equal ones are not known to be more equal than that.
+    // Results have four significant digits, so the standard error cannot be assumed to be smaller than that.
     let error = max(variance.squareRoot(), 1e-4)
     let student = StudentT(freedom: freedom)
     p = student.beyond(abs(shift) / error)
@@ -49,27 +49,28 @@ struct Difference {
   }
 }
 
-/// `estimate` of 2,000 resamples. The seed is fixed, so that samples of equal size are resampled in pairs.
+/// Applies `estimate` to 2,000 resamples. The seed is fixed, so two samples of equal size draw the same positions, and
+/// their estimates can be compared pairwise.
 func bootstrap(_ sample: [Int], _ estimate: ([Int]) -> Double) -> [Double] {
   var rng = Rng(seed: 2_000)
   return (0..<2_000).map { _ in estimate(sample.map { _ in sample[Int(rng.below(UInt64(sample.count)))] }) }
 }
 
-/// The range of all draws but the most extreme fraction `alpha`.
+/// The range of the draws without the most extreme fraction `alpha`.
 func central(_ draws: [Double], alpha: Double = 0.05) -> ClosedRange<Double> {
   let sorted = draws.sorted()
   let outside = Int(Double(draws.count) * alpha / 2)
   return sorted[outside]...sorted[draws.count - 1 - outside]
 }
 
-/// Student's distribution.
+/// Student's t-distribution.
 struct StudentT {
   let freedom: Double
 
-  /// The chance of a value at least so far from 0, on either side.
+  /// The two-sided tail probability of `t`.
   func beyond(_ t: Double) -> Double { Self.incompleteBeta(freedom / (freedom + t * t), freedom / 2, 0.5) }
 
-  /// The value that is reached or passed with that chance.
+  /// The inverse of `beyond`.
   func quantile(_ chance: Double) -> Double {
     var (low, high) = (0.0, 1e6)
     for _ in 0..<100 {
@@ -79,7 +80,7 @@ struct StudentT {
     return high
   }
 
-  /// The regularised incomplete beta function by its continued fraction (Lentz's way).
+  /// The regularized incomplete beta function, evaluated as a continued fraction by Lentz's method.
   private static func incompleteBeta(_ x: Double, _ a: Double, _ b: Double) -> Double {
     if x <= 0 { return 0 }
     if x >= 1 { return 1 }
@@ -108,7 +109,7 @@ struct StudentT {
   }
 }
 
-/// Holm's correction: with many comparisons some would differ by chance.
+/// Holm's correction of p-values for multiple comparisons.
 func holm(_ chances: [Double]) -> [Double] {
   var corrected = chances
   var largest = 0.0

@@ -1,6 +1,6 @@
-// Needletail's engine through what it offers to programs that embed it (`Sources/Backend/Public`): a get finds the tree by its name,
-// as theirs do. It has no log of its own: a durable commit here is a batch and a checkpoint (three syncs), where the server's
-// durability comes from its write-ahead log and costs one.
+// The driver for Needletail's engine, through its public API (`Sources/Backend/Public`). Reads look up the tree by
+// name, as applications do. The engine has no log, so a durable commit is a batch and a checkpoint (three syncs). The
+// server needs only one sync, because it has a write-ahead log.
 import CProcessor
 import NeedletailBackend
 
@@ -13,7 +13,7 @@ final class BackendEngine: Engine {
   fileprivate static let treeName = "records"
   private let database: Database
   private let options: BackendOptions
-  /// Edits known beforehand are announced some at a time.
+  /// The number of keys that a write batch prefetches at a time.
   private let ahead = 16
   private var keys = KeyList()
 
@@ -28,7 +28,7 @@ final class BackendEngine: Engine {
     try database.update(durable ? .durable : .published) { update in
       let tree = try update.tree(Self.treeName)
       for i in 0..<records.count {
-        if options.announces, i % ahead == 0 {
+        if options.prefetchesKeys, i % ahead == 0 {
           keys.removeAll()
           for j in i..<min(i + ahead, records.count) { keys.append(records.keyBytes(j).bytes) }
           try update.prefetch(keys, in: tree)
@@ -78,7 +78,7 @@ struct BackendReader: EngineReader, ~Copyable {
   }
 }
 
-/// The keys of one batched lookup after the other, in the same memory.
+/// A key list whose memory successive batched lookups reuse.
 final class ReusedKeys {
   fileprivate var list = KeyList()
 }
@@ -94,7 +94,7 @@ extension KeyList {
 
 struct BackendTransaction: EngineTransaction, ~Copyable, ~Escapable {
   private let tree: Tree
-  /// The reader holds them.
+  /// Owned by the reader.
   private unowned(unsafe) let keys: ReusedKeys
 
   @_lifetime(copy tree)

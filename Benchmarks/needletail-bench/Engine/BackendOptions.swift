@@ -1,12 +1,12 @@
-// What a configuration of the engine may choose: `page-size=16384 huge-pages=no`.
+// The options of a `backend` configuration, such as `page-size=16384 huge-pages=no`.
 import CProcessor
 import NeedletailBackend
 
 struct BackendOptions {
   private(set) var database = DatabaseOptions()
-  /// Batches name their keys ahead, so that the misses of several edits are waited for together.
-  private(set) var announces = true
-  private var searchesOneByOne = false
+  /// Write batches prefetch their keys, so that the cache misses of several edits overlap.
+  private(set) var prefetchesKeys = true
+  private var usesScalarSearch = false
 
   private static let names = [
     "page-size", "readers-max", "reservation", "verifies-reads", "membarrier", "huge-pages", "record-hints",
@@ -18,10 +18,10 @@ struct BackendOptions {
       let parts = word.split(separator: "=", maxSplits: 1).map(String.init)
       let value = parts.count == 2 ? parts[1] : ""
       func isOn(_ yes: String = "yes", _ no: String = "no") throws -> Bool {
-        guard let answer = [yes: true, no: false][value] else {
+        guard let response = [yes: true, no: false][value] else {
           throw BenchError("backend: \(parts[0]) must be \(yes) or \(no)")
         }
-        return answer
+        return response
       }
       switch parts.first {
       case "page-size": database.pageSize = Int(try number(value))
@@ -33,18 +33,18 @@ struct BackendOptions {
       case "read-only": database.readOnly = try isOn()
       case "membarrier": database.membarrier = try isOn()
       case "huge-pages": database.hugePages = try isOn()
-      case "record-hints": database.guessesRecords = try isOn()
-      case "head-search": searchesOneByOne = try isOn("scalar", "auto")
-      case "prefetch": announces = try isOn()
+      case "record-hints": database.usesRecordHints = try isOn()
+      case "head-search": usesScalarSearch = try isOn("scalar", "auto")
+      case "prefetch": prefetchesKeys = try isOn()
       default:
         throw BenchError("backend: unknown option '\(word)'; expected one of " + Self.names.joined(separator: ", "))
       }
     }
-    if searchesOneByOne, nt_search_one_by_one(1) == 0 {
+    if usesScalarSearch, nt_search_one_by_one(1) == 0 {
       throw BenchError("backend: this CPU supports only one search method for key heads; remove the option")
     }
   }
 
-  /// Before each measurement: the whole process searches in one way, and others may want the other.
-  func apply() { _ = nt_search_one_by_one(searchesOneByOne ? 1 : 0) }
+  /// Call before each measurement: the search method is process-wide, and configurations may differ in it.
+  func apply() { _ = nt_search_one_by_one(usesScalarSearch ? 1 : 0) }
 }

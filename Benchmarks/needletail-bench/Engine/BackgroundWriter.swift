@@ -1,19 +1,19 @@
-// Overwrites random records beside readers, without a sync: at a given commit rate, or as fast as the engine takes them.
+// Overwrites random records concurrently with readers, without syncing, at a given commit rate or at full speed.
 import Foundation
 import Synchronization
 
-/// Sendable: the store is written by this thread alone while it runs, and read by others, which engines allow; the rest is
-/// atomic, or set before the thread ends and read after it was joined.
+/// Unchecked Sendable: the background thread is the store's only writer, and engines allow concurrent readers. All
+/// other mutable state is atomic, or is written before `ended` is signalled and read after waiting for it.
 final class BackgroundWriter: @unchecked Sendable {
   struct Work {
     var records: UInt64 = 0
     var commitsPerSecond = 0.0
   }
 
-  /// The commits per second beside reader processes, unless the user sets a rate.
-  static let usualRate = 1_000
+  /// The default commits per second when there are reader processes.
+  static let defaultRate = 1_000
   static let rates = 1...1_000_000
-  /// The records of a commit at a given rate.
+  /// The records per commit when a rate is set.
   static let pacedBatch = 10
 
   private let write: (RecordBlock) throws -> Void
@@ -47,18 +47,13 @@ final class BackgroundWriter: @unchecked Sendable {
         try write(records)
         commits += 1
         // The schedule is fixed, so a writer that was late catches up.
-        if let rate { Self.sleep(until: start + commits * 1_000_000_000 / UInt64(rate)) }
+        if let rate { sleep(until: start + commits * 1_000_000_000 / UInt64(rate)) }
       } while !isStopping.load(ordering: .relaxed)
       let seconds = Double(nanoseconds() - start) / 1e9
       work = Work(records: commits * UInt64(batch), commitsPerSecond: Double(commits) / seconds)
     } catch {
       failure = error
     }
-  }
-
-  private static func sleep(until due: UInt64) {
-    var time = timespec(tv_sec: Int(due / 1_000_000_000), tv_nsec: Int(due % 1_000_000_000))
-    while clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &time, nil) == EINTR {}
   }
 
   func stop() throws -> Work {

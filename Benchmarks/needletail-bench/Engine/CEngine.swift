@@ -1,4 +1,4 @@
-// Needletail's engine through libneedletail, as a C program calls it.
+// The driver for Needletail's engine through libneedletail, as a C program calls it.
 import CNeedletailAPI
 import Glibc
 
@@ -165,7 +165,7 @@ struct CReader: EngineReader, EngineTransaction {
     return (records, sum)
   }
 
-  /// The C API has no ranks, so this walks.
+  /// The C API has no rank function, so this scans the range.
   func count(from: UnsafeRawPointer, to: UnsafeRawPointer) throws -> UInt64 {
     var total: UInt64 = 0
     try walk(from: from) { key, _ in

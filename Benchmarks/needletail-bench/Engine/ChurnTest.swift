@@ -1,16 +1,16 @@
-// Overwrites with syncs beside them, as a server's checkpoints are. `ow1000` alone flatters whoever puts work off.
+// Overwrites with concurrent syncs, like a server's checkpoints. `ow1000` alone favors an engine that defers work.
 import Dispatch
 
-/// Syncs a store beside its writer, one sync at a time.
+/// Syncs a store concurrently with its writer, one sync at a time.
 private final class BackgroundSync: @unchecked Sendable {
-  // Sendable: `failure` is written before `idle` is signalled, and read after it was waited for.
+  // Unchecked Sendable: `failure` is written before `idle` is signalled, and read after waiting for `idle`.
   private let sync: () throws -> Void
   private let idle = DispatchSemaphore(value: 1)
   private var failure: (any Error)?
 
   init(_ sync: @escaping () throws -> Void) { self.sync = sync }
 
-  /// Returns as soon as the sync before has ended: a writer is never ahead by more than one.
+  /// Waits for the previous sync and starts the next, so that the writer is never more than one sync ahead.
   func begin() throws {
     try finish()
     idle.wait()
@@ -28,7 +28,7 @@ private final class BackgroundSync: @unchecked Sendable {
 }
 
 extension WriteTest {
-  /// With 256-byte values and a million records some 64 MiB of pages change between two syncs.
+  /// With 256-byte values and a million records, about 64 MiB of pages change between two syncs.
   private static let batchesPerSync = 16
 
   func churn<Store: Engine>(_ store: Store, batches: Int, _ fill: (RecordBlock) -> Void) throws -> Measurement {

@@ -1,41 +1,43 @@
-// What an engine must do to take part. Every driver implements these as tightly as its interface allows; the loops that call
-// them are generic, and compiled once for each engine: the compiler does that only where the concrete type is known, so each
-// reader enters them itself (`measure`), and the loops call no witness table.
+// The protocols of an engine driver. Each driver implements them as efficiently as its engine's API allows.
+//
+// The timed loops are generic. The compiler specializes them only where the concrete type is known, so each reader
+// calls them from its own `measure`. The loops then make no calls through witness tables.
 
 struct BenchError: Error, CustomStringConvertible {
   let description: String
   init(_ description: String) { self.description = description }
 }
 
-/// An open store, owned by the suite. Writers are called from one thread.
+/// An open store, owned by the suite. Writes come from one thread at a time, except that YCSB writes to RocksDB
+/// concurrently. `sync` may run concurrently with a write.
 protocol Engine: AnyObject {
   associatedtype Reader: EngineReader & ~Copyable
 
-  /// Opens an empty store in an empty folder, or one that was loaded there, laid out for `count` records. `options` are the words
-  /// that a user gave; unknown ones are errors.
+  /// Creates a store sized for `count` records in an empty directory, or opens the store that was loaded there.
+  /// `options` come from the user; an unknown one is an error.
   init(directory: String, count: UInt64, options: [String]) throws
 
-  /// What configuration the figures hold for, for the record.
+  /// A description of the engine's settings, recorded with each result.
   static var configuration: String { get }
 
-  /// What holds the engine back here, if anything does.
+  /// A known disadvantage of the engine on this machine, if there is one.
   static var handicap: String? { get }
 
-  /// It holds its records in memory alone, and takes no part in writing tests.
-  static var onlyReads: Bool { get }
+  /// The engine holds its records only in memory, and is excluded from the write tests.
+  static var isReadOnly: Bool { get }
 
-  /// One batch, one transaction. Durable: on disk when it returns.
+  /// Writes the batch in one transaction. If `durable`, the batch is on disk on return.
   func write(_ records: RecordBlock, durable: Bool) throws
 
-  /// Everything written so far is on disk when it returns.
+  /// Makes all previous writes durable.
   func sync() throws
 
-  /// Sorted records into an empty store by the fastest way the engine has.
+  /// Bulk loading puts sorted records into an empty store by the engine's fastest method.
   func beginBulk() throws
   func bulk(_ records: RecordBlock) throws
   func endBulk() throws
 
-  /// Background work that a load left behind is finished when it returns; not timed.
+  /// Finishes the background work that earlier writes left. Not timed.
   func settle() throws
 
   func makeReader() throws -> Reader
@@ -44,17 +46,17 @@ protocol Engine: AnyObject {
 
 extension Engine {
   static var handicap: String? { nil }
-  static var onlyReads: Bool { false }
+  static var isReadOnly: Bool { false }
 }
 
-/// One thread's way of reading. Gives back what it holds when it goes.
+/// One thread's read handle. It releases its resources when it is destroyed.
 protocol EngineReader: ~Copyable {
   associatedtype Transaction: EngineTransaction & ~Copyable & ~Escapable
 
-  /// What `body` reads is of one snapshot.
+  /// All reads in `body` see one snapshot.
   mutating func transaction<R>(_ body: (borrowing Transaction) throws -> R) throws -> R
 
-  /// Must be `try test.run(&self, plan)`, written where `Self` is concrete: it is what makes the loops specialised.
+  /// Must be `try test.run(&self, plan)`, written where `Self` is concrete, so that the loops are specialized.
   mutating func measure(_ test: ReadTest, _ plan: ReadPlan) throws -> Measurement
 }
 
@@ -62,10 +64,10 @@ protocol EngineTransaction: ~Copyable, ~Escapable {
   /// `Record.digest` of the value, or `nil` when the key is missing.
   func get(_ key: UnsafeRawPointer) throws -> UInt64?
 
-  /// How many of `count` keys in a row are there, and the sum of their digests.
+  /// Looks up `count` contiguous keys. Returns the number found and the sum of their digests.
   func multiget(_ keys: UnsafeRawPointer, count: Int) throws -> (found: Int, sum: UInt64)
 
-  /// Seeks the first key not below `key` and reads at most `limit` records forward: their number and digests' sum.
+  /// Reads up to `limit` records, from the first key at or after `key`. Returns their number and their digest sum.
   func scan(from key: UnsafeRawPointer, limit: Int) throws -> (records: Int, sum: UInt64)
 
   /// The number of keys in [from, to).

@@ -45,7 +45,7 @@ struct EngineCommand: ParsableCommand {
   var processes: String?
   @Option(
     help: """
-      The writer's commits per second. The default is \(BackgroundWriter.usualRate) with --processes, and full speed \
+      The writer's commits per second. The default is \(BackgroundWriter.defaultRate) with --processes, and full speed \
       with --writer.
       """)
   var commitRate: String?
@@ -102,13 +102,13 @@ struct EngineCommand: ParsableCommand {
       let plain = Matrix.Load(threads: [readers], thin: thin)
       let idle = Matrix.Load(threads: [readers], thin: thin, inProcesses: true)
       let busy = Matrix.Load(
-        threads: [readers], thin: thin, besideWriter: true, inProcesses: inProcesses, commitRate: rate)
+        threads: [readers], thin: thin, withWriter: true, inProcesses: inProcesses, commitRate: rate)
       return inProcesses ? [plain, idle, busy] : writer ? [plain, busy] : [plain]
     }
   }
 
   private func parsedCommitRate() throws -> Int? {
-    guard let commitRate else { return processes == nil ? nil : BackgroundWriter.usualRate }
+    guard let commitRate else { return processes == nil ? nil : BackgroundWriter.defaultRate }
     guard writer || processes != nil else { throw ValidationError("--commit-rate requires --processes or --writer") }
     guard let rate = parseCount(commitRate, BackgroundWriter.rates) else {
       throw ValidationError("--commit-rate must be a number from 1 to 1M")

@@ -1,4 +1,5 @@
-// The shared libraries of LMDB, RocksDB and the C API. They are loaded on first use, so the benchmarks build and start without them.
+// The shared libraries of LMDB, RocksDB and the C API. They are loaded on first use, so the benchmark builds and starts
+// without them.
 import CLMDB
 import CRocksDB
 import Foundation
@@ -69,7 +70,7 @@ extension [Setup<EngineName>] {
     }
   }
 
-  /// For the first line of the results.
+  /// The library versions, for the header line.
   var programs: JSONLine {
     var programs = JSONLine()
     for setup in self {

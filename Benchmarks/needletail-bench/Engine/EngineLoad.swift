@@ -1,24 +1,24 @@
-// What an engine is asked, and how long that takes.
+// The parameters of an engine measurement, and its estimated duration.
 
 struct EngineRead {
   var test: ReadTest
   var threads: Int
-  /// While another thread overwrites records.
-  var besideWriter = false
+  /// Another thread overwrites records during the test.
+  var withWriter = false
   /// The store is reopened with its files evicted, and there is no warm-up.
   var isCold = false
-  /// One in so many of the test's operations is done.
+  /// The test's operation count is divided by this.
   var thin = 1
-  /// Each of `threads` is a process.
+  /// The readers are processes instead of threads.
   var inProcesses = false
   /// The writer's commits per second. Nil for full speed.
   var commitRate: Int?
-  /// The store is reopened, and the warm-up gets every key. Reader threads then start in the state of a reader process.
+  /// The store is reopened and the warm-up gets every key, so that threads start in the same state as reader processes.
   var reopens = false
 
-  func place(_ label: String, _ repetition: Int) -> Place {
-    Place(
-      label: label, test: test.rawValue + (inProcesses ? "+processes" : "") + (besideWriter ? "+writer" : ""),
+  func place(_ label: String, _ repetition: Int) -> MeasurementID {
+    MeasurementID(
+      label: label, test: test.rawValue + (inProcesses ? "+processes" : "") + (withWriter ? "+writer" : ""),
       shape: [threads], variant: variant,
       repetition: repetition)
   }
@@ -27,7 +27,7 @@ struct EngineRead {
     [isCold ? "cold cache" : nil, commitRate.map { "\($0) commits/s" }].compactMap { $0 }.joined(separator: ", ")
   }
 
-  /// About; a run corrects it as it goes.
+  /// The estimated duration. `RunEstimate` corrects it during the run.
   func seconds(_ n: UInt64) -> Double {
     let warmUp = reopens ? Double(n) * 0.6e-6 : 0
     return 0.1 + warmUp + Double(threads) * Double(min(n, 1_000_000)) * (isCold ? 100e-6 : 1.2e-6) / Double(thin)
@@ -35,8 +35,8 @@ struct EngineRead {
 }
 
 extension WriteTest {
-  func place(_ label: String, _ repetition: Int) -> Place {
-    Place(label: label, test: rawValue, shape: [1], repetition: repetition)
+  func place(_ label: String, _ repetition: Int) -> MeasurementID {
+    MeasurementID(label: label, test: rawValue, shape: [1], repetition: repetition)
   }
 
   func seconds(_ n: UInt64) -> Double {
@@ -51,13 +51,13 @@ extension WriteTest {
 }
 
 extension EngineSuite {
-  /// How long a repetition of all of it should take, in seconds.
+  /// The estimated duration of one repetition of all tests, in seconds.
   static func seconds(_ reads: [EngineRead], _ writes: [WriteTest], _ engines: Int, n: UInt64) -> Double {
     Double(engines) * (reads.reduce(0) { $0 + $1.seconds(n) } + writes.reduce(0) { $0 + $1.seconds(n) })
   }
 }
 
-extension Place {
-  /// Of an engine's measurement.
+extension MeasurementID {
+  /// The display name of an engine measurement.
   var title: String { "\(test) × \(shape.first ?? 1)" + (variant.isEmpty ? "" : ", " + variant) }
 }

@@ -1,4 +1,4 @@
-// An engine's store in its folder, under one type whatever the engine is.
+// An engine's store and its directory, behind a protocol that hides the engine's type.
 import Foundation
 
 enum EngineName: String, CaseIterable, Codable {
@@ -8,35 +8,36 @@ enum EngineName: String, CaseIterable, Codable {
   case hash
   case c
 
-  /// Those that keep data, each once: where none is named.
+  /// The default engines: the persistent ones, without the C API, which duplicates `backend`.
   static var usual: [EngineName] { allCases.filter { $0 != .hash && $0 != .c } }
 }
 
 extension Setup<EngineName> {
-  /// A store of its own for each shape and number of records: one that stays is not another run's.
-  func makeSlot(n: UInt64, directory: String, keeps: Bool) -> any EngineSlot {
-    // The shape's own sizes are left out, so that stores kept by earlier releases are found.
+  /// Each shape and record count has its own directory, so that a kept store is not reused for another dataset.
+  func makeSlot(n: UInt64, directory: String, keepsStores: Bool) -> any EngineSlot {
+    // The name includes the key and value sizes only if they differ from the shape's defaults, so that stores kept by
+    // earlier releases are found.
     let ownKeyLength = Dataset(count: 1, shape: Record.shape).keyLength
     let isResized = (Record.keyLength, Record.valueLength) != (ownKeyLength, Record.shape.valueLength)
     let sizes = isResized ? "-k\(Record.keyLength)-v\(Record.valueLength)" : ""
     let folder = "\(directory)/\(label)/\(Record.shape.rawValue)-\(n)\(sizes)"
     return switch base {
-    case .backend: Slot<BackendEngine>(n: n, folder: folder, options: words, keeps: keeps)
-    case .c: Slot<CEngine>(n: n, folder: folder, options: words, keeps: keeps)
-    case .lmdb: Slot<LMDBEngine>(n: n, folder: folder, options: words, keeps: keeps)
-    case .lmdbWriteMap: Slot<LMDBWriteMapEngine>(n: n, folder: folder, options: words, keeps: keeps)
-    case .rocksdb: Slot<RocksDBEngine>(n: n, folder: folder, options: words, keeps: keeps)
-    case .hash: Slot<HashEngine>(n: n, folder: folder, options: words, keeps: false)
+    case .backend: Slot<BackendEngine>(n: n, folder: folder, options: words, keepsStores: keepsStores)
+    case .c: Slot<CEngine>(n: n, folder: folder, options: words, keepsStores: keepsStores)
+    case .lmdb: Slot<LMDBEngine>(n: n, folder: folder, options: words, keepsStores: keepsStores)
+    case .lmdbWriteMap: Slot<LMDBWriteMapEngine>(n: n, folder: folder, options: words, keepsStores: keepsStores)
+    case .rocksdb: Slot<RocksDBEngine>(n: n, folder: folder, options: words, keepsStores: keepsStores)
+    case .hash: Slot<HashEngine>(n: n, folder: folder, options: words, keepsStores: false)
     }
   }
 }
 
-/// An engine's name, its folder and its loaded store, with the engine's type hidden: the timed loops below it are generic.
+/// An engine's directory and loaded store. The engine's type is erased here; the timed loops behind it are generic.
 protocol EngineSlot: AnyObject {
   var configuration: String { get }
   var handicap: String? { get }
-  var onlyReads: Bool { get }
-  /// Loads afresh and keeps the store for the tests that follow.
+  var isReadOnly: Bool { get }
+  /// Loads a new store, or opens a kept one. It stays open for the following tests.
   func load() throws -> Measurement
   func bulk() throws -> Measurement
   func write(_ test: WriteTest, seed: UInt64) throws -> Measurement
@@ -50,7 +51,7 @@ protocol EngineSlot: AnyObject {
   /// Reads an evicted store back into memory.
   func restore() throws
   /// Runs `body` while a thread overwrites random records, in `rate` commits per second or at full speed.
-  func besideWriter<R>(rate: Int?, _ body: () throws -> R) throws -> (result: R, work: BackgroundWriter.Work)
+  func withWriter<R>(rate: Int?, _ body: () throws -> R) throws -> (result: R, work: BackgroundWriter.Work)
   var fileBytes: Int { get }
   var isOpen: Bool { get }
   func close()
@@ -60,21 +61,21 @@ final class Slot<Store: Engine>: EngineSlot {
   private let n: UInt64
   private let folder: String
   private let options: [String]
-  /// What an earlier run loaded is opened as it is.
-  private let keeps: Bool
+  /// Reuse a store that an earlier run loaded.
+  private let keepsStores: Bool
   private var store: Store?
   private var isEvicted = false
 
-  init(n: UInt64, folder: String, options: [String], keeps: Bool) {
+  init(n: UInt64, folder: String, options: [String], keepsStores: Bool) {
     self.n = n
     self.folder = folder
     self.options = options
-    self.keeps = keeps
+    self.keepsStores = keepsStores
   }
 
   var configuration: String { ([Store.configuration] + options + [handicap].compactMap { $0 }).joined(separator: "; ") }
   var handicap: String? { Store.handicap }
-  var onlyReads: Bool { Store.onlyReads }
+  var isReadOnly: Bool { Store.isReadOnly }
 
   var isOpen: Bool { store != nil }
 
@@ -90,14 +91,14 @@ final class Slot<Store: Engine>: EngineSlot {
     return store
   }
 
-  /// Files of the writing tests are a few times their data.
+  /// The files of the write tests are a few times the size of their data.
   private func warmMemory() { WarmMemory.touch(bytes: max(256 << 20, Int(n) * Record.length * 4)) }
 
   func load() throws -> Measurement {
     close()
-    // Made when all is there. Some options shape the store, so it tells them.
-    let (loaded, shaping) = (folder + "/loaded", options.joined(separator: " "))
-    if keeps, (try? String(contentsOfFile: loaded, encoding: .utf8)) == shaping {
+    // The marker file is written after a complete load. It records the options, because some affect the store's layout.
+    let (loaded, layoutOptions) = (folder + "/loaded", options.joined(separator: " "))
+    if keepsStores, (try? String(contentsOfFile: loaded, encoding: .utf8)) == layoutOptions {
       store = try Store(directory: folder + "/random", count: n, options: options)
       return Measurement()
     }
@@ -107,7 +108,7 @@ final class Slot<Store: Engine>: EngineSlot {
     self.store = store
     let result = try WriteTest.load.run(store, n: n, seed: 0)
     try store.settle()
-    if keeps, !FileManager.default.createFile(atPath: loaded, contents: Data(shaping.utf8)) {
+    if keepsStores, !FileManager.default.createFile(atPath: loaded, contents: Data(layoutOptions.utf8)) {
       throw BenchError("cannot write \(loaded)")
     }
     return result
@@ -137,7 +138,7 @@ final class Slot<Store: Engine>: EngineSlot {
   func reopen(adding extra: [String]) throws {
     if isOpen {
       close()
-      // Otherwise the kernel would write these pages during a later measurement.
+      // Sync the files now, so that the kernel does not write their dirty pages during a later measurement.
       syncFiles(below: folder)
     }
     store = try Store(directory: folder + "/random", count: n, options: options + extra)
@@ -160,14 +161,14 @@ final class Slot<Store: Engine>: EngineSlot {
   {
     let store = try opened()
     let (n, test, threads) = (n, read.test, read.threads)
-    let line = StartingLine(threads)
+    let line = StartBarrier(threads)
     return try onThreads(threads) { thread in
       var reader: Store.Reader
       do { reader = try store.makeReader() } catch {
         line.wait()
         throw error
       }
-      // A twentieth of the work with other choices brings caches and tables to the state they stay in.
+      // The warm-up does a twentieth of the work with another seed, which brings caches and tables to a steady state.
       let rounds = max(2, test.rounds(n) / read.thin)
       let warm = ReadPlan(n: n, rounds: max(1, rounds / 20), seed: ~seed, zipf: zipf)
       let warming = Result {
@@ -183,7 +184,8 @@ final class Slot<Store: Engine>: EngineSlot {
     }
   }
 
-  /// A store that was just opened has an empty mapping. Needletail also has yet to verify its pages and to learn its hints.
+  /// Warms up a newly opened store by getting every key. This maps its pages, and lets Needletail verify them and learn
+  /// its record hints.
   private static func getEveryKey(_ reader: inout Store.Reader, n: UInt64) throws {
     let key = KeyBlock(capacity: 1)
     for id in 0..<n {
@@ -194,7 +196,7 @@ final class Slot<Store: Engine>: EngineSlot {
     }
   }
 
-  func besideWriter<R>(rate: Int?, _ body: () throws -> R) throws -> (result: R, work: BackgroundWriter.Work) {
+  func withWriter<R>(rate: Int?, _ body: () throws -> R) throws -> (result: R, work: BackgroundWriter.Work) {
     let store = try opened()
     let writer = BackgroundWriter(n: n, rate: rate) { try store.write($0, durable: false) }
     let result = Result { try body() }
@@ -202,7 +204,7 @@ final class Slot<Store: Engine>: EngineSlot {
     return (try result.get(), work)
   }
 
-  /// Blocks the store's files occupy.
+  /// The disk space that is allocated to the store's files.
   var fileBytes: Int {
     guard let walk = FileManager.default.enumerator(atPath: folder + "/random") else { return 0 }
     var total = 0

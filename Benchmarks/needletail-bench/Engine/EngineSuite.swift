@@ -1,5 +1,5 @@
-// Runs workload W: for each repetition each test on every engine in turn, so that whatever disturbs the machine disturbs all
-// of them. A checksum that differs between engines or repetitions is an error: somebody did other work.
+// Runs workload W. Within a repetition, the engines are interleaved test by test, so that a disturbance affects all of
+// them. A checksum that differs between engines or repetitions is an error, because they did different work.
 import Foundation
 
 struct EngineSuite {
@@ -10,15 +10,15 @@ struct EngineSuite {
   let repetitions: Int
   let directory: String
   let output: Output
-  let pace: Pace
-  /// Stores stay in the directory, and are opened where they are there.
-  var keeps = false
-  /// Tells the dataset apart from the others of its matrix.
+  let pace: RunEstimate
+  /// Keep the stores in the directory, and reuse existing ones.
+  var keepsStores = false
+  /// Distinguishes the dataset from the others of its matrix.
   var details: [String] = []
-  /// Measures again what other programs disturbed.
+  /// Repeat a measurement that other processes disturbed.
   var repeatsDisturbed = false
-  /// What an interrupted run has measured.
-  var done: Set<Place> = []
+  /// The measurements that an interrupted run has completed.
+  var done: Set<MeasurementID> = []
 
   private var n: UInt64 { dataset.count }
   private var checksums: [String: (engine: String, checksum: UInt64)] = [:]
@@ -28,7 +28,7 @@ struct EngineSuite {
 
   init(
     dataset: Dataset, reads: [EngineRead], writes: [WriteTest], engines: [Setup<EngineName>], repetitions: Int,
-    directory: String, output: Output, pace: Pace
+    directory: String, output: Output, pace: RunEstimate
   ) {
     self.dataset = dataset
     self.reads = reads
@@ -40,31 +40,31 @@ struct EngineSuite {
     self.pace = pace
   }
 
-  /// Ends early, after a whole repetition, where the next one would not fit into the budget.
+  /// Stops after a complete repetition if the next one would exceed the time budget.
   mutating func run() throws {
     try engines.requireLibraries()
-    try engines.checkCapacity(n: n, directory: keeps ? nil : directory)
+    try engines.checkCapacity(n: n, directory: keepsStores ? nil : directory)
     let zipf = reads.contains { $0.test == .zipf } ? Zipf(count: n, theta: ReadTest.zipfTheta) : nil
-    let slots = engines.map { ($0, $0.makeSlot(n: n, directory: directory, keeps: keeps)) }
+    let slots = engines.map { ($0, $0.makeSlot(n: n, directory: directory, keepsStores: keepsStores)) }
     defer { for (_, slot) in slots { slot.close() } }
     for repetition in 1...repetitions {
-      guard repetition == 1 || pace.hasRoom(for: Self.seconds(reads, writes, engines.count, n: n)) else {
+      guard repetition == 1 || pace.fitsBudget(for: Self.seconds(reads, writes, engines.count, n: n)) else {
         output.progress("time budget exhausted after \(repetition - 1) of \(repetitions) repetitions")
         break
       }
       for (setup, slot) in slots { try load(setup, slot, repetition) }
-      for (setup, slot) in slots where writes.contains(.bulk) && !slot.onlyReads {
+      for (setup, slot) in slots where writes.contains(.bulk) && !slot.isReadOnly {
         try measure(.bulk, setup, slot, repetition) { try slot.bulk() }
       }
       for read in reads {
-        for (setup, slot) in slots where !(read.besideWriter && slot.onlyReads) {
+        for (setup, slot) in slots where !(read.withWriter && slot.isReadOnly) {
           try measure(read, setup, slot, repetition, zipf)
         }
       }
       for test in writes where !test.isLoad {
-        for (setup, slot) in slots where !slot.onlyReads {
+        for (setup, slot) in slots where !slot.isReadOnly {
           try measure(test, setup, slot, repetition) { [directory] in
-            // The other engines' pages would reach the disk meanwhile.
+            // Sync all stores first, so that the device's counter does not include the other engines' dirty pages.
             if test.countsDeviceBytes { syncFiles(below: directory) }
             return try slot.write(test, seed: Self.seed(test.rawValue))
           }
@@ -73,10 +73,10 @@ struct EngineSuite {
     }
   }
 
-  /// Afresh where that is measured; else once, for the other tests.
+  /// Loads the store in each repetition if `load` is measured. Otherwise loads it once, for the other tests.
   private mutating func load(_ setup: Setup<EngineName>, _ slot: any EngineSlot, _ repetition: Int) throws {
     let isMeasured =
-      writes.contains(.load) && !slot.onlyReads
+      writes.contains(.load) && !slot.isReadOnly
       && !done.contains(located(WriteTest.load.place(setup.label, repetition)))
     guard isMeasured || !slot.isOpen && (!reads.isEmpty || writes.contains { $0 != .bulk }) else { return }
     output.progress("\(setup.label): \(readable(Double(n))) records to load   (\(pace.text))")
@@ -87,7 +87,7 @@ struct EngineSuite {
     }
   }
 
-  private func located(_ place: Place) -> Place {
+  private func located(_ place: MeasurementID) -> MeasurementID {
     var place = place
     place.variant = (details + [place.variant]).filter { !$0.isEmpty }.joined(separator: ", ")
     return place
@@ -95,7 +95,7 @@ struct EngineSuite {
 
   private var titleWidth: Int { reads.map { located($0.place("", 1)).title.count + 9 }.reduce(27, max) }
 
-  /// The same choices for every engine and every repetition.
+  /// The same seed for every engine and repetition.
   private static func seed(_ test: String) -> UInt64 { test.utf8.reduce(7) { mix64($0 ^ UInt64($1)) } }
 
   private mutating func measure(
@@ -115,7 +115,7 @@ struct EngineSuite {
     let place = located(read.place(setup.label, repetition))
     if done.contains(place) { return }
     let measured = try undisturbed(expected: read.seconds(n)) {
-      // A cached page counts against the cgroup that read it first, so a limit needs an eviction too.
+      // A memory limit also evicts the store below, because a cached page counts against the cgroup that first read it.
       let group = try setup.server.memory.map { try MemoryGroup(name: "engine", bytes: $0) }
       defer { withExtendedLifetime(group) {} }
       try group?.join()
@@ -125,9 +125,9 @@ struct EngineSuite {
         if read.inProcesses { return try inProcesses(jobs(read, setup)) }
         return try slot.read(read, seed: Self.seed(read.test.rawValue), zipf: zipf) {}
       }
-      guard read.besideWriter else { return (try parts(), nil) }
-      // Overwrites store the value that was there: the checksum is the same as without them.
-      let (result, work) = try slot.besideWriter(rate: read.commitRate, parts)
+      guard read.withWriter else { return (try parts(), nil) }
+      // Overwrites store the same value again, so they do not change the checksum.
+      let (result, work) = try slot.withWriter(rate: read.commitRate, parts)
       return (result, work)
     }
     // The following tests expect a store that is not shared.
@@ -152,12 +152,12 @@ struct EngineSuite {
     var tries = 1
   }
 
-  /// The quietest of three at most, whatever their results.
+  /// Returns the least disturbed of up to three attempts, regardless of their results.
   private func undisturbed(
     expected: Double, _ body: () throws -> (parts: [Measurement], written: BackgroundWriter.Work?)
   ) throws -> Measured {
-    // Reader processes belong to the measurement: their CPU time is not foreign.
-    func usage() -> Usage { Usage(server: ProcessorTime.ofChildren()) }
+    // Reader processes belong to the measurement, so their CPU time does not count as a disturbance.
+    func usage() -> Usage { Usage(server: CPUTime.ofChildren()) }
     func once() throws -> Measured {
       let (before, read) = (usage(), Footprint(of: getpid()).diskBytesRead)
       let (parts, written) = try body()
@@ -167,7 +167,7 @@ struct EngineSuite {
     }
     let start = pace.elapsed
     var best = try once()
-    while repeatsDisturbed, best.usage.isDisturbed, best.tries < 3, pace.hasRoom(besides: expected) {
+    while repeatsDisturbed, best.usage.isDisturbed, best.tries < 3, pace.fitsBudget(besides: expected) {
       var again = try once()
       again.tries = best.tries + 1
       if again.usage.foreign < best.usage.foreign { best = again } else { best.tries += 1 }
@@ -177,7 +177,7 @@ struct EngineSuite {
   }
 
   private mutating func report(
-    _ place: Place, unit: String, _ setup: Setup<EngineName>, _ slot: any EngineSlot, _ measured: Measured,
+    _ place: MeasurementID, unit: String, _ setup: Setup<EngineName>, _ slot: any EngineSlot, _ measured: Measured,
     fileBytes: Int? = nil, read: EngineRead? = nil
   ) throws {
     var latencies = makeLatencies()
@@ -248,7 +248,7 @@ struct EngineSuite {
     }
   }
 
-  /// Medians, and their ratio to LMDB's (to the first engine's when LMDB did not run).
+  /// Prints the medians and their ratios to LMDB, or to the first engine if LMDB did not run.
   func printTable() {
     guard let base = (engines.first { $0.label == "lmdb" } ?? engines.first)?.label else { return }
     let labels = engines.map(\.label)
@@ -270,7 +270,7 @@ struct EngineSuite {
     printTransactionCosts()
   }
 
-  /// The rates of `getsame` as times, in which the differences between the readers are the costs of their transactions.
+  /// Prints the rates of `getsame` as times. Their differences show the cost of each kind of read transaction.
   private func printTransactionCosts() {
     let rows = reads.filter { $0.test == .getsame }.map { read in
       let id = located(read.place("", 1)).title

@@ -1,16 +1,16 @@
-// What the machine's memory allows: all records in an array, in the order of their keys, and a hash table of their places.
-// No engine that keeps its data in pages of a file reads faster. Beside it one sees how near the others come.
+// An in-memory baseline: a sorted array of all records, and a hash table of their indexes. It is bound only by memory
+// access, so it is an upper bound for the reads of engines that store pages in a file.
 import CNeedletail
 import Glibc
 
 final class HashEngine: Engine {
   static var configuration: String { "a hash table and a sorted array in memory: no file, no transactions, no writer" }
-  static var onlyReads: Bool { true }
+  static var isReadOnly: Bool { true }
 
   private let capacity: Int
   fileprivate private(set) var count = 0
   fileprivate private(set) var records: UnsafeMutableRawPointer
-  /// Open addressing, at most half full. An entry is 0, or some bits of the hash above 1 + the record's index.
+  /// Open addressing, at most half full. An entry is 0, or has 24 bits of the hash above 40 bits of record index + 1.
   fileprivate let table: UnsafeMutablePointer<UInt64>
   fileprivate let mask: Int
 
@@ -25,7 +25,7 @@ final class HashEngine: Engine {
     table = try Self.memory(size * 8).bindMemory(to: UInt64.self, capacity: size)
   }
 
-  /// Zeros, in huge pages, as the files of other engines are mapped.
+  /// Zeroed memory in huge pages, like the file mappings of the other engines.
   private static func memory(_ bytes: Int) throws -> UnsafeMutableRawPointer {
     let start = mmap(nil, max(1, bytes), PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0)
     guard let start, start != MAP_FAILED else { throw BenchError("hash: cannot allocate \(bytes) bytes") }
@@ -41,7 +41,7 @@ final class HashEngine: Engine {
     count += block.count
   }
 
-  /// Puts the records in order, and their places into the table.
+  /// Sorts the records and builds the hash table.
   func sync() throws {
     let unsorted = records
     let order = (0..<count).sorted {
@@ -70,7 +70,7 @@ final class HashEngine: Engine {
     munmap(table, (mask + 1) * 8)
   }
 
-  /// Of all bytes of a key: whole words, and the last eight.
+  /// Hashes all bytes of a key: the last eight, then each word before them.
   @inline(__always)
   fileprivate static func hash(_ key: UnsafeRawPointer) -> UInt64 {
     var hash = mix64(key.loadUnaligned(fromByteOffset: Record.keyLength &- 8, as: UInt64.self))
@@ -86,7 +86,7 @@ final class HashEngine: Engine {
 }
 
 struct HashReader: EngineReader, EngineTransaction, ~Copyable {
-  /// The store outlives its readers. Plain pointers: a read counts no references.
+  /// Raw pointers avoid reference counting during reads. The store outlives its readers.
   private let records: UnsafeRawPointer
   private let table: UnsafePointer<UInt64>
   private let mask: Int
@@ -107,7 +107,7 @@ struct HashReader: EngineReader, EngineTransaction, ~Copyable {
   @inline(__always)
   private func record(_ place: Int) -> UnsafeRawPointer { records + place &* Record.length }
 
-  /// The first record from `slot` on whose bits of the hash are the key's.
+  /// Probes from `slot` for the next record whose stored hash bits match.
   @inline(__always)
   private func candidate(_ hash: UInt64, _ slot: inout Int) -> UnsafeRawPointer? {
     while true {
@@ -132,7 +132,7 @@ struct HashReader: EngineReader, EngineTransaction, ~Copyable {
   @inline(__always)
   func get(_ key: UnsafeRawPointer) -> UInt64? { find(key, HashEngine.hash(key)) }
 
-  /// All wait for their entries together, then for their records.
+  /// Prefetches all table entries and then all records, so that the cache misses overlap.
   func multiget(_ keys: UnsafeRawPointer, count: Int) -> (found: Int, sum: UInt64) {
     var found = 0
     var sum: UInt64 = 0
@@ -156,7 +156,7 @@ struct HashReader: EngineReader, EngineTransaction, ~Copyable {
     return (found, sum)
   }
 
-  /// The place of the first record not below `key`.
+  /// The index of the first record at or after `key`.
   private func place(of key: UnsafeRawPointer) -> Int {
     var (low, high) = (0, total)
     while low < high {

@@ -1,5 +1,5 @@
-// LMDB: a read transaction kept for the reader's life and renewed, mdb_get into the mapping, MDB_APPEND for sorted loads.
-// Batches that need not be durable run with MDB_NOSYNC and one mdb_env_sync at the end, as its own benchmarks do.
+// The LMDB driver. Each reader renews one read transaction. A get returns a pointer into the mapping. Sorted loads use
+// MDB_APPEND. Non-durable batches use MDB_NOSYNC and one final mdb_env_sync, as LMDB's own benchmarks do.
 import CLMDB
 import Glibc
 
@@ -11,7 +11,7 @@ private enum LMDBFlag {
   static let noSync: UInt32 = 0x10000
   static let readOnly: UInt32 = 0x20000
   static let writeMap: UInt32 = 0x80000
-  /// What a configuration may ask for, by the header's names.
+  /// The flags that a configuration may set, by their names in lmdb.h.
   static let named: [String: UInt32] = [
     "MDB_NOMETASYNC": 0x40000, "MDB_WRITEMAP": writeMap, "MDB_NOLOCK": 0x400000, "MDB_NORDAHEAD": 0x800000,
     "MDB_NOMEMINIT": 0x1000000, "MDB_RDONLY": readOnly,
@@ -23,7 +23,7 @@ private enum LMDBFlag {
 
 class LMDBEngine: Engine {
   class var configuration: String { "MDB_NOSYNC for batches that need not be durable, read transactions renewed" }
-  /// Words that every store of the class is opened with.
+  /// The options with which every store of this class is opened.
   class var words: [String] { [] }
 
   private let flags: UInt32
@@ -55,11 +55,12 @@ class LMDBEngine: Engine {
     database = opened
   }
 
-  /// Only address space: unused pages take no memory and no disk blocks.
+  /// The map size reserves only address space: unused pages take no memory and no disk blocks.
   private static func mapSize(count: UInt64) -> Int {
     // Random inserts leave pages partly empty, and LMDB adds about 16 bytes to a record.
     let tree = Int(count) * (Record.length + 16) * 6
-    // A reader keeps the pages that a concurrent writer replaces. That amount does not shrink with the record count.
+    // Add room for pages that a reader pins while a concurrent writer replaces them. A small store needs as much of
+    // this room as a large one.
     let replaced = (1 << 30) + Record.length * 16_384
     return (tree + replaced) & ~0xFFFF
   }
@@ -106,7 +107,7 @@ class LMDBEngine: Engine {
   func close() { mdb_env_close(environment) }
 }
 
-/// LMDB that writes through its map.
+/// LMDB with a writable mapping.
 final class LMDBWriteMapEngine: LMDBEngine {
   override class var configuration: String {
     "MDB_WRITEMAP; MDB_NOSYNC | MDB_MAPASYNC for batches that need not be durable"
@@ -179,7 +180,7 @@ struct LMDBReader: EngineReader, EngineTransaction, ~Copyable {
     return (records, sum)
   }
 
-  /// LMDB keeps no counts in its branches: it walks.
+  /// LMDB stores no counts in its branch pages, so this scans the range.
   func count(from: UnsafeRawPointer, to: UnsafeRawPointer) throws -> UInt64 {
     try check(mdb_cursor_renew(handle, cursor), "mdb_cursor_renew")
     var key = MDB_val(mv_size: Record.keyLength, mv_data: UnsafeMutableRawPointer(mutating: from))

@@ -1,36 +1,36 @@
-// The timed loops of the reading tests. Keys are made a block at a time before the clock starts, so a loop holds nothing but
-// the engine's own work and one addition. One block in sixteen times each operation by itself, for the latencies; those blocks
-// do not count towards the throughput, because reading the clock would.
+// The timed loops of the read tests. Keys are generated in blocks before the clock starts, so a loop contains only the
+// engine's work and the checksum. In every sixteenth block of gets, each operation is timed separately to sample the
+// latencies. Those blocks are excluded from the throughput, because they include the cost of reading the clock.
 import Histogram
 
-/// What one thread did.
+/// The result of one thread.
 struct Measurement {
   var operations: UInt64 = 0
   var nanoseconds: UInt64 = 0
   var checksum: UInt64 = 0
-  /// What reached the disk meanwhile, where that was looked at.
+  /// The bytes written to the device during the test, if they were counted.
   var deviceBytes: Int?
   var latencies = makeLatencies()
 
-  /// Operations per second while the clock ran.
+  /// Operations per second of timed work.
   var rate: Double { nanoseconds == 0 ? .nan : Double(operations) * 1e9 / Double(nanoseconds) }
 }
 
-/// What a run of a test depends on besides the engine.
+/// The inputs of a test other than the engine.
 struct ReadPlan {
   var n: UInt64
   var rounds: Int
   var seed: UInt64
   var zipf: Zipf?
 
-  /// Each thread or process of a test makes its own choices.
+  /// Each thread or process of a test has its own seed.
   static func seed(_ seed: UInt64, ofReader index: Int) -> UInt64 { seed &+ UInt64(index) &* 0x1_0000 }
 }
 
 enum ReadTest: String, CaseIterable, Codable {
   case get, getfresh, getsame, multiget, zipf, miss, scan100, full, count
 
-  /// The others run where they are named.
+  /// The default tests. The others run only if the user names them.
   static let usual = allCases.filter { $0 != .getsame }
 
   static let zipfTheta = 0.99
@@ -39,7 +39,7 @@ enum ReadTest: String, CaseIterable, Codable {
   static let scanLength = 100
   private static let samplePeriod = 16
 
-  /// Operations of one thread: what the rate counts (keys, or records for the scans).
+  /// The number of rounds per thread. A round is a block of gets or scans, a full scan, or a count.
   func rounds(_ n: UInt64) -> Int {
     switch self {
     case .get, .getfresh, .multiget, .zipf, .miss: Int(min(max(n, 64_000), 1_000_000)) / Self.transactionLength
@@ -60,7 +60,7 @@ enum ReadTest: String, CaseIterable, Codable {
     }
   }
 
-  /// Runs the test on one reader, with choices that depend on the plan alone.
+  /// Runs the test on one reader. The keys depend only on the plan.
   func run<Reader: EngineReader & ~Copyable>(_ reader: inout Reader, _ plan: ReadPlan) throws -> Measurement {
     let (n, rounds) = (plan.n, plan.rounds)
     var rng = Rng(seed: plan.seed)
@@ -85,7 +85,7 @@ enum ReadTest: String, CaseIterable, Codable {
         for i in 0..<length { keys.set(i, number: 2 * rng.below(n)) }
       }
     case .getsame:
-      // This get misses no cache, so the cost of its transaction is not lost in the noise of memory latency.
+      // This get has no cache misses, so memory latency does not hide the cost of the transaction.
       return try Self.freshGets(&reader, rounds) { keys in
         for i in 0..<length { keys.set(i, number: 2 * (n / 2)) }
       }
@@ -108,14 +108,14 @@ enum ReadTest: String, CaseIterable, Codable {
     }
   }
 
-  /// A store that holds other records than this run reads would be measured under the wrong name.
+  /// Rejects a store with other records than expected: its results would be attributed to the wrong dataset.
   private static func expect(_ found: Int, _ wanted: Int, _ what: String) throws {
     if found != wanted {
       throw BenchError("found \(found) \(what), expected \(wanted): the store contains other records")
     }
   }
 
-  /// What some reads found.
+  /// The number of keys found, and the sum of their digests.
   private struct Tally {
     var found = 0
     var sum: UInt64 = 0
@@ -207,7 +207,7 @@ enum ReadTest: String, CaseIterable, Codable {
     return result
   }
 
-  /// Groups of sixteen; a latency is that of a whole group.
+  /// Multigets of sixteen keys. Each latency covers a whole multiget.
   @inline(__always)
   private static func groups<Reader: EngineReader & ~Copyable>(
     _ reader: inout Reader, _ rounds: Int, _ prepare: (KeyBlock) -> Void
@@ -244,8 +244,8 @@ enum ReadTest: String, CaseIterable, Codable {
     return result
   }
 
-  /// Ten scans a transaction; the rate counts records, a latency is that of a whole scan. `prepare` returns how many records there
-  /// are to read.
+  /// Ten scans per transaction. The rate counts records, and each latency covers a whole scan. `prepare` returns the
+  /// expected number of records.
   @inline(__always)
   private static func scans<Reader: EngineReader & ~Copyable>(
     _ reader: inout Reader, _ rounds: Int, _ prepare: (KeyBlock) -> Int
@@ -291,7 +291,7 @@ enum ReadTest: String, CaseIterable, Codable {
     return result
   }
 
-  /// Counts a tenth of the records at random places.
+  /// Counts random ranges, each with a tenth of the records.
   @inline(__always)
   private static func counts<Reader: EngineReader & ~Copyable>(
     _ reader: inout Reader, _ rounds: Int, n: UInt64, _ rng: inout Rng

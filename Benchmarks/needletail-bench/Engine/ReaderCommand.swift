@@ -16,7 +16,8 @@ struct ReaderCommand: ParsableCommand {
     let job = try JSONDecoder().decode(ReaderJob.self, from: Data(job.utf8))
     guard let sharing = job.engine.sharing else { throw BenchError("\(job.label) has no reader processes") }
     Record.use(Dataset(count: job.n, shape: job.shape, keySize: job.keySize, valueSize: job.valueSize))
-    let slot = try Setup(job.label, job.engine, job.options).makeSlot(n: job.n, directory: job.directory, keeps: true)
+    let slot = try Setup(job.label, job.engine, job.options).makeSlot(
+      n: job.n, directory: job.directory, keepsStores: true)
     try slot.reopen(adding: sharing.reader)
     defer { slot.close() }
     let read = EngineRead(test: job.test, threads: 1, thin: job.thin, reopens: true)
@@ -29,7 +30,7 @@ struct ReaderCommand: ParsableCommand {
   }
 }
 
-/// What a reader process needs to find the store and to make the same choices as a reader thread.
+/// The parameters with which a reader process finds the store and reads the same keys as a reader thread.
 struct ReaderJob: Codable {
   let label: String
   let engine: EngineName

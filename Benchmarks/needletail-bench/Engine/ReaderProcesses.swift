@@ -1,4 +1,4 @@
-// Runs a read test in reader processes. Each one is this program, started with the subcommand `reader`.
+// Runs a read test in reader processes. Each one is this binary, started with the subcommand `reader`.
 import Foundation
 
 extension EngineName {
@@ -14,7 +14,7 @@ extension EngineName {
 
 /// Runs each job in its own process. The measurements start together, when all processes have warmed up.
 ///
-/// Call on the main thread: a process is killed when the thread that started it ends.
+/// Call on the main thread: a process is killed when the thread that started it exits.
 func inProcesses(_ jobs: [ReaderJob]) throws -> [Measurement] {
   var readers: [ReaderProcess] = []
   defer { for reader in readers { reader.stop() } }
@@ -65,7 +65,7 @@ private struct ReaderProcess {
   }
 
   private func failure() -> BenchError {
-    Interrupt.mayExplain()
+    Interrupt.blockIfInterrupted()
     stop()
     let how = process.terminationReason == .exit ? "exited with status" : "was killed by signal"
     return BenchError("a reader process \(how) \(process.terminationStatus)")

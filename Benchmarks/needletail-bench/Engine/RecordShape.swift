@@ -1,27 +1,27 @@
-// Other shapes of records, because a layout must not be tuned to one. All keys of a shape are of one length; `number` is even
-// where the record is stored, and a key grows with its number, of 31 bits at most.
+// The shapes of generated records. There are several, so that a page layout is not tuned to one. All keys of a shape
+// have the same length, and sort by their `number`. A number has at most 31 bits, and is even for a stored record.
 import Glibc
 
 enum RecordShape: String, CaseIterable, Codable {
-  /// Workload W's own: "/registry/pods/%09d" and 256 bytes.
+  /// The default of workload W: "/registry/pods/%09d" and values of 256 bytes.
   case pods
-  /// Keys of 8 bytes, as random ones are when sorted: the number in front, then random bits.
+  /// Keys of 8 bytes that resemble sorted random keys: the number, then random bits.
   case random8
-  /// Paths of 120 bytes: a long prefix that all share, then parts that many share, then 32 equal bytes, then what tells
-  /// them apart. Heads of 8 bytes are equal on whole pages.
+  /// Paths of 120 bytes: a long common prefix, a part that many keys share, 32 constant bytes, and a unique suffix. The
+  /// 8-byte key heads are equal across whole pages.
   case paths
-  /// Text of 36 bytes with hex digits in groups, ascending.
+  /// Keys of 36 bytes with groups of hex digits, ascending.
   case uuid
-  /// As `pods` with values of 16 bytes, 1 KiB and 16 KiB.
+  /// Like `pods`, with values of 16 bytes, 1 KiB and 16 KiB.
   case value16, value1k, value16k
-  /// As `ycsb` loads them: "user" and 20 digits, and ten fields of 100 bytes.
+  /// The records of `ycsb`: "user" and 20 digits, and ten fields of 100 bytes.
   case ycsb
 
   static let podPrefix = "/registry/pods/"
-  /// The end of a key of a chosen size: the number in hexadecimal.
+  /// A key with an explicit size ends in its number, with this many hex digits.
   static let numberLength = 8
 
-  /// What follows the prefix. Pod keys have a prefix of their own, which a target's replaces.
+  /// The length of a key after its prefix. Pod keys have a default prefix, which a target's prefix replaces.
   var suffixLength: Int {
     switch self {
     case .pods, .value16, .value1k, .value16k: 9
@@ -66,7 +66,7 @@ enum RecordShape: String, CaseIterable, Codable {
     }
   }
 
-  /// Fills `count` digits that end before `end`.
+  /// Writes `count` digits that end before `end`.
   private static func writeDigits(_ number: UInt64, base: UInt64, _ count: Int, before end: UnsafeMutableRawPointer) {
     var rest = number
     for i in 1...count {

@@ -1,5 +1,6 @@
-// RocksDB through its C interface: pinned gets (no copy), batched multi-get, an iterator per transaction, sorted loads through an
-// SST file that is ingested. A block cache that holds everything, bloom filters, no compression (the values are random).
+// The RocksDB driver, through its C interface. It uses pinned gets (no copy), batched multigets, one iterator per
+// transaction, and SST ingestion for sorted loads. The block cache holds all data, and Bloom filters are on.
+// Compression is off, because the values are random.
 import CRocksDB
 import Glibc
 
@@ -14,7 +15,7 @@ final class RocksDBEngine: Engine {
     "block cache for everything, bloom 10 bits, no compression, WAL on, compacted after loads"
   }
 
-  /// The first condition loads the library, which `Binary` then finds among the mapped files.
+  /// Reading `problem` loads the library. That must come first, because `Binary` searches only the mapped files.
   static let handicap =
     EngineLibrary.rocksDB.problem == nil && Binary.library("librocksdb")?.hasAssertions == true
     ? "a build with assertions" : nil
@@ -23,12 +24,12 @@ final class RocksDBEngine: Engine {
   fileprivate let family: OpaquePointer
   private let options: OpaquePointer
   private let tableOptions: OpaquePointer
-  private let lazyWrites: OpaquePointer
+  private let unsyncedWrites: OpaquePointer
   private let durableWrites: OpaquePointer
   private let directory: String
   private var sorted: OpaquePointer?
 
-  /// `words` are RocksDB's own: any option with its value, as `write_buffer_size=268435456`.
+  /// `words` are RocksDB's own options, such as `write_buffer_size=268435456`.
   init(directory: String, count: UInt64, options words: [String]) throws {
     try EngineLibrary.rocksDB.require()
     self.directory = directory
@@ -43,7 +44,7 @@ final class RocksDBEngine: Engine {
     rocksdb_cache_destroy(cache)
     rocksdb_block_based_options_set_filter_policy(tableOptions, rocksdb_filterpolicy_create_bloom_full(10))
     rocksdb_options_set_block_based_table_factory(options, tableOptions)
-    lazyWrites = rocksdb_writeoptions_create()
+    unsyncedWrites = rocksdb_writeoptions_create()
     durableWrites = rocksdb_writeoptions_create()
     rocksdb_writeoptions_set_sync(durableWrites, 1)
 
@@ -74,7 +75,7 @@ final class RocksDBEngine: Engine {
         records.value(i).assumingMemoryBound(to: CChar.self), Record.valueLength)
     }
     var error: UnsafeMutablePointer<CChar>?
-    rocksdb_write(database, durable ? durableWrites : lazyWrites, batch, &error)
+    rocksdb_write(database, durable ? durableWrites : unsyncedWrites, batch, &error)
     try check(error, "write")
   }
 
@@ -122,14 +123,24 @@ final class RocksDBEngine: Engine {
     try check(error, "ingest_external_file")
   }
 
-  func settle() { rocksdb_compact_range(database, nil, 0, nil, 0) }
+  /// Compacts the store, and then scans it to refill the block cache that the compaction left empty. The other engines
+  /// also start warm, because their writes have filled the page cache.
+  func settle() {
+    rocksdb_compact_range(database, nil, 0, nil, 0)
+    let options = rocksdb_readoptions_create()
+    defer { rocksdb_readoptions_destroy(options) }
+    let iterator = rocksdb_create_iterator(database, options)
+    defer { rocksdb_iter_destroy(iterator) }
+    rocksdb_iter_seek(iterator, "", 0)
+    while rocksdb_iter_valid(iterator) != 0 { rocksdb_iter_next(iterator) }
+  }
 
   func makeReader() throws -> RocksDBReader { RocksDBReader(self) }
 
   func close() {
     rocksdb_column_family_handle_destroy(family)
     rocksdb_close(database)
-    rocksdb_writeoptions_destroy(lazyWrites)
+    rocksdb_writeoptions_destroy(unsyncedWrites)
     rocksdb_writeoptions_destroy(durableWrites)
     rocksdb_block_based_options_destroy(tableOptions)
     rocksdb_options_destroy(options)
@@ -141,7 +152,7 @@ struct RocksDBReader: EngineReader, EngineTransaction, ~Copyable {
 
   private let engine: RocksDBEngine
   private let options: OpaquePointer
-  /// The transaction's iterator, made for its first scan.
+  /// The transaction's iterator, created by its first scan.
   private let iterator: UnsafeMutablePointer<OpaquePointer?>
   private let keys: UnsafeMutablePointer<UnsafePointer<CChar>?>
   private let sizes: UnsafeMutablePointer<Int>
@@ -238,7 +249,7 @@ struct RocksDBReader: EngineReader, EngineTransaction, ~Copyable {
     return (records, sum)
   }
 
-  /// RocksDB keeps no exact counts: it walks.
+  /// RocksDB stores no exact counts, so this scans the range.
   func count(from: UnsafeRawPointer, to: UnsafeRawPointer) throws -> UInt64 {
     let iterator = usedIterator()
     rocksdb_iter_seek(iterator, from.assumingMemoryBound(to: CChar.self), Record.keyLength)

@@ -1,6 +1,7 @@
-// Workload W: the records, the order they are loaded in, and the random choices of every test. Identical for every engine.
-// Record `id` has the key "/registry/pods/%09d" of 2·id (24 bytes) and 256 bytes of value: 32 words mix64(id·32 + j).
-// The key of 2·id + 1 is never stored, which gives misses that end between two neighbours.
+// Workload W: the records, their load order, and the random choices of every test. They are identical for all engines.
+//
+// By default, record `id` has the key "/registry/pods/%09d" of 2·id (24 bytes). Its value is 256 bytes: the 32 words
+// mix64(id·32 + j). The key of 2·id + 1 is never stored, so a miss falls between two adjacent records.
 import Glibc
 
 /// The finaliser of splitmix64.
@@ -30,8 +31,8 @@ struct Rng {
   mutating func below(_ bound: UInt64) -> UInt64 { next().multipliedFullWidth(by: bound).high }
 }
 
-/// A bijection of 0 ..< count that mixes all bits: mixing steps that are each invertible modulo a power of two, walked until
-/// the result is inside the range (less than two steps on average).
+/// A bijection of 0 ..< count that mixes all bits. Each step is invertible modulo a power of two. The steps repeat
+/// until the result is in range (cycle walking), which takes fewer than two rounds on average.
 struct Permutation {
   let count: UInt64
   private let mask: UInt64
@@ -57,7 +58,7 @@ struct Permutation {
   }
 }
 
-/// YCSB's Zipf distribution (Gray et al.): rank 0 is the most popular. Ranks are scattered over the ids by the permutation.
+/// YCSB's Zipf distribution (Gray et al.): rank 0 is the most popular. Callers scatter the ranks over the record IDs.
 struct Zipf {
   private let count: Double
   private let zeta: Double
@@ -69,7 +70,7 @@ struct Zipf {
     self.init(count: count, theta: theta, zeta: (1...count).reduce(0) { $0 + 1 / pow(Double($1), theta) })
   }
 
-  /// `sum`: of 1 / i^theta up to `count`.
+  /// `sum` is the sum of 1 / i^theta for i from 1 to `count`.
   init(count: UInt64, theta: Double, zeta sum: Double) {
     self.count = Double(count)
     zeta = sum
@@ -88,24 +89,24 @@ struct Zipf {
   }
 }
 
-/// The bytes of keys and values. All of it is chosen while no store is open and no other thread runs, hence unsafe.
+/// Generates keys and values. The unsafe globals are set only while no store is open and no other thread runs.
 enum Record {
   nonisolated(unsafe) private(set) static var shape = RecordShape.pods
-  /// With a table, those of its longest key and value.
+  /// With a `table`, the lengths are those of its longest key and value.
   nonisolated(unsafe) private(set) static var keyLength = 24
   nonisolated(unsafe) private(set) static var valueLength = 256
   nonisolated(unsafe) private(set) static var length = 24 + 256
-  /// How many records a server was loaded with.
+  /// The number of records that are loaded into a server.
   nonisolated(unsafe) private(set) static var count = UInt64.max
-  /// What all keys begin with, and the first key after them.
+  /// The prefix of all keys, and the end of its range.
   nonisolated(unsafe) private(set) static var prefix = Array(RecordShape.podPrefix.utf8)
   nonisolated(unsafe) private(set) static var prefixEnd = Array("/registry/pods0".utf8)
-  /// The prefix with the padding of a chosen key size. It is never freed, so that writing a key retains nothing.
+  /// The prefix, padded for an explicit key size. It is never freed, so that writing a key needs no reference counting.
   nonisolated(unsafe) private static var head = persistent(Array(RecordShape.podPrefix.utf8))
-  nonisolated(unsafe) private static var hasChosenKeySize = false
-  /// The user's own records, in place of generated ones.
+  nonisolated(unsafe) private static var hasExplicitKeySize = false
+  /// The user's records, which replace the generated ones.
   nonisolated(unsafe) private(set) static var table: RecordTable?
-  /// The server returns values that it was never given: see FloorCommand.swift.
+  /// Set for the floor server, which returns a constant value: see FloorCommand.swift.
   nonisolated(unsafe) static var checksOnlyLength = false
 
   static func use(_ dataset: Dataset, table: RecordTable? = nil) {
@@ -115,8 +116,8 @@ enum Record {
   }
 
   private static func layOut(_ dataset: Dataset, table: RecordTable?) {
-    (self.table, prefix, hasChosenKeySize) = (table, Array(dataset.keyPrefix.utf8), dataset.keySize != nil)
-    // UTF-8 has no byte 0xFF, so this cannot overflow. An end of "\0" is after the last key.
+    (self.table, prefix, hasExplicitKeySize) = (table, Array(dataset.keyPrefix.utf8), dataset.keySize != nil)
+    // UTF-8 has no byte 0xFF, so this cannot overflow. A range end of "\0" means no upper bound.
     prefixEnd = prefix.dropLast() + [prefix.last.map { $0 + 1 } ?? 0]
     let padding = dataset.keySize.map { $0 - prefix.count - RecordShape.numberLength } ?? 0
     head = persistent(prefix + repeatElement(UInt8(ascii: "k"), count: max(0, padding)))
@@ -142,7 +143,7 @@ enum Record {
   static func writeKey(number: UInt64, to destination: UnsafeMutableRawPointer) {
     if let key = table?.keys[Int(number / 2)] { return destination.copyMemory(from: key, byteCount: key.count) }
     if let start = head.baseAddress { destination.copyMemory(from: start, byteCount: head.count) }
-    if hasChosenKeySize {
+    if hasExplicitKeySize {
       RecordShape.writeNumber(number, destination + head.count)
     } else {
       shape.writeSuffix(number, destination + head.count)
@@ -163,7 +164,7 @@ enum Record {
     mix64(id &* UInt64(valueLength / 8) &+ UInt64(index))
   }
 
-  /// Throws unless a server's response has the record's length, and its first and last word.
+  /// Throws unless a value from a server has the record's length and its first and last word.
   @inline(__always)
   static func check(_ value: UnsafeRawBufferPointer, id: UInt64) throws {
     // A workload's insert may still be in flight.
@@ -182,8 +183,8 @@ enum Record {
     guard isRight else { throw BenchError("record \(id): the value differs from the one that was written") }
   }
 
-  /// What a read contributes to the checksum. It touches both ends of the value, so that a value that was not delivered
-  /// whole does not count, and leaves reading the middle to whoever wants the bytes.
+  /// A value's contribution to the checksum. It reads both ends, which detects an incomplete value. It skips the
+  /// middle, because reading that is the application's cost, not the engine's.
   @inline(__always)
   static func digest(_ value: UnsafeRawPointer, _ length: Int) -> UInt64 {
     guard length >= 8 else { return UInt64(truncatingIfNeeded: length) }
@@ -192,14 +193,14 @@ enum Record {
     return first &+ (last &* 31) &+ UInt64(truncatingIfNeeded: length)
   }
 
-  /// What a scanned record contributes besides its value's digest: the key's last bytes, which differ between records.
+  /// A scanned key's contribution to the checksum. It uses the last bytes, which differ between records.
   @inline(__always)
   static func digest(key: UnsafeRawPointer, _ length: Int) -> UInt64 {
     length >= 8 ? key.loadUnaligned(fromByteOffset: length &- 8, as: UInt64.self) &* 7 : 0
   }
 }
 
-/// Some keys in a row, made before the clock starts.
+/// Contiguous keys, generated before the clock starts.
 final class KeyBlock {
   let capacity: Int
   let bytes: UnsafeMutableRawPointer
@@ -217,7 +218,7 @@ final class KeyBlock {
   func set(_ i: Int, number: UInt64) { Record.writeKey(number: number, to: bytes + i * Record.keyLength) }
 }
 
-/// Some whole records in a row, made before the clock starts.
+/// Contiguous records, generated before the clock starts.
 final class RecordBlock {
   private(set) var count = 0
   private let capacity: Int

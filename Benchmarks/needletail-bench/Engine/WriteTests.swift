@@ -1,24 +1,24 @@
-// The timed loops of the writing tests. Records are made before the clock starts. The checksum of a writing test is what
-// reading back gives: the whole store after a load, every overwritten record after the others. Overwriting stores the value
-// that was there, so every repetition finds the same store.
+// The timed loops of the write tests. Records are generated before the clock starts. The checksum comes from reading
+// back the whole store after a load, and the overwritten records after other tests. An overwrite stores the same value
+// again, so every repetition sees the same data.
 import Histogram
 
 enum WriteTest: String, CaseIterable {
   case load, bulk, ow1000, ow1000sync, churn, churnzipf, churnseq, commit1, commit100
 
-  /// The others run where they are named.
+  /// The default tests. The others run only if the user names them.
   static let usual: [WriteTest] = [.load, .bulk, .ow1000, .churn, .commit1, .commit100]
 
-  /// Whether all that it writes reaches the disk while the clock runs, and is counted there.
+  /// Whether the test syncs all its writes within the timed part, so that the device's byte counter is reported.
   var countsDeviceBytes: Bool { [.ow1000sync, .churn, .churnzipf, .churnseq].contains(self) }
 
   var isLoad: Bool { self == .load || self == .bulk }
 
-  /// Divides the work for values above 16 KiB. Otherwise values of 1 MiB would need 10 GiB for one batch of `bulk`, and
-  /// `churn` would write 300 GiB.
+  /// The factor by which batches shrink for values above 16 KiB. Otherwise values of 1 MiB would need 10 GiB for one
+  /// batch of `bulk`, and `churn` would write 300 GiB.
   private static var divisor: Int { max(1, (Record.valueLength + (16 << 10) - 1) / (16 << 10)) }
 
-  /// Records of a batch. Tests that count transactions keep their batch size.
+  /// The records per batch. Tests that count transactions keep their batch size for large values.
   var batch: Int {
     switch self {
     case .load, .ow1000, .ow1000sync, .churn, .churnzipf, .churnseq: max(1, 1_000 / Self.divisor)
@@ -38,7 +38,7 @@ enum WriteTest: String, CaseIterable {
     }
   }
 
-  /// What the rate counts.
+  /// The unit of the rate.
   var unit: String { self == .commit1 || self == .commit100 ? "transactions" : "records" }
 
   func run<Store: Engine>(_ store: Store, n: UInt64, seed: UInt64) throws -> Measurement {
@@ -51,7 +51,7 @@ enum WriteTest: String, CaseIterable {
     }
   }
 
-  /// Random order, a thousand a batch, one sync at the end, which is timed.
+  /// Loads in random order, in batches. The single sync at the end is timed.
   private func load<Store: Engine>(_ store: Store, n: UInt64) throws -> Measurement {
     let order = Permutation(count: n)
     let records = RecordBlock(capacity: batch)
@@ -140,7 +140,7 @@ enum WriteTest: String, CaseIterable {
     return result
   }
 
-  /// The records that are overwritten, one a call.
+  /// Returns a generator of the record IDs to overwrite.
   private func choices(n: UInt64, seed: UInt64) -> () -> UInt64 {
     var rng = Rng(seed: seed)
     switch self {
@@ -157,7 +157,7 @@ enum WriteTest: String, CaseIterable {
     }
   }
 
-  /// The sum over the whole store; a load that lost a record is an error, whatever the others did.
+  /// The checksum of the whole store. Throws if a record is missing, even if all engines agree.
   private static func contents<Store: Engine>(_ store: Store, n: UInt64) throws -> UInt64 {
     var reader = try store.makeReader()
     let key = KeyBlock(capacity: 1)

@@ -1,11 +1,11 @@
-// One connection, one request at a time: for calls whose answers are large or rare.
+// A blocking client of the native protocol on one connection, for calls that are rare or have large responses.
 import Glibc
 import NeedletailTransport
 
 final class FrameCaller {
   private let socket: Int32
   private var stream: UInt32 = 0
-  private var answer = [UInt8](repeating: 0, count: 64 << 10)
+  private var response = [UInt8](repeating: 0, count: 64 << 10)
 
   init(port: UInt16) throws {
     socket = try connectToLoopback(port: port)
@@ -15,14 +15,14 @@ final class FrameCaller {
 
   deinit { close(socket) }
 
-  /// The answer's body; valid until the next call.
+  /// Returns the response's body, which is valid until the next call.
   @discardableResult
   func call(_ method: NeedletailTransport.Method, _ body: [UInt8]) throws -> ArraySlice<UInt8> {
     try request(method, body)
     return try receive()
   }
 
-  /// Many at once, answered in any order.
+  /// Pipelines the requests. Their responses may arrive in any order.
   func call(_ method: NeedletailTransport.Method, _ bodies: [[UInt8]]) throws {
     for body in bodies { try request(method, body) }
     for _ in bodies { _ = try receive() }
@@ -51,21 +51,21 @@ final class FrameCaller {
 
   private func receive() throws -> ArraySlice<UInt8> {
     try read(FrameHeader.byteCount)
-    let header = answer.withUnsafeBytes { bytes in bytes.baseAddress.map { FrameHeader(loading: $0) } }
+    let header = response.withUnsafeBytes { bytes in bytes.baseAddress.map { FrameHeader(loading: $0) } }
     guard let header else { throw BenchError("the response has no header") }
     let length = Int(header.length)
-    if answer.count < length { answer = [UInt8](repeating: 0, count: 2 * length) }
+    if response.count < length { response = [UInt8](repeating: 0, count: 2 * length) }
     try read(length)
     guard header.status == 0 else {
-      throw BenchError("status \(header.status): \(String(decoding: answer[..<length], as: UTF8.self))")
+      throw BenchError("status \(header.status): \(String(decoding: response[..<length], as: UTF8.self))")
     }
-    return answer[..<length]
+    return response[..<length]
   }
 
   private func read(_ count: Int) throws {
     var have = 0
     while have < count {
-      let got = answer.withUnsafeMutableBytes { recv(socket, $0.baseAddress.map { $0 + have }, count - have, 0) }
+      let got = response.withUnsafeMutableBytes { recv(socket, $0.baseAddress.map { $0 + have }, count - have, 0) }
       if got < 0, errno == EINTR { continue }
       guard got > 0 else { throw BenchError("the server closed the connection") }
       have += got

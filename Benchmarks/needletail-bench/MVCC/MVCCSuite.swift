@@ -1,19 +1,19 @@
-// The tests: each writes a line of figures and one for eyes.
+// The MVCC tests. Each writes a result line and a progress line.
 import Foundation
 import NeedletailTransport
 
 enum MVCCTest: String, CaseIterable {
-  /// Ranges of 100 and 10,000 keys from a random one on.
+  /// Ranges of 100 and 10,000 keys, from a random key.
   case range100, range10000
-  /// One key of all: the count must not cost a walk.
+  /// A range over all keys with a limit of 1. Its count must not need a scan.
   case limit1
   /// Gets at random revisions of a key that was put 10,000 times.
   case past
-  /// All records put once more and compacted, beside gets.
+  /// Overwrites all records, then compacts concurrently with gets.
   case compact
-  /// From the start of the process to the first answer: after a stop, and after a kill.
+  /// The time from the start of the process to the first response, after a clean stop and after a kill.
   case restart, restartkilled
-  /// What the process holds in memory, the mapped file apart.
+  /// The server's anonymous and resident memory.
   case memory
 
   static let names = allCases.map(\.rawValue).joined(separator: ",")
@@ -30,8 +30,8 @@ final class MVCCSuite {
   private var server: ServerProcess?
 
   /// `Record` must be set to the dataset.
-  init(_ contestant: Contestant, seconds: Double, folder: String, processors: String?, output: Output) {
-    (setup, program) = (contestant.setup, contestant.program)
+  init(_ serverUnderTest: ServerUnderTest, seconds: Double, folder: String, processors: String?, output: Output) {
+    (setup, program) = (serverUnderTest.setup, serverUnderTest.program)
     (self.seconds, self.folder, self.processors, self.output) = (seconds, folder, processors, output)
   }
 
@@ -77,7 +77,7 @@ final class MVCCSuite {
       case .memory: try memory(repetition)
       }
     } catch {
-      throw BenchError("\(test.rawValue): \(error)\n\(server?.lastWords ?? "")")
+      throw BenchError("\(test.rawValue): \(error)\n\(server?.logTail ?? "")")
     }
   }
 
@@ -119,7 +119,7 @@ final class MVCCSuite {
     try report(.past, repetition, latencies) { $0.add("versions", 10_001) }
   }
 
-  /// The p99 of gets beside a removal against that of the same gets before it.
+  /// Compares the p99 latency of gets during a compaction with that before it.
   private func compact(_ repetition: Int) throws {
     _ = try drive(.put, .everyRecord, connections: 16, depth: 64, seed: UInt64(repetition))
     let port = try running().port
@@ -131,11 +131,11 @@ final class MVCCSuite {
       if slice > 0 { quiet.append(Double(result.latencies.valueAtPercentile(99)) / 1e3) }
     }
     let newest = try revision(of: try caller.call(.range, message(key: [1], end: [])))
-    let removal = Removal()
+    let removal = CompactionOutcome()
     let started = nanoseconds()
     let request = [0x08] + varint(newest) + [0x10, 1]
     let thread = Thread {
-      // Answered when all is removed and durable.
+      // The server responds when the removal is complete and durable.
       let outcome = Result { try FrameCaller(port: port).call(.compact, request).count }
       removal.end(outcome.map { _ in nanoseconds() &- started })
     }
@@ -146,7 +146,7 @@ final class MVCCSuite {
       busy.append(Double(result.latencies.valueAtPercentile(99)) / 1e3)
       rates.append(Double(result.requests) * 1e9 / Double(result.nanoseconds))
     }
-    // A slice that began before the end may have run on behind it.
+    // The last slice may have continued after the end of the compaction.
     if busy.count > 1 { busy.removeLast() }
     let took = Double(try removal.outcome?.get() ?? 0) / 1e9
     var line = begin(.compact, repetition, rate: median(Array(rates.prefix(busy.count))))
@@ -193,7 +193,7 @@ final class MVCCSuite {
     var seconds = 0.0
   }
 
-  /// Calls again and again until time is over; a tenth of it before, not counted. `call` says whether the answer is right.
+  /// Repeats `call` for `seconds`, after a warm-up of a tenth of that. `call` returns whether the response is correct.
   private func measure(_ call: () throws -> Bool) throws -> Timed {
     var timed = Timed()
     for (length, counts) in [(seconds / 10, false), (seconds, true)] {
@@ -242,7 +242,7 @@ final class MVCCSuite {
         + timed.latencies.summary)
   }
 
-  // MARK: Bytes
+  // MARK: Encoding and decoding
 
   private func key(_ id: UInt64) -> [UInt8] {
     var key = [UInt8](repeating: 0, count: Record.keyLength)
@@ -266,7 +266,7 @@ final class MVCCSuite {
     return bytes + [UInt8(rest)]
   }
 
-  /// RangeResponse's count (4), which stands behind all pairs.
+  /// RangeResponse's count (field 4), which follows all key-value pairs.
   private func count(in body: ArraySlice<UInt8>) throws -> UInt64 {
     try body.withUnsafeBytes { bytes in
       var reader = ProtoReader(bytes)
@@ -290,13 +290,13 @@ final class MVCCSuite {
   }
 
   private func modRevision(in body: ArraySlice<UInt8>) throws -> UInt64 {
-    let answer = try body.withUnsafeBytes { try RangeResponse($0) }
-    return UInt64(clamping: answer.kvs.first?.modRevision ?? 0)
+    let response = try body.withUnsafeBytes { try RangeResponse($0) }
+    return UInt64(clamping: response.kvs.first?.modRevision ?? 0)
   }
 }
 
-/// What became of a compaction on another thread.
-private final class Removal: @unchecked Sendable {
+/// The outcome of a compaction on another thread.
+private final class CompactionOutcome: @unchecked Sendable {
   private let lock = NSLock()
   private var result: Result<UInt64, any Error>?
 

@@ -1,7 +1,7 @@
-// Rates of an open loop where nobody named any: 1-2-5 steps around what a closed loop got from each server.
+// Chooses the rates of an open loop if the user names none: 1-2-5 steps around the servers' closed-loop throughput.
 
 struct AutoRates {
-  /// Requests a second of each configuration, by its label.
+  /// The closed-loop requests per second of each configuration, by label.
   let probes: [String: Double]
   let seconds: Double
 
@@ -9,11 +9,11 @@ struct AutoRates {
     ServerLoad(workload: workload, shape: LoadShape(connections: 16, depth: 16), repetitions: 1, seconds: 1)
   }
 
-  /// How many there are before anybody knows.
+  /// The assumed number of rates before the probes have run.
   static let usual = 8
 
-  /// From 1 % of the slowest to 120 % of the fastest; but a measurement should have a thousand requests where the slowest takes
-  /// as many.
+  /// From 1 % of the slowest server's throughput to 120 % of the fastest's. The lower bound is raised to give 1,000
+  /// requests per measurement, but to no more than a quarter of the slowest server's throughput.
   var rates: [Double] {
     guard let slowest = probes.values.min(), let fastest = probes.values.max() else { return [] }
     let low = min(max(slowest / 100, 1_000 / seconds), slowest / 4)
@@ -24,7 +24,8 @@ struct AutoRates {
     [1.0, 2, 5].map { step in (0..<power).reduce(step) { value, _ in value * 10 } }
   }
 
-  /// Who would not be near to taking so many: each is asked for one step beyond what it can do, which shows that it can't.
+  /// The configurations to skip at `rate`. Each is measured up to the first step at or above 120 % of its probe, which
+  /// shows its saturation.
   func without(at rate: Double) -> Set<String> {
     let before = rates.last { $0 < rate } ?? 0
     return Set(probes.filter { before >= $0.value * 1.2 }.keys)

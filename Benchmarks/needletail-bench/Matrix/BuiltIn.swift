@@ -1,10 +1,11 @@
-// The matrices that come with the program, as files to start from.
+// The built-in matrices, as YAML that users can print and adapt.
 
 enum BuiltIn {
   static let all: [(name: String, text: String)] = [
     ("read-path", readPath), ("reactors", reactors), ("write-path", writePath), ("engine", engine), ("smoke", smoke),
     ("tls-cost", tlsCost), ("grpc", grpc), ("larger-than-memory", largerThanMemory), ("failover", failover),
-    ("read-sweep", readSweep), ("range-sweep", rangeSweep), ("busy-poll", busyPoll),
+    ("read-sweep", readSweep), ("range-sweep", rangeSweep), ("busy-poll", busyPoll), ("steady", steady),
+    ("replica", replica), ("local", local),
   ]
 
   private static let readPath = """
@@ -199,6 +200,59 @@ enum BuiltIn {
       - {loop: open, rates: 1k, interval: 100ms, events: [kill-leader@5s]}
     repetitions: 3
     seconds: 15
+
+    """
+
+  private static let steady = """
+    name: steady
+    question: What happens to reads, writes and the disk under a steady load?
+    ask: {latency: p99}
+    records: {n: 300k}
+    configurations:
+      needletail: {server: needletail-grpc}
+      etcd:       {server: etcd}
+    test: get
+    loads:
+      - loop: open
+        rates: 1k
+        beside: [{test: put, rate: 2k}]
+        interval: 250ms
+        events: [compact@45s]
+        restart: yes                  # Needletail's scrub begins 10 s after a start
+    repetitions: 3
+    seconds: 60
+
+    """
+
+  private static let replica = """
+    name: replica
+    question: How much load does a read replica take off etcd?
+    configurations:
+      etcd:       {server: etcd, replicas: [0, 1], reads: [linearizable, serializable]}
+      needletail: {server: needletail-grpc, reads: serializable}  # a member, to compare with the replica
+    test: get
+    loads:
+      - {loop: closed, connections: 64, depth: 16}
+      - {loop: closed, connections: 1}  # a single reader shares no round trip to etcd
+    repetitions: 5
+
+    """
+
+  private static let local = """
+    name: local
+    question: How long does one get take, over a socket and without one?
+    ask: {latency: p50}
+    records: {n: 100000, shape: pods}
+    configurations:
+      etcd:                   {server: etcd, reads: serializable}
+      valkey:                 {server: valkey}
+      needletail TCP:         {server: needletail, replicas: 1, reads: serializable}
+      needletail Unix socket: {server: needletail, replicas: 1, reads: serializable, socket: unix}
+      needletail local:       {server: needletail-local}  # reads a replica's store through the mapping
+    test: get
+    loads:
+      - {loop: closed, connections: 1}
+    repetitions: 5
 
     """
 

@@ -1,10 +1,10 @@
-// A matrix of engines: which measurements it has, and their run.
+// Plans and runs a matrix of engines.
 import Foundation
 
 struct EngineMatrix {
   let matrix: Matrix
   let engines: [Setup<EngineName>]
-  /// A directory in which the loaded stores stay.
+  /// A directory in which the loaded stores are kept.
   var stores: String?
 
   private var reads: [EngineRead] {
@@ -14,7 +14,7 @@ struct EngineMatrix {
         load.threads.flatMap { threads in
           load.isCold.map {
             EngineRead(
-              test: test, threads: threads, besideWriter: load.besideWriter, isCold: $0, thin: load.thin,
+              test: test, threads: threads, withWriter: load.withWriter, isCold: $0, thin: load.thin,
               inProcesses: load.inProcesses, commitRate: load.commitRate, reopens: reopens)
           }
         }
@@ -40,27 +40,27 @@ struct EngineMatrix {
 
   func run(_ run: MatrixRun) throws {
     let former = try run.former()
-    let folder = try stores == nil ? TemporaryFolder(in: run.options.dir) : nil
+    let folder = try stores == nil ? TemporaryDirectory(in: run.options.dir) : nil
     defer { folder?.remove() }
     let path = folder?.path ?? stores ?? "."
     let output = try run.output(after: former)
     if former == nil {
       try output.result(run.head(matrix, suite: "engine", directory: path, programs: engines.programs))
     }
-    let pace = Pace(expected: seconds, budget: matrix.budget)
+    let pace = RunEstimate(expected: seconds, budget: matrix.budget)
     for dataset in matrix.datasets {
       Record.use(dataset)
       var suite = EngineSuite(
         dataset: dataset, reads: reads, writes: writes, engines: engines, repetitions: matrix.repetitions,
         directory: path, output: output, pace: pace)
       (suite.repeatsDisturbed, suite.done) = (run.isMatrix, former?.done ?? [])
-      (suite.keeps, suite.details) = (stores != nil, dataset.details(among: matrix.datasets))
+      (suite.keepsStores, suite.details) = (stores != nil, dataset.details(among: matrix.datasets))
       try suite.run()
       if !run.isMatrix { suite.printTable() }
       for setup in engines where stores == nil { try? FileManager.default.removeItem(atPath: path + "/" + setup.label) }
     }
     try output.finish(table: run.options.csv)
-    try run.answer(output, folder: path)
+    try run.printResults(output, folder: path)
   }
 }
 

@@ -6,17 +6,27 @@ extension Matrix {
   func checkCombinations() throws {
     try require(
       Set(labels).count == labels.count, "configuration names must be unique: " + labels.joined(separator: ", "))
+    try require(
+      ask.limit == nil || loads.contains(where: \.hasAutoRates),
+      "'within' searches for a rate, so it needs servers and an open loop without rates: remove --rates or 'rates'")
     if case .engines(let engines) = subject { return try check(engines) }
     if hasScenarios { return try checkScenarios() }
     try checkRecords()
     for workload in workloads { try check(workload) }
+    try require(
+      !servers.contains { $0.base == .needletailLocal } || workloads.allSatisfy { $0.test == .get },
+      "needletail-local runs only the test get: add writes with 'beside'")
     for load in loads { try check(load) }
   }
 
-  /// The floor is a reference beside the other servers, so it does not keep them from being measured.
-  mutating func leaveOutFloorIfUnsuited() {
+  /// Drops the `floor` server if it cannot run the matrix. It is only a reference, and must not block the other
+  /// servers.
+  mutating func dropFloorIfUnsupported() {
     let others = servers.filter { $0.base != .floor }
-    let isPlain = loads.allSatisfy { $0.events.isEmpty && !$0.isCold.contains(true) && !$0.besideWriter }
+    let isPlain = loads.allSatisfy {
+      $0.events.isEmpty && !$0.isCold.contains(true) && !$0.restarts && !$0.withWriter
+        && $0.background.allSatisfy { $0.test == .get }
+    }
     let isSuited = isPlain && records.source == .generated && workloads.allSatisfy { $0.test == .get }
     guard !isSuited, !others.isEmpty, others.count < servers.count else { return }
     subject = .servers(others)
@@ -31,8 +41,10 @@ extension Matrix {
       warnings.append(
         "\(place) is reduced to \(fewest) with \(counted("\(fewest)", "connection")): each thread needs one")
     }
-    for setup in servers where setup.server.isTarget || setup.base == .floor {
-      for name in ["tls", "auth", "members", "endpoint", "memory"] where flags.has(name) && servers.count > 1 {
+    for setup in servers where setup.server.isTarget || [.floor, .needletailLocal].contains(setup.base) {
+      let isLocal = setup.base == .needletailLocal
+      for name in Setup<ServerName>.axisNames where flags.has(name) && (isLocal || name != "reads" && servers.count > 1)
+      {
         warnings.append("--\(name) has no effect for '\(setup.label)'")
       }
     }
@@ -46,17 +58,17 @@ extension Matrix {
     let isLimited = engines.contains { $0.server.memory != nil }
     let evicts = isLimited || loads.contains { $0.isCold.contains(true) }
     if loads.contains(where: \.inProcesses) {
-      try require(!evicts && !hasMixes, "reader processes take no 'memory', 'cache: cold' or YCSB workload")
+      try require(!evicts && !hasYCSBWorkloads, "reader processes take no 'memory', 'cache: cold' or YCSB workload")
       for setup in engines {
         try require(
           setup.base.sharing != nil, "'\(setup.label)' has no reader processes: use backend, lmdb or lmdb-writemap")
       }
     }
-    guard !hasMixes else {
+    guard !hasYCSBWorkloads else {
       try require(
         tests.allSatisfy(YCSBMatrix.testNames.contains), "YCSB workloads on engines need a matrix of their own")
       try require(
-        !evicts && loads.count == 1 && loads[0].threads.count == 1 && !loads[0].besideWriter && loads[0].thin == 1,
+        !evicts && loads.count == 1 && loads[0].threads.count == 1 && !loads[0].withWriter && loads[0].thin == 1,
         "YCSB workloads on engines take one load with one value of 'threads', and no memory, cache, writer or thin")
       return try require(
         datasets.count == 1, "YCSB workloads on engines take one value each of n, key-size and value-size")
@@ -77,14 +89,15 @@ extension Matrix {
       let options = setup.server
       let isPlain = options.members == 1 && !options.tls && !options.auth && options.reads == .linearizable
       try require(
-        setup.base == .needletail && !options.isTarget && isPlain,
-        "'\(setup.label)': \(these) need 'server: needletail' without members, tls, auth and reads")
+        setup.base == .needletail && !options.isTarget && isPlain && options.replicas == 0 && options.socket == .tcp,
+        "'\(setup.label)': \(these) need 'server: needletail' without members, tls, auth, socket, reads and replicas")
     }
     try require(
       loads.allSatisfy {
         !$0.isOpen && $0.clientThreads == [1] && $0.isCold == [false] && $0.interval == nil && $0.events.isEmpty
+          && $0.background.isEmpty
       },
-      "\(these) take no rates, client-threads, cache, interval or events")
+      "\(these) take no rates, client-threads, cache, interval or events, and no background loads")
     try require(
       datasets.count == 1 && records.source == .generated && records.shape ?? .pods == .pods && distributions == nil,
       "\(these) take one value each of n, key-size and value-size, and no shape, data-file or distribution")
@@ -100,7 +113,7 @@ extension Matrix {
         servers.allSatisfy(\.server.isTarget),
         "'existing' reads a running server's keys: every configuration must be a target")
       try require(records.prefix != nil, "'existing' needs a 'prefix'; an empty one means all keys")
-      try require(!loads.contains(where: \.besideWriter), "'existing' writes nothing: remove 'writer'")
+      try require(!loads.contains(where: \.withWriter), "'existing' writes nothing: remove 'writer'")
     } else if servers.contains(where: \.server.isTarget) {
       try require(records.prefix != "", "a target's 'prefix' must not be empty")
     }
@@ -131,7 +144,12 @@ extension Matrix {
   private func check(_ load: Load) throws {
     let length = load.seconds ?? seconds
     try require(
-      !load.isOpen || load.rates != nil || datasets.count == 1, "'rates: auto' needs a single dataset: name the rates")
+      !load.hasAutoRates || ask.limit != nil || datasets.count == 1,
+      "'rates: auto' needs a single dataset: name the rates")
+    try require(
+      !load.hasAutoRates || ask.limit == nil || load.events.isEmpty && !load.isCold.contains(true) && !load.restarts,
+      "'within' cannot be combined with events, 'restart' or 'cache: cold'")
+    for background in Set(load.background) { try check(background.workload) }
     try require(
       length / (load.interval ?? length) <= Self.intervalsMax, "'interval' is too short: 10,000 intervals at most")
     for setup in servers {
@@ -139,6 +157,7 @@ extension Matrix {
       try require(
         isStarted || !load.isCold.contains(true),
         "'cache: cold' restarts the server, but '\(setup.label)' cannot be restarted")
+      try require(isStarted || !load.restarts, "'restart' is set, but '\(setup.label)' cannot be restarted")
       for event in load.events {
         try require(
           isStarted && setup.base.isEtcdCompatible, "\(event) needs a needletail or etcd that the benchmark starts")
@@ -151,7 +170,7 @@ extension Matrix {
     let kills = load.events.count { $0.kind == .killLeader }
     try require(kills <= 1, "a load can have only one kill-leader event")
     try require(
-      kills == 0 || !load.besideWriter,
+      kills == 0 || !load.withWriter,
       "'writer' cannot be combined with kill-leader: use a test with writes, such as ycsb-b")
   }
 }

@@ -8,7 +8,7 @@ extension Matrix {
     try settings.value("seconds", "a duration of up to 600s") { parseSeconds($0).flatMap { $0 <= 600 ? $0 : nil } }
   }
 
-  /// Where a setting of `records` can be unsupported.
+  /// The context for the error about an unsupported setting of `records`.
   var recordsContext: String { servers.isEmpty ? "for engines" : "for records that are not generated" }
 
   mutating func readRecords(_ settings: Settings) throws {
@@ -57,15 +57,15 @@ extension Matrix {
       if tests.isEmpty, workloadFile == nil {
         tests = WriteTest.allCases.map(\.rawValue) + ReadTest.usual.map(\.rawValue)
       }
-      if hasMixes {
+      if hasYCSBWorkloads {
         operations =
           try settings.value("operations", "a number from 1k to 100M") { parseCount($0, YCSBMatrix.counts) }
           ?? operations
       }
       return
     }
-    let onlyReads = records.source == .existing || servers.contains { $0.base == .floor }
-    if tests.isEmpty, workloadFile == nil { tests = onlyReads ? ["get"] : ["get", "put"] }
+    let isReadOnly = records.source == .existing || servers.contains { $0.base == .floor }
+    if tests.isEmpty, workloadFile == nil { tests = isReadOnly ? ["get"] : ["get", "put"] }
     if tests.contains("range") { limits = try settings.counts("limit", 1...1_000_000) ?? limits }
     if !tests.contains("multiget") { distributions = try settings.choices("distribution") ?? distributions }
     guard let seconds = try Self.seconds(settings) else { return }
@@ -79,9 +79,16 @@ extension Matrix.Load {
     isCold = try settings.values("cache", "warm or cold") { ["warm": false, "cold": true][$0] } ?? isCold
   }
 
+  mutating func readRates(_ settings: Settings) throws {
+    guard let entry = settings["rates"] else { return }
+    let expected = entry.line == nil ? "a rate in requests/s" : "auto, or a list of rates in requests/s"
+    rates = entry.node == .scalar("auto") ? nil : try settings.values("rates", expected, Matrix.rate)
+  }
+
   mutating func read(_ settings: Settings) throws {
     clientThreads = try settings.counts("client-threads", 1...256) ?? clientThreads
     try readCache(settings)
+    backgrounds = try BackgroundLoad.combinations(settings) ?? backgrounds
     interval = try settings.value("interval", "a duration such as 100ms or 1s", parseSeconds) ?? interval
     let kinds = ServerEvent.Kind.allCases.map { $0.rawValue + "@10s" }.joined(separator: ", ")
     events = try settings.values("events", "a list such as \(kinds)", ServerEvent.init) ?? events
@@ -90,9 +97,9 @@ extension Matrix.Load {
 
 extension Setup<ServerName> {
   static let accessNames = ["cacert", "cert", "key", "user", "insecure-skip-tls-verify", "max-write-bytes"]
-  static let axisNames = ["tls", "auth", "members", "endpoint", "reads", "memory"]
+  static let axisNames = ["tls", "auth", "members", "replicas", "endpoint", "reads", "socket", "memory"]
 
-  /// A server that is already running. Without a name it is called by its address.
+  /// A server that is already running. The default label is its protocol and address.
   init(target settings: Settings, named name: String? = nil) throws {
     if case .scalar(let text?) = settings["target"]?.node, text.contains("@") {
       throw settings.error("target", "must not contain credentials: use 'user'")
@@ -134,15 +141,22 @@ extension Setup<ServerName> {
         }
       }
     }
+    if base == .needletailLocal {
+      (all[0].server.replicas, all[0].server.reads) = (1, .serializable)
+      try all[0].check(settings)
+      return all
+    }
     if !server.isTarget, base != .floor {
       let tls = try settings.values("tls", "yes or no", parseBoolean)
       if hasCertificateFlags, tls?.contains(false) == true {
         throw settings.error("tls", "cannot be off for '\(label)', whose flags name a certificate")
       }
       vary(\.members, try settings.counts("members", 1...7)) { $0 == 1 ? "1 member" : "\($0) members" }
+      vary(\.replicas, try settings.counts("replicas", 0...7)) { $0 == 0 ? "direct" : counted("\($0)", "replica") }
       vary(\.tls, hasCertificateFlags ? [true] : tls) { $0 ? "TLS" : "plaintext" }
       vary(\.auth, try settings.values("auth", "yes or no", parseBoolean)) { $0 ? "auth" : "no auth" }
       vary(\.endpoint, try settings.choices("endpoint")) { $0.rawValue }
+      vary(\.socket, try settings.choices("socket")) { $0 == .tcp ? "TCP" : "Unix socket" }
       vary(\.memory, try settings.values("memory", "a size such as 256MiB", parseBytes)) { readable(bytes: $0 ?? 0) }
     }
     if base.isEtcdCompatible { vary(\.reads, try settings.choices("reads")) { $0.rawValue } }
@@ -157,6 +171,19 @@ extension Setup<ServerName> {
   private func check(_ settings: Settings) throws {
     if server.members > 1, !base.isEtcdCompatible {
       throw settings.error("members", "applies only to needletail and etcd, not to \(base.rawValue)")
+    }
+    if server.replicas > 0, !base.isEtcdCompatible {
+      throw settings.error("replicas", "applies only to needletail and etcd, not to \(base.rawValue)")
+    }
+    if server.replicas > 0, hasCertificateFlags {
+      throw settings.error("replicas", "needs a generated certificate: replace the TLS flags of '\(label)' with 'tls'")
+    }
+    // All connections of a load share one token.
+    if server.replicas > 1, server.auth {
+      throw settings.error("replicas", "must be 0 or 1 with 'auth': a token is valid at one replica only")
+    }
+    if server.socket == .unix, server.tls || server.replicas == 0 && [.etcd, .etcd2].contains(base) {
+      throw settings.error("socket", "unix needs needletail, a replica, redis or valkey, without TLS")
     }
     if server.members == 1, server.endpoint == .follower {
       throw settings.error("endpoint", "follower needs more than 1 member")

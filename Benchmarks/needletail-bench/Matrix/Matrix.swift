@@ -1,24 +1,24 @@
-// What a matrix asks: configurations × datasets × workloads × loads, how often, and what its first answer is to be about.
+// A benchmark matrix: configurations × datasets × workloads × loads, the repetitions, and the main result to report.
 import Foundation
 
 struct Matrix {
   var name: String
   var question = ""
-  /// What the answer at the end is about, chosen before anything is measured.
+  /// Selects the main result. It is fixed before anything is measured.
   var ask = Ask()
   var subject: Subject
   var records = Records()
   var tests: [String] = []
   var workloadFile: YCSBFile?
-  /// Keys of a range.
+  /// The numbers of keys per range.
   var limits: [Int]?
   var distributions: [Distribution]?
   var loads: [Load] = []
   var repetitions = 10
   var seconds = 1.0
-  /// Of a YCSB workload that runs for a number of operations instead of `seconds`.
+  /// The operation count of a YCSB workload that does not run for `seconds`.
   var operations: Int?
-  /// In seconds.
+  /// The time limit of the run, in seconds.
   var budget: Double?
   /// Settings that have no effect.
   var warnings: [String] = []
@@ -26,15 +26,17 @@ struct Matrix {
   struct Ask {
     var rate: Double?
     var latency = "p50"
+    /// If set, an open loop without rates is a capacity search.
+    var limit: LatencyLimit?
   }
 
-  /// The first one is the baseline.
+  /// The configurations. The first one is the baseline.
   enum Subject {
     case servers([Setup<ServerName>])
     case engines([Setup<EngineName>])
   }
 
-  /// Nil where the workload file or the default decides.
+  /// A nil field takes its value from the workload file or the default.
   struct Records {
     var counts: [UInt64]?
     var shape: RecordShape?
@@ -48,14 +50,17 @@ struct Matrix {
     var isOpen = false
     var connections = [1]
     var depth: [Int]?
-    /// Of an open loop; nil: chosen after a probe.
+    /// The rates of an open loop. If nil, they are chosen after a probe.
     var rates: [Double]?
-    /// Of an engine.
+    /// An engine's reader threads.
     var threads = [1]
-    /// An engine does one in so many of the operations of a reading test.
+    /// Divides the operation count of an engine's read tests.
     var thin = 1
-    var besideWriter = false
-    /// Each of an engine's `threads` is a process.
+    var withWriter = false
+    /// Each combination of background loads is measured.
+    var backgrounds: [[BackgroundLoad]] = [[]]
+    var restarts = false
+    /// An engine's readers are processes instead of threads.
     var inProcesses = false
     /// The commits per second of an engine's writer. Nil for full speed.
     var commitRate: Int?
@@ -65,18 +70,21 @@ struct Matrix {
     var isCold = [false]
     var interval: Double?
     var events: [ServerEvent] = []
-    /// Of the test `watch`, whose window is `depth`.
+    /// For the test `watch`, which uses `depth` as its window.
     var watchers = [1, 1_000, 10_000]
     var layouts = WatchLayout.allCases
-    /// In the matrix file.
+    /// The load's line in the matrix file.
     var line: Int?
+
+    var hasAutoRates: Bool { isOpen && rates == nil }
+    var background: [BackgroundLoad] { backgrounds.joined().filter { $0.rate > 0 } }
   }
 
   /// Empty for a matrix of engines.
   var servers: [Setup<ServerName>] { if case .servers(let setups) = subject { setups } else { [] } }
 
   /// Whether it has a YCSB workload.
-  var hasMixes: Bool { workloadFile != nil || tests.contains(where: YCSBMatrix.testNames.contains) }
+  var hasYCSBWorkloads: Bool { workloadFile != nil || tests.contains(where: YCSBMatrix.testNames.contains) }
 
   var labels: [String] {
     switch subject {
@@ -87,7 +95,7 @@ struct Matrix {
 
   var datasets: [Dataset] {
     let prefix = servers.contains(where: \.server.isTarget) ? records.prefix ?? Dataset.targetPrefix : records.prefix
-    let shape = records.shape ?? (workloadFile != nil || servers.isEmpty && hasMixes ? .ycsb : .pods)
+    let shape = records.shape ?? (workloadFile != nil || servers.isEmpty && hasYCSBWorkloads ? .ycsb : .pods)
     let keySizes: [Int?] = records.keySizes ?? [nil]
     let valueSizes: [Int?] = records.valueSizes ?? [records.shape == nil ? workloadFile?.valueSize : nil]
     return (records.counts ?? [workloadFile?.records ?? 100_000]).flatMap { count in
@@ -99,7 +107,7 @@ struct Matrix {
     }
   }
 
-  /// Of servers. A YCSB workload has its own distribution unless the matrix names one.
+  /// The workloads for servers. A YCSB workload keeps its own distribution unless the matrix names one.
   var workloads: [ServerWorkload] {
     let named =
       tests.compactMap(ServerWorkload.init(name:)) + (workloadFile.map { [ServerWorkload($0.workload)] } ?? [])
@@ -115,13 +123,13 @@ struct Matrix {
     }
   }
 
-  /// Loads that name fewer keep theirs.
+  /// Sets the number of repetitions. A load that specifies fewer keeps its own number.
   mutating func limit(repetitions most: Int) {
     repetitions = most
     for i in loads.indices { loads[i].repetitions = loads[i].repetitions.map { min($0, most) } }
   }
 
-  /// Leaves out all configurations but these. The name of a configuration with axes stands for all its variants.
+  /// Keeps only the named configurations. The name of a configuration with axes selects all its variants.
   mutating func keep(only names: [String]) throws {
     let all = self.labels
     let labels = try names.flatMap { one in
@@ -137,13 +145,14 @@ struct Matrix {
     }
   }
 
-  /// For the first line of the results.
+  /// Adds the matrix's fields to the header line.
   func describe(_ line: inout JSONLine) {
     line.add("matrix", name)
     line.add("question", question)
     var ask = JSONLine()
     if let rate = self.ask.rate { ask.add("rate", figure: rate) }
     ask.add("latency", self.ask.latency)
+    if let limit = self.ask.limit { ask.add("within_ns", figure: limit.nanoseconds) }
     line.add("ask", ask)
   }
 }

@@ -9,8 +9,9 @@ struct MatrixCommand: ParsableCommand {
       The argument is a built-in matrix (see --list) or a YAML file. `matrix read-path --print` prints a file to \
       start from.
 
-      Configurations are measured interleaved. If other processes use more than 10% of the CPU time, a measurement \
-      is repeated, at most twice. Servers that are not installed are skipped.
+      Configurations are measured interleaved. If other processes use more than 10% of the CPU time, or pauses of \
+      the machine could explain a percentile, a measurement is repeated, at most twice. Servers that are not \
+      installed are skipped.
 
       Each result is written immediately, so --resume can continue an interrupted run.
       """)
@@ -55,14 +56,14 @@ struct MatrixCommand: ParsableCommand {
     do { asked = try adjusted(Matrix(yaml: text, name: name, directory: directory, flags: settings), settings) } catch {
       throw BenchError("\(matrix ?? name): \(error)")
     }
-    for warning in asked.warnings { say("warning: \(matrix ?? name): \(warning)") }
+    for warning in asked.warnings { printToStderr("warning: \(matrix ?? name): \(warning)") }
     switch asked.subject {
     case .servers(let setups): try run(asked, setups)
     case .engines(let engines): try run(asked, engines)
     }
   }
 
-  /// A file, or one that comes with the program.
+  /// The matrix's YAML, built in or from a file.
   private func source() throws -> (name: String, text: [UInt8]) {
     let asked = matrix ?? ""
     if let known = BuiltIn.all.first(where: { $0.name == asked }) { return (known.name, Array(known.text.utf8)) }
@@ -87,16 +88,20 @@ struct MatrixCommand: ParsableCommand {
 
   private func run(_ matrix: Matrix, _ setups: [Setup<ServerName>]) throws {
     var servers = try ServerMatrix(matrix, setups, options.programs)
-    let others = servers.contestants
+    let others = servers.serversUnderTest
     let plan = { (matrix: Matrix) in
-      matrix.hasScenarios ? ScenarioMatrix(matrix: matrix, contestants: others).plan : ServerMatrix(matrix, others).plan
+      matrix.hasScenarios
+        ? ScenarioMatrix(matrix: matrix, serversUnderTest: others).plan : ServerMatrix(matrix, others).plan
     }
     if try isOnlyPlanned(matrix, plan) { return }
-    let settings = others.map { "\($0.setup.label) \($0.setup.summary) \(Machine.sha256($0.program) ?? "")" }
-    if matrix.hasScenarios {
-      return try ScenarioMatrix(matrix: matrix, contestants: others).run(goingOn(matrix, settings))
+    let settings = others.map {
+      "\($0.setup.label) \($0.setup.summary) \(Machine.sha256($0.program) ?? "")"
+        + ($0.replicaProgram.flatMap { Machine.sha256($0) } ?? "")
     }
-    try servers.run(goingOn(matrix, settings))
+    if matrix.hasScenarios {
+      return try ScenarioMatrix(matrix: matrix, serversUnderTest: others).run(resumableRun(matrix, settings))
+    }
+    try servers.run(resumableRun(matrix, settings))
   }
 
   private func run(_ matrix: Matrix, _ all: [Setup<EngineName>]) throws {
@@ -106,13 +111,13 @@ struct MatrixCommand: ParsableCommand {
     let engines = all.withoutMissingEngines()
     if engines.isEmpty { throw BenchError("none of the engines is installed") }
     let plan = { (matrix: Matrix) in
-      matrix.hasMixes
+      matrix.hasYCSBWorkloads
         ? YCSBMatrix(matrix: matrix, engines: engines).plan : EngineMatrix(matrix: matrix, engines: engines).plan
     }
     if try isOnlyPlanned(matrix, plan) { return }
     let program = Binary.own.flatMap { Machine.sha256($0.path) } ?? ""
-    let run = goingOn(matrix, engines.map { "\($0)" } + [program])
-    try matrix.hasMixes
+    let run = resumableRun(matrix, engines.map { "\($0)" } + [program])
+    try matrix.hasYCSBWorkloads
       ? YCSBMatrix(matrix: matrix, engines: engines).run(run) : EngineMatrix(matrix: matrix, engines: engines).run(run)
   }
 
@@ -122,12 +127,12 @@ struct MatrixCommand: ParsableCommand {
       Swift.print(plan(matrix).text)
     }
     try matrix.check(plan)
-    if !dryRun { say("\(matrix.name): about \(readable(seconds: plan(matrix).seconds))") }
+    if !dryRun { printToStderr("\(matrix.name): about \(readable(seconds: plan(matrix).seconds))") }
     return dryRun
   }
 
-  /// More repetitions and another budget are no other settings: an old run can be gone on with.
-  private func goingOn(_ matrix: Matrix, _ programs: [String]) -> MatrixRun {
+  /// The settings hash omits the repetitions and the budget, so that a run can be resumed with other values for them.
+  private func resumableRun(_ matrix: Matrix, _ programs: [String]) -> MatrixRun {
     let workloads = matrix.tests + [matrix.workloadFile?.workload.summary ?? ""]
     let words = matrix.datasets.map(\.summary) + ["\(matrix.seconds)"] + workloads + programs
     let settings = words.joined(separator: "\n").utf8.reduce(7) { mix64($0 ^ UInt64($1)) }

@@ -1,9 +1,9 @@
-// A matrix as YAML.
+// Parses a matrix from YAML.
 import Foundation
 import NeedletailYAML
 
 extension Matrix {
-  /// `name` where the file has none. `directory`: where the file is. `flags` override each configuration's settings.
+  /// `name` is used if the file has none. `directory` contains the file. `flags` override each configuration.
   init(yaml text: [UInt8], name: String, directory: String? = nil, flags: Settings = Settings(flags: [:])) throws {
     let node: YAMLNode?
     var warnings: [String] = []
@@ -20,7 +20,9 @@ extension Matrix {
     self.init(name: try top.value("name", "a word") { $0 } ?? name, subject: try Self.subject(top, flags, &warnings))
     self.warnings = warnings
     question = try top.value("question", "a sentence") { $0 } ?? ""
-    if let ask = top["ask"] { try readAsk(top.nested(ask.node, line: ask.line, "'ask'", ["rate", "latency"])) }
+    if let ask = top["ask"] {
+      try readAsk(top.nested(ask.node, line: ask.line, "'ask'", ["rate", "latency", "within"]))
+    }
     repetitions = try top.value("repetitions", "a number from 1 to 1000") { parseCount($0, 1...1_000) } ?? repetitions
     budget = try top.value("budget", "a duration such as 90s, 20m or 2h", parseSeconds)
     if let entry = top["records"] {
@@ -40,6 +42,11 @@ extension Matrix {
       try settings.value("latency", "p50, p90, p99, p99.9 or p99.99") { text in
         ["p50", "p90", "p99", "p999", "p9999"].first { $0 == text.lowercased().filter { $0 != "." } }
       } ?? ask.latency
+    guard
+      let seconds = try settings.value("within", "a latency with its unit, such as 500us or 20ms", LatencyLimit.seconds)
+    else { return }
+    if !settings.has("latency") { ask.latency = Metric.p99.key }
+    ask.limit = LatencyLimit(Metric(name: ask.latency) ?? .p99, seconds: seconds)
   }
 
   // MARK: Configurations
@@ -107,8 +114,7 @@ extension Matrix {
     }
     let names = [
       "loop", "connections", "depth", "rates", "writer", "repetitions", "seconds", "client-threads", "cache",
-      "interval",
-      "events",
+      "interval", "events", "beside", "restart",
     ]
     loads = try nodes.map { node in
       guard case .mapping(let parts) = node else { throw top.error("loads", "must be a list of mappings") }
@@ -123,14 +129,14 @@ extension Matrix {
   }
 
   private static func engineLoad(_ settings: Settings) throws -> Load {
-    var load = Load(besideWriter: try settings.boolean("writer") ?? false, inProcesses: settings.has("processes"))
+    var load = Load(withWriter: try settings.boolean("writer") ?? false, inProcesses: settings.has("processes"))
     if load.inProcesses, settings.has("threads") {
       throw settings.error("processes", "cannot be combined with 'threads'")
     }
     load.threads = try settings.counts(load.inProcesses ? "processes" : "threads", 1...64) ?? [1]
     let rate = try settings.value("commit-rate", "a number from 1 to 1M") { parseCount($0, BackgroundWriter.rates) }
-    if rate != nil, !load.besideWriter { throw settings.error("commit-rate", "needs 'writer: yes'") }
-    load.commitRate = rate ?? (load.inProcesses && load.besideWriter ? BackgroundWriter.usualRate : nil)
+    if rate != nil, !load.withWriter { throw settings.error("commit-rate", "needs 'writer: yes'") }
+    load.commitRate = rate ?? (load.inProcesses && load.withWriter ? BackgroundWriter.defaultRate : nil)
     load.thin = try settings.value("thin", "a number from 1 to 1000") { parseCount($0, 1...1_000) } ?? 1
     try load.readCache(settings)
     return load
@@ -154,13 +160,10 @@ extension Matrix {
     load.isOpen = try settings.value("loop", "open or closed") { ["open": true, "closed": false][$0] } ?? false
     load.connections = try settings.counts("connections", 1...4096) ?? [16]
     load.depth = try settings.counts("depth", 1...1024)
-    if let rates = settings["rates"] {
-      guard load.isOpen else { throw settings.error("rates", "needs an open loop: add 'loop: open'") }
-      if rates.node != .scalar("auto") {
-        load.rates = try settings.values("rates", "auto, or a list of rates in requests/s", rate)
-      }
-    }
-    load.besideWriter = try settings.boolean("writer") ?? false
+    if settings.has("rates"), !load.isOpen { throw settings.error("rates", "needs an open loop: add 'loop: open'") }
+    try load.readRates(settings)
+    load.withWriter = try settings.boolean("writer") ?? false
+    load.restarts = try settings.boolean("restart") ?? false
     load.repetitions = try settings.value("repetitions", "a number from 1 to 1000") { parseCount($0, 1...1_000) }
     load.seconds = try seconds(settings)
     try load.read(settings)

@@ -8,6 +8,16 @@ struct MatrixFlags: ParsableArguments {
     String?
   @Option(help: "Distribution of the requested keys: uniform, zipfian or latest.") var distribution: String?
   @Option(help: "Open-loop rates in requests/s, comma-separated, such as 500,20k.") var rates: String?
+  @Option(
+    help: ArgumentHelp(
+      "Background loads, each at its own rate, such as put@1k,range:10k@5 for 1,000 puts/s and 5 ranges/s of 10,000 keys. "
+        + "With put@0/1k/5k, each of these rates is measured.", valueName: "test@rate,…"))
+  var beside: String?
+  @Option(
+    help: ArgumentHelp(
+      "Search for the highest rate that keeps a percentile within a limit, such as p99=1ms.",
+      valueName: "percentile=time"))
+  var within: String?
   @Option(help: "Duration of each measurement, such as 3, 500ms or 1m.") var seconds: String?
   @Option(help: "Client threads, which share the connections. The default is 1.") var clientThreads: String?
   @Option(help: "warm, or cold: restart the server with its files evicted, and skip the warm-up.") var cache: String?
@@ -27,12 +37,15 @@ struct MatrixFlags: ParsableArguments {
   @Option(help: "linearizable (the default), serializable, or both.") var reads: String?
   @Option(help: "Members of each cluster, 1 to 7, all on this machine. Their CPU time is added up.") var members:
     String?
+  @Option(help: "Needletail read replicas between the clients and each cluster, 0 to 7. The default is 0.")
+  var replicas: String?
   @Option(
     name: [.customLong("endpoint"), .customLong("ask")], help: "The member that clients use: leader, follower or all.")
   var endpoint: String?
+  @Option(help: "How clients connect: tcp (the default), unix, or tcp,unix.") var socket: String?
   @Flag(help: "Start the servers with a generated certificate, and connect over TLS.") var tls = false
   @Flag(help: "Start the servers with authentication, and connect as a generated user.") var auth = false
-  @Option(help: "A cgroup memory limit for each member, such as 256MiB. Requires root.") var memory: String?
+  @Option(help: "A cgroup memory limit for each member and replica, such as 256MiB. Requires root.") var memory: String?
 
   @Option(
     help: ArgumentHelp("Comma-separated endpoints of a running server.", valueName: "host:port"))
@@ -48,14 +61,18 @@ struct MatrixFlags: ParsableArguments {
     help: "Write limit for the target, such as 64MiB. Writes also stop at half of its free quota.")
   var maxWriteBytes: String?
 
+  /// Whether the flags alone select an open loop.
+  var isOpen: Bool { rates != nil || within != nil }
+
   var settings: Settings {
     func text(_ isOn: Bool) -> String? { isOn ? "yes" : nil }
     return Settings(flags: [
       "tests": tests, "workload-file": workloadFile, "limit": limit, "distribution": distribution, "rates": rates,
       "seconds": seconds, "client-threads": clientThreads, "cache": cache, "interval": interval, "events": events,
-      "n": n,
+      "beside": beside, "within": within, "n": n,
       "shape": shape, "key-size": keySize, "value-size": valueSize, "data-file": dataFile, "prefix": prefix,
       "existing": text(existing), "reads": reads == "both" ? "serializable,linearizable" : reads, "members": members,
+      "replicas": replicas, "socket": socket,
       "endpoint": endpoint, "tls": text(tls), "auth": text(auth), "memory": memory, "target": target,
       "protocol": self.protocol, "cacert": cacert, "cert": cert, "key": key, "user": user,
       "insecure-skip-tls-verify": text(insecureSkipTlsVerify), "max-write-bytes": maxWriteBytes,
@@ -70,9 +87,11 @@ extension Matrix {
       if settings.has("target") { subject = .servers(setups + (try Setup(target: settings).variants(settings))) }
       for i in loads.indices {
         try loads[i].read(settings)
-        if loads[i].isOpen {
-          loads[i].rates = try settings.values("rates", "a rate in requests/s", Self.rate) ?? loads[i].rates
-        }
+        if loads[i].isOpen { try loads[i].readRates(settings) }
+      }
+      if let limit = try settings.value("within", "a percentile and a latency, such as p99=1ms", LatencyLimit.init) {
+        (ask.limit, ask.latency) = (limit, limit.figure.key)
+        for i in loads.indices where !settings.has("rates") { loads[i].rates = nil }
       }
     } else {
       for i in loads.indices { try loads[i].readCache(settings) }
@@ -80,7 +99,7 @@ extension Matrix {
     try readRecords(settings)
     try readWorkloads(settings)
     warnings += try settings.finish(servers.isEmpty ? "for engines" : "together with the other settings")
-    leaveOutFloorIfUnsuited()
+    dropFloorIfUnsupported()
     warnAboutPartialEffects(of: settings)
     try checkCombinations()
   }

@@ -1,9 +1,9 @@
-// What a matrix would do, and whether there is time for it.
+// The planned measurements of a matrix, and the check against its time budget.
 import Foundation
 
 struct MatrixPlan {
   let seconds: Double
-  /// With their effective settings.
+  /// Each configuration with its effective settings.
   let configurations: [String]
   let datasets: [Dataset]
   private var loads: [(text: String, measurements: Int)] = []
@@ -12,7 +12,7 @@ struct MatrixPlan {
     (self.seconds, self.configurations, self.datasets) = (seconds, configurations, datasets)
   }
 
-  /// Equal ones in a row stand in one line.
+  /// Consecutive entries with the same text are merged.
   mutating func add(_ text: String, measurements: Int) {
     if loads.last?.text == text {
       loads[loads.count - 1].measurements += measurements
@@ -31,7 +31,7 @@ struct MatrixPlan {
 }
 
 extension Matrix {
-  /// Refuses what can't fit into the budget, and says what would.
+  /// Rejects a matrix that exceeds its time budget, and suggests settings that fit.
   func check(_ plan: (Matrix) throws -> MatrixPlan) throws {
     guard let budget else { return }
     let needed = try plan(self).seconds

@@ -1,8 +1,8 @@
-// Where a matrix's results go, and how to go on with them.
+// The output of a matrix run: its result file, resuming, and the final report.
 import ArgumentParser
 import Foundation
 
-/// The programs and files of a run.
+/// The binaries and files of a run.
 struct RunOptions: ParsableArguments {
   @Option(help: "Write the JSON lines to this file instead of standard output.") var out: String?
   @Flag(help: "Also write the results as a CSV file next to the --out file.") var csv = false
@@ -13,39 +13,43 @@ struct RunOptions: ParsableArguments {
   @Option(help: "Path of the etcd binary. The default is the one in PATH.") var etcd: String?
   @Option(help: "Path of a second etcd binary, which runs as the server 'etcd2'.") var etcd2: String?
   @Flag(help: "Do not pin the servers and the client to CPUs.") var noPin = false
+  @Flag(help: "Do not run the threads that detect pauses of the machine.") var noPauseDetection = false
   @Option(help: "Directory for the data. The default is a temporary directory.") var dir: String?
 
   func validate() throws { if csv, out == nil { throw ValidationError("--csv requires --out FILE") } }
 
-  var programs: ServerPrograms { ServerPrograms(needletail: needletail, etcd: etcd, etcd2: etcd2, against: against) }
+  /// Call before the client is pinned.
+  var pauseMonitor: PauseMonitor? { noPauseDetection ? nil : PauseMonitor() }
+
+  var programs: ServerBinaries { ServerBinaries(needletail: needletail, etcd: etcd, etcd2: etcd2, against: against) }
 }
 
 extension RunOptions {
   /// For a command that has only some of these flags.
   init(out: String?, csv: Bool = false, dir: String?, needletail: String? = nil, noPin: Bool = false) {
     (self.out, self.csv, self.dir, self.needletail, self.noPin) = (out, csv, dir, needletail, noPin)
-    (against, etcd, etcd2) = (nil, nil, nil)
+    (against, etcd, etcd2, noPauseDetection) = (nil, nil, nil, false)
   }
 }
 
 /// Ignores errors: a target's cleanup must continue when the terminal is gone.
-func say(_ text: String) { try? FileHandle.standardError.write(contentsOf: Data((text + "\n").utf8)) }
+func printToStderr(_ text: String) { try? FileHandle.standardError.write(contentsOf: Data((text + "\n").utf8)) }
 
 struct MatrixRun {
   var options: RunOptions
   var resumes = false
-  /// Tells matrices with other settings apart. Nil for a matrix that a command has constructed, which cannot be resumed.
+  /// A hash of the settings, for `--resume`. Nil for a matrix that a command constructed, which cannot be resumed.
   var settings: String?
 
   var isMatrix: Bool { settings != nil }
 
-  func output(after former: FormerRun?) throws -> Output {
+  func output(after former: InterruptedRun?) throws -> Output {
     isMatrix ? try Output(path: options.out, after: former, advice: advice) : try Output(path: options.out)
   }
 
-  /// What an interrupted run has left; nil where nothing was asked for, or is there.
-  func former() throws -> FormerRun? {
-    guard resumes, let out = options.out, let former = try FormerRun(path: out) else { return nil }
+  /// The interrupted run to resume. Nil without `--resume`, or if there is none.
+  func former() throws -> InterruptedRun? {
+    guard resumes, let out = options.out, let former = try InterruptedRun(path: out) else { return nil }
     guard former.head["settings"] as? String == settings else {
       throw BenchError(
         "\(out) was measured with other settings or binaries: omit --resume to start again, or use another --out")
@@ -63,30 +67,28 @@ struct MatrixRun {
     return { "To resume, run: \(text)" }
   }
 
-  /// What the figures say, for people, and where their page is. `folder` is a place for them where they went into no file.
-  func answer(_ output: Output, folder: String) throws {
+  /// Prints the summary and writes the HTML page. If there is no result file, a temporary one is written in `folder`.
+  func printResults(_ output: Output, folder: String) throws {
     guard isMatrix else { return }
     let path = output.path ?? folder + "/results"
     if output.path == nil, !FileManager.default.createFile(atPath: path, contents: Data(output.copy.utf8)) {
       throw BenchError("cannot write \(path)")
     }
-    var lines = try Answers(paths: [path]).terminal.split(separator: "\n", omittingEmptySubsequences: false)
-    // It says how to make the page, which is made here.
-    if lines.last?.hasPrefix("Page: ") == true { lines.removeLast() }
-    output.progress("\n" + lines.joined(separator: "\n") + (output.path == nil ? "" : "\n" + Self.makePage(of: path)))
+    let lines = try Analysis(paths: [path]).terminal.split(separator: "\n", omittingEmptySubsequences: false)
+    output.progress("\n" + lines.joined(separator: "\n") + (output.path == nil ? "" : "\n" + Self.writePage(of: path)))
   }
 
-  /// By a process of its own: whatever a page fails at, the results are safe and the run has succeeded.
-  private static func makePage(of results: String) -> String {
+  /// Runs `report` in a child process, so that a failure there cannot fail the run or lose its results.
+  private static func writePage(of results: String) -> String {
     let page = beside(results, ".html")
-    // An old one would pass for this run's.
+    // A stale page would be mistaken for this run's.
     try? FileManager.default.removeItem(atPath: page)
     _ = Binary.own.flatMap { Machine.output($0.path, ["report", results, "--out", page]) }
     if FileManager.default.fileExists(atPath: page) { return "Page: \(page)" }
     return "No HTML report was written; `needletail-bench report \(results) --out \(page)` shows the error."
   }
 
-  /// The first line of the results.
+  /// The header line of the results.
   func head(
     _ matrix: Matrix, suite: String, directory: String, programs: JSONLine? = nil,
     _ probes: [String: [String: Double]]? = nil

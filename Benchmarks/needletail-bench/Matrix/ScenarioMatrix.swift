@@ -1,4 +1,4 @@
-// A matrix of the watch and mvcc tests, which bring their own clients: which measurements it has, and their run.
+// Plans and runs a matrix of the watch and mvcc tests, which have their own clients.
 import Foundation
 
 struct ScenarioMatrix {
@@ -15,18 +15,18 @@ struct ScenarioMatrix {
       }
     }
 
-    func place(_ label: String, _ repetition: Int) -> Place {
+    func place(_ label: String, _ repetition: Int) -> MeasurementID {
       let (test, shape): (String, [Int]) =
         switch self {
         case .mvcc(let test): (test.rawValue, [])
         case .watch(let fanout): (fanout.layout.rawValue, [fanout.connections, fanout.window, fanout.watchers])
         }
-      return Place(label: label, test: test, shape: shape, rate: 0, variant: "", repetition: repetition)
+      return MeasurementID(label: label, test: test, shape: shape, rate: 0, variant: "", repetition: repetition)
     }
   }
 
   let matrix: Matrix
-  let contestants: [Contestant]
+  let serversUnderTest: [ServerUnderTest]
 
   private var dataset: Dataset { matrix.datasets[0] }
   private var needsRecords: Bool { matrix.tests.contains { $0 != "watch" } }
@@ -37,33 +37,33 @@ struct ScenarioMatrix {
     }
   }
 
-  /// With the warm-up.
-  private var secondsOfEach: Double { matrix.seconds * 1.1 }
+  /// The duration of one measurement, including its warm-up.
+  private var secondsPerMeasurement: Double { matrix.seconds * 1.1 }
 
   var plan: MatrixPlan {
-    let count = matrix.repetitions * contestants.count
-    let loading = needsRecords ? ServerSuite.seconds([], contestants.map(\.setup), records: dataset.count) : 0
+    let count = matrix.repetitions * serversUnderTest.count
+    let loading = needsRecords ? ServerSuite.seconds([], serversUnderTest.map(\.setup), records: dataset.count) : 0
     var plan = MatrixPlan(
-      seconds: loading + Double(count * scenarios.count) * secondsOfEach,
-      configurations: contestants.map { "\($0.setup.label): \($0.setup.summary)" }, datasets: [dataset])
+      seconds: loading + Double(count * scenarios.count) * secondsPerMeasurement,
+      configurations: serversUnderTest.map { "\($0.setup.label): \($0.setup.summary)" }, datasets: [dataset])
     for scenario in scenarios { plan.add(scenario.name, measurements: count) }
     return plan
   }
 
   func run(_ run: MatrixRun) throws {
     let former = try run.former()
-    let folder = try TemporaryFolder(in: run.options.dir)
+    let folder = try TemporaryDirectory(in: run.options.dir)
     defer { folder.remove() }
     let output = try run.output(after: former)
     if former == nil {
       let suite = needsRecords ? "mvcc" : "watch"
-      try output.result(run.head(matrix, suite: suite, directory: folder.path, programs: contestants.programs))
+      try output.result(run.head(matrix, suite: suite, directory: folder.path, programs: serversUnderTest.programs))
     }
     Record.use(dataset)
     let pinning = run.options.noPin ? nil : Pinning()
     try pinning?.pinClient()
-    let pace = Pace(expected: plan.seconds, budget: matrix.budget)
-    let suites = contestants.enumerated().map {
+    let pace = RunEstimate(expected: plan.seconds, budget: matrix.budget)
+    let suites = serversUnderTest.enumerated().map {
       MVCCSuite(
         $1, seconds: matrix.seconds, folder: "\(folder.path)/\($0)", processors: pinning?.servers, output: output)
     }
@@ -71,7 +71,8 @@ struct ScenarioMatrix {
     for suite in suites where needsRecords { try suite.load() }
     let watch = WatchSuite(seconds: matrix.seconds, pinned: pinning?.description ?? "not pinned", output: output)
     for repetition in 1...matrix.repetitions {
-      guard repetition == 1 || pace.hasRoom(for: Double(suites.count * scenarios.count) * secondsOfEach) else {
+      guard repetition == 1 || pace.fitsBudget(for: Double(suites.count * scenarios.count) * secondsPerMeasurement)
+      else {
         output.progress("time budget exhausted after \(repetition - 1) of \(matrix.repetitions) repetitions")
         break
       }
@@ -87,7 +88,7 @@ struct ScenarioMatrix {
       }
     }
     try output.finish(table: run.options.csv)
-    try run.answer(output, folder: folder.path)
+    try run.printResults(output, folder: folder.path)
   }
 }
 
@@ -97,7 +98,7 @@ extension Matrix {
 
   /// Runs the matrix that `mvcc` or `watch` has constructed.
   func runScenarios(_ options: RunOptions) throws {
-    try ScenarioMatrix(matrix: self, contestants: options.programs.contestants(servers)).run(
+    try ScenarioMatrix(matrix: self, serversUnderTest: options.programs.serversUnderTest(servers)).run(
       MatrixRun(options: options))
   }
 }

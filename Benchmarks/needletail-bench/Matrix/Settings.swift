@@ -1,4 +1,4 @@
-// Named values, from a YAML mapping or from flags. The same code reads both, and no value is dropped without a message.
+// Named values from a YAML mapping or from flags. The same code reads both, and no value is ignored silently.
 import Foundation
 import NeedletailYAML
 
@@ -10,7 +10,7 @@ final class Settings {
     let line: Int?
   }
 
-  /// Release 0.2.0 ignored these where they have no effect, so they give a warning there and not an error.
+  /// Settings that cause a warning rather than an error when they have no effect, because release 0.2.0 ignored them.
   private static let released: Set = [
     "server", "flags", "options", "program", "reads", "under", "test", "seconds", "rates", "endpoint", "members",
   ]
@@ -21,23 +21,24 @@ final class Settings {
     "n": "generated or existing records", "shape key-size value-size": "generated records",
     "data-file": "servers, and no 'existing'", "cert key": "TLS",
     "protocol cacert user insecure-skip-tls-verify max-write-bytes": "a target",
-    "tls auth members endpoint memory": "a server that the benchmark starts; a target has TLS with https://",
+    "tls auth members replicas endpoint socket memory":
+      "a server that the benchmark starts; a target has TLS with https://",
     "operations": "engines and a YCSB workload",
     "reads": "needletail or etcd",
   ]
 
-  /// `a load`
+  /// Names the mapping in errors, such as `a load`.
   private let what: String
   private var entries: [Entry]
-  /// Where the entries without a line come from.
+  /// The source of the entries that have no line.
   private var flags: Settings?
   private var used: Set<String> = []
-  /// Where the mapping itself stands; nil for flags.
+  /// The mapping's own line; nil for flags.
   private let line: Int?
   /// Relative paths are looked for here first.
   private let directory: String?
 
-  /// An unknown name is an error that tells its line and what was probably meant.
+  /// An unknown name is an error, which reports its line and suggests a similar name.
   init(_ node: YAMLNode, line: Int, _ what: String, _ names: [String], directory: String? = nil) throws {
     guard case .mapping(let pairs) = node else {
       throw BenchError("line \(line): \(what) must be a mapping with the keys " + names.joined(separator: ", "))
@@ -151,9 +152,9 @@ final class Settings {
     throw error(name, "has the invalid value '\(text)': expected \(expected)")
   }
 
-  /// Call after reading. Returns the warnings about settings that nothing has read. `context`: `for an engine`.
+  /// Call after reading. Reports the settings that were never read. `context` is a phrase such as `for engines`.
   func finish(_ context: String) throws -> [String] {
-    // A flag may suit another configuration; the flags' own `finish` reports it if none used it.
+    // Skip flags, because another configuration may use them. Calling `finish` on `flags` reports those that none used.
     try entries.filter { !used.contains($0.name) && (flags == nil || $0.line != nil) }.map { entry in
       let needs = Self.requirements.first { $0.key.split(separator: " ").contains(entry.name[...]) }
       let reason = context + (needs.map { ": it needs \($0.value)" } ?? "")

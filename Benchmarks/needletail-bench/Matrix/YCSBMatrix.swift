@@ -1,14 +1,14 @@
-// A matrix of YCSB workloads that run for a number of operations, so that engines and servers read the same records.
+// A matrix of YCSB workloads that run for a fixed number of operations, so that all systems read the same records.
 import Foundation
 
 struct YCSBMatrix {
   static let testNames = YCSBWorkload.core.map { "ycsb-" + $0.name }
-  /// Of records and of operations.
+  /// The valid numbers of records and of operations.
   static let counts = 1_000...100_000_000
 
   let matrix: Matrix
   let engines: [Setup<EngineName>]
-  var contestants: [Contestant] = []
+  var serversUnderTest: [ServerUnderTest] = []
   /// An engine syncs each write.
   var isDurable = false
 
@@ -23,7 +23,7 @@ struct YCSBMatrix {
   }
   private var clients: Int { matrix.loads[0].threads[0] }
 
-  /// Records with all that can be inserted.
+  /// An upper bound on the number of records after all inserts.
   private var most: UInt64 { dataset.count + UInt64(matrix.repetitions * 2 * (operations + clients)) }
 
   func check() throws {
@@ -46,33 +46,39 @@ struct YCSBMatrix {
     return plan
   }
 
-  /// An interrupted run starts again: later measurements read the records that earlier ones inserted.
+  /// An interrupted run restarts from the beginning, because later measurements read records that earlier ones
+  /// inserted.
   func run(_ run: MatrixRun) throws {
     try check()
-    // YCSB's ids are scattered over all that may be inserted.
+    // YCSB's record IDs are scattered over the whole range, including future inserts.
     var all = dataset
     all.count = most
     Record.use(all)
-    let folder = try TemporaryFolder(in: run.options.dir)
+    let folder = try TemporaryDirectory(in: run.options.dir)
     defer { folder.remove() }
     let output = try run.output(after: nil)
     try output.result(
-      run.head(matrix, suite: "ycsb", directory: folder.path, programs: contestants.programs(after: engines.programs)))
-    // Engines take all processors; a client of servers leaves them theirs.
+      run.head(
+        matrix, suite: "ycsb", directory: folder.path, programs: serversUnderTest.programs(after: engines.programs)))
+    // Engines use all CPUs, so the client is pinned only if all systems are servers.
     let pinning = run.options.noPin || !engines.isEmpty ? nil : Pinning()
+    let monitor = run.options.pauseMonitor
     try pinning?.pinClient()
     var targets = try engines.map { setup in
       try YCSBTarget.engine(setup, folder: folder.path + "/" + setup.label, most: most, durable: isDurable)
     }
     defer { for target in targets { target.close() } }
-    let processes = try contestants.start(in: folder.path, pinning: pinning)
-    targets += processes.map { .server($0, pinned: pinning?.description ?? "not pinned") }
+    for (number, serverUnderTest) in serversUnderTest.enumerated() {
+      let server = try ServerCluster(
+        serverUnderTest, folder: "\(folder.path)/servers/\(number)", processors: pinning?.servers)
+      targets.append(.server(server, pinned: pinning?.description ?? "not pinned", monitor: monitor))
+    }
     var suite = YCSBSuite(
       records: YCSBRecords(count: dataset.count, most: most), operations: operations, clients: clients,
       repetitions: matrix.repetitions, output: output)
     try suite.run(targets, workloads)
     if !run.isMatrix { suite.printTable(workloads, targets) }
     try output.finish(table: run.options.csv)
-    try run.answer(output, folder: folder.path)
+    try run.printResults(output, folder: folder.path)
   }
 }

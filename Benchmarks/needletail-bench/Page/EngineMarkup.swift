@@ -1,9 +1,9 @@
-// Engines without a server: each test as a multiple of LMDB's rate, or of the first engine's where LMDB did not run.
+// The page's engine section: each test's rate relative to LMDB, or to the first engine if LMDB did not run.
 import Foundation
 
 struct EngineMarkup {
-  let answers: Answers
-  let looks: Looks
+  let analysis: Analysis
+  let looks: SeriesStyles
 
   private struct Row {
     let test: String
@@ -13,14 +13,14 @@ struct EngineMarkup {
     let difference: Difference?
   }
 
-  /// Empty where there are no two engines.
+  /// Empty with fewer than two engines.
   var text: String {
-    let standings = answers.standings.filter {
+    let rankings = analysis.rankings.filter {
       $0.load["suite"] == "engine" && $0.figure == .rate && $0.places.count > 1
     }
-    let engines = looks.order.filter { label in standings.contains { $0.places.contains { $0.label == label } } }
+    let engines = looks.order.filter { label in rankings.contains { $0.places.contains { $0.label == label } } }
     guard let base = engines.first(where: { $0 == "lmdb" }) ?? engines.first else { return "" }
-    let rows = standings.flatMap { self.rows($0, base) }.sorted { $0.ratio > $1.ratio }
+    let rows = rankings.flatMap { self.rows($0, base) }.sorted { $0.ratio > $1.ratio }
     if rows.isEmpty { return "" }
     let corrected = holm(rows.map { $0.difference?.p ?? 1 })
     let verdicts = zip(rows, corrected).map { row, p in row.difference.map { Verdict($0, corrected: p) } }
@@ -40,12 +40,12 @@ struct EngineMarkup {
       """
   }
 
-  private func rows(_ standing: Standing, _ base: String) -> [Row] {
-    guard let reference = standing.places.first(where: { $0.label == base })?.series else { return [] }
-    return standing.places.filter { $0.label != base }.map { place in
+  private func rows(_ ranking: Ranking, _ base: String) -> [Row] {
+    guard let reference = ranking.places.first(where: { $0.label == base })?.series else { return [] }
+    return ranking.places.filter { $0.label != base }.map { place in
       let difference = place.series.difference(from: reference)
       return Row(
-        test: answers.names[standing.load], label: place.label, ratio: place.series.value / reference.value,
+        test: analysis.names[ranking.load], label: place.label, ratio: place.series.value / reference.value,
         range: place.series.ratios(to: reference, difference), difference: difference)
     }
   }

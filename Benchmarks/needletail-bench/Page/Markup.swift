@@ -1,8 +1,8 @@
-// The pieces of HTML that the page's parts share. Everything that comes from files goes through `markup`.
+// HTML helpers that the page's sections share. All text from result files must pass through `markup`.
 import Foundation
 
 extension String {
-  /// As text, between tags and in quoted attributes alike.
+  /// The string escaped for element content and for quoted attributes.
   var markup: String {
     var text = ""
     text.reserveCapacity(utf8.count)
@@ -20,8 +20,8 @@ extension String {
   }
 }
 
-/// A configuration has one colour and one shape, wherever it stands. Page.css has 8 colours and the page's head 6 shapes.
-struct Looks {
+/// Gives each configuration one color and one shape throughout the page. page.css has 8 colors, and `Page` 6 shapes.
+struct SeriesStyles {
   let order: [String]
   private let indices: [String: Int]
 
@@ -32,7 +32,7 @@ struct Looks {
 
   func index(_ label: String) -> Int { indices[label] ?? 0 }
 
-  /// `r3`: hidden when the reader hides the fourth. `k3`: its colour.
+  /// The CSS classes: `r3` is hidden when the user hides the configuration with index 3, and `k3` sets its color.
   func classes(_ label: String) -> String { "r\(index(label)) k\(index(label) % 8)" }
 
   static func shape(_ index: Int) -> Int { (index + index / 8) % 6 }
@@ -46,14 +46,14 @@ struct Looks {
   }
 }
 
-/// Places on a logarithmic axis, in per cent of its width: the browser does the rest at any size.
+/// Positions on a logarithmic axis, in percent of its width, so that the browser can scale it.
 struct Axis {
   private let low: Double
   private let high: Double
 
   private let labelsMax: Double
 
-  /// `labels`: as many as there is room for.
+  /// `labels` is the number of labels that fit.
   init(_ values: [Double], around: Double? = nil, labels: Double = 3) {
     labelsMax = labels
     let usable = (values + [around].compactMap { $0 }).filter { $0 > 0 && $0.isFinite }
@@ -65,7 +65,7 @@ struct Axis {
     return max(0, min(100, log(value / low) / log(high / low) * 100))
   }
 
-  /// Round values, as far from each other as their labels need.
+  /// Round values, spaced so that their labels do not overlap.
   var ticks: [Double] {
     let decades = stride(from: floor(log10(low)), through: ceil(log10(high)), by: 1).map { pow(10, $0) }
     for steps in [[1], [1, 3], [1, 2, 5], [1, 1.5, 2, 3, 4, 5, 6, 7, 8, 9]] {

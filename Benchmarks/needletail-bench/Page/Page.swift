@@ -1,4 +1,4 @@
-// The whole page: one file that asks nothing of any network. All figures and words are made here; page.js shows and hides them.
+// The HTML report: one file that makes no network requests. Results and text are rendered here; page.js selects them.
 import Foundation
 
 struct Page {
@@ -7,7 +7,7 @@ struct Page {
     let group: String
   }
 
-  private struct Answer: Encodable {
+  private struct RankingView: Encodable {
     let load: Int
     let figure: String
     let html: String
@@ -18,34 +18,35 @@ struct Page {
     let loads: [Menu]
     let figures: [String: String]
     let first: Int
-    let answers: [Answer]
+    let answers: [RankingView]
     let charts: ChartData
-    let matrix: [MatrixMarkup.View]
+    let matrix: [HeatMapMarkup.View]
     let rows: [TableMarkup.Row]
     let views: [TableMarkup.View]
   }
 
-  private let answers: Answers
-  private let looks: Looks
-  private let first: Standing
+  private let analysis: Analysis
+  private let looks: SeriesStyles
+  private let first: Ranking
   private let content: Content
 
-  init(_ answers: Answers) throws {
-    guard let first = answers.first else { throw BenchError("the results contain no throughput or latency to show") }
-    let looks = Looks(answers.configurations)
-    (self.answers, self.looks, self.first) = (answers, looks, first)
-    let table = TableMarkup(answers, looks)
-    let loads = Dictionary(uniqueKeysWithValues: answers.contests.enumerated().map { ($1.load, $0) })
-    let markup = AnswerMarkup(answers: answers, looks: looks)
+  init(_ analysis: Analysis) throws {
+    guard let first = analysis.first else { throw BenchError("the results contain no throughput or latency to show") }
+    let looks = SeriesStyles(analysis.configurations)
+    (self.analysis, self.looks, self.first) = (analysis, looks, first)
+    let table = TableMarkup(analysis, looks)
+    let loads = Dictionary(uniqueKeysWithValues: analysis.resultsByLoad.enumerated().map { ($1.load, $0) })
+    let markup = RankingMarkup(analysis: analysis, looks: looks)
     content = Content(
       configurations: looks.order,
-      loads: answers.contests.map { Menu(name: answers.names[$0.load], group: $0.load["suite"].harmless) },
-      figures: Dictionary(uniqueKeysWithValues: answers.figures.map { ($0.key, $0.wish) }),
-      first: answers.standings.firstIndex { $0.load == first.load && $0.figure == first.figure } ?? 0,
-      answers: answers.standings.map {
-        Answer(load: loads[$0.load] ?? 0, figure: $0.figure.key, html: markup.text($0))
+      loads: analysis.resultsByLoad.map { Menu(name: analysis.names[$0.load], group: $0.load["suite"].sanitized) },
+      figures: Dictionary(uniqueKeysWithValues: analysis.figures.map { ($0.key, $0.menuName) }),
+      first: analysis.rankings.firstIndex { $0.load == first.load && $0.figure == first.figure } ?? 0,
+      answers: analysis.rankings.map {
+        RankingView(load: loads[$0.load] ?? 0, figure: $0.figure.key, html: markup.text($0))
       },
-      charts: ChartData(answers, looks), matrix: MatrixMarkup(answers: answers, looks: looks).views, rows: table.rows,
+      charts: ChartData(analysis, looks), matrix: HeatMapMarkup(analysis: analysis, looks: looks).views,
+      rows: table.rows,
       views: table.views)
     self.table = content.views.first { $0.figure == first.figure.key }.map(table.text) ?? ""
   }
@@ -56,7 +57,7 @@ struct Page {
     get throws {
       let encoder = JSONEncoder()
       encoder.outputFormatting = .withoutEscapingSlashes
-      // In a script element only this character could begin anything else.
+      // In a script element, only "<" can start markup.
       let data = String(decoding: try encoder.encode(content), as: UTF8.self).replacing("<", with: "\\u003c")
       let nonce = String(UInt64.random(in: 0...UInt64.max), radix: 36)
       return head(nonce) + body
@@ -67,7 +68,7 @@ struct Page {
   private static let script = String(decoding: PackageResources.page_js, as: UTF8.self)
   private static let style = String(decoding: PackageResources.page_css, as: UTF8.self)
 
-  /// The browser itself keeps the page from asking for anything, and from running what is not its own.
+  /// The Content-Security-Policy forbids network requests, and all scripts except the page's own.
   private func head(_ nonce: String) -> String {
     """
     <!doctype html>
@@ -77,7 +78,7 @@ struct Page {
     <meta name="viewport" content="width=device-width,initial-scale=1">
     <meta name="color-scheme" content="light dark">
     <meta http-equiv="Content-Security-Policy" content="default-src 'none'; img-src data:; style-src 'unsafe-inline'; script-src 'nonce-\(nonce)'">
-    <title>\(answers.heading.markup)</title>
+    <title>\(analysis.heading.markup)</title>
     <link rel="icon" href="data:,">
     <style>
     \(Self.style)</style>
@@ -92,14 +93,14 @@ struct Page {
     <body>
     <svg width="0" height="0" style="position:absolute" aria-hidden="true">\(Self.shapes)</svg>
     <a class="skip" href="#answer">Skip to the result</a>
-    <div class="bar"><div><span>\(answers.heading.markup)</span><fieldset id="show" class="live"><legend class="sr">Configurations to show</legend>\(checks)</fieldset></div></div>
+    <div class="bar"><div><span>\(analysis.heading.markup)</span><fieldset id="show" class="live"><legend class="sr">Configurations to show</legend>\(checks)</fieldset></div></div>
     <main\(looks.order.count > 1 ? "" : " class=\"alone\"")>
     <section id="answer" aria-labelledby="q"><h1 id="q">\(question.markup)</h1>
-    <p class="ask"><label>Load <select id="load" class="live"></select><b class="still">\(answers.names[first.load].markup)</b></label>
-    <label>Metric <select id="figure" class="live"></select><b class="still">\(first.figure.wish)</b></label></p>
-    <div class="first" id="first" aria-live="polite">\(AnswerMarkup(answers: answers, looks: looks).text(first))</div></section>
-    \(charts)\(timeline)\(matrix)\(engine)
-    <section class="fig" aria-labelledby="h-w"><h2 id="h-w">Environment and method</h2><dl>\(FactsMarkup(answers: answers).text)</dl></section>
+    <p class="ask"><label>Load <select id="load" class="live"></select><b class="still">\(analysis.names[first.load].markup)</b></label>
+    <label>Metric <select id="figure" class="live"></select><b class="still">\(first.figure.menuName)</b></label></p>
+    <div class="first" id="first" aria-live="polite">\(RankingMarkup(analysis: analysis, looks: looks).text(first))</div></section>
+    \(sweep)\(charts)\(timeline)\(matrix)\(engine)
+    <section class="fig" aria-labelledby="h-w"><h2 id="h-w">Environment and method</h2><dl>\(EnvironmentMarkup(analysis: analysis).text)</dl></section>
     <section class="fig" aria-labelledby="h-t"><h2 id="h-t">All results</h2>
     <div class="tools live"><label class="versus">Compare <select id="by"></select></label><label class="versus">with <select id="base"></select></label>
     <label>Find <input type="search" id="find"></label><span id="count" role="status"></span></div>
@@ -110,7 +111,7 @@ struct Page {
   }
 
   private var question: String {
-    let asked = answers.results.first("question", as: String.self)?.harmless ?? ""
+    let asked = analysis.results.first("question", as: String.self)?.sanitized ?? ""
     return !asked.isEmpty
       ? asked : looks.order.count > 1 ? "Which configuration is best?" : "How fast is this configuration?"
   }
@@ -122,7 +123,7 @@ struct Page {
     }.joined()
   }
 
-  /// What has no data does not appear.
+  /// A chart without data is omitted.
   private var charts: String {
     let curves =
       content.charts.percentiles.isEmpty
@@ -141,12 +142,19 @@ struct Page {
       + "<noscript><p>Two charts need JavaScript. All results are listed below.</p></noscript>"
   }
 
+  private var sweep: String {
+    if content.charts.sweeps.isEmpty { return "" }
+    return """
+      <section class="fig live" id="sweep" aria-labelledby="h-s"><h2 id="h-s">Latency by background load</h2><div></div></section>
+      """
+  }
+
   private var timeline: String {
     if content.charts.timelines.isEmpty { return "" }
     return """
       <section class="fig live" id="timeline" aria-labelledby="h-o"><h2 id="h-o">Latency over time</h2><p class="sub"></p>
       <div class="tools"><label>Show <select id="over"></select></label><label>Repetition <select id="rep"></select></label></div>
-      <p class="read"></p><figure></figure></section>
+      <div class="panels"></div></section>
       """
   }
 
@@ -159,9 +167,9 @@ struct Page {
       """
   }
 
-  /// A closed loop's rate is often the client's.
+  /// Warns if no server was busy: a closed loop's rate is often limited by the client.
   private var limit: String {
-    let closed = answers.contests.filter { $0.load["loop"] == "closed" }.flatMap(\.entrants)
+    let closed = analysis.resultsByLoad.filter { $0.load["loop"] == "closed" }.flatMap(\.participants)
     let busy = closed.map { median($0.lines.compactMap { $0.fields.number("server_cpu") }) }.filter(\.isFinite)
     guard let most = busy.max(), most < 0.8 else { return "" }
     return
@@ -169,7 +177,7 @@ struct Page {
   }
 
   private var engine: String {
-    let text = EngineMarkup(answers: answers, looks: looks).text
+    let text = EngineMarkup(analysis: analysis, looks: looks).text
     return text.isEmpty ? "" : "<section class=\"fig\" aria-labelledby=\"h-e\">\(text)</section>"
   }
 

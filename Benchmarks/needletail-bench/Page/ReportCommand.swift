@@ -14,7 +14,8 @@ struct ReportCommand: ParsableCommand {
       appears in every repetition. Use 10 repetitions; 3 detect only large differences.
 
       Percentiles are computed over all requests of all repetitions. A percentile is omitted if fewer than ten \
-      requests were slower, or if the server was saturated.
+      requests were slower, or if the server was saturated. It gets no verdict if pauses of the machine could \
+      explain it.
       """)
 
   @Argument(help: "Result files, as written with --out.") var results: [String]
@@ -30,22 +31,24 @@ struct ReportCommand: ParsableCommand {
   @Option(help: ArgumentHelp("Show these percentiles for every load, such as 50,99,99.99.", valueName: "list"))
   var percentiles: String?
 
+  @Option(help: operationHelp) var operation: String?
+
   @Option(help: "The format of standard output. All except text list every load and metric.") var format:
     ResultTable.Format?
 
   func run() throws {
     let figures = try percentiles.map {
-      try Figure.list($0, "--percentiles", "numbers from 1 to 99.9999", allowing: \.isLatency)
+      try Metric.list($0, "--percentiles", "numbers from 1 to 99.9999", allowing: \.isLatency)
     }
-    let answers = Answers(try Results(paths: results), percentiles: figures ?? [])
-    if let out { try write(Page(answers).text, to: out, flag: "--out") }
-    if let svg { try write(Picture(answers).text, to: svg, flag: "--svg") }
+    let analysis = Analysis(try Results(paths: results, operation: operation), percentiles: figures ?? [])
+    if let out { try write(Page(analysis).text, to: out, flag: "--out") }
+    if let svg { try write(BarChartSVG(analysis).text, to: svg, flag: "--svg") }
     guard let format = format ?? (out == nil && svg == nil ? .text : nil) else { return }
     if format == .text {
-      let text = answers.terminal
+      let text = analysis.terminal
       print(text.isEmpty ? "the results contain no throughput or latency to compare" : text)
     } else {
-      ResultTable(rows: answers.standings.flatMap(answers.rows)).write(format, notes: answers.warnings)
+      ResultTable(rows: analysis.rankings.flatMap(analysis.rows)).write(format, notes: analysis.warnings)
     }
   }
 

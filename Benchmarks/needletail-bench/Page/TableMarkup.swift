@@ -1,19 +1,19 @@
-// All results: one row for each configuration and load, and its ratio to whatever the reader compares with.
+// The table of all results: one row for each configuration and load, with its ratio to the selected baseline.
 import Foundation
 
 struct TableMarkup {
-  /// What one can compare with, besides the best: more would make pages of megabytes.
+  /// The number of selectable baselines other than the best. More would make the page megabytes in size.
   private static let basesMax = 12
 
-  let answers: Answers
-  let looks: Looks
+  let analysis: Analysis
+  let looks: SeriesStyles
 
   struct Row: Encodable {
     let configuration: Int
     let load: Int
-    /// What the columns sort by.
+    /// The sort keys of the columns.
     let values: [Double?]
-    /// What opens: the figures of each repetition, the command, and the first of the lines.
+    /// The expandable details: the values of each repetition, the command, and the first result line.
     let more: String
   }
 
@@ -32,54 +32,55 @@ struct TableMarkup {
 
   private struct Entry {
     let load: Int
-    let entrant: Entrant
-    let contest: Contest
+    let participant: ConfigurationResults
+    let loadResults: LoadResults
   }
 
   private let entries: [Entry]
 
-  init(_ answers: Answers, _ looks: Looks) {
-    (self.answers, self.looks) = (answers, looks)
-    entries = answers.contests.enumerated().flatMap { i, contest in
-      contest.entrants.map { Entry(load: i, entrant: $0, contest: contest) }
+  init(_ analysis: Analysis, _ looks: SeriesStyles) {
+    (self.analysis, self.looks) = (analysis, looks)
+    entries = analysis.resultsByLoad.enumerated().flatMap { i, loadResults in
+      loadResults.participants.map { Entry(load: i, participant: $0, loadResults: loadResults) }
     }
   }
 
-  private func series(_ load: Load, _ figure: Figure, _ label: String) -> Series? {
-    answers.standing(load, figure)?.series(label)
+  private func series(_ load: Load, _ figure: Metric, _ label: String) -> Series? {
+    analysis.ranking(load, figure)?.series(label)
   }
 
-  /// No standing ranks the maximum, or the rate of an open loop.
-  private func series(_ entry: Entry, _ figure: Figure) -> Series? {
-    if figure.isRate || figure == .maximum && !entry.entrant.fellBehind { return entry.entrant.series(figure) }
-    return series(entry.contest.load, figure, entry.entrant.label)
+  /// The series for one cell of the table. The maximum latency and an open loop's rate have no ranking, so they come
+  /// directly from the results.
+  private func series(_ entry: Entry, _ figure: Metric) -> Series? {
+    if figure.isRate || figure == .maximum && !entry.participant.fellBehind { return entry.participant.series(figure) }
+    return series(entry.loadResults.load, figure, entry.participant.label)
   }
 
   var rows: [Row] {
     entries.map { entry in
       Row(
-        configuration: looks.index(entry.entrant.label), load: entry.load,
-        values: answers.columns.map { series(entry, $0).map { rounded($0.value) } }, more: details(entry))
+        configuration: looks.index(entry.participant.label), load: entry.load,
+        values: analysis.columns.map { series(entry, $0).map { rounded($0.value) } }, more: details(entry))
     }
   }
 
-  /// The table as it is before anybody touches it.
+  /// The table's initial HTML.
   func text(_ view: View) -> String {
     var head = ["Configuration", "Load"].map { "<th scope=\"col\">\($0)</th>" }
-    head += answers.columns.map { "<th scope=\"col\" class=\"n\">\($0.heading)</th>" }
+    head += analysis.columns.map { "<th scope=\"col\" class=\"n\">\($0.heading)</th>" }
     head += ["Ratio", "Range"].map { "<th scope=\"col\" class=\"n versus\">\($0)</th>" }
     head += ["<th scope=\"col\" class=\"versus\">Verdict</th>"]
     let body = zip(entries, view.rows).enumerated().map { i, row in
       let (entry, ratio) = row
-      let cells = answers.columns.map { figure in
+      let cells = analysis.columns.map { figure in
         let text = series(entry, figure).map {
           figure.text($0.value) + (figure == .maximum ? "" : $0.medianMarkup(figure))
         }
         return "<td class=\"n\">\(text ?? "–")</td>"
       }
       return """
-        <tr class="r\(looks.index(entry.entrant.label))" data-row="\(i)"><th scope="row">\(looks.name(entry.entrant.label))\(entry.entrant.notesMarkup)</th>
-        <td>\(answers.names[entry.contest.load].markup)</td>\(cells.joined())<td class="n versus">\(ratio.text)</td><td class="n versus">\(ratio.range)</td>
+        <tr class="r\(looks.index(entry.participant.label))" data-row="\(i)"><th scope="row">\(looks.name(entry.participant.label))\(entry.participant.notesMarkup)</th>
+        <td>\(analysis.names[entry.loadResults.load].markup)</td>\(cells.joined())<td class="n versus">\(ratio.text)</td><td class="n versus">\(ratio.range)</td>
         <td class="versus">\(ratio.verdict)</td></tr>
         """
     }
@@ -87,52 +88,55 @@ struct TableMarkup {
       "<table class=\"data\" id=\"all\"><thead><tr>\(head.joined())</tr></thead><tbody>\(body.joined())</tbody></table>"
   }
 
-  /// Everything beside the best of its load, and beside each configuration.
+  /// For each metric, the ratios to the best of each load and to each configuration.
   var views: [View] {
-    let figures = answers.figures.filter { figure in answers.standings.contains { $0.figure == figure } }
+    let figures = analysis.figures.filter { figure in analysis.rankings.contains { $0.figure == figure } }
     let bases = looks.order.count < 2 ? [] : looks.order.prefix(Self.basesMax)
     return figures.flatMap { figure in ([nil] + bases.map { $0 }).map { view($0, figure) } }
   }
 
-  /// Holm's correction is over the whole table.
-  private func view(_ base: String?, _ figure: Figure) -> View {
+  /// The ratios of one metric to `base`, or to each load's best if `base` is nil. Holm's correction covers all rows.
+  private func view(_ base: String?, _ figure: Metric) -> View {
     let differences = entries.map { entry -> (Difference?, Series, Series)? in
-      guard let standing = answers.standing(entry.contest.load, figure),
-        let own = series(standing.load, figure, entry.entrant.label),
-        let other = base == nil ? standing.places.first?.series : series(standing.load, figure, base ?? "")
+      guard let ranking = analysis.ranking(entry.loadResults.load, figure),
+        let own = series(ranking.load, figure, entry.participant.label),
+        let other = base == nil ? ranking.places.first?.series : series(ranking.load, figure, base ?? "")
       else { return nil }
-      let isSame = entry.entrant.label == (base ?? standing.places[0].label)
+      let isSame = entry.participant.label == (base ?? ranking.places[0].label)
       return (isSame ? nil : own.difference(from: other), own, other)
     }
     let corrected = holm(differences.map { $0?.0?.p ?? 1 })
     let rows = entries.indices.map { i -> Ratio in
       guard let (difference, own, other) = differences[i] else {
-        return Ratio(verdict: entries[i].entrant.fellBehind ? "saturated" : "")
+        return Ratio(verdict: entries[i].participant.fellBehind ? "saturated" : "")
       }
       let ratio = own.value / other.value
-      let label = base ?? answers.standing(entries[i].contest.load, figure)?.places.first?.label
-      if entries[i].entrant.label == label {
+      let label = base ?? analysis.ranking(entries[i].loadResults.load, figure)?.places.first?.label
+      if entries[i].participant.label == label {
         return Ratio(ratio: 1, text: "1×", verdict: base == nil ? "best" : "baseline")
       }
       return Ratio(
         ratio: rounded(ratio), text: times(ratio),
         range: own.values.count < 2 ? "" : span(own.ratios(to: other, difference)),
-        verdict: entries[i].entrant.isFloor
-          ? "limit" : figure.word(ratio, difference.map { Verdict($0, corrected: corrected[i]) }))
+        verdict: entries[i].participant.isFloor
+          ? "limit"
+          : own.isPaused || other.isPaused
+            ? Ranking.pausedVerdict : figure.word(ratio, difference.map { Verdict($0, corrected: corrected[i]) }))
     }
     return View(base: base ?? "", figure: figure.key, rows: rows)
   }
 
   private func details(_ entry: Entry) -> String {
-    let lines = entry.entrant.lines
-    let figures = (answers.figures + [.maximum]).compactMap { figure in
-      entry.entrant.series(figure, allowsGaps: true).map {
+    let lines = entry.participant.lines
+    let figures = (analysis.figures + [.maximum]).compactMap { figure in
+      entry.participant.series(figure, allowsGaps: true).map {
         "<dt>\(figure.heading)</dt><dd>\($0.values.map(figure.text).joined(separator: ", "))</dd>"
       }
     }
-    let commands = Set(lines.map { answers.results.runs[$0.run]?.fields.text("args") ?? "" }).subtracting([""]).sorted()
-    let raw = lines.prefix(1).map { Self.withoutHistograms($0.text) }
-    let texts = commands.map { "needletail-bench " + $0.harmless } + raw
+    let commands = Set(lines.map { analysis.results.runs[$0.run]?.fields.text("args") ?? "" }).subtracting([""])
+      .sorted()
+    let raw = lines.prefix(1).map { Self.withoutHistograms($0.text) }.filter { !$0.isEmpty }
+    let texts = commands.map { "needletail-bench " + $0.sanitized } + raw
     return "<dl>\(figures.joined())</dl><pre>\(texts.joined(separator: "\n").markup)</pre>"
   }
 
@@ -147,22 +151,26 @@ struct TableMarkup {
   }
 }
 
-/// Four digits: as many as were measured.
+/// Rounds to the four significant digits of the results.
 func rounded(_ value: Double) -> Double { Double(JSONLine.figure(value)) ?? 0 }
 
-extension Answers {
-  /// The figures of the page's tables.
-  var columns: [Figure] {
+extension Analysis {
+  /// The metrics of the page's tables.
+  var columns: [Metric] {
     let shown = percentiles.filter { !requested.isEmpty || [.p50, .p99, asked].contains($0) }
-    return [.rate] + shown + [.maximum, .cpu]
+    func ifMeasured(_ figures: Metric...) -> [Metric] {
+      figures.filter { figure in rankings.contains { $0.figure == figure } }
+    }
+    return ifMeasured(.capacity) + [.rate] + shown + [.maximum, .cpu]
+      + ifMeasured(.upstreamCPU, .replicaCPU, .diskBytes, .memory)
   }
 }
 
-extension Figure {
+extension Metric {
   fileprivate func word(_ ratio: Double, _ verdict: Verdict?) -> String {
     if verdict == .unclear { return "no clear difference" }
     let isWorse = isRate ? ratio < 1 : ratio > 1
-    let side = self == .cpu ? (isWorse ? "more" : "less") : isWorse ? "slower" : "faster"
+    let side = isCost ? (isWorse ? "more" : "less") : isWorse ? "slower" : "faster"
     return ([side] + [verdict?.rawValue].compactMap { $0 }).joined(separator: ", ")
   }
 }

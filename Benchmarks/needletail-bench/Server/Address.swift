@@ -1,16 +1,26 @@
-// Where a server listens.
+// A server's address, and socket helpers.
 import CNeedletail
 import Glibc
 
 struct Address: Sendable, CustomStringConvertible {
   let host: String
   let port: UInt16
+  /// The path of a Unix socket that replaces host and port.
+  private var path: String?
 
   static func loopback(_ port: UInt16) -> Address { Address(host: "127.0.0.1", port: port) }
 
   private init(host: String, port: UInt16) { (self.host, self.port) = (host, port) }
 
-  /// `host:port`, `[::1]:2379`, and either after `http://` or `https://`.
+  init(path: String) throws {
+    // The size of `sun_path` includes a terminating zero. A comma would split a list of URLs.
+    guard path.utf8.count < 108, !path.contains(",") else {
+      throw BenchError("\(path) is too long for a Unix socket, or has a comma: set TMPDIR to another directory")
+    }
+    (host, port, self.path) = ("localhost", 0, path)
+  }
+
+  /// Parses `host:port` or `[::1]:2379`, optionally after `http://` or `https://`.
   init?(_ text: String) {
     var place = text.dropFirst(text.hasPrefix("http://") ? 7 : text.hasPrefix("https://") ? 8 : 0)
     if place.hasSuffix("/") { place.removeLast() }
@@ -31,6 +41,7 @@ struct Address: Sendable, CustomStringConvertible {
 
   /// A blocking connection.
   func connect() throws -> Int32 {
+    if let path { return try Self.connect(path: path) }
     var hints = addrinfo()
     hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
     var found: UnsafeMutablePointer<addrinfo>?
@@ -52,12 +63,27 @@ struct Address: Sendable, CustomStringConvertible {
     }
     throw BenchError("cannot connect to \(self): \(reason)")
   }
+
+  private static func connect(path: String) throws -> Int32 {
+    let socket = socket(AF_UNIX, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
+    var address = sockaddr_un()
+    address.sun_family = sa_family_t(AF_UNIX)
+    withUnsafeMutableBytes(of: &address.sun_path) { $0.copyBytes(from: path.utf8) }
+    let code = withUnsafeBytes(of: &address) {
+      Glibc.connect(socket, $0.assumingMemoryBound(to: sockaddr.self).baseAddress, socklen_t($0.count))
+    }
+    guard code == 0 else {
+      defer { close(socket) }
+      throw BenchError("cannot connect to \(path): \(String(cString: strerror(errno)))")
+    }
+    return socket
+  }
 }
 
 /// A blocking connection to this machine.
 func connectToLoopback(port: UInt16) throws -> Int32 { try Address.loopback(port).connect() }
 
-/// Port 0 takes a free one.
+/// Port 0 selects a free port.
 func listenOnLoopback(port: UInt16) throws -> Int32 {
   let socket = socket(AF_INET, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
   var address = sockaddr_in()

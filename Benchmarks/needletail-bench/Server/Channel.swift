@@ -17,7 +17,7 @@ final class Channel {
   private static let timeoutSeconds: Int32 = 10
 
   let socket: Int32
-  /// Leaves with the next `flush`.
+  /// Sent by the next `flush`.
   @exclusivity(unchecked) var output = OutBuffer()
   @exclusivity(unchecked) private var input = OutBuffer()
   @exclusivity(unchecked) private var parsed = 0
@@ -45,7 +45,7 @@ final class Channel {
 
   private func handshake(_ tls: TLSStream, _ address: Address) throws {
     while true {
-      let (taken, state) = tls.shakeHands(encryptedInput.bytes, answer: &encryptedOutput)
+      let (taken, state) = tls.performHandshake(encryptedInput.bytes, response: &encryptedOutput)
       encryptedInput.removeFirst(taken)
       switch state {
       case .open: return
@@ -64,7 +64,8 @@ final class Channel {
 
   var hasUnsent: Bool { !output.isEmpty || !encryptedOutput.isEmpty }
 
-  /// Sends as much as the socket takes. Waiting here could deadlock with a server that waits for its responses to be read.
+  /// Sends as much as the socket accepts. Blocking could deadlock with a server that waits for its responses to be
+  /// read.
   func flush() throws {
     guard let tls else { return try send(&output) }
     guard tls.write(output.bytes, into: &encryptedOutput) else { throw ConnectionError("the TLS session has ended") }
@@ -85,7 +86,7 @@ final class Channel {
 
   func consume(_ count: Int) { parsed += count }
 
-  /// Takes what has arrived. False when the server has closed the connection.
+  /// Reads the available bytes. False if the server has closed the connection.
   func receive() throws -> Bool {
     input.removeFirst(parsed)
     parsed = 0
@@ -94,7 +95,7 @@ final class Channel {
     let room = encryptedInput.count + TLSStream.recordBytes
     let reading = tls.read(
       encryptedInput.bytes, into: UnsafeMutableRawBufferPointer(start: input.reserve(room), count: room),
-      answer: &encryptedOutput)
+      response: &encryptedOutput)
     input.advance(reading.count)
     encryptedInput.removeAll()
     if let failure = reading.failure { throw ConnectionError("\(failure)") }

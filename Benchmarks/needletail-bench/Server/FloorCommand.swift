@@ -1,5 +1,5 @@
-// The `floor` server: it speaks the native protocol and responds to every request with one constant record. Its result is what
-// the kernel and the client cost, which no real server can beat with one epoll thread.
+// The `floor` server responds to every request of the native protocol with one constant record. Its result is the cost
+// of the kernel and the client, which no real server can beat with one epoll thread.
 import ArgumentParser
 import CNeedletail
 import Glibc
@@ -16,9 +16,9 @@ struct FloorCommand: ParsableCommand {
   private final class Connection {
     @exclusivity(unchecked) var input = OutBuffer()
     @exclusivity(unchecked) var output = OutBuffer()
-    /// Bytes of the client's preface that are still to come.
+    /// The bytes of the client's preface that have not arrived yet.
     var prefaceLeft = NativeWire.preface.count
-    var awaitsRoom = false
+    var awaitsWritable = false
 
     deinit { for var buffer in [input, output] { buffer.free() } }
   }
@@ -49,15 +49,15 @@ struct FloorCommand: ParsableCommand {
         if !response.withUnsafeBytes({ serve(socket, connection, $0) }) {
           connections[socket] = nil
           close(socket)
-        } else if connection.awaitsRoom == connection.output.isEmpty {
-          connection.awaitsRoom.toggle()
-          watch(socket, EPOLL_CTL_MOD, connection.awaitsRoom ? EPOLLOUT.rawValue : EPOLLIN.rawValue)
+        } else if connection.awaitsWritable == connection.output.isEmpty {
+          connection.awaitsWritable.toggle()
+          watch(socket, EPOLL_CTL_MOD, connection.awaitsWritable ? EPOLLOUT.rawValue : EPOLLIN.rawValue)
         }
       }
     }
   }
 
-  /// False when the connection has ended.
+  /// False if the connection is closed.
   private func serve(_ socket: Int32, _ connection: Connection, _ response: UnsafeRawBufferPointer) -> Bool {
     if connection.output.isEmpty {
       let count = recv(socket, connection.input.reserve(64 << 10), 64 << 10, Int32(MSG_DONTWAIT))
@@ -72,7 +72,7 @@ struct FloorCommand: ParsableCommand {
 
   private func respond(_ connection: Connection, _ response: UnsafeRawBufferPointer) {
     func frame(method: UInt16, stream: UInt32, _ body: UnsafeRawBufferPointer) {
-      FrameHeader(length: UInt32(body.count), rawMethod: method, flags: FrameFlags.answer, stream: stream, status: 0)
+      FrameHeader(length: UInt32(body.count), rawMethod: method, flags: FrameFlags.response, stream: stream, status: 0)
         .store(to: connection.output.reserve(FrameHeader.byteCount))
       connection.output.advance(FrameHeader.byteCount)
       connection.output.append(body)

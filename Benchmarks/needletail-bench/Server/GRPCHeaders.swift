@@ -2,18 +2,20 @@
 import CNghttp2
 import Glibc
 
-/// A request's field is spelled out once, which enters it into the server's table, and is named by its index from then on.
+/// Each request field is sent once as a literal, which adds it to the server's dynamic table. Later requests send its
+/// index.
 struct GRPCHeaders {
-  /// The table has 4,096 bytes. A longer token would evict the other fields, so it is sent in full each time.
+  /// The longest token to add to the server's table of 4,096 bytes. A longer token would evict the other fields, so it
+  /// is sent in full each time.
   private static let indexedTokenMax = 2_048
 
   private let start: [UInt8]
-  /// Literals that enter the table.
+  /// Literals that are added to the table.
   private let common: [[UInt8]]
   private let end: [UInt8]
-  /// In the order they came; the newest has index 62.
-  private var entered: [[UInt8]] = []
-  /// Blocks of indexes alone, valid until the table grows.
+  /// The table's entries in insertion order. The newest has index 62.
+  private var dynamicTable: [[UInt8]] = []
+  /// Cached blocks that add nothing to the table. They are valid until it grows.
   private var known: [(method: UInt16, block: [UInt8])] = []
 
   init(authority: String, isSecure: Bool, token: String?) {
@@ -37,17 +39,17 @@ struct GRPCHeaders {
   }
 
   private mutating func make(_ method: UInt16, _ path: String) -> [UInt8] {
-    let before = entered.count
+    let before = dynamicTable.count
     var block = start
     for literal in [[0x44] + Self.string(path)] + common {
-      if let place = entered.firstIndex(of: literal) {
-        block.append(0x80 | UInt8(61 + entered.count - place))
+      if let place = dynamicTable.firstIndex(of: literal) {
+        block.append(0x80 | UInt8(61 + dynamicTable.count - place))
       } else {
-        entered.append(literal)
+        dynamicTable.append(literal)
         block += literal
       }
     }
-    if entered.count > before { known = [] } else { known.append((method, block + end)) }
+    if dynamicTable.count > before { known = [] } else { known.append((method, block + end)) }
     return block + end
   }
 
@@ -65,8 +67,8 @@ struct GRPCHeaders {
 /// Reads the status from a response's headers and trailers.
 final class GRPCStatusReader {
   private var inflater: OpaquePointer?
-  /// Blocks without an error that left the table unchanged. Servers repeat them, so a successful call decodes nothing.
-  private var inert: [[UInt8]] = []
+  /// Blocks that had no error and left the table unchanged. Servers repeat them, so most calls need no decoding.
+  private var cachedSuccessBlocks: [[UInt8]] = []
 
   deinit { if let inflater { nghttp2_hd_inflate_del(inflater) } }
 
@@ -74,8 +76,8 @@ final class GRPCStatusReader {
   @inline(__always)
   func failure(in block: UnsafeRawBufferPointer) throws -> (status: UInt32, message: String)? {
     guard let start = block.baseAddress else { return nil }
-    for index in inert.indices where inert[index].count == block.count {
-      if memcmp(inert[index], start, block.count) == 0 { return nil }
+    for index in cachedSuccessBlocks.indices where cachedSuccessBlocks[index].count == block.count {
+      if memcmp(cachedSuccessBlocks[index], start, block.count) == 0 { return nil }
     }
     return try decode(block)
   }
@@ -84,15 +86,15 @@ final class GRPCStatusReader {
     guard inflater != nil || nghttp2_hd_inflate_new(&inflater) == 0 else { throw BenchError("out of memory") }
     let before = nghttp2_hd_inflate_get_dynamic_table_size(inflater)
     let fields = try inflate(block)
-    let isInert = nghttp2_hd_inflate_get_dynamic_table_size(inflater) == before && inert.count < 4
-    // An index means another field once the table has changed.
-    if !isInert { inert = [] }
+    let isCacheable = nghttp2_hd_inflate_get_dynamic_table_size(inflater) == before && cachedSuccessBlocks.count < 4
+    // Once the table has changed, an index may refer to another field.
+    if !isCacheable { cachedSuccessBlocks = [] }
     if let status = fields["grpc-status"].flatMap({ UInt32($0) }), status != 0 {
-      inert = []
+      cachedSuccessBlocks = []
       return (status, percentDecoded(fields["grpc-message"] ?? ""))
     }
     if let status = fields[":status"], status != "200" { return (2, "HTTP status \(status)") }
-    if isInert { inert.append(Array(block)) }
+    if isCacheable { cachedSuccessBlocks.append(Array(block)) }
     return nil
   }
 

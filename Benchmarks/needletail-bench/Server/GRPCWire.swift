@@ -1,5 +1,5 @@
-// gRPC over HTTP/2 (RFC 9113), as lightly as a client can speak it, so that what is measured is the server. Requests repeat a
-// header block that the server has in its table, and receive windows are as large as they go.
+// A minimal gRPC client over HTTP/2 (RFC 9113), so that the server dominates the measurement. Requests repeat a header
+// block that the server has in its table, and receive windows have the maximum size.
 import Glibc
 import NeedletailTransport
 
@@ -31,26 +31,26 @@ struct GRPCWire: ProtobufWire {
 
   static let alpn = [ApplicationProtocol.http2.rawValue]
   private static let windowMax = UInt32(Int32.max)
-  /// The server may send as much before a window is opened again.
+  /// The bytes received before a WINDOW_UPDATE is sent.
   private static let windowStep = 1 << 29
-  /// Before each message: whether it is compressed, and its length.
+  /// Each message's prefix: the compression flag and the length.
   private static let prefixCount = 5
 
   let isSerializable: Bool
   private(set) var isReady = false
   /// For a call that streams more than should be kept in memory.
   var discardsMessages = false
-  /// Each slot's stream; 0: none.
+  /// Each slot's stream ID, or 0 for none.
   private var streams: [UInt32]
   private var nextStream: UInt32 = 1
   private var openStreams = 0
-  /// Slots of streams, by half the stream's number modulo a power of two that is much larger than the depth.
+  /// Maps a stream to its slot. The index is half the stream ID, modulo a power of two much larger than the depth.
   private var slots = [Int32](repeating: 0, count: 1 << 14)
   private var headers: GRPCHeaders
   private let statuses = GRPCStatusReader()
   private let messages: MessageSlots
   private var uploads: [Upload] = []
-  /// What the server's connection window still takes, and its SETTINGS.
+  /// The connection's remaining send window. The three variables after it hold values from the server's SETTINGS.
   private var window = 65_535
   private var (streamWindow, frameMax, streamsMax) = (65_535, 16_384, Int.max)
   private var unacknowledged = 0
@@ -129,8 +129,8 @@ struct GRPCWire: ProtobufWire {
 
   // MARK: Responses
 
-  /// One frame at a time; the last of a stream is the response.
-  mutating func parse(_ bytes: UnsafeRawBufferPointer, out: inout OutBuffer) throws -> Answer? {
+  /// Parses one frame. The last frame of a stream completes the response.
+  mutating func parse(_ bytes: UnsafeRawBufferPointer, out: inout OutBuffer) throws -> WireResponse? {
     guard bytes.count >= Frame.headerCount, let start = bytes.baseAddress else { return nil }
     let first = UInt32(bigEndian: start.loadUnaligned(as: UInt32.self))
     let (kind, flags, size) = (UInt8(truncatingIfNeeded: first), bytes[4], Frame.headerCount + Int(first >> 8))
@@ -140,23 +140,23 @@ struct GRPCWire: ProtobufWire {
     guard bytes.count >= size else { return nil }
     let stream = UInt32(bigEndian: start.loadUnaligned(fromByteOffset: 5, as: UInt32.self)) & 0x7FFF_FFFF
     let payload = UnsafeRawBufferPointer(rebasing: bytes[Frame.headerCount..<size])
-    var answer = Answer(byteCount: size)
+    var response = WireResponse(byteCount: size)
     switch kind {
     case Frame.data:
       acknowledge(payload.count, on: stream, &out)
       guard let slot = slot(of: stream) else { break }
       if !discardsMessages { messages.append(payload, slot) }
-      if flags & Frame.endStream != 0 { try end(slot, (2, "the response has no trailers"), &answer) }
+      if flags & Frame.endStream != 0 { try end(slot, (2, "the response has no trailers"), &response) }
     case Frame.headers:
       let failure = try statuses.failure(in: payload)
       guard failure != nil || flags & Frame.endStream != 0, let slot = slot(of: stream) else { break }
-      try end(slot, failure, &answer)
+      try end(slot, failure, &response)
     case Frame.reset:
-      if let slot = slot(of: stream) { try end(slot, (14, "the server reset the stream"), &answer) }
+      if let slot = slot(of: stream) { try end(slot, (14, "the server reset the stream"), &response) }
     default: try control(kind, flags: flags, stream: stream, payload, &out)
     }
     if !uploads.isEmpty { sendUploads(&out) }
-    return answer
+    return response
   }
 
   private mutating func control(
@@ -198,32 +198,35 @@ struct GRPCWire: ProtobufWire {
   @inline(__always)
   private func slot(of stream: UInt32) -> Int? {
     let slot = Int(slots[Int(stream >> 1) & (slots.count - 1)])
-    // The table wraps around while one request stalls.
+    // Fall back to a linear search: if a request stalls long enough, a later stream overwrites its entry in `slots`.
     return stream == 0 ? nil : streams[slot] == stream ? slot : streams.firstIndex(of: stream)
   }
 
-  private mutating func end(_ slot: Int, _ failure: (status: UInt32, message: String)?, _ answer: inout Answer) throws {
+  private mutating func end(_ slot: Int, _ failure: (status: UInt32, message: String)?, _ response: inout WireResponse)
+    throws
+  {
     streams[slot] = 0
     openStreams -= 1
-    answer.slot = slot
+    response.slot = slot
     if !uploads.isEmpty { uploads.removeAll { $0.slot == slot } }
     if let failure {
       messages.clear(slot)
       Array(failure.message.utf8).withUnsafeBytes { messages.append($0, slot) }
-      return (answer.status, answer.body) = (failure.status, messages[slot])
+      return (response.status, response.body) = (failure.status, messages[slot])
     }
     guard !discardsMessages else { return }
     let message = messages[slot]
     guard message.count >= Self.prefixCount, message[0] == 0,
       Int(UInt32(bigEndian: message.loadUnaligned(fromByteOffset: 1, as: UInt32.self))) == message.count - 5
     else { throw BenchError("a response is not exactly one uncompressed message") }
-    answer.body = UnsafeRawBufferPointer(rebasing: message[Self.prefixCount...])
+    response.body = UnsafeRawBufferPointer(rebasing: message[Self.prefixCount...])
   }
 
   private mutating func acknowledge(_ count: Int, on stream: UInt32, _ out: inout OutBuffer) {
     unacknowledged += count
     guard unacknowledged >= Self.windowStep else { return }
-    // Only a streamed call outgrows its own window, and it is alone on its connection.
+    // Update the stream's window only for a streaming call. No other call can exhaust that window. A streaming call has
+    // its connection to itself, so the same count applies to both windows.
     for stream in discardsMessages ? [0, stream] : [0] {
       Self.append(Frame.windowUpdate, stream: stream, Self.bytes(UInt32(unacknowledged)), to: &out)
     }
@@ -253,7 +256,7 @@ struct GRPCWire: ProtobufWire {
   private static func bytes(_ number: UInt32) -> [UInt8] { withUnsafeBytes(of: number.bigEndian) { Array($0) } }
 }
 
-/// The message of each call as far as it has come, kept until the slot is used again.
+/// Each call's response message as received so far. It is kept until the slot is reused.
 private final class MessageSlots {
   @exclusivity(unchecked) private var buffers: [OutBuffer]
 

@@ -1,5 +1,5 @@
-// One client thread's connections over epoll, each with up to `depth` requests in flight, and the closed loop on them. Requests
-// that are ready together leave in one send. Every response is checked.
+// One client thread's connections over epoll, each with up to `depth` requests in flight, and the closed loop on them.
+// Requests that are ready at the same time share one send. Every response is checked.
 import CNeedletail
 import Glibc
 import Histogram
@@ -10,6 +10,9 @@ enum LoadLimit {
   case everyRecord
   case duration(nanoseconds: UInt64)
   case until(Signal)
+  /// Runs each connection's operations until the closure returns nil. Reads are summed into the checksum instead of
+  /// being verified.
+  case script((_ connection: Int) -> ServerOperation?)
 }
 
 final class LoadClient<Wire: ServerWire> {
@@ -23,7 +26,7 @@ final class LoadClient<Wire: ServerWire> {
   private final class Link {
     @exclusivity(unchecked) var connection: ServerConnection<Wire>
     @exclusivity(unchecked) var slots: [Slot?]
-    var awaitsRoom = false
+    var awaitsWritable = false
 
     init(_ connection: ServerConnection<Wire>, depth: Int) {
       self.connection = connection
@@ -34,18 +37,20 @@ final class LoadClient<Wire: ServerWire> {
   let depth: Int
   let gate: TargetGate?
   @exclusivity(unchecked) var source: OperationSource
-  /// Puts that this client leaves to later runs, of those that the gate would admit.
+  /// The part of the gate's remaining puts that this client leaves for later runs.
   var reservedPuts = 0
-  /// Failed requests are counted and lost connections replaced, instead of ending the run.
-  var survivesErrors = false
-  /// When the responses that are being handled were received.
+  /// Count failed requests and replace lost connections, instead of failing the run.
+  var toleratesErrors = false
+  /// Nil unless the run is scripted.
+  @exclusivity(unchecked) private var checksum: UInt64?
+  /// The time at which the current responses were received.
   @exclusivity(unchecked) private(set) var now: UInt64 = 0
   private let access: ServerAccess
   @exclusivity(unchecked) private var links: [Link] = []
   private let poll: Int32
   private let events: UnsafeMutableBufferPointer<epoll_event>
 
-  /// `numbers` tell this thread's connections from those of the load's other threads.
+  /// `numbers` are the indexes of this thread's connections among all connections of the load.
   init(
     _ access: ServerAccess, connections numbers: Range<Int>, depth: Int, source: OperationSource,
     gate: TargetGate? = nil
@@ -68,8 +73,8 @@ final class LoadClient<Wire: ServerWire> {
 
   var connectionCount: Int { links.count }
 
-  /// When the requests in flight were sent or due.
-  var pending: [UInt64] { links.flatMap { $0.slots.compactMap { $0?.since } } }
+  /// The requests in flight.
+  var pending: [Slot] { links.flatMap { $0.slots.compactMap { $0 } } }
 
   // MARK: The closed loop
 
@@ -78,8 +83,9 @@ final class LoadClient<Wire: ServerWire> {
     var result = LoadResult(start: started, interval: interval)
     var (next, inFlight) = (UInt64(0), 0)
     now = started
+    if case .script = limit { checksum = 0 }
 
-    /// Puts the next request into a free slot; its time is that of the send that follows.
+    /// Issues the next request in a free slot. Its start time is `now`, shortly before the send.
     func issueNext(_ number: Int, slot: Int) {
       var operation = source.next()
       switch limit {
@@ -88,6 +94,9 @@ final class LoadClient<Wire: ServerWire> {
         (operation.id, next) = (next, next + 1)
       case .duration(let length): guard now &- started < length else { return }
       case .until(let flag): guard !flag.isSet else { return }
+      case .script(let script):
+        guard let scripted = script(number) else { return }
+        operation = scripted
       }
       guard admits(operation) else { return result.reachedWriteLimit = true }
       issue(operation, number, slot: slot, at: now)
@@ -100,13 +109,13 @@ final class LoadClient<Wire: ServerWire> {
     }
     while inFlight > 0 {
       let isActive = try wait(nanoseconds: 10_000_000_000) { number, slot, isSuccess in
-        result.record(since: slot.since, now: now, isSuccess: isSuccess)
+        result.record(slot.operation.step, since: slot.since, now: now, isSuccess: isSuccess)
         inFlight -= 1
         issueNext(number, slot: slot.index)
       }
       guard isActive else { throw BenchError("no response for 10 s with \(inFlight) requests in flight") }
     }
-    result.nanoseconds = now &- started
+    (result.nanoseconds, result.checksum) = (now &- started, checksum ?? 0)
     return result
   }
 
@@ -120,7 +129,7 @@ final class LoadClient<Wire: ServerWire> {
     return (!writes || gate.remainingPuts > reservedPuts) && gate.admits(isPut: writes)
   }
 
-  /// Writes a request into a free slot of a connection; it leaves with the next flush.
+  /// Writes a request into a free slot of a connection. The next flush sends it.
   @inline(__always)
   func issue(_ operation: ServerOperation, _ number: Int, slot: Int, at time: UInt64) {
     let link = links[number]
@@ -131,14 +140,14 @@ final class LoadClient<Wire: ServerWire> {
   func flush(_ number: Int) throws {
     let link = links[number]
     // epoll reports the lost connection next.
-    do { try link.connection.channel.flush() } catch is ConnectionError where survivesErrors {}
-    guard link.connection.channel.hasUnsent != link.awaitsRoom else { return }
-    link.awaitsRoom.toggle()
+    do { try link.connection.channel.flush() } catch is ConnectionError where toleratesErrors {}
+    guard link.connection.channel.hasUnsent != link.awaitsWritable else { return }
+    link.awaitsWritable.toggle()
     try watch(number, EPOLL_CTL_MOD)
   }
 
   private func watch(_ number: Int, _ operation: Int32) throws {
-    let wanted = EPOLLIN.rawValue | (links[number].awaitsRoom ? EPOLLOUT.rawValue : 0)
+    let wanted = EPOLLIN.rawValue | (links[number].awaitsWritable ? EPOLLOUT.rawValue : 0)
     var event = epoll_event(events: wanted, data: epoll_data_t(u64: UInt64(number)))
     guard epoll_ctl(poll, operation, links[number].connection.channel.socket, &event) == 0 else {
       throw BenchError("epoll_ctl: \(String(cString: strerror(errno)))")
@@ -147,7 +156,7 @@ final class LoadClient<Wire: ServerWire> {
 
   // MARK: Responses
 
-  /// Waits for the sockets, and calls `done` with the connection's number for each finished request. False after a timeout.
+  /// Waits for the sockets, and calls `done` with the connection's number for each finished request. False on timeout.
   @inline(__always)
   func wait(nanoseconds pause: UInt64, _ done: (Int, Slot, _ isSuccess: Bool) -> Void) throws -> Bool {
     var timeout = timespec(tv_sec: Int(pause / 1_000_000_000), tv_nsec: Int(pause % 1_000_000_000))
@@ -159,7 +168,7 @@ final class LoadClient<Wire: ServerWire> {
     if ready < 0, errno != EINTR { throw BenchError("epoll_wait: \(String(cString: strerror(errno)))") }
     for i in 0..<max(0, Int(ready)) {
       let number = Int(events[i].data.u64)
-      do { try receive(number, done) } catch is ConnectionError where survivesErrors {
+      do { try receive(number, done) } catch is ConnectionError where toleratesErrors {
         for slot in try reconnect(number) { done(number, slot, false) }
       }
       try flush(number)
@@ -172,18 +181,23 @@ final class LoadClient<Wire: ServerWire> {
     let link = links[number]
     guard try link.connection.channel.receive() else { throw ConnectionError("the server closed a connection") }
     now = nanoseconds()
-    while let answer = try link.connection.nextAnswer() {
-      guard answer.slot < depth, let slot = link.slots[answer.slot].take() else {
+    while let response = try link.connection.nextResponse() {
+      guard response.slot < depth, let slot = link.slots[response.slot].take() else {
         throw BenchError("a response without a request")
       }
-      guard answer.status == 0 else {
-        guard survivesErrors else { throw answer.failure }
+      guard response.status == 0 else {
+        guard toleratesErrors else { throw response.failure }
         done(number, slot, false)
         continue
       }
-      try Wire.check(answer.body, slot.operation)
+      if let sum = checksum {
+        checksum = sum &+ (try slot.operation.digest(response.body, isProtobuf: Wire.self != RedisWire.self))
+      } else {
+        try Wire.check(response.body, slot.operation)
+      }
       if slot.operation.writesBack {
-        issue(ServerOperation(test: .put, id: slot.operation.id), number, slot: slot.index, at: slot.since)
+        let put = ServerOperation(test: .put, id: slot.operation.id, step: slot.operation.step)
+        issue(put, number, slot: slot.index, at: slot.since)
       } else {
         done(number, slot, true)
       }

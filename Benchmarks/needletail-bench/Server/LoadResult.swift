@@ -1,37 +1,56 @@
-// What a client thread, or all threads of a load, measured.
+// The measurements of one client thread, or of all threads of a load.
 import Histogram
 
 struct LoadResult {
   /// The requests that were sent, or were due, within one interval.
   struct Interval {
     var errors = 0
-    /// Two digits: a long run has thousands of these.
+    /// Only two significant digits, because a long run has thousands of intervals.
     var latencies = Latencies(
       lowestDiscernibleValue: 1, highestTrackableValue: 60_000_000_000, numberOfSignificantValueDigits: .two)
   }
 
-  /// Successful ones. Failed requests have no latency.
+  /// Successful requests. Failed requests have no latency.
   var requests = 0
   var errors = 0
   var nanoseconds: UInt64 = 0
   var latencies = makeLatencies()
   private(set) var intervals: [Interval] = []
-  /// Of an open loop.
+  /// Nil for a closed loop.
   var open: OpenResult?
-  /// A target's write limit ended the run before its time.
+  /// A target's write limit ended the run early.
   var reachedWriteLimit = false
   /// Time in which an open loop only polled for its next due time.
   var polling_ns: UInt64 = 0
-  private let start: UInt64
+  /// The checksum of all reads of a scripted run.
+  var checksum: UInt64 = 0
+  /// The requests of each YCSB operation, by its index. Empty for a single test.
+  private var steps: [LoadResult?] = []
+  let start: UInt64
   private let interval: UInt64?
 
-  /// `interval`: the length of each part of the time series, if one is recorded.
+  /// `interval` is the length of each interval of the time series, if one is recorded.
   init(start: UInt64, interval: UInt64?) { (self.start, self.interval) = (start, interval) }
 
   var rate: Double { Double(requests) * 1e9 / Double(max(1, nanoseconds)) }
 
+  subscript(step: YCSBStep) -> LoadResult? { steps.isEmpty ? nil : steps[step.index] }
+
   @inline(__always)
-  mutating func record(since: UInt64, now: UInt64, isSuccess: Bool) {
+  mutating func record(_ step: YCSBStep?, since: UInt64, now: UInt64, isSuccess: Bool) {
+    record(since: since, now: now, isSuccess: isSuccess)
+    guard let step else { return }
+    prepare(step)
+    steps[step.index]?.record(since: since, now: now, isSuccess: isSuccess)
+  }
+
+  private mutating func prepare(_ step: YCSBStep) {
+    if steps.isEmpty { steps = YCSBStep.allCases.map { _ in nil } }
+    if steps[step.index] == nil { steps[step.index] = LoadResult(start: start, interval: interval) }
+  }
+
+  @inline(__always)
+  private mutating func record(since: UInt64, now: UInt64, isSuccess: Bool) {
     if isSuccess {
       _ = latencies.record(now &- since)
       requests += 1
@@ -51,6 +70,11 @@ struct LoadResult {
     latencies.add(other.latencies)
     reachedWriteLimit = reachedWriteLimit || other.reachedWriteLimit
     if let more = other.open { open?.add(more) }
+    for step in YCSBStep.allCases {
+      guard let more = other[step] else { continue }
+      prepare(step)
+      steps[step.index]?.add(more)
+    }
     for (index, more) in other.intervals.enumerated() {
       if index == intervals.count { intervals.append(Interval()) }
       intervals[index].errors += more.errors

@@ -18,7 +18,7 @@ final class MemoryGroup {
 
   init(name: String, bytes: Int) throws {
     if Self.isVersion2 { _ = Self.write("+memory", to: Self.root + "/cgroup.subtree_control") }
-    // In version 2, a group with processes cannot limit the memory of its children.
+    // In cgroup v2, create the group under the root, because a group with processes cannot limit its children's memory.
     let path = "\(Self.isVersion2 ? Self.root : Self.home)/needletail-bench-\(getpid())-\(name)"
     self.path = path
     _ = Self.home
@@ -44,7 +44,7 @@ final class MemoryGroup {
     }
   }
 
-  /// Only an empty group can be removed.
+  /// Removes the group, which must be emptied first: this process moves back to `home`, and all others are killed.
   private static func remove(_ path: String) {
     let processes = (try? String(contentsOfFile: path + "/cgroup.procs", encoding: .utf8)) ?? ""
     for process in processes.split(separator: "\n").compactMap({ Int32($0) }) where process > 0 {

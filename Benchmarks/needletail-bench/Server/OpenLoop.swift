@@ -1,5 +1,5 @@
-// An open loop: requests are due at random times, so many a second on average, whatever became of those before. A latency
-// counts from when its request was due, so that waiting behind a slow one is part of it.
+// An open loop: requests are due at random times at a given mean rate, independently of earlier responses. Latency is
+// measured from the due time, so it includes the wait behind a slow request.
 import Glibc
 import Histogram
 
@@ -7,24 +7,25 @@ import Histogram
 struct OpenResult {
   /// Requests that were due.
   var offered = 0
-  /// Those of them that had no response when the time was over.
-  var unanswered = 0
-  /// How late this client noticed that a request was due: its own part of a latency.
+  /// The requests that had no response at the end of the measured time.
+  var outstanding = 0
+  /// The client's delay in noticing that a request was due. It is part of every latency.
   var late = makeLatencies()
-  /// The backlog kept growing. Latencies then show how long the run was, not how fast the server is.
+  /// The backlog kept growing. Latencies then depend on the length of the run rather than on the server's speed.
   var isSaturated = false
 
   mutating func add(_ other: OpenResult) {
     offered += other.offered
-    unanswered += other.unanswered
+    outstanding += other.outstanding
     late.add(other.late)
     isSaturated = isSaturated || other.isSaturated
   }
 }
 
-/// Tells a growing backlog from a distant server and from a stall. A growing backlog delays even the fastest request of each
-/// quarter of the run more than that of the quarter before. Distance delays all quarters alike, and a backlog shrinks after a stall.
-private struct BacklogTrend {
+/// Distinguishes a growing backlog from network latency and from a stall. With a growing backlog, even the lowest
+/// latency rises from each quarter of the run to the next. Network latency affects all quarters equally, and after a
+/// stall the backlog shrinks.
+struct BacklogTrend {
   private let length: UInt64
   private var fastest = [UInt64](repeating: .max, count: 4)
 
@@ -38,14 +39,15 @@ private struct BacklogTrend {
     fastest[quarter] = min(fastest[quarter], latency)
   }
 
-  /// By more than 3 % of the time between the quarters, as when 3 % more is offered than the server takes.
+  /// Whether the lowest latency rises from each quarter to the next by over 3 % of a quarter's length. A load 3 % above
+  /// the server's capacity causes that rise.
   var isGrowing: Bool {
     !fastest.contains(.max) && (1...3).allSatisfy { fastest[$0] > fastest[$0 - 1] + length / 4 * 3 / 100 }
   }
 }
 
 /// Due times of a Poisson process, the same for every server with the same seed.
-private struct Schedule {
+struct Schedule {
   private var rng: Rng
   private let gap: Double
   private(set) var due: UInt64
@@ -72,6 +74,33 @@ private struct Schedule {
   }
 }
 
+/// How a loop waits for a due time. The kernel's timers are about 50 µs late.
+enum Waiting {
+  /// Poll for the last 60 µs.
+  case polling
+  /// Poll, but yield to other client threads on the same CPU.
+  case yielding
+  /// For a background load, which must not take the measured load's CPU.
+  case sleeping
+
+  /// How long to sleep before `due`. Zero means to poll.
+  func pause(from now: UInt64, until due: UInt64) -> UInt64 {
+    let polled: UInt64 = self == .sleeping ? 0 : 60_000
+    return due > now &+ polled ? due &- now &- polled : 0
+  }
+}
+
+extension LoadResult {
+  /// Completes the result of an open loop.
+  mutating func finish(_ result: OpenResult, _ trend: BacklogTrend, _ schedule: Schedule) {
+    var result = result
+    result.isSaturated = result.isSaturated || trend.isGrowing
+    // A saturated server's rate counts only the responses that arrived before the end.
+    if result.isSaturated { requests -= min(requests, result.outstanding) }
+    (nanoseconds, open) = (schedule.end &- schedule.start, result)
+  }
+}
+
 struct OpenLoop<Wire: ServerWire> {
   private static var timeout_ns: UInt64 { 10_000_000_000 }
 
@@ -79,7 +108,7 @@ struct OpenLoop<Wire: ServerWire> {
   private let length: UInt64
   private var schedule: Schedule
   private var rng: Rng
-  /// Requests that are due. Those from `sent` on wait for a connection that takes more.
+  /// Requests that are due. Those from index `sent` on are waiting for a free slot.
   private var backlog: [(due: UInt64, operation: ServerOperation)] = []
   private var sent = 0
   private var free: [(connection: Int, slot: Int)]
@@ -87,6 +116,7 @@ struct OpenLoop<Wire: ServerWire> {
   private var trend: BacklogTrend
   private var result: LoadResult
   private var open = OpenResult()
+  var waiting = Waiting.polling
 
   init(_ client: LoadClient<Wire>, rate: Double, nanoseconds length: UInt64, seed: UInt64, interval: UInt64?) {
     self.client = client
@@ -100,9 +130,9 @@ struct OpenLoop<Wire: ServerWire> {
 
   private var hasRequestsInFlight: Bool { free.count < client.connectionCount * client.depth }
 
-  /// How long responses are awaited after the end: enough for a distant server, and for an election after an event.
-  private var patience: UInt64 {
-    guard !client.survivesErrors, let lowest = trend.lowestLatency else { return max(length, Self.timeout_ns) }
+  /// How long to wait for responses after the end: enough for a distant server, and for an election after an event.
+  private var gracePeriod_ns: UInt64 {
+    guard !client.toleratesErrors, let lowest = trend.lowestLatency else { return max(length, Self.timeout_ns) }
     return max(length, 4 * lowest)
   }
 
@@ -113,22 +143,20 @@ struct OpenLoop<Wire: ServerWire> {
       let offered = open.offered
       takeDue(now)
       try send()
-      if now > schedule.end, now > schedule.end &+ patience {
+      if now > schedule.end, now > schedule.end &+ gracePeriod_ns {
         giveUp(now)
         break
       }
       let isIdle = try !receive(from: now) && open.offered == offered
-      if isIdle, pause(from: now) == 0 { result.polling_ns += nanoseconds() &- now }
+      guard isIdle, pause(from: now) == 0 else { continue }
+      if waiting == .yielding { sched_yield() }
+      result.polling_ns += nanoseconds() &- now
     }
-    open.isSaturated = open.isSaturated || trend.isGrowing
-    // A saturated server's rate is what it answered in time.
-    if open.isSaturated { result.requests -= min(result.requests, open.unanswered) }
-    result.nanoseconds = schedule.end &- schedule.start
-    result.open = open
+    result.finish(open, trend, schedule)
     return result
   }
 
-  /// Waits for responses that came too late to count: the next loop over these connections would take them for its own.
+  /// Waits for late responses. Otherwise the next loop on these connections would count them as its own.
   mutating func drain() throws {
     schedule.stop()
     let start = nanoseconds()
@@ -155,7 +183,7 @@ struct OpenLoop<Wire: ServerWire> {
 
   private mutating func send() throws {
     while sent < backlog.count, !free.isEmpty {
-      // Any of them, so that connections share the load.
+      // Choose a random slot, so that the connections share the load.
       free.swapAt(Int(rng.below(UInt64(free.count))), free.count - 1)
       let (number, slot) = free.removeLast()
       client.issue(backlog[sent].operation, number, slot: slot, at: backlog[sent].due)
@@ -169,29 +197,27 @@ struct OpenLoop<Wire: ServerWire> {
     sent = 0
   }
 
-  /// The kernel wakes nobody on the point, so the loop polls for the last 60 µs.
   private func pause(from now: UInt64) -> UInt64 {
-    let next = schedule.isOver ? now &+ 10_000_000 : schedule.due
-    return next > now &+ 60_000 ? next &- now &- 60_000 : 0
+    waiting.pause(from: now, until: schedule.isOver ? now &+ 10_000_000 : schedule.due)
   }
 
   /// False if nothing happened.
   private mutating func receive(from now: UInt64) throws -> Bool {
     let client = client
     return try client.wait(nanoseconds: pause(from: now)) { number, slot, isSuccess in
-      result.record(since: slot.since, now: client.now, isSuccess: isSuccess)
+      result.record(slot.operation.step, since: slot.since, now: client.now, isSuccess: isSuccess)
       if isSuccess { trend.record(due: slot.since &- schedule.start, latency: client.now &- slot.since) }
-      if client.now > schedule.end { open.unanswered += 1 }
+      if client.now > schedule.end { open.outstanding += 1 }
       free.append((number, slot.index))
     }
   }
 
-  /// What is missing now took at least so long.
+  /// Records each outstanding request with its latency so far, which is a lower bound.
   private mutating func giveUp(_ now: UInt64) {
     open.isSaturated = true
-    for since in client.pending + backlog[sent...].map(\.due) {
-      result.record(since: since, now: now, isSuccess: true)
-      open.unanswered += 1
+    for (due, operation) in client.pending.map({ ($0.since, $0.operation) }) + backlog[sent...] {
+      result.record(operation.step, since: due, now: now, isSuccess: true)
+      open.outstanding += 1
     }
   }
 }

@@ -1,24 +1,28 @@
-// A server as it is measured, whoever started it.
+// The interface of a measured server, and its implementation for a target that the benchmark did not start.
 
 protocol MeasuredServer: AnyObject {
   var setup: Setup<ServerName> { get }
   /// The endpoints to use now, with a fresh token.
   func access() throws -> ServerAccess
-  /// What the figures hold for.
+  /// A description of the server's settings, recorded with each result.
   var configuration: String { get }
-  /// CPU time of all the server's threads so far; nil where it can't be known.
-  func processorTime() throws -> UInt64?
-  /// Of all members; nil where it cannot be known.
+  /// The CPU time of all the server's threads so far. Nil if it is unknown.
+  func cpuTime() throws -> UInt64?
+  /// The members' part of `cpuTime`. Nil without replicas.
+  func upstreamCPUTime() throws -> UInt64?
+  /// The sum over all members and replicas. Nil if it is unknown.
   var footprint: Footprint? { get }
   /// The end of the server's log, if there is one.
-  var lastWords: String { get }
-  /// Limits the requests to a target; nil for a server that this program started.
+  var logTail: String { get }
+  /// Limits the requests to a target. Nil for a server that the benchmark started.
   var gate: TargetGate? { get }
   func perform(_ event: ServerEvent.Kind) throws
   /// Restarts the members that an event has killed.
   func recover() throws
-  /// Restarts the server with its files evicted from the page cache. Returns the nanoseconds from its start until it was ready.
-  func restartCold() throws -> UInt64
+  /// `evicts` also evicts the server's files from the page cache. Returns the nanoseconds from start to readiness.
+  func restart(evicts: Bool) throws -> UInt64
+  /// Nil if the server's processes are unknown.
+  func monitorResources() -> ResourceMonitor?
 }
 
 extension MeasuredServer {
@@ -26,7 +30,7 @@ extension MeasuredServer {
   var label: String { setup.label }
 }
 
-/// One that somebody else started, perhaps on another machine. Unchecked Sendable: it never changes.
+/// A target: a server that is already running, possibly on another machine. Unchecked Sendable: it is immutable.
 final class RunningServer: MeasuredServer, @unchecked Sendable {
   let setup: Setup<ServerName>
   let gate: TargetGate?
@@ -41,10 +45,12 @@ final class RunningServer: MeasuredServer, @unchecked Sendable {
 
   func access() throws -> ServerAccess { try anonymous.authenticated() }
   var configuration: String { "not started by this program" }
-  func processorTime() -> UInt64? { nil }
+  func cpuTime() -> UInt64? { nil }
+  func upstreamCPUTime() -> UInt64? { nil }
   var footprint: Footprint? { nil }
-  var lastWords: String { "" }
+  var logTail: String { "" }
   func perform(_ event: ServerEvent.Kind) throws { throw BenchError("events are not supported on a target") }
   func recover() {}
-  func restartCold() throws -> UInt64 { throw BenchError("a target is never restarted") }
+  func restart(evicts: Bool) throws -> UInt64 { throw BenchError("a target is never restarted") }
+  func monitorResources() -> ResourceMonitor? { nil }
 }

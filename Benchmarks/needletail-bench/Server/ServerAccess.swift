@@ -32,7 +32,7 @@ struct Credentials: Sendable, CustomStringConvertible {
 
 struct ServerAccess: Sendable {
   var name: ServerName
-  /// Connections take these in turn.
+  /// Connections are assigned to these round-robin.
   var addresses: [Address]
   /// Tried when a connection is lost.
   var fallbacks: [Address] = []
@@ -40,8 +40,10 @@ struct ServerAccess: Sendable {
   var isSerializable = false
   var user: Credentials?
   var token: String?
+  /// The data directory of a replica whose store the measured gets read without a socket.
+  var localDirectory: String?
 
-  /// With a new token, because tokens expire during a long run. Redis authenticates each connection instead.
+  /// Returns a copy with a new token, because tokens expire in a long run. Redis authenticates each connection instead.
   func authenticated() throws -> ServerAccess {
     guard let user, !name.isRedis else { return self }
     var access = self
@@ -62,13 +64,13 @@ struct ServerAccess: Sendable {
       connection.wire.write(rpc, request, slot: 0, to: &connection.channel.output)
       while true {
         try connection.channel.expectMore(timeoutSeconds: timeoutSeconds)
-        guard let answer = try connection.nextAnswer() else { continue }
-        guard answer.status == 0 else { throw answer.failure }
-        return Array(answer.body)
+        guard let response = try connection.nextResponse() else { continue }
+        guard response.status == 0 else { throw response.failure }
+        return Array(response.body)
       }
     }
     // The native protocol sends a snapshot in many calls; gRPC streams it in one.
-    if name.face == "native", rpc != .snapshot {
+    if name.protocolName == "native", rpc != .snapshot {
       var connection = try ServerConnection<NativeWire>(self, addresses[0], depth: 1)
       return try over(&connection)
     }

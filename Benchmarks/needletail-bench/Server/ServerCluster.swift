@@ -1,4 +1,4 @@
-// A server that the benchmark starts: one or several members on this machine, whose CPU time is added up.
+// A server that the benchmark starts: members and read replicas on this machine, whose CPU time is added up.
 import Foundation
 import NeedletailTransport
 
@@ -6,30 +6,73 @@ final class ServerCluster: MeasuredServer {
   let setup: Setup<ServerName>
   let gate: TargetGate? = nil
   private let members: [ServerProcess]
+  /// Empty until `startReplicas`.
+  private var replicas: [ServerProcess] = []
+  private var processes: [ServerProcess] { members + replicas }
+  private let replicaProgram: String?
+  private let folder: String
+  private let processors: String?
+  private let device: Device?
 
-  init(_ one: Contestant, folder: String, processors: String?) throws {
-    setup = one.setup
+  init(_ one: ServerUnderTest, folder: String, processors: String?) throws {
+    (setup, replicaProgram, self.folder, self.processors) = (one.setup, one.replicaProgram, folder, processors)
     let count = setup.server.members
     let ports = try ServerProcess.freePorts(2 * count)
+    var member = one.setup
+    if member.server.replicas > 0 { member.server.socket = .tcp }
     members = try (0..<count).map { number in
       try ServerProcess(
-        starting: one.setup, program: one.program, folder: "\(folder)/\(number)", processors: processors,
-        place: ServerPlace(port: ports[count + number], peerPorts: Array(ports[..<count]), number: number))
+        starting: member, program: one.program, folder: "\(folder)/\(number)", processors: processors,
+        place: MemberPorts(port: ports[count + number], peerPorts: Array(ports[..<count]), number: number))
     }
+    device = Device(of: folder)
     for member in members { try member.waitUntilReady() }
     if setup.server.auth, name.isEtcdCompatible { try enableAuthentication() }
   }
 
-  var flagWarnings: [String] { members[0].flagWarnings }
-  var lastWords: String { members.map(\.lastWords).joined(separator: "\n") }
-
-  var configuration: String {
-    guard members.count > 1 else { return name.configuration }
-    let asked = setup.server.endpoint == .all ? "all are" : "the \(setup.server.endpoint) is"
-    return "\(name.configuration), \(members.count) members on one disk, \(asked) asked"
+  /// Call on the main thread, once the records are loaded: a base copy is faster than forwarding and replicating each
+  /// put. Clients connect to the replicas from then on.
+  func startReplicas() throws {
+    guard let replicaProgram else { return }
+    var flags = name == .needletailLocal ? ["--local-reads"] : []
+    if setup.server.tls {
+      try members.map { try $0.certificate() }.joined().write(
+        toFile: folder + "/ca.pem", atomically: false, encoding: .utf8)
+      flags += ["--replica-trusted-ca-file", folder + "/ca.pem"]
+    }
+    if setup.server.auth {
+      try (ServerProcess.user.password ?? "").write(toFile: folder + "/password", atomically: false, encoding: .utf8)
+      flags += ["--replica-user", ServerProcess.user.name, "--replica-password-file", folder + "/password"]
+    }
+    let endpoints = try endpoints()
+    replicas = try ServerProcess.freePorts(setup.server.replicas).enumerated().map { number, port in
+      // A replica uses its first URL until that member fails.
+      let first = endpoints[number % endpoints.count]
+      let urls = ([first] + members.filter { $0 !== first }).map {
+        "\(setup.server.tls ? "https" : "http")://\($0.address)"
+      }
+      var replica = try Setup<ServerName>(
+        "replica", .needletail, ["--replica-of", urls.joined(separator: ",")] + flags)
+      replica.server = setup.server
+      return try ServerProcess(
+        starting: replica.renamed("a replica of \(label)"), program: replicaProgram,
+        folder: "\(folder)/replica\(number)",
+        processors: processors, place: MemberPorts(port: port, peerPorts: []))
+    }
+    for replica in replicas { try replica.waitUntilReady() }
   }
 
-  /// The leader is looked for each time: under load another may have been elected.
+  var flagWarnings: [String] { members[0].flagWarnings }
+  var logTail: String { processes.map(\.logTail).joined(separator: "\n") }
+
+  var configuration: String {
+    let behind = replicas.isEmpty ? "" : ", behind " + counted("\(replicas.count)", "replica")
+    guard members.count > 1 else { return name.configuration + behind }
+    let asked = setup.server.endpoint == .all ? "all are" : "the \(setup.server.endpoint) is"
+    return "\(name.configuration), \(members.count) members on one disk, \(asked) asked\(behind)"
+  }
+
+  /// Looks up the leader on each call, because an election may have happened under load.
   private func endpoints() throws -> [ServerProcess] {
     let running = members.filter(\.isRunning)
     guard members.count > 1, setup.server.endpoint != .all else { return members.count > 1 ? running : members }
@@ -39,33 +82,44 @@ final class ServerCluster: MeasuredServer {
 
   private func leader() throws -> ServerProcess {
     for _ in 0..<1_000 {
-      if let leader = members.first(where: \.leads) { return leader }
+      if let leader = members.first(where: \.isLeader) { return leader }
       usleep(10_000)
     }
     throw BenchError("the cluster has had no leader for 10 s")
   }
 
-  func access() throws -> ServerAccess { try access(as: ServerProcess.user) }
+  func access() throws -> ServerAccess { try access(as: ServerProcess.user, direct: replicas.isEmpty) }
 
-  private func access(as user: Credentials) throws -> ServerAccess {
+  /// `direct` selects the members rather than the replicas.
+  private func access(as user: Credentials, direct: Bool) throws -> ServerAccess {
     var access = members[0].access
-    access.addresses = try endpoints().map(\.address)
-    access.fallbacks = members.map(\.address)
+    access.addresses = try (direct ? endpoints() : replicas).map(\.clientAddress)
+    access.fallbacks = (direct ? members : replicas).map(\.clientAddress)
+    if name == .needletailLocal, !direct { access.localDirectory = replicas[0].dataDirectory }
     access.user = setup.server.auth ? user : nil
     return try access.authenticated()
   }
 
-  func processorTime() throws -> UInt64? { try members.reduce(0) { try $0 + $1.processorNanoseconds() } }
+  func cpuTime() throws -> UInt64? { try processes.reduce(0) { try $0 + $1.cpuNanoseconds() } }
 
-  var footprint: Footprint? { members.reduce(into: Footprint()) { $0.add($1.footprint) } }
+  func upstreamCPUTime() throws -> UInt64? {
+    replicas.isEmpty ? nil : try members.reduce(0) { try $0 + $1.cpuNanoseconds() }
+  }
 
-  func stop() { for member in members { member.kill() } }
+  var footprint: Footprint? { processes.reduce(into: Footprint()) { $0.add($1.footprint) } }
+
+  func monitorResources() -> ResourceMonitor? {
+    ResourceMonitor(processes: processes.map(\.processIdentifier), device: device)
+  }
+
+  func stop() { for process in processes.reversed() { process.kill() } }
 
   // MARK: Administration
 
   private static let root = Credentials("root:" + (ServerProcess.user.password ?? ""))
 
-  /// The measured user is not root, whose requests skip the permission check.
+  /// Creates root and the measured user, and enables authentication. The measured user is not root, because root's
+  /// requests skip the permission check.
   private func enableAuthentication() throws {
     let access = members[0].access
     for user in [Self.root, ServerProcess.user] {
@@ -82,35 +136,41 @@ final class ServerCluster: MeasuredServer {
 
   func perform(_ event: ServerEvent.Kind) throws {
     guard event != .killLeader else { return try leader().kill() }
-    let access = try access(as: Self.root)
+    let access = try access(as: Self.root, direct: true)
     guard event == .compact else {
       return _ = try access.call(event == .defrag ? .defragment : .snapshot, timeoutSeconds: 600)
     }
-    // The put makes a new revision, so that a read-only load can compact in every repetition.
+    // The put creates a revision, so that a read-only load can compact in every repetition.
     let response = try access.call(.put, protobuf(1, [1]))
     let revision = try response.withUnsafeBytes { try PutResponse($0) }.header.revision
     try access.call(.compact, protobuf(1, number: Int(revision)), timeoutSeconds: 600)
   }
 
   func recover() throws {
-    for member in members where !member.isRunning { try member.start() }
-    for member in members { try member.waitUntilReady() }
+    // The members start first, so that no replica waits in its backoff.
+    for group in [members, replicas] {
+      for process in group where !process.isRunning { try process.start() }
+      for process in group { try process.waitUntilReady() }
+    }
   }
 
-  func restartCold() throws -> UInt64 {
-    for member in members { member.stop() }
-    for member in members { member.evictFiles() }
+  func restart(evicts: Bool) throws -> UInt64 {
+    for process in replicas + members { process.stop() }
+    for process in processes where evicts { process.evictFiles() }
     let start = nanoseconds()
     try recover()
     return nanoseconds() - start
   }
 }
 
-/// Where a server listens, and where all members of its cluster do for each other.
-struct ServerPlace {
+/// A member's client port, and the peer ports of all members of its cluster.
+struct MemberPorts {
   let port: UInt16
   let peerPorts: [UInt16]
   var number = 0
+
+  /// A read replica has no peers.
+  var isReplica: Bool { peerPorts.isEmpty }
 
   var clusterFlags: [String] {
     let urls = peerPorts.map { "http://127.0.0.1:\($0)" }

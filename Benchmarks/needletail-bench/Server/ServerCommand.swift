@@ -21,6 +21,11 @@ struct ServerCommand: ParsableCommand {
       an open loop: requests are scheduled at random times, and latency is measured from the scheduled time. A \
       server whose backlog keeps growing is saturated: its latencies grow with --seconds.
 
+      --beside adds background loads, whose latencies are reported separately. --within searches for each server's \
+      capacity, in steps of 1 s:
+        --tests get --rates 20k --beside put@0/1k/5k
+        --tests get --within p99=1ms
+
       --target measures a server that is already running; its CPU time is unknown. With --existing nothing is \
       written. Otherwise all keys are written under --prefix, which must have no keys. They are deleted at the end, \
       also after SIGINT, SIGTERM or SIGHUP. Writes stop at half of the target's free quota, or earlier at \
@@ -38,8 +43,12 @@ struct ServerCommand: ParsableCommand {
     help: ArgumentHelp(
       "Add a named configuration of a server. Repeatable.", valueName: "name=server flag …"))
   var with: [String] = []
-  @Option(help: "Loads as CONNECTIONSxDEPTH, comma-separated. DEPTH is the requests in flight per connection.")
-  var loads = "1x1,8x1,64x16"
+  @Option(
+    help: """
+      Loads as CONNECTIONSxDEPTH, comma-separated. DEPTH is the requests in flight per connection. The default is \
+      1x1,8x1,64x16, and 16x16 with --within.
+      """)
+  var loads: String?
   @Flag(help: "Measure reads while another client puts at full speed.") var writer = false
   @Option(help: "Number of repetitions.") var reps = 3
   @OptionGroup var flags: MatrixFlags
@@ -56,10 +65,12 @@ struct ServerCommand: ParsableCommand {
   }
 
   private var hasDefaultServers: Bool { servers == nil && with.isEmpty && flags.target == nil }
-  /// Redis has no clusters, no key order and no events here.
+  /// Whether Redis can run these flags. The benchmark supports no clusters, replicas, key order or events for it.
   private var suitsRedis: Bool {
     let workloads = list(flags.tests ?? "").compactMap(ServerWorkload.init(name:))
-    return flags.members ?? "1" == "1" && flags.events == nil && !workloads.contains(where: \.needsOrderedKeys)
+    return flags.members ?? "1" == "1" && flags.replicas ?? "0" == "0" && flags.events == nil
+      && !workloads.contains(where: \.needsOrderedKeys)
+      && !["range", "count"].contains { flags.beside?.contains($0) == true }
   }
 
   private func matrix() throws -> Matrix {
@@ -67,10 +78,12 @@ struct ServerCommand: ParsableCommand {
     let setups = try setups(servers, with, usual: hasDefaultServers ? [.needletail] + others : [], "server")
     let settings = flags.settings
     let variants = try setups.flatMap { try $0.variants(settings) }
-    var matrix = Matrix(name: "server", subject: .servers(variants), repetitions: reps, seconds: 3)
-    matrix.loads = try parsed(loads, "load (such as 64x16)") { LoadShape($0) }.map { shape in
+    var matrix = Matrix(
+      name: "server", subject: .servers(variants), repetitions: reps, seconds: flags.within == nil ? 3 : 1)
+    let shapes = loads ?? (flags.within == nil ? "1x1,8x1,64x16" : "16x16")
+    matrix.loads = try parsed(shapes, "load (such as 64x16)") { LoadShape($0) }.map { shape in
       Matrix.Load(
-        isOpen: flags.rates != nil, connections: [shape.connections], depth: [shape.depth], besideWriter: writer)
+        isOpen: flags.isOpen, connections: [shape.connections], depth: [shape.depth], withWriter: writer)
     }
     try matrix.apply(flags: settings)
     if matrix.hasScenarios { throw BenchError("watch and the mvcc tests run in `watch`, `mvcc` and `matrix`") }
@@ -79,11 +92,11 @@ struct ServerCommand: ParsableCommand {
 
   func run() throws {
     let matrix = try matrix()
-    for warning in matrix.warnings { say("warning: " + warning) }
+    for warning in matrix.warnings { printToStderr("warning: " + warning) }
     if hasDefaultServers, suitsRedis, !matrix.servers.contains(where: { $0.base == .redis }) {
-      say("redis-server is not installed: skipped")
+      printToStderr("redis-server is not installed: skipped")
     }
-    var servers = ServerMatrix(matrix, try options.programs.contestants(matrix.servers))
+    var servers = ServerMatrix(matrix, try options.programs.serversUnderTest(matrix.servers))
     try servers.run(MatrixRun(options: options))
   }
 }

@@ -1,54 +1,55 @@
-// The client threads of one measurement, in the protocol of the server that they measure.
+// Runs the client threads of one measurement, in the measured server's protocol.
 import Foundation
 
 final class ServerDriver {
-  struct Driven {
-    var result: LoadResult
-    var usage = Usage()
-    /// A client thread, or the processors that all of them share, had no time to spare.
-    var isClientBound = false
-    /// How often it was measured: again where other programs took the processors.
-    var tries = 1
-    /// What a writer wrote meanwhile, where there was one.
-    var written: Int?
-    /// Of the restart before a cold measurement.
-    var restart_ns: UInt64?
-  }
-
   let records: UInt64
+  /// Nil with `--no-pause-detection`.
+  private let monitor: PauseMonitor?
   private lazy var popularity = YCSBPopularity(records: records)
-  /// Records that workloads have inserted, by the server's label. The next insert must be a new key.
+  /// The records that workloads have inserted, by server label. The next insert must use a new key.
   private var inserted: [String: UInt64] = [:]
 
-  init(records: UInt64) { self.records = records }
+  init(records: UInt64, monitor: PauseMonitor? = nil) { (self.records, self.monitor) = (records, monitor) }
 
   /// Puts every record once.
   func load(_ server: any MeasuredServer) throws -> LoadResult {
     try guarded(server, "put") { try everyRecord(.put, server) }
   }
 
-  /// Also returns errors during an interrupt, so a signal handler may call it.
+  /// Runs `test` once on every record. After an interrupt, `load` blocks forever on an error, but this function throws.
+  /// A signal handler may therefore call it.
   func everyRecord(_ test: ServerTest, _ server: any MeasuredServer) throws -> LoadResult {
-    // Large records wait in the server's memory, so fewer are in flight.
+    // Fewer large records are in flight, because the server buffers them in memory.
     let shape = LoadShape(connections: 16, depth: max(1, min(64, (256 << 10) / Record.length)))
     return try closedLoop(server, shape, OperationSource(test, records: records, seed: 0), .everyRecord)
   }
 
-  /// With the load's writer, which puts random records over a connection of its own.
-  func measure(_ server: any MeasuredServer, _ load: ServerLoad, seed: UInt64) throws -> Driven {
-    // On the main thread: a server is killed when the thread that started it ends.
-    let restart_ns = load.isCold ? try server.restartCold() : nil
+  /// A closed loop of the operations that `script` returns for each connection.
+  func run(_ server: any MeasuredServer, _ shape: LoadShape, script: @escaping (Int) -> ServerOperation?) throws
+    -> ServerMeasurement
+  {
+    let source = OperationSource(.get, records: records, seed: 0)
+    return try observed(server) { [self] _ in
+      ServerMeasurement(result: try guarded(server, "ycsb") { try closedLoop(server, shape, source, .script(script)) })
+    }
+  }
+
+  /// Measures one load. Its writer, if it has one, puts random records over a separate connection.
+  func measure(_ server: any MeasuredServer, _ load: ServerLoad, seed: UInt64) throws -> ServerMeasurement {
+    // Restart on the main thread: a server is killed when the thread that started it exits.
+    let restart_ns = load.isCold || load.restarts ? try server.restart(evicts: load.isCold) : nil
     Record.checksOnlyLength = server.name == .floor
     let isOver = Signal()
-    let parts = try onThreads(load.besideWriter ? 2 : 1) { [self] thread -> Driven in
+    let parts = try onThreads(load.withWriter ? 2 : 1) { [self] thread -> ServerMeasurement in
       if thread == 1 {
         let source = OperationSource(.put, records: records, seed: ~seed)
         let shape = LoadShape(connections: 1, depth: 16)
-        return Driven(result: try guarded(server, "put") { try closedLoop(server, shape, source, .until(isOver)) })
+        return ServerMeasurement(
+          result: try guarded(server, "put") { try closedLoop(server, shape, source, .until(isOver)) })
       }
       defer { isOver.set() }
       return try guarded(server, load.testName) {
-        switch server.name.face {
+        switch server.name.protocolName {
         case "native": try measure(NativeWire.self, server, load, seed: seed)
         case "grpc": try measure(GRPCWire.self, server, load, seed: seed)
         default: try measure(RedisWire.self, server, load, seed: seed)
@@ -56,21 +57,21 @@ final class ServerDriver {
       }
     }
     if !load.events.isEmpty { try server.recover() }
-    var driven = parts[0]
-    driven.restart_ns = restart_ns
-    guard load.besideWriter else { return driven }
-    driven.written = parts[1].result.requests
-    driven.result.reachedWriteLimit = parts[1].result.reachedWriteLimit
-    return driven
+    var measurement = parts[0]
+    measurement.restart_ns = restart_ns
+    guard load.withWriter else { return measurement }
+    measurement.written = parts[1].result.requests
+    measurement.result.reachedWriteLimit = measurement.result.reachedWriteLimit || parts[1].result.reachedWriteLimit
+    return measurement
   }
 
-  /// Adds the server's name to errors. Does not return from an error that an interrupt caused.
+  /// Adds the server's name and log to errors. Never returns if an interrupt caused the error.
   private func guarded<Outcome>(
     _ server: any MeasuredServer, _ test: String, _ body: () throws -> Outcome
   ) throws -> Outcome {
     do { return try server.gate?.withClient(body) ?? body() } catch {
-      Interrupt.mayExplain()
-      throw BenchError(["\(server.label), \(test): \(error)", server.lastWords].joined(separator: "\n"))
+      Interrupt.blockIfInterrupted()
+      throw BenchError(["\(server.label), \(test): \(error)", server.logTail].joined(separator: "\n"))
     }
   }
 
@@ -82,78 +83,110 @@ final class ServerDriver {
         server.access(), connections: 0..<shape.connections, depth: shape.depth, source: source, gate: server.gate
       ).run(limit)
     }
-    return switch server.name.face {
+    return switch server.name.protocolName {
     case "native": try over(NativeWire.self)
     case "grpc": try over(GRPCWire.self)
     default: try over(RedisWire.self)
     }
   }
 
+  /// Adds the CPU times, the resources and the pauses of the machine to what `body` measures.
+  private func observed(_ server: any MeasuredServer, _ body: @escaping (ResourceMonitor?) throws -> ServerMeasurement)
+    throws
+    -> ServerMeasurement
+  {
+    let resources = server.monitorResources()
+    let before = Usage(server: try server.cpuTime())
+    let upstream = try server.upstreamCPUTime()
+    var (measurement, pauses) = try monitor?.watch { try body(resources) } ?? (body(resources), nil)
+    if let upstream { measurement.upstream_ns = try server.upstreamCPUTime().map { $0 - min($0, upstream) } }
+    measurement.usage = Usage(server: try server.cpuTime()).since(before)
+    (measurement.pauses, measurement.resources) = (pauses, resources.map { ($0.total, $0.samples) })
+    return measurement
+  }
+
   // MARK: One measurement
 
   private func measure<Wire: ServerWire>(
     _: Wire.Type, _ server: any MeasuredServer, _ load: ServerLoad, seed: UInt64
-  ) throws -> Driven {
-    let clients: [LoadClient<Wire>] = try connect(server, load, seed: seed)
-    if !load.isCold { try warmUp(clients, load, seed: ~seed) }
-    for client in clients { client.survivesErrors = !load.events.isEmpty }
-    let before = Usage(server: try server.processorTime())
-    let start = nanoseconds()
-    let parts = try onThreads(clients.count + load.events.count) { thread -> (result: LoadResult, busy: Double)? in
-      guard thread < clients.count else {
-        try load.events[thread - clients.count].run(on: server, start: start)
-        return nil
+  ) throws -> ServerMeasurement {
+    let (clients, readers): ([ClientThread<Wire>], [LocalReader]) = try connect(server, load, seed: seed)
+    let threads: [any LoadThread] = readers + clients
+    if !load.isCold {
+      // Use at most a tenth of a target's remaining puts, so that the warm-up leaves some for the measurement.
+      let remaining = server.gate?.remainingPuts ?? 0
+      for thread in clients { thread.client.reservedPuts = remaining - remaining / 10 }
+      _ = try onThreads(threads.count) {
+        try threads[$0].warmUp(seconds: load.warmUpSeconds, seed: ~seed &+ UInt64($0))
       }
-      let cpu = ProcessorTime.ofThread()
-      let result = try Self.part(clients[thread], load, seconds: load.seconds, seed: seed &+ UInt64(thread) << 32)
-      let busy = Double(ProcessorTime.ofThread() - cpu) - Double(result.polling_ns)
-      return (result, busy / Double(max(1, nanoseconds() - start)))
-    }.compactMap { $0 }
-    var driven = Driven(result: parts[0].result, usage: Usage(server: try server.processorTime()).since(before))
-    for part in parts.dropFirst() { driven.result.add(part.result) }
-    let busy = parts.map(\.busy)
-    driven.isClientBound = max(busy.max() ?? 0, busy.reduce(0, +) / Double(Pinning.clientProcessors)) > 0.9
-    inserted[server.label, default: 0] += (clients.map(\.source.inserted).max() ?? 0) * UInt64(clients.count)
-    return driven
+    }
+    for thread in clients { (thread.client.reservedPuts, thread.client.toleratesErrors) = (0, !load.events.isEmpty) }
+    var measurement = try observed(server) { try Self.drive(threads, server, load, seed: seed, $0) }
+    // A local reader is the measured system itself, so it cannot limit that system.
+    if !readers.isEmpty { measurement.isClientBound = false }
+    inserted[server.label, default: 0] +=
+      (clients.map(\.client.source.inserted).max() ?? 0) * UInt64(load.clientThreads)
+    return measurement
   }
 
+  /// Runs the client threads, one thread for each event, and one that samples resources for the time series.
+  private static func drive(
+    _ threads: [any LoadThread], _ server: any MeasuredServer, _ load: ServerLoad, seed: UInt64,
+    _ resources: ResourceMonitor?
+  ) throws -> ServerMeasurement {
+    let start = nanoseconds()
+    var sideTasks: [() throws -> Void] = load.events.map { event in { try event.run(on: server, start: start) } }
+    if let resources, let interval = load.interval {
+      sideTasks.append { resources.sample(load.intervalCount, start: start, interval: UInt64(interval * 1e9)) }
+    }
+    let parts = try onThreads(threads.count + sideTasks.count) { number -> (result: LoadResult, busy: Double)? in
+      guard number < threads.count else {
+        try sideTasks[number - threads.count]()
+        return nil
+      }
+      let cpu = CPUTime.ofThread()
+      let result = try threads[number].run(
+        seconds: load.seconds, interval: load.interval, seed: seed &+ UInt64(number) << 32)
+      let busy = Double(CPUTime.ofThread() - cpu) - Double(result.polling_ns)
+      return (result, busy / Double(max(1, nanoseconds() - start)))
+    }.compactMap { $0 }
+    var measurement = ServerMeasurement(result: parts[0].result, background: parts[load.clientThreads...].map(\.result))
+    for part in parts[1..<load.clientThreads] { measurement.result.add(part.result) }
+    let busy = parts.map(\.busy)
+    measurement.isClientBound = max(busy.max() ?? 0, busy.reduce(0, +) / Double(Pinning.clientCPUCount)) > 0.9
+    return measurement
+  }
+
+  /// The measured load's threads, then one for each background load. Local readers replace the measured ones.
   private func connect<Wire: ServerWire>(
     _ server: any MeasuredServer, _ load: ServerLoad, seed: UInt64
-  ) throws -> [LoadClient<Wire>] {
+  ) throws -> (clients: [ClientThread<Wire>], readers: [LocalReader]) {
     let (access, threads, connections) = (try server.access(), load.clientThreads, load.shape.connections)
     let loaded = YCSBRecords(count: records, inserted: inserted[server.label] ?? 0)
     let popularity = load.workload.distribution == .latest ? popularity : YCSBPopularity(records: 1)
-    return try (0..<threads).map { thread in
-      try LoadClient(
-        access, connections: connections * thread / threads..<connections * (thread + 1) / threads,
-        depth: load.shape.depth,
-        source: OperationSource(load.workload, loaded, popularity, thread: thread, of: threads, seed: seed),
-        gate: server.gate)
+    let waiting: Waiting = load.activeBackground.isEmpty ? .polling : .yielding
+    var (clients, readers) = ([ClientThread<Wire>](), [LocalReader]())
+    for thread in 0..<threads {
+      let own = connections * thread / threads..<connections * (thread + 1) / threads
+      let source = OperationSource(load.workload, loaded, popularity, thread: thread, of: threads, seed: seed)
+      let rate = load.rate.map { $0 * Double(own.count) / Double(connections) }
+      if let directory = access.localDirectory {
+        readers.append(try LocalReader(dataDirectory: directory, source: source, rate: rate, waiting: waiting))
+        continue
+      }
+      let client = try LoadClient<Wire>(
+        access, connections: own, depth: load.shape.depth, source: source, gate: server.gate)
+      // On a target, wait for all responses: a late put would recreate a record that the cleanup has deleted.
+      let drains = server.gate != nil && load.workload.writes
+      clients.append(ClientThread(client: client, rate: rate, waiting: waiting, drains: drains))
     }
-  }
-
-  /// A tenth of the time, over the same connections.
-  private func warmUp<Wire: ServerWire>(_ clients: [LoadClient<Wire>], _ load: ServerLoad, seed: UInt64) throws {
-    // Likewise a tenth of a target's remaining puts, or the warm-up could leave none to measure.
-    let remaining = clients[0].gate?.remainingPuts ?? 0
-    _ = try onThreads(clients.count) { thread in
-      clients[thread].reservedPuts = remaining - remaining / 10
-      defer { clients[thread].reservedPuts = 0 }
-      return try Self.part(
-        clients[thread], load, seconds: load.warmUpSeconds, seed: seed &+ UInt64(thread), drains: true)
+    for (number, background) in load.activeBackground.enumerated() {
+      let shape = BackgroundLoad.shape
+      let source = OperationSource(background.workload, loaded, popularity, thread: threads + number, of: 1, seed: seed)
+      let client = try LoadClient<Wire>(
+        access, connections: 0..<shape.connections, depth: shape.depth, source: source, gate: server.gate)
+      clients.append(ClientThread(client: client, rate: background.rate, waiting: .sleeping, drains: true))
     }
-  }
-
-  private static func part<Wire: ServerWire>(
-    _ client: LoadClient<Wire>, _ load: ServerLoad, seconds: Double, seed: UInt64, drains: Bool = false
-  ) throws -> LoadResult {
-    let (length, interval) = (UInt64(seconds * 1e9), load.interval.map { UInt64($0 * 1e9) })
-    guard let rate = load.rate else { return try client.run(.duration(nanoseconds: length), interval: interval) }
-    let share = rate * Double(client.connectionCount) / Double(load.shape.connections)
-    var loop = OpenLoop(client, rate: share, nanoseconds: length, seed: seed, interval: interval)
-    let result = try loop.run()
-    // On a target a late put would recreate a deleted record.
-    if drains || (client.gate != nil && load.workload.writes) { try loop.drain() }
-    return result
+    return (clients, readers)
   }
 }

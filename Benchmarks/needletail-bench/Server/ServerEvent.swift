@@ -1,5 +1,4 @@
-// Something that happens to a server during a measurement.
-import Glibc
+// An action that is performed on a server during a measurement.
 
 struct ServerEvent: CustomStringConvertible {
   enum Kind: String, CaseIterable {
@@ -8,7 +7,7 @@ struct ServerEvent: CustomStringConvertible {
   }
 
   let kind: Kind
-  /// From the start of the measurement.
+  /// The offset from the start of the measurement.
   let seconds: Double
 
   /// `kill-leader@10s`
@@ -22,10 +21,9 @@ struct ServerEvent: CustomStringConvertible {
 
   var description: String { "\(kind.rawValue)@\(JSONLine.figure(seconds))s" }
 
-  /// Sleeps until the event is due.
+  /// Sleeps until the event is due, then performs it.
   func run(on server: any MeasuredServer, start: UInt64) throws {
-    let due = start + UInt64(seconds * 1e9)
-    while case let now = nanoseconds(), now < due { usleep(UInt32(min(due - now, 1_000_000_000) / 1_000)) }
+    sleep(until: start + UInt64(seconds * 1e9))
     do { try server.perform(kind) } catch { throw BenchError("\(self): \(error)") }
   }
 }

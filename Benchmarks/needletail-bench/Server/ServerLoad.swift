@@ -1,6 +1,6 @@
-// What a server is asked, and how long that takes.
+// The parameters of a server measurement, and its estimated duration.
 
-/// How many sockets, and how many requests in flight on each.
+/// The number of connections, and of requests in flight on each.
 struct LoadShape: Hashable {
   var connections: Int
   var depth: Int
@@ -17,53 +17,69 @@ struct LoadShape: Hashable {
 struct ServerLoad {
   var workload: ServerWorkload
   var shape: LoadShape
-  /// Of an open loop; nil: a closed one.
+  /// The rate of an open loop. Nil for a closed loop.
   var rate: Double?
   var repetitions: Int
   var seconds: Double
-  /// While another client puts at full speed.
-  var besideWriter = false
+  /// Another client puts at full speed during the measurement.
+  var withWriter = false
+  var background: [BackgroundLoad] = []
+  /// If set, the load is a capacity search, or one step of it if `rate` is set too.
+  var latencyLimit: LatencyLimit?
   var clientThreads = 1
+  /// The server is restarted before each measurement.
+  var restarts = false
   /// The server is restarted with its files evicted from the page cache, and is not warmed up.
   var isCold = false
-  /// Seconds of each part of the time series, if one is recorded.
+  /// The seconds per interval of the time series, if one is recorded.
   var interval: Double?
   var events: [ServerEvent] = []
   /// Names the dataset in a matrix that has several.
   var dataset: [String] = []
-  /// Configurations that are not asked so much: they are far from it.
+  /// The configurations that skip this load, because its rate is far above their throughput.
   var without: Set<String> = []
-  /// The rate was chosen for the user, after a probe; -1 before that.
-  var isChosen = false
+  /// The rate was chosen automatically after a probe. Before the probe, `rate` is -1.
+  var isAutoRate = false
+
+  var activeBackground: [BackgroundLoad] { background.filter { $0.rate > 0 } }
+  var isSearch: Bool { latencyLimit != nil && rate == nil }
+  var writesInBackground: Bool { withWriter || activeBackground.contains { $0.test == .put } }
+
+  /// The number of intervals in the time series.
+  var intervalCount: Int { interval.map { Int((seconds / $0 - 1e-9).rounded(.up)) } ?? 0 }
 
   var name: String {
     let rate = rate.map { $0 < 0 ? " at a rate chosen after a probe" : " at \(readable($0))/s" }
     return "\(testName) \(shape.connections) × \(shape.depth)" + (rate ?? "") + (variant.isEmpty ? "" : ", " + variant)
   }
 
-  var testName: String { workload.name + (besideWriter ? "+writer" : "") }
+  var testName: String { workload.name + (withWriter ? "+writer" : "") }
 
-  /// The settings that tell this load from others of the same test, shape and rate.
+  /// The settings that distinguish this load from others with the same test, shape and rate.
   var variant: String {
     let client = (clientThreads > 1 ? ["\(clientThreads) client threads"] : []) + (isCold ? ["cold cache"] : [])
-    return (dataset + workload.details + client + events.map(\.description)).joined(separator: ", ")
+    let beside = background.isEmpty ? [] : ["beside " + background.map(\.title).joined(separator: " and ")]
+    let others = (restarts ? ["restarted"] : []) + (latencyLimit.map { [$0.title] } ?? [])
+    return (dataset + workload.details + client + events.map(\.description) + beside + others).joined(separator: ", ")
   }
 
-  /// What tells a measurement apart from all others of its run.
-  func place(_ label: String, _ repetition: Int) -> Place {
-    Place(
+  func place(_ label: String, _ repetition: Int) -> MeasurementID {
+    MeasurementID(
       label: label, test: testName, shape: [shape.connections, shape.depth], rate: rate ?? 0, variant: variant,
       repetition: repetition)
   }
 
   var warmUpSeconds: Double { max(seconds / 10, rate == nil ? 0 : 0.2) }
 
-  /// With the warm-up or the restart before, and a little for the connections.
-  var expected: Double { 0.05 + seconds + (isCold ? 1 : warmUpSeconds) }
+  /// The estimated seconds, including the warm-up or restart and the connection setup.
+  var expected: Double {
+    let one = 0.05 + seconds + (isCold || restarts ? 1 : 0) + (isCold ? 0 : warmUpSeconds)
+    return isSearch ? CapacitySearch.typicalMeasurementCount * (one + 0.2) : one
+  }
 }
 
-/// A measurement within a run, as its line tells it, too.
-struct Place: Hashable {
+/// Identifies a measurement within a run. It can be reconstructed from the result line.
+struct MeasurementID: Hashable {
   var label: String
   var test: String
   /// Connections and depth, or threads.
@@ -74,7 +90,7 @@ struct Place: Hashable {
 }
 
 extension ServerSuite {
-  /// How long all of it should take, in seconds.
+  /// The estimated duration of all measurements, in seconds.
   static func seconds(_ loads: [ServerLoad], _ setups: [Setup<ServerName>], records: UInt64) -> Double {
     let starts = setups.reduce(0) { $0 + loading(records, $1.base) }
     return loads.reduce(starts) { sum, load in
@@ -82,7 +98,7 @@ extension ServerSuite {
     }
   }
 
-  /// Starting a server and putting all records.
+  /// The estimated seconds to start a server and load all records.
   static func loading(_ records: UInt64, _ server: ServerName) -> Double {
     0.5 + Double(records) / (server == .etcd || server == .etcd2 ? 12_000 : 80_000)
   }

@@ -5,34 +5,40 @@ import NeedletailTLS
 enum ServerName: String, CaseIterable {
   case needletail
   case needletailGRPC = "needletail-grpc"
+  /// A member and a replica with `--local-reads`. See LocalReader.swift.
+  case needletailLocal = "needletail-local"
   case redis, valkey, etcd
-  /// Another etcd, to be named with `--etcd2`.
+  /// A second etcd binary, given with `--etcd2`.
   case etcd2
   /// See FloorCommand.swift.
   case floor
 
-  var isOurs: Bool { self == .needletail || self == .needletailGRPC }
+  var isNeedletailSystem: Bool { self == .needletail || self == .needletailGRPC || self == .needletailLocal }
   var isRedis: Bool { self == .redis || self == .valkey }
-  /// It has clusters, users with roles, ordered keys and two levels of consistency.
+  /// The server has clusters, users with roles, ordered keys and two levels of read consistency.
   var isEtcdCompatible: Bool { !isRedis && self != .floor }
 
-  var face: String { isRedis ? "resp" : self == .needletail || self == .floor ? "native" : "grpc" }
+  /// The protocol of all requests that use a socket.
+  var protocolName: String {
+    isRedis ? "resp" : [.needletail, .needletailLocal, .floor].contains(self) ? "native" : "grpc"
+  }
 
   var configuration: String {
     switch self {
-    case .needletail, .needletailGRPC: "defaults but no quota, durable puts"
+    case .needletail, .needletailGRPC, .needletailLocal: "defaults but no quota, durable puts"
     case .redis, .valkey: "appendonly yes, appendfsync always, save none"
     case .etcd, .etcd2: "defaults but a quota of 8 GiB, durable puts"
     case .floor: "one epoll thread that responds with a constant"
     }
   }
 
-  /// The program to start: the one asked for, else Needletail's beside this one, and the others in PATH.
+  /// The binary to start. By default, needletail is next to this binary, and comparison systems are in PATH.
   func program(_ asked: String?) throws -> String {
     let own = (try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/self/exe")) ?? "./needletail-bench"
     let name =
       switch self {
-      case .needletail, .needletailGRPC: asked ?? (own as NSString).deletingLastPathComponent + "/needletail"
+      case .needletail, .needletailGRPC, .needletailLocal:
+        asked ?? (own as NSString).deletingLastPathComponent + "/needletail"
       case .redis, .valkey: asked ?? rawValue + "-server"
       case .etcd, .etcd2: asked ?? "etcd"
       case .floor: asked ?? own
@@ -55,12 +61,20 @@ struct ServerOptions: Sendable {
     case linearizable, serializable
   }
 
+  enum Socket: String, CaseIterable {
+    case tcp, unix
+  }
+
   var members = 1
+  /// The Needletail read replicas between the clients and the members.
+  var replicas = 0
   var endpoint = Endpoint.leader
   var reads = Reads.linearizable
+  /// How the measured clients connect.
+  var socket = Socket.tcp
   var tls = false
   var auth = false
-  /// The cgroup's limit in bytes, for each member.
+  /// The cgroup's limit in bytes, for each member and replica.
   var memory: Int?
   /// The endpoints of a server that is already running; empty for one that the benchmark starts.
   var target: [Address] = []
@@ -73,7 +87,7 @@ struct ServerOptions: Sendable {
 
   var isTarget: Bool { !target.isEmpty }
 
-  /// A server that the benchmark has started needs no verification.
+  /// The certificate of a server that the benchmark has started is not verified.
   func clientPolicy() throws -> TLSPolicy? {
     guard tls else { return nil }
     var options = TLSOptions(.client)
@@ -86,7 +100,8 @@ struct ServerOptions: Sendable {
 }
 
 extension Setup<ServerName> {
-  /// The flags give the server a certificate. It would serve plaintext all the same on an http:// address.
+  /// Whether the flags give the server a certificate. The benchmark then uses TLS, because the server would still serve
+  /// plaintext on an http:// address.
   var hasCertificateFlags: Bool {
     words.contains { word in
       let name = word.drop { $0 == "-" }.prefix { $0 != "=" }
@@ -95,16 +110,19 @@ extension Setup<ServerName> {
     }
   }
 
-  /// The effective settings, for `--dry-run` and for telling runs apart.
+  /// The effective settings, for `--dry-run` and for the check of `--resume`.
   var summary: String {
     var parts = [
-      server.isTarget ? "\(base.face) at " + server.target.map(\.description).joined(separator: ",") : base.rawValue
+      server.isTarget
+        ? "\(base.protocolName) at " + server.target.map(\.description).joined(separator: ",") : base.rawValue
     ]
     if !words.isEmpty { parts.append(words.joined(separator: " ")) }
     if let program { parts.append("program \(program)") }
     if !wrapper.isEmpty { parts.append("under " + wrapper.joined(separator: " ")) }
     if server.members > 1 { parts.append("\(server.members) members, endpoint \(server.endpoint)") }
+    if server.replicas > 0 { parts.append(counted("\(server.replicas)", "replica")) }
     if base.isEtcdCompatible { parts.append("\(server.reads) reads") }
+    if server.socket == .unix { parts.append("Unix socket") }
     parts.append(server.tls ? "TLS" : "plaintext")
     if server.auth { parts.append(server.user.map { "user \($0)" } ?? "authenticated") }
     if let memory = server.memory { parts.append("\(readable(bytes: memory)) of memory") }

@@ -3,7 +3,7 @@ import NeedletailTransport
 
 enum ServerTest: String, CaseIterable {
   case get, put, range, count, multiget
-  /// What a run does at its end to records that it must not leave behind.
+  /// Deletes a record, for the cleanup of a target.
   case remove
 
   static let allCases: [ServerTest] = [.get, .put, .range, .count, .multiget]
@@ -19,15 +19,17 @@ enum ServerTest: String, CaseIterable {
 }
 
 struct ServerOperation {
-  /// Keys of a `multiget`, as in the engine suite.
+  /// The number of keys per `multiget`, as in the engine suite.
   static let multigetKeys = 16
 
   var test: ServerTest
   var id: UInt64
-  /// Of a range.
+  /// The number of keys per range.
   var limit = 1
   /// A get that is followed by a put of the same record. Both count as one operation.
   var writesBack = false
+  /// The operation's type within a YCSB workload.
+  var step: YCSBStep?
 
   /// The records of a `multiget`: the first is `id`.
   func member(_ index: Int) -> UInt64 {
@@ -107,6 +109,25 @@ struct ServerOperation {
     }
   }
 
+  /// The checksum that an engine's get or scan returns for the same records.
+  func digest(_ body: UnsafeRawBufferPointer, isProtobuf: Bool) throws -> UInt64 {
+    guard test == .get || test == .range else { return 0 }
+    guard test == .range else {
+      let value = isProtobuf ? try rangedValue(of: body) : body
+      guard value.count == Record.valueLength, let start = value.baseAddress else {
+        throw BenchError("a record is missing")
+      }
+      return Record.digest(start, value.count)
+    }
+    var sum: UInt64 = 0
+    try forEachPair(of: body) { key, value in
+      if let start = key.baseAddress { sum &+= Record.digest(key: start, key.count) }
+      if let start = value.baseAddress { sum &+= Record.digest(start, value.count) }
+      return true
+    }
+    return sum
+  }
+
   /// RangeResponse's `count` (4).
   private func count(of message: UnsafeRawBufferPointer) throws -> Int {
     var reader = ProtoReader(message)
@@ -162,14 +183,14 @@ func rangedValue(of message: UnsafeRawBufferPointer) throws -> UnsafeRawBufferPo
   return first
 }
 
-/// One part of a request after the other, into memory that has room for all.
+/// Appends the parts of a request to a buffer. The caller must reserve enough capacity.
 struct RequestWriter {
   private let start: UnsafeMutableRawPointer
   private(set) var count = 0
 
   init(_ start: UnsafeMutableRawPointer) { self.start = start }
 
-  /// With its one-byte tag and its length.
+  /// The size of a field, including its one-byte tag and its length.
   static func size(ofField length: Int) -> Int { 1 + (70 - (length | 1).leadingZeroBitCount) / 7 + length }
 
   @inline(__always)

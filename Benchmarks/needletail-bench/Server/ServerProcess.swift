@@ -1,5 +1,5 @@
-// A server under measurement: started on a free port in a folder of its own, on processors of its own where there are two or
-// more, stopped and killed with the benchmark whatever happens.
+// One server process. It has a free port, its own directory and, with two or more CPUs, its own CPUs. It never outlives
+// the benchmark.
 import Foundation
 import Glibc
 
@@ -11,33 +11,43 @@ final class ServerProcess {
   let label: String
   let port: UInt16
   var address: Address { .loopback(port) }
-  /// Without a token.
+  /// Where measured clients connect. Administration and replicas use TCP.
+  let clientAddress: Address
+  var dataDirectory: String { folder + "/data" }
+  /// How a client reaches the server. It carries no auth token.
   let access: ServerAccess
   private let command: [String]
   private let flags: [String]
+  private let isReplica: Bool
   private let memory: MemoryGroup?
   private let folder: String
+  /// Apart from `folder`, whose path may be too long for a Unix socket.
+  private let socketDirectory: TemporaryDirectory?
   private var log: String { folder + "/log" }
   private var process = Process()
-  /// CPU time of the processes before the current one.
+  /// The CPU time of this server's earlier processes, which were killed or restarted.
   private var earlier_ns: UInt64 = 0
 
-  /// `processors`: a list as taskset's, or nil for no pinning.
+  /// `processors` is a CPU list for taskset, or nil for no pinning.
   convenience init(_ setup: Setup<ServerName>, program: String, folder: String, processors: String?) throws {
     let ports = try Self.freePorts(2)
     try self.init(
       starting: setup, program: program, folder: folder, processors: processors,
-      place: ServerPlace(port: ports[0], peerPorts: [ports[1]]))
+      place: MemberPorts(port: ports[0], peerPorts: [ports[1]]))
     try waitUntilReady()
   }
 
-  /// Does not wait until it is ready.
-  init(starting setup: Setup<ServerName>, program: String, folder: String, processors: String?, place: ServerPlace)
+  /// Does not wait until the server is ready.
+  init(starting setup: Setup<ServerName>, program: String, folder: String, processors: String?, place: MemberPorts)
     throws
   {
     var setup = setup
     setup.server.tls = setup.server.tls || setup.hasCertificateFlags
     (name, label, flags, port, self.folder) = (setup.base, setup.label, setup.words, place.port, folder)
+    isReplica = place.isReplica
+    socketDirectory = setup.server.socket == .unix ? try TemporaryDirectory(in: nil) : nil
+    let socket = socketDirectory.map { $0.path + "/socket" }
+    clientAddress = try socket.map { try Address(path: $0) } ?? .loopback(port)
     access = ServerAccess(
       name: name, addresses: [.loopback(port)], tls: try setup.server.clientPolicy(),
       isSerializable: setup.server.reads == .serializable, user: name.isRedis && setup.server.auth ? Self.user : nil)
@@ -45,13 +55,19 @@ final class ServerProcess {
     memory = try setup.server.memory.map { try MemoryGroup(name: "\(place.port)", bytes: $0) }
     var command = ["setpriv", "--pdeathsig", "KILL"] + (memory?.launcher ?? [])
     if let processors { command += ["taskset", "-c", processors] }
-    self.command = try command + setup.wrapper + [program] + Self.arguments(setup, place, folder: folder) + setup.words
+    let arguments = try Self.arguments(setup, place, folder: folder, socket: socket)
+    self.command = command + setup.wrapper + [program] + arguments + setup.words
     try start()
   }
 
-  deinit { stop() }
+  deinit {
+    stop()
+    socketDirectory?.remove()
+  }
 
-  private static func arguments(_ setup: Setup<ServerName>, _ place: ServerPlace, folder: String) throws -> [String] {
+  private static func arguments(_ setup: Setup<ServerName>, _ place: MemberPorts, folder: String, socket: String?)
+    throws -> [String]
+  {
     let (port, isSecure) = ("\(place.port)", setup.server.tls)
     let files = isSecure && !setup.hasCertificateFlags ? try makeCertificate(in: folder) : nil
     switch setup.base {
@@ -64,13 +80,15 @@ final class ServerProcess {
       words += isSecure ? ["--port", "0", "--tls-port", port, "--tls-auth-clients", "no"] : ["--port", port]
       if let files { words += ["--tls-cert-file", files.certificate, "--tls-key-file", files.key] }
       if setup.server.auth { words += ["--user", user.name, "on", ">" + (user.password ?? ""), "~*", "+@all"] }
+      if let socket { words += ["--unixsocket", socket] }
       return words + ["--daemonize", "no"]
-    case .needletail, .needletailGRPC, .etcd, .etcd2:
+    case .needletail, .needletailGRPC, .needletailLocal, .etcd, .etcd2:
       let url = "\(isSecure ? "https" : "http")://127.0.0.1:\(port)"
-      var words = ["--data-dir", folder + "/data", "--listen-client-urls", url, "--advertise-client-urls", url]
-      words += ["--quota-backend-bytes", setup.base.isOurs ? "-1" : "\(8 << 30)"]
+      let listened = url + (socket.map { ",unix://" + $0 } ?? "")
+      var words = ["--data-dir", folder + "/data", "--listen-client-urls", listened, "--advertise-client-urls", url]
+      if !place.isReplica { words += ["--quota-backend-bytes", setup.base.isNeedletailSystem ? "-1" : "\(8 << 30)"] }
       if let files { words += ["--cert-file", files.certificate, "--key-file", files.key] }
-      return words + (place.peerPorts.count > 1 || !setup.base.isOurs ? place.clusterFlags : [])
+      return words + (place.peerPorts.count > 1 || !setup.base.isNeedletailSystem ? place.clusterFlags : [])
     }
   }
 
@@ -85,7 +103,10 @@ final class ServerProcess {
     return files
   }
 
-  /// Call on the main thread: the server is killed when the thread that started it ends.
+  /// The generated certificate, in PEM format.
+  func certificate() throws -> String { try String(contentsOfFile: folder + "/tls.pem", encoding: .utf8) }
+
+  /// Call on the main thread: the server is killed when the thread that started it exits.
   func start() throws {
     let descriptor = open(log, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o644)
     guard descriptor >= 0 else { throw BenchError("cannot write \(log)") }
@@ -108,22 +129,25 @@ final class ServerProcess {
   var isRunning: Bool { process.isRunning }
 
   func waitUntilReady() throws {
-    let deadline = nanoseconds() + 60_000_000_000
+    // A new replica first copies all records.
+    let seconds: UInt64 = isReplica ? 600 : 60
+    let deadline = nanoseconds() + seconds * 1_000_000_000
     while nanoseconds() < deadline {
-      guard process.isRunning else { throw BenchError("\(label) exited during startup:\n\(lastWords)") }
+      guard process.isRunning else { throw BenchError("\(label) exited during startup:\n\(logTail)") }
       if isReady { return }
       usleep(1_000)
     }
-    throw BenchError("\(label) was not ready within 60 s:\n\(lastWords)")
+    throw BenchError("\(label) was not ready within \(seconds) s:\n\(logTail)")
   }
 
   private var isReady: Bool {
     if name.isRedis { return (try? ServerConnection<RedisWire>(access, address, depth: 1)) != nil }
     if name == .floor { return (try? Channel(address)) != nil }
+    if isReplica { return (try? access.page("/readyz"))?.split(separator: " ").dropFirst().first == "200" }
     return (try? access.page("/health"))?.contains("\"health\":\"true\"") == true
   }
 
-  var leads: Bool { isRunning && (try? access.page("/metrics"))?.contains("etcd_server_is_leader 1") == true }
+  var isLeader: Bool { isRunning && (try? access.page("/metrics"))?.contains("etcd_server_is_leader 1") == true }
 
   /// The server's warnings that name one of the configuration's flags, such as one that it ignores.
   var flagWarnings: [String] {
@@ -138,19 +162,19 @@ final class ServerProcess {
   /// Zero after the process has exited.
   var footprint: Footprint { Footprint(of: process.processIdentifier) }
 
-  /// The end of what the server said.
-  var lastWords: String {
+  /// The end of the server's log.
+  var logTail: String {
     let text = (try? String(contentsOfFile: log, encoding: .utf8)) ?? ""
     let lines = text.split(separator: "\n")
-    // Why it refuses its flags stands before all that it says of them.
+    // A server that rejects its flags prints the reason before its usage text.
     let reason = lines.prefix { !$0.lowercased().hasPrefix("usage") }
     return (reason.isEmpty ? lines[...] : reason).suffix(10).joined(separator: "\n")
   }
 
   /// User and system time of all the server's threads so far, in ns.
-  func processorNanoseconds() throws -> UInt64 {
+  func cpuNanoseconds() throws -> UInt64 {
     guard process.isRunning else { return earlier_ns }
-    guard let used = ProcessorTime.of(process: process.processIdentifier) else {
+    guard let used = CPUTime.of(process: process.processIdentifier) else {
       throw BenchError("cannot read the CPU time of process \(process.processIdentifier)")
     }
     return earlier_ns + used
@@ -158,10 +182,10 @@ final class ServerProcess {
 
   var processIdentifier: Int32 { process.processIdentifier }
 
-  /// At once, without a word.
+  /// Sends SIGKILL and waits for the exit.
   func kill() {
     guard process.isRunning else { return }
-    earlier_ns = (try? processorNanoseconds()) ?? earlier_ns
+    earlier_ns = (try? cpuNanoseconds()) ?? earlier_ns
     Glibc.kill(process.processIdentifier, SIGKILL)
     process.waitUntilExit()
   }

@@ -1,4 +1,4 @@
-// The result line of one measurement of a server. docs/measure/benchmarks.md describes its fields.
+// The result line of one measurement of a server. docs/reference/matrix.md describes its fields.
 import Histogram
 
 extension JSONLine {
@@ -9,35 +9,77 @@ extension JSONLine {
     add("server", setup.base.rawValue)
     add("label", setup.label)
     add("flags", setup.words.joined(separator: " "))
-    add("face", setup.base.face)
+    add("face", setup.base == .needletailLocal ? "local" : setup.base.protocolName)
     if let memory = setup.server.memory { add("memory", memory) }
+  }
+
+  /// Adds the pauses of the machine and the server's resource usage.
+  mutating func add(_ measurement: ServerDriver.ServerMeasurement, writes: Int) {
+    add(measurement.pauses, start: measurement.result.start, length: measurement.result.nanoseconds)
+    guard let total = measurement.resources?.total else { return }
+    let bytes = total.disk_bytes.map(Double.init) ?? .nan
+    add("rss_peak_bytes", total.resident_bytes)
+    add("disk_bytes_written", figure: bytes)
+    add("disk_bytes_per_write", figure: writes > 0 ? bytes / Double(writes) : .nan)
   }
 }
 
 extension ServerSuite {
+  /// The result of a whole search.
   func line(
-    _ load: ServerLoad, _ server: any MeasuredServer, _ repetition: Int, _ driven: ServerDriver.Driven, cost: Double
+    _ load: ServerLoad, _ server: any MeasuredServer, _ repetition: Int, _ search: CapacitySearch, seconds: Double
   ) -> JSONLine {
-    var line = JSONLine(suite: "server", server.setup)
-    describe(server.setup, &line)
-    describe(load, &line)
-    line.add("rep", repetition)
-    line.add("tries", driven.tries)
-    describe(driven.result, &line)
-    if let interval = load.interval { line.add("intervals", series(driven.result, interval, of: load.seconds)) }
-    line.add("server_cpu_us_per_request", figure: cost)
-    line.add("server_cpu", figure: driven.usage.serverShare)
-    line.add("client_cpu", figure: driven.usage.clientShare)
-    line.add("client_bound", driven.isClientBound)
-    line.add("foreign_cpu", figure: driven.usage.foreign)
-    if let written = driven.written { line.add("written_beside", written) }
+    var line = line(load, server, repetition)
+    line.add("capacity_per_s", figure: search.capacity)
+    line.add("limited_by", search.limiter.rawValue)
+    line.add("search_seconds", figure: seconds)
+    line.add("errors", 0)
+    line.add("config", configuration(server))
+    return line
+  }
+
+  func line(
+    _ load: ServerLoad, _ server: any MeasuredServer, _ repetition: Int, _ measurement: ServerDriver.ServerMeasurement
+  )
+    -> JSONLine
+  {
+    var line = line(load, server, repetition)
+    line.add("tries", measurement.tries)
+    describe(measurement.result, &line)
+    if let series = measurement.result.series(load, resources: measurement.resources?.intervals ?? []) {
+      line.add("intervals", series)
+    }
+    line.add("by_operation", measurement.operations(load).map(\.line))
+    line.add(measurement, writes: measurement.writes(load))
+    line.add("server_cpu_us_per_request", figure: measurement.cost)
+    if measurement.upstream_ns != nil {
+      line.add("upstream_cpu_us_per_request", figure: measurement.upstreamCost)
+      line.add("replica_cpu_us_per_request", figure: measurement.cost - measurement.upstreamCost)
+    }
+    line.add("server_cpu", figure: measurement.usage.serverShare)
+    line.add("client_cpu", figure: measurement.usage.clientShare)
+    line.add("client_bound", measurement.isClientBound)
+    line.add("foreign_cpu", figure: measurement.usage.foreign)
+    if let written = measurement.written { line.add("written_beside", written) }
     if let footprint = server.footprint {
       line.add(memory: footprint)
       if load.isCold { line.add("disk_bytes_read", footprint.diskBytesRead) }
     }
-    if let restart = driven.restart_ns { line.add("restart_ms", figure: Double(restart) / 1e6) }
-    line.add("config", "\(server.configuration); \(server.setup.server.reads) reads; \(pinned)")
+    if let restart = measurement.restart_ns { line.add("restart_ms", figure: Double(restart) / 1e6) }
+    line.add("config", configuration(server))
     return line
+  }
+
+  private func line(_ load: ServerLoad, _ server: any MeasuredServer, _ repetition: Int) -> JSONLine {
+    var line = JSONLine(suite: "server", server.setup)
+    describe(server.setup, &line)
+    describe(load, &line)
+    line.add("rep", repetition)
+    return line
+  }
+
+  private func configuration(_ server: any MeasuredServer) -> String {
+    "\(server.configuration); \(server.setup.server.reads) reads; \(pinned)"
   }
 
   private func describe(_ setup: Setup<ServerName>, _ line: inout JSONLine) {
@@ -46,6 +88,8 @@ extension ServerSuite {
       line.add("target", options.target.map(\.description).joined(separator: ","))
     } else {
       line.add("members", options.members)
+      line.add("replicas", options.replicas)
+      if setup.base != .needletailLocal { line.add("socket", options.socket.rawValue) }
       line.add("endpoint", options.endpoint.rawValue)
     }
     line.add("tls", options.tls)
@@ -66,8 +110,11 @@ extension ServerSuite {
     line.add("distribution", load.workload.distribution.rawValue)
     line.add("client_threads", load.clientThreads)
     line.add("cache", load.isCold ? "cold" : "warm")
-    line.add("loop", load.rate == nil ? "closed" : "open")
+    line.add("loop", load.rate == nil && !load.isSearch ? "closed" : "open")
     if let target = load.rate { line.add("target_per_s", figure: target) }
+    if !load.background.isEmpty { line.add("beside_list", load.background.map(\.description).joined(separator: ",")) }
+    if let limit = load.latencyLimit { line.add("within", limit.description) }
+    if load.restarts { line.add("restart", true) }
     if !load.variant.isEmpty { line.add("variant", load.variant) }
     guard !load.events.isEmpty else { return }
     line.add("event_list", load.events.map(\.description).joined(separator: ","))
@@ -84,7 +131,7 @@ extension ServerSuite {
     line.add("seconds", figure: Double(result.nanoseconds) / 1e9)
     if let open = result.open {
       line.add("offered", open.offered)
-      line.add("unanswered", open.unanswered)
+      line.add("unanswered", open.outstanding)
       line.add("saturated", open.isSaturated)
       line.add("late_hdr", open.late.encoded)
     }
@@ -95,11 +142,14 @@ extension ServerSuite {
     line.add(result.latencies, microseconds: true)
     if result.reachedWriteLimit { line.add("stopped_by", "write limit") }
   }
+}
 
-  /// A closed loop sends nothing during a stall, so its last intervals may be empty.
-  private func series(_ result: LoadResult, _ interval: Double, of seconds: Double) -> [JSONLine] {
-    (0..<max(result.intervals.count, Int((seconds / interval - 1e-9).rounded(.up)))).map { index in
-      let part = index < result.intervals.count ? result.intervals[index] : LoadResult.Interval()
+extension LoadResult {
+  /// Nil without an `interval`. A closed loop sends nothing during a stall, so its last intervals may be empty.
+  func series(_ load: ServerLoad, resources: [ResourceMonitor.Sample] = []) -> [JSONLine]? {
+    guard let interval = load.interval else { return nil }
+    return (0..<max(intervals.count, load.intervalCount)).map { index in
+      let part = index < intervals.count ? intervals[index] : Interval()
       let latencies = part.latencies
       var line = JSONLine()
       line.add("start_s", figure: Double(index) * interval)
@@ -109,6 +159,9 @@ extension ServerSuite {
       for (name, value) in zip(["p50_ns", "p99_ns", "max_ns"], values) {
         line.add(name, figure: latencies.totalCount == 0 ? .nan : Double(value))
       }
+      guard index < resources.count else { return line }
+      line.add("rss_bytes", resources[index].resident_bytes)
+      line.add("disk_bytes_written", figure: resources[index].disk_bytes.map(Double.init) ?? .nan)
       return line
     }
   }

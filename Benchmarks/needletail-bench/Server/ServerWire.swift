@@ -1,11 +1,11 @@
-// The bytes a server is driven with: Needletail's native frames, Redis's RESP, and gRPC in GRPCWire.swift. One client loop is
-// generic over them, so all servers are driven by the same code.
+// The wire protocols: Needletail's native protocol, Redis's RESP, and gRPC in GRPCWire.swift. The client loop is
+// generic over them, so the same code drives all servers.
 import Glibc
 import NeedletailTransport
 
 /// A server's response in the receive buffer.
-struct Answer {
-  /// How much of the buffer it takes.
+struct WireResponse {
+  /// The number of bytes that it occupies in the buffer.
   var byteCount: Int
   /// The request's slot; -1 for bytes that complete no request.
   var slot = -1
@@ -20,7 +20,7 @@ struct Answer {
   }
 }
 
-/// One connection's side of a protocol.
+/// The client's protocol state for one connection.
 protocol ServerWire {
   static var alpn: [String] { get }
   /// Appends the preface and the credentials.
@@ -28,9 +28,10 @@ protocol ServerWire {
   /// False until the server has responded to the preface and accepted the credentials.
   var isReady: Bool { get }
   mutating func write(_ operation: ServerOperation, slot: Int, to out: inout OutBuffer)
-  /// The first frame of `bytes`, `nil` while it is incomplete. Appends what the protocol must send in return.
-  mutating func parse(_ bytes: UnsafeRawBufferPointer, out: inout OutBuffer) throws -> Answer?
-  /// Throws if a successful response is not what `operation` should get.
+  /// Parses the first frame of `bytes`; nil if it is incomplete. Appends any frames that the protocol requires in
+  /// reply.
+  mutating func parse(_ bytes: UnsafeRawBufferPointer, out: inout OutBuffer) throws -> WireResponse?
+  /// Throws if a successful response does not have the result that `operation` expects.
   static func check(_ body: UnsafeRawBufferPointer, _ operation: ServerOperation) throws
 }
 
@@ -73,28 +74,28 @@ struct ServerConnection<Wire: ServerWire> {
     wire = Wire(depth: depth, access, address, out: &channel.output)
     while !wire.isReady {
       try channel.expectMore()
-      if try nextAnswer() != nil { throw BenchError("a response without a request") }
+      if try nextResponse() != nil { throw BenchError("a response without a request") }
     }
   }
 
   /// The next complete response that has been received.
   @inline(__always)
-  mutating func nextAnswer() throws -> Answer? {
-    while let answer = try wire.parse(channel.unparsed, out: &channel.output) {
-      channel.consume(answer.byteCount)
-      if answer.slot >= 0 { return answer }
+  mutating func nextResponse() throws -> WireResponse? {
+    while let response = try wire.parse(channel.unparsed, out: &channel.output) {
+      channel.consume(response.byteCount)
+      if response.slot >= 0 { return response }
     }
     return nil
   }
 }
 
-/// Frames with etcd's messages; the stream number is the slot's plus one.
+/// The native protocol: frames with etcd's messages. The stream number is the slot plus one.
 struct NativeWire: ProtobufWire {
   static let alpn = [ApplicationProtocol.native.rawValue]
   static let preface: [UInt8] = [0x4E, 0x45, 0x45, 0x44, 0x4C, 0x45, 0, 1]
 
   let isSerializable: Bool
-  /// The Hello frame, and the response to the token.
+  /// The frames still needed for the handshake: Hello, and the response to the token.
   private var awaitedFrames = 1
   var isReady: Bool { awaitedFrames == 0 }
 
@@ -118,18 +119,18 @@ struct NativeWire: ProtobufWire {
     out.advance(FrameHeader.byteCount + length)
   }
 
-  mutating func parse(_ bytes: UnsafeRawBufferPointer, out: inout OutBuffer) throws -> Answer? {
+  mutating func parse(_ bytes: UnsafeRawBufferPointer, out: inout OutBuffer) throws -> WireResponse? {
     guard bytes.count >= FrameHeader.byteCount, let start = bytes.baseAddress else { return nil }
     let header = FrameHeader(loading: start)
-    guard header.isAnswer else { throw BenchError("the response is not in Needletail's native protocol") }
+    guard header.isResponse else { throw BenchError("the response is not in Needletail's native protocol") }
     let size = FrameHeader.byteCount + Int(header.length)
     guard bytes.count >= size else { return nil }
     let body = UnsafeRawBufferPointer(start: start + FrameHeader.byteCount, count: Int(header.length))
-    let answer = Answer(byteCount: size, slot: Int(header.stream) - 1, body: body, status: header.status)
-    if isReady, header.stream != 0 { return answer }
-    guard header.status == 0 else { throw ConnectionError("\(answer.failure)") }
+    let response = WireResponse(byteCount: size, slot: Int(header.stream) - 1, body: body, status: header.status)
+    if isReady, header.stream != 0 { return response }
+    guard header.status == 0 else { throw ConnectionError("\(response.failure)") }
     awaitedFrames = max(0, awaitedFrames - 1)
-    return Answer(byteCount: size)
+    return WireResponse(byteCount: size)
   }
 }
 
@@ -142,7 +143,8 @@ struct RedisWire: ServerWire {
   private var order: [Int]
   private var (sent, received) = (0, 0)
 
-  /// The PING fails while the server loads its data or wants a password.
+  /// Appends AUTH, or PING if there is no user. The PING fails while the server is loading its data, or if the server
+  /// requires a password.
   init(depth: Int, _ access: ServerAccess, _ address: Address, out: inout OutBuffer) {
     order = Array(repeating: 0, count: depth)
     out.append(Self.command(access.user.map { ["AUTH", $0.name, $0.password ?? ""] } ?? ["PING"]))
@@ -182,42 +184,42 @@ struct RedisWire: ServerWire {
     request.append("\r\n")
   }
 
-  mutating func parse(_ bytes: UnsafeRawBufferPointer, out: inout OutBuffer) throws -> Answer? {
-    guard var answer = try Self.reply(bytes) else { return nil }
+  mutating func parse(_ bytes: UnsafeRawBufferPointer, out: inout OutBuffer) throws -> WireResponse? {
+    guard var response = try Self.reply(bytes) else { return nil }
     guard isReady else {
-      guard answer.status == 0 else { throw ConnectionError(String(decoding: answer.body, as: UTF8.self)) }
+      guard response.status == 0 else { throw ConnectionError(String(decoding: response.body, as: UTF8.self)) }
       isReady = true
-      return answer
+      return response
     }
-    answer.slot = order[received]
+    response.slot = order[received]
     received = received + 1 == order.count ? 0 : received + 1
-    return answer
+    return response
   }
 
   /// The body of an array is its elements, still encoded.
-  static func reply(_ bytes: UnsafeRawBufferPointer) throws -> Answer? {
+  static func reply(_ bytes: UnsafeRawBufferPointer) throws -> WireResponse? {
     guard let start = bytes.baseAddress, let lineEnd = memchr(start, 10, bytes.count) else { return nil }
     let line = UnsafeRawBufferPointer(start: start, count: UnsafeRawPointer(lineEnd) - start + 1)
     var length = 0
     for byte in line.prefix(12) where (48...57).contains(byte) { length = length * 10 + Int(byte) - 48 }
     switch line[0] {
-    case UInt8(ascii: "+"), UInt8(ascii: ":"): return Answer(byteCount: line.count)
-    // "$-1": there is none.
-    case UInt8(ascii: "$") where line[1] == UInt8(ascii: "-"): return Answer(byteCount: line.count)
+    case UInt8(ascii: "+"), UInt8(ascii: ":"): return WireResponse(byteCount: line.count)
+    // "$-1" is the null reply.
+    case UInt8(ascii: "$") where line[1] == UInt8(ascii: "-"): return WireResponse(byteCount: line.count)
     case UInt8(ascii: "$"):
       guard bytes.count >= line.count + length + 2 else { return nil }
       let value = UnsafeRawBufferPointer(start: start + line.count, count: length)
-      return Answer(byteCount: line.count + length + 2, body: value)
+      return WireResponse(byteCount: line.count + length + 2, body: value)
     case UInt8(ascii: "*"):
       var end = line.count
       for _ in 0..<length {
         guard let element = try reply(UnsafeRawBufferPointer(rebasing: bytes[end...])) else { return nil }
         end += element.byteCount
       }
-      return Answer(byteCount: end, body: UnsafeRawBufferPointer(rebasing: bytes[line.count..<end]))
+      return WireResponse(byteCount: end, body: UnsafeRawBufferPointer(rebasing: bytes[line.count..<end]))
     case UInt8(ascii: "-"):
       let text = UnsafeRawBufferPointer(rebasing: line.dropFirst().dropLast(2))
-      return Answer(byteCount: line.count, body: text, status: StatusCode.unknown.rawValue)
+      return WireResponse(byteCount: line.count, body: text, status: StatusCode.unknown.rawValue)
     default: throw BenchError("the response is not in Redis's protocol")
     }
   }

@@ -7,7 +7,7 @@ struct ServerWorkload {
   }
 
   var kind: Kind
-  /// Keys of a `range`.
+  /// The number of keys per `range`.
   var limit: Int?
   var distribution = Distribution.uniform
 
@@ -39,7 +39,7 @@ struct ServerWorkload {
   var writes: Bool { test == .put || mix?.writes == true }
   var needsOrderedKeys: Bool { test == .range || test == .count || mix?.scans == true }
 
-  /// What the name does not tell.
+  /// The settings that the name does not imply.
   var details: [String] {
     (limit.map { ["limit \($0)"] } ?? [])
       + (distribution == mix?.distribution ?? .uniform ? [] : [distribution.rawValue])
@@ -48,9 +48,9 @@ struct ServerWorkload {
   var title: String { ([name] + details).joined(separator: ", ") }
 }
 
-/// One client thread's operations. They depend on the seed alone, so every server gets the same.
+/// Generates one client thread's operations. They depend only on the seed, so every server gets the same ones.
 struct OperationSource {
-  /// How many were loaded.
+  /// The number of loaded records.
   let records: UInt64
   private let template: ServerOperation
   /// Nil for a single test with uniform keys.
@@ -98,5 +98,6 @@ extension ServerOperation {
     case .scan: self.init(test: .range, id: operation.id, limit: operation.length)
     case .readModifyWrite: self.init(test: .get, id: operation.id, writesBack: true)
     }
+    step = operation.step
   }
 }

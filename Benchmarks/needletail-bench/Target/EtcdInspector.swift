@@ -5,10 +5,10 @@ import NeedletailTransport
 struct EtcdInspector: TargetInspector {
   let server: RunningServer
 
-  /// In pages, so that the target never builds a large response.
+  /// Paginated, so that the target never builds a large response.
   func keys(under prefix: String, limit: Int) throws -> [[UInt8]] {
     let (access, start) = (try server.access(), Array(prefix.utf8))
-    // UTF-8 has no byte 0xFF, so this cannot overflow. "\0" is the first key, and as an end is after the last one.
+    // UTF-8 has no byte 0xFF, so this cannot overflow. "\0" is the lowest key; as a range end it means no upper bound.
     let end = Array(start.dropLast()) + [start.last.map { $0 + 1 } ?? 0]
     var keys: [[UInt8]] = []
     while keys.count < limit {
@@ -28,13 +28,13 @@ struct EtcdInspector: TargetInspector {
     let status = try? server.access().call(.status).withUnsafeBytes { try StatusResponse($0) }
     let metrics = (try? metrics()) ?? [:]
     var space = TargetSpace()
-    // Status has no quota before etcd 3.6, and Needletail reports 0 there for none.
+    // Status has no quota before etcd 3.6. Needletail reports 0 there if it has no quota.
     let quotas = [status.map { Int($0.dbSizeQuota) }, metrics["etcd_server_quota_backend_bytes"]]
     if let quota = quotas.compactMap({ $0 }).first(where: { $0 != 0 }) {
       space.quota = quota > 0 ? .bytes(quota) : .unlimited
     }
     // etcd's quota limits the size of the file, Needletail's the bytes in use.
-    let isNeedletail = server.name.isOurs || metrics.keys.contains { $0.hasPrefix("needletail_") }
+    let isNeedletail = server.name.isNeedletailSystem || metrics.keys.contains { $0.hasPrefix("needletail_") }
     let metric = isNeedletail ? "etcd_mvcc_db_total_size_in_use_in_bytes" : "etcd_mvcc_db_total_size_in_bytes"
     space.usedBytes = max(0, status.map { Int(isNeedletail ? $0.dbSizeInUse : $0.dbSize) } ?? metrics[metric] ?? 0)
     space.hasNoSpaceAlarm = status?.errors.contains { $0.contains("NOSPACE") } ?? false

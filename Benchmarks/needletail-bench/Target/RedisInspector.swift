@@ -48,10 +48,10 @@ struct RedisInspector: TargetInspector {
     channel.output.append(RedisWire.command(words))
     while true {
       try channel.expectMore()
-      guard let answer = try RedisWire.reply(channel.unparsed) else { continue }
-      channel.consume(answer.byteCount)
-      guard answer.status == 0 else { throw answer.failure }
-      return answer.body
+      guard let response = try RedisWire.reply(channel.unparsed) else { continue }
+      channel.consume(response.byteCount)
+      guard response.status == 0 else { throw response.failure }
+      return response.body
     }
   }
 }

@@ -1,4 +1,4 @@
-// Admits the requests of all clients of one target. It enforces the write limit, and stops the clients before the cleanup.
+// Admits the requests of all clients of one target. It enforces the write limit, and stops the clients before cleanup.
 import Glibc
 import Synchronization
 
@@ -32,7 +32,7 @@ final class TargetGate: Sendable {
   /// Admits no more requests, and waits for those in flight: a late put would recreate a deleted record.
   func close() {
     closed.store(true, ordering: .sequentiallyConsistent)
-    // Longer than the 10 s after which a client gives up on a response.
+    // The deadline exceeds a client's response timeout of 10 s.
     let deadline = nanoseconds() + 15_000_000_000
     while clients.load(ordering: .sequentiallyConsistent) > 0, nanoseconds() < deadline { usleep(1_000) }
   }

@@ -1,4 +1,4 @@
-// The benchmark's records on a server that holds other data: checked before the first put, deleted however the run ends.
+// The benchmark's records on a target. The prefix is checked before the first put, and the records are always deleted.
 import Foundation
 import Synchronization
 
@@ -33,16 +33,16 @@ final class TargetRecords: Sendable {
   /// Runs `body` and deletes the records afterwards, also after an error or a signal.
   func removing(after body: () throws -> Void) throws {
     let interrupt = Interrupt.add { [self] in
-      do { try remove() } catch { say("Error: \(error)") }
+      do { try remove() } catch { printToStderr("Error: \(error)") }
     }
     defer { Interrupt.cancel(interrupt) }
     do { try body() } catch {
-      do { try remove() } catch { say("Error: \(error)") }
+      do { try remove() } catch { printToStderr("Error: \(error)") }
       throw error
     }
     try remove()
-    // After a signal its handler decides the exit status and the name of the result file.
-    Interrupt.mayExplain()
+    // After a signal, its handler decides the exit status and the name of the result file.
+    Interrupt.blockIfInterrupted()
   }
 
   private func remove() throws {
@@ -52,15 +52,16 @@ final class TargetRecords: Sendable {
       gate.close()
       // Records are loaded in order, so an interrupted load has written only the first ones.
       let written = min(count, UInt64(gate.admittedPuts))
-      say("\(server.label): deleting \(written) records")
+      printToStderr("\(server.label): deleting \(written) records")
       do { try delete(written) } catch {
         throw BenchError("\(server.label): cleanup failed: \(error); delete the keys under \(prefix) yourself")
       }
-      say("\(server.label): the benchmark's records were deleted")
+      printToStderr("\(server.label): the benchmark's records were deleted")
     }
   }
 
-  /// Key by key: a range deletion could stall the target, and would delete keys that this run did not write.
+  /// Deletes the records one by one. A range deletion could stall the target, and would delete keys that this run did
+  /// not write.
   private func delete(_ written: UInt64) throws {
     // The second pass is for puts that were still in flight when a client failed.
     for _ in 0..<2 {

@@ -1,4 +1,5 @@
-// How many puts a run may send to a target: half of the free quota, or `--max-write-bytes`, whichever allows fewer.
+// How many puts a run may send to a target: half of the free quota, or `--max-write-bytes`, whichever allows fewer. If
+// the target reports no quota, `--max-write-bytes` alone applies, and without that flag a quota of 2 GiB is assumed.
 //
 // The limit is computed once, from an upper estimate of what a put stores. Polling the target's size would disturb the
 // measurement, and etcd reports its size only after a batch is committed.
@@ -6,12 +7,13 @@
 struct WriteLimit {
   /// Including the puts that load the records.
   let puts: Int
-  /// What sets the limit, for messages.
+  /// The origin of the limit, for messages.
   let source: String
   let remedy: String
 
   private static let assumedQuota = 2 << 30
-  /// Left free in any case: stores allocate whole pages, so a few small puts can take more than their estimate.
+  /// The bytes of the quota that are always left free. Stores allocate whole pages, so a few small puts can take more
+  /// than their estimate.
   private static let reserve = 256 << 10
 
   /// Throws if the limit does not allow loading `records` records.
@@ -35,7 +37,7 @@ struct WriteLimit {
       limit =
         explicit ?? halfOfFree(space, quota: assumedQuota, records: records, name, remedy: "set --max-write-bytes")
     case .unlimited:
-      // The disk or the memory is finite all the same.
+      // Apply a limit even without a quota, because the target's disk and memory are finite.
       let source = "\(readable(bytes: assumedQuota / 2)), because the target has no quota"
       let puts = puts(within: assumedQuota / 2, space, records: records)
       limit = explicit ?? WriteLimit(puts: puts, source: source, remedy: "set --max-write-bytes")

@@ -1,4 +1,4 @@
-// `needletail-bench watch`: how fast changes reach many watchers, and what that costs the server.
+// `needletail-bench watch`: the latency and server CPU time of delivering events to many watchers.
 import ArgumentParser
 import Foundation
 

@@ -1,4 +1,4 @@
-// The client of the watch suite: one thread, one connection that puts and some that watch, over poll.
+// The client of the watch suite. One thread polls one connection for puts and several for watches.
 import CNeedletail
 import Glibc
 import Histogram
@@ -11,7 +11,7 @@ struct WatchResult {
   var latencies = makeLatencies()
 }
 
-/// A connection's socket and what it has received.
+/// A connection's socket and receive buffer.
 private final class WatchSocket {
   let descriptor: Int32
   var input = OutBuffer()
@@ -40,14 +40,14 @@ private final class WatchSocket {
     }
   }
 
-  /// Waits for bytes, then gives each whole frame to `body`.
+  /// Waits for bytes, then passes each complete frame to `body`.
   func receive(_ body: (FrameHeader, UnsafeRawBufferPointer) throws -> Void) throws {
     let room = 256 << 10
     let count = recv(descriptor, input.reserve(room), room, 0)
     if count < 0, errno == EINTR { return }
     guard count > 0 else { throw BenchError("the server closed a connection") }
     input.advance(count)
-    var parser = FrameParser(input.bytes, side: .client, bodyLimit: FrameLimits.answerBodyBytes)
+    var parser = FrameParser(input.bytes, side: .client, bodyLimit: FrameLimits.responseBodyBytes)
     while let frame = try parser.next() {
       guard frame.header.status == 0 else {
         throw BenchError("status \(frame.header.status): \(String(decoding: frame.body, as: UTF8.self))")
@@ -62,12 +62,13 @@ final class WatchLoad {
   private let layout: WatchLayout
   private let writer: WatchSocket
   private let sockets: [WatchSocket]
-  /// The number of the last put that each watcher has seen; by connection, by watch id.
+  /// The number of the last put that each watcher has seen, indexed by connection and watch ID.
   private var seen: [[UInt64]]
   private let watchers: Int
   private let window: Int
   private let valueBytes: Int
-  /// Numbers of puts, over all runs; events not seen yet, by number modulo the window.
+  /// The number of the latest put, over all runs. `missing` counts each put's pending events, by number modulo
+  /// `window`.
   private var number: UInt64 = 0
   private var missing: [Int]
   private var sentAt: [UInt64]
@@ -87,12 +88,12 @@ final class WatchLoad {
     try open()
   }
 
-  /// Watcher `i` is number i / connections of connection i % connections; the server numbers them in the same order.
+  /// Watcher `i` has the ID i / connections on connection i % connections. The server assigns IDs in the same order.
   private func open() throws {
     for (at, socket) in sockets.enumerated() {
       var frames: [UInt8] = []
       for place in seen[at].indices { frames += frame(.watch, watchBody(key(place * sockets.count + at)), stream: 1) }
-      // From a thread's own pieces, so that neither side waits for the other with full sockets.
+      // Send the create requests in chunks of 16 KiB, then read their responses.
       var sent = 0
       var created = 0
       while created < seen[at].count {
@@ -124,7 +125,7 @@ final class WatchLoad {
     }
   }
 
-  /// The value begins with the put's number and the time.
+  /// The value begins with the put's number and its send time.
   private func put() throws {
     number += 1
     var value = [UInt8](repeating: 7, count: valueBytes)
@@ -150,25 +151,25 @@ final class WatchLoad {
     var result = WatchResult()
     let began = nanoseconds()
     var descriptors = ([writer] + sockets).map { pollfd(fd: $0.descriptor, events: Int16(POLLIN), revents: 0) }
-    var answered = number
+    var responded = number
     let first = number
     var isOver = false
     while true {
       if !isOver, nanoseconds() - began >= length { isOver = true }
-      while !isOver, number - answered < UInt64(window), missing[Int((number + 1) % UInt64(window))] == 0 {
+      while !isOver, number - responded < UInt64(window), missing[Int((number + 1) % UInt64(window))] == 0 {
         try put()
         result.puts += 1
       }
-      if isOver, answered == number, missing.allSatisfy({ $0 == 0 }) { break }
+      if isOver, responded == number, missing.allSatisfy({ $0 == 0 }) { break }
       guard poll(&descriptors, nfds_t(descriptors.count), 20_000) > 0 else {
         throw BenchError("no event for 20 s; \(missing.reduce(0, +)) are missing")
       }
       for (at, entry) in descriptors.enumerated() where entry.revents != 0 {
         if at == 0 {
           try writer.receive { _, _ in
-            answered += 1
-            // Answers come in the order of the puts.
-            if watchers == 0 { _ = result.latencies.record(nanoseconds() &- sentAt[Int(answered % UInt64(window))]) }
+            responded += 1
+            // Responses arrive in the order of the puts.
+            if watchers == 0 { _ = result.latencies.record(nanoseconds() &- sentAt[Int(responded % UInt64(window))]) }
           }
         } else {
           try sockets[at - 1].receive { _, body in try take(body, at - 1, &result) }
@@ -181,7 +182,8 @@ final class WatchLoad {
     return result
   }
 
-  /// A response's events, without copies: watch_id is field 2, an event 11, its pair 2, the pair's value 5.
+  /// Decodes a response's events without copying. The fields are watch_id (2), events (11), their kv (2), its value
+  /// (5).
   private func take(_ body: UnsafeRawBufferPointer, _ connection: Int, _ result: inout WatchResult) throws {
     let now = nanoseconds()
     var watch = 0

@@ -1,10 +1,10 @@
 // One measurement of watch fan-out, and its result line.
 
-/// Where the watchers look.
+/// The assignment of watchers to keys.
 enum WatchLayout: String, CaseIterable {
-  /// All at one key: every put is as many events as there are watchers.
+  /// All watch one key, so each put causes one event per watcher.
   case one
-  /// Each at a key of its own: every put is one event.
+  /// Each watches its own key, so each put causes one event.
   case spread
 }
 
@@ -12,7 +12,7 @@ struct Fanout {
   let layout: WatchLayout
   let watchers: Int
   let connections: Int
-  /// The most puts whose events have not all arrived.
+  /// The maximum number of puts whose events have not all arrived.
   let window: Int
 
   var name: String { "\(layout.rawValue) \(watchers)" }
@@ -42,11 +42,11 @@ struct WatchSuite {
         port: server.port, layout: fanout.layout, watchers: fanout.watchers, connections: fanout.connections,
         window: fanout.window, valueBytes: Record.valueLength)
       _ = try load.run(nanoseconds: UInt64(seconds * 1e8))
-      let before = try server.processorNanoseconds()
+      let before = try server.cpuNanoseconds()
       result = try load.run(nanoseconds: UInt64(seconds * 1e9))
-      used = try server.processorNanoseconds() - before
+      used = try server.cpuNanoseconds() - before
     } catch {
-      throw BenchError("watch, \(fanout.name): \(error)\n\(server.lastWords)")
+      throw BenchError("watch, \(fanout.name): \(error)\n\(server.logTail)")
     }
     let rate = Double(result.events) * 1e9 / Double(result.nanoseconds)
     let cost = result.events == 0 ? 0 : Double(used) / 1e3 / Double(result.events)

@@ -1,4 +1,4 @@
-// Names that RocksDB's and LevelDB's db_bench gave to tests, for those of workload W that mean the same.
+// The test names of RocksDB's and LevelDB's db_bench, as aliases for the equivalent tests of workload W.
 
 enum DBBenchTest: String, CaseIterable {
   case fillseq, fillrandom, overwrite, fillsync, readrandom, multireadrandom, readmissing, readseq, seekrandom

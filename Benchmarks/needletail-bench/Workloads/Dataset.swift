@@ -13,12 +13,12 @@ struct Dataset {
   static let valueSizeMax = 1 << 20
   static let targetPrefix = "/bench-records/"
 
-  /// Of existing keys, the most that are used.
+  /// For existing keys, the maximum number that is used.
   var count: UInt64 = 100_000
   var shape = RecordShape.pods
   var keySize: Int?
   var valueSize: Int?
-  /// Set where a server holds other data.
+  /// Set if a server holds other data.
   var prefix: String?
   var source = Source.generated
 
@@ -28,7 +28,7 @@ struct Dataset {
     return source == .generated && shape.hasPodKeys && fits ? RecordShape.podPrefix : ""
   }
 
-  /// Of generated records.
+  /// The key length of generated records.
   var keyLength: Int { keySize ?? keyPrefix.utf8.count + shape.suffixLength }
 
   /// The result's field `data`.
@@ -46,7 +46,7 @@ struct Dataset {
     }
   }
 
-  /// What tells it from the other datasets of its matrix.
+  /// The properties that distinguish it from the other datasets of its matrix.
   func details(among all: [Dataset]) -> [String] {
     [
       all.contains { $0.count != count } ? "\(count) records" : nil,
@@ -64,7 +64,8 @@ final class RecordTable: Sendable {
 
   init(keys: [[UInt8]]) { (self.keys, values) = (keys, nil) }
 
-  /// Each line is a JSON object with `key` and `value`, or `key64` and `value64` in base64. The last line of a key counts.
+  /// Each line is a JSON object with `key` and `value`, or `key64` and `value64` in base64. The last line of a key
+  /// wins.
   init(file path: String, prefix: String) throws {
     guard let data = FileManager.default.contents(atPath: path) else {
       throw BenchError("cannot read the data file \(path)")

@@ -66,7 +66,7 @@ struct YCSBCommand: ParsableCommand {
     }
   }
 
-  /// Configurations of --with are engines or servers, whichever knows their base.
+  /// The configurations of `--with` whose system is a `Base`: either the engines or the servers.
   private func own<Base: RawRepresentable<String>>(_: Base.Type) throws -> [String] {
     try with.filter { text in
       let base = text.split(separator: "=", maxSplits: 1).last?.split(whereSeparator: \.isWhitespace).first.map(
@@ -104,9 +104,9 @@ struct YCSBCommand: ParsableCommand {
     let setups = named.isEmpty && flags.target == nil ? [Setup(.needletail)] : named
     var matrix = Matrix(
       name: "ycsb", subject: .servers(try setups.flatMap { try $0.variants(settings) }), tests: try tests(),
-      repetitions: reps, seconds: 3)
+      repetitions: reps, seconds: flags.within == nil ? 3 : 1)
     if flags.workloadFile == nil { matrix.records.shape = .ycsb }
-    matrix.loads = [Matrix.Load(isOpen: flags.rates != nil, connections: [threads])]
+    matrix.loads = [Matrix.Load(isOpen: flags.isOpen, connections: [threads])]
     try matrix.apply(flags: settings)
     return matrix
   }
@@ -123,14 +123,18 @@ struct YCSBCommand: ParsableCommand {
   func run() throws {
     guard !isTimed else {
       let matrix = try timedMatrix()
-      for warning in matrix.warnings { say("warning: " + warning) }
-      var servers = ServerMatrix(matrix, try options.programs.contestants(matrix.servers))
+      for warning in matrix.warnings { printToStderr("warning: " + warning) }
+      var servers = ServerMatrix(matrix, try options.programs.serversUnderTest(matrix.servers))
       return try servers.run(MatrixRun(options: options))
     }
     var counted = try countedMatrix(
       engines == nil && with.isEmpty ? parsedEngines().withoutMissingEngines() : parsedEngines())
-    for warning in counted.matrix.warnings { say("warning: " + warning) }
-    counted.contestants = try options.programs.contestants(parsedServers().flatMap { try $0.variants(flags.settings) })
+    for warning in counted.matrix.warnings { printToStderr("warning: " + warning) }
+    counted.serversUnderTest = try options.programs.serversUnderTest(
+      parsedServers().flatMap { try $0.variants(flags.settings) })
+    guard !counted.serversUnderTest.contains(where: { $0.setup.base == .needletailLocal }) else {
+      throw BenchError("needletail-local runs only the test get, and no YCSB workload")
+    }
     try counted.run(MatrixRun(options: options))
   }
 }

@@ -1,26 +1,29 @@
-// YCSB on an engine: a thread for each client, each operation a transaction of its own. Operations, keys and records are made a block at a
-// time before the clock starts. One block in sixteen times each operation, for the latencies, and does not count towards the rate.
+// YCSB on an engine, with one thread per client and one transaction per operation. Operations, keys and records are
+// generated in blocks before the clock starts. In every sixteenth block, each operation is timed separately to sample
+// the latencies. Those blocks are excluded from the rate.
 import Foundation
 
 extension YCSBTarget {
-  /// `most`: records with all that will be inserted.
+  /// `most` is an upper bound on the number of records after all inserts.
   static func engine(_ setup: Setup<EngineName>, folder: String, most: UInt64, durable: Bool) throws -> YCSBTarget {
     try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
     switch setup.base {
-    case .backend: return try make(BackendEngine.self, setup, folder, most, durable, writesTogether: false)
-    case .c: return try make(CEngine.self, setup, folder, most, durable, writesTogether: false)
-    case .lmdb: return try make(LMDBEngine.self, setup, folder, most, durable, writesTogether: false)
-    case .lmdbWriteMap: return try make(LMDBWriteMapEngine.self, setup, folder, most, durable, writesTogether: false)
-    case .rocksdb: return try make(RocksDBEngine.self, setup, folder, most, durable, writesTogether: true)
+    case .backend: return try make(BackendEngine.self, setup, folder, most, durable, allowsConcurrentWriters: false)
+    case .c: return try make(CEngine.self, setup, folder, most, durable, allowsConcurrentWriters: false)
+    case .lmdb: return try make(LMDBEngine.self, setup, folder, most, durable, allowsConcurrentWriters: false)
+    case .lmdbWriteMap:
+      return try make(LMDBWriteMapEngine.self, setup, folder, most, durable, allowsConcurrentWriters: false)
+    case .rocksdb: return try make(RocksDBEngine.self, setup, folder, most, durable, allowsConcurrentWriters: true)
     case .hash: throw BenchError("hash supports only the read tests of `engine`")
     }
   }
 
   private static func make<Store: Engine>(
-    _: Store.Type, _ setup: Setup<EngineName>, _ folder: String, _ most: UInt64, _ durable: Bool, writesTogether: Bool
+    _: Store.Type, _ setup: Setup<EngineName>, _ folder: String, _ most: UInt64, _ durable: Bool,
+    allowsConcurrentWriters: Bool
   ) throws -> YCSBTarget {
     let store = try Store(directory: folder, count: most, options: setup.words)
-    let writer = YCSBWriter(store, durable: durable, together: writesTogether)
+    let writer = YCSBWriter(store, durable: durable, together: allowsConcurrentWriters)
     let configuration =
       [Store.configuration] + setup.words + (durable ? ["durable writes"] : []) + [Store.handicap].compactMap { $0 }
     return YCSBTarget(
@@ -33,7 +36,7 @@ extension YCSBTarget {
       },
       run: { run in
         WarmMemory.touch(bytes: 256 << 20)
-        let line = StartingLine(run.clients.count)
+        let line = StartBarrier(run.clients.count)
         let parts = try onThreads(run.clients.count) { number in
           let share = run.operations / run.clients.count
           return try work(store, writer, run.clients[number], operations: share, line)
@@ -59,9 +62,9 @@ extension YCSBTarget {
   private static let block = 64
   private static let samplePeriod = 16
 
-  /// One client's part.
+  /// Runs one client's share of the operations.
   private static func work<Store: Engine>(
-    _ store: Store, _ writer: YCSBWriter<Store>, _ client: YCSBClient, operations: Int, _ line: StartingLine
+    _ store: Store, _ writer: YCSBWriter<Store>, _ client: YCSBClient, operations: Int, _ line: StartBarrier
   ) throws -> YCSBPart {
     var client = client
     var part = YCSBPart()
@@ -79,8 +82,8 @@ extension YCSBTarget {
       for (i, operation) in some.enumerated() {
         keys.set(i, number: 2 * operation.id)
         records[i].removeAll()
-        if operation.step != .read && operation.step != .scan { records[i].append(id: operation.id) }
-        if operation.step == .insert { part.inserted += 1 }
+        if operation.step.writes { records[i].append(id: operation.id) }
+        part.counts[operation.step, default: 0] += 1
       }
       if round % samplePeriod == 1 {
         for (i, operation) in some.enumerated() {
@@ -102,7 +105,7 @@ extension YCSBTarget {
     return part
   }
 
-  /// What was read adds to the checksum.
+  /// Returns the operation's contribution to the checksum.
   @inline(__always)
   private static func perform<Store: Engine>(
     _ operation: YCSBOperation, _ key: UnsafeRawPointer, _ record: RecordBlock, _ reader: inout Store.Reader,
@@ -121,7 +124,8 @@ extension YCSBTarget {
   }
 }
 
-/// Writers take turns, except where the engine takes several at a time. Sendable: the lock and the engine see to it.
+/// Serializes writes, unless the engine supports concurrent writers. Unchecked Sendable: the lock or the engine
+/// synchronizes access.
 private final class YCSBWriter<Store: Engine>: @unchecked Sendable {
   private let store: Store
   private let isDurable: Bool

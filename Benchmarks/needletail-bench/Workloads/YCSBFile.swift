@@ -14,7 +14,7 @@ struct YCSBFile {
   private let path: String
   private var properties: [String: (value: String, line: Int)] = [:]
 
-  /// Settings that describe what the benchmark does anyway.
+  /// Properties whose values match the benchmark's fixed behavior. They cause no warning.
   private static let implied = [
     "readallfields": "true", "writeallfields": "true", "scanlengthdistribution": "uniform",
     "fieldlengthdistribution": "constant", "minscanlength": "1", "insertorder": "hashed",
@@ -46,7 +46,7 @@ struct YCSBFile {
     }
   }
 
-  /// The last value of a name counts, as in Java.
+  /// The last value of a name wins, as in Java.
   private mutating func parse(_ text: String) {
     let blank = CharacterSet.whitespaces.union(CharacterSet(charactersIn: "\u{FEFF}"))
     for (index, raw) in text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline).enumerated() {

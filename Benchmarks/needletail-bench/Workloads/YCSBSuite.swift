@@ -1,9 +1,9 @@
-// Loads all engines and servers alike, runs each workload on each of them in turn, and writes results and a table.
+// Loads the same records into all engines and servers, runs the workloads interleaved, and writes results and a table.
 import Histogram
 
 struct YCSBSuite {
   private var records: YCSBRecords
-  /// There at the start: what names a run, while inserts go on.
+  /// The initial record count. Results report it as `n`, although inserts add records.
   private let loaded: UInt64
   private let operations: Int
   private let clients: Int
@@ -34,7 +34,7 @@ struct YCSBSuite {
       for workload in workloads {
         let before = records.count
         try measure(workload, targets.filter { $0.canScan || !workload.scans }, repetition)
-        // Those who could not take part get what the others have inserted.
+        // Systems that skipped the workload still need the records that it inserted.
         for target in targets where workload.scans && !target.canScan {
           try target.load(records, before..<records.count)
         }
@@ -52,10 +52,10 @@ struct YCSBSuite {
         clients: (0..<clients).map { YCSBClient(workload, records, popularity, number: $0, of: clients, seed: seed) })
       let before = Usage(server: 0)
       var result = try target.run(plan)
-      // A server's own CPU time would count as another program's.
+      // Record other processes' CPU time only for an engine. For a server, the figure would include the server itself.
       if target.kind == "engine" { result.foreignCPU = Usage(server: 0).since(before).foreign }
       inserted = result.inserted
-      // Scans find what others insert at the same time, sometimes.
+      // A scan may or may not see the concurrent inserts of other clients.
       let isComparable = clients == 1 || !workload.scans
       try report(workload, target, repetition, result, isComparable)
       guard isComparable else { continue }
@@ -64,7 +64,7 @@ struct YCSBSuite {
       }
       first = (target.label, result.checksum)
     }
-    // What all clients have inserted; what some have beyond that is overwritten later.
+    // Count only the inserts that every client reached. Later inserts overwrite the surplus.
     records.count += UInt64(inserted * clients)
   }
 
@@ -87,20 +87,24 @@ struct YCSBSuite {
     line.add("errors", 0)
     if let reads = target.reads { line.add("reads", reads) }
     line.add(all, microseconds: false)
-    for step in YCSBStep.allCases {
-      guard let some = result.latencies[step] else { continue }
+    let operations = result.operationResults
+    // Tools that were written for 0.3.0 read these fields.
+    for operation in operations {
       var part = JSONLine()
-      part.add(some, microseconds: false)
-      line.add(step.rawValue, part)
+      part.add(operation.latencies, microseconds: false)
+      line.add(operation.name, part)
     }
-    if let time = result.serverNanoseconds {
-      line.add("server_cpu_us_per_request", figure: Double(time) / 1e3 / Double(max(1, result.operations)))
+    line.add("by_operation", operations.map(\.line))
+    if let measurement = result.server {
+      line.add("seconds", figure: Double(measurement.result.nanoseconds) / 1e9)
+      line.add(measurement, writes: result.counts.filter(\.key.writes).values.reduce(0, +))
+      line.add("server_cpu_us_per_request", figure: measurement.cost)
     }
     if let foreign = result.foreignCPU { line.add("foreign_cpu", figure: foreign) }
     if isComparable { line.add("checksum", hex: result.checksum) }
     line.add("config", target.configuration)
     try output.result(line)
-    let steps = YCSBStep.allCases.compactMap { step in result.latencies[step].map { "\(step.rawValue) \($0.summary)" } }
+    let steps = operations.map { "\($0.name) \($0.latencies.summary)" }
     output.progress(
       padded("\(repetition)/\(repetitions) \(workload.name)", -8) + padded(target.label, -16)
         + padded(readable(result.rate), 10) + " operations/s   " + steps.joined(separator: "; "))

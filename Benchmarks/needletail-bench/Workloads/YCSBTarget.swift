@@ -1,9 +1,9 @@
-// What the workloads run on: an engine in this process, or a server. Closures hide the types, because the loops behind them are generic and
-// compiled once for each: the compiler does that where a type is named.
+// A system that YCSB runs on: an engine in this process, or a server. Closures hide its type. They are created where
+// the concrete type is known, so that the generic loops behind them are specialized.
 
 struct YCSBTarget {
   let label: String
-  /// "engine" or "server", and which one.
+  /// "engine" or "server".
   let kind: String
   let name: String
   let configuration: String
@@ -12,7 +12,7 @@ struct YCSBTarget {
   let load: (YCSBRecords, Range<UInt64>) throws -> Void
   let run: (YCSBRun) throws -> YCSBResult
   let close: () -> Void
-  /// The consistency of a server's reads, where it has a choice.
+  /// The server's read consistency, if it has a choice.
   var reads: String?
 }
 
@@ -25,12 +25,14 @@ struct YCSBResult {
   var operations = 0
   /// The sum of the clients' rates.
   var rate = 0.0
-  /// Of all that was read.
+  /// The checksum of all reads.
   var checksum: UInt64 = 0
   var latencies: [YCSBStep: Latencies] = [:]
-  /// Of the client that inserted fewest.
+  /// The lowest number of inserts of any client.
   var inserted = 0
-  var serverNanoseconds: UInt64?
+  /// The count of each operation. The latencies of an engine cover only a sample.
+  var counts: [YCSBStep: Int] = [:]
+  var server: ServerDriver.ServerMeasurement?
   var foreignCPU: Double?
 
   init() {}
@@ -41,12 +43,21 @@ struct YCSBResult {
       rate += Double(part.timed) * 1e9 / Double(part.nanoseconds)
       checksum &+= part.checksum
       for (step, some) in part.latencies { latencies[step, default: makeLatencies()].add(some) }
+      counts.merge(part.counts, uniquingKeysWith: +)
     }
-    inserted = parts.map(\.inserted).min() ?? 0
+    inserted = parts.map { $0.counts[.insert] ?? 0 }.min() ?? 0
+  }
+
+  var operationResults: [OperationResult] {
+    YCSBStep.allCases.compactMap { step in
+      guard let latencies = latencies[step], let count = counts[step] else { return nil }
+      return OperationResult(
+        name: step.rawValue, requests: count, rate: rate * Double(count) / Double(operations), latencies: latencies)
+    }
   }
 }
 
-/// What one client did.
+/// The result of one client.
 struct YCSBPart {
   var operations = 0
   /// Operations that count towards the rate, and their time.
@@ -54,7 +65,7 @@ struct YCSBPart {
   var nanoseconds: UInt64 = 0
   var checksum: UInt64 = 0
   var latencies: [YCSBStep: Latencies] = [:]
-  var inserted = 0
+  var counts: [YCSBStep: Int] = [:]
 
   mutating func record(_ step: YCSBStep, _ elapsed: UInt64) {
     _ = latencies[step, default: makeLatencies()].record(elapsed)

@@ -1,10 +1,23 @@
-// YCSB's core workloads: what is asked for, how often, and which records are popular. Proportions and distributions are those of the
-// files workloada … workloadf that YCSB comes with.
+// YCSB's core workloads: the operations, their proportions, and the popularity of records. Proportions and
+// distributions are those of YCSB's files workloada … workloadf.
 
 enum YCSBStep: String, CaseIterable {
   case read, update, insert, scan
   /// A read, then an update of the same record.
   case readModifyWrite = "read-modify-write"
+
+  var writes: Bool { self != .read && self != .scan }
+
+  /// Its position in `allCases`.
+  var index: Int {
+    switch self {
+    case .read: 0
+    case .update: 1
+    case .insert: 2
+    case .scan: 3
+    case .readModifyWrite: 4
+    }
+  }
 }
 
 enum Distribution: String, CaseIterable {
@@ -37,7 +50,7 @@ struct YCSBWorkload {
   var scans: Bool { has(.scan) }
   var writes: Bool { inserts || has(.update) || has(.readModifyWrite) }
 
-  /// For the table that ends a run.
+  /// The row title in the table at the end of a run.
   var summary: String {
     "\(name): " + steps.map { "\(JSONLine.figure($0.share * 100)) % \($0.step.rawValue)" }.joined(separator: ", ")
   }
@@ -47,30 +60,31 @@ struct YCSBOperation {
   var step: YCSBStep
   /// The record, as `Record` numbers them.
   var id: UInt64
-  /// Records of a scan.
+  /// The number of records per scan.
   var length = 1
 }
 
-/// Where records lie. They are numbered in the order they were inserted, which is not that of their keys.
+/// Maps record numbers to IDs. Records are numbered in insertion order, which differs from key order.
 struct YCSBRecords {
-  /// There before the workload.
+  /// The number of records before the workload.
   var count: UInt64
   private let scatter: Permutation?
-  /// Inserted by earlier measurements, and not read again.
+  /// The number of records that earlier measurements inserted. They are not read, and new inserts are numbered after
+  /// them.
   fileprivate var skipped: UInt64 = 0
 
-  /// `most`: with all that will be inserted.
+  /// `most` is an upper bound on the number of records after all inserts.
   init(count: UInt64, most: UInt64) { (self.count, scatter) = (count, Permutation(count: most)) }
 
-  /// Numbered in the order of their keys, as a matrix loads them.
+  /// For records that are numbered in key order, which is how a matrix loads them.
   init(count: UInt64, inserted: UInt64) { (self.count, scatter, skipped) = (count, nil, inserted) }
 
   func id(_ number: UInt64) -> UInt64 { scatter?(number) ?? number }
 }
 
-/// How popular records are.
+/// The skewed distributions of record popularity.
 struct YCSBPopularity {
-  /// Ranks of ten billion items, hashed onto the records there are, as YCSB's scrambled generator does.
+  /// Ranks of ten billion items, hashed onto the existing records, as in YCSB's scrambled generator.
   fileprivate let scrambled = Zipf(count: 10_000_000_000, theta: 0.99, zeta: 26.469_028_201_783_02)
   /// Rank 0 is the newest record.
   fileprivate let latest: Zipf
@@ -78,8 +92,8 @@ struct YCSBPopularity {
   init(records: UInt64) { latest = Zipf(count: records, theta: 0.99) }
 }
 
-/// What one client does. It depends on the seed and on nothing that happens: clients ask for records that were there before, and for
-/// those they inserted themselves.
+/// Generates one client's operations. They depend only on the seed, not on timing: a client reads only records that
+/// existed before, and those that it inserted itself.
 struct YCSBClient {
   private let workload: YCSBWorkload
   private let records: YCSBRecords
@@ -116,7 +130,8 @@ struct YCSBClient {
     return YCSBOperation(step: step, id: records.id(own(inserted - 1)))
   }
 
-  /// Clients take turns, so that none needs to know of the others.
+  /// The record number of this client's insert `index`. The clients' numbers are interleaved, so that inserts need no
+  /// coordination.
   private func own(_ index: UInt64) -> UInt64 { records.count + records.skipped + index * clients + number }
 
   private mutating func popular() -> UInt64 {

@@ -1,11 +1,11 @@
-// Shows and hides what needletail-bench computed. The charts are drawn here, for their labels depend on the width.
+// Shows and hides what needletail-bench rendered. The charts are drawn here, because their labels depend on the width.
 'use strict'
 const data = JSON.parse(document.getElementById('data').textContent)
 const $ = id => document.getElementById(id)
 const escaped = text => String(text).replace(/[&<>"']/g, c => `&#${c.charCodeAt()};`)
 const option = (value, text) => `<option value="${escaped(value)}">${escaped(text)}</option>`
 
-// What the reader chose. The address has it, so that a view can be sent.
+// The user's selections. The URL stores them, so that a view can be shared.
 const first = data.answers[data.first]
 const state = { load: data.loads[first.load].name, figure: first.figure, by: first.figure, base: '', shown: '', over: 'p99', rep: '', find: '', sort: '', hide: '' }
 const start = { ...state }
@@ -22,11 +22,13 @@ function keep() {
   history.replaceState(null, '', changed.length ? '#' + new URLSearchParams(changed) : location.pathname + location.search)
 }
 
-// Texts of numbers in charts; all others come ready.
+// Number formats for the charts. All other numbers arrive formatted.
 const digits = (value, n = 3) => value >= 10 ** (n - 1) ? Math.round(value).toLocaleString('en') : String(+value.toPrecision(n))
 const unit = (value, units) => { const [size, name] = units.find(([size]) => value >= size) ?? units.at(-1); return digits(value / size) + '\u00a0' + name }
 const duration = ns => unit(ns, [[1e9, 's'], [1e6, 'ms'], [1e3, 'µs'], [1, 'ns']])
 const amount = value => unit(value, [[1e6, 'M'], [1e3, 'k'], [1, '']]).trim()
+const size = bytes => unit(bytes, [[2 ** 30, 'GiB'], [2 ** 20, 'MiB'], [2 ** 10, 'KiB'], [1, 'B']])
+const latencyName = by => by === 'p50' ? 'Median latency' : `The ${by.replace(/^p999/, 'p99.9')} latency`
 
 const isShown = i => !hidden.has(i)
 const colour = i => `k${i % 8}`
@@ -39,7 +41,7 @@ function ticks(low, high) {
   const inside = steps => decades.flatMap(d => steps.map(s => s * d)).filter(t => t >= low && t <= high)
   return [[1], [1, 2, 5]].map(inside).find(found => found.length > 2) ?? inside([1, 1.5, 2, 3, 5, 7])
 }
-// Names beside the ends of their lines, none on another.
+// Moves the labels at the ends of the lines apart, so that they do not overlap.
 function apart(labels, gap, low, high) {
   labels.sort((a, b) => a.y - b.y)
   gap = Math.min(gap, (high - low) / labels.length)
@@ -58,8 +60,8 @@ function frame(figure, names) {
   const right = 14 + 7.6 * Math.max(6, ...names.map(name => Math.min(length, name.length)))
   return { width, height: Math.round(Math.max(300, Math.min(440, width * .6))), left: 58, right: width - right, top: 12, length }
 }
-function axes(f, bottom, y, ys, x, xs, title) {
-  return ys.map(t => `<path class="grid" d="M${f.left} ${y(t)}H${f.right}"/><text x="${f.left - 8}" y="${y(t) + 4}" text-anchor="end">${duration(t)}</text>`).join('')
+function axes(f, bottom, y, ys, x, xs, title, format = duration) {
+  return ys.map(t => `<path class="grid" d="M${f.left} ${y(t)}H${f.right}"/><text x="${f.left - 8}" y="${y(t) + 4}" text-anchor="end">${format(t)}</text>`).join('')
     + xs.map(([t, name]) => `<path class="grid" d="M${x(t)} ${f.top}V${bottom + 5}"/><text x="${x(t)}" y="${bottom + 20}" text-anchor="middle">${name}</text>`).join('')
     + `<text x="${(f.left + f.right) / 2}" y="${f.height - 4}" text-anchor="middle">${title}</text>`
 }
@@ -68,13 +70,15 @@ const names = (labels, f, bottom) => apart(labels, 17, f.top + 4, bottom).map(l 
 const svg = (f, label, body) => `<svg viewBox="0 0 ${f.width} ${f.height}" width="${f.width}" height="${f.height}" role="img" aria-label="${escaped(label)}">${body}</svg>`
 
 const loadIndex = () => Math.max(0, data.loads.findIndex(load => load.name === state.load))
+const search = () => data.charts.searches.find(some => some.load === loadIndex())
 const step = .05
 let cross = 2
 
-// x is −log10 of the part that is slower: 99 %, 99.9 % and so on are as far from each other as 90 % from 99 %.
+// x is −log10 of the fraction of slower requests, so 90 %, 99 %, 99.9 % and so on are evenly spaced.
 function percentiles() {
   const section = $('percentiles')
   if (!section) return
+  section.hidden = !!search()
   const found = data.charts.percentiles.find(some => some.load === loadIndex()), figure = section.querySelector('figure')
   const lines = found?.lines.filter(line => isShown(line.configuration)) ?? []
   section.querySelector('.sub').textContent = lines.length
@@ -119,18 +123,20 @@ function percentiles() {
 function loads() {
   const section = $('loads')
   if (!section) return
-  const all = data.charts.points, kind = (all.find(point => point.load === loadIndex()) ?? all[0]).kind
+  const all = data.charts.points, kind = (search() ?? all.find(point => point.load === loadIndex()) ?? all[0]).kind
+  const limit = data.charts.searches.find(some => some.kind === kind)
+  section.parentNode.classList.toggle('two', !!$('percentiles') && !search())
   const points = all.filter(point => point.kind === kind && isShown(point.configuration))
   const figure = section.querySelector('figure'), measured = points.flatMap(point => Object.keys(point.latencies)).sort()
-  const by = measured.includes(state.figure) ? state.figure : measured[0] ?? 'p50'
+  const by = measured.includes(state.figure) ? state.figure : limit?.figure ?? measured[0] ?? 'p50'
+  const bound = limit?.figure === by ? [limit.limit] : []
   const known = points.filter(point => !point.fellBehind && point.latencies[by])
-  const what = by === 'p50' ? 'Median latency' : `The ${by.replace(/^p999/, 'p99.9')} latency`
-  section.querySelector('.sub').textContent = `${what} as the load grows; bars are ranges. An open mark is a saturated server, whose latency grows with the duration of the run.`
+  section.querySelector('.sub').textContent = `${latencyName(by)} as the load grows; bars are ranges. An open mark is a saturated server, whose latency grows with the duration of the run.`
   figure.innerHTML = ''
   if (!known.length) return
   const shown = [...new Set(points.map(point => point.configuration))].sort((a, b) => a - b)
   const f = frame(figure, shown.map(i => data.configurations[i])), bottom = f.height - 44
-  const low = Math.min(...known.map(point => point.latencies[by][0])) * .6, high = Math.max(...known.map(point => point.latencies[by][0])) * 2.5
+  const low = Math.min(...bound, ...known.map(point => point.latencies[by][0])) * .6, high = Math.max(...bound, ...known.map(point => point.latencies[by][0])) * 2.5
   const rates = points.map(point => Math.max(1e-3, point.rate)), least = Math.min(...rates) * .85, most = Math.max(...rates) * 1.2
   const x = logarithmic(least, most, f.left, f.right), level = logarithmic(low, high, bottom, f.top)
   const y = value => Math.max(f.top, Math.min(bottom, level(value)))
@@ -145,7 +151,7 @@ function loads() {
       + fit.map(point => `<path class="range ${colour(i)}" d="M${x(point.rate)} ${y(point.latencies[by][1])}V${y(point.latencies[by][2])}"/>` + mark(i, ...at(point))).join('')
       + (behind ? mark(i, ...last, true) : '')
   })
-  // Beside its mark at the top where there is room, or else with the others.
+  // A saturated configuration's label goes next to its mark at the top if it fits, and otherwise with the other labels.
   const tops = labels.filter(label => label.isBehind).sort((a, b) => a.x - b.x)
   tops.forEach((label, i) => { label.isBeside = (tops[i + 1]?.x ?? f.right) - label.x > 24 + 8 * Math.min(f.length, label.name.length) })
   const beside = tops.filter(label => label.isBeside).map(label =>
@@ -153,50 +159,100 @@ function loads() {
   const own = points.find(point => point.load === loadIndex() && !point.fellBehind)
   const yours = own ? `<path class="late" d="M${x(own.rate)} ${f.top}V${bottom}"/><text x="${x(own.rate) + 5}" y="${bottom - 7}">selected load</text>` : ''
   figure.innerHTML = svg(f, section.querySelector('.sub').textContent, axes(f, bottom, y, ticks(low, high), x, ticks(least, most).map(t => [t, amount(t)]), 'responses/s')
-    + yours + lines.join('') + beside + names(labels.filter(label => !label.isBeside), f, bottom))
+    + bound.map(value => `<path class="limit" d="M${f.left} ${y(value)}H${f.right}"/>`).join('') + yours + lines.join('')
+    + bound.map(value => `<text class="halo" x="${f.left + 5}" y="${y(value) - 6}">limit, ${duration(value)}</text>`).join('') + beside + names(labels.filter(label => !label.isBeside), f, bottom))
 }
 
-// An interval is [start, requests, errors, p50, p99, max]. Errors have a lane for each configuration below the lines.
+// One chart for each background load whose rate varies. The rates are evenly spaced, because one of them may be 0.
+function sweeps() {
+  const section = $('sweep')?.querySelector('div')
+  if (!section) return
+  const own = data.charts.sweeps.filter(sweep => sweep.points.some(point => point.load === loadIndex()))
+  section.innerHTML = ''
+  for (const sweep of own.length ? own : data.charts.sweeps.slice(0, 1)) {
+    section.insertAdjacentHTML('beforeend', '<p class="sub"></p><figure></figure>')
+    const figure = section.lastChild, points = sweep.points.filter(point => isShown(point.configuration))
+    const by = points.some(point => point.latencies[state.figure]) ? state.figure : 'p50', known = points.filter(point => point.latencies[by])
+    const label = figure.previousSibling.textContent = `${sweep.name}. ${latencyName(by)} as the background load grows; bars are ranges. At an open mark, a load missed its rate.`
+    if (!known.length) continue
+    const shown = [...new Set(points.map(point => point.configuration))], rates = [...new Set(sweep.points.map(point => point.rate))].sort((a, b) => a - b)
+    const f = frame(figure, shown.map(i => data.configurations[i])), bottom = f.height - 44, values = known.map(point => point.latencies[by][0])
+    const low = Math.min(...values) * .6, high = Math.max(...values) * 1.8, level = logarithmic(low, high, bottom, f.top)
+    const x = rate => f.left + (rates.indexOf(rate) + .5) / rates.length * (f.right - f.left), y = value => Math.max(f.top, Math.min(bottom, level(value)))
+    const at = point => [x(point.rate), point.latencies[by] ? y(point.latencies[by][0]) : f.top]
+    const lines = shown.map(i => points.filter(point => point.configuration === i && (point.latencies[by] || point.fellBehind)).sort((a, b) => a.rate - b.rate)).filter(line => line.length)
+    const range = point => point.latencies[by] ? `<path class="range ${colour(point.configuration)}" d="M${x(point.rate)} ${y(point.latencies[by][1])}V${y(point.latencies[by][2])}"/>` : ''
+    const every = Math.ceil(rates.length * 48 / (f.right - f.left))
+    figure.innerHTML = svg(f, label, axes(f, bottom, y, ticks(low, high), x, rates.filter((_, i) => i % every === 0).map(rate => [rate, amount(rate)]), escaped(sweep.unit))
+      + lines.map(line => `<path class="line ${colour(line[0].configuration)}" d="${path(line.filter(point => point.latencies[by]).map(at))}"/>`
+        + line.map(point => range(point) + mark(point.configuration, ...at(point), point.fellBehind)).join('')).join('')
+      + names(lines.map(line => ({ y: at(line.at(-1))[1], name: data.configurations[line[0].configuration], i: line[0].configuration })), f, bottom))
+  }
+}
+
+// Each operation and resource has a panel. An interval is [start, requests, errors, p50, p99, max, disk bytes, RSS].
+const peak = (line, column = 5) => line.intervals.reduce((most, part) => Math.max(most, part[column] ?? 0), 0)
 function timeline() {
   const section = $('timeline')
   if (!section) return
-  const all = data.charts.timelines, load = (all.find(line => line.load === loadIndex()) ?? all[0]).load
-  const own = all.filter(line => line.load === load && isShown(line.configuration)), figure = section.querySelector('figure')
-  const peak = line => line.intervals.reduce((most, part) => Math.max(most, part[5] ?? 0), 0)
+  const all = data.charts.timelines, whole = (all.find(line => line.load === loadIndex()) ?? all[0]).whole
+  const own = all.filter(line => line.whole === whole && isShown(line.configuration))
   const repetitions = [...new Set(own.map(line => line.repetition))], worst = [...own].sort((a, b) => peak(b) - peak(a))[0]?.repetition
   const repetition = repetitions.includes(+state.rep) ? +state.rep : worst, metrics = ['p50', 'p99', 'max']
-  const metric = metrics.includes(state.over) ? state.over : 'p99', column = 3 + metrics.indexOf(metric)
+  const metric = metrics.includes(state.over) ? state.over : 'p99', lines = own.filter(line => line.repetition === repetition)
   $('over').innerHTML = metrics.map(name => option(name, name)).join('')
   $('rep').innerHTML = repetitions.map(n => option(n, n === worst ? `${n} (slowest request)` : n)).join('')
   $('over').value = metric
   $('rep').value = repetition
-  section.querySelector('.sub').textContent = `${data.loads[load].name}. The ${metric} of each interval, by the time a request was due. A gap means no responses, and a cross marks errors.`
-  section.querySelector('.read').textContent = figure.innerHTML = ''
-  const lines = own.filter(line => line.repetition === repetition), name = line => data.configurations[line.configuration]
-  if (!lines.length) return
-  const parts = lines.flatMap(line => line.intervals), failing = lines.filter(line => line.intervals.some(part => part[2]))
-  const values = parts.map(part => part[column]).filter(Boolean).sort((a, b) => a - b), events = eventMarks(lines)
-  const f = frame(figure, lines.map(name)), axis = f.height - 44, bottom = axis - Math.min(90, 14 * failing.length)
+  const label = section.querySelector('.sub').textContent = `${data.loads[whole].name}. The ${metric} of each interval, by the time a request was due. A gap means no responses, and a cross marks errors.`
+    + (lines.some(line => line.pauses.length) ? ' A shaded band is a pause of the machine during that configuration’s run.' : '')
+  const panels = section.querySelector('.panels'), loads = [...new Set(lines.map(line => line.load))]
+  const end = lines.flatMap(line => [line.intervals.at(-1)[0], ...line.events.map(event => event.at)]).reduce((a, b) => Math.max(a, b), 1e-3)
+  const resources = [[6, 'Written to disk', value => size(value) + '/s'], [7, 'Resident memory', size]].filter(([column]) => lines.some(line => peak(line, column)))
+  const isAlone = loads.length + resources.length < 2
+  const panel = (title, some, look) => {
+    panels.insertAdjacentHTML('beforeend', `${isAlone ? '' : `<h3>${escaped(title)}</h3>`}<p class="read"></p><figure></figure>`)
+    timelinePanel(panels.lastChild, some, { label, end, isAlone, ...look })
+  }
+  panels.innerHTML = ''
+  for (const load of loads) {
+    const some = lines.filter(line => line.load === load), column = 3 + metrics.indexOf(metric)
+    panel(`Latency: ${some[0].operation}`, some, { value: part => part[column], most: peak, format: duration, isLatency: true })
+  }
+  for (const [column, title, format] of resources) {
+    const some = lines.filter(line => peak(line, column)), seconds = column === 6 && some[0].intervals[1]?.[0] || 1
+    panel(title, some, { label: title + ' over time', value: part => part[column] / seconds, most: line => peak(line, column) / seconds, format })
+  }
+}
+// Errors have a lane for each configuration below the lines.
+function timelinePanel(figure, lines, { label, end, isAlone, value, most, format, isLatency }) {
+  const name = line => data.configurations[line.configuration], failing = lines.filter(line => isLatency && line.intervals.some(part => part[2]))
+  const values = lines.flatMap(line => line.intervals.map(value)).filter(Boolean).sort((a, b) => a - b), events = eventMarks(lines)
+  const f = frame(figure, lines.map(name))
+  if (!isAlone) Object.assign(f, { height: 240 + Math.min(90, 14 * failing.length), left: 78 })
+  const axis = f.height - 44, bottom = axis - Math.min(90, 14 * failing.length)
   f.top += 15 * Math.min(3, events.length)
   const low = (values[0] ?? 1e5) * .7, high = (values.at(-1) ?? 1e6) * 1.4, y = logarithmic(low, high, bottom, f.top)
-  const end = [...parts.map(part => part[0]), ...events.map(event => event.at)].reduce((a, b) => Math.max(a, b), 1e-3)
-  const x = seconds => +(f.left + seconds / end * (f.right - f.left)).toFixed(1), room = end * 60 / (f.right - f.left)
+  const x = seconds => +(f.left + Math.min(1, seconds / end) * (f.right - f.left)).toFixed(1), room = end * 60 / (f.right - f.left)
   const stride = [1, 2, 5, 10].map(n => n * 10 ** Math.floor(Math.log10(room))).find(n => n >= room)
   const seconds = Array.from({ length: Math.floor(end / stride) + 1 }, (_, i) => [i * stride, digits(i * stride)])
-  const trace = line => line.intervals.map((part, i) => part[column] ? `${line.intervals[i - 1]?.[column] ? 'L' : 'M'}${x(part[0])} ${y(part[column]).toFixed(1)}h0` : '').join('')
+  const scale = isLatency ? 1 : 2 ** (10 * Math.max(0, Math.floor(Math.log2(high) / 10)))
+  const levels = ticks(low / scale, high / scale).map(t => t * scale).reduce((kept, t) => kept.length && y(kept.at(-1)) - y(t) < 15 ? kept : [...kept, t], [])
+  const trace = line => line.intervals.map((part, i) => value(part) ? `${i && value(line.intervals[i - 1]) ? 'L' : 'M'}${x(part[0])} ${y(value(part)).toFixed(1)}h0` : '').join('')
   const crosses = (line, lane) => line.intervals.filter(part => part[2]).map(part => `M${x(part[0]) - 4} ${bottom + (lane + .5) * (axis - bottom) / failing.length - 4}l8 8m0-8l-8 8`).join('')
-  const last = line => line.intervals.findLast(part => part[column])
-  figure.innerHTML = svg(f, section.querySelector('.sub').textContent, axes(f, axis, y, ticks(low, high), x, seconds, 'seconds')
+  const bands = line => line.pauses.map(([at, ns]) => `<rect class="pause ${colour(line.configuration)}" x="${x(at)}" y="${f.top}" width="${Math.max(1, x(at + ns / 1e9) - x(at))}" height="${bottom - f.top}"><title>${escaped(name(line))}: a pause of ${duration(ns)}</title></rect>`).join('')
+  const last = line => line.intervals.findLast(value)
+  figure.innerHTML = svg(f, label, axes(f, axis, y, levels, x, seconds, 'seconds', format) + (isLatency ? `<g class="pauses">${lines.map(bands).join('')}</g>` : '')
     + events.map((event, i) => `<path class="late event" d="M${x(event.at)} ${f.top - 15 * (i % 3) - 2}V${axis}"/><text x="${x(event.at)}" y="${f.top - 15 * (i % 3) - 6}" text-anchor="middle">${escaped(shortened(event.name, 16))}</text>`).join('')
-    + lines.filter(last).map(line => `<path class="line trace ${colour(line.configuration)}" d="${trace(line)}"/>` + mark(line.configuration, x(last(line)[0]), y(last(line)[column]))).join('')
+    + lines.filter(last).map(line => `<path class="line trace ${colour(line.configuration)}" d="${trace(line)}"/>` + mark(line.configuration, x(last(line)[0]), y(value(last(line))))).join('')
     + failing.map((line, lane) => `<path class="failed ${colour(line.configuration)}" d="${crosses(line, lane)}"/>`).join('')
     + (failing.length ? `<text x="${f.left - 8}" y="${(bottom + axis) / 2 + 6}" text-anchor="end">errors</text>` : '')
-    + names(lines.map(line => ({ y: last(line) ? y(last(line)[column]) : bottom, name: name(line), i: line.configuration })), f, bottom))
-  const total = line => line.intervals.reduce((sum, part) => sum + part[2], 0)
-  section.querySelector('.read').innerHTML = lines.map(line =>
-    `<span class="${colour(line.configuration)}">${escaped(shortened(name(line), 40))}: max ${peak(line) ? duration(peak(line)) : '–'}${total(line) ? `, errors ${digits(total(line))}` : ''}</span>`).join('')
+    + names(lines.map(line => ({ y: last(line) ? y(value(last(line))) : bottom, name: name(line), i: line.configuration })), f, bottom))
+  const total = line => isLatency ? line.intervals.reduce((sum, part) => sum + part[2], 0) : 0
+  figure.previousSibling.innerHTML = lines.map(line =>
+    `<span class="${colour(line.configuration)}">${escaped(shortened(name(line), 40))}: max ${most(line) ? format(most(line)) : '–'}${total(line) ? `, errors ${digits(total(line))}` : ''}</span>`).join('')
 }
-// Each configuration records an event at a slightly different time. One mark stands for all within a quarter of a second.
+// Configurations record an event at slightly different times. One mark stands for all within a quarter of a second.
 function eventMarks(lines) {
   const events = lines.flatMap(line => line.events).sort((a, b) => a.at - b.at)
   return events.filter((event, i) => !events.slice(0, i).some(other => other.name === event.name && event.at - other.at < .25))
@@ -220,7 +276,7 @@ function matrix() {
   $('matrix').innerHTML = view.html
 }
 
-// The table's rows are there already: they get other ratios, another order, and some go.
+// The table's rows are already in the page. This code updates their ratios, and sorts and filters them.
 const body = $('all').tBodies[0], rows = [...body.rows], heads = [...$('all').tHead.rows[0].cells], opened = new Set
 const ratioColumn = 2 + data.rows[0].values.length
 const texts = rows.map(row => row.textContent.toLowerCase().replace(/[\s,]+/g, ' '))
@@ -269,7 +325,7 @@ function draw() {
   $('hidden').textContent = [...hidden].map(i => `.r${i}{display:none!important}`).join('')
   for (const box of $('show').querySelectorAll('input')) box.checked = isShown(+box.value)
   $('find').value = state.find
-  answer(); percentiles(); loads(); timeline(); matrix(); table()
+  answer(); sweeps(); percentiles(); loads(); timeline(); matrix(); table()
 }
 function menus() {
   const groups = [...new Set(data.loads.map(load => load.group))]
@@ -290,4 +346,4 @@ document.documentElement.classList.remove('plain')
 read(); menus(); prepareTable(); draw()
 addEventListener('hashchange', () => { read(); draw() })
 let width = innerWidth
-addEventListener('resize', () => { if (innerWidth !== width) { width = innerWidth; percentiles(); loads(); timeline() } })
+addEventListener('resize', () => { if (innerWidth !== width) { width = innerWidth; sweeps(); percentiles(); loads(); timeline() } })

@@ -1,0 +1,162 @@
+// Reads and merges result files of any version, and assigns each line to its run.
+import Foundation
+
+/// A run's header line, which applies to all its results.
+struct Run {
+  let fields: [String: Any]
+  let text: String
+
+  /// Identifies the machine: by a hash, or by its hardware in older files.
+  var host: String {
+    (fields["host"] as? String) ?? ["cpu", "cores", "memory_bytes"].map { fields.text($0) }.joined(separator: " ")
+  }
+
+  /// The version and SHA-256 of each configuration's binary. Older files have none.
+  var programs: [String: Any] { fields["programs"] as? [String: Any] ?? [:] }
+
+  func program(_ label: String) -> [String: Any] { programs[label] as? [String: Any] ?? [:] }
+
+  /// Identifies a configuration's binaries, including that of its replicas. Empty in older files.
+  func hashes(_ label: String) -> String { program(label).text("sha256") + program(label).text("replica_sha256") }
+}
+
+/// One repetition of one configuration under one load.
+struct ResultLine {
+  /// The run's ID. A file can hold several runs, and a run can appear in several files.
+  let run: String
+  let fields: [String: Any]
+  /// The JSON text. Empty for a line that was derived for one operation.
+  let text: String
+  let pauses: PauseExposure?
+
+  var program: String { fields.text(fields["server"] == nil ? "engine" : "server") }
+
+  /// The configuration's name.
+  var label: String { fields["label"] == nil ? program : fields.text("label") }
+
+  /// True for Needletail, false for a comparison system.
+  var isNeedletailSystem: Bool { program.lowercased().hasPrefix("needletail") || program == "backend" }
+
+  var hasReplicas: Bool { fields.number("replicas") ?? 0 > 0 }
+
+  /// True for a server that the benchmark did not start.
+  var isTarget: Bool { fields["target"] is String || fields.text("config").hasPrefix("not started by this program") }
+}
+
+extension ResultLine {
+  /// The axes of a server's configuration other than `reads`.
+  var axes: [String] {
+    guard fields["server"] != nil else { return [] }
+    let memory = fields.number("memory").map { readable($0) + "B of memory" }
+    let replicas = hasReplicas ? counted(fields.text("replicas"), "replica") : nil
+    let switches = ["tls", "auth"].filter { fields.flag($0) == true }
+    return [counted(fields.text("members"), "member"), "endpoint " + fields.text("endpoint")] + switches
+      + [replicas, memory, fields.text("socket") == "unix" ? "Unix socket" : nil].compactMap { $0 }
+  }
+}
+
+struct Results {
+  private(set) var runs: [String: Run] = [:]
+  /// The IDs of the runs, in file order.
+  private(set) var order: [String] = []
+  private(set) var lines: [ResultLine] = []
+  /// Warnings about ignored input.
+  private(set) var remarks: [String] = []
+  private var seen: Set<String> = []
+  /// Whether the results are restricted to one operation.
+  let isSelection: Bool
+
+  /// Without an `operation`, the lines are the results, each followed by its operations.
+  init(paths: [String], operation: String? = nil) throws {
+    isSelection = operation != nil
+    for path in paths { try read(path) }
+    if lines.isEmpty {
+      throw BenchError("\(paths.joined(separator: ", ")): no measurements follow the header line")
+    }
+    guard let operation else { return }
+    let known = Set(lines.map(\.operation))
+    guard known.contains(operation) else {
+      throw BenchError(
+        "no result has the operation '\(operation)'; expected one of "
+          + known.sorted().joined(separator: ", ").sanitized
+      )
+    }
+    lines.removeAll { $0.operation != operation }
+  }
+
+  /// The field's value in the first run header that has it.
+  func first<Value>(_ field: String, as _: Value.Type) -> Value? {
+    order.lazy.compactMap { runs[$0]?.fields[field] as? Value }.first
+  }
+
+  private mutating func read(_ path: String) throws {
+    var isFolder: ObjCBool = false
+    guard FileManager.default.fileExists(atPath: path, isDirectory: &isFolder), !isFolder.boolValue,
+      let data = FileManager.default.contents(atPath: path)
+    else { throw BenchError("cannot read \(path)") }
+    let rows = String(decoding: data, as: UTF8.self).split(whereSeparator: \.isNewline).filter {
+      !$0.allSatisfy(\.isWhitespace)
+    }
+    if rows.isEmpty { throw BenchError("\(path) is empty: needletail-bench writes results with --out") }
+    var run = path
+    for (number, row) in rows.enumerated() {
+      if let fields = try? JSONSerialization.jsonObject(with: Data(row.utf8)) as? [String: Any],
+        fields["suite"] is String
+      {
+        add(fields, String(row), &run)
+      } else if number > 0, number == rows.count - 1, data.last != UInt8(ascii: "\n") {
+        remarks.append("\(path): the last line is truncated and was ignored; the run may have been interrupted")
+      } else {
+        throw BenchError("\(path), line \(number + 1): not a needletail-bench result")
+      }
+    }
+  }
+
+  /// `run` is the ID of the latest header. It applies to lines without a run ID.
+  private mutating func add(_ fields: [String: Any], _ text: String, _ run: inout String) {
+    if fields["test"] == nil {
+      run = (fields["run"] as? String) ?? text
+      if runs[run] == nil { order.append(run) }
+      runs[run] = Run(fields: fields, text: text)
+    } else {
+      let line = ResultLine(
+        run: (fields["run"] as? String) ?? run, fields: withImpliedAxes(fields), text: text,
+        pauses: PauseExposure(fields))
+      // A file that is given twice must not double the repetitions.
+      if seen.insert(line.run + text).inserted { lines += [line] + line.operationLines }
+    }
+  }
+}
+
+extension [String: Any] {
+  /// The field as display text; empty if it is missing or null.
+  func text(_ name: String) -> String {
+    guard let value = self[name], !(value is NSNull) else { return "" }
+    // Other programs write 8 as 8.0.
+    if let number = value as? Double, let whole = Int(exactly: number), "\(value)".hasSuffix(".0") { return "\(whole)" }
+    return "\(value)"
+  }
+
+  /// Also accepts a number that another tool has converted to a string.
+  func number(_ name: String) -> Double? {
+    (self[name] as? NSNumber)?.doubleValue ?? (self[name] as? String).flatMap { Double($0) }
+  }
+
+  func flag(_ name: String) -> Bool? { self[name] as? Bool ?? Bool(text(name)) }
+}
+
+extension String {
+  /// The text on one line, without control characters or bidirectional formatting. Result files are untrusted.
+  var sanitized: String {
+    var plain = UnicodeScalarView()
+    for scalar in unicodeScalars {
+      let turns = (0x202A...0x202E).contains(scalar.value) || (0x2066...0x2069).contains(scalar.value)
+      if scalar.properties.isWhitespace {
+        plain.append(" ")
+      } else {
+        plain.append(scalar.properties.generalCategory == .control || turns ? "\u{FFFD}" : scalar)
+      }
+    }
+    return String(plain)
+  }
+}

@@ -1,0 +1,73 @@
+// Warnings about the validity of results.
+
+extension Analysis {
+  /// The warnings for one ranking, followed by those for all results.
+  func warnings(_ ranking: Ranking) -> [String] {
+    let levels = Set(ranking.places.map(\.participant.reads)).subtracting([""])
+    let mixed = levels.count > 1 ? "This table mixes linearizable and serializable reads." : nil
+    return [clientDelay(ranking), mixed].compactMap { $0 } + warnings
+  }
+
+  var generalWarnings: [String] {
+    let rankings = rankings.filter { !$0.load.isSearchStep }
+    let foreign = median(results.lines.compactMap { $0.fields.number("foreign_cpu") })
+    let lacksRepetitions = rankings.contains { $0.places.count > 1 && $0.repetitions < 3 }
+    let isUnmerged = rankings.contains { $0.figure.isLatency && !$0.places.allSatisfy(\.series.isMerged) }
+    let found: [String?] = [
+      affected { $0.errors > 0 }.map { "Requests failed: \($0)." },
+      affected(\.isClientBound).map { "The client was the bottleneck: \($0). Raise client-threads." },
+      affected { !$0.loadCaveats.isEmpty }.map {
+        "These results do not show the requested load or the server's limit: \($0)."
+      },
+      rankings.contains(where: \.isPaused)
+        ? "Pauses of the machine could explain some results, which get no verdict. Pauses by configuration: \(pauseShares)."
+        : nil,
+      foreign > 0.1
+        ? "Other processes used \(percent(min(1, foreign))) of the CPU time. Rely on the ranking, not on the values."
+        : nil,
+      lacksRepetitions ? "A significance test requires 3 repetitions. Use 10 to detect small differences." : nil,
+      isUnmerged ? "Results without histograms show the median of their repetitions' percentiles." : nil,
+    ]
+    return found.compactMap { $0 } + missingPercentiles + results.remarks.map(\.sanitized)
+  }
+
+  /// Each measurement once, without the steps of searches.
+  var measurements: [LoadResults] {
+    resultsByLoad.filter { !$0.load.isSearchStep && ($0.load["operation"].isEmpty || results.isSelection) }
+  }
+
+  /// The first few results that match: `etcd at 1,000 reads/s (3 errors); and 2 more`.
+  private func affected(_ matches: (ConfigurationResults) -> Bool) -> String? {
+    let all = measurements.flatMap { loadResults in
+      loadResults.participants.filter(matches).map {
+        "\($0.label) at \(names[loadResults.load]) (\($0.caveats.joined(separator: ", ")))"
+      }
+    }
+    if all.isEmpty { return nil }
+    return all.prefix(3).joined(separator: "; ") + (all.count > 3 ? "; and \(all.count - 3) more" : "")
+  }
+
+  private var missingPercentiles: [String] {
+    percentiles.filter { requested.contains($0) || $0 == asked }.compactMap { figure in
+      let count = resultsByLoad.count {
+        $0.load["within"].isEmpty && ranking($0.load, figure) == nil && !$0.participants.allSatisfy(\.fellBehind)
+      }
+      guard count > 0, let slower = figure.slower else { return nil }
+      let needed = grouped(JSONLine.figure((10 / slower - 1e-3).rounded(.up)))
+      return
+        "No p\(figure.share) for \(counted("\(count)", "load")): it needs histograms of \(needed) requests in total."
+    }
+  }
+
+  /// Warns if the client's delay exceeds a quarter of the best latency. In an open loop, every latency includes that
+  /// delay.
+  private func clientDelay(_ ranking: Ranking) -> String? {
+    guard let slower = ranking.figure.slower, let best = ranking.places.first,
+      let late = MergedHistogram(best.participant.lines.map { $0.fields.text("late_hdr") })?.value(slower: slower),
+      late > best.series.value / 4
+    else { return nil }
+    let part = late > 0.9 * best.series.value ? "Nearly all" : percent(late / best.series.value)
+    return
+      "\(part) of \(best.label)'s latency is client delay (\(ranking.figure.text(late))). Measure on an idle machine."
+  }
+}

@@ -1,0 +1,70 @@
+// The results of an interrupted run, for resuming it.
+import Foundation
+
+struct InterruptedRun {
+  /// The header line.
+  let head: [String: Any]
+  let run: String
+  /// The `order` of the next line.
+  private(set) var order = 1
+  private(set) var seconds = 0.0
+  private(set) var done: Set<MeasurementID> = []
+
+  private let whole: Data
+  private let target: (partial: String, path: String)
+
+  /// Nil if there is nothing to resume.
+  init?(path: String) throws {
+    target = Output.target(path)
+    let source = FileManager.default.fileExists(atPath: target.partial) ? target.partial : target.path
+    guard let bytes = FileManager.default.contents(atPath: source) else { return nil }
+    // A kill may have truncated the last line.
+    whole = bytes.prefix((bytes.lastIndex(of: 10) ?? -1) + 1)
+    var lines: [[String: Any]] = []
+    for (number, text) in whole.split(separator: 10).enumerated() {
+      guard let line = try? JSONSerialization.jsonObject(with: text) as? [String: Any], line["suite"] != nil else {
+        throw BenchError("\(source), line \(number + 1): not a needletail-bench result")
+      }
+      lines.append(line)
+    }
+    guard let head = lines.first else { return nil }
+    guard let run = head["run"] as? String, head["matrix"] != nil else {
+      throw BenchError("\(source) was not written by `matrix` and cannot be resumed: use another --out")
+    }
+    (self.head, self.run) = (head, run)
+    for line in lines.dropFirst() {
+      if let place = MeasurementID(line) { done.insert(place) }
+      order = max(order, ((line["order"] as? Int) ?? 0) + 1)
+      seconds = max(seconds, (line["at_s"] as? Double) ?? 0)
+    }
+  }
+
+  /// Copies the complete lines to the partial file. The final file is unchanged until the resumed run has succeeded.
+  func begin() throws {
+    guard FileManager.default.createFile(atPath: target.partial, contents: Data(whole)) else {
+      throw BenchError("cannot write \(target.partial)")
+    }
+  }
+
+  /// Whether a configuration was measured under all of these loads.
+  func hasAll(_ loads: [ServerLoad], _ label: String) -> Bool {
+    loads.allSatisfy { load in
+      load.without.contains(label) || (1...load.repetitions).allSatisfy { done.contains(load.place(label, $0)) }
+    }
+  }
+
+  /// The throughput of the run's probes, by test and label.
+  var probes: [String: [String: Double]] { head["probes"] as? [String: [String: Double]] ?? [:] }
+}
+
+extension MeasurementID {
+  /// Parses a result line.
+  fileprivate init?(_ line: [String: Any]) {
+    guard let label = line["label"] as? String, let test = line["test"] as? String, let repetition = line["rep"] as? Int
+    else { return nil }
+    let shape = ["connections", "depth", "threads", "window", "watchers"].compactMap { line[$0] as? Int }
+    self.init(
+      label: label, test: test, shape: shape, rate: line["target_per_s"] as? Double ?? 0,
+      variant: line["variant"] as? String ?? "", repetition: repetition)
+  }
+}

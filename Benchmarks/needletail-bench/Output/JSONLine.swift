@@ -1,0 +1,72 @@
+// Builds one line of JSON. Its fields keep the order in which they were added.
+
+struct JSONLine {
+  private(set) var text = ""
+
+  mutating func add(_ name: String, _ value: String) {
+    begin(name)
+    text += Self.quoted(value)
+  }
+
+  mutating func add(_ name: String, _ value: Int) {
+    begin(name)
+    text += String(value)
+  }
+
+  mutating func add(_ name: String, _ value: Bool) {
+    begin(name)
+    text += String(value)
+  }
+
+  mutating func add(_ name: String, _ list: [JSONLine]) {
+    begin(name)
+    text += "[" + list.map(\.line).joined(separator: ",") + "]"
+  }
+
+  /// Rounds to four significant digits or to an integer. More digits would overstate the precision.
+  mutating func add(_ name: String, figure value: Double) {
+    begin(name)
+    text += Self.figure(value)
+  }
+
+  mutating func add(_ name: String, hex value: UInt64) {
+    begin(name)
+    let digits = String(value, radix: 16)
+    text += "\"" + String(repeating: "0", count: 16 - digits.count) + digits + "\""
+  }
+
+  mutating func add(_ name: String, _ fields: JSONLine) {
+    begin(name)
+    text += fields.line
+  }
+
+  var line: String { "{" + text + "}" }
+
+  private mutating func begin(_ name: String) {
+    if !text.isEmpty { text += "," }
+    text += Self.quoted(name) + ":"
+  }
+
+  static func figure(_ value: Double) -> String {
+    guard value.isFinite else { return "null" }
+    var scale = 1.0
+    while abs(value) * scale < 1000, scale < 1e6 { scale *= 10 }
+    let rounded = (value * scale).rounded() / scale
+    return rounded == rounded.rounded() && abs(rounded) < 1e15 ? String(Int(rounded)) : String(rounded)
+  }
+
+  static func quoted(_ text: String) -> String {
+    var result = "\""
+    for scalar in text.unicodeScalars {
+      switch scalar {
+      case "\"": result += "\\\""
+      case "\\": result += "\\\\"
+      case _ where scalar.value < 0x20:
+        let hex = String(scalar.value, radix: 16)
+        result += "\\u" + String(repeating: "0", count: 4 - hex.count) + hex
+      default: result.unicodeScalars.append(scalar)
+      }
+    }
+    return result + "\""
+  }
+}

@@ -1,0 +1,187 @@
+// Writes results to standard output or a file, and progress to standard error.
+import ArgumentParser
+import Foundation
+import Glibc
+
+final class Output {
+  private let descriptor: Int32
+  /// The partial file is renamed when the run has succeeded. The previous result file stays intact until then.
+  private let target: (partial: String, path: String)?
+  /// The ID of the interrupt action that reports the partial results.
+  private let interrupt: Int
+  /// The run's ID, which distinguishes the lines of several runs in one file.
+  private let run: String
+  private let start = nanoseconds()
+  /// The seconds that had elapsed before the run was resumed.
+  private let before: Double
+  private var order: Int
+  /// A copy of the results, kept if they do not go to a regular file.
+  private(set) var copy = ""
+
+  /// Writes to `path`, or to standard output if it is nil.
+  convenience init(path: String?) throws {
+    try self.init(path: path, after: nil) { "`report` and `compare` can read the file. This run cannot be resumed." }
+  }
+
+  /// Appends to the results of `former`, if it is given. `advice` returns the hint that is printed after an interrupt.
+  init(path: String?, after former: InterruptedRun?, advice: @escaping @Sendable () -> String) throws {
+    // If the reader of a pipe exits, the run must fail with an error, so that it cleans up.
+    signal(SIGPIPE, SIG_IGN)
+    run = former?.run ?? String(UInt64.random(in: 0...UInt64.max), radix: 36)
+    (order, before) = (former?.order ?? 0, former?.seconds ?? 0)
+    guard let path else {
+      (descriptor, target, interrupt) = (STDOUT_FILENO, nil, Interrupt.add(Self.stop))
+      return
+    }
+    var status = stat()
+    let exists = stat(path, &status) == 0
+    if exists, status.st_mode & S_IFMT != S_IFREG {
+      (descriptor, target) = (open(path, O_WRONLY | O_CLOEXEC), nil)
+      interrupt = Interrupt.add(Self.stop)
+    } else {
+      let target = Self.target(path)
+      self.target = target
+      descriptor = open(
+        target.partial, O_WRONLY | O_CREAT | O_CLOEXEC | (former == nil ? O_TRUNC : O_APPEND), 0o644)
+      interrupt = Interrupt.add { Output.leave(target, advice()) }
+    }
+    guard descriptor >= 0 else {
+      let reason = String(cString: strerror(errno))
+      Interrupt.cancel(interrupt)
+      throw BenchError("cannot write \(path): \(reason)")
+    }
+  }
+
+  /// The final result file. Nil if the results go to standard output, a device or a pipe.
+  var path: String? { target?.path }
+
+  /// The path with symbolic links resolved, and the partial file that will replace it.
+  static func target(_ path: String) -> (partial: String, path: String) {
+    let resolved = realpath(path, nil)
+    defer { free(resolved) }
+    let final = resolved.map { String(cString: $0) } ?? path
+    return (final + ".partial", final)
+  }
+
+  deinit {
+    Interrupt.cancel(interrupt)
+    if descriptor != STDOUT_FILENO, descriptor >= 0 { close(descriptor) }
+    guard let target, access(target.partial, F_OK) == 0 else { return }
+    // A file with only the header line is not worth keeping.
+    if order > 1 { progress("the partial results are in \(target.partial)") } else { unlink(target.partial) }
+  }
+
+  /// Call when the run has succeeded. With `table`, a CSV file is written next to the result file.
+  func finish(table: Bool = false) throws {
+    guard let target else { return }
+    defer { if table { writeTable(target.path) } }
+    guard rename(target.partial, target.path) == 0 else {
+      throw BenchError("cannot write \(target.path): \(String(cString: strerror(errno)))")
+    }
+  }
+
+  private func writeTable(_ results: String) {
+    do { progress("CSV: \(try CSVExport.write(beside: results))") } catch {
+      progress("cannot write the CSV file: \(error)")
+    }
+  }
+
+  private static func stop() {
+    lock.lock()
+    _ = write(
+      "\nInterrupted. The result lines so far are complete. Use --out FILE to save results.\n", STDERR_FILENO)
+  }
+
+  /// Handles an interrupt. The partial file gets the final name, unless an earlier result file has that name.
+  private static func leave(_ target: (partial: String, path: String), _ advice: String) {
+    lock.lock()
+    var status = stat()
+    if stat(target.partial, &status) == 0, status.st_size == 0 {
+      unlink(target.partial)
+      _ = write("\nInterrupted before anything was measured.\n", STDERR_FILENO)
+      return
+    }
+    let finalFileExists = access(target.path, F_OK) == 0
+    let isMoved = !finalFileExists && rename(target.partial, target.path) == 0
+    let place = isMoved ? target.path : target.partial
+    _ = write("\nInterrupted. The partial results are in \(place).\n\(advice)\n", STDERR_FILENO)
+  }
+
+  /// Held while a line is written. An interrupt takes it and never releases it, so that no line is truncated.
+  private static let lock = NSLock()
+
+  /// The first line is the run's header. All later lines are results.
+  func result(_ line: JSONLine) throws {
+    var line = line
+    if order == 0 { line.add("schema", 3) }
+    line.add("run", run)
+    if order > 0 {
+      line.add("order", order)
+      line.add("at_s", figure: before + Double(nanoseconds() &- start) / 1e9)
+    }
+    order += 1
+    if target == nil { copy += line.line + "\n" }
+    Self.lock.lock()
+    let isWritten = Self.write(line.line + "\n", descriptor)
+    let code = errno
+    Self.lock.unlock()
+    if isWritten { return }
+    // Exit with the status of a process that SIGPIPE killed.
+    if code == EPIPE { throw ExitCode(128 + SIGPIPE) }
+    throw BenchError("cannot write results: \(String(cString: strerror(code)))")
+  }
+
+  func progress(_ text: String) { _ = Self.write(text + "\n", STDERR_FILENO) }
+
+  private static func write(_ text: String, _ descriptor: Int32) -> Bool {
+    var rest = Array(text.utf8)[...]
+    while !rest.isEmpty {
+      let written = rest.withUnsafeBytes { Glibc.write(descriptor, $0.baseAddress, $0.count) }
+      if written < 0 && errno == EINTR { continue }
+      if written <= 0 { return false }
+      rest = rest.dropFirst(written)
+    }
+    return true
+  }
+}
+
+/// The path of a file that is derived from a result file. It never equals `results`.
+func beside(_ results: String, _ ending: String) -> String {
+  let name = (results as NSString).deletingPathExtension + ending
+  return name == results ? results + ending : name
+}
+
+/// Aligns the cells in columns: the first column to the left, and the others to the right.
+func aligned(_ rows: [[String]]) -> [String] {
+  var widths = [Int](repeating: 0, count: rows.map(\.count).max() ?? 0)
+  for row in rows {
+    for (i, cell) in row.enumerated() { widths[i] = max(widths[i], cell.count) }
+  }
+  return rows.map { row in
+    row.enumerated().map { i, cell in i == 0 ? padded(cell, -widths[0]) : padded(cell, widths[i] + 3) }.joined()
+  }
+}
+
+/// Fixed-width text for the tables on standard error.
+func padded(_ text: String, _ width: Int) -> String {
+  let missing = abs(width) - text.count
+  if missing <= 0 { return text }
+  let blanks = String(repeating: " ", count: missing)
+  return width < 0 ? text + blanks : blanks + text
+}
+
+/// Formats 1234567 as `1.23 M`.
+func readable(_ value: Double) -> String {
+  switch abs(value) {
+  case 1e6...: return JSONLine.figure((value / 1e4).rounded() / 100) + " M"
+  case 1e3...: return JSONLine.figure((value / 1e2).rounded() / 10) + " k"
+  default: return JSONLine.figure((value * 10).rounded() / 10)
+  }
+}
+
+func median(_ values: [Double]) -> Double {
+  if values.isEmpty { return .nan }
+  let sorted = values.sorted()
+  let middle = sorted.count / 2
+  return sorted.count % 2 == 1 ? sorted[middle] : (sorted[middle - 1] + sorted[middle]) / 2
+}

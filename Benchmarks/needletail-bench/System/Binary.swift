@@ -1,0 +1,55 @@
+// Reads build information from an executable or a library.
+import Foundation
+
+struct Binary {
+  let path: String
+  private let bytes: Data
+
+  init?(path: String) {
+    guard let bytes = try? Data(contentsOf: URL(fileURLWithPath: path), options: .alwaysMapped) else { return nil }
+    (self.path, self.bytes) = (path, bytes)
+  }
+
+  /// The running executable.
+  static let own = Binary(path: (try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/self/exe")) ?? "")
+
+  /// A library that this process has loaded.
+  static func library(_ name: String) -> Binary? {
+    // Use `FileHandle`, because `String(contentsOfFile:)` reads only the first 4 KiB of a file that reports no size.
+    let read = FileHandle(forReadingAtPath: "/proc/self/maps")?.readDataToEndOfFile()
+    let maps = String(decoding: read ?? Data(), as: UTF8.self)
+    guard let line = maps.split(separator: "\n").first(where: { $0.contains("/" + name) }),
+      let start = line.firstIndex(of: "/")
+    else { return nil }
+    return Binary(path: String(line[start...]))
+  }
+
+  /// Whether the binary was built with assertions, as some of Debian's libraries are. They slow down every call.
+  var hasAssertions: Bool { text(after: "__assert_fail", { _ in true }) != nil }
+
+  /// The fallback for an installed binary, from which the compiler's full version is stripped.
+  static var compilerRelease: String {
+    #if compiler(>=6.4)
+      "Swift version 6.4 or later"
+    #else
+      "Swift version 6.3"
+    #endif
+  }
+
+  /// The version string that the compiler embeds in the binary.
+  var compiler: String? {
+    text(after: "Swift version ") { (48...57).contains($0) }.map { "Swift version " + $0 }
+  }
+
+  /// The text from the end of `mark` to the next control character. Uses the first match whose first byte passes
+  /// `begins`.
+  private func text(after mark: String, _ begins: (UInt8) -> Bool) -> String? {
+    var rest = bytes.startIndex..<bytes.endIndex
+    while let found = bytes.range(of: Data(mark.utf8), in: rest) {
+      let text = bytes[found.upperBound...].prefix(200).prefix { $0 >= 32 }
+      if begins(text.first ?? 0) { return String(decoding: text, as: UTF8.self) }
+      rest = found.upperBound..<bytes.endIndex
+    }
+    return nil
+  }
+}

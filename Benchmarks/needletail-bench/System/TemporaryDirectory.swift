@@ -1,0 +1,19 @@
+// The directory of the measured stores. They can take gigabytes, so it is removed after errors and interrupts too.
+import Foundation
+
+/// A new directory that is removed with its contents by `remove` or on an interrupt.
+final class TemporaryDirectory {
+  let path: String
+
+  init(in parent: String?) throws {
+    let base = parent ?? ProcessInfo.processInfo.environment["TMPDIR"] ?? "/tmp"
+    try FileManager.default.createDirectory(atPath: base, withIntermediateDirectories: true)
+    // Absolute, because Redis changes its working directory.
+    path = URL(fileURLWithPath: base).absoluteURL.path + "/needletail-bench-" + UUID().uuidString
+    try FileManager.default.createDirectory(atPath: path, withIntermediateDirectories: false)
+    let path = path
+    _ = Interrupt.add { try? FileManager.default.removeItem(atPath: path) }
+  }
+
+  func remove() { try? FileManager.default.removeItem(atPath: path) }
+}
