@@ -9,7 +9,6 @@ import shutil
 import subprocess
 import threading
 import time
-import urllib.request
 from collections.abc import Iterator
 
 from harness import (
@@ -147,10 +146,7 @@ def waits_rather_than_forgets(report: Report, cluster: Cluster) -> None:
     for member in (victim, ignorant):
         cluster.start(member)
     time.sleep(3)
-    # The victim may have lost changes to the users, so it holds back Status like any other request.
-    with urllib.request.urlopen(f"http://127.0.0.1:{victim.port}/metrics", timeout=60) as page:
-        is_leaderless = b"etcd_server_has_leader 0" in page.read()
-    report.check(is_leaderless and ignorant.status()[1] == 0, "those who lack acknowledged writes elect nobody")
+    report.check(victim.status()[1] == 0 and ignorant.status()[1] == 0, "those who lack acknowledged writes elect nobody")
     ignorant.kill()
     cluster.start(leader)
     eventually(victim.answers, 30)

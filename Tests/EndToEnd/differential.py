@@ -4,6 +4,7 @@
 usage: differential.py [--requests 1000000 | --seconds 30] [--seed N] [--peer PATH] [--server PATH]
        differential.py --seed N --round R [--profile NAME]    one round again
        differential.py --profile users                        with authentication on, and rights that change
+       differential.py --replica                              the server is a replica of a second etcd
        differential.py --replay FILE                          a program that a failing run has written
 
 Each round is a program of random requests (peers/generator.py) on fresh stores; its seed and number are all there is to it. A
@@ -39,12 +40,19 @@ class Pair:
     """Fresh stores of both kinds, started at once."""
 
     def __init__(self, options):
-        self.stores = [Store(program, ["--bcrypt-cost=4"]) for program in (options.server, options.peer)]
+        first = options.peer if options.replica else options.server
+        self.stores = [Store(program, ["--bcrypt-cost=4"]) for program in (first, options.peer)]
+        if options.replica:
+            # The upstream comes last, and is only started and removed.
+            upstream, peer = self.stores
+            upstream.wait_until_ready()
+            self.stores = [Store(options.server, [f"--replica-of={upstream.url}"]), peer, upstream]
+        self.rejected = ("Maintenance.Alarm", "Maintenance.HashKV") if options.replica else ()
 
     def __enter__(self):
         for store in self.stores:
             store.wait_until_ready()
-        return self.stores
+        return self.stores[:2]
 
     def __exit__(self, *_):
         for store in self.stores:
@@ -71,7 +79,8 @@ def run(program, pair, schema, version):
         has_users = any(operation[0] in ("as", "login", "may watch") for operation in program)
         executor = (UserExecutor if has_users else Executor)(schema, server, peer, version)
         try:
-            executor.run(program)
+            # Replacing instead of removing keeps the indexes, which the minimiser needs.
+            executor.run([("call", "KV.Range", {"key": b"a"}) if one[1:2] and one[1] in pair.rejected else one for one in program])
         except Difference as difference:
             result.failure, result.index = difference.text(), difference.index
         except grpc.Broken as broken:
@@ -168,7 +177,7 @@ def show_smallest(options, number, profile, result):
         program, result.index, lambda one: run(one, Pair(options), schema, version).failure is not None,
         lambda text: print(f"    {text}", flush=True), options.minimise,
     )
-    again = f"differential.py --server {options.server} --peer {options.peer}"
+    again = f"differential.py --server {options.server} --peer {options.peer}{' --replica' * options.replica}"
     if smallest is None:
         print(f"  did not show again; the round: {again} --seed {options.seed} --round {number} --profile {profile}")
         return
@@ -231,6 +240,7 @@ def arguments(parser):
     parser.add_argument("--per-round", type=int, default=ROUND, help="requests of a round")
     parser.add_argument("--profile", choices=[*sorted(PROFILES), "users"])
     parser.add_argument("--replay", metavar="FILE")
+    parser.add_argument("--replica", action="store_true", help="the server is a replica of another etcd like the peer")
     add_peer(parser)
     add_server(parser)
     parser.add_argument("--lanes", type=int, default=2, help="pairs of stores at a time")

@@ -136,6 +136,13 @@ class Launcher:
             node.settings["initial-cluster"] = members
         return nodes
 
+    def replica(self, upstream: Sequence[Node], name: str = "replica", scheme: str = "http") -> Node:
+        node = self.node(name, scheme)
+        for flag in ("listen-peer-urls", "initial-advertise-peer-urls", "initial-cluster"):
+            del node.settings[flag]
+        node.settings["replica-of"] = ",".join(member.url for member in upstream)
+        return node
+
     def ctl(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         return subprocess.run([self.programs / "needletailctl", *arguments], cwd=self.directory, env=environment(),
                               capture_output=True, text=True, timeout=TIMEOUT)

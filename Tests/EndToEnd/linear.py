@@ -15,7 +15,7 @@ import threading
 import time
 
 from harness import (
-    COMPACT, DELETE_RANGE, LEASE_GRANT, LEASE_REVOKE, LEASE_TIME_TO_LIVE, PUT, RANGE, Cluster, Failure, Server,
+    COMPACT, DELETE_RANGE, LEASE_GRANT, LEASE_REVOKE, LEASE_TIME_TO_LIVE, PUT, RANGE, Cluster, Failure, Member, Server,
     StatusError, eventually, fields, main, message, revision_of)
 from harness.disks import small_disk
 from harness.faults import Faults
@@ -34,6 +34,7 @@ REFUSALS = {
     "etcdserver: lease already exists": "lease-exists",
     "etcdserver: too many requests": "refused",
     "etcdserver: mvcc: database space exceeded": "refused",
+    "needletail: the replica is copying its upstream, and forwards no writes meanwhile: retry later": "refused",
 }
 TARGETS = {"version": (0, "f4"), "create": (1, "f5"), "mod": (2, "f6"), "value": (3, "f7"), "lease": (4, "f8")}
 SIGNS = {"=": 0, ">": 1, "<": 2, "!=": 3}
@@ -241,18 +242,22 @@ class Worker(threading.Thread):
         try:
             while (servers := self.gate.enter(self)) is not None:
                 try:
-                    with self.rng.choice(servers).client() as client:
+                    server = self.rng.choice(servers)
+                    with server.client() as client:
                         while not self.gate.is_closing and self.rng.random() > 0.005:
-                            self.one(client)
+                            self.one(client, isinstance(server, Replica))
                 except OSError:
                     time.sleep(0.01)
         except Exception as error:  # The main thread reports it.
             self.failure = error
         self.gate.leave()
 
-    def one(self, client):
+    def one(self, client, is_replica=False):
         self.done += 1
         kind = self.rng.choices(KINDS, WEIGHTS)[0]
+        if is_replica and kind is past:
+            # A replica's compacted revision is its own: it follows the upstream's late, and a base copy raises it.
+            kind = ranges
         text, method, body, read = kind(self.rng, self.rng.choice(KEYS), b"v%d.%d" % (self.number, self.done))
         self.recorder.note(":type :invoke, " + text, self.number)
         try:
@@ -356,6 +361,30 @@ class Several:
         for kind in itertools.islice(self.kinds, 3):
             time.sleep(0.3)
             print(f"        {self.faults.strike(kind)}", flush=True)
+
+
+class Replica(Server):
+    def answers(self):
+        return Member.answers(self)
+
+
+class WithReplica:
+    """Adds a replica to a store. It is killed with the members, and twice more in each life."""
+
+    def __init__(self, store, programs, folder, rng):
+        self.store, self.program, self.directory, self.rng = store, programs.server, os.path.join(folder, "replica"), rng
+
+    def start(self):
+        members = self.store.start()
+        self.replica = Replica(self.program, self.directory, more=[f"--replica-of={','.join(one.url for one in members)}"])
+        return [*members, self.replica]
+
+    def live(self, seconds):
+        for _ in range(2):
+            time.sleep(self.rng.uniform(0.1, 0.5))
+            end_life([self.replica])
+            self.replica.start(wait=True)
+        self.store.live(seconds)
 
 
 def end_life(servers):
@@ -472,14 +501,14 @@ def run(report, programs, folder, options, rng):
             disks = []
             report.skip("full and stalled disks", str(error))
         store = Lone(programs, folder, options, rng) if options.members == 1 else Several(programs, folder, options, rng, disks, hosts)
-        record(report, store, options, rng, path)
+        record(report, WithReplica(store, programs, folder, rng) if options.replica else store, options, rng, path)
     word, seconds, said = judge(options, path)
     report.check(word == "linearizable", f"the history is linearizable ({seconds:.1f} s)", f"{word}: {said}\n{path}")
     report.check(report.in_time(seconds < 60), f"judged in seconds ({seconds:.1f} s)")
     with open(path) as file:
         # The beginning of a history is one, too. To refuse takes longer than to find an order: all that was never answered
         # has to be tried everywhere.
-        lines = file.read().splitlines()[:40000 if options.members == 1 else 3000]
+        lines = file.read().splitlines()[:40000 if options.members == 1 and not options.replica else 3000]
     tried = 0
     for name, copy in tampered(lines):
         tried += 1
@@ -499,6 +528,7 @@ def arguments(parser):
     parser.add_argument("--leases", action="store_true", help="its leader serves reads under a lease")
     parser.add_argument("--disks", action="store_true", help="its disks fill up and stall, too; needs root")
     parser.add_argument("--hosts", action="store_true", help="its members have a network namespace each, and lose packets; needs root")
+    parser.add_argument("--replica", action="store_true", help="clients also use a replica, which is killed more often")
     parser.add_argument("--clients", type=int, default=8, help="concurrent clients (8)")
 
 

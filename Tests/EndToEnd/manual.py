@@ -14,10 +14,12 @@ import signal
 import subprocess
 import sys
 import time
+import urllib.error
 import urllib.request
 
-from harness import Failure, Server, free_port, main
+from harness import Failure, Process, Server, free_port, main
 from harness.servers import ROOT, environment, reserve_port
+from harness.testbed import wait_for
 
 PAGES = sorted(
     ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"] + glob.glob("docs/**/*.md", root_dir=ROOT, recursive=True))
@@ -30,12 +32,16 @@ PORTS = range(2379, 2401)
 EXPECTED_OUTPUT = {
     "README.md": ("OK\ngreeting\nhello\n", 1),
     "docs/operate/backup.md": ("greeting\nhello\n", 1),
-    "docs/operate/cluster.md": ("greeting\nhello\n", 2),
+    "docs/operate/cluster.md": ("greeting\nhello\n", 1),
+    "docs/operate/recovery.md": ("greeting\nhello\n", 2),
+    "docs/operate/replica.md": ("greeting\nhello\n", 3),
     "docs/start/migrating-from-etcd.md": ("greeting\nhello\n", 2),
 }
 # Flags of other programs that the manual mentions.
 FOREIGN_FLAGS = {
     "--keep",  # every script of Tests/EndToEnd
+    "--control-plane",  # kubeadm
+    "--patches",  # kubeadm
 }
 # Top-level directories whose files the manual may name.
 SOURCE_DIRECTORIES = ["Sources", "Tests", "Benchmarks", "Fuzz", "Plugins", "proto", "perf", "packaging", "docs", ".ci"]
@@ -259,10 +265,23 @@ def check_flags_page(report, programs):
 # Metrics, links, paths and terms
 
 
+def metrics(url):
+    """Empty if the server does not listen yet."""
+    with contextlib.suppress(urllib.error.URLError), urllib.request.urlopen(f"{url}/metrics", timeout=60) as response:
+        return response.read().decode()
+    return ""
+
+
 def check_metrics(report, programs, folder):
     with Server(programs.server, os.path.join(folder, "data"), more=["--metrics=extensive"]) as server:
-        with urllib.request.urlopen(f"{server.url}/metrics", timeout=60) as response:
-            text = response.read().decode()
+        # Some metrics exist only on a replica.
+        url = f"http://127.0.0.1:{free_port()}"
+        replica = Process(os.path.join(folder, "replica.log"))
+        replica.launch([programs.server, f"--replica-of={server.url}", f"--listen-client-urls={url}", f"--data-dir={folder}/replica"])
+        try:
+            text = metrics(server.url) + wait_for("the replica's metrics", lambda: metrics(url))
+        finally:
+            replica.stop()
     known = set(re.findall(r"^(?:# TYPE )?(\w+)", text, re.M))
 
     def named(page):

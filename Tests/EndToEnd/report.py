@@ -1,6 +1,7 @@
 """What `needletail-bench report` says about results whose differences are known, about files that are none, and its page in a browser."""
 
 import base64
+import glob
 import json
 import os
 import random
@@ -11,11 +12,11 @@ import zlib
 from browser import Browser, program
 from harness import main, varint
 
-RESULTS = os.path.join(os.path.dirname(__file__), "../../perf/results")
-# peers.jsonl is written by perf/peers/run, in a format of its own.
-RECORDED = [os.path.join(RESULTS, name) for name in sorted(os.listdir(RESULTS)) if name.endswith(".jsonl") and name != "peers.jsonl"]
+HERE = os.path.dirname(__file__)
 # One small result of each kind. A report of a large one takes seconds in an unoptimised build.
-RECORDED_SAMPLE = [os.path.join(RESULTS, f"{name}.jsonl") for name in ("engine-churn", "grpc", "mvcc", "restart", "watch")]
+RECORDED_SAMPLE = sorted(glob.glob(os.path.join(HERE, "recorded/*.jsonl")))
+# python.jsonl is written by perf/python-reads, in a format of its own.
+RECORDED = RECORDED_SAMPLE + [path for path in sorted(glob.glob(os.path.join(HERE, "../../perf/results/*.jsonl"))) if not path.endswith("python.jsonl")]
 
 
 def written(folder: str, name: str, lines: list[dict], first: dict | None = None) -> str:

@@ -312,7 +312,7 @@ def test_intervals_add_up(bench: Bench, loop: str) -> None:
     intervals = row["intervals"]
     # A closed loop that is not scheduled sends nothing in the last intervals. An open loop counts when requests were due.
     assert [part["start_s"] for part in intervals[:4]] == [0, 0.05, 0.1, 0.15][:4 if loop else len(intervals)]
-    assert all(set(part) == {"start_s", "requests", "errors", "p50_ns", "p99_ns", "max_ns"} for part in intervals)
+    assert all(set(part) >= {"start_s", "requests", "errors", "p50_ns", "p99_ns", "max_ns"} for part in intervals)
     assert sum(part["requests"] for part in intervals) == row["samples"]
     assert max(part["max_ns"] or 0 for part in intervals) == pytest.approx(row["max_ns"], rel=0.02)
 

@@ -315,6 +315,15 @@ def test_start_warms_the_cache(evicted_store: Store) -> None:
     assert eventually(lambda: cached_share(node) == 1, TIMEOUT)
 
 
+def test_warming_before_linux_5_14(evicted_store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Those kernels reject MADV_POPULATE_READ. How much of a read-ahead advice they follow depends on the disk; here, nothing."""
+    monkeypatch.setattr(evicted_store.node, "wrapper", [
+        "strace", "-D", "-f", "--seccomp-bpf", "-o", os.devnull, "-e", "trace=madvise,fadvise64",
+        "-e", "inject=madvise:error=EINVAL", "-e", "inject=fadvise64:retval=0"])
+    node = evicted_store.node.start("--experimental-scrub-rate=0").ready()
+    assert eventually(lambda: cached_share(node) == 1, TIMEOUT)
+
+
 def test_warming_can_be_disabled(evicted_store: Store) -> None:
     node = evicted_store.node.start("--experimental-scrub-rate=0", "--experimental-warm-cache=false").ready()
     # If the flag were ignored, the thread would have read the whole file by its end.

@@ -435,3 +435,18 @@ def peak_memory(*command: str) -> int:
     script = "import resource, subprocess, sys; subprocess.run(sys.argv[1:], check=True, stdout=2); " \
              "print(resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss)"
     return int(subprocess.check_output([sys.executable, "-c", script, *command])) << 10
+
+
+def test_renewal_in_etcd_restores_the_full_ttl(launcher: Launcher, etcd_program: str) -> None:
+    """A server records a remaining TTL only every five minutes, so this one is written into an etcd snapshot and imported."""
+    source = start_etcd(launcher.node("source"), etcd_program)
+    Client(source).call("lease/grant", ID=7, TTL=1 << 28)
+    file = save(source)
+    # The lease with a TTL of 2^28 s, and one of the same size with 200 s left of 3,000 s.
+    database = file.read_bytes()[:-32].replace(b"\x08\x07\x10\x80\x80\x80\x80\x01", b"\x08\x07\x10\xb8\x17\x18\xc8\x01")
+    file.write_bytes(database + hashlib.sha256(database).digest())
+    node = launcher.node().restore(file).start().ready()
+    assert int(Client(node).call("lease/timetolive", ID=7)["TTL"]) < 300
+    back = Client(back_to_etcd(launcher, save(node), etcd_program))
+    assert back.call("lease/keepalive", ID=7)["result"]["TTL"] == "3000"
+    assert int(back.call("lease/timetolive", ID=7)["TTL"]) > 300

@@ -13,14 +13,12 @@ from report import histogram, written
 ROOT = Path(__file__).resolve().parents[2]
 # stub.json overrides the defaults. `foreign_cpu` applies to the last measurement of puts.
 BENCH = r"""#!/usr/bin/env python3
-import json, pathlib, sys
-stub = {"commit": "0123456789ab", "build": "release", "missing": "", "foreign_cpu": 0.1, "rate": 1000}
+import json, pathlib, subprocess, sys
+stub = {"commit": "0123456789ab", "build": "release", "missing": "", "foreign_cpu": 0.1, "rate": 1000, "replica": "0123456789ab"}
 stub |= json.loads(pathlib.Path(__file__).with_name("stub.json").read_text())
-labels = sorted({"needletail", "needletail-grpc", "etcd", "redis", "valkey", "floor"} - {stub["missing"]})
+labels = sorted({"needletail", "needletail-grpc", "etcd", "valkey"} - {stub["missing"]})
 if sys.argv[1] == "--version":
     print("Git SHA:", stub["commit"])
-elif sys.argv[1] == "report" and len(sys.argv) == 3:
-    print(f"server, 1 repetition\n\nreads: needletail, {stub['rate']}/s.\n  needletail  client-bound\n\n! A warning.")
 elif "--print" in sys.argv:
     print("configurations:\n  valkey: {server: valkey}")
 elif sys.argv[1] == "report":
@@ -28,19 +26,20 @@ elif sys.argv[1] == "report":
 elif "--dry-run" in sys.argv:
     print("configurations:", *(f"  {label}: {label}" for label in labels), sep="\n")
 else:
+    etcd = subprocess.getoutput(sys.argv[sys.argv.index("--etcd") + 1]) if "--etcd" in sys.argv else ""
     header = {"schema": 3, "commit": stub["commit"], "build": stub["build"], "cpu": "CPU", "cores": 2, "kernel": "6.1",
-              "args": " ".join(sys.argv[1:]), "programs": {"etcd": {"version": "etcd Version: 3.5.1"}}}
+              "args": " ".join(sys.argv[1:]), "programs": {"etcd": {"version": etcd, "replica_commit": stub["replica"]}}}
     rows = [{"label": label, "server": label, "test": "get", "connections": 1, "depth": 1, "rep": 1, "ops_per_s": stub["rate"],
-             "value_bytes": 4096, "server_cpu_us_per_request": 2, "foreign_cpu": 0} for label in labels]
+             "n": 100, "server_cpu_us_per_request": 2, "foreign_cpu": 0} for label in labels]
     if "puts" in sys.argv[2]:
         rows[-1]["foreign_cpu"] = stub["foreign_cpu"]
     pathlib.Path(sys.argv[sys.argv.index("--out") + 1]).write_text("".join(json.dumps(row) + "\n" for row in [header, *rows]))
 """
-PEERS = r"""#!/usr/bin/env python3
+PYTHON = r"""#!/usr/bin/env python3
 import json, pathlib, sys
-header = {"schema": 3, "commit": "0123456789ab", "build": "release", "cpu": "CPU", "cores": 2, "kernel": "6.1"}
-rows = [{"label": "lmdb", "server": "lmdb", "test": "get", "metric": "gets", "rep": rep, "ops_per_s": rate, "own_client_per_s": 1000,
-         "foreign_cpu": 0} for rep, rate in enumerate([900, 1100, 1200])]
+header = {"python": "3.11.7", "programs": {"py-lmdb": {"version": "1.2.3"}}}
+rows = [{"label": label, "engine": label, "test": "get", "n": 100, "rep": rep, "ops_per_s": rate}
+        for label, rates in (("backend", [900, 1100, 1200]), ("py-lmdb", [1000] * 3)) for rep, rate in enumerate(rates)]
 pathlib.Path(sys.argv[-1]).write_text("".join(json.dumps(row) + "\n" for row in [header, *rows]))
 """
 
@@ -49,27 +48,32 @@ def git(checkout: Path, *arguments: str) -> str:
     return subprocess.check_output(["git", "-c", "user.name=Test", "-c", "user.email=test@example.com", *arguments], cwd=checkout, text=True)
 
 
+def script(path: Path, text: str) -> None:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(text)
+    path.chmod(0o755)
+
+
 def figures(checkout: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run([checkout / "perf/figures", *arguments], cwd=checkout, capture_output=True, text=True)
+    """The stub of etcd is newer than any real one, and last on PATH."""
+    path = os.pathsep.join([str(checkout / ".build-old"), os.environ["PATH"], str(checkout / ".build-stub")])
+    return subprocess.run([checkout / "perf/figures", *arguments], cwd=checkout, capture_output=True, text=True, env=os.environ | {"PATH": path})
 
 
-def measure(checkout: Path, only: str = "puts", **stub: object) -> subprocess.CompletedProcess[str]:
+def measure(checkout: Path, only: str = "puts", *arguments: str, **stub: object) -> subprocess.CompletedProcess[str]:
     (checkout / ".build-stub/stub.json").write_text(json.dumps(stub))
-    return figures(checkout, "--only", only, "--programs", ".build-stub")
+    return figures(checkout, "--only", only, "--programs", ".build-stub", *arguments)
+
+
+def rebuild(checkout: Path, commit: str) -> dict:
+    """Gives the server another commit. Returns the matching settings of the benchmark's stub."""
+    script(checkout / ".build-stub/needletail", f"#!/bin/sh\necho Git SHA: {commit}\n")
+    return {"commit": commit, "replica": commit}
 
 
 def replace(path: Path, old: str, new: str) -> None:
     assert old in path.read_text()
     path.write_text(path.read_text().replace(old, new))
-
-
-def published(checkout: Path, name: str) -> str:
-    """Adds a block to README.md, measures it, and returns the page."""
-    replace(checkout / "README.md", "<!-- figure: puts -->", f"<!-- figure: {name} -->")
-    done = measure(checkout, name)
-    assert done.returncode == 0, done.stderr
-    assert figures(checkout, "--check").returncode == 0
-    return (checkout / "README.md").read_text()
 
 
 @pytest.fixture
@@ -79,21 +83,22 @@ def checkout(template: Path, tmp_path: Path) -> Path:
 
 @pytest.fixture(scope="module")
 def template(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Has committed results and figures of puts, server-1m and read-path."""
+    """Has committed results and figures of gets, puts and local."""
     tmp_path = tmp_path_factory.mktemp("checkout")
     shutil.copytree(ROOT / "perf", tmp_path / "perf", ignore=shutil.ignore_patterns("results"))
     shutil.copy(ROOT / ".gitignore", tmp_path)
     for directory in ("perf/results", "docs", ".build-stub"):
         (tmp_path / directory).mkdir()
-    for page, figure in (("README.md", "puts"), ("docs/performance.md", "server-1m")):
+    for page, figure in (("README.md", "puts"), ("docs/performance.md", "gets")):
         (tmp_path / page).write_text(f"<!-- figure: {figure} -->\n<!-- /figure -->\n")
-    for name, text in (("needletail-bench", BENCH), ("needletail", "#!/bin/sh\necho Git SHA: 0123456789ab\n")):
-        (tmp_path / ".build-stub" / name).write_text(text)
-        (tmp_path / ".build-stub" / name).chmod(0o755)
+    script(tmp_path / ".build-stub/needletail-bench", BENCH)
+    script(tmp_path / ".build-stub/etcd", "#!/bin/sh\necho etcd Version: 30.10.1\n")
+    script(tmp_path / ".build-old/etcd", "#!/bin/sh\necho etcd Version: 30.9.2\n")
+    rebuild(tmp_path, "0123456789ab")
     git(tmp_path, "init", "--quiet")
     git(tmp_path, "add", ".")
     git(tmp_path, "commit", "--quiet", "-m", "Copy")
-    done = measure(tmp_path, "puts,server-1m,read-path")
+    done = measure(tmp_path, "gets,puts,local")
     assert done.returncode == 0, done.stderr
     shutil.rmtree(tmp_path / ".build-bench")
     git(tmp_path, "add", ".")
@@ -113,14 +118,17 @@ def test_changed_block_fails_the_check(checkout: Path) -> None:
 @pytest.mark.parametrize("path, old, new, message", [
     ("README.md", "<!-- /figure -->", "", "malformed"),
     ("README.md", "figure: puts", "figure: x", "unknown figure x"),
-    ("README.md", "figure: puts", "figure: tls", "perf/results/tls.jsonl is missing"),
-    ("README.md", "figure: puts", "figure: crowd", "make figures ONLY=crowd"),
+    ("README.md", "figure: puts", "figure: ranges", "perf/results/ranges.jsonl is missing"),
+    ("README.md", "figure: puts", "figure: python", "make figures ONLY=python"),
     ("perf/results/puts.jsonl", '"ops_per_s":', '"ops_per_s":9', "differ from the stored results"),
     ("perf/results/puts.jsonl", '"ops_per_s":', '"other":', "puts: a measurement lacks ops_per_s"),
     ("perf/results/puts.jsonl", "0123456789ab", "0123456789ab with changes", "an exact commit is required"),
-    ("perf/results/puts.jsonl", '"foreign_cpu":0.1', '"foreign_cpu":0.2', "above 10% in 1 of 6"),
-    ("perf/results/read-path.jsonl", '"rep":1', '"rep":2', "docs/read-path.html was not generated from the stored result"),
-    ("docs/read-path.svg", "SHA-256", "", "docs/read-path.svg was not generated"),
+    ("perf/results/puts.jsonl", '"foreign_cpu":0.1', '"foreign_cpu":0.2', "above 10% in 1 of 4"),
+    ("perf/results/local.jsonl", '"rep":1', '"rep":2', "docs/latency.html was not generated from the stored result"),
+    ("perf/results/puts.jsonl", '"commit":"0123', '"commit":"abcd', "different commits: 0123456789ab (gets, local, puts), abcd456789ab (puts)"),
+    ("perf/results/local.jsonl", '"replica_commit":"0123', '"replica_commit":"abcd', "abcd456789ab (local)"),
+    ("perf/results/puts.jsonl", '"replica_commit":"0123456789ab', '"replica_commit":"unknown', "an exact commit is required"),
+    ("docs/latency.svg", "SHA-256", "", "docs/latency.svg was not generated"),
 ])
 def test_check_fails(checkout: Path, path: str, old: str, new: str, message: str) -> None:
     replace(checkout / path, old, new)
@@ -129,14 +137,14 @@ def test_check_fails(checkout: Path, path: str, old: str, new: str, message: str
 
 
 def test_accepted_measurement_is_stored_although_another_fails(checkout: Path) -> None:
-    done = measure(checkout, "puts,server-1m", rate=2000, foreign_cpu=0.11)
+    done = measure(checkout, "puts,gets", rate=2000, foreign_cpu=0.11)
     assert done.returncode == 1 and "not stored: puts" in done.stderr
-    assert git(checkout, "diff", "--name-only").split() == ["docs/performance.md", "perf/results/server-1m.jsonl"]
+    assert git(checkout, "diff", "--name-only").split() == ["docs/performance.md", "perf/results/gets.jsonl"]
     # The uncommitted results do not prevent the next run.
     done = measure(checkout, rate=2000)
     assert done.returncode == 0, done.stderr
     text = (checkout / "README.md").read_text()
-    assert "| 2.00 k (2.00 µs) |" in text and "`puts`: Commit 0123456. CPU, 2 cores, Linux 6.1. etcd 3.5.1." in text
+    assert "| 2.00 k (2.00 µs) |" in text and "`puts`: Commit 0123456. CPU, 2 cores, Linux 6.1. etcd 30.10.1." in text
     assert figures(checkout, "--check").returncode == 0
 
 
@@ -151,7 +159,7 @@ def test_modified_checkout_is_rejected(checkout: Path) -> None:
     ({"missing": "needletail"}, "missing comparison system: needletail."),
     ({"commit": "0123456789ab with changes"}, "unmodified checkout"),
     ({"build": "debug"}, "debug build"),
-    ({"only": "server-2m"}, "unknown measurement server-2m"),
+    ({"only": "other"}, "unknown measurement other"),
 ])
 def test_rejected_run_stores_nothing(checkout: Path, stub: dict, message: str) -> None:
     done = measure(checkout, rate=2000, **stub)
@@ -159,53 +167,55 @@ def test_rejected_run_stores_nothing(checkout: Path, stub: dict, message: str) -
     assert git(checkout, "status", "--porcelain") == ""
 
 
-def test_example_shows_the_terminal_report(checkout: Path) -> None:
-    text = published(checkout, "comparison-example")
-    assert "```text\nreads: needletail, 1000/s.\n  needletail  client-bound\n```\n\n`client-bound`: " in text
-    assert "`comparison-example`: Commit 0123456. CPU, 2 cores" in text
-    # A newer binary rewrites the report without measuring.
-    (checkout / ".build-stub/stub.json").write_text('{"rate": 7}')
-    assert figures(checkout, "--render", "--programs", ".build-stub").returncode == 0
-    assert "needletail, 7/s." in (checkout / "README.md").read_text()
-
-
-@pytest.mark.parametrize("path, old, new, message", [
-    ("README.md", "1000/s", "9000/s", "differ from the stored results"),
-    ("perf/results/comparison-example.jsonl", '"ops_per_s":', '"ops_per_s":9', "was not generated from the stored result"),
-    ("perf/results/comparison-example.jsonl", "--reps 5", "--reps 3", "the result is not that of `needletail-bench server"),
-])
-def test_changed_example_fails_the_check(checkout: Path, path: str, old: str, new: str, message: str) -> None:
-    published(checkout, "comparison-example")
-    replace(checkout / path, old, new)
+def test_figures_of_two_commits_fail_the_check(checkout: Path) -> None:
+    stub = rebuild(checkout, "ba9876543210")
+    measure(checkout, "puts", **stub)
     done = figures(checkout, "--check")
-    assert done.returncode == 1 and message in done.stderr, done.stderr
+    # Every block matches its result, so the commits are the only problem.
+    assert done.returncode == 1 and done.stdout == ""
+    assert "different commits: 0123456789ab (gets, local), ba9876543210 (puts)." in done.stderr
+    assert measure(checkout, "gets,local", **stub).returncode == 0
+    assert figures(checkout, "--check").returncode == 0
 
 
-def test_rejected_example_stores_nothing(checkout: Path) -> None:
-    done = measure(checkout, "comparison-example", build="debug")
-    assert done.returncode == 1 and "not stored: comparison-example" in done.stderr
-    assert git(checkout, "status", "--porcelain") == ""
+def test_finished_measurement_is_repeated_only_on_request(checkout: Path) -> None:
+    for arguments, rate, shown in (([], 2000, "2.00 k"), ([], 3000, "2.00 k"), (["--again"], 3000, "3.00 k")):
+        assert measure(checkout, "puts", *arguments, rate=rate).returncode == 0
+        assert shown in (checkout / "README.md").read_text()
 
 
-def test_readme_has_the_measured_command(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.syspath_prepend(ROOT / "perf")
-    from publish.results import EXAMPLE_ARGUMENTS
+def test_binaries_are_kept_after_the_results_are_committed(checkout: Path) -> None:
+    stub = rebuild(checkout, git(checkout, "rev-parse", "HEAD")[:12])
+    assert measure(checkout, "gets,puts,local", **stub).returncode == 0
+    git(checkout, "commit", "--quiet", "-am", "Measure again")
+    shutil.copytree(checkout / ".build-stub", checkout / ".build/release")
+    # The checkout has no Makefile, so a build would fail.
+    done = figures(checkout, "--only", "puts", "--again")
+    assert done.returncode == 0, done.stderr
 
-    assert f"needletail-bench {EXAMPLE_ARGUMENTS}" in " ".join((ROOT / "README.md").read_text(encoding="utf-8").replace("\\\n", " ").split())
+
+def test_named_etcd_replaces_the_newest(checkout: Path) -> None:
+    assert measure(checkout).returncode == 0
+    assert measure(checkout, "puts", "--etcd", ".build-old/etcd").returncode == 0
+    assert "etcd 30.9.2." in (checkout / "README.md").read_text()
+    assert str(checkout) not in (checkout / "perf/results/puts.jsonl").read_text()
 
 
-def test_read_sweep(checkout: Path) -> None:
-    assert "| 4,096-byte values, 1 × 1 | 2.00 µs |" in published(checkout, "read-sweep")
-
-
-def test_peers(checkout: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    (checkout / "perf/peers/run").write_text(PEERS)
-    git(checkout, "commit", "--quiet", "-am", "Stub")
-    for name in ("etcd", "go", "redis-server", "redis-benchmark", "c++"):
-        (checkout / ".build-stub" / name).touch(0o755)
-    monkeypatch.setenv("PATH", str(checkout / ".build-stub"), prepend=os.pathsep)
-    text = published(checkout, "peers")
-    assert "| LMDB, gets | 1.00 k | 1.10 k | 1.10× (0.900–1.20) |" in text and "`peers`: Commit 0123456. CPU, 2 cores" in text
+def test_python_has_the_commit_of_its_sources(checkout: Path) -> None:
+    script(checkout / ".venv-test/bin/python", PYTHON)
+    (checkout / "Makefile").write_text("install-test-wheel:\n")
+    replace(checkout / "README.md", "figure: puts", "figure: python")
+    # The machine that runs this test is not idle.
+    replace(checkout / "perf/publish/results.py", "MAX_FOREIGN_CPU = 0.1", "MAX_FOREIGN_CPU = 10")
+    git(checkout, "add", ".")
+    git(checkout, "commit", "--quiet", "-m", "Stub")
+    done = measure(checkout, "python")
+    assert done.returncode == 1 and "the binaries are of other sources" in done.stderr
+    commit = git(checkout, "rev-parse", "HEAD")[:12]
+    done = measure(checkout, "python", **rebuild(checkout, commit))
+    assert done.returncode == 1 and f"0123456789ab (gets, local, puts), {commit} (python)" in done.stderr
+    text = (checkout / "README.md").read_text()
+    assert "| gets | 1.10 k | 1.00 k | 1.10× (0.900–1.20) |" in text and "py-lmdb 1.2.3. CPython 3.11.7. 3 repetitions." in text
 
 
 def test_percentiles_match_the_report(tools: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

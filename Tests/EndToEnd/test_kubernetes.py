@@ -17,9 +17,11 @@ from harness.namespaces import private_network
 from harness.servers import ROOT, pip_etcd
 from harness.testbed import wait_for
 from launcher import Launcher, Node, launching
+from launcher import etcd as debian_etcd
 
 pytestmark = pytest.mark.soak
-COLLECTIONS = {"Service": "services", "StatefulSet": "statefulsets", "PodDisruptionBudget": "poddisruptionbudgets"}
+COLLECTIONS = {"Service": "services", "StatefulSet": "statefulsets", "PodDisruptionBudget": "poddisruptionbudgets",
+               "Deployment": "deployments", "Secret": "secrets"}
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -37,16 +39,21 @@ def start_cluster(launcher: Launcher) -> list[Node]:
     return [node.ready() for node in nodes]
 
 
+def start_replica(launcher: Launcher) -> Node:
+    upstream = launcher.node("upstream").start(program=debian_etcd()).ready()
+    return launcher.replica([upstream]).start().ready()
+
+
 def start_api(launcher: Launcher, nodes: list[Node], *flags: str) -> APIServer:
     folder = launcher.root / f"apiserver-{nodes[0].settings['name']}"
     return launcher.cleanup.enter_context(APIServer(folder, [node.url for node in nodes], "--feature-gates=WatchList=true", *flags))
 
 
-@pytest.fixture(scope="module")
-def api(network: None, programs: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[APIServer]:
-    """One API server on three members, for the tests that disturb neither."""
+@pytest.fixture(scope="module", params=["members", "replica"])
+def api(network: None, programs: Path, tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest) -> Iterator[APIServer]:
+    """One API server on three members or on a replica of etcd, for the tests that disturb neither server nor store."""
     with launching(programs, tmp_path_factory.mktemp("kubernetes")) as launcher:
-        yield start_api(launcher, start_cluster(launcher))
+        yield start_api(launcher, [start_replica(launcher)] if request.param == "replica" else start_cluster(launcher))
 
 
 def version(item: Json) -> int:
@@ -124,8 +131,9 @@ def test_consistent_lists_come_from_the_cache(api: APIServer) -> None:
 # Operation
 
 
-def test_compaction(launcher: Launcher) -> None:
-    node = launcher.node().start().ready()
+@pytest.mark.parametrize("store", ["member", "replica"])
+def test_compaction(launcher: Launcher, store: str) -> None:
+    node = start_replica(launcher) if store == "replica" else launcher.node().start().ready()
     api = start_api(launcher, [node], "--etcd-compaction-interval=2s")
     path = api.namespace("compaction") + "/configmaps"
     old = version(api.create(path, "first"))
@@ -272,8 +280,9 @@ def objections(api: APIServer, namespace: str, manifests: str) -> list[str]:
     return found
 
 
-def test_manifests_are_valid(api: APIServer, restricted_namespace: str) -> None:
-    assert objections(api, restricted_namespace, Path(ROOT, "packaging/kubernetes.yaml").read_text()) == []
+@pytest.mark.parametrize("manifest", ["kubernetes.yaml", "kubernetes-replica.yaml"])
+def test_manifests_are_valid(api: APIServer, restricted_namespace: str, manifest: str) -> None:
+    assert objections(api, restricted_namespace, Path(ROOT, "packaging", manifest).read_text()) == []
 
 
 @pytest.mark.parametrize("old, new, message", [

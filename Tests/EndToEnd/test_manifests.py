@@ -1,4 +1,4 @@
-"""Runs the members of packaging/compose.yaml and packaging/kubernetes.yaml as local processes.
+"""Runs the members of packaging/compose.yaml and packaging/kubernetes*.yaml as local processes.
 
 Each member has its own network namespace and hosts file, so ports and names stay as the files give them.
 """
@@ -23,6 +23,7 @@ from harness.testbed import wait_for
 
 PACKAGING = Path(ROOT, "packaging")
 NAMESPACE = "example"
+REPLICAS = "kubernetes-replica.yaml"
 
 
 @dataclass
@@ -38,6 +39,8 @@ class Container:
     # The port and path of each HTTP probe.
     probes: dict[str, tuple[int, str]] = field(default_factory=dict)
     health_command: list[str] = field(default_factory=list)
+    # The content of each mounted file, by its path.
+    files: dict[str, str] = field(default_factory=dict)
 
 
 def compose_containers() -> list[Container]:
@@ -48,25 +51,27 @@ def compose_containers() -> list[Container]:
         for name, service in yaml.safe_load((PACKAGING / "compose.yaml").read_text())["services"].items()]
 
 
-def kubernetes_objects(kind: str) -> list[dict[str, Any]]:
-    return [item for item in yaml.safe_load_all((PACKAGING / "kubernetes.yaml").read_text()) if item["kind"] == kind]
+def kubernetes_objects(kind: str, manifest: str = "kubernetes.yaml") -> list[dict[str, Any]]:
+    return [item for item in yaml.safe_load_all((PACKAGING / manifest).read_text()) if item["kind"] == kind]
 
 
 def expand(text: str, variables: dict[str, str]) -> str:
     return re.sub(r"\$\((\w+)\)", lambda found: variables[found[1]], text)
 
 
-def pod_container(stateful_set: dict[str, Any], ordinal: int) -> Container:
-    pod = f"{stateful_set['metadata']['name']}-{ordinal}"
-    [container] = stateful_set["spec"]["template"]["spec"]["containers"]
+def pod_container(workload: dict[str, Any], ordinal: int, manifest: str = "kubernetes.yaml") -> Container:
+    pod = f"{workload['metadata']['name']}-{ordinal}"
+    [container] = workload["spec"]["template"]["spec"]["containers"]
     fields, variables = {"metadata.name": pod, "metadata.namespace": NAMESPACE}, {}
     for entry in container["env"]:
         variables[entry["name"]] = expand(entry["value"], variables) if "value" in entry else fields[entry["valueFrom"]["fieldRef"]["fieldPath"]]
     ports = {port["name"]: port["containerPort"] for port in container["ports"]}
     probes = {kind: container[f"{kind}Probe"]["httpGet"] for kind in ("startup", "liveness", "readiness")}
-    [service] = [service for service in kubernetes_objects("Service") if "clusterIP" not in service["spec"]]
+    [service] = [service for service in kubernetes_objects("Service", manifest) if "clusterIP" not in service["spec"]]
+    # A Deployment's pod has no name of its own, so it stands in for its Service.
+    name = f"{pod}.{workload['spec']['serviceName']}" if workload["kind"] == "StatefulSet" else service["metadata"]["name"]
     return Container(
-        f"{pod}.{stateful_set['spec']['serviceName']}.{NAMESPACE}.svc", [expand(word, variables) for word in container["command"]],
+        f"{name}.{NAMESPACE}.svc", [expand(word, variables) for word in container["command"]],
         variables, container["volumeMounts"][0]["mountPath"], ports[service["spec"]["ports"][0]["targetPort"]],
         {kind: (ports[probe["port"]], probe["path"]) for kind, probe in probes.items()})
 
@@ -74,6 +79,15 @@ def pod_container(stateful_set: dict[str, Any], ordinal: int) -> Container:
 def pod_containers() -> list[Container]:
     [stateful_set] = kubernetes_objects("StatefulSet")
     return [pod_container(stateful_set, ordinal) for ordinal in range(stateful_set["spec"]["replicas"])]
+
+
+def containers_with_replica() -> list[Container]:
+    [deployment], [secret] = kubernetes_objects("Deployment", REPLICAS), kubernetes_objects("Secret", REPLICAS)
+    replica, pod = pod_container(deployment, 0, REPLICAS), deployment["spec"]["template"]["spec"]
+    [volume] = [volume["name"] for volume in pod["volumes"] if volume.get("secret", {}).get("secretName") == secret["metadata"]["name"]]
+    [directory] = [mount["mountPath"] for mount in pod["containers"][0]["volumeMounts"] if mount["name"] == volume]
+    replica.files = {f"{directory}/{name}": content for name, content in secret["stringData"].items()}
+    return [*pod_containers(), replica]
 
 
 class Member(Process):
@@ -84,11 +98,16 @@ class Member(Process):
         self.volume.mkdir()
         # A new block volume is not empty.
         (self.volume / "lost+found").mkdir()
+        self.paths = {container.volume: self.volume}
+        for path, content in container.files.items():
+            self.paths[path] = folder / f"{container.host_name}-{Path(path).name}"
+            self.paths[path].write_text(content)
 
     def inside(self, command: list[str]) -> list[str]:
-        """The command on the member's host. Paths in the volume lead to a temporary directory."""
+        """The command on the member's host. Mounted paths lead to a temporary directory."""
         words = [*(f"{name}={value}" for name, value in self.container.variables.items()), *command]
-        words = [word.replace(self.container.volume, str(self.volume)) for word in words]
+        for path, local in self.paths.items():
+            words = [word.replace(path, str(local)) for word in words]
         return [*self.host.prefix, "unshare", "--mount", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', str(self.hosts_file),
                 "env", "-i", f"PATH={self.programs}", *words]
 
@@ -168,6 +187,29 @@ def test_only_the_readiness_probe_needs_a_quorum(members: list[Member]) -> None:
     first.stop()
     first.start()
     check_without_quorum()
+
+
+@pytest.mark.parametrize("members", [containers_with_replica], ids=["kubernetes"], indirect=True)
+def test_replica_follows_the_cluster_and_only_its_readiness_needs_it(members: list[Member]) -> None:
+    *cluster, replica = members
+    start_all(cluster)
+    [password] = replica.container.files.values()
+    for command in ["put greeting hello", "role add replica", "role grant-permission replica read  --prefix", f"user add replica:{password}",
+                    "user grant-role replica replica", "user add root:root", "user grant-role root root", "auth enable"]:
+        cluster[0].ctl(*command.split(" "))
+    [service] = [service["metadata"]["name"] for service in kubernetes_objects("Service") if "clusterIP" not in service["spec"]]
+    with replica.hosts_file.open("a") as hosts:
+        hosts.write(f"{cluster[0].host.address} {service}.{NAMESPACE}.svc\n")
+    start_all([replica])
+    get = [f"--user=replica:{password}", "get", "greeting", "--print-value-only"]
+    assert replica.ctl(*get) == "hello\n"
+    for member in cluster:
+        member.kill()
+    assert replica.stop() == 0
+    replica.start()
+    wait_for("the startup probe", lambda: replica.probe("startup") == 200)
+    assert replica.ctl(*get, "--consistency=s") == "hello\n"
+    assert (replica.probe("liveness"), replica.probe("readiness")) == (200, 503)
 
 
 def test_pods_can_find_each_other_before_they_are_ready() -> None:

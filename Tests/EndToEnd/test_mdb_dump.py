@@ -1,5 +1,9 @@
 """`needletail db import` and `db export` exchange data with LMDB's mdb_dump and mdb_load."""
 
+import bz2
+import gzip
+import lzma
+import os
 import random
 import signal
 import subprocess
@@ -144,6 +148,55 @@ def test_failed_import_changes_nothing(store: Store, dump: bytes, message: str) 
     output(store.load(section({b"k": b"old"})))
     assert message in error(store.load(dump))
     assert store.contents() == {"": {b"k": b"old"}}
+
+
+@pytest.mark.parametrize("newline", [b"\n", b"\r\n"])
+def test_dump_saved_by_an_editor(store: Store, newline: bytes) -> None:
+    entries = {b"a": b"", b"b": b"v", b"c": b""}
+    dump = b"".join("\ufeff".encode() + section(entries, name) for name in ("", "named")) + b"\t  \n"
+    output(store.load(dump.replace(b" \n", b"\n").replace(b"\n", newline)))
+    assert store.contents() == {"": entries, "named": entries}
+
+
+def test_trimmed_printable_dump_gets_a_warning(store: Store) -> None:
+    assert b"warning: line 5" in store.load(b"VERSION=3\nformat=print\nHEADER=END\n k\n\nDATA=END\n").stderr
+    assert store.contents() == {"": {b"k": b""}}
+
+
+def test_other_formats_are_named(store: Store, tmp_path: Path) -> None:
+    dump = section({b"k": b"v"})
+    inputs = {"gzip": gzip.compress(dump), "bzip2": bz2.compress(dump), "xz": lzma.compress(dump)}
+    inputs |= {name: dump.decode().encode(name) for name in ("UTF-16", "UTF-16LE", "UTF-16BE", "UTF-32")}
+    inputs |= {"trailing spaces": dump.replace(b"\n", b"  \n"), "CR alone": dump.replace(b"\n", b"\r")}
+    inputs["an LMDB database file"] = (lmdb(tmp_path / "source", dump) / "data.mdb").read_bytes()
+    for name, data in inputs.items():
+        assert name in error(store.load(data))
+    assert store.files() == []
+
+
+def test_import_creates_directories_only_on_success(programs: Path, tmp_path: Path) -> None:
+    store = Store(programs, tmp_path / "new/db/data.ntdb")
+    error(store.load(b"garbage"))
+    assert not list(tmp_path.iterdir())
+    output(store.load(section({b"k": b"v"})))
+    assert store.contents() == {"": {b"k": b"v"}}
+    assert [path.name for path in tmp_path.rglob("*")] == ["new", "db", "data.ntdb"]
+
+
+def test_without_hard_links(store: Store) -> None:
+    strace = ("strace", "-f", "-o", os.devnull, "-e", "trace=link,linkat", "-e", "inject=link,linkat:error=EPERM")
+    copy = store.path.with_name("copy")
+    output(run(*strace, *store.db, "import", store.path, stdin=section({b"k": b"v"})))
+    output(run(*strace, *store.db, "compact", store.path, copy))
+    assert sorted(store.files()) == [copy, store.path]
+    assert parse(output(run(*store.db, "export", copy))) == {"": {b"k": b"v"}}
+
+
+def test_path_that_is_not_utf8_is_not_misread(programs: Path, tmp_path: Path) -> None:
+    result = Store(programs, tmp_path / os.fsdecode(b"caf\xe9/data.ntdb")).load(section({}))
+    assert result.returncode != 0
+    assert b"is not UTF-8" in result.stderr
+    assert not list(tmp_path.iterdir())
 
 
 def test_ambiguous_backslash_gets_a_warning(store: Store) -> None:

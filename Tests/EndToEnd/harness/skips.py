@@ -10,6 +10,7 @@ ALLOWED_SKIPS = {
     "mounting is denied": r"cannot mount a file system: mount ",
     "network namespaces, veth or routing rules are unavailable": r"members on hosts of their own: (unshare:|ip |nsenter |sh -ec )",
     "user, network or mount namespaces are unavailable": r"cannot create a private network: (unshare|mount|RTNETLINK)",
+    "PID namespaces are unavailable": r"cannot create a PID namespace: unshare",
     "cgroups are read-only": r"cannot create a cgroup",
     "the temporary directory is in memory": r"tmpfs has no disk",
     "mount namespaces are unavailable": r"a start without /proc: no mounts of its own",

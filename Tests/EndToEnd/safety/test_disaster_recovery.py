@@ -4,15 +4,11 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from harness.testbed import HOST, NO_RECONFIG_CHECK, STABLE_ELECTION_TIMEOUT, TIMEOUT, Node, Testbed, during, initial_cluster, wait_for
+from harness.testbed import HOST, NO_RECONFIG_CHECK, STABLE_ELECTION_TIMEOUT, TIMEOUT, Node, Testbed, during, wait_for
+
+from .procedures import assert_exits_with, disconnect, restore, wait_for_log
 
 STALE_PEER = "but this member's log begins after entry"
-
-
-def assert_exits_with(node: Node, error: str) -> None:
-    status = node.wait(TIMEOUT)
-    assert status is not None and status > 0, f"{node} exited with status {status}"
-    assert error in node.output()
 
 
 def test_lost_database_is_not_replaced_by_stale_copy(testbed: Testbed) -> None:
@@ -32,17 +28,18 @@ def test_lost_database_is_not_replaced_by_stale_copy(testbed: Testbed) -> None:
     assert damaged.stop() == 0
     Path(damaged.directory, "member", "db").unlink()
 
-    # Peers are tried in the order of this flag. A failed attempt must leave the directory fit for the next.
-    damaged.bootstrap_flags[0] = initial_cluster([stale, damaged])
+    # The member waits while only the stale peer is reachable, and then tries the others.
+    disconnect(damaged, leader, other)
     damaged.start()
-    assert_exits_with(damaged, STALE_PEER)
+    wait_for_log(damaged, STALE_PEER)
+    assert not damaged.read_local(b"last", timeout=0.2)
 
-    damaged.bootstrap_flags[0] = initial_cluster([stale, leader, other, damaged])
-    damaged.start()
+    damaged.relay.rejected = frozenset()
+    for node in (leader, other):
+        node.relay.rejected -= {damaged.id}
     leader.write(b"after")
     wait_for("the learner to recover or exit", lambda: not damaged.alive() or damaged.read_local(b"after").value)
     assert damaged.read_local(b"last", timeout=20).value == b"1"
-    assert STALE_PEER in damaged.output()
 
 
 @pytest.mark.parametrize("odd_starts", ["first", "last"])
@@ -88,6 +85,11 @@ def test_member_restored_from_other_snapshot_exits(testbed: Testbed, tools: Path
     assert [node.read(b"key") for node in (first, second)] == [b"new", b"new"]
 
     Path(odd.directory, "member", "db").unlink()
+    odd.start()
+    # A rescue stays within the member's own history.
+    assert_exits_with(odd, "same snapshot")
+
+    restore(testbed, testbed.folder / "new", [odd])
     odd.start()
     assert odd.read(b"key") == b"new"
 

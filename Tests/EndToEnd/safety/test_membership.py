@@ -1,9 +1,13 @@
 """Membership changes keep a quorum, a learner is not ready, and a removed member stops."""
 
+import re
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from harness.testbed import NO_RECONFIG_CHECK, TIMEOUT, Node, Testbed, initial_cluster, wait_for
+from harness.servers import environment
+from harness.testbed import HOST, NO_RECONFIG_CHECK, TIMEOUT, Node, Testbed, initial_cluster, wait_for
+
+from .procedures import FORCE, ctl, endpoint_flags
 
 
 def wait_until_disconnected(node: Node, peer: Node) -> None:
@@ -129,3 +133,79 @@ def test_learner_is_live_but_not_ready(testbed: Testbed) -> None:
 
     leader.promote(learner)
     wait_for("the promoted member to be ready", lambda: learner.get("/readyz")[0] == 200)
+
+
+def test_initial_member_starts_late_as_existing(testbed: Testbed) -> None:
+    """The others have listed its name from the beginning, although it has never run."""
+    *running, late = testbed.plan(3)
+    testbed.start(running)
+    running[0].write(b"before")
+    late.start(more=["--initial-cluster-state=existing"])
+    assert late.read(b"before") == b"1"
+    assert int(late.write(b"after").body["header"]["member_id"]) == late.id
+
+
+def test_joiner_that_was_removed_during_fetch_exits(testbed: Testbed) -> None:
+    """No leader contacts it again, so it has to ask the members that it knew."""
+    leader, *_ = testbed.bootstrap(3)
+    leader.fill(4)
+    joiner = testbed.add(leader, learner=True)
+    testbed.start_slow_join(joiner)
+    joiner.kill()
+    testbed.heal()
+    leader.retry("cluster/member/remove", {"ID": joiner.id}, done="member not found")
+
+    joiner.start()
+    assert joiner.wait(TIMEOUT) == 0
+    assert "removed" in joiner.output()
+
+
+def test_printed_variables_start_member(testbed: Testbed) -> None:
+    """Another added member has not started, so the variables list it without a name."""
+    testbed.flags += [NO_RECONFIG_CHECK, "--max-learners=2"]
+    (leader,) = testbed.bootstrap(1)
+    leader.write(b"before")
+    testbed.add(leader, learner=True)
+    node = testbed.node()
+    printed = ctl(testbed, "member", "add", node.name, "--learner", f"--peer-urls={node.peer_url}", *endpoint_flags(leader))
+    variables = dict(re.findall(r'^(ETCD_\w+)="(.*)"$', printed, re.MULTILINE))
+
+    url = f"http://{HOST}:{node.port}"
+    flags = [f"--data-dir={node.directory}", f"--listen-client-urls={url}", f"--advertise-client-urls={url}"]
+    flags += [f"--listen-peer-urls=http://{HOST}:{node.peer_port}", *node.flags]
+    node.launch([str(node.program), *flags], env=environment() | variables)
+    node.was_started = True
+    assert node.retry("kv/range", {"key": b"before", "serializable": True}).value == b"1"
+    wait_for("the member to publish its name", lambda: node.name in [member.get("name") for member in leader.members()])
+
+
+def test_status_responds_while_member_catches_up(testbed: Testbed) -> None:
+    (leader,) = testbed.bootstrap(1)
+    leader.fill(8)
+    joiner = testbed.add(leader, learner=True)
+    testbed.start_slow_join(joiner)
+    testbed.partition(joiner)
+
+    assert int(joiner.retry("maintenance/status").body["header"]["member_id"]) == joiner.id
+    assert not joiner.read_local(b"fill/0", timeout=0.2), "the member has caught up"
+
+
+def test_survivor_that_missed_a_removal_logs_the_remedy(testbed: Testbed) -> None:
+    """It still counts the removed member as a voter."""
+    testbed.flags.append(NO_RECONFIG_CHECK)
+    leader, removed, survivor = testbed.bootstrap(3)
+    testbed.partition(survivor)
+    leader.retry("cluster/member/remove", {"ID": removed.id}, done="member not found")
+    for node in (leader, removed):
+        node.kill()
+    testbed.heal()
+
+    def hint() -> str | None:
+        lines = [line for line in survivor.output().splitlines() if "no leader can be elected" in line]
+        return next((line for line in lines if f"{leader.id:x}" in line and f"{removed.id:x}" in line), None)
+
+    line = wait_for("a hint that names both unreachable voters", hint)
+    assert FORCE in line and re.search(r"last-index\W+\d", line) and re.search(r"last-term\W+\d", line)
+    assert survivor.stop() == 0
+    survivor.start(more=[FORCE])
+    survivor.write(b"after")

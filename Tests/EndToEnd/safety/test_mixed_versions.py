@@ -12,11 +12,14 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from harness.testbed import HOST, NO_RECONFIG_CHECK, TIMEOUT, Node, Testbed, leader_first, wait_for
+from harness.testbed import HOST, NO_RECONFIG_CHECK, TIMEOUT, Node, Testbed, during, leader_first, wait_for
 from harness.users import DENIED, NOBODY
+
+from .procedures import FORCE, add_voter, agreed_history, remove_database, start_slow_rescue, transfer_leadership, write_everywhere
 
 # Only new members get this flag, because release 0.2.0 rejects a limit above 10 MiB.
 LARGE_REQUESTS = "--max-request-bytes=33554432"
+HISTORY_STORED = "stored the cluster's history ID"
 
 
 @contextlib.contextmanager
@@ -42,14 +45,6 @@ def writing(testbed: Testbed, token: str = "") -> Iterator[list[bytes]]:
             stop.set()
         for writer in writers:
             writer.result()
-
-
-def transfer_leadership(leader: Node, nodes: list[Node], token: str = "") -> None:
-    def transfer() -> bool:
-        leader_first(nodes)[0].call("maintenance/transfer-leadership", {"targetID": leader.id}, token)
-        return leader.is_leader()
-
-    wait_for(f"{leader} to lead", transfer)
 
 
 def serve_under(leader: Node, nodes: list[Node], acknowledged: list[bytes], token: str = "") -> None:
@@ -238,3 +233,79 @@ def test_rollback_after_a_30_mib_write(testbed: Testbed, old_release: Path, is_k
     for node in nodes:
         node.write(b"after", b"2")
         assert_stores(node, acknowledged)
+
+
+def test_history_id_waits_for_last_upgrade_and_survives_rollback(testbed: Testbed, previous_release: Path) -> None:
+    *upgraded, last = nodes = testbed.bootstrap(3, previous_release)
+    for node in upgraded:
+        restart_as(testbed.program, node)
+    transfer_leadership(upgraded[0], nodes)
+    for _ in during(4 * testbed.election_timeout):
+        write_everywhere(nodes, b"mixed")
+        assert not [node for node in nodes if HISTORY_STORED in node.log()]
+    restart_as(testbed.program, last)
+    history = agreed_history(nodes)
+    wait_for("every member to log the ID", lambda: all(HISTORY_STORED in node.log() for node in nodes))
+
+    for program in (previous_release, testbed.program):
+        for node in nodes:
+            restart_as(program, node)
+            write_everywhere(nodes, b"restarted", node.name.encode())
+    for _ in during(2 * testbed.election_timeout):
+        assert agreed_history(nodes) == history
+
+
+def test_cluster_forced_during_rollback_gets_new_history(testbed: Testbed, previous_release: Path) -> None:
+    """Release 0.3.0 leaves the history file as it is, so the survivor's still names the abandoned history."""
+    testbed.flags.append(NO_RECONFIG_CHECK)
+    survivor, *lost = nodes = testbed.bootstrap(3)
+    write_everywhere(nodes, b"before")
+    abandoned = agreed_history(nodes)
+    for node in nodes:
+        restart_as(previous_release, node)
+    for node in lost:
+        node.kill()
+    assert survivor.stop() == 0
+    survivor.start(more=[FORCE])
+    nodes = [survivor, add_voter(testbed, survivor), add_voter(testbed, survivor)]
+
+    for node in nodes:
+        restart_as(testbed.program, node)
+    agreed_history(nodes, other_than=abandoned)
+    write_everywhere(nodes, b"after")
+    assert [node.read(b"before") for node in nodes] == [b"1"] * 3
+
+
+@pytest.mark.parametrize("has_run", [False, True], ids=["at-upgrade", "after-upgrade"])
+def test_rescue_from_old_peer(testbed: Testbed, previous_release: Path, has_run: bool) -> None:
+    """Until the new release has run on a directory, only the flags name the peers."""
+    _, damaged, _ = nodes = testbed.bootstrap(3, previous_release)
+    if has_run:
+        restart_as(testbed.program, damaged)
+    write_everywhere(nodes, b"before", b"before")
+    remove_database(damaged)
+    damaged.program = testbed.program
+    damaged.start()
+    assert_nothing_lost(nodes, [b"before"])
+    assert "fetched a snapshot" in damaged.output()
+
+
+def test_rollback_during_rescue(testbed: Testbed, previous_release: Path) -> None:
+    """Release 0.3.0 does not know the placeholder, and must not serve it as an empty store."""
+    _, damaged, _ = nodes = testbed.bootstrap(3)
+    write_everywhere(nodes, b"before", b"before")
+    start_slow_rescue(testbed, damaged)
+    assert damaged.stop() == 0
+    testbed.heal()
+    damaged.program = previous_release
+    damaged.start()
+
+    def has_data() -> bool:
+        response = damaged.read_local(b"before")
+        assert not response or response.value, "the member serves an empty store"
+        return bool(response)
+
+    wait_for(f"{damaged} to recover or exit", lambda: not damaged.alive() or has_data())
+    assert_nothing_lost(nodes, [b"before"])
+    restart_as(testbed.program, damaged)
+    assert_nothing_lost(nodes, [b"before"])

@@ -1,5 +1,7 @@
 """Replication over links that are one-way, slow or long."""
 
+from concurrent.futures import ThreadPoolExecutor
+
 from harness.testbed import STABLE_ELECTION_TIMEOUT, Testbed, wait_for
 
 MIB = 1 << 20
@@ -58,3 +60,24 @@ def test_snapshot_over_long_link_is_pipelined(testbed: Testbed) -> None:
     assert "fetching a snapshot" in learner.output()
     # The learner dials for the snapshot, so only its chunks pass the leader's relay. Without pipelining there is one at a time.
     assert leader.relay.bytes_in_flight_max > 2 * SNAPSHOT_CHUNK
+
+
+def test_renewal_overtakes_forwarded_writes(testbed: Testbed) -> None:
+    """The link needs 16 s for each write."""
+    testbed.election_timeout = STABLE_ELECTION_TIMEOUT
+    leader, follower, _ = testbed.bootstrap(3)
+    lease = follower.retry("lease/grant", {"TTL": 600}).body["ID"]
+    leader.relay.rate = MIB // 16
+    before, count = leader.relay.bytes_carried, 12
+
+    with ThreadPoolExecutor(count) as pool:
+        puts = [pool.submit(follower.put, b"large/%d" % number, bytes(MIB)) for number in range(count)]
+        wait_for(
+            "the writes to queue",
+            lambda: (follower.metric("etcd_server_proposals_pending") or 0) + sum(put.done() for put in puts) >= count,
+        )
+        renewed = follower.retry("lease/keepalive", {"ID": lease})
+        carried = leader.relay.bytes_carried - before
+        follower.kill()
+    assert renewed.body["TTL"] == "600"
+    assert carried < count * MIB // 2, "the renewal waited for the writes"

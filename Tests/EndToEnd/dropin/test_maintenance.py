@@ -1,0 +1,63 @@
+"""Alarms and automatic compaction, as etcd's applications use them."""
+
+import time
+
+import pytest
+from harness.testbed import wait_for
+from harness.users import Caller
+from launcher import FAST_ELECTIONS, Launcher, etcd
+
+
+@pytest.mark.parametrize("kind", ["NOSPACE", "CORRUPT"])
+@pytest.mark.parametrize("server", ["needletail", "etcd"])
+def test_alarm_for_all_members(launcher: Launcher, server: str, kind: str) -> None:
+    """Member ID 0 is the default of client libraries. Its alarm is separate from those of members."""
+    node = launcher.node().start(*FAST_ELECTIONS, program=etcd() if server == "etcd" else "").ready()
+    caller = Caller(node.port)
+    member = caller.do("maintenance/status")["header"]["member_id"]
+
+    def alarm(action: str, member: str = "0") -> list[str]:
+        response = caller.do("maintenance/alarm", action=action, alarm=kind, memberID=member)
+        return sorted(found.get("memberID", "0") for found in response.get("alarms", []))
+
+    assert alarm("DEACTIVATE") == []
+    assert alarm("ACTIVATE") == alarm("ACTIVATE") == alarm("GET") == ["0"]
+    assert caller.error("kv/put", key=b"key")
+    assert alarm("ACTIVATE", member) == [member]
+    assert alarm("GET") == ["0", member]
+    assert alarm("DEACTIVATE") == ["0"]
+    assert alarm("GET") == [member]
+    alarm("ACTIVATE")
+    node.ctl("alarm", "disarm")
+    assert alarm("GET") == []
+    caller.do("kv/put", key=b"key")
+
+
+def test_alarm_for_all_members_is_replayed(launcher: Launcher) -> None:
+    node = launcher.node().start().ready()
+    Caller(node.port).do("maintenance/alarm", action="ACTIVATE", alarm="NOSPACE")
+    node.process.kill()
+    node.start()
+    wait_for("the restart", lambda: node.request("/readyz") == 200)
+    assert node.ctl("alarm", "list") == "alarm:NOSPACE \n"
+
+
+def test_periodic_compaction_keeps_the_whole_retention(launcher: Launcher) -> None:
+    """A slow machine can only increase the measured ages."""
+    caller = Caller(launcher.node().start("--auto-compaction-retention=1s").ready().port)
+    # No later than the write that replaced each revision.
+    replaced: dict[int, float] = {}
+    oldest, ages = 1, []
+
+    def write_and_probe() -> bool:
+        nonlocal oldest
+        now, first = time.monotonic(), oldest
+        replaced[int(caller.do("kv/put", key=b"key")["header"]["revision"]) - 1] = now
+        while "compacted" in (caller.error("kv/range", key=b"key", revision=oldest) or ""):
+            oldest += 1
+        if oldest > first:
+            ages.append(time.monotonic() - replaced[oldest - 1])
+        return len(ages) == 2
+
+    wait_for("two compactions", write_and_probe)
+    assert min(ages) >= 1
