@@ -15,7 +15,7 @@ UNIT_TESTS = .ci/unit-tests $(TESTED)
 # These Swift tests take up to a minute each, so `make test` leaves them to `make test-full`.
 LONG_TESTS = /seedsHold|noOrderMakesItDeep|staleReadsAreNoticedAndMadeSmall
 # The suites of `make quick`, and two simulator seeds. Each must be fast in a debug build.
-QUICK_SERVER = AuthRecovery|Command|Core|EtcdFault|ForcedCluster|Identity|LogCare|Member|NativeFrontend|Read[A-Za-z]+|Stop|User|V2
+QUICK_SERVER = AuthRecovery|Command|Core|EtcdFault|ForcedCluster|History|Identity|LogCare|Member|NativeFrontend|Read[A-Za-z]+|Stop|User|V2
 QUICK     = ThreadsTests|ConformanceTests|needletailTests|RaftNodeTests|twoSeedsHold|ServerTests\.($(QUICK_SERVER))Tests
 # Python with the packages of Tests/EndToEnd/requirements.txt.
 PYTHON    = .venv-test/bin/python
@@ -133,8 +133,8 @@ test-full: ## Run the tests that CI adds to `make test`: the other end-to-end te
 	@echo "make test-full: about 30 minutes on two cores after \`make test\`. Logs: .build-logs"
 	@$(MAKE) --no-print-directory deps-test
 	@MARKS='not smoke' FILTER='$(LONG_TESTS)' .ci/stages --jobs 2 $@ build-tests build build-released lib:build test-unit:build-tests \
-	  test-swift-api:build-tests test-fuzzers:build-tests test-interfaces:build,build-tests test-shipped-lib:lib \
-	  test-end-to-end:build-released,test-unit,test-shipped-lib,test-swift-api,test-fuzzers,test-interfaces test-speed:test-end-to-end
+	  build-test-lib:build-tests test-swift-api:build-tests test-fuzzers:build-tests test-interfaces:build,build-tests test-shipped-lib:lib \
+	  test-end-to-end:build-released,build-test-lib,test-unit,test-shipped-lib,test-swift-api,test-fuzzers,test-interfaces test-speed:test-end-to-end
 
 # Builds the unit tests and all four binaries. Building a single product in this directory would recompile every module.
 # The mutants are compiled in, and are off unless NEEDLETAIL_MUTANT names one.
@@ -171,7 +171,7 @@ test-python: build-test-lib ## Test the Python wheel, also with py-lmdb's own te
 test-shipped-lib: deps-basic lib ## Test the C library as it is shipped, without assertions
 	Tests/C/run $(LIB)
 
-test-smoke: deps-basic build-tests ## Run one end-to-end test of each feature
+test-smoke: deps-basic build-tests build-test-lib ## Run one end-to-end test of each feature
 	$(END_TO_END) -m smoke --numprocesses=2 --programs=$(TESTED) --tools=$(TESTED)
 
 test-released: test-released-data test-interfaces test-swift-api ## Test compatibility with all releases: the next three targets
@@ -199,7 +199,8 @@ test-fuzzers: deps-basic build-tests ## Compile the fuzz targets, and run each o
 
 # The previous release takes minutes to build, and only these tests run it.
 test-end-to-end: $(if $(SCRIPTS),$(if $(filter safety test_mixed_versions test_old_directories test_shared_files,$(SCRIPTS)),build-released),build-released)
-test-end-to-end: $(if $(SCRIPTS),$(if $(filter safety test_shared_files,$(SCRIPTS)),lib),lib)
+test-end-to-end: $(if $(SCRIPTS),$(if $(filter safety test_shared_files test_local_reads,$(SCRIPTS)),lib),lib)
+test-end-to-end: $(if $(SCRIPTS),$(if $(filter test_local_reads,$(SCRIPTS)),build-test-lib),build-test-lib)
 test-end-to-end: deps-test build build-tests ## Run the end-to-end tests with pytest (SCRIPTS="names": only those tests; JOBS=n: workers)
 	$(SWIFT) build -c release --product swift-client-bench
 	$(END_TO_END) -m 'not soak and not release$(if $(MARKS), and $(MARKS))' --numprocesses=$(JOBS) --programs=$(PRODUCTS) \
@@ -217,10 +218,9 @@ build-bench: build ## Build needletail-bench too
 bench: deps-test build-bench ## Compare the servers' read performance, in up to 15 minutes; writes to .build-bench (MATRIX=name: another matrix)
 	perf/bench
 
-figures: export PATH := $(PATH):$(KUBERNETES)/bin
-figures: export LD_LIBRARY_PATH := $(abspath $(LIB))$(if $(LD_LIBRARY_PATH),:$(LD_LIBRARY_PATH))
-figures: ## Measure the published figures and rewrite them in README and docs (ONLY=name,name; PROGRAMS=dir skips the build)
-	SWIFT='$(SWIFT)' perf/figures $(if $(ONLY),--only '$(ONLY)') $(if $(PROGRAMS),--programs '$(PROGRAMS)')
+figures: ## Measure the published figures in 15 minutes, and rewrite README and docs (ONLY=name,name; AGAIN=1; PROGRAMS=dir; ETCD=file)
+	SWIFT='$(SWIFT)' perf/figures $(if $(ONLY),--only '$(ONLY)') $(if $(AGAIN),--again) \
+		$(if $(PROGRAMS),--programs '$(PROGRAMS)') $(if $(ETCD),--etcd '$(ETCD)')
 
 check: lint build ## Check style, generated files and published figures, and build
 	@bash .ci/dependencies proto
@@ -234,9 +234,10 @@ lint: deps-python ## Check Swift style, Python errors and types, the layering of
 	.ci/imports
 	.ci/core
 
-docs: deps ## Generate the API reference of the three libraries as HTML in .build/docs
+docs: deps ## Generate the API reference of the Swift libraries as HTML in .build/docs
 	$(SWIFT) build --target NeedletailSnapshot
 	$(SWIFT) build --target NeedletailClient
+	$(SWIFT) build --target NeedletailLocal
 	.ci/docs .build/debug .build/docs
 
 messages: deps-python ## Regenerate Sources/Messages/Generated after a change in proto/

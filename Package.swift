@@ -16,6 +16,7 @@ let package = Package(
     .library(name: "NeedletailBackend", targets: ["NeedletailBackend"]),
     .library(name: "NeedletailSnapshot", targets: ["NeedletailSnapshot"]),
     .library(name: "NeedletailClient", targets: ["NeedletailClient"]),
+    .library(name: "NeedletailLocal", targets: ["NeedletailLocal"]),
     .library(name: "NeedletailC", type: .static, targets: ["NeedletailC"]),
     .executable(name: "needletail", targets: ["needletail"]),
     .executable(name: "needletailctl", targets: ["needletailctl"]),
@@ -76,10 +77,16 @@ let package = Package(
       name: "NeedletailWAL", dependencies: ["CNeedletail", "CUring", "NeedletailThreads"], path: "Sources/WAL",
       swiftSettings: settings),
 
+    // Reading a replica's store from other processes.
+    .target(
+      name: "NeedletailLocal", dependencies: ["NeedletailBackend", "NeedletailThreads"], path: "Sources/Local",
+      swiftSettings: settings),
+
     // The C API: include/needletail.h as a module, and its implementation. packaging/lib links the shared library.
     .systemLibrary(name: "CNeedletailAPI", path: "Sources/Shims/CNeedletailAPI"),
     .target(
-      name: "NeedletailC", dependencies: ["CNeedletailAPI", "NeedletailBackend", "NeedletailThreads"],
+      name: "NeedletailC",
+      dependencies: ["CNeedletailAPI", "NeedletailBackend", "NeedletailLocal", "NeedletailThreads"],
       path: "Sources/C", swiftSettings: settings),
 
     // Copies of whole databases. Apart, so that embedding the engine needs neither zstd nor OpenSSL.
@@ -96,16 +103,16 @@ let package = Package(
     // Simulated hardware: for tests only.
     .target(
       name: "NeedletailSimulator", dependencies: ["NeedletailBackend", "NeedletailThreads", "NeedletailWAL"],
-      path: "Sources/Proof/Simulator",
+      path: "Sources/Verification/Simulator",
       swiftSettings: settings),
 
     // Consensus: a state machine that imports nothing, and the rig that replays published scripts against it.
     .target(name: "NeedletailRaft", path: "Sources/Raft", swiftSettings: settings),
     .target(
-      name: "NeedletailRaftScript", dependencies: ["NeedletailRaft"], path: "Sources/Proof/RaftScript",
+      name: "NeedletailRaftScript", dependencies: ["NeedletailRaft"], path: "Sources/Verification/RaftScript",
       swiftSettings: settings),
     // Linearizability of recorded histories.
-    .target(name: "NeedletailChecker", path: "Sources/Proof/Checker", swiftSettings: settings),
+    .target(name: "NeedletailChecker", path: "Sources/Verification/Checker", swiftSettings: settings),
 
     // Whole clusters of the real parts on simulated disks, network and time.
     .target(
@@ -113,8 +120,8 @@ let package = Package(
       dependencies: [
         "NeedletailBackend", "NeedletailBytes", "NeedletailChecker", "NeedletailClient", "NeedletailMVCC",
         "NeedletailMessages", "NeedletailRaft", "NeedletailMember", "NeedletailServices", "NeedletailSimulator",
-        "NeedletailWAL", program("Logging", "swift-log"),
-      ], path: "Sources/Proof/ClusterSimulator", swiftSettings: settings),
+        "NeedletailThreads", "NeedletailWAL", program("Logging", "swift-log"),
+      ], path: "Sources/Verification/ClusterSimulator", swiftSettings: settings),
 
     .executableTarget(
       name: "needletail-sim",
@@ -135,8 +142,8 @@ let package = Package(
     .target(
       name: "NeedletailTransport",
       dependencies: [
-        "CNeedletail", "CNghttp2", "CUring", "CZlib", "NeedletailBytes", "NeedletailMessages", "NeedletailTLS",
-        "NeedletailThreads",
+        "CNeedletail", "CNghttp2", "COpenSSL", "CUring", "CZlib", "NeedletailBytes", "NeedletailMessages",
+        "NeedletailTLS", "NeedletailThreads",
       ],
       path: "Sources/Transport", swiftSettings: settings),
     // One member's policy, state machine and data directory. The server's threads drive it, and so does the simulator.
@@ -165,15 +172,16 @@ let package = Package(
     .target(
       name: "NeedletailServer",
       dependencies: [
-        "CNeedletail", "NeedletailBackend", "NeedletailFrontend", "NeedletailMVCC", "NeedletailMessages",
-        "NeedletailMember", "NeedletailNames", "NeedletailServices", "NeedletailSnapshot", "NeedletailTLS",
-        "NeedletailThreads", "NeedletailTransport", "NeedletailWAL", program("Logging", "swift-log"),
+        "CNeedletail", "NeedletailBackend", "NeedletailClient", "NeedletailFrontend", "NeedletailGRPCClient",
+        "NeedletailMVCC", "NeedletailMessages",
+        "NeedletailMember", "NeedletailNames", "NeedletailRaft", "NeedletailServices", "NeedletailSnapshot",
+        "NeedletailTLS", "NeedletailThreads", "NeedletailTransport", "NeedletailWAL", program("Logging", "swift-log"),
       ], path: "Sources/Server", swiftSettings: settings),
     .target(
       name: "NeedletailClient",
       dependencies: ["CNeedletail", "NeedletailMessages", "NeedletailTLS", "NeedletailThreads"], path: "Sources/Client",
       swiftSettings: settings),
-    // gRPC for needletailctl. It is separate so that the client library does not need nghttp2.
+    // gRPC for needletailctl and replicas. It is separate so that the client library does not need nghttp2.
     .target(
       name: "NeedletailGRPCClient", dependencies: ["CNghttp2", "NeedletailClient", "NeedletailMessages"],
       path: "Sources/GRPCClient", swiftSettings: settings),
@@ -187,7 +195,7 @@ let package = Package(
       name: "needletail",
       dependencies: [
         "CArguments", "CNeedletail", "CProcessor", "NeedletailBackend", "NeedletailCommit", "NeedletailFrontend",
-        "NeedletailNames",
+        "NeedletailMessages", "NeedletailNames",
         "NeedletailMember", "NeedletailServer", "NeedletailServices", "NeedletailSnapshot", "NeedletailTLS",
         "NeedletailThreads", "NeedletailTransport", "NeedletailWAL", "NeedletailYAML", program("Logging", "swift-log"),
       ], path: "Sources/Programs/needletail", swiftSettings: settings),
@@ -206,7 +214,7 @@ let package = Package(
       name: "needletail-bench",
       dependencies: [
         "CLMDB", "CRocksDB", "CNeedletail", "CNeedletailAPI", "CNghttp2", "CProcessor", "CZlib", "NeedletailBackend",
-        "NeedletailBytes",
+        "NeedletailBytes", "NeedletailLocal",
         "NeedletailCommit", "NeedletailTLS", "NeedletailThreads", "NeedletailTransport", "NeedletailYAML",
         program("ArgumentParser", "swift-argument-parser"),
         program("Histogram", "hdrhistogram-swift"),
@@ -248,6 +256,12 @@ let package = Package(
       dependencies: ["NeedletailMVCC", "NeedletailBackend", "NeedletailBytes", "NeedletailMessages", "TestSupport"],
       path: "Tests/MVCC", swiftSettings: settings),
     .testTarget(
+      name: "LocalTests",
+      dependencies: [
+        "NeedletailBackend", "NeedletailBytes", "NeedletailLocal", "NeedletailMVCC", "NeedletailMember",
+        "NeedletailThreads", "TestSupport",
+      ], path: "Tests/Local", swiftSettings: settings),
+    .testTarget(
       name: "TLSTests", dependencies: ["NeedletailBytes", "NeedletailTLS", "TestSupport"], path: "Tests/TLS",
       swiftSettings: settings),
     .testTarget(
@@ -259,7 +273,9 @@ let package = Package(
       swiftSettings: settings),
     .testTarget(
       name: "ClientTests",
-      dependencies: ["NeedletailClient", "NeedletailMessages", "NeedletailTransport", "FakeServer", "TestSupport"],
+      dependencies: [
+        "NeedletailClient", "NeedletailMessages", "NeedletailTLS", "NeedletailTransport", "FakeServer", "TestSupport",
+      ],
       path: "Tests/Client", swiftSettings: settings),
     .testTarget(
       name: "needletailctlTests",
@@ -273,7 +289,7 @@ let package = Package(
     .testTarget(
       name: "needletailTests",
       dependencies: [
-        "needletail", "NeedletailBackend", "NeedletailMVCC", "NeedletailMember", "NeedletailServer",
+        "needletail", "NeedletailBackend", "NeedletailLocal", "NeedletailMVCC", "NeedletailMember", "NeedletailServer",
         "NeedletailTransport",
       ],
       path: "Tests/needletail",

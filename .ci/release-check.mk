@@ -1,6 +1,7 @@
 # The long checks, included by the Makefile. Each part is a target of its own. Split one that exceeds 45 minutes on two cores.
 
-SOAK_PARTS = soak-unit soak-engine soak-kills soak-cluster soak-linear soak-simulator soak-etcd soak-end-to-end soak-crowd
+SOAK_PARTS = soak-unit soak-engine soak-kills soak-cluster soak-linear soak-simulator soak-etcd soak-end-to-end soak-crowd \
+             soak-python soak-replica soak-local-reads
 PARTS ?= mutants sanitize-address fuzz sanitize-thread test-old-releases test-packages $(SOAK_PARTS)
 
 MUTANTS      ?=
@@ -59,7 +60,9 @@ fuzz: build-asan ## Run each libFuzzer target for FUZZ_SECONDS; findings are kep
 	Fuzz/build .build-asan/release .build-fuzz/needletail-fuzz -O -sanitize=address -use-ld=lld
 	Fuzz/run .build-fuzz/needletail-fuzz .build-fuzz --seconds $(FUZZ_SECONDS) --jobs $(CPUS) $(FUZZED)
 
-test-old-releases: deps-test build build-tests build-released lib ## Test upgrades from 0.2.0, rollbacks to it, and clusters with its members
+test-old-releases: deps-test build build-tests build-released install-test-wheel ## Test upgrades from 0.2.0, clusters with its members, and files shared with 0.3.0
+	MODULE_FOR=$(abspath $(PYTHON)) .ci/previous-release 0.3.0
+	PYTHONPATH=.build-python/site $(PYTHON) -m pytest -m soak python/tests/test_previous_release.py
 	.ci/previous-release 0.2.0
 	$(END_TO_END) -m release --numprocesses=$(JOBS) --programs=$(PRODUCTS) --tools=$(TESTED)
 
@@ -69,7 +72,7 @@ test-packages: deps-test build install-test-wheel static ## Build, install and r
 	$(call test-wheel,dist,.build-python/site)
 	Tests/Embedding/package.sh $(PRODUCTS)
 	$(PYTHON) -m pytest --noconftest -m soak python/tests/test_installation.py
-	packaging/check .build-static/release
+	packaging/check .build-static/release dist/needletail-*.whl
 	$(MAKE) image PROGRAMS=.build-static/release
 
 soak: ## Run the long randomized tests, which are the soak- parts (NEEDLETAIL_SEED=n repeats a run)
@@ -83,8 +86,9 @@ soak-unit: ## Run the Swift tests with ten times the seeds, and with their asser
 	NEEDLETAIL_SEEDS=10 NEEDLETAIL_OPS=100000 NEEDLETAIL_SECONDS=60 $(UNIT_TESTS) --jobs $(CPUS) --seconds 2700
 	NEEDLETAIL_TIMED=1 $(UNIT_TESTS) --jobs 1 --filter 'DeadlineTests|DutyTests|CheckerTests.VectorTests'
 
-soak-engine: lib ## Test SOAK_IMAGES crash images, the MVCC model, and SOAK_KILLS kills of processes that share a file
+soak-engine: lib install-test-wheel ## Test SOAK_IMAGES crash images, the MVCC model, and SOAK_KILLS kills of processes that share a file
 	NEEDLETAIL_KILLS=$(SOAK_KILLS) NEEDLETAIL_EVERY_STEP=1 Tests/C/run $(LIB)
+	NEEDLETAIL_KILLS=$(SOAK_KILLS) PYTHONPATH=.build-python/site $(PYTHON) -m pytest python/tests/test_turns.py -k test_kills
 	NEEDLETAIL_OPS=2000000 NEEDLETAIL_IMAGES=$(SOAK_IMAGES) $(UNIT_TESTS) --seconds 2700 --filter 'MVCCTests.ModelTests|CrashTests/soak'
 
 soak-kills: build-released ## Kill a single member SOAK_CYCLES times, and at every durable step (SOAK_TALLY=file counts the kills)
@@ -126,12 +130,24 @@ soak-etcd: ## Compare more than a million random requests with etcd
 	$(call against-etcd,differential) --requests 100000 --profile users
 	$(call against-etcd,kubernetes) --objects 100000 --operations 20000 --disk
 
+soak-replica: ## Check a replica's long histories for linearizability, and compare its responses with etcd's
+	$(call script,linear) --sim $(SIM) --seconds 200 --replica
+	$(call script,linear) --sim $(SIM) --seconds 300 --members 3 --replica
+	$(call against-etcd,differential) --requests 100000 --replica
+	$(call against-etcd,differential) --requests 100000 --replica --peer pip
+
 soak-end-to-end: export PATH := $(PATH):$(KUBERNETES)/bin
 soak-end-to-end: deps-kubernetes build-bench ## Run the end-to-end tests that are long or measure time, one at a time, and kube-apiserver
 	$(call against-etcd,abuse) --seconds 10
 	for name in tls duties snapshot; do $(call script,$$name) || exit 1; done
 	for name in bench report; do $(call script,$$name) --bench $(PRODUCTS)/needletail-bench --full || exit 1; done
-	$(END_TO_END) -m soak --capture=no --programs=$(PRODUCTS) --tools=$(PRODUCTS)
+	$(END_TO_END) -m soak --ignore=Tests/EndToEnd/test_local_reads.py --capture=no --programs=$(PRODUCTS) --tools=$(PRODUCTS)
+
+soak-python: install-test-wheel ## Run the tests of programs that use py-lmdb against the Python module
+	PYTHONPATH=$(CURDIR)/.build-python/site $(PYTHON) -m pytest -m soak python/tests/test_applications.py
+
+soak-local-reads: install-test-wheel ## Compare local reads with etcd while the replica is killed 100 times, stopped and disconnected
+	NEEDLETAIL_SITE=$(CURDIR)/.build-python/site $(END_TO_END) -m soak --scripts=test_local_reads --capture=no --programs=$(PRODUCTS)
 
 soak-crowd: ## Check a normal client's latency during ten minutes of greedy, slow and broken clients
 	$(call script,crowd) --seconds 25

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import protos
-from swift import call, camel, doc, filled
+from swift import WIDTH, call, camel, doc, filled
 
 TEMPLATE = """\
 /// What a frame asks for or answers.
@@ -46,6 +46,13 @@ package enum RPC: UInt8, CaseIterable, Sendable {{
     }}
   }}
 
+  /// How a read replica handles the call.
+  package var onReplica: ReplicaHandling {{
+    switch self {{
+{replica}
+    }}
+  }}
+
   static let rows: [RPCRow] = [
 {rows}
   ]
@@ -60,6 +67,7 @@ class Row:
     method: protos.Method
     case: str
     access: str
+    replica: str
     frame: int | None = None
     paths: list[str] = field(default_factory=list)
     answered: str = "at once"
@@ -143,6 +151,10 @@ class Table:
                 choice([row.case for row in self.rows if row.access == access], f".{access}")
                 for access in ("nobody", "user", "root", "request")
             ),
+            replica="\n".join(
+                choice([row.case for row in self.rows if row.replica == handling], f".{handling}")
+                for handling in ("local", "forwarded", "rejected")
+            ),
             properties="\n".join(flag(name, text, chosen[name]) for name, text, _ in PROPERTIES),
             rows="\n".join(row.swift for row in self.rows),
         )
@@ -156,8 +168,8 @@ def choice(cases: list[str], value: str) -> str:
     """A switch's value for some cases."""
     head = "    case "
     chosen = filled([f".{case}" for case in cases], " " * len(head)).strip().replace(" " * len(head), "      ")
-    # The formatter's rule: behind a list that takes more than a line, the value has its own.
-    space = "\n      " if "\n" in chosen else " "
+    # The formatter gives the value a line of its own unless the whole case fits on one.
+    space = "\n      " if "\n" in chosen or len(f"{head}{chosen}: {value}") > WIDTH else " "
     return f"{head}{chosen}:{space}{value}"
 
 
