@@ -34,7 +34,8 @@ int main(int count, char **arguments) {
   table.filter_policy.reset(rocksdb::NewBloomFilterPolicy(10, false));
   rocksdb::Options options;
   options.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
-  check(rocksdb::DB::OpenForReadOnly(options, arguments[1], &database));
+  // Writable, like every engine of the benchmark. A read-only open of a compacted store takes a shorter path.
+  check(rocksdb::DB::Open(options, arguments[1], &database));
   measure(strtoull(arguments[2], nullptr, 10), gets);
   delete database;
 }

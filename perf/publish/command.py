@@ -6,8 +6,8 @@ import re
 import sys
 from pathlib import Path
 
-from .measure import check_reports, measure, prepare, sources, write_example_report, write_reports
-from .results import EXAMPLE, RESULTS, ROOT, FigureError, Unpublishable
+from .measure import check_reports, measure, newest_etcd, prepare, sources, write_reports
+from .results import ROOT, FigureError, Unpublishable, mixed_commits
 from .tables import FIGURES
 
 BLOCK = re.compile(r"^<!-- figure: (\S+) -->\n(?:(?!<!-- figure).)*?^<!-- /figure -->$", re.M | re.S)
@@ -38,7 +38,7 @@ def render(check: bool) -> list[str]:
         elif new != old:
             page.write_text(new, encoding="utf-8")
     sys.stdout.writelines(difference)
-    problems = list(rejected.values())
+    problems = [*rejected.values(), *mixed_commits()]
     if rejected:
         problems.append(f"these stored results cannot be published: run `make figures ONLY={','.join(sorted(rejected))}`")
     if difference:
@@ -49,22 +49,23 @@ def render(check: bool) -> list[str]:
 def run() -> None:
     parser = argparse.ArgumentParser(description=__doc__, epilog="Measurements: " + ", ".join(sources()))
     mode = parser.add_mutually_exclusive_group()
-    mode.add_argument("--check", action="store_true", help="measure nothing; fail if a stored result is unpublishable or a page differs from it")
+    mode.add_argument("--check", action="store_true", help="measure nothing; fail unless the pages show publishable results of one commit")
     mode.add_argument("--render", action="store_true", help="measure nothing; rewrite the blocks, and with --programs also the reports")
     mode.add_argument("--only", metavar="NAMES", help="run only these measurements, comma-separated")
     parser.add_argument("--programs", metavar="DIR", type=Path, help="use the release binaries in DIR instead of building")
+    parser.add_argument("--etcd", metavar="FILE", type=Path, help="compare with this etcd instead of the newest on PATH or in .venv-test")
+    parser.add_argument("--again", action="store_true", help="discard what these binaries have already measured, instead of resuming")
     options = parser.parse_args()
     problems = []
     if options.render and options.programs:
         write_reports(options.programs.resolve())
-        if (RESULTS / f"{EXAMPLE}.jsonl").exists():
-            write_example_report(options.programs.resolve())
     elif not options.check and not options.render:
         names = options.only.split(",") if options.only else sources()
-        programs = prepare(names, options.programs)
+        etcd = options.etcd.absolute() if options.etcd else newest_etcd()
+        programs = prepare(names, options.programs, etcd)
         for name in names:
             try:
-                measure(name, programs)
+                measure(name, programs, etcd, options.again)
             except FigureError as error:
                 problems.append(f"not stored: {error}")
     if problems := problems + render(options.check):

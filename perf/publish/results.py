@@ -13,11 +13,10 @@ from typing import Any
 ROOT = Path(__file__).resolve().parents[2]
 RESULTS = ROOT / "perf/results"
 MAX_FOREIGN_CPU = 0.1
-PEERS = {"lmdb": "LMDB", "rocksdb": "RocksDB", "etcd": "etcd", "redis": "Redis", "valkey": "Valkey"}
+PEERS = {"lmdb": "LMDB", "rocksdb": "RocksDB", "etcd": "etcd", "valkey": "Valkey", "py-lmdb": "py-lmdb"}
 Row = dict[str, Any]
-# The comparison that README.md shows, and its arguments for needletail-bench.
-EXAMPLE = "comparison-example"
-EXAMPLE_ARGUMENTS = "server --servers needletail,needletail-grpc --tests get --loads 64x16 --reps 5 --seconds 0.5 --out comparison.jsonl"
+# The measurement that the picture in README.md and the HTML report show.
+PICTURED = "local"
 
 
 class FigureError(Exception):
@@ -50,11 +49,26 @@ def stamp(name: str) -> str:
     return f"<!-- SHA-256 of perf/results/{name}.jsonl: {hashlib.sha256(stored(f'{name}.jsonl').read_bytes()).hexdigest()} -->\n"
 
 
+def commits(header: Row) -> list[str]:
+    """The commits of the benchmark, of the servers and of their replicas."""
+    binaries = header.get("programs", {}).values()
+    return [header.get("commit", "unknown"), *(one[key] for one in binaries for key in ("commit", "replica_commit") if key in one)]
+
+
+def mixed_commits() -> list[str]:
+    """The problem, if the stored results are not all of one commit."""
+    names: dict[str, list[str]] = {}
+    for path in sorted(RESULTS.glob("*.jsonl")):
+        for commit in distinct(commit for header in read(path)[:1] for commit in commits(header)):
+            names.setdefault(commit, []).append(path.stem)
+    listed = ", ".join(f"{commit} ({', '.join(own)})" for commit, own in names.items())
+    return [f"the stored results come from different commits: {listed}. Run `make figures` without ONLY"] * (len(names) > 1)
+
+
 def validate(name: str, header: Row, rows: list[Row]) -> None:
     if not rows:
         raise Unpublishable(name, "the run has no measurements")
-    commits = [header.get("commit", "unknown"), *(one["commit"] for one in header.get("programs", {}).values() if "commit" in one)]
-    if inexact := [commit for commit in commits if not is_exact(commit)]:
+    if inexact := [commit for commit in commits(header) if not is_exact(commit)]:
         raise Unpublishable(name, f'the commit is "{inexact[0]}"; an exact commit is required')
     if header.get("schema") != 3 or header["build"] != "release":
         raise Unpublishable(name, f"a {header.get('build')} build wrote schema {header.get('schema')}; a release build and schema 3 are required")
@@ -144,6 +158,8 @@ def sentences(rows: list[Row]) -> str:
     if versions := distinct(f"{title} {row['version']}" for name, title in PEERS.items() for row in rows
                             if row["version"] and (row.get("server") or row["engine"]).startswith(name)):
         facts.append(", ".join(versions) + ".")
+    if python := rows[0]["header"].get("python"):
+        facts.append(f"CPython {python}.")
     if len(levels := distinct(row.get("reads", "") for row in rows if row["test"] != "put")) == 1:
         facts.append(f"{levels[0].capitalize()} reads.")
     for row in rows:

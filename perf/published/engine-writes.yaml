@@ -1,11 +1,10 @@
 name: engine-writes
-question: How fast does the engine write?
-records: {n: 1M}
+question: How fast does the engine write, and how much reaches the disk?
+records: {n: 300k}
 configurations:
-  lmdb:          {engine: lmdb}
-  backend:       {engine: backend}
-  lmdb-writemap: {engine: lmdb-writemap}
-  rocksdb:       {engine: rocksdb}
-tests: [load, ow1000, ow1000sync]
+  lmdb:    {engine: lmdb}
+  backend: {engine: backend}
+  rocksdb: {engine: rocksdb}
+tests: [load, churn, commit1]
 loads: [{threads: 1}]
 repetitions: 5

@@ -5,11 +5,9 @@ configurations:
   needletail:      {server: needletail}
   needletail-grpc: {server: needletail-grpc}
   etcd:            {server: etcd}
-  redis:           {server: redis}
   valkey:          {server: valkey}
 test: put
 loads:
   - {loop: closed, connections: 1, depth: 1}
-  - {loop: closed, connections: 8, depth: 1}
   - {loop: closed, connections: 64, depth: 16}
-repetitions: 7
+repetitions: 5

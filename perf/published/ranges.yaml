@@ -1,4 +1,4 @@
-name: grpc
+name: ranges
 question: How do ranges and counts compare with etcd's?
 records: {n: 100k}
 configurations:
@@ -7,4 +7,5 @@ configurations:
 tests: [range, count]
 limit: [100, 10k]
 loads: [{loop: closed, connections: 1, depth: 1}]
-repetitions: 3
+repetitions: 5
+seconds: 0.5

@@ -1,16 +1,14 @@
-name: server-1m
-question: What does a get cost with a million keys?
-records: {n: 1M, shape: pods}
+name: gets
+question: What does a get cost, and how much memory does a server need?
+records: {n: 300k}
 configurations:
   needletail:      {server: needletail}
   needletail-grpc: {server: needletail-grpc}
   etcd:            {server: etcd}
-  redis:           {server: redis}
   valkey:          {server: valkey}
-  floor:           {server: floor}
 test: get
 loads:
   - {loop: closed, connections: 8, depth: 1}
   - {loop: closed, connections: 64, depth: 16}
 repetitions: 5
-seconds: 1
+seconds: 0.5

@@ -1,0 +1,11 @@
+name: large-values
+question: What does a get of a large value cost?
+records: {n: 500, value-size: 64KiB}
+configurations:
+  needletail:      {server: needletail}
+  needletail-grpc: {server: needletail-grpc}
+  valkey:          {server: valkey}
+test: get
+loads: [{loop: closed, connections: 64, depth: 16}]
+repetitions: 5
+seconds: 0.5
