@@ -17,12 +17,20 @@ struct History {
   mutating func version(
     of key: UnsafeRawBufferPointer, from newest: Version, at revision: UInt64
   ) throws(MVCCError) -> Version? {
+    guard let version = try lastChange(of: key, from: newest, at: revision) else { return nil }
+    return version.isTombstone ? nil : version
+  }
+
+  /// Like `version`, but returns the tombstone of a deleted key.
+  mutating func lastChange(
+    of key: UnsafeRawBufferPointer, from newest: Version, at revision: UInt64
+  ) throws(MVCCError) -> Version? {
     var version = newest
     while version.revision.main > revision {
       guard let older = try older(than: version, of: key, at: revision) else { return nil }
       version = older
     }
-    return version.isTombstone ? nil : version
+    return version
   }
 
   /// Follows the longest link that stays above `revision`, and returns the version that the linked change replaced. If

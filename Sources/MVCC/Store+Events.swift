@@ -159,7 +159,7 @@ private struct EventReader {
 }
 
 extension StoreState {
-  /// The version that a read at `end` sees.
+  /// The version that a read at `end` sees, or the tombstone that hides it.
   func last(_ key: UnsafeRawBufferPointer, at end: UInt64) throws(MVCCError) -> Version? {
     let newest: Version
     if let record = try current.find(key) {
@@ -171,6 +171,6 @@ extension StoreState {
     }
     guard end < revision else { return newest }
     var history = History(log)
-    return try history.version(of: key, from: newest, at: end)
+    return try history.lastChange(of: key, from: newest, at: end)
   }
 }

@@ -66,6 +66,7 @@ extension StoreState {
   /// The fields that a put wrote. They are in the revision's last version of the key, or in one that it superseded.
   private func made(_ key: UnsafeRawBufferPointer, at revision: Revision) throws(MVCCError) -> UnsafeRawBufferPointer {
     var version = try last(key, at: revision.main)
+    if version == nil { version = try replacedLater(key, after: revision) }
     while let newer = version, newer.revision > revision {
       let row = try LogKey(newer.revision).withBytes { (name) throws(MVCCError) in try log.find(name) }
       version = try row.map { (bytes) throws(MVCCError) in try LogRow(bytes) }?.replacedVersion()
@@ -77,5 +78,17 @@ extension StoreState {
       throw .corrupt("the log row at \(revision.main).\(revision.sub) belongs to no version")
     }
     return version.fields
+  }
+
+  /// The version that the key's next change in the same revision replaced. The key's history does not lead there if the
+  /// compacted revision deleted the key, because its tombstone is then removed. O(rows of the revision).
+  private func replacedLater(_ key: UnsafeRawBufferPointer, after revision: Revision) throws(MVCCError) -> Version? {
+    var cursor = log.cursor()
+    guard try LogKey(revision).withBytes({ (name) throws(MVCCError) in try cursor.move(to: name) }) else { return nil }
+    while try cursor.step(), try LogKey.decode(try cursor.name).main == revision.main {
+      let row = try LogRow(try cursor.record)
+      if compareBytes(row.key, key) == 0 { return try row.replacedVersion() }
+    }
+    return nil
   }
 }

@@ -122,6 +122,23 @@ import Testing
     #expect(try fixture.allChanges(all(11)) == events && fixture.hash() == hash)
   }
 
+  /// The key's history ends in a tombstone, which a compaction at that revision removes.
+  @Test(arguments: [false, true]) func partsIncludeAPutThatItsRevisionDeleted(isPutAgain: Bool) throws {
+    let fixture = try Fixture()
+    let delete = TxnSpec(success: [.delete(DeleteSpec(key: Bytes("a".utf8), end: Bytes("c".utf8)))])
+    _ = try fixture.txn(TxnSpec(success: [.txn(TxnSpec(success: [put("a", "1"), put("b", "2")])), .txn(delete)]))
+    let events = try fixture.allChanges(all(1))
+    #expect(events.map(\.kv.value) == ["1", "2", "", ""].map { Bytes($0.utf8) })
+    #expect(try fixture.changesInParts(all(1), of: 2, rowsMax: 1) == events)
+    _ = try fixture.put(Bytes((isPutAgain ? "a" : "z").utf8), [])
+    #expect(try fixture.changesInParts(all(1), of: 2, rowsMax: 1) == events)
+    _ = try fixture.compact(2)
+    while try fixture.removeCompacted(rows: 1) {}
+    #expect(try fixture.changesInParts(all(1), of: 2, rowsMax: 1) == events)
+    _ = try fixture.put(Bytes("b".utf8), [])
+    #expect(try fixture.changesInParts(all(1), of: 2, rowsMax: 1) == events)
+  }
+
   /// A capture beyond its bound keeps nothing, and the next one is whole again.
   @Test func anOverflownCaptureIsNoBlock() throws {
     let fixture = try Fixture()
