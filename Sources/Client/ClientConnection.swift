@@ -363,7 +363,7 @@ package final class ClientConnection {
   private func text(_ error: SecureSocketError) -> String {
     switch error {
     case .system(let error): ClientError.systemText(error.code)
-    case .refused(let why): why
+    case .tls(let why): why
     }
   }
 

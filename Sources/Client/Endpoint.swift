@@ -38,6 +38,7 @@ public struct Endpoint: Sendable, Equatable, CustomStringConvertible {
   public init(_ text: String) throws(ClientError) {
     self.text = text
     var rest = text[...]
+    try Endpoint.rejectCredentials(rest)
     if let (path, scheme) = Endpoint.unixPath(rest) {
       self.scheme = scheme
       security = scheme == .secure ? .standard : nil
@@ -70,13 +71,22 @@ public struct Endpoint: Sendable, Equatable, CustomStringConvertible {
   /// Parses a comma-separated list of at least one endpoint. Surrounding spaces and empty items are ignored.
   public static func list(_ text: String) throws(ClientError) -> [Endpoint] {
     var endpoints: [Endpoint] = []
-    for part in text.split(separator: ",") {
-      let trimmed = part.drop(while: \.isWhitespace)
-      guard let last = trimmed.lastIndex(where: { !$0.isWhitespace }) else { continue }
-      endpoints.append(try Endpoint(String(trimmed[...last])))
+    let parts = text.split(separator: ",").map { $0.drop(while: \.isWhitespace) }
+    // A password may contain a comma, so an error about an earlier part could quote its beginning.
+    for part in parts { try rejectCredentials(part) }
+    for part in parts {
+      guard let last = part.lastIndex(where: { !$0.isWhitespace }) else { continue }
+      endpoints.append(try Endpoint(String(part[...last])))
     }
     guard !endpoints.isEmpty else { throw .invalidEndpoint(text, "expected at least one address") }
     return endpoints
+  }
+
+  /// The other errors quote the whole text, which would put a password into a log.
+  private static func rejectCredentials(_ text: Substring) throws(ClientError) {
+    guard unixPath(text) == nil, let at = text.lastIndex(of: "@") else { return }
+    throw .invalidEndpoint(
+      "***\(text[at...])", "a URL cannot contain credentials; set the user and password separately")
   }
 
   private static func unixPath(_ text: Substring) -> (Substring, Scheme)? {

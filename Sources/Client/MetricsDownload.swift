@@ -18,14 +18,14 @@ package enum MetricsDownload {
           return try system { () throws(SystemError) in try exchange(socket, timeout_ms) }
         }
         guard var secure = SecureSocket(security, endpoint, protocols: ["http/1.1"]) else {
-          throw .refused("out of memory for TLS")
+          throw .tls("out of memory for TLS")
         }
         defer { secure.free() }
         return try exchange(socket, through: &secure, timeout_ms)
       } catch {
         switch error {
         case .system(let error): last = .unreachable("\(endpoint): \(ClientError.systemText(error.code))")
-        case .refused(let why): last = .unreachable("\(endpoint): \(why)")
+        case .tls(let why): last = .unreachable("\(endpoint): \(why)")
         }
       }
     }
@@ -54,7 +54,7 @@ package enum MetricsDownload {
       let events = secure.isSent ? POLLIN : POLLIN | POLLOUT
       try system { () throws(SystemError) in try wait(socket, events, timeout_ms) }
     }
-    guard request.withUnsafeBytes({ secure.write($0) }) else { throw .refused("the TLS session failed") }
+    guard request.withUnsafeBytes({ secure.write($0) }) else { throw .tls("the TLS session failed") }
     try system { () throws(SystemError) in
       while try !secure.send(socket) { try wait(socket, POLLOUT, timeout_ms) }
     }

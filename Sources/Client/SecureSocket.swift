@@ -57,7 +57,7 @@ struct SecureSocket {
     while true {
       let (taken, state) = stream.performHandshake(incoming, response: &wire)
       do { _ = try send(socket) } catch {
-        if case .failed(let failure) = state { throw .refused(failure.description) }
+        if case .failed(let failure) = state { throw .tls(failure.description) }
         throw .system(error)
       }
       switch state {
@@ -65,10 +65,10 @@ struct SecureSocket {
       case .open:
         _ = try read(UnsafeRawBufferPointer(rebasing: incoming[taken...]), &text)
         return .open
-      case .failed(let failure): throw .refused(failure.description)
+      case .failed(let failure): throw .tls(failure.description)
       }
       guard let count = try receive(socket) else { return .unfinished }
-      guard count > 0 else { throw .refused("the server closed the connection during the TLS handshake") }
+      guard count > 0 else { throw .tls("the server closed the connection during the TLS handshake") }
       incoming = UnsafeRawBufferPointer(start: room.start, count: count)
     }
   }
@@ -107,7 +107,7 @@ struct SecureSocket {
     text.advance(reading.count)
     // Deliver the plaintext first. The next read reports a failure or the end of the stream again.
     if reading.count > 0 { return .bytes }
-    if let failure = reading.failure { throw .refused(failure.description) }
+    if let failure = reading.failure { throw .tls(failure.description) }
     return reading.isEnd ? .end : .bytes
   }
 }
@@ -115,5 +115,5 @@ struct SecureSocket {
 enum SecureSocketError: Error {
   case system(SystemError)
   /// A TLS failure, detected by either side.
-  case refused(String)
+  case tls(String)
 }

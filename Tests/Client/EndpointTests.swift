@@ -39,6 +39,16 @@ import Testing
     }
   }
 
+  @Test(arguments: ["http://root:secret@a:1", "b:1,https://root:secret,more@a", "root:secret/@x@a", "ftp://secret@a"])
+  func errorsDoNotQuoteCredentials(_ text: String) {
+    let error = #expect(throws: ClientError.self) { try Endpoint.list(text) }
+    #expect(error?.description.hasPrefix("invalid endpoint \"***@a") == true)
+  }
+
+  @Test func aSocketPathMayContainAnAtSign() throws {
+    #expect(try Endpoint.list("a:1, unix:/run/a@1").last?.address == .unix(path: "/run/a@1"))
+  }
+
   @Test func listsNameAServer() {
     for text in ["", ",", " , "] { #expect(throws: ClientError.self) { try Endpoint.list(text) } }
   }

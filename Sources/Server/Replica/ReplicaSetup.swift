@@ -18,10 +18,6 @@ package struct ReplicaSetup: Sendable {
 
   /// Throws a message for the operator if a URL or a file is unusable.
   package init(urls: String, trustedCA: String?, certificate: String?, key: String?) throws(JoinError) {
-    // The parser's errors quote the URL, which would put a password into the log.
-    if urls.split(separator: ",").contains(where: Self.hasCredentials) {
-      throw JoinError("--replica-of: a URL cannot contain credentials: use --replica-user and --replica-password-file")
-    }
     do { endpoints = try Endpoint.list(urls) } catch { throw JoinError("--replica-of: \(error)") }
     options = ReplicaOptions(endpoints: endpoints.map(\.text))
     (tls.authorities, tls.certificate, tls.key) = (trustedCA, certificate, key)
@@ -29,11 +25,6 @@ package struct ReplicaSetup: Sendable {
       throw JoinError("--replica-of: \(plain) would not use the TLS files: change its scheme to https")
     }
     _ = try endpoint(0)
-  }
-
-  /// The path of a Unix socket may contain an at sign.
-  private static func hasCredentials(_ url: Substring) -> Bool {
-    url.contains("@" as Character) && !["unix:", "unixs:"].contains(where: url.drop(while: \.isWhitespace).hasPrefix)
   }
 
   private var hasTLSFiles: Bool { tls.authorities != nil || tls.certificate != nil }
