@@ -81,6 +81,21 @@ import Testing
     #expect(try open(disk).handed == 3)
   }
 
+  /// Each small write takes a block, so the entries that are kept for lagging members can fill a disk.
+  @Test func aFullDiskRecyclesTheEntriesKeptForOthers() throws {
+    let node = try start(SimulatedLogDevice())
+    try follow(node, term: 5, count: 200)
+    var retention = Retention(ConsensusOptions())
+    var effects = Effects()
+    retention.checkpointed(through: 200)
+    try retention.trim(node, hasOthers: true, isShortOfSpace: false, &effects)
+    #expect(node.log.segmentCount > 3)
+    try retention.trim(node, hasOthers: true, isShortOfSpace: true, &effects)
+    #expect(node.log.segmentCount == 1)
+    // Other members can still get the entries from memory.
+    #expect(node.firstIndex <= 2)
+  }
+
   /// A member that has acknowledged ten entries and voted in term 7, and whose log is then damaged at that place and given up.
   private func afterDamage(at offset: Int) throws -> SimulatedLogDevice {
     let disk = SimulatedLogDevice()

@@ -50,8 +50,8 @@ struct Retention {
     node.forget(
       through: hasOthers ? max(lastEvictableIndex(node), mutant(.joinerGetsFirstEntry) ? 0 : 1) : node.standing.applied)
     if checkpointed > recycled {
-      let index =
-        hasOthers ? min(checkpointed, lastRecyclableIndex(node, isShortOfSpace: isShortOfSpace)) : checkpointed
+      // On a full disk, the entries that are kept for others could be all that keeps this member from writing again.
+      let index = hasOthers && !isShortOfSpace ? min(checkpointed, lastRecyclableIndex(node)) : checkpointed
       do { if index > recycled { try node.log.recycle(through: index) } } catch { throw .log(error) }
       recycled = max(recycled, index)
     }
@@ -69,14 +69,11 @@ struct Retention {
     return first + (applied - min(applied, first)) / 4 + 1
   }
 
-  /// The last entry that need not stay on disk for others. While there is space, a leader keeps the entries that a
-  /// follower lacks, or will lack after the snapshot that it fetches. A follower that is further behind gets a
-  /// snapshot.
-  private func lastRecyclableIndex(_ node: RaftNode, isShortOfSpace: Bool) -> UInt64 {
+  /// The last entry that need not stay on disk for others. A leader keeps the entries that a follower lacks, or will
+  /// lack after the snapshot that it fetches. A follower that is further behind gets a snapshot.
+  private func lastRecyclableIndex(_ node: RaftNode) -> UInt64 {
     let kept = node.entries.base.index
-    guard node.standing.role == .leader, node.log.segmentBytes <= options.retainedBytes, !isShortOfSpace else {
-      return kept
-    }
+    guard node.standing.role == .leader, node.log.segmentBytes <= options.retainedBytes else { return kept }
     let (progress, first) = (node.raft.progress, node.firstIndex)
     return progress.ids.reduce(kept) { least, peer in
       let has = max(fetching[peer] ?? 0, progress[peer]?.match ?? 0)
