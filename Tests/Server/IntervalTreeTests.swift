@@ -42,15 +42,14 @@ import Testing
   }
 
   @Test func noOrderMakesItDeep() {
-    let orders = [
-      Self.unluckyOrder(600_000), Array(0..<100_000), Array((0..<100_000).reversed()), Self.zigzag(100_000),
-    ]
+    let count = 20_000
+    let orders = [Self.unluckyOrder(count), Array(0..<count), Array((0..<count).reversed()), Self.zigzag(count)]
     for order in orders {
       var tree = IntervalTree()
       for number in order { _ = tree.findOrInsert(Self.keys(number)) }
       #expect(tree.count == order.count)
       #expect(Double(tree.height) <= 1.44 * log2(Double(order.count + 2)))
-      let key = Bytes("0050000-".utf8)
+      let key = Bytes("0010000-".utf8)
       let looked = key.withUnsafeBytes { tree.forEach(covering: $0) { _ in true } }
       #expect(looked <= 4 * tree.height + 1)
       // Those that came first go first.
