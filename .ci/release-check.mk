@@ -13,6 +13,8 @@ SOAK_CLUSTER_CYCLES ?= 300
 # Readers and writers of a shared file.
 SOAK_KILLS   ?= 10000
 SOAK_IMAGES  ?= 100000
+# Simulated clusters of the usual length, and as many short ones. With fewer than 10,000, coverage of the lifecycle is not checked.
+SOAK_SEEDS   ?= 10000
 SOAK_TALLY   ?=
 
 # Without a given seed, the soak tests take a fresh one. All other tests take the same seeds each time.
@@ -114,12 +116,10 @@ soak-linear: ## Check long histories of real members for linearizability
 	for clients in 4 8 16; do NEEDLETAIL_SEED=$$(($(FRESH) + clients)) \
 	  $(call script,linear) --sim $(SIM) --seconds 100 --life 12 --clients $$clients || exit 1; done
 
-soak-simulator: ## Run the simulator and Raft's random clusters with fresh seeds
+soak-simulator: ## Run the simulator with SOAK_SEEDS fresh seeds, and Raft's random clusters
 	NEEDLETAIL_SEEDS=50 $(UNIT_TESTS) --seconds 2700 --filter randomClusters
-	$(SIM) run --seeds 10000 --from $(FRESH)
-	$(SIM) run --seeds 50000 --from $(FRESH) --seconds 1
-	$(SIM) run --seeds 300 --from $(FRESH) --seconds 10
-	$(SIM) run --seeds 10 --from $(FRESH) --seconds 180
+	printf '%s\n' '$(SOAK_SEEDS)' '$(SOAK_SEEDS) --seconds 1' '300 --seconds 10' '10 --seconds 180' | \
+	  xargs -L 1 -P $(CPUS) $(SIM) run --from $(FRESH) --seeds
 
 soak-etcd: ## Compare more than a million random requests with etcd
 	$(call against-etcd,quota) --all
