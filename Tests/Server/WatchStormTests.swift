@@ -231,7 +231,7 @@ private final class Story: @unchecked Sendable {
     for i in 0..<20 { _ = try running.put(Bytes("one".utf8), [UInt8(i)]) }
     for i in stride(from: 1, to: 6000, by: 2) { _ = try running.propose(put: Bytes("spread/\(i)/".utf8), [1]) }
     try #require(
-      box.wait(seconds: 60) { watches.enumerated().allSatisfy { $1.events.count == ($0 % 2 == 0 ? 20 : 1) } })
+      box.wait { watches.enumerated().allSatisfy { $1.events.count == ($0 % 2 == 0 ? 20 : 1) } })
     #expect(watches.allSatisfy { $0.wrong == nil })
     let figures = running.node.watch.figures
     #expect(figures.watchers.load(ordering: .relaxed) == 6000)

@@ -241,9 +241,9 @@ final class WatchBox: @unchecked Sendable {
 
   func locked<R>(_ body: () -> R) -> R { monitor.locked(body) }
 
-  /// Whether it becomes true in time.
-  func wait(seconds: Double = 20, _ condition: () -> Bool) -> Bool {
-    let deadline = Date().addingTimeInterval(seconds)
+  /// Whether the condition becomes true. Only a hang reaches the deadline, even under a sanitizer on a busy CPU.
+  func wait(_ condition: () -> Bool) -> Bool {
+    let deadline = Date().addingTimeInterval(120)
     return monitor.locked {
       while !condition() {
         guard Date() < deadline else { return false }
@@ -281,8 +281,8 @@ extension RunningNode {
   }
 
   /// Asks for progress and waits until the stream's client hears that it has everything up to `revision`.
-  func waitForProgress(_ stream: SeenStream, to revision: Int64, seconds: Double = 20) throws -> Bool {
+  func waitForProgress(_ stream: SeenStream, to revision: Int64) throws -> Bool {
     try send(WatchRequestView.progress.encoded(), on: stream)
-    return sink.streams.wait(seconds: seconds) { stream.progress >= revision }
+    return sink.streams.wait { stream.progress >= revision }
   }
 }

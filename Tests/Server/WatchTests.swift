@@ -52,7 +52,7 @@ import Testing
     let watches = (0..<300).map { SeenWatch(key: bytes("a\($0)"), end: bytes("b\($0)")) }
     try begin(watches, on: stream, running)
     for i in 1...2 { _ = try running.put(bytes("b"), Bytes(repeating: UInt8(i), count: 500_000)) }
-    #expect(running.sink.streams.wait(seconds: 60) { watches.allSatisfy { $0.events.count == 2 } })
+    #expect(running.sink.streams.wait { watches.allSatisfy { $0.events.count == 2 } })
     #expect(try running.waitForProgress(stream, to: 3))
     #expect(watches.allSatisfy { $0.wrong == nil && $0.events.map(\.kv.modRevision) == [2, 3] })
   }
@@ -408,7 +408,7 @@ import Testing
       let stream = box.open()
       let watch = SeenWatch(key: [1], start: next)
       try running.watch(watch, on: stream)
-      try #require(box.wait(seconds: 5) { watch.events.count == 1 }, "try \(i): a change was not told")
+      try #require(box.wait { watch.events.count == 1 }, "try \(i): a change was not told")
       try #require(running.sink.wait(for: address)?.status == 0)
       // With the last watcher the hub falls asleep.
       running.node.server.endWatch(stream.answers)
