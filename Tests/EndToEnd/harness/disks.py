@@ -42,6 +42,11 @@ def small_disk(kind: str, folder: str, mib: int) -> Iterator[str]:
             os.unlink(path + ".img")
 
 
+def resize(disk: str | os.PathLike[str], size: int) -> None:
+    """Sets the size of a tmpfs, in bytes."""
+    run_tool("mount", "-o", f"remount,size={size}", os.fspath(disk))
+
+
 def take_space(path: str, bytes_max: int = 1 << 40) -> None:
     """A file that takes the disk's room, to its last block."""
     with open(path, "wb", buffering=0) as file:

@@ -5,7 +5,7 @@ import shutil
 from pathlib import Path
 
 import pytest
-from harness.disks import run_tool, small_disk
+from harness.disks import resize, small_disk
 from harness.native import Client, message
 from harness.testbed import TIMEOUT, Testbed, wait_for
 from harness.waiting import retrying
@@ -47,7 +47,7 @@ def test_entries_kept_for_other_members_give_way(testbed: Testbed, tmp_path: Pat
         # A start begins a new segment. There is room only for a checkpoint.
         for spare in [*wal.glob("spare-*"), *wal.glob("fill-*")]:
             spare.unlink()
-        run_tool("mount", "-o", f"remount,size={shutil.disk_usage(disk).used + (8 << 20)}", disk)
+        resize(disk, shutil.disk_usage(disk).used + (8 << 20))
         member.start()
 
         wait_for("a WAL that was full and is writable", lambda: "the write-ahead log is writable again" in member.output())

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from harness.disks import run_tool, small_disk
+from harness.disks import resize, small_disk
 from harness.ports import Ports
 from harness.servers import ROOT
 from harness.steps import kill_at_step
@@ -152,7 +152,3 @@ def test_opens_on_a_full_disk(
 
         resize(disk, 1 << 30)
         assert_keeps_a_write(server, old)
-
-
-def resize(disk: Path, size: int) -> None:
-    run_tool("mount", "-o", f"remount,size={size}", str(disk))
