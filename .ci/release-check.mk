@@ -48,8 +48,8 @@ build-asan: deps .build-toolchain
 
 sanitize: sanitize-address sanitize-thread ## Run both of the next two targets
 
-# The default quarantine of 256 MiB would fail the tests that bound resident memory. The simulator's two long tests would take a
-# third of the time, and its fifty seeds run the same code.
+# The default quarantine of 256 MiB would fail the tests that bound resident memory. The simulator's two long tests would approach
+# a process's time limit, and its fifty seeds run the same code.
 sanitize-address: deps-basic build-asan ## Run the Swift tests under the address sanitizer
 	ASAN_OPTIONS=detect_leaks=0:quarantine_size_mb=32 .ci/unit-tests .build-asan/release --jobs $(CPUS) \
 	  --skip '$(LEAKFREE)|/seedsHold|/staleReadsAreNoticed'
