@@ -7,18 +7,18 @@ import NeedletailTransport
 import Testing
 
 @Suite(.serialized) struct GivenUpReadTests {
-  /// What is looked at in slices takes tens of thousands of turns here, and a transaction or a hash minutes.
-  private func server(_ kind: ReactorKind, thousands: Int = 20) throws -> RunningServer {
+  /// No long read ends by itself: a slice of a range scans no record, and the transaction would scan a billion.
+  private func server(_ kind: ReactorKind) throws -> RunningServer {
     var limits = ReactorLimits()
     limits.leave_ms = 0
     let server = try RunningServer(kind, reactors: 1, limits: limits) {
       $0.reads.inlineRecords = 100
-      $0.reads.sliceRecords = 1
+      $0.reads.sliceRecords = 0
       $0.reads.transactionRecords = .max
       $0.txnOperationsMax = 100_000
     }
     let client = BlockingClient([try Endpoint("127.0.0.1:\(server.port)")], timeout: .seconds(30))
-    for first in 0..<thousands {
+    for first in 0..<20 {
       let puts = (0..<1_000).map { TxnOperation.put(PutRequest(key: Array("key\(first)/\($0)".utf8), value: [1])) }
       _ = try client.txn(TxnRequest(then: puts))
     }
@@ -54,7 +54,6 @@ import Testing
     let socket = try greeted(server)
     for (method, body) in [(NeedletailTransport.Method.range, sorted), (.txn, longTransaction)] {
       let requests = frame(method, body, stream: 3) + frame(.range, rangeBody("k"), stream: 5)
-      // One send: the range could finish while this thread is delayed between two.
       try socket.send(requests + frame(.cancel, [], stream: 3))
       let answers = try [socket.frame().header, socket.frame().header].sorted { $0.stream < $1.stream }
       #expect(answers.map(\.stream) == [3, 5] && answers.map(\.status) == [1, 0])
@@ -64,7 +63,7 @@ import Testing
 
   /// A client that closes its connection says no more than that it sends nothing: it has a moment to show that it is there.
   @Test(arguments: NativeFrontendTests.kinds) func byAClosedConnection(_ kind: ReactorKind) throws {
-    let server = try server(kind, thousands: 150)
+    let server = try server(kind)
     defer { server.stop() }
     for (method, body) in [(NeedletailTransport.Method.range, sorted), (.txn, longTransaction)] {
       do {

@@ -5,6 +5,7 @@ import NeedletailBytes
 import NeedletailMVCC
 import NeedletailTransport
 import NeedletailServer
+import TestSupport
 import Testing
 
 extension RunningNode {
@@ -117,26 +118,35 @@ extension RunningNode {
   }
 
   @Test func expiryGoesThroughTheLog() throws {
-    let directory = try TemporaryDirectory()
-    var running = try RunningNode(directory.path, LeaseTests.quick)
-    // The renewed lease is granted first, so it would expire first.
-    _ = try running.grant(3, id: 6)
-    _ = try running.grant(4, id: 5)
-    #expect(try running.put([1], lease: 5).status == 0 && running.put([2], lease: 6).status == 0)
-    _ = try eventually {
-      #expect(try running.keepAlive(6).ttl == 3)
-      return try running.everything().count < 2
+    try DelayMeter.repeatIfDelayed(by: .seconds(1)) { meter in
+      let directory = try TemporaryDirectory()
+      var running = try RunningNode(directory.path, LeaseTests.quick)
+      defer { running.node.stop() }
+      // The renewed lease is granted first, so it would expire first.
+      try meter.step {
+        _ = try running.grant(3, id: 6)
+        _ = try running.grant(4, id: 5)
+        #expect(try running.put([1], lease: 5).status == 0 && running.put([2], lease: 6).status == 0)
+      }
+      _ = try eventually {
+        try meter.step {
+          #expect(try running.keepAlive(6).ttl == 3)
+          return try running.everything().count < 2
+        }
+      }
+      try meter.step {
+        #expect(try running.everything().keys.sorted { $0[0] < $1[0] } == [[2]])
+        #expect(try running.range([1]).header.revision == 4)
+        #expect(try running.leaseIDs() == [6])
+        running.node.stop()
+      }
+      // An expired lease stays expired after a restart. The list takes the path for many leases.
+      try meter.step {
+        running = try RunningNode(directory.path) { $0.consensus.leases.listedAtOnce = 0 }
+        #expect(try running.leaseIDs() == [6])
+      }
+      #expect(try running.keepAlive(5).ttl == 0)
     }
-    #expect(try running.everything().keys.sorted { $0[0] < $1[0] } == [[2]])
-    #expect(try running.range([1]).header.revision == 4)
-    #expect(try running.leaseIDs() == [6])
-    running.node.stop()
-    // What expired stays expired; what did not has all its time again.
-    // However many there are to list.
-    running = try RunningNode(directory.path) { $0.consensus.leases.listedAtOnce = 0 }
-    #expect(try running.leaseIDs() == [6])
-    #expect(try running.keepAlive(5).ttl == 0)
-    running.node.stop()
   }
 
   /// A restart gives a lease all of its time again, unless a checkpoint has noted what was left; a renewal undoes that.

@@ -76,14 +76,18 @@ private func guardedServer(_ adjust: @escaping (inout NodeOptions) -> Void = { _
   }
 
   @Test func unusedTokensEnd() throws {
-    let (server, root) = try guardedServer { $0.users.tokenTTL = 3 }
-    defer { server.stop() }
-    for _ in 0..<20 {
-      usleep(200_000)
-      #expect(try root.ask(.range, rangeBody("x")).status == 0)
+    try DelayMeter.repeatIfDelayed(by: .seconds(1)) { meter in
+      let (server, root) = try meter.step { try guardedServer { $0.users.tokenTTL = 3 } }
+      defer { server.stop() }
+      for _ in 0..<20 {
+        try meter.step {
+          usleep(200_000)
+          #expect(try root.ask(.range, rangeBody("x")).status == 0)
+        }
+      }
+      usleep(3_200_000)
+      #expect(try root.ask(.range, rangeBody("x")) == refusal(.invalidAuthToken))
     }
-    usleep(3_200_000)
-    #expect(try root.ask(.range, rangeBody("x")) == refusal(.invalidAuthToken))
   }
 
   @Test func aRestartAsksForUsersAtOnce() throws {

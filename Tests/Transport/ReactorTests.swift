@@ -1,5 +1,6 @@
 import Foundation
 import Glibc
+import TestSupport
 import Testing
 
 @testable import NeedletailTransport
@@ -182,22 +183,27 @@ struct ReactorTests {
 
   @Test("A connection that never says anything, or stops within a request, is given up", arguments: kinds)
   func deadlines(_ kind: ReactorKind) throws {
-    var limits = ReactorLimits()
-    limits.greeting_ms = 200
-    limits.stall_ms = 300
-    let server = try EchoServer(kind, limits: limits)
-    defer { server.stop() }
-    let silent = try PlainSocket(server)
-    let stuck = try PlainSocket(server)
-    try stuck.send(request("E", "hello") + [9])
-    let idle = try PlainSocket(server)
-    try idle.send(request("E", "idle"))
-    #expect(try silent.receiveToEnd() == Array("abandoned: greetingTimeout".utf8))
-    #expect(try stuck.receiveToEnd() == request("E", "hello") + Array("abandoned: stalled".utf8))
-    // Idle between requests is no offence.
-    usleep(800_000)
-    try idle.send(request("E", "again"))
-    #expect(try idle.receive(exactly: 18) == request("E", "idle") + request("E", "again").prefix(9))
+    try DelayMeter.repeatIfDelayed(by: .milliseconds(100)) { meter in
+      var limits = ReactorLimits()
+      limits.greeting_ms = 200
+      limits.stall_ms = 300
+      let server = try EchoServer(kind, limits: limits)
+      defer { server.stop() }
+      let silent = try PlainSocket(server)
+      let (stuck, idle) = try meter.step {
+        let (stuck, idle) = (try PlainSocket(server), try PlainSocket(server))
+        try stuck.send(request("E", "hello") + [9])
+        try idle.send(request("E", "idle"))
+        #expect(eventually { server.counter(.receivedBytes) == 10 + 1 + 9 })
+        return (stuck, idle)
+      }
+      #expect(try silent.receiveToEnd() == Array("abandoned: greetingTimeout".utf8))
+      #expect(try stuck.receiveToEnd() == request("E", "hello") + Array("abandoned: stalled".utf8))
+      // A connection may be idle between requests.
+      usleep(800_000)
+      try idle.send(request("E", "again"))
+      #expect(try idle.receive(exactly: 18) == request("E", "idle") + request("E", "again").prefix(9))
+    }
   }
 
   @Test("A peer that takes no answers is given up at last", arguments: kinds)

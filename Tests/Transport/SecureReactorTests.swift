@@ -298,36 +298,39 @@ struct SecureReactorTests {
 
   @Test("Handshakes left half done are given up in time, and hold up nobody elsewhere", arguments: kinds)
   func halfDone(_ kind: ReactorKind) throws {
-    var limits = ReactorLimits()
-    limits.greeting_ms = 1_000
-    var handshakes = HandshakePool.Limits(threads: 1)
-    handshakes.pendingPerSource = 4
-    let server = try SecureServer(kind, limits: limits, handshakes: handshakes)
-    defer { server.stop() }
-    var options = TLSOptions(.client)
-    options.trusted = try file("ca.pem")
-    let policy = try TLSPolicy(options)
-    let standing = try SecureSocket(server)
-    let half = try (0..<50).map { index in
-      let socket = try PlainSocket(server.echo)
-      guard index % 5 != 0 else { return socket }
-      var hello = OutBuffer()
-      defer { hello.free() }
-      _ = try #require(TLSStream(policy, protocols: [])).performHandshake(
-        UnsafeRawBufferPointer(start: nil, count: 0), response: &hello)
-      try socket.send(Array(hello.bytes.prefix(index % 5 == 1 ? 20 : .max)))
-      return socket
+    try DelayMeter.repeatIfDelayed(by: .milliseconds(500)) { meter in
+      var limits = ReactorLimits()
+      limits.greeting_ms = 1_000
+      var handshakes = HandshakePool.Limits(threads: 1)
+      handshakes.pendingPerSource = 4
+      let server = try SecureServer(kind, limits: limits, handshakes: handshakes)
+      defer { server.stop() }
+      var options = TLSOptions(.client)
+      options.trusted = try file("ca.pem")
+      let policy = try TLSPolicy(options)
+      func startHandshake(_ index: Int) throws -> PlainSocket {
+        let socket = try PlainSocket(server.echo)
+        guard index % 5 != 0 else { return socket }
+        var hello = OutBuffer()
+        defer { hello.free() }
+        _ = try #require(TLSStream(policy, protocols: [])).performHandshake(
+          UnsafeRawBufferPointer(start: nil, count: 0), response: &hello)
+        try socket.send(Array(hello.bytes.prefix(index % 5 == 1 ? 20 : .max)))
+        return socket
+      }
+      let standing = try meter.step { try SecureSocket(server) }
+      let half = try meter.step { try (0..<50).map(startHandshake) }
+      meter.step { #expect(eventually { server.pool.pendingCount == 4 }) }
+      try standing.send(request("E", "x"))
+      #expect(try standing.receive(exactly: 6) == request("E", "x"))
+      #expect(eventually { server.echo.connections() == 1 && server.pool.pendingCount == 0 })
+      // Newcomers took the places of some.
+      let reasons = ["tls: handshake deadline exceeded", "tls: too many pending handshakes"]
+      #expect(server.refusals.filter { reasons.contains($0) }.count == half.count && Set(server.refusals).count == 2)
+      let next = try meter.step { try SecureSocket(server) }
+      try next.send(request("E", "y"))
+      #expect(try next.receive(exactly: 6) == request("E", "y"))
     }
-    #expect(eventually { server.pool.pendingCount == 4 })
-    try standing.send(request("E", "x"))
-    #expect(try standing.receive(exactly: 6) == request("E", "x"))
-    #expect(eventually { server.echo.connections() == 1 && server.pool.pendingCount == 0 })
-    // Newcomers took the places of some.
-    let reasons = ["tls: handshake deadline exceeded", "tls: too many pending handshakes"]
-    #expect(server.refusals.filter { reasons.contains($0) }.count == half.count && Set(server.refusals).count == 2)
-    let next = try SecureSocket(server)
-    try next.send(request("E", "y"))
-    #expect(try next.receive(exactly: 6) == request("E", "y"))
   }
 
   @Test("A certificate that is revoked ends its connections", arguments: kinds)

@@ -4,6 +4,7 @@ import NeedletailClient
 import NeedletailMessages
 import NeedletailServer
 import NeedletailThreads
+import TestSupport
 import Testing
 
 @testable import NeedletailServices
@@ -11,22 +12,27 @@ import Testing
 @Suite(.serialized) struct DutyTests {
   /// The leader alone keeps the time: to all others a lease that is renewed there would seem to have run out.
   @Test func renewedLeasesLiveOn() throws {
-    let cluster = try RunningCluster { options in
-      options.consensus.leases.ttlMin = 1
-      options.consensus.leases.grace_ms = 0
-      options.consensus.leases.tick_ms = 50
+    try DelayMeter.repeatIfDelayed(by: .seconds(1)) { meter in
+      let cluster = try RunningCluster { options in
+        options.consensus.leases.ttlMin = 1
+        options.consensus.leases.grace_ms = 0
+        options.consensus.leases.tick_ms = 50
+      }
+      let clients = try cluster.servers.indices.map { try cluster.client($0) }
+      let follower = clients[cluster.followers()[0]]
+      let lease = try meter.step { try follower.grantLease(ttl: 3) }
+      var put = PutRequest(key: Array("kept".utf8), value: [1])
+      put.lease = lease.id
+      _ = try meter.step { try clients[0].put(put) }
+      for turn in 0..<20 {
+        try meter.step {
+          usleep(200_000)
+          #expect(try clients[turn % 3].keepLeaseAlive(lease.id).ttl == 3, "turn \(turn)")
+        }
+      }
+      #expect(try meter.step { try clients[1].range(RangeRequest(.key(put.key))) }.kvs.count == 1)
+      for client in clients { #expect(try eventually { try client.range(RangeRequest(.key(put.key))).kvs.isEmpty }) }
     }
-    let clients = try cluster.servers.indices.map { try cluster.client($0) }
-    let lease = try clients[cluster.followers()[0]].grantLease(ttl: 3)
-    var put = PutRequest(key: Array("kept".utf8), value: [1])
-    put.lease = lease.id
-    _ = try clients[0].put(put)
-    for turn in 0..<20 {
-      usleep(200_000)
-      #expect(try clients[turn % 3].keepLeaseAlive(lease.id).ttl == 3, "turn \(turn)")
-    }
-    #expect(try clients[1].range(RangeRequest(.key(put.key))).kvs.count == 1)
-    for client in clients { #expect(try eventually { try client.range(RangeRequest(.key(put.key))).kvs.isEmpty }) }
   }
 
   /// Its answer comes from one member; the next question may go to another.
