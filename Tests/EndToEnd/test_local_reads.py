@@ -215,25 +215,35 @@ def test_defragmentation_keeps_the_readers_and_the_modes(needletail, launcher, u
     assert (replica.data / "member/db").stat().st_mode & 0o777 == 0o640
 
 
+def example(language):
+    [text] = re.findall(rf"^```{language}\n(.*?)^```", Path(ROOT, "docs/develop/local-reads.md").read_text(), re.M | re.S)
+    return text
+
+
 @pytest.mark.smoke
 def test_the_example_of_the_manual(needletail, replica, tmp_path):
-    [example] = re.findall(r"^```python\n(.*?)^```", Path(ROOT, "docs/develop/local-reads.md").read_text(), re.M | re.S)
-    (tmp_path / "example.py").write_text(example)
+    (tmp_path / "example.py").write_text(example("python"))
     for key, value in [(b"routes/a.example", b"10.0.0.1"), (b"routes/b.example", b"10.0.0.2")]:
         put(replica, key, value)
     output = subprocess.check_output([sys.executable, tmp_path / "example.py", replica.data], text=True)
     assert output == "['10.0.0.1', '10.0.0.2', None]\n"
 
 
-@pytest.fixture
-def c_program(tmp_path):
-    source, program = Path(__file__).with_name("local-reads.c"), tmp_path / "local-reads"
+def compile_c(source, program):
     subprocess.run(["cc", "-O1", "-Wall", "-Werror", source, f"-I{LIBRARY}", f"-L{LIBRARY}", f"-Wl,-rpath,{LIBRARY}",
                     "-lneedletail", "-o", program], check=True)
     return program
 
 
-def test_c_interface_and_its_costs(c_program, replica):
+def test_the_c_example_of_the_manual(replica, tmp_path):
+    (tmp_path / "example.c").write_text(example("c"))
+    program = compile_c(tmp_path / "example.c", tmp_path / "example")
+    put(replica, b"routes/a.example", b"10.0.0.1")
+    assert subprocess.check_output([program, replica.data], text=True) == "10.0.0.1\n"
+
+
+def test_c_interface_and_its_costs(replica, tmp_path):
+    c_program = compile_c(Path(__file__).with_name("local-reads.c"), tmp_path / "local-reads")
     put(replica, b"other", b"")
     subprocess.run([c_program, "calls", replica.data], check=True)
     # On a busy machine the replica can fall 3 s behind. The reader then checks the path, which is a system call.
