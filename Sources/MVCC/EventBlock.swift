@@ -20,9 +20,9 @@ package struct EventCapture {
   private var bytes = OutBuffer()
   private var entries: [EventEntry] = []
   private let bytesMax: Int
-  /// For each key, the index of its last entry in revision `repeated`, among the entries below `repeatedEnd`. Built
+  /// For each key, the index of its first entry in revision `repeated`, among the entries below `repeatedEnd`. Built
   /// only for a revision that changes a key twice. One transaction may put 100,000 keys and then delete them all.
-  private var lastEntryIndexes: [[UInt8]: Int] = [:]
+  private var firstEntryIndexes: [[UInt8]: Int] = [:]
   private var repeated: UInt64 = 0
   private var repeatedEnd = 0
   /// The changes exceeded `bytesMax` and were dropped. Watchers read them from the `log` tree instead.
@@ -58,9 +58,10 @@ package struct EventCapture {
     }
   }
 
-  /// For a key that this revision has already changed, copies the previous pair from the earlier change.
+  /// For a key that this revision has already changed, copies the previous pair from its first change. A later one
+  /// may have none: a put that follows a deletion creates the key.
   private mutating func copyEarlierPrevious(_ key: UnsafeRawBufferPointer, _ entry: inout EventEntry) {
-    guard let earlier = lastChange(of: key, in: entry.main), earlier.previousCount >= 0 else { return }
+    guard let earlier = firstChange(of: key, in: entry.main), earlier.previousCount >= 0 else { return }
     let from = earlier.start + earlier.keyCount + earlier.fieldsCount
     // Reserve first, because it may reallocate the source of the copy.
     let target = bytes.reserve(earlier.previousCount)
@@ -70,10 +71,10 @@ package struct EventCapture {
     entry.previousCount = earlier.previousCount
   }
 
-  /// The last entry for `key` in the newest revision. Amortized O(1) over the revision's entries.
-  private mutating func lastChange(of key: UnsafeRawBufferPointer, in main: UInt64) -> EventEntry? {
+  /// The first entry for `key` in the newest revision. Amortized O(1) over the revision's entries.
+  private mutating func firstChange(of key: UnsafeRawBufferPointer, in main: UInt64) -> EventEntry? {
     if repeated != main {
-      lastEntryIndexes.removeAll()
+      firstEntryIndexes.removeAll()
       repeated = main
       repeatedEnd = entries.count
       while repeatedEnd > 0, entries[repeatedEnd - 1].main == main { repeatedEnd -= 1 }
@@ -81,10 +82,11 @@ package struct EventCapture {
     let all = bytes.bytes
     for place in repeatedEnd..<entries.count {
       let (start, count) = (entries[place].start, entries[place].keyCount)
-      lastEntryIndexes[[UInt8](all[start..<(start + count)])] = place
+      let changed = [UInt8](all[start..<(start + count)])
+      if firstEntryIndexes[changed] == nil { firstEntryIndexes[changed] = place }
     }
     repeatedEnd = entries.count
-    return lastEntryIndexes[[UInt8](key)].map { entries[$0] }
+    return firstEntryIndexes[[UInt8](key)].map { entries[$0] }
   }
 
   package mutating func removeAll() {
@@ -109,7 +111,7 @@ package struct EventCapture {
 
   private mutating func resetEntryIndexes() {
     guard repeated != 0 else { return }
-    lastEntryIndexes = [:]
+    firstEntryIndexes = [:]
     repeated = 0
   }
 

@@ -32,6 +32,19 @@ import Testing
     #expect(try fixture.capturedChanges(after: 3, through: 4, withPrevious: true) == gone)
   }
 
+  /// As in etcd, both deletions report the pair from before the revision, and the put between them creates the key.
+  @Test func aRevisionMayDeleteAKeyTwice() throws {
+    let fixture = try Fixture()
+    _ = try fixture.put(Bytes("b".utf8), Bytes("old".utf8))
+    let delete = OperationSpec.delete(DeleteSpec(key: Bytes("a".utf8), end: [0]))
+    _ = try fixture.txn(TxnSpec(success: [.txn(TxnSpec(success: [delete, put("b", "new")])), delete]))
+    let events = try fixture.allChanges(all(2))
+    #expect(events.map(\.isDelete) == [true, false, true])
+    #expect(events.map { $0.previous?.value } == [Bytes("old".utf8), nil, Bytes("old".utf8)])
+    #expect(try fixture.capturedChanges(after: 2, through: 3, withPrevious: true) == events)
+    #expect(try fixture.changesInParts(all(2), of: 3, rowsMax: 1) == events)
+  }
+
   /// What was there before is found without looking through all that the revision has changed: with so many keys that would take
   /// minutes.
   @Test func aRevisionMayChangeVeryManyKeysTwice() throws {
