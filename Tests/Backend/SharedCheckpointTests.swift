@@ -138,7 +138,8 @@ struct SharedCheckpointTests {
     var random = SeededGenerator(seed)
     store.withDisk { disk in
       disk.observer = { [unowned disk] operation in
-        let least = returned.withLock { $0 }
+        // A copy of the elements: the thread sanitizer does not see the reference count that guards a shared buffer.
+        let least = returned.withLock { $0.map(\.self) }
         let survival = SimulatedPageStore.Survival.allCases[random.below(6)]
         let image = disk.powerCut(survival, using: &random)
         images.add(1, ordering: .relaxed)
