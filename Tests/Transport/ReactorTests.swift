@@ -127,7 +127,10 @@ struct ReactorTests {
 
   @Test("Many connections over two reactors, each with its own pipeline", arguments: kinds)
   func manyConnections(_ kind: ReactorKind) throws {
-    let server = try EchoServer(kind, reactors: 2)
+    var limits = ReactorLimits()
+    // On a slow machine a reactor would be busy enough to move connections, and this test counts them.
+    limits.balancing = .never
+    let server = try EchoServer(kind, reactors: 2, limits: limits)
     defer { server.stop() }
     let sockets = try (0..<500).map { _ in try PlainSocket(server) }
     for round in 0..<3 {
