@@ -134,7 +134,7 @@ extension RunningNode {
           return try running.everything().count < 2
         }
       }
-      try meter.step {
+      try meter.step { () throws in
         #expect(try running.everything().keys.sorted { $0[0] < $1[0] } == [[2]])
         #expect(try running.range([1]).header.revision == 4)
         #expect(try running.leaseIDs() == [6])

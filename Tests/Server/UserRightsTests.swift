@@ -80,7 +80,7 @@ private func guardedServer(_ adjust: @escaping (inout NodeOptions) -> Void = { _
       let (server, root) = try meter.step { try guardedServer { $0.users.tokenTTL = 3 } }
       defer { server.stop() }
       for _ in 0..<20 {
-        try meter.step {
+        try meter.step { () throws in
           usleep(200_000)
           #expect(try root.ask(.range, rangeBody("x")).status == 0)
         }

@@ -25,7 +25,7 @@ import Testing
       put.lease = lease.id
       _ = try meter.step { try clients[0].put(put) }
       for turn in 0..<20 {
-        try meter.step {
+        try meter.step { () throws in
           usleep(200_000)
           #expect(try clients[turn % 3].keepLeaseAlive(lease.id).ttl == 3, "turn \(turn)")
         }
