@@ -394,6 +394,26 @@ import Testing
     #expect(stream.progress == 61 && watch.events.count == 60 && watch.wrong == nil)
   }
 
+  /// A reactor can see a commit before the hub has its events.
+  @Test func progressWaitsForTheEventsOfItsRevision() throws {
+    let (running, directory) = try start()
+    defer { withExtendedLifetime(directory) { running.node.stop() } }
+    let box = running.sink.streams
+    let stream = box.open()
+    let (watch, barrier) = (SeenWatch(key: [0], end: [0]), SeenWatch(key: [0], end: [0]))
+    try running.watch(watch, on: stream)
+    try #require(box.wait { watch.id != nil })
+    running.node.watch.take(.progress, on: stream.answers, revision: 2, by: WatchCaller(nil))
+    // The hub handles requests in order, so an early progress response would arrive no later than this one.
+    try running.watch(barrier, on: stream)
+    try #require(box.wait { barrier.id != nil })
+    #expect(box.locked { stream.progress } == 0)
+
+    _ = try running.put([1], [1])
+    #expect(box.wait { stream.progress == 2 })
+    #expect(box.locked { watch.events.count } == 1)
+  }
+
   /// The first watcher comes while a commit is under way: it must hear of it, though nothing happens afterwards.
   @Test func noCommitFallsBetweenWhenWatchingBegins() throws {
     let (running, directory) = try start()
