@@ -2,6 +2,7 @@
 import Foundation
 import NeedletailBytes
 import NeedletailTransport
+import TestSupport
 import Testing
 
 @testable import NeedletailFrontend
@@ -161,28 +162,38 @@ import Testing
 
   /// The server pings who is quiet, and lets go of who does not answer; who answers stays.
   @Test(arguments: kinds) func quietClientsArePinged(_ kind: ReactorKind) throws {
-    var limits = HTTP2Limits()
-    limits.keepAlive_ms = 100
-    // Long enough for a client that the machine lets wait.
-    limits.keepAliveTimeout_ms = 3_000
-    let server = try RunningServer(kind, http2: limits)
-    defer { server.stop() }
-    let silent = try GRPCSocket(server)
-    // A ping may come before a slow response, and `call` would drop it.
-    let put = try silent.open(GRPCPath.put, putBody("k", [1]))
-    var pings = 0
-    while let frame = try silent.step() { if frame.kind == HTTP2Frame.Kind.ping { pings += 1 } }
-    #expect(pings == 1 && silent.answers[put]?.status == 0)
-    let honest = try GRPCSocket(server)
-    let get = try honest.open(GRPCPath.range, rangeBody("k"))
-    for _ in 0..<3 {
-      var frame = try #require(try honest.step())
-      while frame.kind != HTTP2Frame.Kind.ping { frame = try #require(try honest.step()) }
-      #expect(frame.flags == 0)
-      try honest.send(HTTP2Frame(kind: HTTP2Frame.Kind.ping, flags: 1, payload: frame.payload))
+    try DelayMeter.repeatIfDelayed(by: .seconds(1)) { meter in
+      var limits = HTTP2Limits()
+      limits.keepAlive_ms = 100
+      limits.keepAliveTimeout_ms = 1_000
+      let server = try RunningServer(kind, http2: limits)
+      defer { server.stop() }
+      var pings = 0
+      let silent = try meter.step { () throws in
+        let silent = try GRPCSocket(server)
+        // A ping may come before a slow response, and `call` would drop it.
+        let put = try silent.open(GRPCPath.put, putBody("k", [1]))
+        while silent.answers[put]?.isEnded != true, let frame = try silent.step() {
+          if frame.kind == HTTP2Frame.Kind.ping { pings += 1 }
+        }
+        #expect(silent.answers[put]?.status == 0)
+        return silent
+      }
+      while let frame = try silent.step() { if frame.kind == HTTP2Frame.Kind.ping { pings += 1 } }
+      #expect(pings == 1)
+      try meter.step { () throws in
+        let honest = try GRPCSocket(server)
+        let get = try honest.open(GRPCPath.range, rangeBody("k"))
+        for _ in 0..<3 {
+          var frame = try #require(try honest.step())
+          while frame.kind != HTTP2Frame.Kind.ping { frame = try #require(try honest.step()) }
+          #expect(frame.flags == 0)
+          try honest.send(HTTP2Frame(kind: HTTP2Frame.Kind.ping, flags: 1, payload: frame.payload))
+        }
+        #expect(try honest.answer(get).status == 0)
+        #expect(try honest.call(GRPCPath.range, rangeBody("k")).status == 0)
+      }
     }
-    #expect(try honest.answer(get).status == 0)
-    #expect(try honest.call(GRPCPath.range, rangeBody("k")).status == 0)
   }
 
   @Test func pingsAsOftenAsTheFlagAllows() throws {

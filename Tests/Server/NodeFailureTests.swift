@@ -6,6 +6,7 @@ import NeedletailMember
 import NeedletailServer
 import NeedletailTransport
 import NeedletailWAL
+import TestSupport
 import Testing
 
 @Suite struct NodeFailureTests {
@@ -287,33 +288,35 @@ import Testing
   /// Who waits for a tree that cannot grow hears in time that the outcome is unknown, and nothing after that; with room
   /// again all that the log has is applied.
   @Test func waitersOfAFullTreeAreToldInTime() throws {
-    let directory = try TemporaryDirectory()
-    let disk = FaultSwitch()
-    let running = try RunningNode(directory.path) { options in
-      options.log.segmentSize = 16 << 20
-      options.checkpoint.interval_ms = 3_600_000
-      options.makePageStore = { () throws(DatabaseError) in try MemoryPageStore(disk) }
-      options.consensus.requestTimeout_ms = 2_000
-    }
-    _ = try running.put(Bytes("first".utf8), [1])
-    disk.set(.full)
-    // More than a commit takes, so that they wait in every list there is.
-    var open: [ReplyAddress] = []
-    for i in 0..<400 {
-      do { open.append(try running.propose(put: Bytes("k\(i)".utf8), Bytes(repeating: 2, count: 60_000))) } catch {
-        break
+    try DelayMeter.repeatIfDelayed(by: .seconds(2)) { meter in
+      let directory = try TemporaryDirectory()
+      let disk = FaultSwitch()
+      let running = try RunningNode(directory.path) { options in
+        options.log.segmentSize = 16 << 20
+        options.checkpoint.interval_ms = 3_600_000
+        options.makePageStore = { () throws(DatabaseError) in try MemoryPageStore(disk) }
+        options.consensus.requestTimeout_ms = 2_000
       }
+      _ = try meter.step { try running.put(Bytes("first".utf8), [1]) }
+      disk.set(.full)
+      // More than a commit takes, so that they wait in every list there is.
+      var open: [ReplyAddress] = []
+      for i in 0..<400 {
+        do { open.append(try running.propose(put: Bytes("k\(i)".utf8), Bytes(repeating: 2, count: 60_000))) } catch {
+          break
+        }
+      }
+      let timedOut = NodeAnswer(status: 14, body: Bytes("etcdserver: request timed out".utf8))
+      let answers = open.map { running.sink.wait(for: $0) }
+      #expect(answers.last == timedOut && answers.allSatisfy { $0 == timedOut || $0?.status == 0 })
+      disk.set(.working)
+      let deadline = Date().addingTimeInterval(20)
+      while try running.everything().count < open.count + 1, Date() < deadline { usleep(2_000) }
+      #expect(try running.everything().count == open.count + 1)
+      _ = try meter.step { try running.put(Bytes("last".utf8), [3]) }
+      running.node.stop()
+      #expect(running.failures.all.isEmpty && running.sink.duplicateCount == 0 && running.sink.count == open.count + 2)
     }
-    let timedOut = NodeAnswer(status: 14, body: Bytes("etcdserver: request timed out".utf8))
-    let answers = open.map { running.sink.wait(for: $0) }
-    #expect(answers.last == timedOut && answers.allSatisfy { $0 == timedOut || $0?.status == 0 })
-    disk.set(.working)
-    let deadline = Date().addingTimeInterval(20)
-    while try running.everything().count < open.count + 1, Date() < deadline { usleep(2_000) }
-    #expect(try running.everything().count == open.count + 1)
-    _ = try running.put(Bytes("last".utf8), [3])
-    running.node.stop()
-    #expect(running.failures.all.isEmpty && running.sink.duplicateCount == 0 && running.sink.count == open.count + 2)
   }
 
   /// A stop while the tree cannot grow: nobody is left without an answer.
