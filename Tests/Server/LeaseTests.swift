@@ -239,6 +239,18 @@ extension RunningNode {
     #expect(table.expired(now_ns: 100 * second, most: 1).isEmpty && table.expired(now_ns: 101 * second, most: 1) == [1])
   }
 
+  @Test func leaderChangesDoNotExtendALeaseBeyondItsTTL() throws {
+    let second: UInt64 = 1_000_000_000
+    var table = LeaseTable()
+    table.grant(1, ttl: 2, now_ns: 0)
+    for now_ns in stride(from: 0, to: 10 * second, by: Int(second)) {
+      table.restart(from_ns: now_ns + second / 10)
+      let remaining = try #require(table.remaining(1, longerThan: 0, now_ns: now_ns))
+      #expect(remaining == 2)
+      table.checkpointed(1, remaining: remaining)
+    }
+  }
+
   /// The table has several pages, and the revocations move leases between them.
   @Test func aListingIsUnaffectedByLaterChanges() {
     var table = LeaseTable()
