@@ -6,7 +6,8 @@
 // has passed. Old wrong guesses then converge on one state, instead of being tried in all combinations.
 //
 // Each write is checked at once against two facts from later responses, so that a wrong guess fails early. An
-// acknowledged write owns its revision. A pair observed with modification revision r was written at revision r.
+// acknowledged write owns its revision. A pair observed with modification revision r was written at revision r. A write
+// without a response must also fit between the `ObservedVersions` of its keys.
 
 struct StoreModel: Model {
   struct Step {
@@ -28,11 +29,13 @@ struct StoreModel: Model {
   private var owners: [Int64: Int] = [:]
   /// The observed key-value pairs, by modification revision.
   private var seen: [Int64: [ObservedPair]] = [:]
+  private var observed: ObservedVersions
 
   init(_ names: StoreNames) {
     self.names = names
     states = StoreStates(keyCount: names.keys.count, leaseCount: names.leases.count)
     draft = StoreDraft(states)
+    observed = ObservedVersions(keyCount: names.keys.count)
   }
 
   var byteCount: Int { states.byteCount }
@@ -45,8 +48,11 @@ struct StoreModel: Model {
         isPure: response.map { StoreModel.isPure(request, $0, makesRevision: makes) } ?? false, makesRevision: makes))
     guard let response else { return }
     if makes, let revision = response.revision { owners[revision] = steps.count - 1 }
+    var readRevision = (response.revision ?? 0) - (makes ? 1 : 0)
+    if case .single(.range(let query)) = request, let past = query.revision { readRevision = past }
     for pair in response.pairs {
       if seen[pair.mod]?.contains(pair) != true { seen[pair.mod, default: []].append(pair) }
+      observed.add(pair, at: readRevision)
     }
   }
 
@@ -92,11 +98,19 @@ struct StoreModel: Model {
       // A state stores revisions in 32 bits. No history is nearly that long.
       guard draft.revision <= Int64(UInt32.max), owners[draft.revision].map({ $0 == call }) ?? true else { return nil }
       for pair in seen[draft.revision] ?? [] where !isMade(pair) { return nil }
+      if step.response == nil, !fitsObservedVersions { return nil }
     }
     if let revision = step.response?.revision, revision != draft.revision { return nil }
     draft.forgetTimes(until: time_ns)
     let after = states.intern(draft)
     return step.response == nil && after == state ? nil : after
+  }
+
+  private var fitsObservedVersions: Bool {
+    (0..<states.keyCount).allSatisfy { key in
+      guard let version = draft[key].map(states.version), version.mod == draft.revision else { return true }
+      return observed.allows(version, of: key)
+    }
   }
 
   /// Whether the pair is the newest version of its key.
