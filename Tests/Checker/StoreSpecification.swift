@@ -89,8 +89,10 @@ struct StoreSpecification: Specification {
       end(lease)
       return ("", earliest)
     case .keepAlive(let lease):
-      guard let earliest = leases[lease], let ttl = ttls[lease] else { return (":type :ok, :ttl 0", 0) }
+      guard let earliest = leases[lease], let granted = ttls[lease] else { return (":type :ok, :ttl 0", 0) }
       if wanted == ":type :ok, :ttl 0" { return (":type :ok, :ttl 0", earliest) }
+      // The response may have any TTL, because a server can grant another one than was requested.
+      let ttl = wanted?.split(separator: " ").last.flatMap { Int($0) } ?? granted
       leases[lease] = max(earliest, start + ttl)
       return (":type :ok, :ttl \(ttl)", 0)
     case .timeToLive(let lease):
