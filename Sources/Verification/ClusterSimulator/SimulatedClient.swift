@@ -10,6 +10,8 @@ struct ClusterHistory {
   private var outcomes: [UInt64: Response] = [:]
   /// Commands that were abandoned before they were applied: the client's state then, and a new history process.
   private var open: [UInt64: (client: SimulatedClient, process: Int)] = [:]
+  /// Applied commands that linearizable reads need not reflect yet.
+  private var early: Set<UInt64> = []
 
   mutating func note(_ client: Int, _ time_ns: Int64, _ words: String) { lines.append((client, time_ns, words)) }
 
@@ -19,23 +21,32 @@ struct ClusterHistory {
     guard let line = lines.lastIndex(where: { $0.client == client.number }) else { return }
     lines[line].client = 100 + line
     open[id] = (client, 100 + line)
-    if let outcome = outcomes[id] { try applied(id, outcome, time_ns) }
+    try closeIfApplied(id, time_ns)
   }
 
   func outcome(of id: UInt64) -> Response? { outcomes[id] }
 
-  mutating func applied(_ id: UInt64, _ outcome: Response, _ time_ns: Int64) throws {
-    outcomes[id] = outcome
-    if let (client, process) = open.removeValue(forKey: id) {
-      note(process, time_ns, try client.request.words(for: outcome).words)
+  /// `mayBeEarly`: the member is a learner of a sole voter. That voter serves linearizable reads from what it has
+  /// applied itself, which is correct because no other member acknowledges writes.
+  mutating func applied(_ id: UInt64, _ outcome: Response, _ time_ns: Int64, mayBeEarly: Bool) throws {
+    let isFirst = outcomes.updateValue(outcome, forKey: id) == nil
+    if !mayBeEarly { early.remove(id) } else if isFirst { early.insert(id) }
+    try closeIfApplied(id, time_ns)
+  }
+
+  private mutating func closeIfApplied(_ id: UInt64, _ time_ns: Int64) throws {
+    guard let outcome = outcomes[id], !early.contains(id), let (client, process) = open.removeValue(forKey: id) else {
+      return
     }
+    note(process, time_ns, try client.request.words(for: outcome).words)
   }
 
   /// A command that no member has applied is recorded as `:refused`.
   var text: String {
     var lines = lines
-    for process in open.values.map(\.process).sorted() {
-      lines.append((process, lines.last?.time_ns ?? 0, ":type :fail, :error :refused"))
+    for (id, command) in open.sorted(by: { $0.value.process < $1.value.process }) {
+      let words = early.contains(id) ? ":type :info" : ":type :fail, :error :refused"
+      lines.append((command.process, lines.last?.time_ns ?? 0, words))
     }
     return lines.reduce(into: "{:history :needletail, :version 1}\n") {
       $0 += "{:process \($1.client), :time \($1.time_ns), \($1.words)}\n"

@@ -117,7 +117,8 @@ extension SimulatedCluster {
         try invariants.check(command: number, at: entry.index)
         try requests[number].checkApplied(inTerm: entry.term)
         try validate(command, entry, response, member)
-        try history.applied(command.id, response, now_ns)
+        let voters = run.members.config.voters
+        try history.applied(command.id, response, now_ns, mayBeEarly: voters.count == 1 && voters != [member.id])
       case .expiry(_, isAnonymous: true) where auth.state(at: entry.index).isEnabled:
         guard response.error != nil else { throw Violation("the anonymous entry \(entry.index) was accepted") }
       case .expiry(let lease, _):
