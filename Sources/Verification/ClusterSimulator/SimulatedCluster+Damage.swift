@@ -67,6 +67,9 @@ extension SimulatedCluster {
     // Peers know the disk ID only after the member has published it.
     let others = invariants.membership.everybody.map(self.member)
     guard others.allSatisfy({ $0.process?.status.members.table[member.id]?.diskID != 0 }) else { return }
+    // A removed initial member that never learned the disk ID would form a quorum with the wiped member.
+    let removed = members.prefix(profile.initialMembers).filter { !others.map(\.id).contains($0.id) }
+    guard removed.allSatisfy({ $0.condition == .retired || $0.hasStoredDiskID(of: member) }) else { return }
     // The core learns the member table of a snapshot only when the install has ended.
     guard others.allSatisfy({ $0.process?.runner.core.node.isInstalling != true }) else { return }
     for other in others { try guarded(other) { try checkpoint(other, $0) } }

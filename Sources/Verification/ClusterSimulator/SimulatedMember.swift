@@ -79,6 +79,11 @@ final class SimulatedMember: CustomStringConvertible {
     (self.id, plan.joins) = (id, true)
   }
 
+  /// Whether the other member's disk ID is on this member's disk.
+  func hasStoredDiskID(of other: SimulatedMember) -> Bool {
+    directory?.history?.members.contains { $0.member.id == other.id && $0.diskID != 0 } == true
+  }
+
   func loseDatabase() { (pages, promise.applied, isTreeDamaged) = (SimulatedPageStore(capacity: 4 << 20), 0, true) }
 
   /// The operator has requested its removal during a rescue.
