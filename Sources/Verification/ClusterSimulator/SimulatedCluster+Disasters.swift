@@ -124,16 +124,25 @@ extension SimulatedCluster {
     faults[.lostDatabase] += 1
   }
 
-  /// Sometimes makes the rescuing member's log fail, or has the operator remove the member.
+  /// Sometimes makes the member's log fail as it starts, or has the operator remove the member.
   private func disturbRescue(of member: SimulatedMember, among present: [SimulatedMember]) throws {
     if random.chance(perMille: 150) {
-      member.log.faults[member.log.operations + 1 + random.below(30)] = .error(EIO)
-      faults[.logError] += 1
+      failLog(of: member, within: 30)
     } else if random.chance(perMille: 200), let leader = leader(among: present) {
       note("the operator removes \(member)")
       member.isGivenUp = true
       try send(SimulatedRequest(.memberRemove, MemberUpdateRequest(id: member.id)), to: leader)
     }
+  }
+
+  /// Sometimes makes the log fail after the start. A rescuing member rarely writes, so the fault is in the next write.
+  func disturbLog(ofRescuing member: SimulatedMember) {
+    if disaster != nil, isHostile, random.chance(perMille: 150) { failLog(of: member, within: 1) }
+  }
+
+  private func failLog(of member: SimulatedMember, within operations: Int) {
+    member.log.faults[member.log.operations + 1 + random.below(operations)] = .error(EIO)
+    faults[.logError] += 1
   }
 
   /// Forces a new cluster on `survivor`. Often it is first partitioned while the others add a member.

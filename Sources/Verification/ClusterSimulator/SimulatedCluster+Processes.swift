@@ -118,6 +118,7 @@ extension SimulatedCluster {
     noteDiscardedLog(member, recovered)
     note("\(member) starts as \(String(member.id, radix: 16)) at \(tree.applied), \(process.status.state)")
     if !process.unapplied.isEmpty { applySoon(member, process) }
+    if process.state == .rescuing { disturbLog(ofRescuing: member) }
   }
 
   func isDeviceFault(_ error: any Error) -> Bool {
