@@ -236,6 +236,8 @@ struct CrashTests {
       try workload.checkpoint()
     }
     #expect(store.rangeSyncs.isEmpty != isPaced, "seed \(seed)")
+    // A batch of few pages is not spilled.
+    for _ in 0..<200 where spills && workload.spills == 0 && explorer.failure == nil { try workload.batch() }
     if explorer.failure == nil { explorer.explore(store, level: 1, nil, workload.legal) }
     #expect(workload.spills > 0 || !spills, "seed \(seed)")
     store.observer = nil

@@ -96,7 +96,13 @@ struct ErrorInjectionTests {
   }
 
   private func expectLatched(_ workload: Workload, _ error: DatabaseError) throws {
-    guard case .io = error else { throw Difference("\(error) is no I/O error") }
+    var expected = error.description
+    switch error {
+    case .io: break
+    // A spill is written in the background. If its batch is abandoned, the next write reports the failure.
+    case .latched(let cause) where workload.hasAbandonedSpill: expected = cause
+    default: throw Difference("\(error) is no I/O error")
+    }
     let before = workload.store.operations
     for attempt in 0..<3 {
       do {
@@ -107,7 +113,7 @@ struct ErrorInjectionTests {
         }
         throw Difference("the database took a write after \(error)")
       } catch DatabaseError.latched(let cause) {
-        guard cause == error.description else { throw Difference("latched by \(cause), not \(error)") }
+        guard cause == expected else { throw Difference("latched by \(cause), not \(error)") }
       }
     }
     guard workload.store.operations == before else { throw Difference("a latched database went to the disk") }

@@ -133,15 +133,18 @@ final class Workload {
   private(set) var isWriting = false
   /// How often a batch has written a part of itself.
   private(set) var spills = 0
+  /// Whether the last batch that began was abandoned after it had written a part of itself.
+  private(set) var hasAbandonedSpill = false
 
   func batch() throws {
     isWriting = true
     defer { isWriting = false }
     var next = state
     next.number += 1
-    let abandons = random.below(8) == 0
+    let (abandons, spillsBefore) = (random.below(8) == 0, spills)
     do {
       try database.write { batch in
+        hasAbandonedSpill = false
         for _ in 0..<1 + random.below(14) {
           try edit(batch, &next)
           if try batch.spillIfNeeded() { spills += 1 }
@@ -151,7 +154,7 @@ final class Workload {
         if abandons { throw Abandoned() }
       }
       state = next
-    } catch is Abandoned {}
+    } catch is Abandoned { hasAbandonedSpill = spills > spillsBefore }
   }
 
   private func edit(_ batch: WriteBatch, _ next: inout ModelState) throws {
