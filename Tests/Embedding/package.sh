@@ -27,9 +27,9 @@ fetched=$(ls "$work/build/checkouts")
 [ "$fetched" = needletail ] || fail "fetched: $(echo $fetched)"
 programs=$("${swift[@]}" --show-bin-path)
 for program in "${pages[@]}"; do
-  # Snapshots are compressed and have digests.
+  # Snapshots are compressed. They need OpenSSL for their digests, and the client needs it for TLS.
   foreign='uring|nghttp2|libz\.|yaml'
-  [ "$program" = embedding-page ] || foreign="$foreign|zstd|crypto"
+  [ "$program" = embedding-page ] || foreign="$foreign|zstd"
   ! readelf -d "$programs/$program" | grep -E "NEEDED.*($foreign)" || fail "$program needs these libraries"
 done
 run_pages "$programs" "$server_program"
