@@ -393,6 +393,7 @@ extension RaftNode {
     raft.electionTicks = max(2, Int(clamping: options.election_ms / max(1, options.heartbeat_ms)))
     raft.electionSeed = seed
     raft.checkQuorum = true
+    raft.votesCarryCommit = true
     raft.preVote = options.preVote
     raft.stepDownOnRemoval = true
     raft.minimizesReadRounds = true

@@ -87,6 +87,7 @@ final class Cluster {
       options.asyncStorageWrites = shape.isAsync
       options.preVote = shape.preVote
       options.checkQuorum = shape.checkQuorum
+      options.votesCarryCommit = true
       options.stepDownOnRemoval = shape.stepsDown
       options.readMode = shape.leases ? .leaseBased : .safe
       options.electionSeed = seed &* 1000 &+ id

@@ -49,6 +49,31 @@ import Testing
     #expect(raft.committed == raft.lastIndex)
   }
 
+  /// The only voter has sent a promotion and another entry, lost the latter in a crash, and applied the promotion.
+  @Test(arguments: [false, true]) func aLearnerLearnsOfItsPromotionFromAVoteRequest(hasOtherLog: Bool) throws {
+    let promotion = ConfigChange(changes: [SingleChange(.addVoter, 2)]).entry
+    var (voter, voterStorage) = try makeRaft(voters: [1], learners: [2]) { $0.votesCarryCommit = true }
+    try elect(&voter, voterStorage, votes: [])
+    try voter.propose(ConfigChange(changes: [SingleChange(.addVoter, 2)]))
+    try settle(&voter, voterStorage)
+    // A later term ends its leadership, as the crash would.
+    try voter.step(Message(.appendResponse, to: 1, from: 2, term: 2))
+    try voter.campaign()
+    let request = try #require(try settle(&voter, voterStorage).messages.first { $0.type == .vote })
+
+    var (learner, storage) = try makeRaft(2, voters: [1], learners: [2])
+    var entries = [Entry(), promotion, Entry()]
+    for place in entries.indices {
+      (entries[place].term, entries[place].index) = (hasOtherLog ? 2 : 1, UInt64(place + 1))
+    }
+    try learner.step(Message(.append, to: 2, from: 1, term: entries[0].term, entries: entries))
+    try settle(&learner, storage)
+    try learner.step(request)
+    #expect(try settle(&learner, storage).messages.map(\.reject) == [true])
+    #expect(learner.committed == (hasOtherLog ? 0 : 2))
+    #expect(learner.isPromotable == !hasOtherLog)
+  }
+
   /// Joint: both halves must have it. Then the joint membership is left by itself.
   @Test func jointMembershipsNeedBothHalvesAndEnd() throws {
     var (raft, storage) = try makeRaft(voters: [1])

@@ -49,6 +49,8 @@ package struct RaftOptions {
   package var disableConfigChangeValidation = false
   /// A leader steps down when it applies its own removal or demotion.
   package var stepDownOnRemoval = false
+  /// Vote requests carry the commit index, from which a learner can learn of its promotion. etcd-raft does not send it.
+  package var votesCarryCommit = false
   /// For a member that lost its log, the last entry that the log may have held. A commit may depend on the lost
   /// entries. Until its log reaches that entry again, the member does not campaign, and votes only for candidates whose
   /// logs reach it. It must start in a later term than any it knew, so that no leader relies on the old log.

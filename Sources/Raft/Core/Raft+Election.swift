@@ -60,6 +60,7 @@ extension Raft {
       send(
         Message(
           request, to: voter, term: asked, logTerm: last.term, index: last.index,
+          commit: options.votesCarryCommit ? log.committed : 0,
           context: kind == .transfer ? Campaign.transferContext : []))
     }
   }
@@ -68,6 +69,9 @@ extension Raft {
   mutating func handleVoteRequest(_ m: Message) {
     let last = log.lastID
     let candidate = EntryID(term: m.logTerm, index: m.index)
+    // A promoted learner with the longer log would otherwise neither grant its vote nor campaign. If it has the
+    // candidate's last entry, it has all entries that the candidate knows to be committed.
+    if isLearner, m.commit > log.committed, log.has(candidate) { log.commit(to: min(m.commit, m.index)) }
     let mayVote =
       vote == m.from || (vote == Node.none && leader == Node.none) || (m.type == .preVote && m.term > term)
     // Learners vote too: a member that was promoted may not know it yet, and its vote may be needed.
