@@ -120,7 +120,7 @@ soak-linear: ## Check long histories of real members for linearizability
 
 soak-simulator: ## Run the simulator with SOAK_SEEDS fresh seeds, and Raft's random clusters
 	NEEDLETAIL_SEEDS=50 $(UNIT_TESTS) --seconds 2700 --filter randomClusters
-	printf '%s\n' '$(SOAK_SEEDS)' '$(SOAK_SEEDS) --seconds 1' '300 --seconds 10' '10 --seconds 180' | \
+	printf '%s\n' '$(SOAK_SEEDS)' '$(SOAK_SEEDS) --seconds 1' '1200 --seconds 10' '10 --seconds 180' | \
 	  xargs -L 1 -P $(CPUS) $(SIM) run --from $(FRESH) --seeds
 
 soak-etcd: ## Compare more than a million random requests with etcd
