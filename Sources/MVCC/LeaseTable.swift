@@ -148,8 +148,8 @@ package struct LeaseTable: Sendable {
   /// Records that the proposal to revoke the lease was rejected. The lease stays until the next attempt.
   package mutating func revocationFailed(_ id: Int64) { leases.update(id) { $0.isRevoking = false } }
 
-  /// The remaining seconds, rounded up, of a live lease whose TTL exceeds `seconds`. At most the TTL, because otherwise
-  /// each new leader's grace period and the rounding would add up.
+  /// The remaining seconds, rounded up, of a live lease whose TTL exceeds `seconds`. At most the TTL, which bounds the
+  /// time that rounding and new leaders' grace periods add.
   package func remaining(_ id: Int64, longerThan seconds: Int64, now_ns: UInt64) -> Int64? {
     guard let lease = lease(id), lease.ttl > seconds, !lease.isRevoking, lease.expiry_ns > now_ns else { return nil }
     // Rounds up without overflow. The difference is at least 1.

@@ -48,6 +48,7 @@ struct StoreModel: Model {
         isPure: response.map { StoreModel.isPure(request, $0, makesRevision: makes) } ?? false, makesRevision: makes))
     guard let response else { return }
     if makes, let revision = response.revision { owners[revision] = steps.count - 1 }
+    // A transaction in a history cannot read a past revision.
     var readRevision = (response.revision ?? 0) - (makes ? 1 : 0)
     if case .single(.range(let query)) = request, let past = query.revision { readRevision = past }
     for pair in response.pairs {
