@@ -114,7 +114,7 @@ package final class Applier {
     outcomes.removeAll(keepingCapacity: true)
     hasCompacted = false
     hasChangedAlarms = false
-    if !leaseEvents.isEmpty { leaseEvents.removeAll(keepingCapacity: true) }
+    if !leaseEvents.isEmpty { leaseEvents = [] }
     if !logins.isEmpty { logins = [] }
     if !memberChanges.isEmpty { memberChanges = [] }
     failedIndex = 0
