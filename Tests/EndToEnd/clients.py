@@ -162,10 +162,13 @@ def locks(client):
     order = []
 
     def work(name):
-        with etcd3.client(port=client.port_of).lock("queue", ttl=60):
-            order.append(("in", name))
-            time.sleep(0.05)
-            order.append(("out", name))
+        queued = etcd3.client(port=client.port_of).lock("queue", ttl=60)
+        # etcd3 misses a release between its transaction and its watch. Its `with` would then time out and enter unlocked.
+        eventually(lambda: queued.acquire(timeout=0.5), 60)
+        order.append(("in", name))
+        time.sleep(0.05)
+        order.append(("out", name))
+        queued.release()
 
     threads = [threading.Thread(target=work, args=(number,)) for number in range(5)]
     for thread in threads:
