@@ -7,6 +7,8 @@ import pytest
 from harness.native import Client
 from harness.testbed import TIMEOUT, Node
 
+SEGMENT_BYTES = 64 << 20
+
 
 def test_wal_newest_segment_missing(server: Node) -> None:
     """A full segment does not show that it had a successor, so a single member must record its newest segment."""
@@ -17,21 +19,22 @@ def test_wal_newest_segment_missing(server: Node) -> None:
     wal = Path(server.directory, "member", "wal")
 
     def follows_full_segment() -> bool:
-        # The first segment is closed early and truncated, which does show that it had a successor.
+        # A segment that was not zero-filled is truncated when it is closed, which does show that it had a successor.
         try:
             segments = sorted(wal.glob("*.wal"))
-            return len(segments) > 1 and segments[-2].stat().st_size > 60 << 20
+            return len(segments) > 1 and segments[-2].stat().st_size == SEGMENT_BYTES
         except FileNotFoundError:
             return False
 
     with Client(server.port, timeout=TIMEOUT) as client:
         for _ in range(2000):
             client.put(b"fill", bytes(256 << 10))
+            # Any write can begin a new segment, so none follows the check.
+            client.put(b"last", b"1")
             if follows_full_segment():
                 break
         else:
             pytest.fail("the WAL never had a full segment with a successor")
-        client.put(b"last", b"1")
     server.kill()
     max(wal.glob("*.wal")).unlink()
 
