@@ -83,9 +83,8 @@ extension RecoveryError: CustomStringConvertible {
       "cannot join a cluster: \(path) holds no store and --initial-cluster-state is existing, but --initial-cluster "
         + "names no other member. Check --data-dir, list the other members, or bootstrap an empty store with "
         + "--initial-cluster-state new"
-    case .bootstrapInterrupted(let path):
-      "the first start on \(path) was interrupted before it stored the cluster's members, and the current flags describe a "
-        + "different cluster. Start with the same --name, --initial-cluster, --initial-cluster-token and --initial-cluster-state "
+    case .bootstrapInterrupted:
+      "\(problem). Start with the same --name, --initial-cluster, --initial-cluster-token and --initial-cluster-state "
         + "as the first time. Otherwise remove the member from its cluster and add it again with an empty data directory"
     case .neverJoined(let path):
       "\(path) has not received the cluster's data yet, so --force-new-cluster would serve an empty store. Use the flag on "
@@ -108,9 +107,8 @@ extension RecoveryError: CustomStringConvertible {
         + "end is missing, as in a copy of a running server's files. Restore the log's files if you can. "
         + RecoveryError.remedy
     case .membersUnknown:
-      "this member has been in a cluster, but its database and log no longer name the other members. If they are "
-        + "running, remove this member and add it again with an empty data directory; if it is the only member, start "
-        + "it once with --force-new-cluster"
+      "\(problem). If they are running, remove this member and add it again with an empty data directory; if it is the "
+        + "only member, start it once with --force-new-cluster"
     case .superseded(let path):
       "\(path) was stopped when a member of a cluster contacted it. \(RecoveryError.supersededAdvice)"
     case .rescueUnfinished(let path):
@@ -122,10 +120,18 @@ extension RecoveryError: CustomStringConvertible {
     }
   }
 
-  /// The description without `remedy`, for a member that repairs itself.
+  /// The description without the advice to the operator, for a member that repairs itself.
   package var problem: String {
-    let text = description
-    return text.hasSuffix(Self.remedy) ? String(text.dropLast(Self.remedy.count + 1)) : text
+    switch self {
+    case .membersUnknown:
+      return "this member has been in a cluster, but its database and log no longer name the other members"
+    case .bootstrapInterrupted(let path):
+      return "the first start on \(path) was interrupted before it stored the cluster's members, and the current flags "
+        + "describe a different cluster"
+    default:
+      let text = description
+      return text.hasSuffix(Self.remedy) ? String(text.dropLast(Self.remedy.count + 1)) : text
+    }
   }
 
   static let supersededAdvice =

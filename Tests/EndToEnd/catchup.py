@@ -4,6 +4,7 @@ import argparse
 import contextlib
 import glob
 import os
+import pathlib
 import random
 import shutil
 import subprocess
@@ -173,7 +174,7 @@ def unknown_leader(report: Report, cluster: Cluster) -> None:
 
 
 def never_alone_by_accident(report: Report, programs: Programs, folder: str) -> None:
-    """A lone server has got a second member, and only the damaged part of its log says so."""
+    """A lone server has got a second member, and neither its database nor its repaired log says so."""
     cluster = Cluster(programs.server, folder, 1, more=FLAGS)
     founder, new = cluster.members[0], Member(programs.server, folder, "second")
     founder.stop()
@@ -190,13 +191,29 @@ def never_alone_by_accident(report: Report, programs: Programs, folder: str) -> 
         with open(f"{founder.directory}/member/wal/term", "rb") as file:
             return any(file.read(24)[16:])
 
-    eventually(has_term, 60)
+    # The member writes the two files in either order.
+    history = pathlib.Path(founder.directory, "member", "history")
+    eventually(lambda: has_term() and new.peer_url.encode() in history.read_bytes(), 60)
     founder.kill()
     shutil.copy(f"{folder}/alone.db", f"{founder.directory}/member/db")
     damage(founder, "corrupt")
     subprocess.run([programs.server, "wal", "repair", founder.directory, "--lose-entries"], check=True, capture_output=True)
+    start = len(founder.log())
     cluster.start(founder)
-    report.check(founder.wait(60) == 1 and "has been in a cluster" in founder.log(), "who may have lost others does not lead alone")
+    is_waiting = eventually(lambda: "no peer has supplied a copy" in founder.log()[start:], 60)
+    log = founder.log()[start:]
+    report.check(is_waiting and founder.status()[1] == 0, "it waits for a copy from the peer in its history file", log)
+    report.check("--force-new-cluster" not in log, "and does not advise a flag that it would reject", log)
+    founder.kill()
+
+    # The state after a crash before the history file was written.
+    os.replace(f"{founder.directory}/member/db.damaged", f"{founder.directory}/member/db")
+    history.unlink()
+    start = len(founder.log())
+    cluster.start(founder)
+    code, log = founder.wait(60), founder.log()[start:]
+    report.check(code == 1 and "has been in a cluster" in log, "without that file, it does not lead alone", log)
+    founder.kill()
     damage(founder, "gone")
     founder.start(cluster.founders, more=["--force-new-cluster"])
     report.check(eventually(founder.answers, 60), "unless it is told to, with a log or without", founder.log()[-1500:])
