@@ -33,6 +33,24 @@ import Testing
     print("a hard history: \(verdict)")
   }
 
+  /// Twenty puts have no response, and the last eight took effect. Only later responses show which.
+  @Test func laterResponsesPlaceUnacknowledgedWrites() throws {
+    var lines = ["{:history :needletail, :version 1}"]
+    func put(_ key: Int, _ value: String, _ response: String) {
+      lines.append("{:process 0, :time 0, :type :invoke, :f :put, :key \"\(key)\", :value \"\(value)\"}")
+      lines.append("{:process 0, :time 0, \(response)}")
+    }
+    for key in 0..<20 { put(key, "old", ":type :ok, :revision \(2 + key)") }
+    for key in 0..<20 { put(key, "lost", ":type :info") }
+    for key in 12..<20 { put(key, "new", ":type :ok, :revision \(18 + key)") }
+    for key in 0..<20 {
+      let (value, mod, version) = key < 12 ? ("old", 2 + key, 1) : ("new", 18 + key, 3)
+      let previous = "[\"\(key)\" \"\(value)\" \(2 + key) \(mod) \(version) 0]"
+      put(key, "last", ":type :ok, :revision \(38 + key), :prev \(previous)")
+    }
+    #expect(try check(lines.joined(separator: "\n"), Limits(seconds: 300, bytes: 16 << 20)) == .linearizable)
+  }
+
   @Test(arguments: [3, 12])
   func longStoreHistories(processes: Int) throws {
     for seed in seeds(2) {
