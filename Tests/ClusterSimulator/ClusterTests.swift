@@ -40,6 +40,13 @@ import Testing
     }
   }
 
+  /// With this seed, the only voter crashes while it promotes a learner that has the longer log.
+  @Test func aLeaderIsElectedAfterACrashDuringAPromotion() {
+    var settings = ClusterSettings()
+    settings.seconds = 10
+    #expect(SimulationReport.run(seed: 242_462_743, settings: settings).failure == nil)
+  }
+
   /// For `make quick`.
   @Test(arguments: [1, 2] as [UInt64]) func twoSeedsHold(seed: UInt64) {
     #expect(SimulationReport.run(seed: seed).failure == nil)
