@@ -253,11 +253,16 @@ class Server(Process):
         finally:
             connection.close()
 
+    def has_lost_port(self) -> bool:
+        # Needletail starts without its default peer URL, so that line must not hide the real cause of an exit.
+        lines = self.log()[self.log_start :].lower().splitlines()
+        return any("address already in use" in line and "default peer url" not in line for line in lines)
+
     def wait_until_ready(self, timeout: float = 90, pause: float = 0.01) -> float:
         """Seconds from the start to the first answer. A port that was free when it was drawn may not be any more."""
         deadline, starts = time.monotonic() + timeout, 1
         while time.monotonic() < deadline:
-            if not self.alive() and starts < 5 and "address already in use" in self.log()[self.log_start :].lower():
+            if not self.alive() and starts < 5 and self.has_lost_port():
                 starts += 1
                 self.start()
             if not self.alive():
