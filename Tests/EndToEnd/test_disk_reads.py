@@ -6,6 +6,7 @@ import mmap
 import os
 import random
 import shutil
+import statistics
 import subprocess
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -22,6 +23,7 @@ from reading import GRPC, MIB, Connection, Model, Native, each_protocol, get, me
 from test_waiting_reads import LARGE_VALUE, UNREAD_GETS, check_earlier_credential_applies, check_unread_responses_are_bounded
 
 MEMORY = 96 * MIB
+MAP_LOCKED = 0x2000
 
 
 class Store(NamedTuple):
@@ -184,11 +186,19 @@ def test_only_connection_does_not_wait(cold_store: Store) -> None:
     assert disk_waits(node) == 0
 
 
+def lock_in_cache(path: Path) -> mmap.mmap:
+    """Reads the file into the cache. If the user may lock that much memory, no page is reclaimed until the mapping is closed."""
+    with path.open("rb") as file:
+        try:
+            return mmap.mmap(file.fileno(), 0, mmap.MAP_SHARED | MAP_LOCKED, mmap.PROT_READ)
+        except OSError:
+            return mmap.mmap(file.fileno(), 0, mmap.MAP_SHARED | mmap.MAP_POPULATE, mmap.PROT_READ)
+
+
 def test_cached_gets_do_not_wait(evicted_store: Store) -> None:
     node = evicted_store.node.start("--reactors=1").ready()
-    assert eventually(lambda: cached_share(node) == 1, TIMEOUT)
     groups = evicted_store.random_keys(2)
-    with Native(node) as first, closing(GRPC(node)) as second:
+    with lock_in_cache(node.data / "member/db"), Native(node) as first, closing(GRPC(node)) as second:
         for _ in range(400):
             check_concurrent_gets(evicted_store, [first, second], groups)
     assert disk_waits(node) == 0
@@ -291,12 +301,27 @@ def test_cold_gets_of_a_client_that_does_not_read(own_store: Store, cgroup: Path
 # Warming the page cache
 
 
-def cached_share(node: Node) -> float:
-    """The part of the database file that is in the page cache."""
+def cached_pages(node: Node) -> list[bool]:
+    """For each page of the database file, whether it is in the page cache."""
     with (node.data / "member/db").open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_COPY) as mapping:
         flags = ctypes.create_string_buffer(-(-len(mapping) // mmap.PAGESIZE))
         assert ctypes.CDLL(None).mincore(ctypes.byref(ctypes.c_char.from_buffer(mapping)), ctypes.c_size_t(len(mapping)), flags) == 0
-    return sum(flag & 1 for flag in flags.raw) / len(flags)
+    return [bool(flag & 1) for flag in flags.raw]
+
+
+def cached_share(node: Node) -> float:
+    return statistics.mean(cached_pages(node))
+
+
+def await_every_page_cached(node: Node) -> None:
+    """Each page must be cached at some time. A kernel with proactive reclaim can evict the first before the last is read."""
+    unseen = set(range(len(cached_pages(node))))
+
+    def has_seen_all() -> bool:
+        unseen.difference_update(itertools.compress(itertools.count(), cached_pages(node)))
+        return not unseen
+
+    assert eventually(has_seen_all, TIMEOUT), f"{len(unseen)} pages were never cached, from page {min(unseen)}"
 
 
 def is_warming(node: Node) -> bool:
@@ -312,7 +337,7 @@ def test_start_warms_the_cache(evicted_store: Store) -> None:
     assert cached_share(evicted_store.node) < 0.5
     # The scrub reads the file too.
     node = evicted_store.node.start("--experimental-scrub-rate=0").ready()
-    assert eventually(lambda: cached_share(node) == 1, TIMEOUT)
+    await_every_page_cached(node)
 
 
 def test_warming_before_linux_5_14(evicted_store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -321,7 +346,7 @@ def test_warming_before_linux_5_14(evicted_store: Store, monkeypatch: pytest.Mon
         "strace", "-D", "-f", "--seccomp-bpf", "-o", os.devnull, "-e", "trace=madvise,fadvise64",
         "-e", "inject=madvise:error=EINVAL", "-e", "inject=fadvise64:retval=0"])
     node = evicted_store.node.start("--experimental-scrub-rate=0").ready()
-    assert eventually(lambda: cached_share(node) == 1, TIMEOUT)
+    await_every_page_cached(node)
 
 
 def test_warming_can_be_disabled(evicted_store: Store) -> None:
