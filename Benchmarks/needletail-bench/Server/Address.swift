@@ -86,6 +86,8 @@ func connectToLoopback(port: UInt16) throws -> Int32 { try Address.loopback(port
 /// Port 0 selects a free port.
 func listenOnLoopback(port: UInt16) throws -> Int32 {
   let socket = socket(AF_INET, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
+  var one: Int32 = 1
+  setsockopt(socket, SOL_SOCKET, SO_REUSEADDR, &one, socklen_t(MemoryLayout<Int32>.size))
   var address = sockaddr_in()
   (address.sin_family, address.sin_port) = (sa_family_t(AF_INET), port.bigEndian)
   address.sin_addr.s_addr = UInt32(0x7F00_0001).bigEndian
@@ -99,8 +101,15 @@ func listenOnLoopback(port: UInt16) throws -> Int32 {
   return socket
 }
 
-func freePort() throws -> UInt16 {
-  let socket = try listenOnLoopback(port: 0)
-  defer { close(socket) }
-  return UInt16(nt_local_port(socket))
+/// A port for a server that is about to start. A closed connection keeps it in TIME_WAIT for a minute, so the kernel
+/// assigns it to no other socket. The server can still bind it, with SO_REUSEADDR.
+func reservePort() throws -> UInt16 {
+  let listener = try listenOnLoopback(port: 0)
+  defer { close(listener) }
+  let port = UInt16(nt_local_port(listener))
+  let client = try connectToLoopback(port: port)
+  // TIME_WAIT is on the side that closes first.
+  close(accept(listener, nil, nil))
+  close(client)
+  return port
 }

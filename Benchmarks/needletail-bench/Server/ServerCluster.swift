@@ -17,7 +17,7 @@ final class ServerCluster: MeasuredServer {
   init(_ one: ServerUnderTest, folder: String, processors: String?) throws {
     (setup, replicaProgram, self.folder, self.processors) = (one.setup, one.replicaProgram, folder, processors)
     let count = setup.server.members
-    let ports = try ServerProcess.freePorts(2 * count)
+    let ports = try ServerProcess.reservePorts(2 * count)
     var member = one.setup
     if member.server.replicas > 0 { member.server.socket = .tcp }
     members = try (0..<count).map { number in
@@ -45,7 +45,7 @@ final class ServerCluster: MeasuredServer {
       flags += ["--replica-user", ServerProcess.user.name, "--replica-password-file", folder + "/password"]
     }
     let endpoints = try endpoints()
-    replicas = try ServerProcess.freePorts(setup.server.replicas).enumerated().map { number, port in
+    replicas = try ServerProcess.reservePorts(setup.server.replicas).enumerated().map { number, port in
       // A replica uses its first URL until that member fails.
       let first = endpoints[number % endpoints.count]
       let urls = ([first] + members.filter { $0 !== first }).map {

@@ -30,7 +30,7 @@ final class ServerProcess {
 
   /// `processors` is a CPU list for taskset, or nil for no pinning.
   convenience init(_ setup: Setup<ServerName>, program: String, folder: String, processors: String?) throws {
-    let ports = try Self.freePorts(2)
+    let ports = try Self.reservePorts(2)
     try self.init(
       starting: setup, program: program, folder: folder, processors: processors,
       place: MemberPorts(port: ports[0], peerPorts: [ports[1]]))
@@ -120,11 +120,7 @@ final class ServerProcess {
     try process.run()
   }
 
-  static func freePorts(_ count: Int) throws -> [UInt16] {
-    var ports: Set<UInt16> = []
-    while ports.count < count { ports.insert(try freePort()) }
-    return Array(ports)
-  }
+  static func reservePorts(_ count: Int) throws -> [UInt16] { try (0..<count).map { _ in try reservePort() } }
 
   var isRunning: Bool { process.isRunning }
 
