@@ -234,9 +234,12 @@ class WatchStreams:
         for watch in self.loose.get(name, ()):
             # What was on its way when a watch was cancelled came on one side and not on the other.
             entries = [log.get(watch, []) for log in logs]
-            shortest = min(sum(e[0] == "event" for e in one) for one in entries)
-            for log, one in zip(logs, entries):
-                log[watch] = first_events(one, shortest)
+            # Cut by revision. Equal counts would be misaligned if etcd has dropped a deletion at the compacted revision.
+            revisions = [[e[1].get("mod_revision", 0) for e in one if e[0] == "event"] for one in entries]
+            last = min(max(some, default=0) for some in revisions)
+            shared = min(some.count(last) for some in revisions)
+            for log, one, some in zip(logs, entries, revisions):
+                log[watch] = first_events(one, sum(revision < last for revision in some) + shared)
         pictures = [{watch: log for watch, log in one.items() if log} for one in logs]
         for side, picture in zip(sides, pictures):
             if side.stream.done:
