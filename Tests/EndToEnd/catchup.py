@@ -198,10 +198,9 @@ def never_alone_by_accident(report: Report, programs: Programs, folder: str) -> 
     shutil.copy(f"{folder}/alone.db", f"{founder.directory}/member/db")
     damage(founder, "corrupt")
     subprocess.run([programs.server, "wal", "repair", founder.directory, "--lose-entries"], check=True, capture_output=True)
-    start = len(founder.log())
     cluster.start(founder)
-    is_waiting = eventually(lambda: "no peer has supplied a copy" in founder.log()[start:], 60)
-    log = founder.log()[start:]
+    is_waiting = eventually(lambda: "no peer has supplied a copy" in founder.log()[founder.log_start:], 60)
+    log = founder.log()[founder.log_start:]
     report.check(is_waiting and founder.status()[1] == 0, "it waits for a copy from the peer in its history file", log)
     report.check("--force-new-cluster" not in log, "and does not advise a flag that it would reject", log)
     founder.kill()
@@ -209,9 +208,8 @@ def never_alone_by_accident(report: Report, programs: Programs, folder: str) -> 
     # The state after a crash before the history file was written.
     os.replace(f"{founder.directory}/member/db.damaged", f"{founder.directory}/member/db")
     history.unlink()
-    start = len(founder.log())
     cluster.start(founder)
-    code, log = founder.wait(60), founder.log()[start:]
+    code, log = founder.wait(60), founder.log()[founder.log_start:]
     report.check(code == 1 and "has been in a cluster" in log, "without that file, it does not lead alone", log)
     founder.kill()
     damage(founder, "gone")
