@@ -16,9 +16,8 @@ struct DatabaseHandle: ~Copyable {
   let local: UnsafeMutablePointer<LocalSource>?
   let trees: TreeRegistry
   let readers = ReaderPool()
-  /// Held from the start of a write transaction until its sync has ended. A sync needs the engine's writer lock.
-  /// Without `writeTurn`, the next transaction could take the writer lock first and keep the commit waiting
-  /// indefinitely.
+  /// Held from the start of a write transaction until its sync has ended. The next transaction therefore sees no
+  /// durable commit that a crash could still undo.
   let writeTurn = Lock()
   /// Reused by every write transaction, under `writeTurn`.
   let writer: TransactionPointer

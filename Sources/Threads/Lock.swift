@@ -6,6 +6,7 @@ import Synchronization
 ///
 /// Any thread may unlock it. That is why it is a semaphore: only the thread that locked a mutex may unlock it.
 /// Unchecked Sendable: the semaphore exists to be shared.
+@usableFromInline
 package final class Lock: @unchecked Sendable {
   private let semaphore = UnsafeMutablePointer<sem_t>.allocate(capacity: 1)
   /// The owning thread, or 0. Only that thread can read its own ID here. Even after `lock`, odd after `adopt`.
@@ -18,12 +19,12 @@ package final class Lock: @unchecked Sendable {
     semaphore.deallocate()
   }
 
-  package var isMine: Bool {
+  @usableFromInline package var isMine: Bool {
     let owner = owner.load(ordering: .relaxed)
     return owner == (owner & 1 == 0 ? UInt(pthread_self()) : Self.uniqueThreadID)
   }
 
-  package func lock() {
+  @usableFromInline package func lock() {
     // It fails only if a signal interrupts it.
     while sem_wait(semaphore) != 0 {}
     owner.store(UInt(pthread_self()), ordering: .relaxed)
@@ -40,10 +41,18 @@ package final class Lock: @unchecked Sendable {
     return true
   }
 
+  /// Runs `body` under the lock, which the calling thread may already hold.
+  @inlinable package func holding<R, E: Error>(_ body: () throws(E) -> R) throws(E) -> R {
+    let takes = !isMine
+    if takes { lock() }
+    defer { if takes { unlock() } }
+    return try body()
+  }
+
   /// Makes the calling thread the owner of a lock that is held. The thread may exit without unlocking.
   package func adopt() { owner.store(Self.uniqueThreadID, ordering: .relaxed) }
 
-  package func unlock() {
+  @usableFromInline package func unlock() {
     owner.store(0, ordering: .relaxed)
     sem_post(semaphore)
   }

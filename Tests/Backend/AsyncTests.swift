@@ -49,13 +49,21 @@ struct AsyncTests {
     let database = try open(store)
     let before = database.statistics.checkpoints
     let tasks = try await whileBusy(database) { _ in
-      let tasks = (0..<20).map { put("key \($0)", database) } + [Task { try await database.syncAsync() }]
+      let tasks = (0..<20).map { put("key \($0)", database) }
       while database.asyncQueue.count < tasks.count { await Task.yield() }
       return tasks
     }
     for task in tasks { try await task.value }
     #expect(database.statistics.checkpoints == before + 1)
     #expect(try entriesAfterPowerCut(store) == 21)
+  }
+
+  @Test func syncDoesNotWaitForARunningUpdate() async throws {
+    let store = SimulatedPageStore()
+    let database = try open(store)
+    try await database.updateAsync { try $0.put("k", "v", in: $0.tree("t")) }
+    try await whileBusy(database) { _ in await #expect(throws: Never.self) { try await database.syncAsync() } }
+    #expect(try entriesAfterPowerCut(store) == 1)
   }
 
   @Test func syncMakesPublishedUpdatesDurable() async throws {

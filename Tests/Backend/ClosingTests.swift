@@ -68,7 +68,6 @@ struct ClosingTests {
     let database = try Database.open(path)
     try database.update { update in
       #expect(throws: DatabaseError.inUse(path: path)) { try database.update { _ in } }
-      #expect(throws: DatabaseError.inUse(path: path)) { try database.sync() }
       #expect(throws: DatabaseError.inUse(path: path)) { try database.shrink() }
       #expect(throws: DatabaseError.inUse(path: path)) { _ = try database.check() }
       try update.put(Self.bytes("k").span.bytes, Self.bytes("v").span.bytes, in: update.tree("t"))

@@ -108,6 +108,12 @@ struct CrashTests {
     try explore(seed: seed &+ 3000, steps: 14, pageSize: 512, largeValues: false, spills: seed % 4 == 0, isPaced: true)
   }
 
+  @Test(arguments: seeds(4)) func checkpointsInsideRandomBatchesSurviveEveryCrash(seed: UInt64) throws {
+    try explore(
+      seed: seed &+ 4000, steps: 6, pageSize: 512, largeValues: false, spills: seed % 4 != 0, isPaced: seed % 2 == 0,
+      overlaps: true)
+  }
+
   /// A disk that copies on write, full now and then: what finds no room is as if it had not been tried.
   @Test(arguments: seeds(8)) func fullNowAndThen(seed: UInt64) throws {
     let explorer = CrashExplorer(seed: seed, pageSize: 512)
@@ -189,7 +195,7 @@ struct CrashTests {
       let grows = seed % 4 == 3
       let explorer = try explore(
         seed: seed, steps: grows ? 10 : 14, pageSize: grows && seed % 8 == 3 ? 4096 : seed % 5 == 0 ? 1024 : 512,
-        largeValues: grows, isPaced: seed % 3 == 0 && !grows)
+        largeValues: grows, isPaced: seed % 3 == 0 && !grows, overlaps: seed % 7 < 2)
       if (images + explorer.images) / 5000 > images / 5000 {
         print("crash images: \(images + explorer.images), seed \(seed)")
       }
@@ -204,7 +210,8 @@ struct CrashTests {
   }
 
   @discardableResult private func explore(
-    seed: UInt64, steps: Int, pageSize: Int, largeValues: Bool, spills: Bool = false, isPaced: Bool = false
+    seed: UInt64, steps: Int, pageSize: Int, largeValues: Bool, spills: Bool = false, isPaced: Bool = false,
+    overlaps: Bool = false
   ) throws -> CrashExplorer {
     let explorer = CrashExplorer(seed: seed, pageSize: pageSize)
     let store = SimulatedPageStore()
@@ -214,6 +221,7 @@ struct CrashTests {
     if isPaced { database.paceCheckpoints { _ in true } }
     let workload = Workload(
       seed: seed, store: store, database: database, state: ModelState(), largeValues: largeValues)
+    workload.overlaps = overlaps
     store.observer = { [unowned store, unowned workload] operation in
       explorer.explore(store, level: 1, operation, workload.legal)
       // The writer does not wait for a checkpoint: let it work in the middle of one.
@@ -251,16 +259,12 @@ struct CrashTests {
 
   /// Each area of the bitmap must get what changed since that area was written, not since the last checkpoint.
   @Test func bothAreasKnowTheirChanges() throws {
-    var free = FreeSpace(geometry: try PageGeometry(pageSize: 512), pages: 8192)
-    for area in [0, 1] { _ = free.takeChangedGroups(area: area) }
-    guard let pages = free.allocate(1) else {
-      Issue.record("no page in an empty file")
-      return
-    }
-    free.becameLive(pages[0], count: 1)
+    var pages = PublishedPages(FreeSpace(geometry: try PageGeometry(pageSize: 512), pages: 8192))
+    for area in [0, 1] { _ = pages.takeChangedGroups(area: area) }
+    pages.set(100, count: 1, isLive: true)
     for area in [0, 1] {
-      let taken = free.takeChangedGroups(area: area).map { $0.group }
-      let takenAgain = free.takeChangedGroups(area: area).map { $0.group }
+      let taken = pages.takeChangedGroups(area: area).map { $0.group }
+      let takenAgain = pages.takeChangedGroups(area: area).map { $0.group }
       #expect(taken == [0])
       #expect(takenAgain == [])
     }

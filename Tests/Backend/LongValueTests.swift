@@ -62,7 +62,7 @@ struct LongValueTests {
     try database.write { _ = try $0.deleteRange(tree, from: nil, to: nil) }
     var crashed: SimulatedPageStore?
     store.observer = { [unowned store, unowned database] operation in
-      guard operation == .sync, UInt64(database.writer.free.pages * 512) < store.size else { return }
+      guard operation == .sync, UInt64(database.space.pages * 512) < store.size else { return }
       store.observer = nil
       #expect(throws: Never.self) { try database.write { try $0.put(tree, [0], value(5_000_000, 1)) } }
       crashed = store.processCrash()

@@ -12,7 +12,7 @@ struct PacedCheckpointTests {
 
   init() throws {
     var options = options(pageSize: 512)
-    options.regionBytes = Self.regionBytes
+    (options.regionBytes, options.batchBytes) = (Self.regionBytes, 1 << 20)
     database = try Database(store: store, path: "paced", options: options)
     database.paceCheckpoints { _ in true }
   }
@@ -56,6 +56,25 @@ struct PacedCheckpointTests {
     try write(2, keys: 50..<250)
     try database.finish(work)
     #expect(store.rangeSyncs.count < 25)
+    #expect(try survivor() == 1)
+    try database.checkpoint()
+    #expect(try survivor() == 2)
+  }
+
+  /// The spill reaches beyond the end of the file that the first checkpoint records.
+  @Test func pagesSpilledBeforeACheckpointAreSyncedByTheNextOne() throws {
+    defer { database.close() }
+    try write(1, keys: 0..<50)
+    try database.write { batch in
+      let tree = try batch.openTree("t")
+      for key in 0..<700 {
+        try batch.put(tree, Array("key\(key)".utf8), [UInt8](repeating: 2, count: 4000))
+        guard key == 650 else { continue }
+        #expect(try batch.spillIfNeeded())
+        try database.checkpoint()
+      }
+      batch.setWord(0, 2)
+    }
     #expect(try survivor() == 1)
     try database.checkpoint()
     #expect(try survivor() == 2)

@@ -12,7 +12,7 @@ struct RegionTests {
     var free = FreeSpace(geometry: try PageGeometry(pageSize: 4096), pages: 4 * Self.region)
     #expect(free.allocate(free.available)?.count ?? 0 > 3 * Self.region)
     #expect(free.allocate(1) == nil)
-    _ = free.takeChangedGroups(area: 0)
+    free.forgetTouchedRegions()
     return free
   }
 
@@ -41,7 +41,7 @@ struct RegionTests {
     #expect(regions(free.allocate(100)) == [1])
     // After a checkpoint none is to be written.
     free.release(PageID(2 * Self.region + 5), count: 45)
-    _ = free.takeChangedGroups(area: 1)
+    free.forgetTouchedRegions()
     #expect(regions(free.allocate(50)) == [1])
   }
 

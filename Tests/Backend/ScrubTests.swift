@@ -90,7 +90,7 @@ struct ScrubTests {
         for i in 0..<header.upper { inRuns[page + i] = page }
       }
     }
-    let live = database.withWriter { writer in (0..<writer.free.pages).filter { writer.free.live.contains($0) } }
+    let live = database.withWriter { (0..<$0.published.pages).filter($0.published.isLive) }
     #expect(live.count > 100)
     for page in live {
       // The last page of a run has bytes that belong to nothing.

@@ -66,7 +66,7 @@ extension Database {
     guard report.isClean else { throw Difference("check: \(report.problems.prefix(5))") }
     let figures = statistics
     let pages = figures.fileBytes >> geometry.shift
-    let layout = withWriter { $0.free.layout }
+    let layout = withRole { _ in space.layout }
     let reserved = UInt64((0..<Int(pages)).reduce(0) { $0 + (layout.isReserved($1) ? 1 : 0) })
     let known = (figures.liveBytes + figures.pendingBytes + figures.reusableBytes) >> geometry.shift
     guard known + reserved == pages else {
@@ -136,6 +136,9 @@ final class Workload {
   /// Whether the last batch that began was abandoned after it had written a part of itself.
   private(set) var hasAbandonedSpill = false
 
+  /// Whether checkpoints also run between the edits of a batch.
+  var overlaps = false
+
   func batch() throws {
     isWriting = true
     defer { isWriting = false }
@@ -148,6 +151,7 @@ final class Workload {
         for _ in 0..<1 + random.below(14) {
           try edit(batch, &next)
           if try batch.spillIfNeeded() { spills += 1 }
+          if overlaps, begun == nil, random.below(6) == 0 { try checkpoint() }
         }
         batch.setWord(0, next.number)
         batch.setWord(7, next.number &* 3)
@@ -198,7 +202,7 @@ final class Workload {
     // As `checkpoint()` does, with time for a batch in between.
     let work = try database.begin()
     do {
-      if random.below(3) == 0 { try batch() }
+      if !isWriting, random.below(3) == 0 { try batch() }
     } catch DatabaseError.noSpace {}
     do {
       if let work { try database.finish(work) }

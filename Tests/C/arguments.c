@@ -118,7 +118,7 @@ static void wrong_handles(void) {
   nt_txn *txn = begin(other, NT_WRITE), *nested;
   nt_tree *foreign = create_tree(txn, "t"), *tree;
   GIVES(NT_BUSY, nt_begin(other, NT_WRITE, &nested));
-  GIVES(NT_BUSY, nt_sync(other));
+  OK(nt_sync(other));
   OK(nt_commit(txn));
   nt_bytes key = text("k"), value;
   nt_cursor *cursor;

@@ -68,8 +68,7 @@ static PyObject *environment_close(Environment *env, NO_PARAMETERS) {
 static PyObject *environment_sync(Environment *env, FASTCALL_PARAMETERS) {
   PARSE(argument, "sync", 0, {"force"});
   if (!environment_enter(env)) return NULL;
-  if (env->readonly || env->durable) Py_RETURN_NONE;
-  if (!shutdown_allows_wait(env)) return NULL;
+  if (env->readonly) Py_RETURN_NONE;
   Attachment *attachment = attachment_retain(env->attachment);
   int code = call_unlocked(env, nt_sync, attachment->handle);
   attachment_release(attachment);
@@ -100,11 +99,10 @@ static PyObject *environment_closed(Environment *env, void *Py_UNUSED(closure)) 
 static PyMethodDef methods[] = {
     FASTCALL("begin", environment_begin,
              "begin($self, /, db=None, parent=None, write=False, buffers=False)\n--\n\n"
-             "Begin a transaction. A write transaction waits for the previous one of this environment. It raises "
-             "LockError if another environment is the file's writer and does not close within 2 seconds."),
+             "Begin a transaction. A write transaction waits for the previous one, in any process."),
     FASTCALL("sync", environment_sync,
              "sync($self, /, force=False)\n--\n\n"
-             "Make all commits durable. "),
+             "Make all commits durable, also those of other processes. Does not wait for a write transaction."),
     NOARGS("close", environment_close, "close($self, /)\n--\n\nAbort all transactions, sync and close the file."),
     NOARGS("_describe", environment_describe, NULL),
     NOARGS("_readers", readers_list, NULL),

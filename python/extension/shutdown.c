@@ -1,6 +1,6 @@
 /* The end of the interpreter, which stops daemon threads without ending their transactions.
  *
- * The library's exit handler syncs each open file, and must wait for its write transaction to do so. */
+ * The library's exit handler syncs each open file, and can close it cleanly only without a write transaction. */
 #include "engine.h"
 
 static bool is_installed;

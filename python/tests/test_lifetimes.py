@@ -178,12 +178,11 @@ def test_writers_exclude_each_other(env):
 
 def test_close_wakes_waiting_threads(env):
     txn = env.begin(write=True)
-    with ThreadPoolExecutor(3) as pool:
+    with ThreadPoolExecutor(2) as pool:
         writers = [pool.submit(env.begin, write=True) for _ in range(2)]
-        sync = pool.submit(env.sync)
-        with pytest.raises(TimeoutError):
-            sync.result(0.1)
-        env.close()
+        with env, pytest.raises(TimeoutError):
+            env.sync()
+            writers[0].result(0.1)
         assert all("closed" in str(writer.exception()) for writer in writers)
     txn.abort()
 

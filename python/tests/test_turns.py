@@ -57,19 +57,37 @@ def test_forked_workers_share_a_counter(tmp_path, sync):
         assert (counter(old), counter(env.begin())) == (1, 101)
 
 
-def test_sync_saves_the_commits_of_another_process(tmp_path):
+@pytest.mark.parametrize("sync", [True, False])
+@pytest.mark.parametrize("idles_in_transaction", [True, False])
+def test_sync_saves_the_commits_of_another_process(tmp_path, sync, idles_in_transaction):
     def work():
-        increment(env)
-        committed.set()
-        time.sleep(120)
+        unsynced = needletail.open(tmp_path / "db", sync=False)
+        increment(unsynced)
+        with unsynced.begin(write=idles_in_transaction):
+            committed.set()
+            time.sleep(120)
 
     committed = FORK.Event()
-    with needletail.open(tmp_path / "db", sync=False) as env:
+    with needletail.open(tmp_path / "db", sync=sync) as env:
         child = start(work)
         assert committed.wait(120)
         env.sync(True)
         child.kill()
         child.join()
+        assert (child.exitcode, increment(env)) == (-signal.SIGKILL, 2)
+
+
+@pytest.mark.parametrize("sync", [True, False])
+def test_sync_inside_a_write_transaction_saves_only_earlier_commits(tmp_path, sync):
+    def work():
+        increment(env)
+        with env.begin(write=True) as txn:
+            txn.put(KEYS[0], b"7")
+            env.sync(True)
+            os._exit(0)
+
+    with needletail.open(tmp_path / "db", sync=sync) as env:
+        finish(start(work))
         assert increment(env) == 2
 
 

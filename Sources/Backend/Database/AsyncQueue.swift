@@ -95,7 +95,7 @@ final class AsyncQueue: @unchecked Sendable {
   /// Runs `work` on the queue's thread. Returns when the transaction that `work` returns, if any, is durable.
   func run(on database: Database, _ work: @escaping AsyncRequest.Work) async throws {
     // Reject a forked child before locking: it lacks the queue's thread, and may have inherited the mutex locked.
-    try database.checkOutsideUpdate()
+    try database.checkHome()
     let request = AsyncRequest()
     try await withTaskCancellationHandler {
       try await withCheckedThrowingContinuation { (continuation: AsyncRequest.Continuation) in

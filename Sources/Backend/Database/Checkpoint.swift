@@ -8,6 +8,8 @@
 // Until step 4 returns, the previous checkpoint is intact: its transaction is pinned, so its pages are not reused, and
 // its bitmap belongs to the other slot. Steps 1 and 2 therefore need no sync between them, and recovery always finds
 // one complete checkpoint.
+//
+// An update may be open during any step. The checkpoint reads only published state, and so contains nothing of it.
 
 import NeedletailThreads
 import Synchronization
@@ -19,7 +21,7 @@ extension Database {
   /// Throws `noSpace` (the previous checkpoint remains valid; try again), `io` (the disk's state is unknown, and later
   /// writes are rejected), `latched` or `closed`.
   package func checkpoint() throws(DatabaseError) {
-    try checkOutsideUpdate()
+    try checkHome()
     try makeDurable(transactionToSync())
   }
 
@@ -58,11 +60,16 @@ extension Database {
 
   /// Runs a checkpoint on this thread, bypassing the queue. With `force`, it runs even if nothing has changed.
   func checkpoint(force: Bool) throws(DatabaseError) {
-    try checkOutsideUpdate()
+    try mutant(.syncNeedsRole) ? checkOutsideUpdate() : checkHome()
     checkpointer.lock.lock()
     defer { checkpointer.lock.unlock() }
     defer { if let turns { withWriter { finishCheckpoint(turns, &$0) } } }
     try settleLocked()
+    try checkpointLocked(force: force)
+  }
+
+  /// Under the checkpoint lock.
+  func checkpointLocked(force: Bool = false) throws(DatabaseError) {
     if let work = try begin(force: force) { try finish(work) }
     try replaceOldFormat()
   }
@@ -75,7 +82,7 @@ extension Database {
 
   /// An earlier release opens the newest checkpoint whose format it knows. After a format upgrade, the older meta page
   /// is therefore overwritten too.
-  func replaceOldFormat() throws(DatabaseError) {
+  private func replaceOldFormat() throws(DatabaseError) {
     guard withWriter({ $0.checkpoints.hasOldFormat }), !mutant(.oldFormatLeft), let work = try begin(force: true) else {
       return
     }
@@ -90,7 +97,7 @@ extension Database {
   /// The user words of the durable checkpoint. They determine how much of a write-ahead log can be discarded.
   package var durableWords: [UInt64] { withWriter { $0.checkpoints.words } }
 
-  /// Pins the published snapshot and copies its changed bitmap groups. Under the writer lock, between batches.
+  /// Pins the published snapshot and copies its changed bitmap groups. Under the writer lock.
   func pin(_ writer: inout Writer, force: Bool) throws(DatabaseError) -> PendingCheckpoint? {
     try writer.checkWritable()
     // Skip the checkpoint unless this process holds the turn or is starting one, because another process may be
@@ -100,16 +107,21 @@ extension Database {
     let transaction = snapshot.pointee.transaction.load(ordering: .relaxed)
     guard force || transaction != writer.checkpoints.durable else { return nil }
     var meta = Meta(
-      checkpoint: writer.checkpoints.number + 1, transaction: transaction, pages: UInt64(writer.free.pages),
+      checkpoint: writer.checkpoints.number + 1, transaction: transaction, pages: UInt64(writer.published.pages),
       storeID: storeID)
-    meta.firstWide = writer.free.layout.firstWide
+    meta.firstWide = (mutant(.layoutOfOpenBatch) ? space.layout : writer.published.layout).firstWide
     if meta.firstWide != nil { writer.version = max(writer.version, FormatVersion.wideGroups) }
     (meta.version, meta.isShared) = (writer.version, writer.sharedFormat.isShared)
     meta.heldForEarlierReleases = writer.sharedFormat.heldForEarlierReleases
     meta.words = snapshot.pointee.wordList
     meta.trees = Array(zip(writer.names.list, snapshot.pointee.rootList)).map { (name: $0.0, root: $0.1) }
-    checkpointer.unsynced.withLock { $0.beginCheckpoint() }
-    let groups = writer.free.takeChangedGroups(area: writer.checkpoints.nextSlot)
+    let besideSpill = writer.batchPhase == .spilled
+    checkpointer.unsynced.withLock { $0.beginCheckpoint(besideSpill: besideSpill) }
+    writer.hasCheckpointBegun = true
+    var groups = writer.published.takeChangedGroups(area: writer.checkpoints.nextSlot)
+    for i in groups.indices where mutant(.bitmapOfOpenBatch) {
+      groups[i].words = PublishedPages(space).words(of: groups[i].group)
+    }
     return writer.checkpoints.begin(meta, groups: groups)
   }
 
@@ -118,7 +130,7 @@ extension Database {
     var work = work
     for i in work.groups.indices where mutant(.bitmapOfTheMoment) {
       let group = work.groups[i].group
-      work.groups[i].words = withWriter { $0.free.words(of: group) }
+      work.groups[i].words = withWriter { $0.published.words(of: group) }
     }
     let transaction = work.meta.transaction
     let written: Meta
@@ -135,6 +147,7 @@ extension Database {
       writer.sharedFormat.noteCheckpoint(slot: work.slot, isShared: work.meta.isShared)
       // Record this checkpoint, so that a retry of a failed `settle` continues from it.
       if writer.unsettled != nil { writer.unsettled = written }
+      turns?.lock.noteSynced(transaction)
       writer.statistics.checkpoints += 1
       publishStatistics(&writer)
     }
@@ -144,7 +157,7 @@ extension Database {
   private func abandon(_ work: PendingCheckpoint, after error: DatabaseError, _ writer: inout Writer) {
     if case .noSpace = error {
       // The slot is in the state that a crash would leave, so the next checkpoint rewrites it.
-      writer.free.noteChanged(work.groups.map(\.group), area: work.slot)
+      writer.published.noteChanged(work.groups.map(\.group), area: work.slot)
       return writer.checkpoints.abandon(work)
     }
     if !mutant(.failedCheckpointForgotten) { writer.fail(error) }

@@ -11,6 +11,7 @@
 //
 // As in `ReaderTable`, at least one of the two sees the other's store.
 
+import NeedletailThreads
 import Synchronization
 
 extension Database {
@@ -36,12 +37,15 @@ extension Database {
       readers.participant?.detach()
       return closeStores()
     }
-    guard !writerLock.isMine else { return closeFailed(.inUse(path: path)) }
-    turns?.background.stop()
-    checkpointer.lock.lock()
-    defer { checkpointer.lock.unlock() }
-    writerLock.lock()
-    defer { writerLock.unlock() }
+    guard !role.isMine else { return closeFailed(.inUse(path: path)) }
+    // Take the role first, so that syncs continue while this waits for an open update.
+    role.holding {
+      turns?.background.stop()
+      withAllLocks { closeLocked(reporting: closeFailed) }
+    }
+  }
+
+  private func closeLocked(reporting closeFailed: (DatabaseError) -> Void) {
     guard !writer.isClosed else { return }
     if savesAtClose, let error = save() { closeFailed(error) }
     if let turns { giveUpTurn(turns) }
@@ -55,19 +59,20 @@ extension Database {
     closeFile()
   }
 
-  /// Runs a final checkpoint. Under both locks, so that nothing is published meanwhile. An error means that the last
-  /// updates are lost.
+  /// Runs a final checkpoint, and ends sharing if no other participant remains. Under all locks, so that nothing is
+  /// published meanwhile. An error means that the last updates are lost.
   func save() -> DatabaseError? {
-    guard writer.unsettled == nil else { return nil }
-    if publishedTransaction != writer.checkpoints.durable {
-      do throws(DatabaseError) {
-        if let work = try begin() { try finish(work) }
-        try replaceOldFormat()
-      } catch {
-        return error
-      }
+    if let error = savePublished() { return error }
+    if writer.unsettled == nil, turns.map(takeLastTurn) != false { endSharing() }
+    return nil
+  }
+
+  /// Under the checkpoint lock.
+  func savePublished() -> DatabaseError? {
+    guard withWriter({ !$0.isClosed && $0.unsettled == nil && publishedTransaction != $0.checkpoints.durable }) else {
+      return nil
     }
-    if turns.map(takeLastTurn) != false { endSharing() }
+    do throws(DatabaseError) { try checkpointLocked() } catch { return error }
     return nil
   }
 
@@ -90,8 +95,6 @@ extension Database {
     readers.follower?.closeStore()
     store.close()
   }
-
-  private var publishedTransaction: UInt64 { readers.current.pointee.transaction.load(ordering: .relaxed) }
 
   /// Closes the database and frees its memory, for `deinit`. No reader remains, because readers retain the database.
   func free() {

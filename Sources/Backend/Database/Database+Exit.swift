@@ -48,12 +48,14 @@ extension Database {
   /// Runs the final checkpoint at process exit. An error means that the last updates are lost. The waits for the locks
   /// are bounded, because other threads keep running and may be waiting for the exiting thread.
   fileprivate func saveAtExit() -> DatabaseError? {
-    let patience_s = 30
     guard home.isHere else { return nil }
-    guard !writerLock.isMine, checkpointer.lock.lock(within_s: patience_s) else { return .inUse(path: path) }
+    // An update that stays open does not prevent the checkpoint. The file then only keeps its shared format.
+    let hasRole = !role.isMine && role.lock(within_s: 1)
+    defer { if hasRole { role.unlock() } }
+    guard !writerLock.isMine, checkpointer.lock.lock(within_s: 30) else { return .inUse(path: path) }
     defer { checkpointer.lock.unlock() }
-    guard writerLock.lock(within_s: patience_s) else { return .inUse(path: path) }
+    guard writerLock.lock(within_s: 30) else { return .inUse(path: path) }
     defer { writerLock.unlock() }
-    return writer.isClosed ? nil : save()
+    return hasRole && !writer.isClosed ? save() : savePublished()
   }
 }

@@ -5,25 +5,33 @@ import Synchronization
 
 extension Database {
   func publish() throws(DatabaseError) {
+    // A checkpoint may have failed since the batch began.
+    if !mutant(.commitsAfterFailedCheckpoint) { try writer.checkWritable() }
     try awaitWrite()
-    if batch.spillBudget.hasSpilled { release(batch.takeFreedSpills(), &writer) }
+    if batch.spillBudget.hasSpilled { release(batch.takeFreedSpills()) }
     try sealPages()
     do throws(DatabaseError) { try store.publish(sealed.runs) } catch {
       // No snapshot refers to these pages, so a full disk leaves the database unchanged.
       if case .noSpace = error {
-        for id in sealed.numbers { release(id, count: 1, &writer) }
+        for id in sealed.numbers { release(id, count: 1) }
       } else {
         writer.fail(error)
       }
       throw error
     }
     publishSnapshot()
-    for id in sealed.numbers { writer.free.becameLive(id, count: 1) }
-    for (first, run) in batch.scratch.overflows { writer.free.becameLive(first, count: run.pages) }
-    if batch.spillBudget.hasSpilled { for id in writer.free.releaseAllHeld() { writer.free.becameLive(id, count: 1) } }
+    for run in batch.replaced.runs { writer.published.set(run.first, count: Int(run.count), isLive: false) }
+    for id in sealed.numbers { becameLive(id, count: 1) }
+    for (first, run) in batch.scratch.overflows { becameLive(first, count: run.pages) }
+    if batch.spillBudget.hasSpilled { for id in space.releaseAllHeld() { becameLive(id, count: 1) } }
     findPinnedEpochs(&writer)
     reclaim(replaced: batch.replaced.runs, &writer)
     writer.statistics.batches += 1
+  }
+
+  @inline(__always) private func becameLive(_ first: PageID, count: Int) {
+    space.becameLive(first, count: count)
+    writer.published.set(first, count: count, isLive: true)
   }
 
   /// Waits until the pages of a spill in flight are in the file.
@@ -39,7 +47,7 @@ extension Database {
   /// runs to write.
   func sealPages() throws(DatabaseError) {
     let scratch = batch.scratch
-    let grows = scratch.pages + writer.free.heldPages > batch.replaced.pageCount
+    let grows = scratch.pages + space.heldPages > batch.replaced.pageCount
     try allocatePages(scratch.liveCount, leaving: grows ? spare : 0)
     sealed.runs.removeAll(keepingCapacity: true)
     scratch.seal(numbers: sealed.numbers) { id, page in
@@ -70,7 +78,7 @@ extension Database {
     if batch.catalog.hasNewNames { writer.names.update(batch.catalog.names) }
     writer.version = max(writer.version, batch.version)
     Snapshot.fill(
-      new, transaction: batch.transaction, limit: PageID(writer.free.pages), roots: batch.catalog.roots,
+      new, transaction: batch.transaction, limit: PageID(space.pages), roots: batch.catalog.roots,
       words: batch.words, names: writer.names)
     show(new, &writer)
   }
@@ -82,11 +90,12 @@ extension Database {
       writer.lastWithOldMapping = old.pointee.transaction.load(ordering: .relaxed)
     }
     snapshot.pointee.base = store.base
+    writer.published.follow(pages: space.pages, layout: space.layout)
     readers.publish(snapshot)
     writer.snapshots.retire(old)
     // Do not export the empty snapshot of `close`, because other processes keep reading the last state.
     if let exporter = writer.exporter, !writer.isClosed {
-      exporter.export(snapshot, of: &writer)
+      exporter.export(Export(snapshot, version: writer.version, &space))
     }
   }
 

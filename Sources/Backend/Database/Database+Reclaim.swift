@@ -1,4 +1,5 @@
-// Finding the pinned epochs, and freeing the pages, snapshots and mappings that none of them needs. Under the writer lock.
+// Finding the pinned epochs, and freeing the pages, snapshots and mappings that none of them needs.
+// Under the writer lock, except for `release`. While a batch is open, only its thread may free pages.
 
 import Synchronization
 
@@ -14,7 +15,7 @@ extension Database {
   /// Frees the pages and mappings that no pinned epoch needs.
   func reclaim(_ writer: inout Writer) {
     findPinnedEpochs(&writer)
-    release(writer.reclaimer.reclaim(epochs: mutant(.reclaimsWithoutAsking) ? [] : writer.epochs), &writer)
+    release(writer.reclaimer.reclaim(epochs: mutant(.reclaimsWithoutAsking) ? [] : writer.epochs))
     if store.hasOldMappings, !isOldMappingNeeded(writer) || mutant(.oldPlacesForgottenEarly) {
       store.unmapOldMappings()
     }
@@ -23,7 +24,7 @@ extension Database {
   /// Frees those of the replaced pages that no pinned epoch holds. The others wait in the reclaimer.
   func reclaim(replaced pages: [FreedPage], _ writer: inout Writer) {
     for page in pages where writer.reclaimer.add(page, epochs: writer.epochs) {
-      release(page.first, count: Int(page.count), &writer)
+      release(page.first, count: Int(page.count))
     }
   }
 
@@ -32,12 +33,12 @@ extension Database {
     readers.current.pointee.base != store.base || readers.pinned().contains { $0 <= writer.lastWithOldMapping }
   }
 
-  func release(_ pages: [FreedPage], _ writer: inout Writer) {
-    for page in pages { release(page.first, count: Int(page.count), &writer) }
+  func release(_ pages: [FreedPage]) {
+    for page in pages { release(page.first, count: Int(page.count)) }
   }
 
-  @inline(__always) func release(_ first: PageID, count: Int, _ writer: inout Writer) {
-    writer.free.release(first, count: count)
+  @inline(__always) func release(_ first: PageID, count: Int) {
+    space.release(first, count: count)
     store.release(offset: offset(of: first), count: UInt64(count) << geometry.shift)
   }
 

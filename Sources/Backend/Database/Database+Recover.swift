@@ -97,7 +97,7 @@ extension Database {
     let current = readers.current
     let snapshot = writer.snapshots.take()
     Snapshot.fill(
-      snapshot, transaction: transaction, limit: PageID(writer.free.pages), roots: current.pointee.rootList,
+      snapshot, transaction: transaction, limit: PageID(space.pages), roots: current.pointee.rootList,
       words: current.pointee.words, names: writer.names)
     show(snapshot, &writer)
   }
@@ -163,7 +163,7 @@ extension Database {
   /// pages may have been reused. The check distinguishes the two cases, because each tree page records its transaction
   /// and the bitmap lists the pages in use.
   func verifyFallbackCheckpoint() throws(DatabaseError) {
-    let report = withWriter { checkWhole(&$0) }
+    let report = checkWhole()
     guard let problem = report.problems.first else { return }
     throw .noValidMeta(
       path: path,

@@ -16,12 +16,12 @@ extension Database {
   /// Before an update: if the file is full and the durable checkpoint holds a significant number of pages, frees them
   /// with a new checkpoint.
   func checkpointIfFull() {
-    guard growth.isFull, home.isHere, !writerLock.isMine else { return }
-    let helps = withWriter { writer in
+    guard growth.isFull, home.isHere, !role.isMine else { return }
+    let helps = withRole { writer in
       guard writer.latch == nil, !writer.isClosed, writer.unsettled == nil else { return false }
       reclaim(&writer)
       let held = writer.reclaimer.pages(heldBy: writer.checkpoints.durable)
-      return held > 0 && writer.free.available < max(held, 2 * spare)
+      return held > 0 && space.available < max(held, 2 * spare)
     }
     // Ignore a failed checkpoint. If the cause also affects the update, the update reports it.
     if helps { try? checkpoint() }

@@ -57,22 +57,22 @@ extension Database {
     if let turns { try reserveTurn(turns, until: .max) }
     defer {
       if let turns {
-        withWriter { writer in
+        withRole { writer in
           writer.turn.reservations -= 1
           endTurnIfIdle(&writer)
           scheduleSync(turns, &writer)
         }
       }
     }
-    let before = withWriter { $0.isClosed ? 0 : store.size }
+    let before = withRole { $0.isClosed ? 0 : store.size }
     func report(_ outcome: ShrinkReport.Outcome) -> ShrinkReport {
-      ShrinkReport(outcome: outcome, before: before, after: withWriter { $0.isClosed ? 0 : store.size })
+      ShrinkReport(outcome: outcome, before: before, after: withRole { $0.isClosed ? 0 : store.size })
     }
-    withWriter { _ in growth.setShrinking(true) }
+    withRole { _ in growth.setShrinking(true) }
     defer {
-      withWriter {
+      withRole { _ in
         growth.setShrinking(false)
-        $0.free.allowAll()
+        space.allowAll()
       }
     }
     // Frees the pages that only the durable checkpoint holds.
@@ -83,7 +83,7 @@ extension Database {
       outcome = try shrink(to: goal, readers_ms: readers_ms, goesOn)
       if outcome != .needed { break }
       // Overflow values cannot use scattered free pages. Retry with half of the reduction.
-      floor = withWriter { (goal + $0.free.pages) / 2 }
+      floor = withRole { _ in (goal + space.pages) / 2 }
     }
     return report(outcome)
   }
@@ -113,21 +113,21 @@ extension Database {
 
   /// Step 1. Returns the new page count, at least `floor`, or nil if the file would barely shrink.
   private func beginShrink(floor: Int) throws(DatabaseError) -> Int? {
-    try withWriter { (writer) throws(DatabaseError) in
+    try withRole { (writer) throws(DatabaseError) in
       try writer.checkWritable()
       if !reclaimFromDeadReaders(&writer) { reclaim(&writer) }
       let pageSize = geometry.pageSize
       let step = 2 << 20
       // Leaves space for bitmap pages, and for replaced pages that are not yet reusable.
-      let wanted = max(floor, writer.free.livePages + writer.free.livePages / 8 + 8 * writer.free.groups + 64)
+      let wanted = max(floor, space.livePages + space.livePages / 8 + 8 * space.groups + 64)
       let goal = (wanted * pageSize + step - 1) / step * step / pageSize
-      guard goal + step / pageSize <= writer.free.pages else { return nil }
-      writer.free.forbid(from: goal)
+      guard goal + step / pageSize <= space.pages else { return nil }
+      space.forbid(from: goal)
       return goal
     }
   }
 
-  private func isEndForbidden(_ goal: Int) -> Bool { withWriter { $0.free.allowed == goal } }
+  private func isEndForbidden(_ goal: Int) -> Bool { withRole { _ in space.allowed == goal } }
 
   private static let movesPerBatch = 128
 
@@ -135,15 +135,15 @@ extension Database {
   private func moveTail(_ goal: PageID, _ goesOn: () -> Bool) throws(DatabaseError) -> Bool {
     var position = Int(goal)
     while isEndForbidden(Int(goal)) {
-      let pages = withWriter { $0.free.livePages(from: position, atMost: Self.movesPerBatch) }
+      let pages = withRole { _ in space.livePages(from: position, atMost: Self.movesPerBatch) }
       guard let last = pages.last else { break }
       guard goesOn() else { return false }
       try moveBatch { (batch) throws(DatabaseError) in for page in pages { try batch.move(page) } }
       position = Int(last) + 1
     }
     // The remaining live pages hold overflow values.
-    guard withWriter({ !$0.free.livePages(from: Int(goal), atMost: 1).isEmpty }) else { return true }
-    for tree in 0..<withWriter({ $0.names.list.count }) {
+    guard withRole({ _ in !space.livePages(from: Int(goal), atMost: 1).isEmpty }) else { return true }
+    for tree in 0..<withRole({ $0.names.list.count }) {
       var key: [UInt8]? = []
       while let from = key, isEndForbidden(Int(goal)) {
         guard goesOn() else { return false }
@@ -166,7 +166,7 @@ extension Database {
       // Unreachable: `body` throws only `DatabaseError`.
       throw .io(operation: "shrink", errno: 0, offset: 0)
     }
-    let isShort = withWriter { $0.checkpoints.unsavedBytes > UInt64($0.free.available) << geometry.shift }
+    let isShort = withRole { $0.checkpoints.unsavedBytes > UInt64(space.available) << geometry.shift }
     if isShort { try checkpoint() }
   }
 
@@ -180,9 +180,9 @@ extension Database {
 
   /// Step 4, if nothing needs the tail any more. Publishes a snapshot with the new page count.
   private func forgetTail(_ goal: Int) -> Bool {
-    withWriter { writer in
+    withRole { writer in
       if !reclaimFromDeadReaders(&writer) { reclaim(&writer) }
-      guard writer.latch == nil, !writer.isClosed, writer.free.forget(from: goal) else { return false }
+      guard writer.latch == nil, !writer.isClosed, space.forget(from: goal) else { return false }
       republish(&writer, transaction: readers.current.pointee.transaction.load(ordering: .relaxed) + 1)
       return true
     }
@@ -202,8 +202,8 @@ extension Database {
 
   /// Returns the bytes that remain to be truncated, or nil if the file has grown again.
   private func truncateStep(_ goal: Int) throws(DatabaseError) -> UInt64? {
-    try withWriter { (writer) throws(DatabaseError) -> UInt64? in
-      guard writer.latch == nil, !writer.isClosed, writer.free.pages == goal else { return nil }
+    try withRole { (writer) throws(DatabaseError) -> UInt64? in
+      guard writer.latch == nil, !writer.isClosed, space.pages == goal else { return nil }
       let end = UInt64(goal) << geometry.shift
       let size = max(end, store.size - min(store.size, Self.truncateBytesMax))
       do throws(DatabaseError) { try store.truncate(to: size) } catch {

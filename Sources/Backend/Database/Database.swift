@@ -1,15 +1,20 @@
 // A database: one file, any number of readers, one writer at a time.
 //
-// The reader table consists of atomics, and any thread may use it. The writer lock guards `writer`. `Checkpointer` and
-// `FileGrowth` describe their own locks.
+// The reader table consists of atomics, and any thread may use it. The locks are taken in this order:
+//
+//   the role              held for a whole update, which may stay open indefinitely
+//   the checkpoint lock   held for a whole checkpoint (`Checkpointer`)
+//   the writer lock       guards the committed state; an update holds it only to begin, grow the file, spill and end
+//
+// A sync needs the last two and never the role, so it does not wait for an open update.
 
 import CNeedletail
 import Glibc
 import NeedletailThreads
 import Synchronization
 
-// Unchecked Sendable: the writer lock guards `writer`, `sealed` and `batch`, and the other parts synchronize
-// themselves.
+// Unchecked Sendable: the role guards `sealed` and `batch`, and the writer lock `writer`. `FreeSpace` has its own rule.
+// The other parts synchronize themselves.
 /// An ordered key-value store in one file, with any number of concurrent readers and one writer at a time.
 public final class Database: @unchecked Sendable {
   let path: String
@@ -29,11 +34,15 @@ public final class Database: @unchecked Sendable {
   let closeFailed: @Sendable (DatabaseError) -> Void
   /// Unchecked, because the exclusivity check would run several times for each page.
   @exclusivity(unchecked) var writer: Writer
+  @exclusivity(unchecked) var space: FreeSpace
+  let role = Lock()
   let writerLock = Lock()
   let checkpointer: Checkpointer
   let growth: FileGrowth
   let asyncQueue = AsyncQueue()
-  /// What `sealPages` has prepared. Kept between batches, so that a small one allocates nothing. Under the writer lock.
+  /// A queue of its own, because the thread of `asyncQueue` may be waiting for the role.
+  let asyncSyncQueue = AsyncQueue()
+  /// What `sealPages` has prepared. Kept between batches, so that a small one allocates nothing.
   @exclusivity(unchecked) var sealed = (numbers: [PageID](), runs: [PageRun]())
   /// The latest statistics, without those of the readers.
   let noted = Guarded(DatabaseStatistics())
@@ -106,8 +115,9 @@ public final class Database: @unchecked Sendable {
     readers = ReaderTable(
       capacity: options.readersMax, first: first, membarrier: options.membarrier, participant: participant,
       follower: follower)
+    space = opened.free
     writer = Writer(
-      free: opened.free, snapshots: snapshots, names: names, version: opened.meta.version,
+      published: PublishedPages(opened.free), snapshots: snapshots, names: names, version: opened.meta.version,
       checkpoints: CheckpointState(opened.meta, slot: opened.slot),
       sharedFormat: SharedFormat(opened, isShared: participant != nil))
     batch = WriteBatch(
@@ -140,12 +150,30 @@ public final class Database: @unchecked Sendable {
     publishStatistics(&writer)
   }
 
-  /// Runs `body` under the writer lock. The thread of an open update may call it too.
+  // MARK: Locks
+
+  /// Runs `body` under the writer lock, which this thread may already hold.
   func withWriter<R, E: Error>(_ body: (inout Writer) throws(E) -> R) throws(E) -> R {
-    if writerLock.isMine { return try body(&writer) }
-    writerLock.lock()
-    defer { writerLock.unlock() }
-    return try body(&writer)
+    try writerLock.holding { () throws(E) in try body(&writer) }
+  }
+
+  /// As `withWriter`, but first waits for an update of another thread. `body` may use `space`.
+  func withRole<R, E: Error>(_ body: (inout Writer) throws(E) -> R) throws(E) -> R {
+    try role.holding { () throws(E) in try withWriter(body) }
+  }
+
+  /// Runs `body` while no other thread updates or checkpoints.
+  func withAllLocks<R, E: Error>(_ body: () throws(E) -> R) throws(E) -> R {
+    try role.holding { () throws(E) in try checkpointer.lock.holding { () throws(E) in try writerLock.holding(body) } }
+  }
+
+  /// Throws `inUse` inside an update, which would wait for itself, and in a forked child.
+  package func checkOutsideUpdate() throws(DatabaseError) {
+    guard home.isHere, !role.isMine else { throw .inUse(path: path) }
+  }
+
+  func checkHome() throws(DatabaseError) {
+    guard home.isHere else { throw .inUse(path: path) }
   }
 
   // MARK: Reading
@@ -176,89 +204,7 @@ public final class Database: @unchecked Sendable {
     return withWriter { TreeNames.tree(named: name, in: $0.names.list) }
   }
 
-  // MARK: Writing
-
-  /// Whether a full disk has rejected an overwrite of allocated pages.
-  package var rejectsOverwrites: Bool { store.rejectsOverwrites }
-
-  /// Runs `body` on a batch and publishes its edits atomically, or discards them if `body` throws.
-  ///
-  /// Readers that pin after this returns see the batch. It is durable after the next `checkpoint`. Writers run one at a
-  /// time. Rethrows errors from `body`. Also throws `noSpace` (the batch is discarded), `latched`, `io`, and `inUse`
-  /// inside another update on this thread or in a forked child. `syncs`: the caller will make the batch durable next.
-  package func write<R>(syncs: Bool = false, _ body: (WriteBatch) throws -> R) throws -> R {
-    try beginBatch()
-    defer { endBatch(syncs: syncs) }
-    do {
-      let result = try body(batch)
-      try commitBatch()
-      return result
-    } catch {
-      abortBatch()
-      throw error
-    }
-  }
-
-  // The steps of `write` and `OpenWrite`. They are inlined because every put of the server runs them.
-
-  /// Takes the writer lock and opens the batch. Unless it throws, `endBatch` must follow.
-  @inline(__always) func beginBatch(turnBy_ns: UInt64 = .max) throws(DatabaseError) {
-    try checkOutsideUpdate()
-    writerLock.lock()
-    if let turns { try enterTurn(turns, until: turnBy_ns) }
-    while case .some = writer.unsettled {
-      writerLock.unlock()
-      try settle()
-      writerLock.lock()
-    }
-    do throws(DatabaseError) { try checkWritable() } catch {
-      publishStatistics(&writer)
-      if let turns { leaveTurn(turns, syncs: false) }
-      writerLock.unlock()
-      throw error
-    }
-    if mayReclaim(&writer) { reclaim(&writer) }
-    batch.open(after: readers.current, base: store.base, names: writer.names.list)
-  }
-
-  /// Publishes the batch. If it throws, `abortBatch` must follow.
-  @inline(__always) func commitBatch() throws(DatabaseError) {
-    if let failure = batch.failure { throw failure }
-    // The process may have forked since `beginBatch`.
-    try checkHome()
-    if batch.isChanged { try publish() }
-  }
-
-  func abortBatch() {
-    // Pages that a spill is still writing must not be reused. A forked child has no spill thread.
-    if home.isHere { try? awaitWrite() }
-    for (first, run) in batch.scratch.overflows where !mutant(.abandonedValuesKept) {
-      releaseRun(first, count: run.pages)
-    }
-    batch.abandon()
-    for id in writer.free.releaseAllHeld() where !mutant(.abandonedSpillsKept) { release(id, count: 1, &writer) }
-  }
-
-  @inline(__always) func endBatch(syncs: Bool = false) {
-    batch.close(isPublished: readers.current.pointee.transaction.load(ordering: .relaxed) == batch.transaction)
-    publishStatistics(&writer)
-    if let turns { leaveTurn(turns, syncs: syncs) }
-    writerLock.unlock()
-  }
-
-  /// Throws `inUse` inside an update, which would wait for itself, and in a forked child.
-  package func checkOutsideUpdate() throws(DatabaseError) {
-    guard home.isHere, !writerLock.isMine else { throw .inUse(path: path) }
-  }
-
-  func checkHome() throws(DatabaseError) {
-    guard home.isHere else { throw .inUse(path: path) }
-  }
-
-  private func checkWritable() throws(DatabaseError) {
-    try writer.checkWritable()
-    if let exporter = writer.exporter { try checkReaders(exporter) }
-  }
+  var publishedTransaction: UInt64 { readers.current.pointee.transaction.load(ordering: .relaxed) }
 
   // Also runs if opening fails after all properties have been initialized.
   deinit { free() }

@@ -77,15 +77,17 @@ extension Database {
   /// Under the writer lock. `writer` is `inout` only because borrowing it from its class would copy it.
   func publishStatistics(_ writer: inout Writer) {
     var result = writer.statistics
+    // The page counts belong to an open batch, and its end publishes them.
+    guard writer.batchPhase == .closed else { return noted.withLock { $0.checkpoints = result.checkpoints } }
     let shift = geometry.shift
     result.fileBytes = writer.isClosed ? 0 : store.size
-    result.liveBytes = UInt64(writer.free.livePages) << shift
+    result.liveBytes = UInt64(space.livePages) << shift
     result.pendingBytes = UInt64(writer.reclaimer.pendingPages) << shift
-    result.reusableBytes = UInt64(writer.free.reusablePages) << shift
+    result.reusableBytes = UInt64(space.reusablePages) << shift
     result.transaction = readers.current.pointee.transaction.load(ordering: .relaxed)
     noted.withLock { $0 = result }
     if let exporter = writer.exporter, turns == nil || writer.turn.isHeld {
-      exporter.report(livePages: writer.free.livePages, writer.reclaimer)
+      exporter.report(livePages: space.livePages, writer.reclaimer)
     }
     sizes.note(fileBytes: result.fileBytes, liveBytes: result.liveBytes)
   }

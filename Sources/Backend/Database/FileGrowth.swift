@@ -55,15 +55,15 @@ final class FileGrowth: @unchecked Sendable {
   }
 
   /// Whether to grow before a batch allocates `count` pages.
-  @inline(__always) func wantsSlack(for count: Int, _ writer: inout Database.Writer) -> Bool {
-    let (bytes, live) = (UInt64(count) << geometry.shift, writer.free.livePages)
+  @inline(__always) func wantsSlack(for count: Int, _ writer: inout Database.Writer, _ space: inout FreeSpace) -> Bool {
+    let (bytes, live) = (UInt64(count) << geometry.shift, space.livePages)
     guard bytes >= Self.batchBytesMin, bytes + writer.checkpoints.unsavedBytes >= Self.dirtyBytesMin,
       UInt64(live) << geometry.shift >= Self.liveBytesMin, slackRejectedAt != writer.checkpoints.number, !isFull,
       // Add no slack beyond a quarter of the memory, because free pages occupy the page cache too.
       store.size <= MemoryLimit.bytes / 4
     else { return false }
     guard !isShrinking || mutant(.slackWhileShrinking) else { return false }
-    return Double(writer.free.reusablePages) < Double(live) * slack && !writer.free.hasClusteredSpace(for: count)
+    return Double(space.reusablePages) < Double(live) * slack && !space.hasClusteredSpace(for: count)
   }
 
   /// Records that growing for slack has failed. No more slack is added until the next checkpoint. Slack is optional, so

@@ -74,6 +74,13 @@ enum Mutant: String, CaseIterable, Sendable {
   case handoverIgnored
   case turnAlwaysResumed
   case copiesKeptAcrossTurns
+  case syncNeedsRole
+  case bitmapOfOpenBatch
+  case layoutOfOpenBatch
+  case spilledRegionsForgotten
+  case commitsAfterFailedCheckpoint
+  case turnEndsUnderOpenBatch
+  case otherWritersNotSynced
 }
 
 #if Mutants

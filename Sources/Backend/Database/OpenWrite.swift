@@ -2,7 +2,7 @@
 
 import NeedletailThreads
 
-/// Holds the writer lock from `Database.beginWrite` until `commit` or `abort`. One thread at a time may use it, and the
+/// Holds the writer's role from `Database.beginWrite` until `commit` or `abort`. One thread at a time may use it, and the
 /// caller keeps the database alive. An edit invalidates the results of earlier reads, and its arguments must not point
 /// into them.
 package struct OpenWrite {
@@ -19,28 +19,23 @@ package struct OpenWrite {
   /// Changes whenever a `TreePlace` that was found earlier may have become wrong.
   package var treeSlotGeneration: UInt64 { batch.catalog.generation }
 
-  /// Makes the calling thread the owner of the writer lock. A call on this thread that would wait for this transaction
+  /// Makes the calling thread the owner of the writer's role. A call on this thread that would wait for this transaction
   /// then fails instead of deadlocking. Throws the error that has made a commit impossible, if there is one.
   package func resume() throws(DatabaseError) {
-    database.writerLock.adopt()
+    database.role.adopt()
     if let failure = batch.failure { throw failure }
   }
 
   package func commit(_ durability: Durability) throws(DatabaseError) {
-    database.writerLock.adopt()
+    database.role.adopt()
     let newest = batch.transactionToSync
-    do throws(DatabaseError) { try database.commitBatch() } catch {
-      abort()
-      throw error
-    }
-    database.endBatch(syncs: durability == .durable)
+    try database.commitBatch(syncs: durability == .durable)
     if durability == .durable { try database.makeDurable(newest) }
   }
 
   package func abort() {
-    database.writerLock.adopt()
+    database.role.adopt()
     database.abortBatch()
-    database.endBatch()
   }
 
   // MARK: Trees
@@ -96,7 +91,7 @@ extension Database {
   package func beginWrite(turnBy_ns: UInt64 = .max) throws(DatabaseError) -> OpenWrite {
     checkpointIfFull()
     try beginBatch(turnBy_ns: turnBy_ns)
-    writerLock.adopt()
+    role.adopt()
     return OpenWrite(self)
   }
 }

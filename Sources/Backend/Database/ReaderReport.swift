@@ -21,9 +21,9 @@ extension Database {
   /// Readers of the newest snapshot are not listed. A reader that appears in two calls with the same transaction number
   /// has kept its snapshot open between them. In a shared database, only the writer has this list.
   public var readersHoldingBack: [ReaderReport] {
-    // A forked child must not take the writer lock, because its holder may exist only in the parent.
+    // A forked child must not take the role, because its holder may exist only in the parent.
     guard home.isHere else { return [] }
-    return withWriter { writer in
+    return withRole { writer in
       guard !writer.isClosed, readers.follower == nil else { return [] }
       let published = readers.current.pointee.transaction.load(ordering: .relaxed)
       var reports: [ReaderReport] = []

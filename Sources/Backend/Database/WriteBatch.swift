@@ -285,7 +285,7 @@ package final class WriteBatch {
   /// Frees a run that is still in scratch memory. Returns false if the run is in the file.
   func releaseScratch(_ run: OverflowReference) -> Bool {
     guard let scratchRun = scratch.removeOverflow(run.first) else { return false }
-    allocator.releaseRun(run.first, count: scratchRun.pages)
+    allocator.release(run.first, count: scratchRun.pages)
     return true
   }
 

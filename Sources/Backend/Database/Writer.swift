@@ -3,7 +3,14 @@
 extension Database {
   /// Functions take a `Writer` as `inout` even to read it, because borrowing it from `Database` would copy it.
   struct Writer {
-    var free: FreeSpace
+    enum BatchPhase {
+      case closed, open, spilled
+    }
+
+    var published: PublishedPages
+    var batchPhase = BatchPhase.closed
+    /// Whether a checkpoint has begun since pages were last allocated.
+    var hasCheckpointBegun = false
     var reclaimer = Reclaimer()
     var snapshots: SnapshotPool
     /// The pinned transactions as of the last `findPinnedEpochs`, ascending.

@@ -30,6 +30,9 @@ extension Database {
   /// Concurrent calls share their syncs. Throws the errors of `sync`, `io` if the thread cannot be started, and
   /// `CancellationError` if the task is cancelled before the sync starts.
   public func syncAsync() async throws {
-    try await asyncQueue.run(on: self) { try $0.transactionToSync() }
+    try await asyncSyncQueue.run(on: self) { database in
+      try database.syncOtherWriters()
+      return try database.transactionToSync()
+    }
   }
 }

@@ -184,11 +184,12 @@ extension Database {
   }
 
   /// Makes all published updates durable. This takes two disk syncs, or none if nothing has changed. If writers take
-  /// turns and another process has updates that are not durable, this waits until that process has ended its turn.
+  /// turns, it includes the updates of other processes. It does not wait for an open update, and may be called inside
+  /// one.
   ///
-  /// Throws `io`, `noSpace`, `latched`, `closed`, or `inUse` inside an update.
+  /// Throws `io`, `noSpace`, `latched`, `closed`, or `inUse` in a forked child.
   public func sync() throws(DatabaseError) {
     try checkpoint()
-    if let turns { try syncOtherWriters(turns) }
+    try syncOtherWriters()
   }
 }

@@ -1,5 +1,5 @@
-// The thread that syncs the published updates of a writer that takes turns: after a second, or when another process wants the turn.
-// It exists only while there are such updates, so a program whose updates are all durable has no thread.
+// The thread that syncs the published updates of a writer that takes turns: after a second, or when another process wants the turn
+// or a sync. It exists only while there are such updates, so a program whose updates are all durable has no thread.
 
 import Glibc
 import NeedletailThreads
@@ -17,7 +17,7 @@ final class BackgroundSync: @unchecked Sendable {
 
   func attach(_ database: Database) { self.database = .passUnretained(database) }
 
-  /// Tells the thread to exit, after waiting for a sync in progress. The caller holds none of the database's locks.
+  /// Tells the thread to exit, after waiting for a sync in progress. The caller holds no lock but the role.
   func stop() {
     mutex.lock()
     let wasAttached = database.take() != nil

@@ -92,10 +92,10 @@ extension Database {
   func exportCheckpoint(to participant: Participant) {
     participant.memory[.pageSize].relaxed = UInt64(geometry.pageSize)
     // Count every page as used, because nothing records which pages a reader of an earlier release needs.
-    if writer.sharedFormat.heldForEarlierReleases != nil { writer.free.raiseUsedEnd(to: writer.free.pages) }
+    if writer.sharedFormat.heldForEarlierReleases != nil { space.raiseUsedEnd(to: space.pages) }
     let exporter = Exporter(participant)
-    exporter.export(readers.current, of: &writer)
-    exporter.report(livePages: writer.free.livePages, writer.reclaimer)
+    exporter.export(Export(readers.current, version: writer.version, &space))
+    exporter.report(livePages: space.livePages, writer.reclaimer)
     // Store the ID last, because a nonzero ID shows that the shared memory is complete.
     participant.memory[.storeID].pointee.store(storeID, ordering: .releasing)
   }

@@ -8,16 +8,16 @@ extension Database {
   func beginExporting(_ participant: Participant, _ writer: inout Writer) {
     let memory = participant.memory
     // Adopt the earlier writer's `usedEnd` before the first export, because this writer may be killed right after it.
-    writer.free.raiseUsedEnd(to: memory.exported.usedEnd)
+    space.raiseUsedEnd(to: memory.exported.usedEnd)
     let exporter = Exporter(participant, follower: readers.follower)
     memory.writerProcess.recordThisProcess()
     memory[.releasesFlock].relaxed = writer.sharedFormat.heldForEarlierReleases == nil ? 0 : 1
     SharedStatus(memory: memory).clear()
-    exporter.export(readers.current, of: &writer)
+    exporter.export(Export(readers.current, version: writer.version, &space))
     participant.isExporting.store(true, ordering: .releasing)
     exporter.sweep()
     writer.exporter = exporter
-    if !mutant(.restartUnprotected) { protectOlderSnapshots(below: writer.free.usedEnd, memory, &writer) }
+    if !mutant(.restartUnprotected) { protectOlderSnapshots(below: space.usedEnd, memory, &writer) }
   }
 
   /// Withholds the free pages below `limit` from reuse. Recovery has freed every page outside the checkpoint, but
@@ -35,7 +35,7 @@ extension Database {
     }
     let border = Int(min(memory[.protectedLimit].relaxed, UInt64(limit)))
     for (pages, born) in [(0..<border, 0), (border..<limit, memory[.protectedBefore].relaxed)] {
-      let freed = writer.free.takeAll(in: pages).map {
+      let freed = space.takeAll(in: pages).map {
         FreedPage(first: PageID($0.lowerBound), count: UInt32($0.count), born: born, freed: first)
       }
       reclaim(replaced: freed, &writer)

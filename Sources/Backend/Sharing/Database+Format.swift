@@ -39,7 +39,7 @@ extension Database {
     while withWriter({ $0.sharedFormat.needsCheckpoint }), let work = try begin(force: true) { try finish(work) }
   }
 
-  /// Restores the unshared format if this is the last participant. Under both locks, after `save`.
+  /// Restores the unshared format if this is the last participant. Under all locks, after `save`.
   ///
   /// Others stay excluded until `admitOthers`, because at process exit other threads may still write. After a failure the
   /// file keeps format 3 and all its data, as after a crash.

@@ -17,7 +17,7 @@ final class WriterTurns {
   let store: FilePageStore
   let lock: TurnLock
   let background: BackgroundSync
-  /// One thread at a time takes the turn. Taken before the checkpoint lock.
+  /// One thread at a time takes the turn. Taken before the role, so a sync must not wait for it.
   let taking = Lock()
 
   init(_ participant: Participant, _ store: FilePageStore) {
@@ -49,11 +49,11 @@ extension Database {
     let bitmaps: SIMD4<UInt64>
   }
 
-  private func marks(_ turns: WriterTurns, _ writer: inout Writer) -> FileMarks {
+  private func marks(_ turns: WriterTurns) -> FileMarks {
     let memory = turns.participant.memory
     var bitmaps = SIMD4<UInt64>()
     for area in 0...1 {
-      let header = PageHeader(store.base + writer.free.layout.bitmapPage(group: 0, area: area) * geometry.pageSize)
+      let header = PageHeader(store.base + space.layout.bitmapPage(group: 0, area: area) * geometry.pageSize)
       (bitmaps[2 * area], bitmaps[2 * area + 1]) = (header.transaction, UInt64(header.crc))
     }
     return FileMarks(turns: memory[.turnsTaken].relaxed, current: memory[.current].relaxed, bitmaps: bitmaps)
@@ -61,13 +61,13 @@ extension Database {
 
   // MARK: Updates
 
-  /// Takes the turn for an update. Called under the writer lock, which is released during the wait and stays released
-  /// if this throws.
+  /// Takes the turn for an update. Called under the role and the writer lock, which are released during the wait and
+  /// stay released if this throws.
   @inline(never) func enterTurn(_ turns: WriterTurns, until end_ns: UInt64) throws(DatabaseError) {
     if !writer.turn.isHeld || turns.lock.isWanted {
-      writerLock.unlock()
+      unlockRoleAndWriter()
       try reserveTurn(turns, until: end_ns)
-      writerLock.lock()
+      lockRoleAndWriter()
       writer.turn.reservations -= 1
     }
     turns.lock.noteUpdate(isOpen: true)
@@ -75,7 +75,6 @@ extension Database {
 
   /// Under the writer lock, after an update. `syncs`: the caller is about to make it durable.
   @inline(never) func leaveTurn(_ turns: WriterTurns, syncs: Bool) {
-    guard home.isHere else { return }
     turns.lock.noteUpdate(isOpen: false)
     endTurnIfIdle(&writer)
     if !syncs { scheduleSync(turns, &writer) }
@@ -85,9 +84,8 @@ extension Database {
   func reserveTurn(_ turns: WriterTurns, until end_ns: UInt64) throws(DatabaseError) {
     turns.taking.lock()
     defer { turns.taking.unlock() }
-    let (isHeld, mayOvertake) = try withBothLocks { () throws(DatabaseError) in
-      if writer.isClosed { throw .closed }
-      if let cause = writer.latch { throw .latched(cause: cause) }
+    let (isHeld, mayOvertake) = try withAllLocks { () throws(DatabaseError) in
+      try writer.checkWritable()
       // If the turn is given up below for a waiting process, do not take it back ahead of that process.
       let mayOvertake = !writer.turn.isHeld
       // Give the turn up if another process waits. Back-to-back updates would otherwise keep it indefinitely.
@@ -99,24 +97,16 @@ extension Database {
     guard !isHeld else { return }
     do throws(DatabaseError) {
       try turns.lock.acquire(until: end_ns, path: path, mayOvertake: mayOvertake)
-      try withBothLocks { () throws(DatabaseError) in try beginTurn(turns) }
+      try withAllLocks { () throws(DatabaseError) in try beginTurn(turns) }
     } catch {
       withWriter { $0.turn.reservations -= 1 }
       throw error
     }
   }
 
-  private func withBothLocks<R>(_ body: () throws(DatabaseError) -> R) throws(DatabaseError) -> R {
-    checkpointer.lock.lock()
-    defer { checkpointer.lock.unlock() }
-    writerLock.lock()
-    defer { writerLock.unlock() }
-    return try body()
-  }
-
   // MARK: The start of a turn
 
-  /// Called under the checkpoint and writer locks, after acquiring `TurnLock`. Releases `TurnLock` if it throws.
+  /// Called under all locks, after acquiring `TurnLock`. Releases `TurnLock` if it throws.
   private func beginTurn(_ turns: WriterTurns) throws(DatabaseError) {
     let (participant, memory) = (turns.participant, turns.participant.memory)
     do throws(DatabaseError) {
@@ -124,10 +114,11 @@ extension Database {
       // Locking byte 0 fails if an immutable open, or a writer that does not take turns, holds it.
       do { try Participant.lockWriter(on: participant.databaseLock) } catch { throw DatabaseError(error, path: path) }
       let left = writer.turn.left.take()
-      let resumes = left != nil && (left == marks(turns, &writer) || mutant(.turnAlwaysResumed))
+      let resumes = left != nil && (left == marks(turns) || mutant(.turnAlwaysResumed))
       memory[.turnsTaken].pointee.wrappingAdd(1, ordering: .sequentiallyConsistent)
       if !resumes { try reload(turns) }
       (writer.turn.isHeld, writer.turn.hasWritten) = (true, true)
+      turns.lock.noteBegun(synced: writer.checkpoints.durable)
     } catch {
       writer.unsettled = nil
       participant.admitOthers()
@@ -150,7 +141,7 @@ extension Database {
     // Make the size durable if an earlier writer has grown the file since the checkpoint.
     if store.size > opened.meta.pages << geometry.shift { try store.restateSize() }
     if memory[.releasesFlock].relaxed == 0 { writer.sharedFormat.endHold() }
-    writer.free.raiseUsedEnd(to: memory.exported.usedEnd)
+    space.raiseUsedEnd(to: memory.exported.usedEnd)
     memory.writerProcess.recordThisProcess()
     writer.exporter = exporter
     if !mutant(.handoverIgnored) { keep(kept) }
@@ -160,7 +151,8 @@ extension Database {
   private func load(_ opened: Recovered) {
     let meta = opened.meta
     writer.names.update(meta.trees.map(\.name))
-    (writer.free, writer.reclaimer, writer.version) = (opened.free, Reclaimer(), meta.version)
+    (space, writer.published) = (opened.free, PublishedPages(opened.free))
+    (writer.reclaimer, writer.version) = (Reclaimer(), meta.version)
     writer.checkpoints.reload(meta, slot: opened.slot)
     writer.sharedFormat = SharedFormat(opened, isShared: true)
     let snapshot = writer.snapshots.take()
@@ -185,8 +177,8 @@ extension Database {
   private func keep(_ listed: [FreedPage]) {
     findPinnedEpochs(&writer)
     for page in listed where Reclaimer.isHeld(page, epochs: writer.epochs) {
-      let end = min(Int(page.first) + Int(page.count), writer.free.pages)
-      for run in writer.free.takeAll(in: min(Int(page.first), end)..<end) {
+      let end = min(Int(page.first) + Int(page.count), space.pages)
+      for run in space.takeAll(in: min(Int(page.first), end)..<end) {
         var part = page
         (part.first, part.count) = (PageID(run.lowerBound), UInt32(run.count))
         _ = writer.reclaimer.add(part, epochs: writer.epochs)
@@ -197,21 +189,24 @@ extension Database {
 
   // MARK: The end of a turn
 
-  /// Ends the turn if it is not reserved and all updates are durable. A latched writer ends it without durability,
-  /// because nothing more can be synced. No update may be open.
+  /// Whether a checkpoint has anything to save. A latched writer can save nothing more.
+  private func needsSync(_ writer: inout Writer) -> Bool {
+    writer.latch == nil && (publishedTransaction != writer.checkpoints.durable || writer.checkpoints.hasOldFormat)
+  }
+
+  /// Ends the turn unless it is reserved, an update is open, or updates are yet to be synced.
   func endTurnIfIdle(_ writer: inout Writer) {
-    guard let turns, writer.turn.isHeld, writer.turn.reservations == 0 else { return }
-    let isDurable =
-      readers.current.pointee.transaction.load(ordering: .relaxed) == writer.checkpoints.durable
-      && !writer.checkpoints.hasOldFormat
-    guard writer.checkpoints.inFlight == nil, isDurable || writer.latch != nil else { return }
+    guard let turns, writer.turn.isHeld, writer.turn.reservations == 0,
+      writer.batchPhase == .closed || mutant(.turnEndsUnderOpenBatch), writer.checkpoints.inFlight == nil,
+      !needsSync(&writer)
+    else { return }
     if writer.latch == nil, writer.sharedFormat.isShared {
       reclaim(&writer)
       publishStatistics(&writer)
       writer.turn.isListed = Handover(turns.participant).write(
         &writer.reclaimer, checkpoint: writer.checkpoints.number, continues: writer.turn.isListed)
     }
-    if writer.latch == nil { writer.turn.left = marks(turns, &writer) }
+    if writer.latch == nil { writer.turn.left = marks(turns) }
     writer.turn.isHeld = false
     unlockTurn(turns)
   }
@@ -223,11 +218,10 @@ extension Database {
     turns.lock.release()
   }
 
-  /// Under both locks.
+  /// Under all locks.
   private func syncAndEndTurn() throws(DatabaseError) {
     defer { endTurnIfIdle(&writer) }
-    if let work = try begin() { try finish(work) }
-    try replaceOldFormat()
+    try checkpointLocked()
   }
 
   /// Starts the background sync thread if the turn is held. If no thread can be started, the next update tries again.
@@ -239,11 +233,9 @@ extension Database {
   }
 
   /// Makes the updates of other processes durable, which this process can see as well as its own.
-  func syncOtherWriters(_ turns: WriterTurns) throws(DatabaseError) {
-    guard turns.lock.isUnsynced else { return }
-    turns.taking.lock()
-    defer { turns.taking.unlock() }
-    if !withWriter({ $0.turn.isHeld }) { try turns.lock.awaitUnsyncedTurn(path: path) }
+  func syncOtherWriters() throws(DatabaseError) {
+    guard let turns, !mutant(.otherWritersNotSynced) else { return }
+    try turns.lock.awaitHoldersSync(taking: turns.taking, path: path)
   }
 
   /// Runs a checkpoint for the background thread. Returns false if that thread is no longer needed. If an error latches
@@ -252,7 +244,9 @@ extension Database {
     try? checkpoint()
     return withWriter { writer in
       endTurnIfIdle(&writer)
-      writer.turn.hasSyncThread = writer.turn.isHeld && !writer.isClosed
+      // An open update ends the turn or schedules the next sync itself.
+      writer.turn.hasSyncThread =
+        writer.turn.isHeld && !writer.isClosed && (writer.batchPhase == .closed || needsSync(&writer))
       return writer.turn.hasSyncThread
     }
   }
@@ -260,7 +254,7 @@ extension Database {
   // MARK: Closing
 
   /// Takes the turn at close, because restoring the unshared format needs it. Returns whether this process has the
-  /// turn. A process that has only read does not take it, and so leaves the file unchanged. Under both locks.
+  /// turn. A process that has only read does not take it, and so leaves the file unchanged. Under all locks.
   func takeLastTurn(_ turns: WriterTurns) -> Bool {
     guard !writer.turn.isHeld else { return true }
     guard writer.turn.hasWritten, writer.turn.reservations == 0, writer.latch == nil, turns.participant.isAlone else {
@@ -270,7 +264,7 @@ extension Database {
   }
 
   /// Releases the turn at close, even if updates are not durable. Closing the file would release it too, but open
-  /// snapshots may delay that for long. Under both locks.
+  /// snapshots may delay that for long. Under all locks.
   func giveUpTurn(_ turns: WriterTurns) {
     endTurnIfIdle(&writer)
     guard writer.turn.isHeld else { return }

@@ -3,6 +3,21 @@
 import NeedletailThreads
 import Synchronization
 
+/// A snapshot with the state of the file at its publication.
+struct Export {
+  let snapshot: SnapshotPointer
+  let transaction: UInt64
+  let version: UInt32
+  let firstWide: Int?
+  let usedEnd: Int
+
+  /// `space` is `inout` only because borrowing it from `Database` would copy it.
+  init(_ snapshot: SnapshotPointer, version: UInt32, _ space: inout FreeSpace) {
+    (self.snapshot, transaction) = (snapshot, snapshot.pointee.transaction.load(ordering: .relaxed))
+    (self.version, firstWide, usedEnd) = (version, space.layout.firstWide, space.usedEnd)
+  }
+}
+
 /// Used under the writer lock.
 final class Exporter {
   private static var sweepInterval_ns: UInt64 { 1_000_000_000 }
@@ -24,15 +39,15 @@ final class Exporter {
     memory = participant.memory
   }
 
-  /// Publishes a snapshot to other processes. Its pages must be in the file. `writer` is `inout` only because borrowing
-  /// it from `Database` would copy it.
-  func export(_ snapshot: SnapshotPointer, of writer: inout Database.Writer) {
-    let transaction = snapshot.pointee.transaction.load(ordering: .relaxed)
+  /// Publishes a snapshot to other processes. Its pages must be in the file.
+  func export(_ export: Export) {
+    let (snapshot, transaction) = (export.snapshot, export.transaction)
+    assert(transaction == snapshot.pointee.transaction.load(ordering: .relaxed))
     if naming.local != snapshot.pointee.naming { naming = (snapshot.pointee.naming, transaction) }
     let next = transaction << 1 | ~memory[.current].relaxed & 1
     memory.descriptor(of: next).fill(
-      from: snapshot, naming: naming.exported, version: writer.version, firstWide: writer.free.layout.firstWide,
-      usedEnd: writer.free.usedEnd)
+      from: snapshot, naming: naming.exported, version: export.version, firstWide: export.firstWide,
+      usedEnd: export.usedEnd)
     memory[.current].pointee.store(next, ordering: .releasing)
     // Orders the store before every later scan, and before the next filling of the other descriptor.
     atomicMemoryFence(ordering: .sequentiallyConsistent)

@@ -48,6 +48,9 @@ struct SharedMemory: @unchecked Sendable {
     /// Snapshots older than this transaction use no page from `protectedLimit` on (`Database+Export`).
     case protectedBefore = 48
     case protectedLimit, livePages, pendingPages
+    /// The newest durable transaction. It is current only while `syncingTurn` equals `turnsTaken`, because release 0.4.0
+    /// sets neither (`TurnLock`).
+    case synced, syncingTurn
     /// Counts the turns of writers (`Database+Turns`).
     case turnsTaken = 56
     /// See `TurnLock`.

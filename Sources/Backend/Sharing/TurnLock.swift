@@ -56,17 +56,6 @@ struct TurnLock: Sendable {
     }
   }
 
-  /// Returns when the updates that another process has published in its turn are durable, because it has ended that
-  /// turn. Taking the lock without beginning a turn leaves the database file unchanged.
-  func awaitUnsyncedTurn(path: String) throws(DatabaseError) {
-    try acquire(until: .max, path: path)
-    release()
-  }
-
-  var isUnsynced: Bool { memory[.turnUnsynced].relaxed != 0 }
-
-  func noteUnsynced() { memory[.turnUnsynced].relaxed = 1 }
-
   func release() {
     memory[.turnUnsynced].relaxed = 0
     participant.sharedLock.unlock(byte: Self.turnByte)
@@ -83,6 +72,56 @@ struct TurnLock: Sendable {
 
   func wakeHolder() { wake(.turnWanted) }
 
+  // MARK: Syncs
+
+  /// For the holder, before it exports an update that it does not sync at once.
+  func noteUnsynced() { memory[.turnUnsynced].relaxed = 1 }
+
+  /// For a new holder, which reports its checkpoints from now on. A killed holder may have left `turnUnsynced` set.
+  func noteBegun(synced transaction: UInt64) {
+    (memory[.synced].relaxed, memory[.turnUnsynced].relaxed) = (transaction, 0)
+    memory[.syncingTurn].pointee.store(memory[.turnsTaken].relaxed, ordering: .releasing)
+  }
+
+  func noteSynced(_ transaction: UInt64) {
+    memory[.synced].pointee.store(transaction, ordering: .releasing)
+    if isUnsynced { wake(.synced) }
+  }
+
+  /// Returns when the updates that another process has exported so far are durable, or that process has died. `taking`
+  /// must be held to take the turn.
+  func awaitHoldersSync(taking: Lock, path: String) throws(DatabaseError) {
+    let wanted = memory[.current].pointee.load(ordering: .acquiring) >> 1
+    let turn = memory[.turnsTaken].relaxed
+    while isUnsynced, memory[.turnsTaken].relaxed == turn, isTaken {
+      let reportsSyncs = memory[.syncingTurn].pointee.load(ordering: .acquiring) == turn
+      let synced = memory[.synced].pointee.load(ordering: .acquiring)
+      if reportsSyncs, synced >= wanted { return }
+      if !reportsSyncs, taking.lock(within_s: 0) {
+        defer { taking.unlock() }
+        try requestEndOfTurn(path: path)
+      } else {
+        wakeHolder()
+        sleep(on: .synced, while: synced, Self.look_ns)
+      }
+    }
+  }
+
+  /// A holder of release 0.4.0 shows that it has synced only by ending its turn. The wait is short, because a third
+  /// process may take the next turn and keep it.
+  private func requestEndOfTurn(path: String) throws(DatabaseError) {
+    // Another thread may have taken the turn for this process, and `release` would end it.
+    guard isTaken else { return }
+    do { try acquire(until: monotonicNanoseconds() + 100_000_000, path: path) } catch {
+      if error == .turnTimedOut { return }
+      throw error
+    }
+    release()
+  }
+
+  // MARK: Locks and words
+
+  private var isUnsynced: Bool { memory[.turnUnsynced].relaxed != 0 }
   private var thisThread: UInt64 { (process ^ UInt64(pthread_self())) | 1 }
   private var isTaken: Bool { participant.sharedLock.isLocked(Self.turnByte..<Self.turnByte + 1) }
 

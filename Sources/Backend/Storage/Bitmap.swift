@@ -3,7 +3,7 @@
 
 struct Bitmap {
   /// Level 0. It is stored separately from `summaries`, because most changes touch no other level.
-  private var bits: [UInt64] = []
+  private(set) var bits: [UInt64] = []
   private var summaries: [[UInt64]] = []
   private(set) var count = 0
 
@@ -124,7 +124,4 @@ struct Bitmap {
 
   /// Bits [64·index, 64·index + 64), which are clear beyond `count`.
   func word(_ index: Int) -> UInt64 { index < bits.count ? bits[index] : 0 }
-
-  /// The words of bits [64·from, 64·to).
-  func words(_ range: Range<Int>) -> ArraySlice<UInt64> { bits[range] }
 }

@@ -1,13 +1,13 @@
-// The page allocator, and the bitmaps that a checkpoint persists.
+// The page allocator.
 //
 // A page is in one of four states:
-//   live      reachable from the published snapshot                          (bit in `live`)
+//   live      published, and not replaced by the open batch                  (bit in `live`)
 //   held      spilled by the open batch, which is not published yet          (bit in `held`)
 //   pending   no longer reachable, but a reader or a checkpoint may need it  (in no bitmap; the reclaimer holds it)
 //   reusable  free                                                           (bit in `reusable`)
 // Meta pages and bitmap pages are in none of them. `FileLayout` has their positions.
 
-/// Used by the writer only, under the database's writer lock.
+/// An open batch uses it without a lock. While no batch is open, the writer lock guards it.
 struct FreeSpace {
   let geometry: PageGeometry
   private(set) var layout: FileLayout
@@ -17,10 +17,6 @@ struct FreeSpace {
   private var regions: Regions
   private(set) var runs = FreeRuns()
   private var held = Bitmap()
-  /// Groups whose `live` bits changed since each area was last written.
-  private(set) var changedGroups: [[Bool]] = [[], []]
-  /// The pages of a group that is marked as changed for both areas. Most changes fall into the group of the last one.
-  private var changedPages = 0..<0
   private(set) var livePages = 0
   private(set) var reusablePages = 0
   private(set) var heldPages = 0
@@ -75,11 +71,6 @@ struct FreeSpace {
       reusablePages += mask.nonzeroBitCount
     }
     runs.noteGrowth(first..<newPages)
-    // A new group's bitmap pages must be written even if it has no live page.
-    for area in 0...1 {
-      let begun = groups - changedGroups[area].count
-      changedGroups[area].append(contentsOf: repeatElement(!mutant(.changedGroupsStartEmpty), count: begun))
-    }
   }
 
   /// Marks the pages of one word of the file's bitmap as live. False if one is reserved, beyond the file or already
@@ -115,6 +106,9 @@ struct FreeSpace {
     reusablePages -= count
     return true
   }
+
+  /// A checkpoint has begun, so the regions that were written so far are about to be clean.
+  mutating func forgetTouchedRegions() { regions.forgetTouched() }
 
   func hasClusteredSpace(for count: Int) -> Bool { regions.hasSpace(for: count) }
 
@@ -225,8 +219,6 @@ struct FreeSpace {
     forbiddenPages = 0
     pages = end
     usedEnd = min(usedEnd, end)
-    changedPages = 0..<0
-    for area in 0...1 { changedGroups[area].removeLast(changedGroups[area].count - groups) }
     return true
   }
 
@@ -269,7 +261,6 @@ struct FreeSpace {
     for page in Int(first)..<Int(first) + count {
       assert(!live.contains(page) && !reusable.contains(page))
       live.insert(page)
-      touch(page)
     }
     livePages += count
   }
@@ -279,50 +270,8 @@ struct FreeSpace {
   @inline(__always) mutating func retire(_ first: PageID, count: Int) -> Bool {
     let range = Int(first)..<Int(first) + count
     guard range.upperBound <= pages, range.allSatisfy({ live.contains($0) }) else { return false }
-    for page in range {
-      live.remove(page)
-      touch(page)
-    }
+    for page in range { live.remove(page) }
     livePages -= count
     return true
-  }
-
-  @inline(__always) private mutating func touch(_ page: Int) {
-    if !changedPages.contains(page) { touchGroup(of: page) }
-  }
-
-  @inline(never) private mutating func touchGroup(of page: Int) {
-    let group = page / groupPages
-    for area in 0...1 where !changedGroups[area][group] { changedGroups[area][group] = true }
-    changedPages = group * groupPages..<(group + 1) * groupPages
-  }
-
-  // MARK: Persisting
-
-  /// Returns the groups that a checkpoint must write to `area`, as bits of `live`, and marks them as written. Called
-  /// between batches, when `live` matches the pinned snapshot exactly. Pending pages are recorded as free, so a crash
-  /// leaks none.
-  mutating func takeChangedGroups(area: Int) -> [(group: Int, words: [UInt64])] {
-    regions.forgetTouched()
-    changedPages = 0..<0
-    var taken: [(group: Int, words: [UInt64])] = []
-    for group in 0..<groups where changedGroups[area][group] {
-      taken.append((group, words(of: group)))
-      changedGroups[area][group] = false
-      if mutant(.oneSetOfChangedGroups) { changedGroups[1 - area][group] = false }
-    }
-    return taken
-  }
-
-  /// Undoes `takeChangedGroups` after a failed write.
-  mutating func noteChanged(_ groups: [Int], area: Int) {
-    for group in groups where group < changedGroups[area].count { changedGroups[area][group] = true }
-  }
-
-  func words(of group: Int) -> [UInt64] {
-    let wordsPerGroup = groupPages / 64
-    let first = group * wordsPerGroup
-    let present = live.words(min(first, live.count / 64)..<min(first + wordsPerGroup, live.count / 64))
-    return Array(present) + repeatElement(0, count: wordsPerGroup - present.count)
   }
 }

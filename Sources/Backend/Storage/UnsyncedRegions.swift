@@ -52,11 +52,13 @@ struct UnsyncedRegions {
   }
 
   /// Moves the written regions to `syncing`. The regions of a failed checkpoint are still there, so this one syncs them
-  /// too.
-  mutating func beginCheckpoint() {
+  /// too. `besideSpill`: the regions also stay written, because spilled pages may reach the file after this checkpoint's
+  /// sync, or lie beyond its end.
+  mutating func beginCheckpoint(besideSpill: Bool = false) {
     if mutant(.failedCheckpointsRegionsForgotten) { endCheckpoint() }
     for i in written.indices where written[i] > 0 {
-      (syncing[i], written[i]) = (min(UInt32(regionBytes), syncing[i] + written[i]), 0)
+      syncing[i] = min(UInt32(regionBytes), syncing[i] + written[i])
+      if !besideSpill || mutant(.spilledRegionsForgotten) { written[i] = 0 }
     }
   }
 

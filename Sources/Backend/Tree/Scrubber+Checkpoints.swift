@@ -95,7 +95,7 @@ extension Database {
   var checkpointState: (slot: Int, number: UInt64, fileSize: UInt64)? {
     withWriter { writer in
       guard !writer.isClosed, writer.latch == nil else { return nil }
-      return (writer.checkpoints.slot, writer.checkpoints.number, UInt64(writer.free.pages) << geometry.shift)
+      return (writer.checkpoints.slot, writer.checkpoints.number, store.size)
     }
   }
 }

@@ -318,6 +318,6 @@ package final class Scrubber {
 
 extension Database {
   fileprivate func isInUse(_ page: Int) -> Bool {
-    withWriter { page < $0.free.pages && ($0.free.isLive(PageID(page)) || $0.free.layout.isReserved(page)) }
+    withWriter { page < $0.published.pages && ($0.published.isLive(page) || $0.published.layout.isReserved(page)) }
   }
 }

@@ -297,15 +297,16 @@ extension Database {
   public func check() throws(DatabaseError) -> CheckReport {
     try checkOutsideUpdate()
     if readers.follower != nil { return try withPin { checkTrees(of: $0.snapshot, base: $0.base).report } }
-    return try withWriter { (writer) throws(DatabaseError) in
+    return try withRole { (writer) throws(DatabaseError) in
       if writer.isClosed { throw .closed }
-      return checkWhole(&writer)
+      return checkWhole()
     }
   }
 
-  func checkWhole(_ writer: inout Writer) -> CheckReport {
+  /// No batch may be open.
+  func checkWhole() -> CheckReport {
     var checker = checkTrees(of: readers.current, base: store.base)
-    checker.checkFreeSpace(writer.free)
+    checker.checkFreeSpace(space)
     return checker.report
   }
 

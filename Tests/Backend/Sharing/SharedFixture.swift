@@ -1,7 +1,7 @@
 // A shared database whose participants all live in the test's process. Each open has its own descriptors and locks, so the
 // kernel treats them as it treats processes. Tests/C has the tests with real processes.
 
-import Glibc
+import Foundation
 import Testing
 
 @testable import NeedletailBackend
@@ -30,6 +30,10 @@ struct SharedFixture {
     try open { ($0.shared, $0.savesAtClose) = (true, !crashes) }
   }
 
+  func turnTaker(crashes: Bool = false) throws(DatabaseError) -> Database {
+    try open { ($0.takesTurns, $0.savesAtClose) = (true, !crashes) }
+  }
+
   func reader() throws(DatabaseError) -> Database { try open { ($0.shared, $0.readOnly) = (true, true) } }
 
   var bytes: [UInt8] {
@@ -38,6 +42,17 @@ struct SharedFixture {
       defer { file.release() }
       return file.read(count: 16 << 20)
     }
+  }
+
+  /// The database as it would be found if all its processes were killed now.
+  func copy() throws -> SharedFixture {
+    let copy = try SharedFixture()
+    try Data(bytes).write(to: URL(filePath: copy.path))
+    return copy
+  }
+
+  var generationAfterKill: UInt8? {
+    get throws { try withExtendedLifetime(copy()) { try $0.open { $0.immutable = true }.generation } }
   }
 
   /// The versions that the two meta pages state.

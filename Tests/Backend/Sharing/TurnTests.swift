@@ -8,12 +8,6 @@ import Testing
 
 @testable import NeedletailBackend
 
-extension SharedFixture {
-  fileprivate func turnTaker(crashes: Bool = false) throws(DatabaseError) -> Database {
-    try open { ($0.takesTurns, $0.savesAtClose) = (true, !crashes) }
-  }
-}
-
 extension Database {
   fileprivate func commit(generation: UInt8) throws {
     try write(generations: generation...generation)
@@ -122,6 +116,46 @@ extension Database {
     first.close()
     second.close()
     #expect(try fixture.open().generation == 3)
+  }
+
+  @Test func aSyncCoversAWriterThatIdlesInItsNextUpdate() throws {
+    let fixture = try SharedFixture()
+    let (first, second) = (try fixture.turnTaker(), try fixture.turnTaker())
+    for generation in 1...3 as ClosedRange<UInt8> {
+      try first.write(generations: generation...generation)
+      let open = try first.beginWrite()
+      defer { open.abort() }
+      try second.sync()
+      #expect(try fixture.generationAfterKill == generation)
+      try first.checkpoint(force: true)
+      #expect(first.hasTurn)
+    }
+    #expect(!first.hasTurn)
+  }
+
+  @Test func aSyncReturnsWhileAnotherThreadWaitsForTheTurn() throws {
+    let fixture = try SharedFixture()
+    let (first, second) = (try fixture.turnTaker(), try fixture.turnTaker())
+    try first.write(generations: 1...1)
+    let open = try first.beginWrite()
+    let waiter = TestThread { #expect(throws: Never.self) { try second.commit(generation: 2) } }
+    #expect(eventually { first.turns?.lock.isWanted == true })
+    try second.sync()
+    #expect(try fixture.generationAfterKill == 1)
+    open.abort()
+    waiter.join()
+  }
+
+  @Test func theBackgroundSyncRunsWhileCloseWaitsForAnUpdate() throws {
+    let fixture = try SharedFixture()
+    let database = try fixture.turnTaker(crashes: true)
+    try database.write(generations: 1...1)
+    let open = try database.beginWrite()
+    let closer = TestThread { database.close() }
+    #expect(eventually { database.checkpointer.queue.isDurable(open.transaction - 1) })
+    open.abort()
+    closer.join()
+    #expect(try fixture.generationAfterKill == 1)
   }
 
   @Test func aWaitThatCannotEndIsAnError() throws {

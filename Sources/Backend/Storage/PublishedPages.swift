@@ -1,0 +1,76 @@
+// The size, the layout and the live pages of the published snapshot, which are what a checkpoint records.
+//
+// `FreeSpace` cannot supply them, because an open batch changes it with every edit. A checkpoint that overlaps the batch
+// would record replaced pages as free, although its trees reach them. This copy changes only at publication.
+
+/// Under the writer lock.
+struct PublishedPages {
+  private(set) var layout: FileLayout
+  private(set) var pages = 0
+  private var live: [UInt64]
+  /// Groups whose bits have changed since each area was last written.
+  private var changedGroups: [[Bool]] = [[], []]
+  /// The pages of a group that is marked as changed for both areas. Most changes fall into the group of the last one.
+  private var changedPages = 0..<0
+
+  /// No batch may be open.
+  init(_ space: FreeSpace) {
+    (layout, live) = (space.layout, space.live.bits)
+    resize(to: space.pages, layout: space.layout)
+  }
+
+  @inline(__always) mutating func follow(pages: Int, layout: FileLayout) {
+    if pages != self.pages || layout != self.layout { resize(to: pages, layout: layout) }
+  }
+
+  private mutating func resize(to pages: Int, layout: FileLayout) {
+    (self.pages, self.layout, changedPages) = (pages, layout, 0..<0)
+    live += repeatElement(0, count: max(0, (pages + 63) >> 6 - live.count))
+    let added = layout.groups(pages: pages) - changedGroups[0].count
+    for area in 0...1 {
+      changedGroups[area].removeLast(max(0, -added))
+      // A new group's bitmap pages must be written even if it has no live page.
+      changedGroups[area] += repeatElement(!mutant(.changedGroupsStartEmpty), count: max(0, added))
+    }
+  }
+
+  func isLive(_ page: Int) -> Bool { page < pages && live[page >> 6] >> UInt64(page & 63) & 1 == 1 }
+
+  @inline(__always) mutating func set(_ first: PageID, count: Int, isLive: Bool) {
+    for page in Int(first)..<Int(first) + count {
+      assert(page < pages && self.isLive(page) != isLive)
+      live[page >> 6] ^= 1 << UInt64(page & 63)
+      if !changedPages.contains(page) { touchGroup(of: page) }
+    }
+  }
+
+  @inline(never) private mutating func touchGroup(of page: Int) {
+    let group = page / layout.groupPages
+    for area in 0...1 where !changedGroups[area][group] { changedGroups[area][group] = true }
+    changedPages = group * layout.groupPages..<(group + 1) * layout.groupPages
+  }
+
+  /// Returns the groups that a checkpoint must write to `area`, and marks them as written. Pending and held pages are
+  /// recorded as free, so a crash leaks none.
+  mutating func takeChangedGroups(area: Int) -> [(group: Int, words: [UInt64])] {
+    changedPages = 0..<0
+    var taken: [(group: Int, words: [UInt64])] = []
+    for group in changedGroups[area].indices where changedGroups[area][group] {
+      taken.append((group, words(of: group)))
+      changedGroups[area][group] = false
+      if mutant(.oneSetOfChangedGroups) { changedGroups[1 - area][group] = false }
+    }
+    return taken
+  }
+
+  /// Undoes `takeChangedGroups` after a failed write.
+  mutating func noteChanged(_ groups: [Int], area: Int) {
+    for group in groups where group < changedGroups[area].count { changedGroups[area][group] = true }
+  }
+
+  func words(of group: Int) -> [UInt64] {
+    let count = layout.groupPages / 64
+    let present = live[(group * count..<(group + 1) * count).clamped(to: live.indices)]
+    return Array(present) + repeatElement(0, count: count - present.count)
+  }
+}
