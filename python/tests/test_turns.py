@@ -208,6 +208,21 @@ def test_a_thread_does_not_wait_for_itself(env):
         second.begin(write=True)
 
 
+def test_a_visible_durable_commit_survives_its_killed_writer(tmp_path):
+    def write():
+        while True:
+            increment(env)
+
+    with needletail.open(tmp_path / "db") as env:
+        for _ in range(20):
+            before, child = counter(env.begin()), start(write)
+            while counter(env.begin()) == before:
+                assert child.is_alive()
+            child.kill()
+            child.join()
+            assert counter(env.begin()) < increment(env)
+
+
 def test_kills_lose_no_durable_commit_and_tear_no_read(tmp_path):
     """NEEDLETAIL_KILLS sets the number of kills, and NEEDLETAIL_SEED their order."""
     path, chance = tmp_path / "db", random.Random(int(os.environ.get("NEEDLETAIL_SEED", "1")))

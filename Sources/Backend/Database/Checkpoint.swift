@@ -122,7 +122,9 @@ extension Database {
     for i in groups.indices where mutant(.bitmapOfOpenBatch) {
       groups[i].words = PublishedPages(space).words(of: groups[i].group)
     }
-    return writer.checkpoints.begin(meta, groups: groups)
+    var work = writer.checkpoints.begin(meta, groups: groups)
+    work.export = writer.exporter?.deferred
+    return work
   }
 
   /// The part of a checkpoint that runs concurrently with writers.
@@ -147,6 +149,9 @@ extension Database {
       writer.sharedFormat.noteCheckpoint(slot: work.slot, isShared: work.meta.isShared)
       // Record this checkpoint, so that a retry of a failed `settle` continues from it.
       if writer.unsettled != nil { writer.unsettled = written }
+      if let export = mutant(.newestSnapshotExported) ? writer.exporter?.deferred : work.export {
+        writer.exporter?.noteSynced(export)
+      }
       turns?.lock.noteSynced(transaction)
       writer.statistics.checkpoints += 1
       publishStatistics(&writer)
@@ -154,7 +159,7 @@ extension Database {
     checkpointer.queue.note(durable: transaction)
   }
 
-  private func abandon(_ work: PendingCheckpoint, after error: DatabaseError, _ writer: inout Writer) {
+  func abandon(_ work: PendingCheckpoint, after error: DatabaseError, _ writer: inout Writer) {
     if case .noSpace = error {
       // The slot is in the state that a crash would leave, so the next checkpoint rewrites it.
       writer.published.noteChanged(work.groups.map(\.group), area: work.slot)

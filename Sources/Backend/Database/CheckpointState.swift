@@ -8,6 +8,8 @@ struct PendingCheckpoint {
   var groups: [(group: Int, words: [UInt64])]
   /// Bytes published since the previous checkpoint.
   var bytes: UInt64
+  /// The pinned snapshot, if its export waits for this checkpoint.
+  var export: Export?
 }
 
 /// Under the writer lock.

@@ -4,7 +4,7 @@ import NeedletailThreads
 import Synchronization
 
 extension Database {
-  func publish() throws(DatabaseError) {
+  func publish(defersExport: Bool) throws(DatabaseError) {
     // A checkpoint may have failed since the batch began.
     if !mutant(.commitsAfterFailedCheckpoint) { try writer.checkWritable() }
     try awaitWrite()
@@ -19,7 +19,7 @@ extension Database {
       }
       throw error
     }
-    publishSnapshot()
+    publishSnapshot(defersExport: defersExport)
     for run in batch.replaced.runs { writer.published.set(run.first, count: Int(run.count), isLive: false) }
     for id in sealed.numbers { becameLive(id, count: 1) }
     for (first, run) in batch.scratch.overflows { becameLive(first, count: run.pages) }
@@ -72,7 +72,7 @@ extension Database {
     writer.statistics.bytesWritten += bytes
   }
 
-  private func publishSnapshot() {
+  private func publishSnapshot(defersExport: Bool) {
     let new = writer.snapshots.take()
     batch.catalog.numberRoots(batch.scratch)
     if batch.catalog.hasNewNames { writer.names.update(batch.catalog.names) }
@@ -80,11 +80,12 @@ extension Database {
     Snapshot.fill(
       new, transaction: batch.transaction, limit: PageID(space.pages), roots: batch.catalog.roots,
       words: batch.words, names: writer.names)
-    show(new, &writer)
+    show(new, &writer, defersExport: defersExport)
   }
 
-  /// Publishes a filled snapshot.
-  func show(_ snapshot: SnapshotPointer, _ writer: inout Writer) {
+  /// Publishes a filled snapshot. With `defersExport`, its checkpoint exports it. Readers then never see a durable commit
+  /// that the next writer would undo after a kill.
+  func show(_ snapshot: SnapshotPointer, _ writer: inout Writer, defersExport: Bool = false) {
     let old = readers.current
     if old.pointee.base != store.base {
       writer.lastWithOldMapping = old.pointee.transaction.load(ordering: .relaxed)
@@ -94,9 +95,12 @@ extension Database {
     readers.publish(snapshot)
     writer.snapshots.retire(old)
     // Do not export the empty snapshot of `close`, because other processes keep reading the last state.
-    if let exporter = writer.exporter, !writer.isClosed {
-      exporter.export(Export(snapshot, version: writer.version, &space))
-    }
+    guard let exporter = writer.exporter, !writer.isClosed else { return }
+    let export = Export(snapshot, version: writer.version, &space)
+    guard !defersExport else { return exporter.deferUntilSynced(export) }
+    // Another process may see the snapshot and call `sync` at once.
+    turns?.lock.noteUnsynced()
+    exporter.export(export)
   }
 
   func offset(of id: PageID) -> UInt64 { UInt64(id) << geometry.shift }

@@ -54,6 +54,8 @@ extension Database {
     let checkpoints = epochs.count
     readers.forEachPin { (_, epoch) in epochs.append(epoch) }
     if let exporter = writer.exporter {
+      // Readers can begin on the previous export until a checkpoint replaces it.
+      if exporter.deferred != nil, !mutant(.previousExportNotPinned) { epochs.append(exporter.exportedTransaction) }
       exporter.scan()
       for pin in exporter.pins { epochs.append(pin.transaction) }
       if let held = writer.sharedFormat.heldForEarlierReleases { epochs.append(held) }

@@ -11,6 +11,7 @@ extension Database {
   /// Readers that pin after this returns see the batch. It is durable after the next `checkpoint`. Writers run one at a
   /// time. Rethrows errors from `body`. Also throws `noSpace` (the batch is discarded), `latched`, `io`, and `inUse`
   /// inside another update on this thread or in a forked child. `syncs`: the caller will make the batch durable next.
+  /// If writers take turns, readers see it only then.
   package func write<R>(syncs: Bool = false, _ body: (WriteBatch) throws -> R) throws -> R {
     try beginBatch()
     let result: R
@@ -54,7 +55,7 @@ extension Database {
       // The process may have forked since `beginBatch`.
       try checkHome()
       writerLock.lock()
-      if batch.isChanged { try publish() }
+      if batch.isChanged { try publish(defersExport: syncs && turns != nil && !mutant(.exportsBeforeSync)) }
     } catch {
       abortBatch()
       throw error

@@ -81,6 +81,10 @@ enum Mutant: String, CaseIterable, Sendable {
   case commitsAfterFailedCheckpoint
   case turnEndsUnderOpenBatch
   case otherWritersNotSynced
+  case exportsBeforeSync
+  case previousExportNotPinned
+  case newestSnapshotExported
+  case olderSnapshotExported
 }
 
 #if Mutants

@@ -15,7 +15,7 @@ extension Database {
   ) async throws -> R {
     let output = Guarded<R?>(nil)
     try await asyncQueue.run(on: self) { database in
-      let (result, transaction) = try database.publishUpdate(body)
+      let (result, transaction) = try database.publishUpdate(syncs: durability == .durable, body)
       output.withLock { $0 = result }
       return durability == .durable ? transaction : nil
     }

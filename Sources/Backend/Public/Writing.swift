@@ -5,7 +5,7 @@ public enum Durability: Sendable {
   /// The update is visible to readers and becomes durable at the next `sync`, durable update or `close`. A crash before
   /// then can lose the whole update, but never a part of it.
   case published
-  /// The update is visible to readers and synced to disk.
+  /// The update is visible to readers and synced to disk. If writers take turns, readers see it only after the sync.
   case durable
 }
 
@@ -170,7 +170,7 @@ extension Database {
 
   /// Runs and publishes an update. Returns the result of `body`, and the transaction that must reach the disk for the
   /// update to be durable.
-  func publishUpdate<R>(syncs: Bool = false, _ body: (borrowing Update) throws -> R) throws -> (
+  func publishUpdate<R>(syncs: Bool, _ body: (borrowing Update) throws -> R) throws -> (
     result: R, transaction: UInt64
   ) {
     checkpointIfFull()

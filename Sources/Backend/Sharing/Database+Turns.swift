@@ -227,7 +227,6 @@ extension Database {
   /// Starts the background sync thread if the turn is held. If no thread can be started, the next update tries again.
   func scheduleSync(_ turns: WriterTurns, _ writer: inout Writer) {
     guard writer.turn.isHeld else { return }
-    turns.lock.noteUnsynced()
     guard !writer.turn.hasSyncThread else { return }
     writer.turn.hasSyncThread = turns.background.start()
   }

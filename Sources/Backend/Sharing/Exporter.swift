@@ -27,6 +27,8 @@ final class Exporter {
   private let memory: SharedMemory
   /// `TreeNames.naming` of the last export, and the transaction that first exported those names.
   private var naming = (local: 0, exported: UInt64(0))
+  /// The published snapshot, if it waits for its checkpoint.
+  private(set) var deferred: Export?
   /// The result of the last scan.
   private(set) var pins: [(slot: Int, transaction: UInt64)] = []
   private var nextSweep_ns: UInt64 = 0
@@ -43,6 +45,7 @@ final class Exporter {
   func export(_ export: Export) {
     let (snapshot, transaction) = (export.snapshot, export.transaction)
     assert(transaction == snapshot.pointee.transaction.load(ordering: .relaxed))
+    if let deferred, deferred.transaction <= transaction { self.deferred = nil }
     if naming.local != snapshot.pointee.naming { naming = (snapshot.pointee.naming, transaction) }
     let next = transaction << 1 | ~memory[.current].relaxed & 1
     memory.descriptor(of: next).fill(
@@ -51,6 +54,15 @@ final class Exporter {
     memory[.current].pointee.store(next, ordering: .releasing)
     // Orders the store before every later scan, and before the next filling of the other descriptor.
     atomicMemoryFence(ordering: .sequentiallyConsistent)
+  }
+
+  var exportedTransaction: UInt64 { memory[.current].relaxed >> 1 }
+
+  func deferUntilSynced(_ export: Export) { deferred = export }
+
+  /// Exports a snapshot that has become durable, unless an update that is not durable has exported a newer one.
+  func noteSynced(_ export: Export) {
+    if export.transaction > exportedTransaction || mutant(.olderSnapshotExported) { self.export(export) }
   }
 
   /// Updates `pins`. A reader that this misses uses the exported snapshot or a later one.
