@@ -22,6 +22,8 @@ struct CheckpointState {
   private var version: UInt32
   /// Whether the other slot has an older format version.
   private(set) var hasOldFormat = false
+  /// Whether this writer has marked the durable checkpoint (`Meta.isClosedCleanly`).
+  private(set) var hasMarkedClose = false
   /// The transaction of the checkpoint that is being written.
   private(set) var inFlight: UInt64?
   /// The transaction of the checkpoint that was loaded from the file.
@@ -52,6 +54,7 @@ struct CheckpointState {
   }
 
   mutating func complete(_ work: PendingCheckpoint) {
+    hasMarkedClose = work.meta.isClosedCleanly
     hasOldFormat = version < work.meta.version
     (durable, slot, number) = (work.meta.transaction, work.slot, work.meta.checkpoint)
     (words, version, inFlight) = (work.meta.words, work.meta.version, nil)

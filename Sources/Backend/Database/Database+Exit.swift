@@ -47,7 +47,7 @@ enum OpenDatabases {
 extension Database {
   /// Runs the final checkpoint at process exit. An error means that the last updates are lost. The waits for the locks
   /// are bounded, because other threads keep running and may be waiting for the exiting thread.
-  fileprivate func saveAtExit() -> DatabaseError? {
+  func saveAtExit() -> DatabaseError? {
     guard home.isHere else { return nil }
     // An update that stays open does not prevent the checkpoint. The file then only keeps its shared format.
     let hasRole = !role.isMine && role.lock(within_s: 1)

@@ -27,8 +27,8 @@ extension Database {
     return try recover(store, path: path, as: participant, readOnly: options.readOnly || options.takesTurns)
   }
 
-  /// Each open for writing begins a new range of transaction numbers, so that the numbers of batches lost in a crash
-  /// are never reused.
+  /// A writer that may follow a crash begins a new range of transaction numbers, so that the numbers of lost batches are
+  /// never reused. A writer that does not take turns always does, because `lives` counts the ranges.
   static let transactionsPerOpen: UInt64 = 1 << 40
 
   /// The number of times that the file has been opened for writing, including this one.
@@ -42,7 +42,8 @@ extension Database {
     try settleLocked()
   }
 
-  func settleLocked() throws(DatabaseError) {
+  /// `continuesRange`: the previous writer is known to have lost no batch.
+  func settleLocked(continuesRange: Bool = false) throws(DatabaseError) {
     let found = try withWriter { (writer) throws(DatabaseError) -> (meta: Meta, slot: Int)? in
       guard let meta = writer.unsettled else { return nil }
       try writer.checkWritable()
@@ -56,7 +57,9 @@ extension Database {
       throw error
     }
     let exported = readers.participant?.memory.exported.transaction ?? 0
-    if !mutant(.transactionsUsedAgain) { try beginTransactionRange(after: max(found.meta.transaction, exported)) }
+    let last = max(found.meta.transaction, exported)
+    let nextRange = (last / Self.transactionsPerOpen + 1) * Self.transactionsPerOpen
+    if !mutant(.transactionsUsedAgain) { try beginTransactions(at: continuesRange ? last + 1 : nextRange) }
     try convertFormat()
     withWriter { writer in
       if let participant = readers.participant { beginExporting(participant, &writer) }
@@ -74,10 +77,10 @@ extension Database {
     if !mutant(.opensWithoutSync) { try store.sync() }
   }
 
-  /// Begins a new range of transaction numbers, with a checkpoint into the other slot.
-  private func beginTransactionRange(after transaction: UInt64) throws(DatabaseError) {
+  /// Records this writer's first transaction with a checkpoint into the other slot. That checkpoint also clears the mark
+  /// of a clean close.
+  private func beginTransactions(at next: UInt64) throws(DatabaseError) {
     let work = try withWriter { (writer) throws(DatabaseError) -> PendingCheckpoint? in
-      let next = (transaction / Self.transactionsPerOpen + 1) * Self.transactionsPerOpen
       guard next < Meta.countersEnd - Self.transactionsPerOpen,
         writer.checkpoints.number < Meta.countersEnd - Self.transactionsPerOpen
       else {

@@ -85,6 +85,10 @@ enum Mutant: String, CaseIterable, Sendable {
   case previousExportNotPinned
   case newestSnapshotExported
   case olderSnapshotExported
+  case closeNotMarked
+  case unsharedFormatProvesClose
+  case olderMarkTrusted
+  case markKeptAfterExit
 }
 
 #if Mutants

@@ -35,8 +35,11 @@ extension Database {
   }
 
   /// Checkpoints until both meta pages say whether the file is shared. Under the checkpoint lock.
-  func convertFormat() throws(DatabaseError) {
-    while withWriter({ $0.sharedFormat.needsCheckpoint }), let work = try begin(force: true) { try finish(work) }
+  func convertFormat(marksClose: Bool = false) throws(DatabaseError) {
+    while withWriter({ $0.sharedFormat.needsCheckpoint }), var work = try begin(force: true) {
+      work.meta.isClosedCleanly = marksClose
+      try finish(work)
+    }
   }
 
   /// Restores the unshared format if this is the last participant. Under all locks, after `save`.
@@ -49,6 +52,7 @@ extension Database {
     else { return }
     writer.sharedFormat.endSharing()
     participant.memory[.releasesFlock].relaxed = 0
-    try? convertFormat()
+    // At process exit, a thread that has already reserved the turn would write without clearing the mark.
+    try? convertFormat(marksClose: turns != nil && writer.turn.reservations == 0 && !mutant(.closeNotMarked))
   }
 }

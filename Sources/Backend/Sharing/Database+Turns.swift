@@ -6,7 +6,7 @@
 //   resume    no other writer has had the role meanwhile, so the free space in memory is still valid
 //   adopt     another writer has ended its turn: load its checkpoint, and keep the pages that its `Handover` lists
 //             for readers
-//   restart   anything else: as a shared writer opens after a crash, with a new range of transactions
+//   restart   anything else: as a shared writer opens, with a new range of transactions unless the file was closed cleanly
 
 import NeedletailThreads
 import Synchronization
@@ -64,7 +64,7 @@ extension Database {
   /// Takes the turn for an update. Called under the role and the writer lock, which are released during the wait and
   /// stay released if this throws.
   @inline(never) func enterTurn(_ turns: WriterTurns, until end_ns: UInt64) throws(DatabaseError) {
-    if !writer.turn.isHeld || turns.lock.isWanted {
+    if !writer.turn.isHeld || turns.lock.isWanted || writer.checkpoints.hasMarkedClose {
       unlockRoleAndWriter()
       try reserveTurn(turns, until: end_ns)
       lockRoleAndWriter()
@@ -94,12 +94,18 @@ extension Database {
       writer.turn.reservations += 1
       return (writer.turn.isHeld, mayOvertake)
     }
-    guard !isHeld else { return }
     do throws(DatabaseError) {
-      try turns.lock.acquire(until: end_ns, path: path, mayOvertake: mayOvertake)
-      try withAllLocks { () throws(DatabaseError) in try beginTurn(turns) }
+      if !isHeld { try turns.lock.acquire(until: end_ns, path: path, mayOvertake: mayOvertake) }
+      try withAllLocks { () throws(DatabaseError) in
+        if !isHeld { try beginTurn(turns) }
+        // This process writes after its exit handler, so a crash could lose updates again.
+        if writer.checkpoints.hasMarkedClose, !mutant(.markKeptAfterExit) { try checkpointLocked(force: true) }
+      }
     } catch {
-      withWriter { $0.turn.reservations -= 1 }
+      withWriter { writer in
+        writer.turn.reservations -= 1
+        endTurnIfIdle(&writer)
+      }
       throw error
     }
   }
@@ -169,7 +175,9 @@ extension Database {
     if opened.isOtherMetaInvalid { try verifyFallbackCheckpoint() }
     if opened.sharedSlots != [true, true] { _ = participant.excludeOthers(ifAlone: false) }
     writer.unsettled = opened.meta
-    try settleLocked()
+    let isMarked = mutant(.unsharedFormatProvesClose) ? !opened.meta.isShared : opened.meta.isClosedCleanly
+    // An invalid meta page may have been newer than the marked one.
+    try settleLocked(continuesRange: isMarked && (!opened.isOtherMetaInvalid || mutant(.olderMarkTrusted)))
     participant.admitOthers()
   }
 

@@ -8,6 +8,7 @@
 //   3264  u32  first wide group, 0: none
 //   3268  u32  format 3 only: the version of the contents, 1 or 2
 //   3272  u64  format 3 only: a transaction that readers of earlier releases may be using, 0: none
+//   3280  u32  1: the last writer took turns and has closed the file
 //   4092  u32  crc32c of bytes 0..<4092
 
 import CNeedletail
@@ -33,6 +34,7 @@ private let treeSize = 64
 private let nameMax = 31
 private let wideOffset = treesOffset + treeSize * treesMax
 private let sharedOffset = wideOffset + 4
+private let closedOffset = sharedOffset + 12
 
 /// The contents of a meta page. The page with the higher checkpoint number is current. Transaction numbers would tie
 /// when a checkpoint is repeated after a crash.
@@ -41,6 +43,9 @@ struct Meta: Equatable {
   var version = FormatVersion.first
   var isShared = false
   var heldForEarlierReleases: UInt64?
+  /// No transaction after this one has written a page or been visible, so the next numbers are unused. Releases before
+  /// 0.5.0 ignore the mark, and clear it before they write.
+  var isClosedCleanly = false
   var checkpoint: UInt64
   var transaction: UInt64
   var pages: UInt64
@@ -55,7 +60,7 @@ struct Meta: Equatable {
   static func == (a: Meta, b: Meta) -> Bool {
     a.version == b.version && a.checkpoint == b.checkpoint && a.transaction == b.transaction && a.pages == b.pages
       && a.storeID == b.storeID && a.isShared == b.isShared && a.heldForEarlierReleases == b.heldForEarlierReleases
-      && a.bitmap == b.bitmap && a.firstWide == b.firstWide && a.words == b.words
+      && a.bitmap == b.bitmap && a.firstWide == b.firstWide && a.words == b.words && a.isClosedCleanly == b.isClosedCleanly
       && a.trees.elementsEqual(b.trees) { $0.name == $1.name && $0.root == $1.root }
   }
 
@@ -98,6 +103,7 @@ struct Meta: Equatable {
       page.setU32(sharedOffset, version)
       page.setU64(sharedOffset + 4, heldForEarlierReleases ?? 0)
     }
+    page.setU32(closedOffset, isClosedCleanly ? 1 : 0)
     page.setU32(metaSize - 4, nt_crc32c(0, page, metaSize - 4))
   }
 
@@ -177,6 +183,7 @@ struct Meta: Equatable {
     version = page.u32(isShared ? sharedOffset : 8)
     guard FormatVersion.first..<FormatVersion.shared ~= version else { throw .damaged("version of the contents") }
     heldForEarlierReleases = isShared && page.u64(sharedOffset + 4) != 0 ? page.u64(sharedOffset + 4) : nil
+    isClosedCleanly = page.u32(closedOffset) == 1
     bitmap = page.u32(52)
     firstWide = page.u32(wideOffset) == 0 ? nil : Int(page.u32(wideOffset))
     let count = Int(page.u32(48))

@@ -1,0 +1,73 @@
+// A writer that takes turns begins a new range of transaction numbers unless the file was closed cleanly.
+
+import Foundation
+import Testing
+
+@testable import NeedletailBackend
+
+extension SharedFixture {
+  /// Opens, writes and closes. Returns the range of the update's transaction.
+  fileprivate func rangeOfNextWrite() throws -> UInt64 {
+    let database = try turnTaker()
+    defer { database.close() }
+    try database.write(generations: 1...1)
+    return database.lives
+  }
+}
+
+struct CleanCloseTests {
+  private let fixture: SharedFixture
+  private let range: UInt64
+
+  init() throws {
+    fixture = try SharedFixture()
+    range = try fixture.rangeOfNextWrite()
+  }
+
+  @Test func aCleanCloseKeepsTheRange() throws {
+    for _ in 0..<3 { #expect(try fixture.rangeOfNextWrite() == range) }
+    #expect(try fixture.turnTaker().generation == 1)
+    let pin = try Pinned(fixture.reader())
+    #expect(try fixture.rangeOfNextWrite() == range && pin.generation == 1)
+  }
+
+  @Test(arguments: [true, false]) func aCrashBeginsANewRange(takesTurns: Bool) throws {
+    let database = try fixture.open { $0.takesTurns = takesTurns }
+    try database.write(generations: 2...2)
+    #expect(database.lives == range + (takesTurns ? 0 : 1))
+    #expect(try fixture.copy().rangeOfNextWrite() == database.lives + 1)
+  }
+
+  @Test func onlyTheLastParticipantMarksTheFile() throws {
+    let reader = try fixture.reader()
+    #expect(try fixture.rangeOfNextWrite() == range)
+    #expect(try fixture.copy().rangeOfNextWrite() == range + 1)
+    reader.close()
+  }
+
+  @Test(arguments: 0...1) func anInvalidMetaPageBeginsANewRange(slot: Int) throws {
+    var bytes = try fixture.bytes
+    bytes[4096 * slot + 100] ^= 1
+    try Data(bytes).write(to: URL(filePath: fixture.path))
+    #expect(try fixture.rangeOfNextWrite() == range + 1)
+  }
+
+  @Test func aWriteAfterTheExitHandlerClearsTheMarkFirst() throws {
+    let database = try fixture.turnTaker()
+    try database.write(generations: 2...2)
+    #expect(database.saveAtExit() == nil)
+    #expect(try fixture.copy().rangeOfNextWrite() == range)
+    let open = try database.beginWrite()
+    defer { open.abort() }
+    #expect(try fixture.copy().rangeOfNextWrite() == range + 1)
+  }
+
+  @Test func anExitInsideAnUpdateSavesEarlierUpdatesWithoutTheMark() throws {
+    let database = try fixture.turnTaker()
+    try database.write(generations: 2...2)
+    let open = try database.beginWrite()
+    defer { open.abort() }
+    #expect(database.saveAtExit() == nil)
+    #expect(try fixture.generationAfterKill == 2 && fixture.copy().rangeOfNextWrite() == range + 1)
+  }
+}
