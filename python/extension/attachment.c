@@ -27,31 +27,32 @@ void attachment_release(Attachment *attachment) {
 }
 
 void environment_detach(Environment *env) {
-  attachment_release(env->attachment);
-  env->attachment = NULL;
+  attachment_release(env->process.attachment);
+  env->process.attachment = NULL;
+}
+
+void process_state_init(ProcessState *state) {
+  *state = (ProcessState){.generation = process_generation, .writer_call = PTHREAD_MUTEX_INITIALIZER};
+  link_init(&state->transactions);
+  sem_init(&state->write_lock, 0, 1);
 }
 
 void environment_adopt(Environment *env) {
-  if (env->generation == process_generation) return;
-  env->generation = process_generation;
-  env->attachment = NULL;
-  env->opening = false;
-  env->busy = 0;
-  link_init(&env->transactions);
+  if (env->process.generation != process_generation) process_state_init(&env->process);
 }
 
 void environment_measure(Environment *env) {
   nt_db_info info = {.size = sizeof info};
-  if (!env->attachment || nt_info(env->attachment->handle, &info) != NT_OK) return;
+  if (!env->process.attachment || nt_info(env->process.attachment->handle, &info) != NT_OK) return;
   env->exceeds_memory = info.exceeds_memory;
-  env->attachment->page_size = info.page_size;
+  env->process.attachment->page_size = info.page_size;
 }
 
 void environment_follow_growth(Environment *env) {
-  if (!env->attachment->shared) return;
+  if (!env->process.attachment->shared) return;
   int64_t now = milliseconds();
-  if (now < env->attachment->next_measurement) return;
-  env->attachment->next_measurement = now + RESIDENCY_MILLISECONDS;
+  if (now < env->process.attachment->next_measurement) return;
+  env->process.attachment->next_measurement = now + RESIDENCY_MILLISECONDS;
   environment_measure(env);
 }
 
@@ -75,8 +76,8 @@ static uint32_t open_flags(const Environment *env) {
 static int try_attach(Environment *env, Attachment *opened) {
   const char *file = PyBytes_AsString(env->file);
   uint32_t flags = open_flags(env);
-  env->opening = true;
-  env->busy++;
+  env->process.opening = true;
+  env->process.busy++;
   PyThreadState *thread = PyEval_SaveThread();
   FileID before = file_id(file);
   int code = open_file(file, flags, opened);
@@ -84,12 +85,12 @@ static int try_attach(Environment *env, Attachment *opened) {
   if (code == NT_OK) opened->file = file_id(file);
   if (before.inode != 0 && !file_id_matches(before, opened->file)) opened->file = (FileID){0};
   PyEval_RestoreThread(thread);
-  env->busy--;
-  env->opening = false;
+  env->process.busy--;
+  env->process.opening = false;
   if (code != NT_OK) return code;
   environment_detach(env);
   opened->id = ++last_id;
-  env->attachment = attachment_retain(opened);
+  env->process.attachment = attachment_retain(opened);
   env->has_opened = true;
   environment_measure(env);
   return NT_OK;
@@ -121,7 +122,7 @@ static bool attach(Environment *env) {
     if (env->closed || !env->file) return raise_error("Error", "the environment is closed");
     environment_adopt(env);
     if (environment_is_attached(env)) return true;
-    if (!env->opening) {
+    if (!env->process.opening) {
       if (!attach_or_pause(env, deadline)) return false;
     } else if (!yield_to_threads()) {
       return raise_error("LockError", "the interpreter is shutting down, and another thread is opening the file");
@@ -131,7 +132,7 @@ static bool attach(Environment *env) {
 }
 
 bool environment_is_attached(const Environment *env) {
-  return !env->closed && env->generation == process_generation && env->attachment;
+  return !env->closed && env->process.generation == process_generation && env->process.attachment;
 }
 
 bool environment_enter(Environment *env) { return environment_is_attached(env) || attach(env); }
@@ -147,8 +148,8 @@ static bool detach_idle_readers(FileID file) {
   bool found = false;
   for (Link *node = environments.next; node != &environments; node = node->next) {
     Environment *env = LINK_OWNER(Environment, node);
-    if (!env->immutable || !environment_is_attached(env) || env->busy || !link_is_empty(&env->transactions) ||
-        !file_id_matches(file, env->attachment->file))
+    if (!env->immutable || !environment_is_attached(env) || env->process.busy ||
+        !link_is_empty(&env->process.transactions) || !file_id_matches(file, env->process.attachment->file))
       continue;
     environment_detach(env);
     found = true;
@@ -157,7 +158,7 @@ static bool detach_idle_readers(FileID file) {
 }
 
 bool environment_await_writing(Environment *env, int64_t *deadline) {
-  if (environment_is_attached(env) && detach_idle_readers(env->attachment->file)) return true;
+  if (environment_is_attached(env) && detach_idle_readers(env->process.attachment->file)) return true;
   if (*deadline == 0) *deadline = milliseconds() + LOCK_WAIT_MILLISECONDS;
   if (milliseconds() >= *deadline) return raise_write_excluded(env);
   pause_before_retry();

@@ -67,16 +67,13 @@ typedef struct {
   int64_t next_measurement; /* see environment_follow_growth */
 } Attachment;
 
+/* The part of an environment that belongs to one process. A forked child replaces all of it, because the threads that
+ * held its locks and its write transaction exist only in the parent. */
 typedef struct {
-  PyObject_HEAD
-  const Types *types;
-  PyObject *file;         /* bytes: the absolute path; NULL before __init__ */
-  Attachment *attachment; /* NULL until the first use in this process, and after the file was replaced */
   unsigned long generation;
-  bool readonly, immutable, durable, closed, exceeds_memory;
-  bool has_opened; /* only the first open creates the file */
-  bool opening;    /* a thread is in nt_open */
-  int busy;        /* calls that open or use an attachment without the GIL */
+  Attachment *attachment; /* NULL until the first use in this process, and after the file was replaced */
+  bool opening;           /* a thread is in nt_open */
+  int busy;               /* calls that open or use an attachment without the GIL */
   Link transactions;
   /* Writers queue here instead of in the library, where neither a signal nor close() could end the wait. */
   sem_t write_lock;
@@ -85,6 +82,15 @@ typedef struct {
   /* For shutdown.c, which runs without the GIL. */
   nt_txn *writer;              /* the write transaction, until its commit or abort starts */
   pthread_mutex_t writer_call; /* held while the write transaction is in the library without the GIL */
+} ProcessState;
+
+typedef struct {
+  PyObject_HEAD
+  const Types *types;
+  PyObject *file; /* bytes: the absolute path; NULL before __init__ */
+  bool readonly, immutable, durable, closed, exceeds_memory;
+  bool has_opened; /* only the first open creates the file */
+  ProcessState process;
   Link link;
 } Environment;
 
@@ -113,7 +119,7 @@ typedef struct {
   bool excludes_writers; /* its attachment does, for as long as the handle exists */
   int waiters;
   Py_ssize_t views;
-  Link link; /* in env->transactions while active; then in view.c's list while views exist */
+  Link link; /* in env->process.transactions while active; then in view.c's list while views exist */
   Link cursors;
   PyObject *weak_references;
 } Transaction;
@@ -202,6 +208,7 @@ static inline nt_bytes buffer_bytes(const Py_buffer *buffer) { return (nt_bytes)
 Attachment *attachment_retain(Attachment *attachment);
 /* Closes the handle with the last reference. attachment may be NULL. */
 void attachment_release(Attachment *attachment);
+void process_state_init(ProcessState *state);
 /* Forgets the parent's state in a forked child. */
 void environment_adopt(Environment *env);
 bool environment_is_attached(const Environment *env);

@@ -7,10 +7,7 @@ static PyObject *environment_new(PyTypeObject *type, PyObject *Py_UNUSED(args), 
   Environment *env = (Environment *)PyType_GenericAlloc(type, 0);
   if (!env) return NULL;
   env->types = types_of(type);
-  env->generation = process_generation;
-  link_init(&env->transactions);
-  sem_init(&env->write_lock, 0, 1);
-  pthread_mutex_init(&env->writer_call, NULL);
+  process_state_init(&env->process);
   link_insert(&environments, &env->link);
   return (PyObject *)env;
 }
@@ -40,27 +37,28 @@ static void environment_dealloc(Environment *env) {
 
 /* Runs function without the GIL. close() waits for it. */
 static int call_unlocked(Environment *env, int (*function)(nt_db *), nt_db *handle) {
-  env->busy++;
+  env->process.busy++;
   PyThreadState *thread = PyEval_SaveThread();
   int code = function(handle);
   PyEval_RestoreThread(thread);
-  env->busy--;
+  env->process.busy--;
   return code;
 }
 
 static PyObject *environment_close(Environment *env, NO_PARAMETERS) {
   environment_adopt(env);
   env->closed = true;
-  while (env->busy || !link_is_empty(&env->transactions)) {
+  Link *open = &env->process.transactions;
+  while (env->process.busy || !link_is_empty(open)) {
     /* A busy call may be waiting for the write transaction, so transactions end first. */
-    Transaction *txn = link_is_empty(&env->transactions) ? NULL : LINK_OWNER(Transaction, env->transactions.next);
+    Transaction *txn = link_is_empty(open) ? NULL : LINK_OWNER(Transaction, open->next);
     if (txn && !txn->busy) transaction_abort(txn, TRANSACTION_ENDED_BY_CLOSE);
     else if (!yield_to_threads()) Py_RETURN_NONE;
   }
-  if (!env->attachment) Py_RETURN_NONE;
+  if (!env->process.attachment) Py_RETURN_NONE;
   /* No other reference remains. Closing the handle here releases the GIL and reports an error. */
-  nt_db *handle = env->attachment->handle;
-  env->attachment->handle = NULL;
+  nt_db *handle = env->process.attachment->handle;
+  env->process.attachment->handle = NULL;
   environment_detach(env);
   return succeeded(call_unlocked(env, nt_close, handle)) ? Py_NewRef(Py_None) : NULL;
 }
@@ -69,7 +67,7 @@ static PyObject *environment_sync(Environment *env, FASTCALL_PARAMETERS) {
   PARSE(argument, "sync", 0, {"force"});
   if (!environment_enter(env)) return NULL;
   if (env->readonly) Py_RETURN_NONE;
-  Attachment *attachment = attachment_retain(env->attachment);
+  Attachment *attachment = attachment_retain(env->process.attachment);
   int code = call_unlocked(env, nt_sync, attachment->handle);
   attachment_release(attachment);
   return succeeded(code) ? Py_NewRef(Py_None) : NULL;
@@ -82,7 +80,7 @@ static PyObject *environment_begin(Environment *env, FASTCALL_PARAMETERS) {
 
 static PyObject *environment_describe(Environment *env, NO_PARAMETERS) {
   nt_db_info info = {.size = sizeof info};
-  if (!environment_enter(env) || !succeeded(nt_info(env->attachment->handle, &info))) return NULL;
+  if (!environment_enter(env) || !succeeded(nt_info(env->process.attachment->handle, &info))) return NULL;
   typedef unsigned long long Count;
   return Py_BuildValue("{sIsIsKsKsKsKsK}", "page_size", info.page_size, "max_key_size", info.max_key_size, "file_bytes",
                        (Count)info.file_bytes, "max_bytes", (Count)info.max_bytes, "last_txn_id",

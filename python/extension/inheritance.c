@@ -25,19 +25,19 @@ bool transaction_inherit(Transaction *txn) {
   if (!environment_enter(env)) return false;
   /* Another thread may have run meanwhile. */
   if (txn->generation == process_generation || txn->state != TRANSACTION_ACTIVE) return true;
-  if (!file_id_matches(txn->file, env->attachment->file)) return reject("its file has been replaced");
+  if (!file_id_matches(txn->file, env->process.attachment->file)) return reject("its file has been replaced");
   nt_txn *handle;
-  if (!succeeded(nt_begin(env->attachment->handle, 0, &handle))) return false;
+  if (!succeeded(nt_begin(env->process.attachment->handle, 0, &handle))) return false;
   if (nt_txn_id(handle) != txn->snapshot) {
     nt_abort(handle);
     return reject("the database has changed since");
   }
   txn->handle = handle;
   txn->existing_tree = NULL;
-  txn->attachment_id = env->attachment->id;
+  txn->attachment_id = env->process.attachment->id;
   txn->generation = process_generation;
   link_init(&txn->cursors);
-  link_insert(&env->transactions, &txn->link);
+  link_insert(&env->process.transactions, &txn->link);
   return true;
 }
 

@@ -12,5 +12,5 @@ static void append_reader(void *context, int32_t pid, uint64_t txn_id) {
 PyObject *readers_list(Environment *env, NO_PARAMETERS) {
   OWNED list = PyList_New(0);
   if (!list || !environment_enter(env)) return NULL;
-  return succeeded(nt_readers(env->attachment->handle, append_reader, &list)) ? Py_XNewRef(list) : NULL;
+  return succeeded(nt_readers(env->process.attachment->handle, append_reader, &list)) ? Py_XNewRef(list) : NULL;
 }

@@ -12,11 +12,11 @@ static void abort_writers(void) {
   is_installed = false;
   for (Link *node = environments.next; node != &environments; node = node->next) {
     Environment *env = LINK_OWNER(Environment, node);
-    if (env->generation != process_generation || env->readonly) continue;
-    pthread_mutex_lock(&env->writer_call);
-    nt_abort(env->writer);
-    env->writer = NULL;
-    pthread_mutex_unlock(&env->writer_call);
+    if (env->process.generation != process_generation || env->readonly) continue;
+    pthread_mutex_lock(&env->process.writer_call);
+    nt_abort(env->process.writer);
+    env->process.writer = NULL;
+    pthread_mutex_unlock(&env->process.writer_call);
   }
 }
 
@@ -27,6 +27,6 @@ bool shutdown_install(void) {
 
 bool shutdown_allows_wait(Environment *env) {
   int available;
-  if (Py_IsInitialized() || (sem_getvalue(&env->write_lock, &available) == 0 && available > 0)) return true;
+  if (Py_IsInitialized() || (sem_getvalue(&env->process.write_lock, &available) == 0 && available > 0)) return true;
   return raise_error("LockError", "the interpreter is shutting down, and a write transaction is still open");
 }

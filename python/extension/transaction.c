@@ -26,13 +26,13 @@ bool transaction_enter(Transaction *txn) {
 PyThreadState *transaction_suspend(Transaction *txn, bool wanted) {
   if (!wanted || txn->waiters || txn->env->closed) return NULL;
   txn->busy = true;
-  if (txn->write) pthread_mutex_lock(&txn->env->writer_call);
+  if (txn->write) pthread_mutex_lock(&txn->env->process.writer_call);
   return PyEval_SaveThread();
 }
 
 void transaction_resume(Transaction *txn, PyThreadState *thread) {
   if (!thread) return;
-  if (txn->write) pthread_mutex_unlock(&txn->env->writer_call);
+  if (txn->write) pthread_mutex_unlock(&txn->env->process.writer_call);
   PyEval_RestoreThread(thread);
   txn->busy = false;
 }
@@ -40,29 +40,29 @@ void transaction_resume(Transaction *txn, PyThreadState *thread) {
 static bool lock_writer(Environment *env) {
   unsigned long self = thread_identity();
   while (environment_enter_writer(env)) {
-    if (env->writer_thread == self)
+    if (env->process.writer_thread == self)
       return raise_error("LockError", "this thread already has a write transaction; commit or abort it first");
     if (!shutdown_allows_wait(env)) return false;
     PyThreadState *thread = PyEval_SaveThread();
-    bool locked = sem_wait(&env->write_lock) == 0;
+    bool locked = sem_wait(&env->process.write_lock) == 0;
     PyEval_RestoreThread(thread);
     if (locked && environment_is_attached(env)) {
-      env->writer_thread = self;
-      env->writer_attachment = attachment_retain(env->attachment);
+      env->process.writer_thread = self;
+      env->process.writer_attachment = attachment_retain(env->process.attachment);
       return true;
     }
-    if (locked) sem_post(&env->write_lock);
+    if (locked) sem_post(&env->process.write_lock);
     if (PyErr_CheckSignals() < 0) return false;
   }
   return false;
 }
 
 static void unlock_writer(Environment *env) {
-  env->writer = NULL;
-  env->writer_thread = 0;
-  attachment_release(env->writer_attachment);
-  env->writer_attachment = NULL;
-  sem_post(&env->write_lock);
+  env->process.writer = NULL;
+  env->process.writer_thread = 0;
+  attachment_release(env->process.writer_attachment);
+  env->process.writer_attachment = NULL;
+  sem_post(&env->process.write_lock);
 }
 
 static void note_attachment(Transaction *txn, const Attachment *attachment) {
@@ -76,30 +76,30 @@ enum { RAISED = -1, TURN_PENDING = -2 };
 
 static int begin_write(Environment *env, Transaction *txn) {
   if (!lock_writer(env)) return RAISED;
-  Attachment *attachment = env->writer_attachment;
+  Attachment *attachment = env->process.writer_attachment;
   note_attachment(txn, attachment);
   uint32_t flags = NT_WRITE | NT_TIMED | (env->durable ? 0 : NT_NO_SYNC);
   /* The library still waits for a sync of another thread. */
-  env->busy++;
-  pthread_mutex_lock(&env->writer_call);
+  env->process.busy++;
+  pthread_mutex_lock(&env->process.writer_call);
   PyThreadState *thread = PyEval_SaveThread();
   int code = nt_begin(attachment->handle, flags, &txn->handle);
   if (code == NT_IO && errno == ETIMEDOUT) code = TURN_PENDING;
-  env->writer = txn->handle;
-  pthread_mutex_unlock(&env->writer_call);
+  env->process.writer = txn->handle;
+  pthread_mutex_unlock(&env->process.writer_call);
   PyEval_RestoreThread(thread);
-  env->busy--;
-  if (code == NT_REPLACED && env->attachment == attachment) environment_detach(env);
+  env->process.busy--;
+  if (code == NT_REPLACED && env->process.attachment == attachment) environment_detach(env);
   if (code != NT_OK) unlock_writer(env);
   return code;
 }
 
 static int begin_read(Environment *env, Transaction *txn) {
   if (!environment_enter(env)) return RAISED;
-  note_attachment(txn, env->attachment);
-  int code = nt_begin(env->attachment->handle, 0, &txn->handle);
+  note_attachment(txn, env->process.attachment);
+  int code = nt_begin(env->process.attachment->handle, 0, &txn->handle);
   if (code == NT_OK) {
-    txn->file = env->attachment->file;
+    txn->file = env->process.attachment->file;
     txn->snapshot = nt_txn_id(txn->handle);
     environment_follow_growth(env);
   }
@@ -138,7 +138,7 @@ PyObject *transaction_begin(Environment *env, PyObject *db, PyObject *parent, Py
   txn->write = writes;
   txn->buffers = has_buffers;
   link_init(&txn->cursors);
-  link_insert(&env->transactions, &txn->link);
+  link_insert(&env->process.transactions, &txn->link);
   return Py_NewRef(object);
 }
 
@@ -176,7 +176,7 @@ static PyObject *commit_method(Transaction *txn, NO_PARAMETERS) {
   if (!transaction_enter(txn)) return NULL;
   if (!txn->write) return abort_method(txn, NULL);
   close_cursors(txn);
-  txn->env->writer = NULL;
+  txn->env->process.writer = NULL;
   PyThreadState *thread = transaction_suspend(txn, true);
   int code = nt_commit(txn->handle);
   transaction_resume(txn, thread);

@@ -137,6 +137,49 @@ assert env.begin(write=True).get(b"key") == b"value"
     subprocess.run([sys.executable, "-c", program], cwd=tmp_path, check=True, timeout=60)
 
 
+@pytest.mark.parametrize("sync", [True, False])
+def test_a_child_forked_beside_a_committing_thread_writes_and_exits(tmp_path, sync):
+    program = f"""
+import needletail, os, signal, sys, threading
+env, done = needletail.open("db", sync={sync}), threading.Event()
+def put(key):
+    with env.begin(write=True) as txn:
+        txn.put(key, b"")
+def write():
+    while not done.is_set():
+        put(b"parent")
+threading.Thread(target=write, daemon=True).start()
+for number in range(10):
+    if (child := os.fork()) == 0:
+        signal.alarm(60)
+        put(b"%d" % number) if number % 2 else env.stat()
+        sys.exit()
+    assert os.waitpid(child, 0)[1] == 0
+done.set()
+put(b"parent")
+assert env.stat()["entries"] == 6
+"""
+    subprocess.run([sys.executable, "-c", program], cwd=tmp_path, check=True, timeout=120)
+
+
+def test_freeing_an_inherited_write_transaction_does_not_end_the_childs_own(env):
+    def work():
+        with ThreadPoolExecutor(1) as pool:
+            with env.begin(write=True) as txn:
+                inherited.pop().abort()
+                second = pool.submit(lambda: env.begin(write=True).get(b"child"))
+                with pytest.raises(TimeoutError):
+                    second.result(0.1)
+                txn.put(b"child", txn.get(b"parent"))
+            assert second.result(60) == b"committed"
+
+    inherited = [env.begin(write=True)]
+    inherited[0].put(b"parent", b"committed")
+    child = start(work)
+    inherited[0].commit()
+    finish(child)
+
+
 def test_durable_commits_start_no_thread(tmp_path):
     def work():
         with needletail.open(tmp_path / "db") as env:
