@@ -19,13 +19,35 @@ import Synchronization
     guard let path, let db else { throw .null }
     let name = String(systemPath: path)
     let options = try DatabaseOptions(options)
-    do throws(DatabaseError) {
-      db.pointee = OpaquePointer(DatabasePointer.make(try Database.open(name, options), isReadOnly: options.readOnly))
-      return NT_OK
-    } catch {
-      guard case .inUse = error else { throw Failure(error) }
-      throw Failure(NT_BUSY, "\(name) \(SharingReport.conflict(at: name, options))")
+    db.pointee = try makeHandle(name, options) { () throws(DatabaseError) in try Database.open(name, options) }
+    return NT_OK
+  }
+}
+
+@c @implementation public func nt_reopen(_ inherited: OpaquePointer?, _ db: UnsafeMutablePointer<OpaquePointer?>?)
+  -> Int32
+{
+  Forks.delay()
+  defer { Forks.allow() }
+  return status { () throws(Failure) in
+    db?.pointee = nil
+    guard let handle = DatabasePointer(inherited), let db else { throw .null }
+    guard handle.pointee.local == nil else { throw .localHandle }
+    guard !handle.pointee.home.isHere else {
+      throw .invalid("the handle was not inherited through fork: use it as it is")
     }
+    let parents = handle.pointee.database
+    db.pointee = try makeHandle(parents.filePath, parents.options) { () throws(DatabaseError) in try parents.reopen() }
+    return NT_OK
+  }
+}
+
+private func makeHandle(
+  _ path: String, _ options: DatabaseOptions, open: () throws(DatabaseError) -> Database
+) throws(Failure) -> OpaquePointer {
+  do { return OpaquePointer(DatabasePointer.make(try open(), isReadOnly: options.readOnly)) } catch {
+    guard case .inUse = error else { throw Failure(error) }
+    throw Failure(NT_BUSY, "\(path) \(SharingReport.conflict(at: path, options))")
   }
 }
 

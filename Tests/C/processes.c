@@ -57,6 +57,26 @@ static void inherited_handles(void) {
   OK(nt_close(db));
 }
 
+static void child_reopens_the_parents_file(void) {
+  nt_db *db, *other = open_db("other"), *own;
+  OK(try_open("db", NT_CREATE | NT_TAKE_TURNS, &db));
+  store(db, "k", "parent");
+  OK(nt_close(other));
+  CHECK(rename("other", "db") == 0);
+  GIVES(NT_INVALID, nt_reopen(db, &own));
+  GIVES(NT_INVALID, nt_reopen(NULL, &own));
+  pid_t child = fork();
+  if (child == 0) {
+    OK(nt_reopen(db, &own));
+    GIVES(NT_IO, nt_reopen(db, &other));
+    GIVES(NT_FORKED, nt_close(db));
+    CHECK(holds(begin(own, 0), NULL, "k", "parent"));
+    _exit(0);
+  }
+  CHECK(wait_for(child) == 0);
+  OK(nt_close(db));
+}
+
 static void read_only_processes(void) {
   nt_db *db = open_db("db"), *other;
   store(db, "k", "v");
@@ -178,4 +198,4 @@ static void close_races_with_readers(void) {
 
 const test process_tests[] = {
     TEST(inherited_handles),      TEST(read_only_processes),      TEST(commits_survive_kill), TEST(transactions_change_threads),
-    TEST(readers_beside_writers), TEST(close_races_with_readers), {0}};
+    TEST(readers_beside_writers), TEST(close_races_with_readers), TEST(child_reopens_the_parents_file), {0}};

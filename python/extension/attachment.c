@@ -38,7 +38,9 @@ void process_state_init(ProcessState *state) {
 }
 
 void environment_adopt(Environment *env) {
-  if (env->process.generation != process_generation) process_state_init(&env->process);
+  if (env->process.generation == process_generation) return;
+  if (env->process.attachment) env->inherited = env->process.attachment;
+  process_state_init(&env->process);
 }
 
 void environment_measure(Environment *env) {
@@ -72,6 +74,21 @@ static uint32_t open_flags(const Environment *env) {
   return NT_SHARED | NT_TAKE_TURNS | (env->has_opened ? 0 : NT_CREATE);
 }
 
+/* Opens the file of the inherited attachment if possible, and otherwise the one that the path names. Needs no GIL. */
+static int open_attachment(const Attachment *inherited, const char *file, uint32_t flags, Attachment *opened) {
+  if (inherited) {
+    *opened = (Attachment){.shared = inherited->shared, .file = inherited->file};
+    int code = nt_reopen(inherited->handle, &opened->handle);
+    if (code != NT_REPLACED && !(code == NT_IO && errno == EBADF)) return code;
+  }
+  FileID before = file_id(file);
+  int code = open_file(file, flags, opened);
+  /* Another file may have taken the name meanwhile. A file that this open has created had no name before. */
+  if (code == NT_OK) opened->file = file_id(file);
+  if (before.inode != 0 && !file_id_matches(before, opened->file)) opened->file = (FileID){0};
+  return code;
+}
+
 /* Opens the file once. On success the result replaces the previous attachment, whose transactions stay valid. */
 static int try_attach(Environment *env, Attachment *opened) {
   const char *file = PyBytes_AsString(env->file);
@@ -79,11 +96,7 @@ static int try_attach(Environment *env, Attachment *opened) {
   env->process.opening = true;
   env->process.busy++;
   PyThreadState *thread = PyEval_SaveThread();
-  FileID before = file_id(file);
-  int code = open_file(file, flags, opened);
-  /* Another file may have taken the name meanwhile. A file that this open has created had no name before. */
-  if (code == NT_OK) opened->file = file_id(file);
-  if (before.inode != 0 && !file_id_matches(before, opened->file)) opened->file = (FileID){0};
+  int code = open_attachment(env->inherited, file, flags, opened);
   PyEval_RestoreThread(thread);
   env->process.busy--;
   env->process.opening = false;
@@ -91,6 +104,7 @@ static int try_attach(Environment *env, Attachment *opened) {
   environment_detach(env);
   opened->id = ++last_id;
   env->process.attachment = attachment_retain(opened);
+  env->inherited = NULL;
   env->has_opened = true;
   environment_measure(env);
   return NT_OK;

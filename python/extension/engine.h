@@ -90,6 +90,7 @@ typedef struct {
   PyObject *file; /* bytes: the absolute path; NULL before __init__ */
   bool readonly, immutable, durable, closed, exceeds_memory;
   bool has_opened; /* only the first open creates the file */
+  const Attachment *inherited; /* an ancestor's, until this process has opened its file; never freed */
   ProcessState process;
   Link link;
 } Environment;

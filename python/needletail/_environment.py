@@ -94,7 +94,7 @@ class Environment(BaseEnvironment):
     With sync=False, a process that is killed loses the commits of its last second. create applies to the directory.
     LMDB's tuning arguments are ignored.
 
-    After fork or unpickling, an environment opens its file again on first use. An unpickled one is read-only.
+    After fork, an environment keeps its parent's file. An unpickled one opens the path on first use, and is read-only.
     """
 
     __slots__ = ("__weakref__", "_absolute_path", "_flags", "_path")

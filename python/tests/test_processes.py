@@ -3,6 +3,7 @@
 import multiprocessing
 import os
 import pickle
+import shutil
 import threading
 
 import needletail
@@ -105,17 +106,105 @@ def test_an_inherited_snapshot_outlives_the_parents_transaction(env, records):
     assert child.exitcode == 0
 
 
-def test_an_inherited_transaction_never_reads_another_file(tmp_path):
-    for name in ("old", "new"):
-        with needletail.open(tmp_path / name, subdir=False) as env, env.begin(write=True) as txn:
-            txn.put(b"key", name.encode())
-    txn = needletail.open(tmp_path / "old", subdir=False, readonly=True, lock=False).begin()
-    os.rename(tmp_path / "new", tmp_path / "old")
+def store(path, value):
+    with needletail.open(path, mode=0o700) as env, env.begin(write=True) as txn:
+        txn.put(b"key", value)
 
+
+def replace_directory(path, value):
+    store(path.with_name("new"), value)
+    shutil.rmtree(path)
+    path.with_name("new").rename(path)
+
+
+every_open = pytest.mark.parametrize("options", [{}, {"readonly": True}, {"readonly": True, "lock": False}], ids=str)
+
+
+@every_open
+@pytest.mark.parametrize("parent_closes", [False, True])
+def test_workers_read_the_parents_file_after_its_directory_is_replaced(tmp_path, options, parent_closes):
+    def work(depth):
+        assert may_start.wait(60)
+        if depth:
+            run_in_child(work, 0)
+        assert txn.get(b"key") == env.begin().get(b"key") == b"old"
+        if depth:
+            run_in_child(work, 0)
+
+    store(tmp_path / "db", b"old")
+    env, context = needletail.open(tmp_path / "db", **options), multiprocessing.get_context("fork")
+    txn, may_start = env.begin(), context.Event()
+    replace_directory(tmp_path / "db", b"new")
+    (child := context.Process(target=work, args=[1])).start()
+    if parent_closes:
+        env.close()
+    may_start.set()
+    child.join(60)
+    child.kill()
+    assert child.exitcode == 0
+    assert needletail.open(tmp_path / "db").begin().get(b"key") == b"new"
+
+
+def test_a_worker_follows_a_replaced_file_as_its_parent_does(tmp_path):
     def work():
+        assert env.begin().get(b"key") == b"new"
+
+    for name in ("db", "new"):
+        store(tmp_path / name, name.encode())
+    env = needletail.open(tmp_path / "db", readonly=True)
+    os.rename(tmp_path / "new/data.ntdb", tmp_path / "db/data.ntdb")
+    needletail.open(tmp_path / "db").close()
+    run_in_child(work)
+    work()
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+@every_open
+def test_a_worker_that_changes_its_user_has_locks_of_its_own(tmp_path, options):
+    def work():
+        os.setuid(65534)
+        if not env.readonly:
+            with env.begin(write=True) as txn:
+                txn.put(b"child", b"")
+        with env.begin() as txn:
+            other_end.send("reading")
+            other_end.recv()
+            assert txn.get(b"key") == b"old"
+
+    store(tmp_path / "db", b"old")
+    # The directory and the -shm file stay inaccessible. On overlayfs, the file itself must be readable.
+    os.chmod(tmp_path / "db/data.ntdb", 0o644)
+    env, (pipe, other_end) = needletail.open(tmp_path / "db", **options), multiprocessing.Pipe()
+    (child := multiprocessing.get_context("fork").Process(target=work, daemon=True)).start()
+    other_end.close()
+    pipe.recv()
+    env.close()
+    if options.get("lock", True):
+        for value in (b"x", b"y", b"z"):
+            store(tmp_path / "db", value)
+    else:
+        with pytest.raises(needletail.LockError):
+            store(tmp_path / "db", b"x")
+    pipe.send("written")
+    child.join(60)
+    assert child.exitcode == 0
+
+
+def test_an_inherited_transaction_never_reads_another_file(tmp_path):
+    def work():
+        # As a daemon does, reuse the numbers of the inherited descriptors.
+        numbers = [number for number in map(int, os.listdir("/proc/self/fd"))
+                   if os.path.realpath(f"/proc/self/fd/{number}").startswith(str(tmp_path))]
+        for number in numbers:
+            os.dup2(os.open(os.devnull, os.O_RDONLY), number)
         with pytest.raises(needletail.Error, match="replaced"):
             txn.get(b"key")
+        assert txn.env.begin().get(b"key") == b"new"
+        assert {os.readlink(f"/proc/self/fd/{number}") for number in numbers} == {os.devnull}
 
+    store(tmp_path / "db", b"old")
+    txn = needletail.open(tmp_path / "db", readonly=True, lock=False).begin()
+    replace_directory(tmp_path / "db", b"new")
     run_in_child(work)
 
 

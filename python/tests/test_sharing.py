@@ -180,12 +180,13 @@ def test_a_write_transaction_stays_on_the_replaced_file(env, tmp_path):
 
 def test_a_forked_child_does_not_recreate_a_deleted_file(env):
     def write():
-        with pytest.raises(needletail.NotFoundError):
-            env.begin(write=True)
+        with env.begin(write=True) as txn:
+            txn.put(b"child", b"value")
 
-    Path(env.path(), "data.ntdb").unlink()
+    (file := Path(env.path(), "data.ntdb")).unlink()
     with processes(write):
         pass
+    assert not file.exists() and env.begin().get(b"child") == b"value"
 
 
 def run_with_preload(tmp_path, source, program):

@@ -22,7 +22,7 @@ extension Database {
   ///
   /// Open snapshots stay valid and keep the file locked until they end. All other calls throw `closed` afterwards. If
   /// the final sync fails, the error goes to `DatabaseOptions.closeFailed`. Call `sync` first to have it thrown.
-  public func close() { close(reporting: closeFailed) }
+  public func close() { close(reporting: options.closeFailed) }
 
   /// As `close`, but returns the error instead of passing it to `DatabaseOptions.closeFailed`.
   package func closeReturningError() -> DatabaseError? {

@@ -35,7 +35,7 @@ enum OpenDatabases {
       for database in all.values {
         database._withUnsafeGuaranteedRef { database in
           guard let error = database.saveAtExit() else { return }
-          let closeFailed = database.closeFailed
+          let closeFailed = database.options.closeFailed
           failures.append { closeFailed(error) }
         }
       }

@@ -31,7 +31,7 @@ public final class Database: @unchecked Sendable {
   package let home = HomeProcess.mark()
   /// Set when opening is done.
   private(set) var savesAtClose = false
-  let closeFailed: @Sendable (DatabaseError) -> Void
+  package let options: DatabaseOptions
   /// Unchecked, because the exclusivity check would run several times for each page.
   @exclusivity(unchecked) var writer: Writer
   @exclusivity(unchecked) var space: FreeSpace
@@ -58,6 +58,12 @@ public final class Database: @unchecked Sendable {
   public static func open(
     _ path: String, _ options: DatabaseOptions = DatabaseOptions()
   ) throws(DatabaseError) -> Database {
+    try open(path, options, nil)
+  }
+
+  static func open(
+    _ path: String, _ options: DatabaseOptions, _ inherited: InheritedFiles?
+  ) throws(DatabaseError) -> Database {
     Forks.delay()
     defer { Forks.allow() }
     var options = options
@@ -65,7 +71,7 @@ public final class Database: @unchecked Sendable {
     if options.takesTurns { (options.shared, options.takesTurns) = (true, !options.readOnly) }
     // With turns, readers pin through shared memory with a real fence, so `membarrier` is of no use.
     if options.takesTurns { options.membarrier = false }
-    let (store, participant) = try openFile(path, options)
+    let (store, participant) = try openFile(path, options, inherited)
     do throws(DatabaseError) {
       return try Database(store, participant, path: path, options: options, savesAtClose: options.savesAtClose)
     } catch {
@@ -88,7 +94,7 @@ public final class Database: @unchecked Sendable {
   ) throws(DatabaseError) {
     self.store = store
     self.path = path
-    closeFailed = options.closeFailed
+    self.options = options
     let opened = try Self.createOrRecover(store, participant, path: path, options: options)
     geometry = opened.geometry
     storeID = opened.meta.storeID

@@ -5,19 +5,19 @@ import Synchronization
 
 extension Database {
   /// Opens the file, and joins its participants if it is to be shared. A returned participant holds the attach lock.
-  static func openFile(_ path: String, _ options: DatabaseOptions) throws(DatabaseError) -> (
-    FilePageStore, Participant?
-  ) {
+  static func openFile(
+    _ path: String, _ options: DatabaseOptions, _ inherited: InheritedFiles?
+  ) throws(DatabaseError) -> (FilePageStore, Participant?) {
     guard options.readOnly, !options.immutable else {
-      return try openFile(path, options, participates: options.shared && !options.immutable)
+      return try openFile(path, options, inherited, participates: options.shared && !options.immutable)
     }
     if !options.shared, !FileLock.requiresSharing(path) {
-      do { return try openFile(path, options, participates: false) } catch {
+      do { return try openFile(path, options, inherited, participates: false) } catch {
         // A writer may have begun to share the file meanwhile.
         guard case .inUse = error, FileLock.requiresSharing(path) else { throw error }
       }
     }
-    do { return try openFile(path, options, participates: true) } catch {
+    do { return try openFile(path, options, inherited, participates: true) } catch {
       if options.mustParticipate { throw error }
       switch error {
       case .io(_, EACCES, _), .io(_, EPERM, _), .io(_, EROFS, _), .noSpace: break
@@ -26,26 +26,27 @@ extension Database {
       }
       // This reader cannot pin through PATH-shm, so open the file unshared, which excludes writers. That is necessary
       // even on a read-only mount, because the file may be writable through another mount.
-      return try openFile(path, options, participates: false)
+      return try openFile(path, options, inherited, participates: false)
     }
   }
 
   private static func openFile(
-    _ path: String, _ options: DatabaseOptions, participates: Bool
+    _ path: String, _ options: DatabaseOptions, _ inherited: InheritedFiles?, participates: Bool
   ) throws(DatabaseError) -> (FilePageStore, Participant?) {
     var participant: Participant?
     func attach(descriptor: Int32, lock: FileLock) throws(DatabaseError) -> Bool {
       participant = try Participant.attach(
         path, descriptor: descriptor, lock: lock, isWriter: !options.readOnly && !options.takesTurns,
-        mayFormat: !options.readOnly)
+        mayFormat: !options.readOnly, inherited: inherited)
       return participant != nil
     }
     do throws(DatabaseError) {
       let store = try FilePageStore.open(
         path, create: options.create && !options.mustExist, readOnly: options.readOnly,
         reservation: options.reservation, hugePages: options.hugePages, reservesAhead: options.reservesAhead,
-        isImmutable: options.immutable, takesTurns: options.takesTurns, locking: participates ? attach : nil)
-      if !participates { SharedFile.noteReplacement(of: path) }
+        isImmutable: options.immutable, takesTurns: options.takesTurns, inherited: inherited,
+        locking: participates ? attach : nil)
+      if !participates, inherited == nil { SharedFile.noteReplacement(of: path) }
       return (store, participant)
     } catch {
       participant?.abandon()

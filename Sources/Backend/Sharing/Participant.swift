@@ -42,7 +42,7 @@ final class Participant: @unchecked Sendable {
   /// Joins the participants of the file that `lock` has open, and returns with the attach lock held. Nil if the caller
   /// should open the file again.
   static func attach(
-    _ path: String, descriptor: Int32, lock: FileLock, isWriter: Bool, mayFormat: Bool
+    _ path: String, descriptor: Int32, lock: FileLock, isWriter: Bool, mayFormat: Bool, inherited: InheritedFiles?
   ) throws(DatabaseError) -> Participant? {
     var status = stat()
     guard fstat(descriptor, &status) == 0, status.st_mode & S_IFMT == S_IFREG else { throw .notADatabase(path: path) }
@@ -54,12 +54,17 @@ final class Participant: @unchecked Sendable {
     guard Meta.mayBeDatabase(start: lock.read(count: Meta.startBytes)) else { throw .notADatabase(path: path) }
     // Create PATH-shm only with write access to the database. Another user's file might not be writable for the writer.
     let creates = isWriter || faccessat(AT_FDCWD, path, W_OK, AT_EACCESS) == 0
-    var file = try SharedFile(attaching: try SharedFile.path(forDatabase: path), creates: creates, database: status)
+    var file =
+      if let file = try inherited?.attachShared(path: path, lock: lock, database: status) { file } else {
+        try SharedFile(attaching: try SharedFile.path(forDatabase: path), creates: creates, database: status)
+      }
     do throws(DatabaseError) {
       // Retry while a failed or dead first participant is leaving. It may release the attach lock before its other
       // locks.
       let isLeaving = file.isUnused && lock.hasParticipants
-      if lock.covers(path: path), !isLeaving { return try Participant(path, status, lock, &file, isWriter: isWriter) }
+      if file.isInherited || lock.covers(path: path), !isLeaving {
+        return try Participant(path, status, lock, &file, isWriter: isWriter)
+      }
       file.abandon()
       usleep(5_000)
       return nil
@@ -95,7 +100,7 @@ final class Participant: @unchecked Sendable {
       do { try file.lock.lock(byte: Self.mappedByte, .shared) } catch { throw DatabaseError(error, path: path) }
     }
     // Clear `replaced`, because the database may have been renamed back to its path.
-    memory[.replaced].relaxed = 0
+    if !file.isInherited { memory[.replaced].relaxed = 0 }
   }
 
   deinit {

@@ -10,6 +10,8 @@ struct SharedFile {
 
   let path: String
   let lock: FileLock
+  /// Whether only `lock` leads to the file. `path` may name another file, or deny access.
+  private(set) var isInherited = false
 
   private static var suffix: String { "-shm" }
   var databasePath: String { String(decoding: path.utf8.dropLast(Self.suffix.utf8.count), as: UTF8.self) }
@@ -30,11 +32,7 @@ struct SharedFile {
         if case .io(_, ENOENT, _) = error { continue }
         throw error
       }
-      do throws(FileLock.Failure) { try lock.lock(byte: 0, .exclusive, patience_ms: Self.patience_ms) } catch {
-        lock.release()
-        guard case .busy = error else { throw DatabaseError(error, path: path) }
-        throw .sharing(path, EAGAIN)
-      }
+      try Self.takeAttachLock(lock, path: path)
       // The previous holder may have removed or replaced the file.
       if lock.covers(path: path) {
         (self.path, self.lock) = (path, lock)
@@ -45,7 +43,30 @@ struct SharedFile {
     throw .inUse(path: path)
   }
 
+  /// In a forked child, opens the parent's file and waits for the attach lock.
+  init(inheriting parents: SharedFile, database: stat) throws(DatabaseError) {
+    (path, isInherited) = (parents.path, true)
+    do { lock = try parents.lock.openSpare() } catch { throw DatabaseError(error, path: parents.path) }
+    try Self.takeAttachLock(lock, path: path)
+    // If the parent has closed the file, another database may be reusing it.
+    guard let words = lock.read(words: SharedMemory.Word.replaced.rawValue + 1, at: 0), words.last == 0,
+      words[SharedMemory.Word.inode.rawValue] == UInt64(database.st_ino)
+    else {
+      lock.release()
+      throw .replaced
+    }
+  }
+
   private init(path: String, lock: FileLock) { (self.path, self.lock) = (path, lock) }
+
+  /// Releases `lock` if it throws.
+  private static func takeAttachLock(_ lock: FileLock, path: String) throws(DatabaseError) {
+    do throws(FileLock.Failure) { try lock.lock(byte: 0, .exclusive, patience_ms: patience_ms) } catch {
+      lock.release()
+      guard case .busy = error else { throw DatabaseError(error, path: path) }
+      throw .sharing(path, EAGAIN)
+    }
+  }
 
   private static func open(_ path: String, flags: Int32, database: stat) throws(DatabaseError) -> FileLock {
     // Following a link would let any user with write access to the directory choose a file to overwrite.
@@ -71,8 +92,10 @@ struct SharedFile {
 
   private static func permissions(_ database: stat) -> mode_t { database.st_mode & 0o666 | 0o600 }
 
-  /// Gives `body` a descriptor that holds no lock, and so may be mapped.
+  /// Gives `body` a descriptor that may be mapped.
   private func withDescriptor<R>(_ body: (Int32) throws(DatabaseError) -> R) throws(DatabaseError) -> R {
+    // This mapping keeps no lock alive in a child, because the fork handler replaces it.
+    if isInherited { return try body(lock.borrowedDescriptor) }
     let descriptor = NeedletailBackend.open(path, O_RDWR | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC)
     guard descriptor >= 0 else { throw .io(operation: "open \(path)", errno: errno, offset: 0) }
     defer { close(descriptor) }
@@ -114,13 +137,15 @@ struct SharedFile {
       throw .io(operation: "create \(path), which is another database,", errno: EEXIST, offset: 0)
     }
     var old = stat()
-    guard stat(path, &old) == 0 else { throw .io(operation: "stat \(path)", errno: errno, offset: 0) }
-    if let header = try readHeader(), identity.contains(where: { header($0) != $1 }) {
+    guard fstat(lock.borrowedDescriptor, &old) == 0 else {
+      throw .io(operation: "stat \(path)", errno: errno, offset: 0)
+    }
+    if !isInherited, let header = try readHeader(), identity.contains(where: { header($0) != $1 }) {
       try takeOver(header, database: database)
     }
     let memory = try withDescriptor { (descriptor) throws(DatabaseError) in
       // Reject a hard-linked file of another owner than the database's, because the link could lead to any file.
-      guard old.st_nlink == 1 || old.st_uid == database.st_uid else {
+      guard old.st_nlink <= 1 || old.st_uid == database.st_uid else {
         throw .io(operation: "open \(path)", errno: EMLINK, offset: 0)
       }
       Self.setAccess(descriptor, database: database, old: old.st_size == 0 ? nil : old)
@@ -229,7 +254,7 @@ struct SharedFile {
 
   /// Releases the lock after a failed attempt, and removes the file if it is unused.
   func abandon() {
-    if isUnused { unlink(path) }
+    if isUnused, !isInherited { unlink(path) }
     lock.release()
   }
 }

@@ -3,7 +3,8 @@
 //
 // The kernel ties both kinds to the open file description. A forked child shares that description through its descriptors
 // and its mappings, and a mapping cannot be dropped while the child may read it. So the lock has a descriptor of its own,
-// which is never mapped, and a fork handler closes that descriptor in the child.
+// which is never mapped, and a fork handler closes that descriptor in the child. The child gets a spare instead, through
+// which it can lock the same file (`InheritedFiles`).
 
 import CNeedletail
 import Glibc
@@ -30,6 +31,8 @@ package final class FileLock: @unchecked Sendable {
 
   /// -1 after `release`, and in a forked child.
   private var descriptor: Int32
+  /// Only in a forked child; otherwise -1.
+  private var spare: Int32 = -1
   private let owner = getpid()
   /// See `protect`.
   private var mapping: UnsafeMutableRawBufferPointer?
@@ -158,6 +161,8 @@ package final class FileLock: @unchecked Sendable {
       close(descriptor)
       descriptor = -1
     }
+    if nt_is_spare(spare) != 0 { close(spare) }
+    spare = -1
     if Self.first === self { Self.first = next }
     previous?.next = next
     next?.previous = previous
@@ -167,11 +172,21 @@ package final class FileLock: @unchecked Sendable {
   /// Opens the file without locking it. `access` has the flags of `open`. An exclusive byte lock needs `O_RDWR`, and so
   /// does an exclusive `flock` on NFS.
   static func open(_ path: String, access: Int32, mode: mode_t = 0) throws(Failure) -> FileLock {
+    // O_NONBLOCK: opening a FIFO would otherwise block every fork of the process.
+    try register { NeedletailBackend.open(path, access | O_CLOEXEC | O_NONBLOCK, mode) }
+  }
+
+  var hasSpare: Bool { withDescriptor { _ in nt_is_spare(spare) != 0 } }
+
+  /// In a forked child, opens the parent's file without locking it. The results share their locks, so only one may exist
+  /// at a time.
+  func openSpare() throws(Failure) -> FileLock { try Self.register { fcntl(spare, F_DUPFD_CLOEXEC, 0) } }
+
+  private static func register(_ open: () -> Int32) throws(Failure) -> FileLock {
     guard handlerStatus == 0 else { throw .system(operation: "pthread_atfork", errno: handlerStatus) }
     mutex.lock()
     defer { mutex.unlock() }
-    // O_NONBLOCK: opening a FIFO would otherwise block every fork of the process.
-    let descriptor = NeedletailBackend.open(path, access | O_CLOEXEC | O_NONBLOCK, mode)
+    let descriptor = open()
     guard descriptor >= 0 else { throw .system(operation: "open", errno: errno) }
     let lock = FileLock(descriptor: descriptor)
     lock.next = first
@@ -184,7 +199,9 @@ package final class FileLock: @unchecked Sendable {
   private static func closeInherited() {
     var current = first
     while let lock = current {
-      if lock.descriptor >= 0 { close(lock.descriptor) }
+      // Open the spare now, because the child may change its user before it needs the file.
+      let inherited = nt_is_spare(lock.spare) != 0 ? lock.spare : lock.descriptor
+      lock.spare = inherited < 0 ? -1 : nt_exchange_for_spare(inherited)
       // The child may reuse the descriptor number before it closes the inherited database.
       lock.descriptor = -1
       lock.isolateMapping()

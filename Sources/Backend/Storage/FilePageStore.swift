@@ -22,8 +22,8 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   let initialSize: UInt64
   /// An immutable store borrows the descriptor of `lock`. It never maps the file again, and so needs no separate one.
   let descriptor: Int32
-  private let isImmutable: Bool
-  private let lock: FileLock
+  let isImmutable: Bool
+  let lock: FileLock
   @exclusivity(unchecked) private var mapping: FileMapping
   /// The writable mapping, or nil if all writes use system calls.
   @exclusivity(unchecked) private var stores: FileMapping?
@@ -66,15 +66,17 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   /// Opens `path`, creating it when `create`. Without `locking`, a writer excludes all others and a reader all writers.
   static func open(
     _ path: String, create: Bool, readOnly: Bool, reservation: UInt64, hugePages: Bool, reservesAhead: Bool = false,
-    isImmutable: Bool = false, takesTurns: Bool = false, locking: Locking? = nil
+    isImmutable: Bool = false, takesTurns: Bool = false, inherited: InheritedFiles? = nil, locking: Locking? = nil
   ) throws(DatabaseError) -> FilePageStore {
     // The kernel would ignore everything from the zero byte on.
     guard !path.utf8.contains(0) else { throw .io(operation: "open \(path)", errno: EINVAL, offset: 0) }
     for _ in 0..<openAttemptsMax {
-      guard let descriptor = try openFile(path, create: create, readOnly: readOnly) else { continue }
-      var lock: FileLock?
+      let spare = try inherited?.openDatabase(path: path)
+      let opened = if let spare { spare.0 as Int32? } else { try openFile(path, create: create, readOnly: readOnly) }
+      guard let descriptor = opened else { continue }
+      var lock = spare?.1
       do throws(DatabaseError) {
-        lock = try openLock(path, readOnly: readOnly)
+        if lock == nil { lock = try openLock(path, readOnly: readOnly) }
         // If the file was replaced after `descriptor` was opened, the lock would protect another file.
         if let lock, lock.covers(descriptor), try locking?(descriptor, lock) != false {
           if locking == nil { try lockUnshared(lock, path: path, readOnly: readOnly, isImmutable: isImmutable) }

@@ -60,7 +60,8 @@ struct Meta: Equatable {
   static func == (a: Meta, b: Meta) -> Bool {
     a.version == b.version && a.checkpoint == b.checkpoint && a.transaction == b.transaction && a.pages == b.pages
       && a.storeID == b.storeID && a.isShared == b.isShared && a.heldForEarlierReleases == b.heldForEarlierReleases
-      && a.bitmap == b.bitmap && a.firstWide == b.firstWide && a.words == b.words && a.isClosedCleanly == b.isClosedCleanly
+      && a.bitmap == b.bitmap && a.firstWide == b.firstWide && a.words == b.words
+      && a.isClosedCleanly == b.isClosedCleanly
       && a.trees.elementsEqual(b.trees) { $0.name == $1.name && $0.root == $1.root }
   }
 

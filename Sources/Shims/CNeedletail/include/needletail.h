@@ -9,4 +9,5 @@
 #include "forks.h"
 #include "faults.h"
 #include "sockets.h"
+#include "spares.h"
 #include "threads.h"

@@ -1,0 +1,60 @@
+// Opening, in a forked child, the file that the parent has open. Its path may name another file by now, or the child may
+// have changed its user.
+
+import CNeedletail
+import Glibc
+
+/// The parent's objects, whose locks have spare descriptors in the child.
+struct InheritedFiles {
+  let store: FilePageStore
+  /// Nil unless the parent is a participant.
+  let shared: SharedFile?
+
+  /// Returns a descriptor for mapping, and an unlocked lock.
+  func openDatabase(path: String) throws(DatabaseError) -> (Int32, FileLock) {
+    let lock: FileLock
+    do { lock = try store.lock.openSpare() } catch { throw DatabaseError(error, path: path) }
+    var descriptor = nt_open_again(lock.borrowedDescriptor)
+    if descriptor < 0 {
+      // Prefer the parent's descriptor. A mapping of the lock's own would let this process's children keep its locks
+      // after it is killed.
+      let source = !store.isImmutable && lock.covers(store.descriptor) ? store.descriptor : lock.borrowedDescriptor
+      descriptor = fcntl(source, F_DUPFD_CLOEXEC, 0)
+    }
+    guard descriptor >= 0 else {
+      let code = errno
+      lock.release()
+      throw .io(operation: "open \(path)", errno: code, offset: 0)
+    }
+    return (descriptor, lock)
+  }
+
+  /// Attaches to the parent's -shm file. Nil if the one at `path` serves this process, as it serves any new participant.
+  func attachShared(path: String, lock: FileLock, database: stat) throws(DatabaseError) -> SharedFile? {
+    let isAtPath = lock.covers(path: path)
+    guard let shared, shared.lock.hasSpare else {
+      if isAtPath { return nil }
+      // A reader then opens the file unshared, as it does without access to the -shm file.
+      throw .io(operation: "open \(path)-shm", errno: EACCES, offset: 0)
+    }
+    if isAtPath, faccessat(AT_FDCWD, shared.path, R_OK | W_OK, AT_EACCESS) == 0 || errno == ENOENT { return nil }
+    return try SharedFile(inheriting: shared, database: database)
+  }
+}
+
+extension Database {
+  /// In a forked child, opens this inherited database's file with the same options. Throws `replaced` if the parent's
+  /// next transaction would, and `io` with `EBADF` if no spare descriptor is left.
+  package func reopen() throws(DatabaseError) -> Database {
+    assert(!home.isHere)
+    var options = options
+    (options.create, options.shared) = (false, options.shared || readers.participant != nil)
+    guard let file = store as? FilePageStore, file.lock.hasSpare else {
+      throw .io(operation: "reopen \(path)", errno: EBADF, offset: 0)
+    }
+    let database = try Self.open(path, options, InheritedFiles(store: file, shared: readers.participant?.file))
+    file.lock.release()
+    readers.participant?.detach()
+    return database
+  }
+}
