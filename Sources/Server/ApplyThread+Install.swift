@@ -18,6 +18,7 @@ extension ApplyThread {
     do {
       let isReplaced = try replaceStore(by: path)
       if isReplaced {
+        removalFailure = nil
         try publisher.publishInstall()
         feed.permissionsChanged()
         feed.skipped(through: applier.revisions.through)

@@ -4,6 +4,7 @@ import Glibc
 import Logging
 import NeedletailMVCC
 import NeedletailMember
+import NeedletailMessages
 import NeedletailServices
 import NeedletailThreads
 import Synchronization
@@ -61,6 +62,8 @@ final class ApplyThread: Service, @unchecked Sendable {
   /// Whether rows were removed since removal last requested a checkpoint.
   private var hasRemoved = false
   @exclusivity(unchecked) private var removal: RemovalPace
+  /// Set once removal has met corruption. No removal runs until the next start or install.
+  var removalFailure: StatusError?
   /// The apply time of the compaction whose removal is in progress.
   private var compactionBegun_ns: UInt64?
   /// The earliest time to log a full disk again.
@@ -202,17 +205,17 @@ final class ApplyThread: Service, @unchecked Sendable {
   private func removeCompacted() -> Bool {
     let begun = monotonicNanoseconds()
     guard isRemoving, begun >= removal.due_ns else { return true }
+    if let removalFailure {
+      abandonRemoval(removalFailure)
+      return true
+    }
     do {
       isRemoving = try applier.removeCompacted(rowsMax: removal.rows)
       hasRemoved = hasRemoved || isRemoving
       recordRemoval(begun_ns: begun)
       quota.settle(0, used: applier.bytesInUse)
       checkpoints.applied(entries: 0, bytes: applier.takeAppliedBytes())
-      // The space becomes free only after a checkpoint.
-      if !isRemoving, hasRemoved {
-        hasRemoved = false
-        checkpoints.ask()
-      }
+      if !isRemoving { freeRemovedSpace() }
       removal.notePart(begun_ns: begun, ended_ns: monotonicNanoseconds())
       return true
     } catch .storage(.noSpace) {
@@ -220,9 +223,32 @@ final class ApplyThread: Service, @unchecked Sendable {
       removal.postpone(until_ns: begun + UInt64(ApplyThread.stall_ms) * 1_000_000)
       return true
     } catch {
+      return survivesRemoval(error)
+    }
+  }
+
+  /// The space becomes free only after a checkpoint.
+  private func freeRemovedSpace() { if exchange(&hasRemoved, with: false) { checkpoints.ask() } }
+
+  /// Handles a failed step of removal, whose batch was discarded. False if the server stops.
+  private func survivesRemoval(_ error: MVCCError) -> Bool {
+    guard failure.tolerates(error, in: "the history") else {
       failure.stop("removing compacted revisions", error)
       return false
     }
+    logger.error(
+      "compacted revisions cannot be removed, so space is no longer reclaimed", metadata: ["why": "\(error)"])
+    // A read reports this error as Unavailable, but a retry of a compaction cannot succeed.
+    abandonRemoval(StatusError(.dataLoss, error.message))
+    return true
+  }
+
+  /// Releases all that waits for the removal: physical compactions, defragmentation and the NOSPACE alarm.
+  private func abandonRemoval(_ error: StatusError) {
+    (removalFailure, compactionBegun_ns) = (error, nil)
+    isRemoving = false
+    physicalCompactions.rejectAll(error, sink)
+    freeRemovedSpace()
   }
 
   /// Every start and install also runs a removal. Only a removal that follows a compaction is timed.

@@ -4,7 +4,7 @@ import NeedletailMessages
 import NeedletailServices
 import NeedletailThreads
 
-/// The apply thread adds, the checkpoint thread releases. Sendable: guarded by the monitor.
+/// The apply thread adds and rejects, the checkpoint thread releases. Sendable: guarded by the monitor.
 package final class PhysicalCompactions: @unchecked Sendable {
   private struct Waiting {
     let revision: UInt64
@@ -30,5 +30,10 @@ package final class PhysicalCompactions: @unchecked Sendable {
       return done
     }
     for one in done { one.body.withUnsafeBytes { sink.reply(to: one.address, status: 0, body: $0) } }
+  }
+
+  /// Fails the waiting compactions, because their removal will not complete.
+  func rejectAll(_ error: StatusError, _ sink: any ReplySink) {
+    for one in monitor.locked({ exchange(&waiting, with: []) }) { sink.reject(one.address, error) }
   }
 }

@@ -13,8 +13,18 @@ from harness import (
     StatusError, main, message, put_request)
 
 PAGE = 4096
-# The health check fails as soon as the scrub has found a corrupt page.
-NO_SCRUB = ["--experimental-scrub-rate=0"]
+
+
+class CorruptServer(Server):
+    """Its health check fails as soon as background work has found a corrupt page. That failure is a response too."""
+
+    def answers(self):
+        try:
+            return super().answers()
+        except StatusError as error:
+            if not error.text.startswith("CORRUPT"):
+                raise
+            return True
 
 
 def lives(report, server, name):
@@ -240,6 +250,19 @@ def copy_tree(source, target):
     return target
 
 
+def failed_to_start(server):
+    """The removal that follows each start is background work, and must not be the cause."""
+    return server.process.poll() == 1 and "removing compacted revisions" not in server.log()
+
+
+def goes_on(report, server, name):
+    try:
+        server.wait_until_ready()
+        report.check(server.alive(), name)
+    except (Failure, StatusError) as error:
+        report.check(False, name, repr(error))
+
+
 def corrupt_pages(report, programs, folder, rng):
     source = os.path.join(folder, "pages")
     server = Server(programs.server, source)
@@ -266,12 +289,12 @@ def corrupt_pages(report, programs, folder, rng):
             flip(os.path.join(directory, database), place // PAGE * PAGE + offset, length)
         clean, said = programs.check(directory)
         report.check(not clean and "page" in said.lower(), f"a page corrupted in its {where}: db check names it", said)
-        server = Server(programs.server, directory, wait=False, more=NO_SCRUB)
+        server = CorruptServer(programs.server, directory, wait=False)
         try:
             server.wait_until_ready()
         except Failure:
             report.check(
-                server.process.poll() == 1 and "corrupt" in server.log().lower(), f"… {where}: the start says so",
+                failed_to_start(server) and "corrupt" in server.log().lower(), f"… {where}: the start says so",
                 f"exit {server.process.poll()}\n{server.log()[-2000:]}")
             server.kill()
             continue
@@ -289,7 +312,7 @@ def corrupt_pages(report, programs, folder, rng):
         report.check(
             not wrong and errors, f"… {where}: reads are right or typed errors that name the page",
             f"{errors} errors, wrong: {wrong[:3]}")
-        lives(report, server, f"… {where}: the server goes on")
+        goes_on(report, server, f"… {where}: the server goes on")
         writes_do_not_trap(report, server, [victim], f"… {where}: a write to it does not trap")
         server.kill()
 
@@ -298,7 +321,7 @@ def corrupt_pages(report, programs, folder, rng):
         for _ in range(20):
             size = os.path.getsize(os.path.join(directory, database))
             flip(os.path.join(directory, database), rng.randrange(8, size // PAGE) * PAGE + rng.randrange(PAGE - 8), 8)
-        server = Server(programs.server, directory, wait=False, more=NO_SCRUB)
+        server = CorruptServer(programs.server, directory, wait=False)
         with contextlib.suppress(Failure):
             server.wait_until_ready()
         if server.alive():
@@ -309,10 +332,10 @@ def corrupt_pages(report, programs, folder, rng):
                 for key in records:
                     with contextlib.suppress(StatusError):
                         client.get(key)
-            reads_do_not_stop(report, server, f"twenty random pages corrupted, round {round_number + 1}: reads do not stop the server")
+            goes_on(report, server, f"twenty random pages corrupted, round {round_number + 1}: the server goes on")
             writes_do_not_trap(report, server, rng.sample(sorted(records), 300), f"twenty random pages corrupted, round {round_number + 1}: writes do not trap")
         else:
-            report.check(server.process.returncode == 1, f"twenty random pages corrupted, round {round_number + 1}: the start says so", server.log()[-2000:])
+            report.check(failed_to_start(server), f"twenty random pages corrupted, round {round_number + 1}: the start says so", server.log()[-2000:])
         server.kill()
 
     directory = copy_tree(source, os.path.join(folder, "pages-copy"))
@@ -379,17 +402,6 @@ def unreadable_pages(report, programs, folder, rng):
     os.truncate(os.path.join(directory, database), size * 3 // 4)
     plain, skipping, found, said = salvage(directory)
     report.check(plain == 1 and skipping == 0 and "skipped page" in said, "… and what is left of a file that was cut", f"{plain} {skipping} {found}: {said[-1500:]}")
-
-
-def reads_do_not_stop(report, server, name):
-    """Each start removes compacted revisions in the background. That write stops the server if it meets a corrupt page."""
-    try:
-        with server.client(timeout=60) as client:
-            client.health()
-        report.check(True, name)
-    except (OSError, StatusError) as error:
-        code, log = server.wait(60), server.log()
-        report.check(code == 1 and re.search("removing compacted revisions.*corrupt", log), name, f"{error!r}; exit {code}\n{log[-2000:]}")
 
 
 def writes_do_not_trap(report, server, keys, name):

@@ -23,10 +23,8 @@ package final class ScrubThread: WorkerService, @unchecked Sendable {
   private let figures: ScrubMetrics
   private let options: ScrubOptions
   private let logger: Logger
+  private let reporter: CorruptionReporter
   let worker = Worker<Never>("scrub", niceness: 15)
-  private var known: Set<UInt32> = []
-  /// Corrupt pages are remembered so that each is logged once. Beyond this many, further reports add nothing.
-  private static let knownMax = 10_000
   private static let retry_ns: UInt64 = 500_000_000
 
   package init(_ database: Database, figures: ScrubMetrics, options: ScrubOptions, logger: Logger) {
@@ -34,6 +32,7 @@ package final class ScrubThread: WorkerService, @unchecked Sendable {
     self.figures = figures
     self.options = options
     self.logger = logger
+    reporter = CorruptionReporter(database, figures: figures, logger: logger)
   }
 
   package func start() throws(ThreadError) {
@@ -94,17 +93,10 @@ package final class ScrubThread: WorkerService, @unchecked Sendable {
   private func finish(_ step: Scrubber.Step, begun_ns: UInt64) -> Bool {
     figures.pages.wrappingAdd(step.pages, ordering: .relaxed)
     figures.bytes.wrappingAdd(step.bytes, ordering: .relaxed)
-    for damage in step.damage { report(damage) }
+    for damage in step.damage {
+      reporter.report(page: damage.page, of: damage.place, damage.error ?? damage.reason.rawValue)
+    }
     let due_ns = step.bytes * 1_000_000_000 / (UInt64(options.rate_mib) << 20)
     return worker.pause(ns: due_ns - min(due_ns, monotonicNanoseconds() - begun_ns))
-  }
-
-  private func report(_ damage: Scrubber.Damage) {
-    guard known.count < Self.knownMax, known.insert(damage.page).inserted else { return }
-    let what = "page \(damage.page) of \(damage.place): \(damage.error ?? damage.reason.rawValue)"
-    figures.recordCorruption(what)
-    logger.error(
-      "the database file is corrupt on disk, so check the disk. In a cluster, stop this member, move member/db out of its data directory, and start it: it fetches a copy from another member. Restore a single member from a snapshot",
-      metadata: ["damage": "\(what)", "path": "\(database.filePath)"])
   }
 }
