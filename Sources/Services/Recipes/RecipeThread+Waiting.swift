@@ -3,6 +3,7 @@ import NeedletailBackend
 import NeedletailMVCC
 import NeedletailMember
 import NeedletailMessages
+import NeedletailThreads
 
 extension RecipeThread {
   // MARK: Waiting
@@ -201,14 +202,17 @@ extension RecipeThread {
     guard why.code == .unavailable || why == .tooManyRequests || why == .noSpace, why != .stopped else {
       return logger.warning("failed to delete a lock or election key", metadata: ["why": "\(why)"])
     }
+    if retries.isEmpty { retryDue_ns = monotonicNanoseconds() + RecipeThread.retry_ns }
     retries.append(place)
   }
 
   func retryLeaves() {
-    guard !retries.isEmpty else { return }
+    // A rejection wakes the thread, so a retry at every wakeup would never pause.
+    guard !retries.isEmpty, monotonicNanoseconds() >= retryDue_ns else { return }
     // Limit the batch, so that other calls are not delayed.
     let places = retries.prefix(1_000)
     retries.removeFirst(places.count)
+    retryDue_ns = retries.isEmpty ? .max : monotonicNanoseconds() + RecipeThread.retry_ns
     for place in places { leave(place) }
   }
 }

@@ -27,8 +27,8 @@ package final class RecipeThread: @unchecked Sendable {
   /// Limits on the number of calls in flight and on the total size of their requests.
   private static let callsMax = 1 << 17
   private static let bytesMax = 64 << 20
-  /// The longest wait before a key deletion that failed with a transient error is retried.
-  private static let retry_ns: UInt64 = 100_000_000
+  /// The interval between the retries of key deletions that failed with a transient error.
+  static let retry_ns: UInt64 = 100_000_000
 
   enum Message: Sendable {
     case begin(RecipeRequest, ReplyAddress, Caller?)
@@ -80,6 +80,8 @@ package final class RecipeThread: @unchecked Sendable {
   /// Deletions in flight, by proposal number. `retries` holds those to be retried.
   var leaving: [UInt32: QueueEntry] = [:]
   var retries: [QueueEntry] = []
+  /// When the next batch of `retries` is due, or `.max` if there are none.
+  var retryDue_ns = UInt64.max
   var observers: [ObjectIdentifier: LeaderObserver] = [:]
   /// All watches share one stream of the hub, which is drained as deliveries arrive.
   let watchStream: ResponseStream
@@ -134,7 +136,7 @@ package final class RecipeThread: @unchecked Sendable {
   func run() {
     do { reader = try store.database.makeReader() } catch { return latch.fail("recipes: \(error)") }
     defer { reader?.free() }
-    while let messages = worker.next(until_ns: wakeDeadline_ns) {
+    while let messages = worker.next(until_ns: retryDue_ns) {
       for message in messages { handle(message) }
       retryLeaves()
       flush()
@@ -171,10 +173,6 @@ package final class RecipeThread: @unchecked Sendable {
         monitor.signal()
       }
     }
-  }
-
-  private var wakeDeadline_ns: UInt64 {
-    retries.isEmpty ? .max : monotonicNanoseconds() + RecipeThread.retry_ns
   }
 
   private func stopWaiting(_ call: RecipeCall) {
