@@ -56,7 +56,7 @@ package final class ClientConnection {
   @exclusivity(unchecked) package private(set) var submittedBytes: UInt64 = 0
   @exclusivity(unchecked) package private(set) var sentBytes: UInt64 = 0
   /// The number of requests that await their last response.
-  @exclusivity(unchecked) package private(set) var inFlight = 0
+  package var inFlight: Int { openStreams.count }
 
   /// Whether the peer violated the protocol before it sent a Hello. It has then executed nothing, because a Needletail
   /// server always sends its Hello first.
@@ -78,7 +78,9 @@ package final class ClientConnection {
   @exclusivity(unchecked) private var outSent = 0
   @exclusivity(unchecked) private var inBytes = OutBuffer()
   @exclusivity(unchecked) private var inStart = 0
-  @exclusivity(unchecked) private var nextStream: UInt32 = 1
+  /// The number of the latest request.
+  @exclusivity(unchecked) var lastStream: UInt32 = 0
+  @exclusivity(unchecked) private var openStreams: Set<UInt32> = []
   var login = LoginState()
 
   /// Starts to connect without waiting. `state` reports the result.
@@ -154,14 +156,18 @@ package final class ClientConnection {
   func closeRequest(
     _ at: Int, _ method: Method, _ deadlineMS: UInt32, flags: UInt16 = FrameFlags.endOfStream
   ) -> UInt32 {
-    let stream = nextStream
-    // Stream 0 is reserved for connection-level frames.
-    nextStream = nextStream == .max ? 1 : nextStream + 1
+    let stream = claimStream()
     out.closeFrame(
       at: at, rawMethod: method.rawValue, flags: flags, stream: stream, status: deadlineMS)
     submittedBytes += UInt64(out.count - at)
-    inFlight += 1
     return stream
+  }
+
+  /// The numbers wrap around, and a watch or a waiting lock can outlast a whole cycle. Stream 0 is reserved for
+  /// connection-level frames.
+  private func claimStream() -> UInt32 {
+    repeat { lastStream &+= 1 } while lastStream == 0 || !openStreams.insert(lastStream).inserted
+    return lastStream
   }
 
   /// Opens a stream with its first message, and returns its number. The stream counts as in flight until its last
@@ -244,7 +250,7 @@ package final class ClientConnection {
         try handleConnectionFrame(response)
         continue
       }
-      if response.isEndOfStream { inFlight -= 1 }
+      if response.isEndOfStream { openStreams.remove(response.stream) }
       if try !handleLoginResponse(response) { return response }
     }
   }

@@ -2,10 +2,11 @@
 
 import FakeServer
 import Foundation
-import NeedletailClient
 import NeedletailTransport
 import TestSupport
 import Testing
+
+@testable import NeedletailClient
 
 /// A put request whose bytes live as long as `body` runs.
 private func submitPut(_ connection: ClientConnection, _ key: String, _ value: [UInt8]) -> UInt32 {
@@ -33,6 +34,23 @@ private var soon: Instant { Instant.now + .seconds(20) }
     #expect(connection.inFlight == 0)
     #expect(server.contents.count == 2_000)
     #expect(connection.hello?.version == 1)
+  }
+
+  @Test func wraparoundSkipsOpenStreams() throws {
+    let server = try FakeServer()
+    defer { server.stop() }
+    server.onRequest { $0.method == .put ? .serve : .ignore }
+    let connection = try ClientConnection.connect(to: server.endpoint, deadline: soon)
+    let empty = UnsafeRawBufferPointer(start: nil, count: 0)
+    let watch = connection.openStream(.watch, empty)
+    let finished = submitPut(connection, "key", [])
+    let lock = connection.submit(.lock, encoded: empty)
+    #expect([watch, finished, lock] == [1, 2, 3])
+    #expect(try connection.receive(deadline: soon).stream == finished)
+
+    connection.lastStream = UInt32.max - 1
+    let streams = (0..<3).map { _ in submitPut(connection, "key", []) }
+    #expect(streams == [UInt32.max, finished, 4])
   }
 
   @Test func answersInOddOrder() throws {
