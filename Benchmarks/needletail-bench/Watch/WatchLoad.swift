@@ -59,6 +59,9 @@ private final class WatchSocket {
 }
 
 final class WatchLoad {
+  /// The most create requests in flight. The server stops reading from a client that does not read its responses.
+  private static let creationsMax = 512
+
   private let layout: WatchLayout
   private let writer: WatchSocket
   private let sockets: [WatchSocket]
@@ -91,17 +94,20 @@ final class WatchLoad {
   /// Watcher `i` has the ID i / connections on connection i % connections. The server assigns IDs in the same order.
   private func open() throws {
     for (at, socket) in sockets.enumerated() {
-      var frames: [UInt8] = []
-      for place in seen[at].indices { frames += frame(.watch, watchBody(key(place * sockets.count + at)), stream: 1) }
-      // Send the create requests in chunks of 16 KiB, then read their responses.
-      var sent = 0
-      var created = 0
+      var (sent, created) = (0, 0)
       while created < seen[at].count {
-        let piece = frames[sent..<min(frames.count, sent + (16 << 10))]
-        try socket.send(Array(piece))
-        sent += piece.count
-        if sent < frames.count, piece.count > 0 { continue }
-        try socket.receive { _, body in if try WatchResponse(body).created { created += 1 } }
+        let end = min(seen[at].count, created + Self.creationsMax)
+        try socket.send((sent..<end).flatMap { frame(.watch, watchBody(key($0 * sockets.count + at)), stream: 1) })
+        sent = end
+        try socket.receive { _, body in
+          let response = try WatchResponse(body)
+          guard !response.canceled else {
+            throw BenchError(
+              "the server accepted \(created) of a connection's \(seen[at].count) watchers: \(response.cancelReason); "
+                + "use more connections")
+          }
+          if response.created { created += 1 }
+        }
       }
     }
   }
