@@ -53,6 +53,7 @@ def test_corrupt_history_stops_a_replica(testbed: ReplicaTestbed, needletail: No
     assert replica.stop() == 0
     database = Path(replica.directory, "member", "db")
     database.write_bytes(database.read_bytes().replace(b"<overwritten>", b"=overwritten>"))
+    replica.is_damaged = True
     replica.start()
     assert replica.wait(TIMEOUT) == 1
     assert "removing compacted revisions" in replica.output() and "delete the replica's data directory" in replica.output()

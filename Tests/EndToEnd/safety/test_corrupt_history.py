@@ -29,6 +29,7 @@ def restart_with_corrupt(node: Node, version: int, *flags: str) -> None:
     content = database(node).read_bytes()
     assert value(version) in content
     database(node).write_bytes(content.replace(value(version), b"=" + value(version)[1:]))
+    node.is_damaged = True
     node.start(more=flags)
 
 
