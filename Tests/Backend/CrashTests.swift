@@ -187,7 +187,7 @@ struct CrashTests {
   }
 
   /// NEEDLETAIL_IMAGES crash images at the least, and how many there were.
-  @Test(.enabled(if: setting("NEEDLETAIL_IMAGES") != nil)) func soak() throws {
+  @Test(.enabled(if: setting("NEEDLETAIL_IMAGES") != nil, "NEEDLETAIL_IMAGES is not set")) func soak() throws {
     let wanted = setting("NEEDLETAIL_IMAGES") ?? 0
     let first = seeds(1)[0] &+ 10_000
     var (images, deeper, violations, seed) = (0, 0, 0, first)

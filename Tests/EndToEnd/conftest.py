@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from benchrun import Bench
 from harness.catalog import DIRECTORY, SCRIPTS
-from harness.skips import skip_error
+from harness.skips import skip_plugin
 from launcher import Launcher, launching
 
 ROOT = DIRECTORY.parents[1]
@@ -56,6 +56,7 @@ def pytest_cmdline_main(config: pytest.Config) -> int | None:
 def pytest_configure(config: pytest.Config) -> None:
     if unknown := selected_names(config) - {script.name for script in SCRIPTS} - all_module_names():
         raise pytest.UsageError(f"unknown test name: {', '.join(sorted(unknown))}; `make list-end-to-end` lists the names")
+    config.pluginmanager.register(skip_plugin())
     # The harness turns SIGTERM into SystemExit. pytest would count that as one failed test and continue.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     # A shell starts background jobs with these signals ignored, and every child process would inherit that.
@@ -146,28 +147,6 @@ def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> 
         # The lock is kept between parallel tests, because servers of module fixtures keep running there.
         if runs_alone(item) or nextitem is None or runs_alone(nextitem):
             fcntl.flock(lock, fcntl.LOCK_UN)
-
-
-def fail_unexpected_skip(report: pytest.TestReport | pytest.CollectReport) -> None:
-    # pytest also reports an expected failure as skipped, but without this tuple of file, line and reason.
-    if report.skipped and isinstance(report.longrepr, tuple):
-        if error := skip_error(report.longrepr[2].removeprefix("Skipped: ")):
-            report.outcome = "failed"
-            report.longrepr = error
-
-
-@pytest.hookimpl(wrapper=True, tryfirst=True)
-def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    report = yield
-    fail_unexpected_skip(report)
-    return report
-
-
-@pytest.hookimpl(wrapper=True, tryfirst=True)
-def pytest_make_collect_report() -> Generator[None, pytest.CollectReport, pytest.CollectReport]:
-    report = yield
-    fail_unexpected_skip(report)
-    return report
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:

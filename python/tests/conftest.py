@@ -1,10 +1,17 @@
 """Fixtures. `make test-python` installs the wheel and puts it on PYTHONPATH."""
 
+import runpy
 from collections.abc import Iterator
 from pathlib import Path
 
 import needletail
 import pytest
+
+SKIPS = Path(__file__).resolve().parents[2] / "Tests/EndToEnd/harness/skips.py"
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.pluginmanager.register(runpy.run_path(str(SKIPS))["skip_plugin"]())
 
 
 @pytest.fixture

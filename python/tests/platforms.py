@@ -2,6 +2,7 @@
 
 import contextlib
 import ctypes
+import mmap
 import os
 import shutil
 import signal
@@ -16,6 +17,8 @@ OWNER, READER, GROUP = 61001, 61002, 61001
 MIB = 1 << 20
 CLONE_NEWNS = 0x20000
 SKIPPED = 77
+# Shared memory, in which a child that skips leaves its reason.
+SKIP_REASON = (ctypes.c_char * 1024).from_buffer(mmap.mmap(-1, 1024))
 
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 
@@ -30,7 +33,8 @@ def start(function, *arguments):
         signal.alarm(120)
         function(*arguments)
         status = 0
-    except pytest.skip.Exception:
+    except pytest.skip.Exception as skip:
+        SKIP_REASON.value = skip.msg.encode()[:len(SKIP_REASON)]
         status = SKIPPED
     except BaseException:
         traceback.print_exc()
@@ -41,7 +45,7 @@ def start(function, *arguments):
 def finish(child):
     status = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
     if status == SKIPPED:
-        pytest.skip("this machine cannot set up the scenario")
+        pytest.skip(SKIP_REASON.value.decode(errors="replace"))
     assert status == 0
 
 
@@ -72,8 +76,14 @@ def paused(steps):
 
 
 def set_up(*command):
-    if not shutil.which(command[0]) or subprocess.run(command, capture_output=True, check=False).returncode:
-        pytest.skip(f"cannot run {command}")
+    """Only `mount` depends on the kernel or the container. Any other command must succeed."""
+    if not shutil.which(command[0]):
+        pytest.skip(f"needs {command[0]}")
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    failure = f"{' '.join(command)}: {' '.join(done.stderr.split())}"
+    if done.returncode > 0 and command[0] == "mount":
+        pytest.skip(f"cannot mount a file system: {failure}")
+    assert done.returncode == 0, failure
 
 
 def mount(point, *arguments):
