@@ -229,7 +229,9 @@ let package = Package(
       swiftSettings: settings),
 
     // One folder of tests per module, and what they share.
-    .target(name: "TestSupport", path: "Tests/Support", exclude: ["certificates.sh"], swiftSettings: settings),
+    .target(
+      name: "TestSupport", dependencies: ["CUring"], path: "Tests/Support", exclude: ["certificates.sh"],
+      swiftSettings: settings),
     .testTarget(
       name: "ThreadsTests", dependencies: ["CNeedletail", "NeedletailThreads"], path: "Tests/Threads",
       swiftSettings: settings),

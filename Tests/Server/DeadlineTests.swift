@@ -30,7 +30,7 @@ import Testing
     return socket
   }
 
-  @Test(arguments: [ReactorKind.epoll, .ioUring])
+  @Test(arguments: reactorKinds)
   func aStuckLogIsNotWaitedFor(kind: ReactorKind) throws {
     let fault = FaultSwitch()
     let server = try RunningServer(kind) { options in

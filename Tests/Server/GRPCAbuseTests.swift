@@ -5,7 +5,7 @@ import NeedletailTransport
 import Testing
 
 @Suite(.serialized) struct GRPCAbuseTests {
-  static let kinds: [ReactorKind] = [.epoll, .ioUring]
+  static let kinds = reactorKinds
 
   /// Sends as much as goes, and takes in what comes until the server closes.
   private func pour(_ client: GRPCSocket, _ bytes: [UInt8], times: Int) throws {

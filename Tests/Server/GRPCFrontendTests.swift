@@ -6,7 +6,7 @@ import NeedletailSnapshot
 import Testing
 
 @Suite(.serialized) struct GRPCFrontendTests {
-  static let kinds: [ReactorKind] = [.epoll, .ioUring]
+  static let kinds = reactorKinds
 
   private func range(_ body: [UInt8]) throws -> RangeResponse { try body.withUnsafeBytes { try RangeResponse($0) } }
   private func watched(_ body: [UInt8]) throws -> WatchResponse { try body.withUnsafeBytes { try WatchResponse($0) } }

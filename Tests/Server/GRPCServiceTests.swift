@@ -8,7 +8,7 @@ import Testing
 @testable import NeedletailFrontend
 
 @Suite(.serialized) struct GRPCServiceTests {
-  static let kinds: [ReactorKind] = [.epoll, .ioUring]
+  static let kinds = reactorKinds
   private static let watchHealth = "/grpc.health.v1.Health/Watch"
 
   // MARK: - Health

@@ -53,7 +53,7 @@ extension PlainSocket {
 }
 
 @Suite(.serialized) struct GatewayTests {
-  @Test(arguments: [ReactorKind.epoll, .ioUring]) func callsWhateverTheCuts(_ kind: ReactorKind) throws {
+  @Test(arguments: reactorKinds) func callsWhateverTheCuts(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     defer { server.stop() }
     #expect(codes(try ask(server, post("kv/put", #"{"key":"YQ==","value":"MQ=="}"#))) == ["200"])
@@ -78,7 +78,7 @@ extension PlainSocket {
   }
 
   /// Line by line, as etcd's messages; what is sent behind it is answered behind it, and one that is given up leaves nothing.
-  @Test(arguments: [ReactorKind.epoll, .ioUring]) func aSnapshotIsStreamed(_ kind: ReactorKind) throws {
+  @Test(arguments: reactorKinds) func aSnapshotIsStreamed(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     defer { server.stop() }
     var random = SeededGenerator(1)
@@ -177,7 +177,7 @@ extension PlainSocket {
     #expect(codes(try socket.text()) == ["408"])
   }
 
-  @Test(arguments: [ReactorKind.epoll, .ioUring]) func watchesStreamAndEndWithTheirClients(_ kind: ReactorKind) throws {
+  @Test(arguments: reactorKinds) func watchesStreamAndEndWithTheirClients(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     defer { server.stop() }
     let watch = try PlainSocket(server.port)
@@ -251,7 +251,7 @@ extension PlainSocket {
   }
 
   /// As etcd counts them: all clients' together. Further calls wait, whichever reactor has them.
-  @Test(arguments: [ReactorKind.epoll, .ioUring]) func onlySoManyCallsAreUnderWay(_ kind: ReactorKind) throws {
+  @Test(arguments: reactorKinds) func onlySoManyCallsAreUnderWay(_ kind: ReactorKind) throws {
     var options = HTTPOptions()
     options.places = GatewayPermits(2)
     let server = try RunningServer(kind, http: options)

@@ -23,7 +23,7 @@ import Testing
     answer.range(of: "\r\n\r\n").map { String(answer[$0.upperBound...]) } ?? ""
   }
 
-  @Test(arguments: [ReactorKind.epoll, .ioUring]) func pagesAreServed(_ kind: ReactorKind) throws {
+  @Test(arguments: reactorKinds) func pagesAreServed(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     defer { server.stop() }
     let health = try ask(server, "GET /health HTTP/1.1\r\nHost: x\r\n\r\n")

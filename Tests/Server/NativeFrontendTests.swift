@@ -7,7 +7,7 @@ import TestSupport
 import Testing
 
 @Suite(.serialized) struct NativeFrontendTests {
-  static let kinds: [ReactorKind] = [.epoll, .ioUring]
+  static let kinds = reactorKinds
 
   /// Connected, greeted, and past the Hello.
   private func greeted(_ server: RunningServer) throws -> PlainSocket {
@@ -65,7 +65,7 @@ import Testing
   /// Gets that come together are looked up together. Nobody may notice: each is answered as if it had come alone.
   @Test(arguments: seeds(4)) func whatComesTogetherIsAnsweredAsAlone(seed: UInt64) throws {
     var generator = SeededGenerator(seed)
-    let server = try RunningServer(seed % 2 == 0 ? .epoll : .ioUring)
+    let server = try RunningServer(reactorKinds[Int(seed % UInt64(reactorKinds.count))])
     defer { server.stop() }
     let socket = try greeted(server)
     for i in 0..<40 {

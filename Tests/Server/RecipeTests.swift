@@ -94,7 +94,7 @@ private func unknown(_ text: String) -> NodeAnswer {
 }
 
 @Suite struct RecipeTests {
-  @Test(arguments: [ReactorKind.epoll, .ioUring])
+  @Test(arguments: reactorKinds)
   func aLockGoesFromOneToTheNext(kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     let callers = try (0..<4).map { _ in try Caller(server) }
@@ -218,7 +218,7 @@ private func unknown(_ text: String) -> NodeAnswer {
   }
 
   /// Whoever waits and goes leaves no key behind: by a frame, with its connection, at its half of the connection's end.
-  @Test(arguments: [ReactorKind.epoll, .ioUring])
+  @Test(arguments: reactorKinds)
   func whoGoesLeavesTheQueue(kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     let owner = try Caller(server)

@@ -7,7 +7,7 @@ import NeedletailTransport
 import Testing
 
 @Suite(.serialized) struct RefusalTests {
-  static let kinds: [ReactorKind] = [.epoll, .ioUring]
+  static let kinds = reactorKinds
   private static let refusal = StatusError.outOfMemory
 
   private func refusing(beyond limit: Int, _ body: () throws -> Void) rethrows {

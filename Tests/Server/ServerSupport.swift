@@ -7,6 +7,8 @@ import NeedletailFrontend
 import NeedletailServer
 import NeedletailServices
 
+let reactorKinds: [ReactorKind] = ioMethods(fallback: .epoll, ioUring: .ioUring)
+
 /// Sendable: set up and torn down by the test's thread.
 final class RunningServer: @unchecked Sendable {
   private let temporary: TemporaryDirectory

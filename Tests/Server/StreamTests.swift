@@ -28,7 +28,7 @@ import Testing
     try socket.send(frame(2, putBody(key, value), stream: stream, flags: FrameFlags.endOfStream))
   }
 
-  @Test(arguments: [ReactorKind.epoll, .ioUring])
+  @Test(arguments: reactorKinds)
   func aWatchOpensGoesOnAndEnds(kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     let socket = try connect(server)
@@ -113,7 +113,7 @@ import Testing
 
   /// A client that reads nothing is sent its budget and no more; its neighbours and the writers notice nothing; when it
   /// reads, everything is there, once.
-  @Test(arguments: [ReactorKind.epoll, .ioUring])
+  @Test(arguments: reactorKinds)
   func aClientThatDoesNotReadWaitsAlone(kind: ReactorKind) throws {
     let server = try RunningServer(kind) { options in
       options.watch.streamBytes = 256 << 10

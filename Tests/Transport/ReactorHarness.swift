@@ -5,6 +5,8 @@ import Synchronization
 
 @testable import NeedletailTransport
 
+let reactorKinds: [ReactorKind] = ioMethods(fallback: .epoll, ioUring: .ioUring)
+
 /// A handler with a tiny protocol of its own: { length u32, kind u8, payload }, answered by { length, kind, payload }.
 ///   E  echo            D  echo, deferred: another thread posts the answer
 ///   B  payload is a u32: answer that many bytes        X  malformed: an error text, then the connection ends

@@ -8,7 +8,13 @@ import Testing
 /// Both transports go through the same tests.
 @Suite(.serialized)
 struct ReactorTests {
-  static let kinds: [ReactorKind] = [.epoll, .ioUring]
+  static let kinds = reactorKinds
+
+  @Test(.needsIOUring) func aReactorPrefersIOUring() throws {
+    let server = try EchoServer(.auto)
+    defer { server.stop() }
+    #expect(server.kinds == ["io_uring"])
+  }
 
   @Test("A pipeline of requests is answered in order, whatever its cuts", arguments: kinds)
   func everyByteBoundary(_ kind: ReactorKind) throws {

@@ -140,7 +140,7 @@ private final class SecureSocket {
 
 @Suite(.serialized)
 struct SecureReactorTests {
-  static let kinds: [ReactorKind] = [.epoll, .ioUring]
+  static let kinds = reactorKinds
 
   @Test("Requests are answered over TLS as they are without, however their bytes are cut", arguments: kinds)
   func pipelines(_ kind: ReactorKind) throws {

@@ -5,7 +5,9 @@ import Testing
 
 /// Real files, on both paths.
 @Suite struct RealFileTests {
-  @Test(arguments: [WALOptions.Path.pwritev2, .ioUring], [true, false])
+  static let paths: [WALOptions.Path] = ioMethods(fallback: .pwritev2, ioUring: .ioUring)
+
+  @Test(arguments: paths, [true, false])
   func roundTrip(_ path: WALOptions.Path, _ direct: Bool) throws {
     try withDirectory { directory in
       var options = smallOptions()
@@ -45,7 +47,7 @@ import Testing
   }
 
   /// Opened on one thread, run on another, which sleeps on the completion descriptor.
-  @Test(arguments: [WALOptions.Path.pwritev2, .ioUring])
+  @Test(arguments: paths)
   func completionDescriptor(_ path: WALOptions.Path) throws {
     try withDirectory { directory in
       var options = smallOptions()
@@ -86,7 +88,7 @@ import Testing
   }
 
   /// The helper thread fills and retires while the log thread writes; the directory stays small.
-  @Test(arguments: [WALOptions.Path.pwritev2, .ioUring])
+  @Test(arguments: paths)
   func recyclingInTheBackground(_ path: WALOptions.Path) throws {
     try withDirectory { directory in
       var options = smallOptions()
