@@ -7,6 +7,25 @@ import Testing
 
 @testable import NeedletailBackend
 
+extension Trait where Self == ConditionTrait {
+  /// The engine writes through a mapping only on ext4.
+  fileprivate static var needsExt4: Self {
+    .enabled(if: try withStore { nt_overwrites_in_place($0.descriptor) != 0 }, "the temporary directory is not on ext4")
+  }
+
+  fileprivate static var needsCachestat: Self {
+    .enabled(if: try withStore { nt_is_dirty($0.descriptor, 0) >= 0 }, "cachestat is unavailable")
+  }
+}
+
+private func withStore<Value>(_ body: (FilePageStore) throws -> Value) throws -> Value {
+  let directory = try TemporaryDirectory()
+  let store = try FilePageStore.open(
+    directory.file("folios"), create: true, readOnly: false, reservation: 1 << 30, hugePages: true)
+  defer { store.close() }
+  return try body(store)
+}
+
 struct FolioTests {
   private let pageSize = 4096
   private let folio: UInt64 = 2 << 20
@@ -44,8 +63,8 @@ struct FolioTests {
     #expect(folios.isDense(3))
   }
 
-  /// A store would make the disk write 2 MiB for each page. Without `cachestat` or stores, this passes trivially.
-  @Test func noStoreFollowsOutsideWriteback() throws {
+  /// A store would make the disk write 2 MiB for each page.
+  @Test(.needsExt4, .needsCachestat) func noStoreFollowsOutsideWriteback() throws {
     try withStore { store in
       try store.grow(to: 4 * folio)
       let other = open("/proc/self/fd/\(store.descriptor)", O_RDONLY)
@@ -63,15 +82,13 @@ struct FolioTests {
     }
   }
 
-  @Test func aRangeSyncWritesItsRangeBack() throws {
+  @Test(.needsExt4, .needsCachestat) func aRangeSyncWritesItsRangeBack() throws {
     try withStore { store in
       try store.grow(to: 2 * folio)
       try [UInt8](repeating: 7, count: 2 * Int(folio)).withUnsafeBytes {
         try store.write([PageRun(offset: 0, bytes: $0)])
       }
       try store.sync(range: folio..<2 * folio)
-      // Only ext4 is known to write back, and the kernel may be too old to tell.
-      guard nt_overwrites_in_place(store.descriptor) != 0, nt_is_dirty(store.descriptor, 0) >= 0 else { return }
       #expect(nt_is_dirty(store.descriptor, folio) == 0 && nt_is_dirty(store.descriptor, 2 * folio - 1) == 0)
     }
   }
@@ -114,7 +131,7 @@ struct FolioTests {
     }
   }
 
-  @Test func pagesHereAndThereAreNotStored() throws {
+  @Test(.needsExt4) func pagesHereAndThereAreNotStored() throws {
     try withStore { store in
       try store.grow(to: 64 << 20)
       let page = [UInt8](repeating: 7, count: pageSize)
@@ -150,14 +167,6 @@ struct FolioTests {
       page += pages + (rng.below(2) == 0 ? 0 : rng.below(9))
     }
     return runs
-  }
-
-  private func withStore(_ body: (FilePageStore) throws -> Void) throws {
-    let directory = try TemporaryDirectory()
-    let store = try FilePageStore.open(
-      directory.file("folios"), create: true, readOnly: false, reservation: 1 << 30, hugePages: true)
-    defer { store.close() }
-    try body(store)
   }
 
   /// What may stay in memory is what the control group allows, whichever version it is of, its own limit or one above.

@@ -27,12 +27,16 @@ struct ReservationTests {
 
   /// A file larger than all address space: an error, and no mapping that ends before it.
   @Test func refusesWhatCannotBeMapped() throws {
-    let directory = try TemporaryDirectory()
+    // tmpfs allows a file of this length, and ext4 does not.
+    let directory = try TemporaryDirectory(in: "/dev/shm")
     let path = directory.file("db")
     try Database.open(path).close()
-    // Most file systems refuse such a length; then there is nothing to try.
-    guard truncate(path, 1 << 62) == 0 else { return }
-    #expect(throws: DatabaseError.self) { try Database.open(path) }
+    try #require(truncate(path, 1 << 62) == 0)
+    let error = #expect(throws: DatabaseError.self) { try Database.open(path) }
+    guard case .reservation = error else {
+      Issue.record("expected a failed reservation, got \(String(describing: error))")
+      return
+    }
   }
 
   /// Bytes that this process has mapped.

@@ -8,15 +8,10 @@ import Testing
     ReactorConnection(descriptor: -1, slot: 0, generation: 1, limits: ReactorLimits())
   }
 
-  /// Whether this build traps on mistakes.
-  private static var hasAssertions: Bool {
-    var hasThem = false
-    assert(
-      {
-        hasThem = true
-        return true
-      }())
-    return hasThem
+  /// Every test build has assertions, so an invalid transition traps there instead of closing the connection.
+  private func expectAssertion(_ result: ExitTest.Result?, about step: String) {
+    let errors = String(decoding: result?.standardErrorContent ?? [], as: UTF8.self)
+    #expect(errors.contains("a connection can't go \(step)"))
   }
 
   @Test func aLifeGoesForward() {
@@ -58,10 +53,15 @@ import Testing
     connection.keep(.native(nil))
     connection.keep(.native(kept))
     #expect(speaksNative(connection) && !connection.isFinishing)
-    // A build with assertions would end here.
-    guard !Self.hasAssertions else { return }
-    connection.keep(.http(nil))
-    #expect(speaksNative(connection) && connection.isFinishing)
+  }
+
+  @Test func changingTheProtocolIsInvalid() async {
+    let result = await #expect(processExitsWith: .failure, observing: [\.standardErrorContent]) {
+      var connection = ConnectionPhaseTests.connection()
+      connection.keep(.native(nil))
+      connection.keep(.http(nil))
+    }
+    expectAssertion(result, about: "from native")
   }
 
   @Test func oneStreamingAnswerAtATime() {
@@ -70,8 +70,15 @@ import Testing
     #expect(connection.isProducing && !connection.mayRespond && connection.deferredResponses == 1)
     connection.endStreaming()
     #expect(!connection.isProducing && connection.mayRespond && connection.deferredResponses == 0)
-    guard !Self.hasAssertions else { return }
-    connection.endStreaming()
-    #expect(connection.isFinishing && connection.deferredResponses == 0)
+  }
+
+  @Test func endingAStreamingResponseTwiceIsInvalid() async {
+    let result = await #expect(processExitsWith: .failure, observing: [\.standardErrorContent]) {
+      var connection = ConnectionPhaseTests.connection()
+      connection.beginStreaming()
+      connection.endStreaming()
+      connection.endStreaming()
+    }
+    expectAssertion(result, about: "to the end of no streaming answer")
   }
 }

@@ -91,7 +91,10 @@ import Testing
       return
     }
     #expect(wal.failure == nil && wal.hasOpenGroup)
-    guard case .noSpace = #expect(throws: WALError.self, performing: { try wal.submit() }) else { return }
+    guard case .noSpace = #expect(throws: WALError.self, performing: { try wal.submit() }) else {
+      Issue.record("the submission did not report a full disk")
+      return
+    }
     device.capacity = 1 << 20
     try wal.submit()
     while wal.groupsInFlight > 0 { try wal.reap(wait: true) }

@@ -116,13 +116,11 @@ import Testing
 
   /// Memory file systems and odd directories.
   @Test func otherPlaces() throws {
-    if FileManager.default.fileExists(atPath: "/dev/shm") {
-      try withDirectory(in: "/dev/shm") { directory in
-        let wal = try WAL.open(directory: directory, options: smallOptions()) { _ in }
-        try wal.append(Entry(index: 1, term: 1, payload: [1, 2, 3]))
-        wal.close()
-        #expect(try replay(directory, smallOptions()).log.entries == [Entry(index: 1, term: 1, payload: [1, 2, 3])])
-      }
+    try withDirectory(in: "/dev/shm") { directory in
+      let wal = try WAL.open(directory: directory, options: smallOptions()) { _ in }
+      try wal.append(Entry(index: 1, term: 1, payload: [1, 2, 3]))
+      wal.close()
+      #expect(try replay(directory, smallOptions()).log.entries == [Entry(index: 1, term: 1, payload: [1, 2, 3])])
     }
     try withDirectory { directory in
       #expect(throws: WALError.system(operation: "mkdir", file: directory + "/a/b", code: ENOENT)) {
@@ -153,7 +151,10 @@ import Testing
       try handle.write(contentsOf: Data(repeating: 0xAA, count: 600))
       try handle.close()
       guard case .corrupt(let place) = #expect(throws: WALError.self, performing: { try replay(directory, options) })
-      else { return }
+      else {
+        Issue.record("the damage was not reported as corruption")
+        return
+      }
       #expect(place.file == segmentName(1) && place.index == 3 && place.term == 3)
       #expect(place.lastIndex == 9 && place.lastTerm == 3)
     }
