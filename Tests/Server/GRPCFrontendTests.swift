@@ -136,6 +136,7 @@ import Testing
     process.arguments = ["-9", path]
     try process.run()
     process.waitUntilExit()
+    try #require(process.terminationStatus == 0)
     return Array(try Data(contentsOf: URL(fileURLWithPath: path + ".gz")))
   }
 

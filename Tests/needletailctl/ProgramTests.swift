@@ -39,6 +39,10 @@ func run(
   let output = stdout.fileHandleForReading.readDataToEndOfFile()
   let errors = stderr.fileHandleForReading.readDataToEndOfFile()
   process.waitUntilExit()
+  // After a crash, `terminationStatus` is the signal's number, which a test could take for an exit status.
+  try #require(
+    process.terminationReason == .exit,
+    "needletailctl was killed by signal \(process.terminationStatus): \(String(decoding: errors, as: UTF8.self))")
   return Outcome(
     status: process.terminationStatus, output: String(decoding: output, as: UTF8.self),
     errors: String(decoding: errors, as: UTF8.self))

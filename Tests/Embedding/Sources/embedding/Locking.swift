@@ -15,7 +15,7 @@ func forkThenClose(_ folder: String, _ checks: Checks) throws {
       children.add(using: function)
       database.close()
       checks.equal(try isLocked(path), false, "locked after \(function) and close, read-only: \(readOnly)")
-      children.end()
+      children.end(expecting: 1, checks)
     }
   }
 }
@@ -32,7 +32,7 @@ func forkThenKill(_ folder: String, _ checks: Checks) throws {
     }
     checks.equal(status, SIGKILL, "wait status of the owner")
     checks.expect(try becomesUnlocked(path), "unlocked after the owner was killed, read-only: \(readOnly)")
-    children.end()
+    children.end(expecting: 1, checks)
   }
 }
 
@@ -77,7 +77,7 @@ func forkDuringOpen(_ folder: String, _ checks: Checks) throws {
   let path = folder + "/db"
   try Database.open(path).close()
   let children = try IdleChildren()
-  defer { children.end() }
+  defer { children.end(expecting: 100, checks) }
   let status = inChild {
     let forks = Background(times: 100) { children.add() }
     while true {
@@ -163,23 +163,32 @@ private func inChild(using function: String = "fork", _ body: () throws -> Bool)
 /// Forked children that do nothing until `end`, or until the test process exits.
 private struct IdleChildren {
   private let (readEnd, writeEnd): (Int32, Int32)
+  /// Each child writes a byte here before it exits. `waitpid` cannot report the crash of a child whose parent has died.
+  private let survivors: (readEnd: Int32, writeEnd: Int32)
 
   init() throws {
+    (readEnd, writeEnd) = try Self.makePipe()
+    survivors = try Self.makePipe()
+  }
+
+  private static func makePipe() throws -> (Int32, Int32) {
     var ends: [Int32] = [0, 0]
     guard pipe(&ends) == 0 else { throw POSIXError(.EMFILE) }
-    (readEnd, writeEnd) = (ends[0], ends[1])
+    return (ends[0], ends[1])
   }
 
   func add(using function: String = "fork") {
     guard forkProcess(using: function) == 0 else { return }
     close(writeEnd)
     var byte: UInt8 = 0
-    _exit(Int32(read(readEnd, &byte, 1)))
+    _exit(read(readEnd, &byte, 1) == 0 && write(survivors.writeEnd, &byte, 1) == 1 ? 0 : 1)
   }
 
-  func end() {
-    close(writeEnd)
-    close(readEnd)
+  /// A child that has crashed holds no lock either, so a test proves nothing unless all children have survived.
+  func end(expecting count: Int, _ checks: Checks) {
+    for descriptor in [writeEnd, readEnd, survivors.writeEnd] { close(descriptor) }
+    let reports = FileHandle(fileDescriptor: survivors.readEnd, closeOnDealloc: true).readDataToEndOfFile()
+    checks.equal(reports.count, count, "idle children that survived")
   }
 }
 
