@@ -291,8 +291,8 @@ let package = Package(
     .testTarget(
       name: "needletailTests",
       dependencies: [
-        "needletail", "NeedletailBackend", "NeedletailLocal", "NeedletailMVCC", "NeedletailMember", "NeedletailServer",
-        "NeedletailTransport",
+        "needletail", "NeedletailBackend", "NeedletailFrontend", "NeedletailLocal", "NeedletailMVCC",
+        "NeedletailMember", "NeedletailServer", "NeedletailServices", "NeedletailTransport",
       ],
       path: "Tests/needletail",
       swiftSettings: settings),

@@ -66,6 +66,8 @@ package final class Store: Sendable {
   /// The number of live `RangeStream` instances.
   let openStreams = Atomic<Int>(0)
 
+  package static var defaultSortLimit: Int { 512 << 20 }
+
   private typealias Trees = (TreeID, TreeID, TreeID, TreeID, TreeID)
 
   private init(
@@ -86,7 +88,7 @@ package final class Store: Sendable {
   /// Opens the store in `database`, or creates it with `identity`. Rejects a store of another format or identity.
   package static func open(
     _ database: Database, identity: StoreIdentity, responseLimit: Int = 1 << 30, inlineLimit: Int = .max,
-    sortLimit: Int = 512 << 20, reads: ReadLimits = ReadLimits(), isReplica: Bool = false
+    sortLimit: Int = Store.defaultSortLimit, reads: ReadLimits = ReadLimits(), isReplica: Bool = false
   ) throws(MVCCError) -> Store {
     let trees: Trees
     do {

@@ -41,7 +41,7 @@ package final class KVServer: Service {
   private let txnOperationsMax: Int
   /// As in etcd, `txnOperationsMax` limits the longest lists along one path through nested transactions. The lists of
   /// all branches together could still fill a request, so their parts are limited to this multiple of it.
-  private static var partsPerOperation: Int { 64 }
+  static var partsPerOperation: Int { 64 }
   package var partsMax: Int { KVServer.partsPerOperation * txnOperationsMax }
 
   package init(

@@ -13,7 +13,7 @@ package final class LongReads: Service {
   private let sink: any ReplySink
   let calls: LongCalls<Read>
   /// The maximum number of waiting reads, across all clients.
-  private static var waitingMax: Int { 64 }
+  static var waitingMax: Int { 64 }
 
   package init(_ store: Store, sink: any ReplySink) {
     self.store = store

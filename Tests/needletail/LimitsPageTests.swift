@@ -6,7 +6,9 @@ import NeedletailServer
 import Testing
 
 @testable import NeedletailBackend
+@testable import NeedletailFrontend
 @testable import NeedletailMember
+@testable import NeedletailServices
 @testable import NeedletailTransport
 @testable import needletail
 
@@ -44,15 +46,6 @@ private func count(_ number: some BinaryInteger) -> String {
     digits = digits.dropLast(3)
   }
   return groups.joined(separator: ",")
-}
-
-/// The value of a constant that is private to its file.
-private func constant(_ name: String, in file: String) throws -> UInt64 {
-  let pattern = try Regex(
-    "\\b\(name): Int (?:\\{|=) ([0-9_]+)(?: << ([0-9]+))?", as: (Substring, Substring, Substring?).self)
-  let found = try #require(try text("Sources/\(file).swift").firstMatch(of: pattern), "\(name) is not in \(file)")
-  let number = try #require(UInt64(found.1.replacing("_", with: "")))
-  return number << (found.2.flatMap { UInt64($0) } ?? 0)
 }
 
 @Suite struct LimitsPageTests {
@@ -95,7 +88,7 @@ private func constant(_ name: String, in file: String) throws -> UInt64 {
       "Write request size": size(standard.requestBytesMax),
       "Operations per transaction": count(standard.txnOperationsMax),
       "Comparisons and operations, including nested transactions": count(
-        try constant("partsPerOperation", in: "Services/KVServer") * UInt64(standard.txnOperationsMax)),
+        KVServer.partsPerOperation * standard.txnOperationsMax),
       "Key size": size(Database.keyLengthMax - 8),
       "Range response": size(node.responseLimit),
       "Response to a transaction, or a delete with `prev_kv`": size(node.reads.bufferedResponseBytes),
@@ -104,9 +97,8 @@ private func constant(_ name: String, in file: String) throws -> UInt64 {
       "Records scanned by a read-only transaction": count(node.reads.transactionRecords),
       // Sorted ranges may look at twice as many as others.
       "Keys per lock or election": count(2 * node.reads.inlineRecords),
-      "Queued requests that scan many records": count(
-        try constant("waitingMax", in: "Services/LongReads")),
-      "Total memory for ranges not sorted by key": size(try constant("sortLimit", in: "MVCC/Store")),
+      "Queued requests that scan many records": count(LongReads.waitingMax),
+      "Total memory for ranges not sorted by key": size(Store.defaultSortLimit),
       "Database size in use": size(QuotaOptions.standardBytes),
       "Largest quota without a warning": size(QuotaOptions.suggestedBytesMax),
       "Minimum lease TTL": "\(standard.leaseTTLMin) s",
@@ -116,18 +108,15 @@ private func constant(_ name: String, in file: String) throws -> UInt64 {
     ]
   }
 
-  private func connections() throws -> [String: String] {
+  private func connections() -> [String: String] {
     let http2 = standard.http2
-    let http = "Frontend/HTTP/HTTPFrontend"
-    #expect(try text("Sources/\(http).swift").contains("textMax = context.requestBytesMax * 2 + 64 << 10"))
-    let ranges = "Frontend/Common/LargeRanges"
     let handshakes = HandshakePool.Limits(threads: 1)
     return [
       "Connections per reactor": count(reactor.connections),
-      "Gets waiting for the disk per reactor": count(try constant("keysMax", in: "Frontend/Common/DiskWaits")),
+      "Gets waiting for the disk per reactor": count(DiskWaits.keysMax),
       "Pooled output buffers per reactor": size(BufferPool.bytesMax),
       "Connections per address": "none",
-      "Queued logins": count(try constant("waitingMax", in: "Services/Users/PasswordQueue")),
+      "Queued logins": count(PasswordQueue<Void>.waitingMax),
       "TLS handshake": time(reactor.greeting_ms),
       "TLS handshakes in flight per address": count(handshakes.pendingPerSource),
       "TLS handshakes in flight": count(handshakes.pending),
@@ -140,19 +129,19 @@ private func constant(_ name: String, in file: String) throws -> UInt64 {
       "Resets of pending gRPC requests per connection":
         "\(count(http2.resetBurst)) at once, \(count(http2.resetsPerSecond)) a second",
       "Incomplete gRPC messages over \(size(http2.streamWindow)) per connection": size(http2.largeMessageBytes),
-      "HTTP request headers": size(try constant("headLimit", in: http)),
-      "HTTP request body": "\(count((standard.requestBytesMax * 2 + 64 << 10) >> 10)) KiB",
-      "Message in an HTTP stream": size(try constant("messageTextMax", in: http + "+Streams")),
-      "WebSocket message on a streaming path": size(try constant("messageTextMax", in: http + "+Streams")),
-      "HTTP chunk extensions": size(try constant("extensionBytesMax", in: "Transport/HTTP/HTTPBodyReader")),
-      "HTTP trailers": size(try constant("trailerBytesMax", in: "Transport/HTTP/HTTPBodyReader")),
+      "HTTP request headers": size(HTTPFrontend.headLimit),
+      "HTTP request body": "\(count(HTTPFrontend.textMax(requestBytesMax: standard.requestBytesMax) >> 10)) KiB",
+      "Message in an HTTP stream": size(HTTPFrontend.messageTextMax),
+      "WebSocket message on a streaming path": size(HTTPFrontend.messageTextMax),
+      "HTTP chunk extensions": size(HTTPBodyReader.extensionBytesMax),
+      "HTTP trailers": size(HTTPBodyReader.trailerBytesMax),
       "JSON nesting depth": count(JSONScanner.depthMax),
       "Native requests in flight per connection": count(FrameLimits.streams),
       "Unread responses per connection": size(reactor.outputBacklog),
       "Incomplete requests and unread responses of all clients": sixteenth(Configuration.clientBufferBytesMax),
       "Concurrent native or gRPC ranges over \(size(node.inlineResponseLimit)) per reactor": count(
-        try constant("slotsMax", in: ranges)),
-      "Concurrent HTTP ranges of that size per reactor": count(try constant("gatewaySlotsMax", in: ranges)),
+        LargeRanges.slotsMax),
+      "Concurrent HTTP ranges of that size per reactor": count(LargeRanges.gatewaySlotsMax),
     ]
   }
 

@@ -9,7 +9,7 @@ import NeedletailTransport
 /// The waiting gets of one reactor.
 struct DiskWaits {
   /// Beyond either limit a get is served at once, and blocks the reactor.
-  private static var keysMax: Int { 4_096 }
+  static var keysMax: Int { 4_096 }
   fileprivate static var keyBytesMax: Int { 1 << 10 }
 
   private var policy = DiskPolicy()

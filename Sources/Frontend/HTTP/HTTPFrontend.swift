@@ -12,11 +12,13 @@ struct HTTPFrontend: Frontend {
   /// The generations of connections that have opened a stream that requires a leader, by their slots.
   var leaderStreams: [UInt32: UInt32]?
 
-  private static var headLimit: Int { 16 << 10 }
+  static var headLimit: Int { 16 << 10 }
   /// The size limit of a request's JSON. It allows for base64, which adds a third, and for white space and field names.
   let textMax: Int
 
-  init(_ context: FrontendContext) { textMax = context.requestBytesMax * 2 + 64 << 10 }
+  init(_ context: FrontendContext) { textMax = Self.textMax(requestBytesMax: context.requestBytesMax) }
+
+  static func textMax(requestBytesMax: Int) -> Int { requestBytesMax * 2 + 64 << 10 }
 
   mutating func receive(_ calls: inout Calls, _ connection: ConnectionPointer, _ bytes: UnsafeRawBufferPointer) -> Int {
     defer { connection.pointee.heldBytes = HTTPConnection.of(connection)?.heldBytes ?? 0 }

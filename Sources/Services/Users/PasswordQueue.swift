@@ -20,7 +20,7 @@ struct PasswordQueue<Job> {
     func isIdle(_ now_ns: UInt64) -> Bool { waiting.isEmpty && running == 0 && failuresExpire_ns <= now_ns }
   }
 
-  private static var waitingMax: Int { 256 }
+  static var waitingMax: Int { 256 }
   /// The queue limit of a throttled address. Further jobs would outlast any client's timeout.
   private static var throttledWaitingMax: Int { 16 }
   private static var failuresMax: UInt64 { 10 }

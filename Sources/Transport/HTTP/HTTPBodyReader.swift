@@ -30,8 +30,8 @@ package struct HTTPBodyReader: Sendable {
   /// unbounded.
   private var extensionBudget = HTTPBodyReader.extensionBytesMax
   private var trailerBudget = HTTPBodyReader.trailerBytesMax
-  private static let extensionBytesMax: Int = 16 << 10
-  private static let trailerBytesMax: Int = 8 << 10
+  static let extensionBytesMax: Int = 16 << 10
+  static let trailerBytesMax: Int = 8 << 10
   private static let (carriageReturn, lineFeed) = (UInt8(ascii: "\r"), UInt8(ascii: "\n"))
 
   package init(_ length: HTTPRequestHeader.BodyLength) {
