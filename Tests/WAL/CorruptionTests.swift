@@ -109,6 +109,7 @@ import Testing
     bytes[second + 20] ^= 0x40
     device.overwrite(name, bytes)
     guard case .corrupt(let place) = #expect(throws: WALError.self, performing: { try replay(device, options) }) else {
+      Issue.record("the damage was not reported as corruption")
       return
     }
     #expect(place.index == 2 && place.term == 0 && place.reason.contains("header"))
