@@ -153,8 +153,8 @@ build-test-lib: deps-basic build-tests
 	$(call make-wheel,.build-test/lib,.build-test/python,.build-test/python/dist)
 	$(call install-wheel,.build-test/python/dist,.build-test/python/site)
 
-build-released: deps
-	.ci/previous-release 0.3.0
+build-released: deps-basic
+	.ci/previous-release 0.4.0
 
 test-unit: deps-basic build-tests ## Run the Swift tests, with assertions (FILTER=regex: only matching tests)
 	$(UNIT_TESTS) --filter '$(FILTER)' --skip '$(SKIP)'

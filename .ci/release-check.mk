@@ -31,7 +31,7 @@ SIM      = $(TESTED)/needletail-sim
 script       = $(PYTHON) Tests/EndToEnd/$(1).py --programs $(PRODUCTS) --timed
 against-etcd = $(PYTHON) Tests/EndToEnd/$(1).py --server $(PRODUCTS)/needletail --timed
 
-.PHONY: release-check build-asan sanitize soak $(PARTS) $(SOAK_PARTS)
+.PHONY: release-check build-asan build-old-releases sanitize soak $(PARTS) $(SOAK_PARTS)
 
 release-check: deps-test ## Run the long checks before a release, for hours (PARTS="names": only those; each is also a target)
 	@bash .ci/dependencies cross && bash .ci/dependencies image
@@ -64,10 +64,12 @@ fuzz: build-asan ## Run each libFuzzer target for FUZZ_SECONDS; findings are kep
 	Fuzz/build .build-asan/release .build-fuzz/needletail-fuzz -O -sanitize=address -use-ld=lld
 	Fuzz/run .build-fuzz/needletail-fuzz .build-fuzz --seconds $(FUZZ_SECONDS) --jobs $(CPUS) $(FUZZED)
 
-test-old-releases: deps-test build build-tests build-released install-test-wheel ## Test upgrades from 0.2.0, clusters with its members, and files shared with 0.3.0
-	MODULE_FOR=$(abspath $(PYTHON)) .ci/previous-release 0.3.0
-	PYTHONPATH=.build-python/site $(PYTHON) -m pytest -m soak python/tests/test_previous_release.py
+build-old-releases: deps-basic
 	.ci/previous-release 0.2.0
+	.ci/previous-release 0.3.0
+
+test-old-releases: deps-test build build-tests build-old-releases install-test-wheel ## Test upgrades, mixed clusters and shared files with 0.2.0 and 0.3.0
+	PYTHONPATH=.build-python/site $(PYTHON) -m pytest -m soak python/tests/test_release_0_3_0.py
 	$(END_TO_END) -m release --numprocesses=$(JOBS) --programs=$(PRODUCTS) --tools=$(TESTED)
 
 test-packages: deps-test build install-test-wheel static ## Build, install and run the Debian package, the image, the wheel and the Swift package
@@ -95,10 +97,9 @@ soak-engine: lib install-test-wheel ## Test SOAK_IMAGES crash images, the MVCC m
 	NEEDLETAIL_KILLS=$(SOAK_KILLS) PYTHONPATH=.build-python/site $(PYTHON) -m pytest python/tests/test_turns.py -k test_kills
 	NEEDLETAIL_OPS=2000000 NEEDLETAIL_IMAGES=$(SOAK_IMAGES) $(UNIT_TESTS) --seconds 2700 --filter 'MVCCTests.ModelTests|CrashTests/soak'
 
-soak-kills: build-released ## Kill a single member SOAK_CYCLES times, and at every durable step (SOAK_TALLY=file counts the kills)
+soak-kills: build-released build-old-releases ## Kill a single member SOAK_CYCLES times, and at every durable step (SOAK_TALLY=file counts the kills)
 	$(call script,kill) --cycles 20
 	$(call script,kill) --cycles $(SOAK_CYCLES) --alarms 20 --records 2000 --seconds 0.25 --quiet $(if $(SOAK_TALLY),--tally $(SOAK_TALLY))
-	.ci/previous-release 0.2.0
 	NEEDLETAIL_KILL_STRIDE=1 $(END_TO_END) -k killed_at_every_step -m 'not soak' --numprocesses=$(JOBS) --programs=$(PRODUCTS) \
 	  --tools=$(TESTED)
 	$(call script,lostfiles) --all

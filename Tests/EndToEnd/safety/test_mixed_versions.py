@@ -235,19 +235,9 @@ def test_rollback_after_a_30_mib_write(testbed: Testbed, old_release: Path, is_k
         assert_stores(node, acknowledged)
 
 
-def test_history_id_waits_for_last_upgrade_and_survives_rollback(testbed: Testbed, previous_release: Path) -> None:
-    *upgraded, last = nodes = testbed.bootstrap(3, previous_release)
-    for node in upgraded:
-        restart_as(testbed.program, node)
-    transfer_leadership(upgraded[0], nodes)
-    for _ in during(4 * testbed.election_timeout):
-        write_everywhere(nodes, b"mixed")
-        assert not [node for node in nodes if HISTORY_STORED in node.log()]
-    restart_as(testbed.program, last)
+def assert_restarts_keep_history(testbed: Testbed, nodes: list[Node], programs: list[Path]) -> None:
     history = agreed_history(nodes)
-    wait_for("every member to log the ID", lambda: all(HISTORY_STORED in node.log() for node in nodes))
-
-    for program in (previous_release, testbed.program):
+    for program in programs:
         for node in nodes:
             restart_as(program, node)
             write_everywhere(nodes, b"restarted", node.name.encode())
@@ -255,14 +245,32 @@ def test_history_id_waits_for_last_upgrade_and_survives_rollback(testbed: Testbe
         assert agreed_history(nodes) == history
 
 
-def test_cluster_forced_during_rollback_gets_new_history(testbed: Testbed, previous_release: Path) -> None:
+def test_history_id_survives_upgrade_and_rollback(testbed: Testbed, previous_release: Path) -> None:
+    assert_restarts_keep_history(testbed, testbed.bootstrap(3, previous_release), [testbed.program, previous_release])
+
+
+@pytest.mark.release
+def test_history_id_waits_for_last_upgrade_and_survives_rollback(testbed: Testbed, release_0_3_0: Path) -> None:
+    *upgraded, last = nodes = testbed.bootstrap(3, release_0_3_0)
+    for node in upgraded:
+        restart_as(testbed.program, node)
+    transfer_leadership(upgraded[0], nodes)
+    for _ in during(4 * testbed.election_timeout):
+        write_everywhere(nodes, b"mixed")
+        assert not [node for node in nodes if HISTORY_STORED in node.log()]
+    restart_as(testbed.program, last)
+    wait_for("every member to log the ID", lambda: all(HISTORY_STORED in node.log() for node in nodes))
+    assert_restarts_keep_history(testbed, nodes, [release_0_3_0, testbed.program])
+
+
+def test_cluster_forced_during_rollback_gets_new_history(testbed: Testbed, release_since_0_3_0: Path) -> None:
     """Release 0.3.0 leaves the history file as it is, so the survivor's still names the abandoned history."""
     testbed.flags.append(NO_RECONFIG_CHECK)
     survivor, *lost = nodes = testbed.bootstrap(3)
     write_everywhere(nodes, b"before")
     abandoned = agreed_history(nodes)
     for node in nodes:
-        restart_as(previous_release, node)
+        restart_as(release_since_0_3_0, node)
     for node in lost:
         node.kill()
     assert survivor.stop() == 0
@@ -277,9 +285,9 @@ def test_cluster_forced_during_rollback_gets_new_history(testbed: Testbed, previ
 
 
 @pytest.mark.parametrize("has_run", [False, True], ids=["at-upgrade", "after-upgrade"])
-def test_rescue_from_old_peer(testbed: Testbed, previous_release: Path, has_run: bool) -> None:
-    """Until the new release has run on a directory, only the flags name the peers."""
-    _, damaged, _ = nodes = testbed.bootstrap(3, previous_release)
+def test_rescue_from_old_peer(testbed: Testbed, release_since_0_3_0: Path, has_run: bool) -> None:
+    """Only the flags name the peers of a directory of 0.3.0, until a later release has run on it."""
+    _, damaged, _ = nodes = testbed.bootstrap(3, release_since_0_3_0)
     if has_run:
         restart_as(testbed.program, damaged)
     write_everywhere(nodes, b"before", b"before")
@@ -290,14 +298,14 @@ def test_rescue_from_old_peer(testbed: Testbed, previous_release: Path, has_run:
     assert "fetched a snapshot" in damaged.output()
 
 
-def test_rollback_during_rescue(testbed: Testbed, previous_release: Path) -> None:
-    """Release 0.3.0 does not know the placeholder, and must not serve it as an empty store."""
+def test_rollback_during_rescue(testbed: Testbed, release_since_0_3_0: Path) -> None:
+    """No release may serve the placeholder as an empty store, although 0.3.0 does not know it."""
     _, damaged, _ = nodes = testbed.bootstrap(3)
     write_everywhere(nodes, b"before", b"before")
     start_slow_rescue(testbed, damaged)
     assert damaged.stop() == 0
     testbed.heal()
-    damaged.program = previous_release
+    damaged.program = release_since_0_3_0
     damaged.start()
 
     def has_data() -> bool:

@@ -64,20 +64,20 @@ def test_read_only_opens_change_nothing(stored: Path, old_release: Path, program
     assert stored.read_bytes() == before
 
 
-def test_previous_release_shares_the_file(stored: Path, previous_release: Path) -> None:
+def test_old_release_shares_the_file(stored: Path, release_since_0_3_0: Path) -> None:
     """Both releases use the same `-shm` file."""
     during, after = stored.with_name("during"), stored.with_name("after")
     with opened(stored, WRITER) as writer:
         writer.run("fill", "new", 10)
-        assert re.search(rf"^writer +PID {writer.process.pid},", succeeds(previous_release, "readers", stored))
-        succeeds(previous_release, "backup", stored, during)
-        assert restored_digest(previous_release, during) == writer.run("digest")
+        assert re.search(rf"^writer +PID {writer.process.pid},", succeeds(release_since_0_3_0, "readers", stored))
+        succeeds(release_since_0_3_0, "backup", stored, during)
+        assert restored_digest(release_since_0_3_0, during) == writer.run("digest")
         writer.run("fill", "newer", 10)
         contents = writer.run("digest")
         writer.run("close")
-    succeeds(previous_release, "check", stored)
-    succeeds(previous_release, "backup", stored, after)
-    assert restored_digest(previous_release, after) == contents
+    succeeds(release_since_0_3_0, "check", stored)
+    succeeds(release_since_0_3_0, "backup", stored, after)
+    assert restored_digest(release_since_0_3_0, after) == contents
 
 
 @pytest.mark.release
