@@ -44,7 +44,7 @@ endif
 .PHONY: help deps deps-python deps-basic deps-test deps-kubernetes build build-bench static install deb image lib install-lib wheel \
         install-test-wheel serve cluster quick test test-full build-tests build-test-lib build-released test-unit test-lib test-python \
         test-smoke test-released test-released-data test-interfaces test-swift-api test-fuzzers test-shipped-lib test-end-to-end \
-        list-end-to-end test-speed .build-toolchain bench figures check lint docs messages server-flags
+        test-mixed-python list-end-to-end test-speed .build-toolchain bench figures check lint docs messages server-flags
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -134,7 +134,9 @@ test-full: ## Run the tests that CI adds to `make test`: the other end-to-end te
 	@$(MAKE) --no-print-directory deps-test
 	@MARKS='not smoke' FILTER='$(LONG_TESTS)' .ci/stages --jobs 2 $@ build-tests build build-released lib:build test-unit:build-tests \
 	  build-test-lib:build-tests test-swift-api:build-tests test-fuzzers:build-tests test-interfaces:build,build-tests test-shipped-lib:lib \
-	  test-end-to-end:build-released,build-test-lib,test-unit,test-shipped-lib,test-swift-api,test-fuzzers,test-interfaces test-speed:test-end-to-end
+	  test-mixed-python:build-released,build-test-lib \
+	  test-end-to-end:build-released,build-test-lib,test-unit,test-shipped-lib,test-swift-api,test-fuzzers,test-interfaces,test-mixed-python \
+	  test-speed:test-end-to-end
 
 # Builds the unit tests and all four binaries. Building a single product in this directory would recompile every module.
 # The mutants are compiled in, and are off unless NEEDLETAIL_MUTANT names one.
@@ -167,6 +169,9 @@ test-wheel = NEEDLETAIL_DIST=$(CURDIR)/$(1) PYTHONPATH=$(CURDIR)/$(2) PYTHONMALL
 
 test-python: build-test-lib ## Test the Python wheel, also with py-lmdb's own tests
 	$(call test-wheel,.build-test/python/dist,.build-test/python/site)
+
+test-mixed-python: build-released build-test-lib ## Test Python processes of this release and of the previous one on one database
+	PYTHONPATH=.build-test/python/site $(PYTHON) -m pytest -m mixed python/tests/test_previous_release.py --durations=5
 
 test-shipped-lib: deps-basic lib ## Test the C library as it is shipped, without assertions
 	Tests/C/run $(LIB)
