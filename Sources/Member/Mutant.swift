@@ -34,6 +34,8 @@ enum Mutant: String, CaseIterable, Sendable {
   case forceKeepsHistory
   case rescueTrustsAnyPeer
   case obeysAnyRejection
+  case emptyMemberIgnoresPeer
+  case votesBeforeContact
   case changeAppliedBeforeDurable
   case replicaIgnoresRestore
   case replicaPublishesUnprobed

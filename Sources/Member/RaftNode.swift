@@ -53,7 +53,9 @@ package final class RaftNode {
   /// Whether the cluster has other members, or has had any since this process started.
   @exclusivity(unchecked) private var hasOthers: Bool
   /// See `Raft.isUnfit`.
-  @exclusivity(unchecked) var isUnfit = false { didSet { raft.isUnfit = isUnfit } }
+  @exclusivity(unchecked) var isUnfit = false { didSet { updateFitness() } }
+  /// The member neither campaigns nor votes. Its election timer keeps running, so it can campaign at once afterwards.
+  @exclusivity(unchecked) var abstains = false { didSet { updateFitness() } }
   /// The database is being replaced. Raft is paused, except that it responds to the leader's heartbeats.
   @exclusivity(unchecked) package private(set) var isInstalling: Bool
   /// See `LogOpener.Opened.rescuedCommit`. Nil once a database is installed.
@@ -100,6 +102,8 @@ package final class RaftNode {
 
   private func look() { standing = raft.standing() }
 
+  private func updateFitness() { raft.isUnfit = isUnfit || abstains }
+
   // MARK: Inputs
 
   func tick() {
@@ -113,6 +117,7 @@ package final class RaftNode {
   func step(_ message: Message) throws(RaftError) {
     defer { look() }
     guard !isInstalling else { return try stepWhileInstalling(message) }
+    if abstains, message.type == .preVote || message.type == .vote { return }
     guard message.type == .propose else { return try raft.step(message) }
     // Accept a forwarded proposal only in the term in which it was made, which `logTerm` carries. The sender proposes
     // again in a later term, so accepting this copy there would duplicate the entry.
@@ -239,7 +244,7 @@ package final class RaftNode {
     entries.members = members
     (options.applied, reported) = (applied.index, applied.index)
     do { raft = try Raft(options) } catch { throw .raft(error) }
-    raft.isUnfit = isUnfit
+    updateFitness()
     applying = []
     isInstalling = false
     look()

@@ -46,6 +46,12 @@ package struct Recovered: OpenedStore {
   /// The initial members of a cluster start at index 1, with data only if they were restored from a snapshot.
   var hasState: Bool { opened.rescuedCommit ?? opened.handed > 1 || summary.revision > Store.firstRevision }
 
+  /// See `FirstContact`. The table of a joining or rescuing member has no records.
+  var isEmptyMember: Bool {
+    summary.members.records.count > 1 && !hasState && !history.isRestored && opened.entries.lastIndex <= 1
+      && opened.termFile.promised == nil
+  }
+
   /// What this member must apply before it trusts its auth state. Nil if there is nothing, as for the only voter, which
   /// has applied its whole log.
   var authRecovery: AuthRecovery? {
@@ -156,6 +162,8 @@ package struct Recovery {
     var record = isNew ? HistoryRecord() : stored
     if isNew, mutant(.forceKeepsHistory) { record.id = stored.id }
     if forcesNewCluster { record.isForced = true }
+    // Only a restore leaves a complete database without a log.
+    if bootstrap.file.parts == .tree { record.isRestored = true }
     if table.awaitsRescue, record.members.isEmpty, bootstrap.plan.identity == store.identity {
       // The flags are the next best list of peers. Members that were added later dial this one.
       record.members = MemberTable(bootstrapping: bootstrap.plan, store.identity, diskID: diskID).listed

@@ -34,6 +34,8 @@ package struct ConsensusOptions: Sendable {
 
   package var heartbeat_ns: UInt64 { heartbeat_ms * 1_000_000 }
   package var election_ns: UInt64 { election_ms * 1_000_000 }
+  /// How long a peer may take to respond.
+  package var peerTimeout_ns: UInt64 { max(5 * second_ns, election_ns) }
   package var requestTimeout_ns: UInt64 { UInt64(max(0, requestTimeout_ms)) * 1_000_000 }
 }
 

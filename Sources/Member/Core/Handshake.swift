@@ -94,11 +94,23 @@ struct Handshake {
       guard table.config.isAlone(identity.memberID) || lacksHistory else { return nil }
       return PeerRejection(.other, "not a member of this cluster: add it with needletailctl member add")
     }
-    guard known.diskID != 0, known.diskID != hello.diskID else { return nil }
+    return objection(toDisk: hello.diskID, of: known)
+  }
+
+  private func objection(toDisk diskID: UInt64, of known: MemberRecord) -> PeerRejection? {
+    guard known.diskID != 0, known.diskID != diskID else { return nil }
     return PeerRejection(
       .wiped,
-      "member \(hex(hello.from)) has a different data directory than before, so its votes and log entries are lost. "
+      "member \(hex(known.member.id)) has a different data directory than before, so its votes and log entries are lost. "
         + "Remove this member, and add it again")
+  }
+
+  /// If the hello lists this member with another disk: how its sender would reject this member.
+  func impliedRejection(in hello: PeerHello) -> PeerRejection? {
+    guard hello.clusterID == identity.clusterID, hello.to == identity.memberID,
+      let own = MemberTable(listed: hello.listed)[identity.memberID], let wiped = objection(toDisk: diskID, of: own)
+    else { return nil }
+    return objection(toHistory: hello) ?? wiped
   }
 
   // MARK: Other histories

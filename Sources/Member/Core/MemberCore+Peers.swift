@@ -11,6 +11,10 @@ extension MemberCore {
     case .closed(let connection, let why): peers.forget(connection, why: why, now_ns: now_ns, &effects)
     case .sendFailed(let message): sendFailed(message, &effects)
     case .received(let connection, let frame):
+      // Exit without a response. Rejections from a quorum of wiped members could stop the peer, which has the data.
+      if obeysAnyPeer, case .hello(let hello) = frame, let rejection = peers.impliedRejection(in: hello) {
+        return obey(rejection, &effects)
+      }
       switch peers.receive(frame, on: connection, now_ns: now_ns, &effects) {
       case .message(let message): receive(message, &effects)
       case .request(let request): receive(request, on: connection, &effects)

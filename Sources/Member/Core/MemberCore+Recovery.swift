@@ -23,17 +23,32 @@ extension MemberCore {
 
   /// Stops this member if a peer's rejection requires it. A fatal rejection from its own history always does.
   /// Rejections that may come from another history do only if the rejecting voters leave it no quorum. A joining member
-  /// also obeys a single unproven peer, because it has no data to lose.
+  /// also obeys a single unproven peer, because it has no data to lose. So does an empty member.
   mutating func rejected(_ rejection: PeerRejection, by historyMatch: Handshake.HistoryMatch, _ effects: inout Effects)
   {
+    if obeysAnyPeer, rejection.showsUsedID { return obey(rejection, &effects) }
     let isJoining = membership.table.records.isEmpty && !node.isRescuing
     let isBinding = historyMatch == .own || (historyMatch == .unproven && isJoining) || mutant(.obeysAnyRejection)
     guard (rejection.code.isFatal && isBinding) || (rejection.isOpposition(by: historyMatch) && peers.isOutvoted) else {
       return
     }
-    guard rejection.code == .removed else { return fail(rejection.text, &effects) }
+    obey(rejection, &effects)
+  }
+
+  /// Exits, and records nothing: the next start asks the peers again.
+  mutating func obey(_ rejection: PeerRejection, _ effects: inout Effects) {
+    var why = rejection.text
+    if firstContact.isEmpty(node) {
+      why +=
+        ". This member has no data, and can join only after needletailctl member add, with an empty data directory. If "
+        + "the cluster has lost its quorum, first start a member that has the data once with --force-new-cluster. To "
+        + "create a new cluster instead, stop all old members"
+      // A removed member's core runs until its process has stopped.
+      node.abstains = true
+    }
+    guard rejection.code == .removed else { return fail(why, &effects) }
     confirmRemovals(of: [identity.memberID], &effects)
-    lifecycle.remove(rejection.text, &effects)
+    lifecycle.remove(why, &effects)
   }
 
   /// Stops this member permanently: see `Handshake.isSuperseded`. It does nothing in a forced history, or while entries
@@ -42,6 +57,18 @@ extension MemberCore {
     guard !history.isForced, !store.isStalled, !mutant(.emptiedFirstMemberServes) else { return }
     let why = "member \(hex(peer)) has contacted this member. \(RecoveryError.supersededAdvice)"
     fail(.superseded(why, history.superseded), &effects)
+  }
+
+  // MARK: Empty members
+
+  var obeysAnyPeer: Bool {
+    mutating get { firstContact.isEmpty(node) && !mutant(.emptyMemberIgnoresPeer) }
+  }
+
+  mutating func awaitPeers(_ effects: inout Effects) {
+    guard lifecycle.state != .removed else { return }
+    firstContact.update(node, missing: peers.unreachedPeers, now_ns: now_ns, &effects)
+    node.abstains = firstContact.isWaiting
   }
 
   // MARK: Rescue
@@ -90,6 +117,12 @@ extension MemberCore {
 }
 
 extension PeerRejection {
+  /// Whether the sender knows an empty member's ID with another disk, or as removed. A restored cluster reports only
+  /// its other origin, but it has a history ID only once each initial member has published a disk ID or was removed.
+  fileprivate var showsUsedID: Bool {
+    code == .wiped || code == .removed || (code == .otherOrigin && sender?.history.id ?? 0 != 0)
+  }
+
   /// Whether it counts toward `PeerTable.isOutvoted`.
   func isOpposition(by historyMatch: Handshake.HistoryMatch) -> Bool {
     code == .otherOrigin || (code.isFatal && historyMatch == .unproven)

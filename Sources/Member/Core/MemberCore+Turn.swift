@@ -153,6 +153,7 @@ extension MemberCore {
       if node.isRescuing, lifecycle.stopBy_ns == nil { continueRescue(&effects) }
       advise(&effects)
     }
+    if firstContact.isWaiting { awaitPeers(&effects) }
     history.write(now_ns: now_ns, &effects)
     if lifecycle.hasOthers || node.isUnfit { checkDisk(isShortOfSpace: isShortOfSpace, &effects) }
     try retention.trim(node, hasOthers: lifecycle.hasOthers, isShortOfSpace: isShortOfSpace, &effects)

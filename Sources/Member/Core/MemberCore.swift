@@ -30,6 +30,7 @@ package struct MemberCore: ~Copyable {
   var retention: Retention
   var peers: PeerTable
   var history: History
+  var firstContact: FirstContact
 
   /// The store, as of the last report.
   var store: (applied: UInt64, revision: UInt64, isAuthEnabled: Bool, isStalled: Bool)
@@ -54,6 +55,7 @@ package struct MemberCore: ~Copyable {
       identity.memberID, summary.members, authRecovery: recovered.authRecovery, hasState: recovered.hasState)
     history = History(recovered.history, options)
     node = try RaftNode(recovered, options, seed: seed)
+    firstContact = FirstContact(recovered, options, now_ns: now.monotonic_ns)
     leadership = Leadership(options, now: now)
     log = LogHealth(options, isFull: node.log.isFull)
     proposals = Proposals(incarnation: incarnation, timeout_ns: options.requestTimeout_ns)
@@ -68,6 +70,7 @@ package struct MemberCore: ~Copyable {
       versions: options.versions, history: history.claim(appliedTerm: 0))
     peers = PeerTable(handshake, options, seed: seed)
     store = (recovered.applied, summary.revision, summary.isAuthEnabled, !recovered.rest.isEmpty)
+    node.abstains = firstContact.isWaiting
   }
 
   var now_ns: UInt64 { now.monotonic_ns }
@@ -263,5 +266,6 @@ package struct MemberCore: ~Copyable {
     retention.checkInvariants()
     peers.checkInvariants()
     history.checkInvariants()
+    firstContact.checkInvariants()
   }
 }

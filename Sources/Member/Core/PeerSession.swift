@@ -37,7 +37,7 @@ struct PeerSession {
 
   /// Called at least once a second.
   mutating func check(_ options: ConsensusOptions, now_ns: UInt64) -> Action? {
-    let limit_ns = max(5 * options.second_ns, options.election_ns)
+    let limit_ns = options.peerTimeout_ns
     // The handshake's timeout counts from the connection's start, so that a trickle of bytes cannot keep an
     // unidentified client connected.
     guard phase == .open else { return now_ns >= signaled_ns + limit_ns ? .close : nil }

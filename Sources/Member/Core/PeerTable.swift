@@ -56,6 +56,9 @@ struct PeerTable {
   /// The peers that can be sent bulk requests.
   var routedPeers: [NodeID] { links.filter { $0.connection(.data) != nil }.map(\.peer) }
 
+  /// The peers that have not accepted this member's control connection.
+  var unreachedPeers: [NodeID] { links.filter { $0.connection(.control) == nil }.map(\.peer) }
+
   func isActive(_ peer: NodeID) -> Bool { link(to: peer).map { links[$0].activeSince_ns != nil } ?? false }
 
   /// False if this member has been unable to send anything to the peer for an election timeout.
@@ -83,6 +86,8 @@ struct PeerTable {
   // MARK: Histories
 
   var incarnation: UInt64 { handshake.incarnation }
+
+  func impliedRejection(in hello: PeerHello) -> PeerRejection? { handshake.impliedRejection(in: hello) }
 
   /// The peer's latest hello on the control connection that this member has dialed. Only a dialer receives updated
   /// hellos.

@@ -14,6 +14,8 @@ package struct HistoryRecord: Equatable, Sendable {
   var isForced = false
   /// A peer has shown that this single member has replaced a member of a cluster. It does not start again.
   package internal(set) var isSuperseded = false
+  /// The directory was restored from a snapshot. The database shows that only if the snapshot had a write.
+  var isRestored = false
   /// The last known members, for a start without a member table. Empty if there is no other member.
   package internal(set) var members: [MemberRecord] = []
 
@@ -32,7 +34,7 @@ extension HistoryRecord {
 
   var bytes: [UInt8] {
     var out: [UInt8] = []
-    let flags: UInt64 = (isForced ? 1 : 0) | (isSuperseded ? 2 : 0)
+    let flags: UInt64 = (isForced ? 1 : 0) | (isSuperseded ? 2 : 0) | (isRestored ? 4 : 0)
     for number in [Self.magic, id, flags] { out.appendNumber(number) }
     for member in members { out.appendField(member.bytes) }
     out.appendNumber(Self.checksum(out[...]))
@@ -45,7 +47,7 @@ extension HistoryRecord {
     guard (try? trailer.number()) == Self.checksum(bytes.dropLast(8)), (try? reader.number()) == Self.magic,
       let id = try? reader.number(), let flags = try? reader.number()
     else { return nil }
-    (self.id, isForced, isSuperseded) = (id, flags & 1 != 0, flags & 2 != 0)
+    (self.id, isForced, isSuperseded, isRestored) = (id, flags & 1 != 0, flags & 2 != 0, flags & 4 != 0)
     while !reader.isAtEnd {
       guard let member = (try? reader.field())?.withUnsafeBytes({ MemberRecord(bytes: $0) }) else { return nil }
       members.append(member)

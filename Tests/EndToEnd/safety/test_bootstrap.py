@@ -1,6 +1,8 @@
-"""A member that is killed while it bootstraps or joins never forms a cluster of its own."""
+"""A member that is wiped, or killed while it bootstraps or joins, never forms a cluster of its own."""
 
 import re
+import signal
+import time
 from collections.abc import Callable
 from pathlib import Path
 
@@ -9,6 +11,7 @@ from harness.steps import kill_at_step
 from harness.testbed import NO_RECONFIG_CHECK, Node, Testbed, copy_directory, during, wait_for
 
 from .conftest import Steps
+from .procedures import FORCE, agreed_history, assert_exits_with, restore, save_snapshot, wipe, write_everywhere
 
 ADVICE = re.compile(r"--initial-cluster|member add|add it again|empty (data )?directory")
 # A joiner that does not know its ID yet exits if no member responds. A service manager restarts it.
@@ -78,6 +81,47 @@ def test_founder_killed_early(testbed: Testbed) -> None:
     testbed.heal()
     assert founder.read(b"later") == b"1"
     assert_same_cluster(founder, leader)
+
+
+def test_two_of_three_members_start_a_new_cluster(testbed: Testbed) -> None:
+    *running, late = testbed.plan(3)
+    testbed.start(running)
+    write_everywhere(running, b"before")
+    assert "without some of its initial members" in running[0].output()
+    late.start()
+    assert late.read(b"before") == b"1"
+
+
+@pytest.mark.parametrize("is_restored", [False, True], ids=["bootstrapped", "restored"])
+def test_two_wiped_members_exit_beside_a_survivor(testbed: Testbed, is_restored: bool) -> None:
+    survivor, *wiped = nodes = testbed.bootstrap(3)
+    survivor.write(b"key")
+    if is_restored:
+        restore(testbed, save_snapshot(testbed, survivor), nodes)
+        testbed.start(nodes)
+    agreed_history(nodes)
+    for node in wiped:
+        wipe(node)
+
+    # A service manager restarts them. The first time, the survivor responds only after the longest election timeout.
+    for pause in (3 * testbed.election_timeout, 0):
+        survivor.send_signal(signal.SIGSTOP)
+        for node in wiped:
+            node.start()
+        time.sleep(pause)
+        survivor.send_signal(signal.SIGCONT)
+        for node in wiped:
+            assert_exits_with(node, "This member has no data")
+            assert "elected leader" not in node.output()
+
+    assert survivor.alive()
+    survivor.kill()
+    survivor.start(more=[FORCE])
+    assert survivor.read(b"key") == b"1"
+    # The survivor now knows them as removed.
+    wiped[0].start()
+    wait_for("the removed member to exit", lambda: not wiped[0].alive())
+    assert "This member has no data" in wiped[0].output()
 
 
 def third_founder(testbed: Testbed) -> tuple[Node, Node]:

@@ -8,6 +8,7 @@ from harness.testbed import HOST, NO_RECONFIG_CHECK, Node, Testbed, during
 
 from .procedures import (
     FORCE,
+    agreed_history,
     assert_exits_with,
     back_up,
     database,
@@ -81,21 +82,28 @@ def test_rescue_uses_current_peer_urls(testbed: Testbed, scheme: str) -> None:
 def test_rescue_does_not_copy_wiped_peer(testbed: Testbed) -> None:
     """The log of a restored cluster does not hold the restored data, so an empty copy would never catch up."""
     wiped, damaged, intact = nodes = testbed.bootstrap(3)
+    empty = save_snapshot(testbed, intact).rename(testbed.folder / "empty.snapshot")
     intact.write(b"restored")
     restore(testbed, save_snapshot(testbed, intact), nodes)
     testbed.start(nodes)
     write_everywhere(nodes, b"later")
+    agreed_history(nodes)
     remove_database(damaged)
     assert intact.stop() == 0
     wipe(wiped)
 
     for node in (wiped, damaged):
         node.start()
-        assert node.wait_until_started()
+    assert_exits_with(wiped, "began with different data")
+
+    # A restored member keeps running, even if its store is as empty.
+    restore(testbed, empty, [wiped])
+    wiped.start()
+    assert wiped.wait_until_started() and damaged.wait_until_started()
     for _ in during(4 * testbed.election_timeout):
         assert not damaged.read_local(b"restored", timeout=0.2), "the member serves although no peer has the data"
     wait_for_log(damaged, "no peer has supplied a copy yet")
-    assert wiped.alive(), "one rejection still leaves the wiped member a quorum"
+    assert wiped.alive(), "one rejection still leaves the restored member a quorum"
 
     intact.start()
     assert_rescued(damaged, intact)

@@ -79,6 +79,7 @@ import Testing
   @Test func aCorruptRecordIsUnknown() {
     var record = HistoryRecord()
     (record.id, record.isSuperseded, record.members) = (5, true, table(disks: [1: 10, 2: 20]).listed)
+    record.isRestored = true
     let bytes = record.bytes
     #expect(bytes.starts(with: "NTHISTO1".utf8) && HistoryRecord(bytes: bytes) == record)
     for place in bytes.indices {
