@@ -8,7 +8,7 @@ package struct FaultCounts: Sendable, Equatable {
     case logDamage, misdirectedLogWrite, treeDamage, misdirectedTreeWrite, wipedDisk, damageNoticed, logGivenUp
     case treeReplaced, memberReplaced, snapshotInstalled, installCut, entryFromDisk
     case transfer, voterAdded, learnerAdded, promotion, removal, leaderRemoval, lastPeerRemoval, stranded
-    case wipedFirstMember, lostDatabase, forcedCluster, restoredCluster, superseded, outvoted
+    case wipedFirstMember, wipedQuorum, lostDatabase, forcedCluster, restoredCluster, superseded, outvoted
     case leasedRead, expiredRead, leaseExpiry, lateRenewal, authChange, watchEvents, watchProgress, watchNotification,
       watchCompacted,
       quotaReached
@@ -68,6 +68,7 @@ package struct FaultCounts: Sendable, Equatable {
       case .lastPeerRemoval: "leaders of two removed"
       case .stranded: "runs that need --force-new-cluster"
       case .wipedFirstMember: "first members wiped"
+      case .wipedQuorum: "quorums wiped"
       case .lostDatabase: "databases removed"
       case .forcedCluster: "clusters forced"
       case .restoredCluster: "clusters restored"

@@ -67,9 +67,8 @@ extension SimulatedCluster {
     // Peers know the disk ID only after the member has published it.
     let others = invariants.membership.everybody.map(self.member)
     guard others.allSatisfy({ $0.process?.status.members.table[member.id]?.diskID != 0 }) else { return }
-    // A removed initial member that never learned the disk ID would form a quorum with the wiped member.
-    let removed = members.prefix(profile.initialMembers).filter { !others.map(\.id).contains($0.id) }
-    guard removed.allSatisfy({ $0.condition == .retired || $0.hasStoredDiskID(of: member) }) else { return }
+    let awaitsPeers = !member.plan.joins && profile.initialMembers > 1
+    guard !awaitsPeers || !isUnknownToInitialPeers(member) else { return }
     // The core learns the member table of a snapshot only when the install has ended.
     guard others.allSatisfy({ $0.process?.runner.core.node.isInstalling != true }) else { return }
     for other in others { try guarded(other) { try checkpoint(other, $0) } }
@@ -77,8 +76,17 @@ extension SimulatedCluster {
     stop(member, powerCut: true)
     member.replaceDisks()
     (member.isLogDamaged, member.condition) = (true, .withoutLog)
+    if awaitsPeers { member.survivors = others.filter { $0 !== member }.map(\.number) }
     faults[.wipedDisk] += 1
     try start(member)
+  }
+
+  /// Whether all peers in the member's flags were removed before they learned its disk ID, and still run. They would
+  /// all accept the wiped member, so it would wait for no survivor.
+  private func isUnknownToInitialPeers(_ member: SimulatedMember) -> Bool {
+    members.prefix(profile.initialMembers).filter { $0 !== member }.allSatisfy {
+      !invariants.membership.everybody.contains($0.id) && $0.condition != .retired && !$0.hasStoredDiskID(of: member)
+    }
   }
 
   func damageLog(_ member: SimulatedMember, _ random: inout SimulatedRandom) {

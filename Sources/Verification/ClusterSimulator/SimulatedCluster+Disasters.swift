@@ -9,7 +9,7 @@ import NeedletailRaft
 import NeedletailSimulator
 
 extension SimulatedCluster {
-  private enum Procedure: CaseIterable { case wipe, loseDatabase, wipeAndLoseDatabase, force, restore }
+  private enum Procedure: CaseIterable { case wipe, wipeQuorum, loseDatabase, wipeAndLoseDatabase, force, restore }
 
   func runDisasters() throws {
     note("the operator begins")
@@ -88,15 +88,16 @@ extension SimulatedCluster {
     let first = voters.first { $0.plan.initialMembers.count == 1 }
     // A cluster that has grown from one member is rare, so prefer to wipe its first member.
     switch first != nil && random.chance(perMille: 600) ? .wipe : random.pick(Procedure.allCases) {
-    case .wipe where voters.count >= 3: wipe(first ?? voter)
+    case .wipe where voters.count >= 3: wipe([first ?? voter])
     case .wipe where voters.count == 2:
-      wipe(first ?? voter)
+      wipe([first ?? voter])
       later(300_000_000...600_000_000) { $0.forceNow(voters[voters[0].isWiped ? 1 : 0]) }
+    case .wipeQuorum: try wipeQuorum(of: voters.filter { !$0.plan.joins }, among: present)
     case .loseDatabase where present.count >= 2:
       try loseDatabase(voter, sources: present.filter { $0 !== voter })
       if voters.count >= 3 { try disturbRescue(of: voter, among: present) }
     case .wipeAndLoseDatabase where voters.count >= 3:
-      wipe(voters[1])
+      wipe([voters[1]])
       try loseDatabase(voter, sources: Array(voters[2...]))
     case .force: try force(voter)
     case .restore: try restore(from: voter, present)
@@ -104,14 +105,42 @@ extension SimulatedCluster {
     }
   }
 
-  /// Restarts the member with an empty disk and its original flags. Two such members could form a quorum, so only one
-  /// runs at a time.
-  private func wipe(_ member: SimulatedMember) {
-    for other in members where other.isWiped { shutDown(other) }
-    note("the operator wipes \(member)")
-    replaceDisks(of: member, disaster?.newLineage("wiped"))
-    member.isWiped = true
-    faults[member.plan.initialMembers.count == 1 ? .wipedFirstMember : .wipedDisk] += 1
+  /// Restarts the members with empty disks and their original flags. Members that were wiped earlier are shut down,
+  /// because their survivors may be gone.
+  private func wipe(_ wiped: [SimulatedMember]) {
+    shutDownWiped()
+    note("the operator wipes \(wiped)")
+    let lineage = disaster?.newLineage("wiped")
+    for member in wiped {
+      replaceDisks(of: member, lineage)
+      member.isWiped = true
+      faults[member.plan.initialMembers.count == 1 ? .wipedFirstMember : .wipedDisk] += 1
+    }
+  }
+
+  private func shutDownWiped() { for member in members where member.isWiped { shutDown(member) } }
+
+  /// Wipes a quorum of the initial members, if another one survives. Often the survivors respond late. When the wiped
+  /// members have had time for an election, the operator follows the advice in their error.
+  private func wipeQuorum(of initial: [SimulatedMember], among present: [SimulatedMember]) throws {
+    guard let kept = initial.last else { return }
+    let wiped = Array(initial.prefix(kept.plan.initialMembers.count / 2 + 1))
+    guard wiped.count < initial.count else { return }
+    wipe(wiped)
+    faults[.wipedQuorum] += 1
+    let survivors = present.filter { !$0.isWiped }
+    var random = random.fork()
+    for member in wiped {
+      member.survivors = survivors.map(\.number)
+      queue.add(.restart(member, life: member.life), after: random.between(1_000_000...100_000_000))
+    }
+    for survivor in survivors where random.chance(perMille: 600) {
+      try inject(random.pick([Fault.pause, .kill]), at: survivor, &random)
+    }
+    later(700_000_000...900_000_000) { cluster in
+      cluster.shutDownWiped()
+      cluster.forceNow(kept)
+    }
   }
 
   private func loseDatabase(_ member: SimulatedMember, sources: [SimulatedMember]) throws {

@@ -1,7 +1,7 @@
 // The invariants that hold while several histories of a cluster run at once.
 //
 // H1: no member exchanges entries, votes or data with a member of another history.
-// H2: no member exits because of another history, unless such voters outvote it or it has never had another member.
+// H2: no member exits because of another history, unless such voters outvote it, it is empty, or it has never had another member.
 // H3: a member that has never had another member acknowledges no new write after a member of its former cluster has reached it.
 // H4: when the faults end, the history that the operator has kept serves again, and has every write that it has acknowledged.
 
@@ -32,8 +32,9 @@ extension SimulatedCluster {
     process.isContacted = true
   }
 
-  /// Checks H2: the member may exit only if its own history has no quorum among the voters that it knows.
+  /// Checks H2: a member with data may exit only if its own history has no quorum among the voters that it knows.
   func checkExit(of member: SimulatedMember, _ process: SimulatedProcess, _ why: String) throws {
+    if member.isWiped, member.plan.initialMembers.count > 1 { return }
     let table = process.status.members.table
     let known = table.records.isEmpty ? member.directory?.history?.members ?? [] : table.records
     let voters = known.filter { !$0.member.isLearner && !table.config.learners.contains($0.member.id) }

@@ -160,6 +160,7 @@ extension SimulatedCluster {
     guard process.versions.upperBound >= message.version.rawValue else {
       throw Violation("\(socket.member) received a frame of a protocol version that it does not speak")
     }
+    if case .rejection = message { noteRejection(by: sockets[number ^ 1].member, of: socket.member) }
     post(.received(connection, message), to: socket.member)
   }
 

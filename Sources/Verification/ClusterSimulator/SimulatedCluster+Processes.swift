@@ -119,6 +119,7 @@ extension SimulatedCluster {
     note("\(member) starts as \(String(member.id, radix: 16)) at \(tree.applied), \(process.status.state)")
     if !process.unapplied.isEmpty { applySoon(member, process) }
     if process.state == .rescuing { disturbLog(ofRescuing: member) }
+    if !member.survivors.isEmpty { superviseWiped(member) }
   }
 
   func isDeviceFault(_ error: any Error) -> Bool {

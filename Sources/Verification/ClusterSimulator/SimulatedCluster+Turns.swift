@@ -81,6 +81,7 @@ extension SimulatedCluster {
 
   private func check(sent message: Message, _ member: SimulatedMember, _ process: SimulatedProcess) throws {
     try self[invariantsOf: member].check(sent: message)
+    try checkAbstention(of: member, sending: message)
     guard message.type == .propose else { return }
     for case .request(let number) in message.entries.map(AppliedRun.Subject.init)
     where process.signals.now_ns >= requests[number].deadline_ns {

@@ -54,6 +54,8 @@ final class SimulatedMember: CustomStringConvertible {
   var isForced = false
   /// Whether the operator has wiped its directory, and whether a member of its former cluster has reached it since.
   var (isWiped, wasContacted) = (false, false)
+  /// The numbers of the machines that know its former disk. Empty unless H5 applies to it.
+  var survivors: [Int] = []
   var disk_ns: ClosedRange<Int64> = 100_000...1_000_000
 
   init(_ number: Int) {
@@ -93,6 +95,7 @@ final class SimulatedMember: CustomStringConvertible {
     (pages, log, directory, promise) = (SimulatedPageStore(capacity: 4 << 20), SimulatedLogDevice(), nil, Promise())
     (isLogDamaged, isTreeDamaged, hasDiscardedLog, proven) = (false, false, false, nil)
     (isForced, isWiped, wasContacted, isGivenUp) = (false, false, false, false)
+    survivors = []
   }
 
   static var logOptions: WALOptions {

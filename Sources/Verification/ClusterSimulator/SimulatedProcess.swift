@@ -94,6 +94,8 @@ final class SimulatedProcess {
   /// A hello from the member's former cluster has arrived. The next turn receives it, and sets
   /// `SimulatedMember.wasContacted`.
   var isContacted = false
+  /// For H5.
+  var isRejectedBySurvivor = false
 
   /// `log` gets the records of the apply thread.
   init(
