@@ -37,6 +37,13 @@ def start(function, *arguments):
     return child
 
 
+def kill(child):
+    """Fails if the child has already ended by itself."""
+    child.kill()
+    child.join()
+    assert child.exitcode == -signal.SIGKILL
+
+
 def finish(*children):
     for child in children:
         child.join(120)
@@ -72,9 +79,8 @@ def test_sync_saves_the_commits_of_another_process(tmp_path, sync, idles_in_tran
         child = start(work)
         assert committed.wait(120)
         env.sync(True)
-        child.kill()
-        child.join()
-        assert (child.exitcode, increment(env)) == (-signal.SIGKILL, 2)
+        kill(child)
+        assert increment(env) == 2
 
 
 @pytest.mark.parametrize("sync", [True, False])
@@ -117,7 +123,7 @@ def test_an_unsynced_commit_becomes_durable_by_itself(tmp_path):
             break
         except needletail.LockError:
             continue
-    child.kill()
+    kill(child)
     assert counter(unlocked.begin()) == 1
 
 
@@ -202,7 +208,7 @@ def holder(env):
     child = start(hold)
     assert begun.wait(60)
     yield child
-    child.kill()
+    kill(child)
 
 
 def test_a_killed_writer_releases_its_turn(env, holder):
@@ -261,8 +267,7 @@ def test_a_visible_durable_commit_survives_its_killed_writer(tmp_path):
             before, child = counter(env.begin()), start(write)
             while counter(env.begin()) == before:
                 assert child.is_alive()
-            child.kill()
-            child.join()
+            kill(child)
             assert counter(env.begin()) < increment(env)
 
 
@@ -294,9 +299,7 @@ def test_kills_lose_no_durable_commit_and_tear_no_read(tmp_path):
         for _ in range(int(os.environ.get("NEEDLETAIL_KILLS", "100"))):
             time.sleep(chance.uniform(0, 0.02))
             place = chance.randrange(len(children))
-            children[place].kill()
-            children[place].join()
-            assert children[place].exitcode == -signal.SIGKILL
+            kill(children[place])
             children[place] = start(*roles[place])
         assert all(child.is_alive() for child in children)
     finally:
