@@ -3,12 +3,15 @@
 import fcntl
 import os
 import signal
+import tempfile
 from collections.abc import Generator, Iterator
 from pathlib import Path
 
 import pytest
 from benchrun import Bench
+from harness import crashes
 from harness.catalog import DIRECTORY, SCRIPTS
+from harness.servers import new_crashes
 from harness.skips import skip_plugin
 from launcher import Launcher, launching
 
@@ -63,6 +66,9 @@ def pytest_configure(config: pytest.Config) -> None:
     for number, default in ((signal.SIGINT, signal.default_int_handler), (signal.SIGQUIT, signal.SIG_DFL)):
         if signal.getsignal(number) == signal.SIG_IGN:
             signal.signal(number, default)
+    records = tempfile.TemporaryDirectory(prefix="needletail-crashes-")
+    config.add_cleanup(records.cleanup)
+    crashes.record_in(records.name)
     if hasattr(config, "workerinput"):
         # The temporary directories of all xdist workers of one run have the same parent.
         config.stash[RUN_LOCK] = os.open(Path(config.option.basetemp).parent, os.O_RDONLY)
@@ -147,6 +153,21 @@ def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> 
         # The lock is kept between parallel tests, because servers of module fixtures keep running there.
         if runs_alone(item) or nextitem is None or runs_alone(nextitem):
             fcntl.flock(lock, fcntl.LOCK_UN)
+
+
+def fail_after_crash(report: pytest.TestReport) -> None:
+    if crashed := new_crashes():
+        report.longrepr = f"{crashed}\n{report.longreprtext}"
+        report.outcome = "failed"
+        # pytest's exit status ignores a failure that has this attribute.
+        vars(report).pop("wasxfail", None)
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    report = yield
+    fail_after_crash(report)
+    return report
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:

@@ -12,8 +12,9 @@ import traceback
 from collections.abc import Callable, Iterator
 from typing import NoReturn
 
+from . import crashes
 from .native import Failure, StatusError
-from .servers import Programs, Server, debian_etcd, pip_etcd, remove_all
+from .servers import Programs, Server, debian_etcd, new_crashes, pip_etcd, remove_all
 
 NAME = os.path.basename(sys.argv[0])
 
@@ -146,6 +147,7 @@ def execute(title: str, options: argparse.Namespace, run: Callable[[Report, str]
     folder = tempfile.mkdtemp(prefix="needletail-test-", dir=parent)
     Server.log_folder = os.path.join(folder, "logs")
     os.mkdir(Server.log_folder)
+    crashes.record_in(os.path.join(Server.log_folder, "crashes"))
     print(f"{NAME}: {title} (seed {options.seed})", flush=True)
     try:
         run(report, folder)
@@ -154,6 +156,9 @@ def execute(title: str, options: argparse.Namespace, run: Callable[[Report, str]
         report.check(False, f"runs to its end (seed {options.seed})", error if expected else traceback.format_exc())
     finally:
         remove_all()
+        if crashed := new_crashes():
+            report.check(False, "no process crashes")
+            print(crashed, flush=True)
         if options.keep or report.failed:
             print(f"  kept: {folder}")
         else:

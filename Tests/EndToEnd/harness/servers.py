@@ -15,6 +15,7 @@ import sys
 import time
 from collections.abc import Sequence
 
+from . import crashes
 from .native import Client, Failure
 
 ROOT = os.path.normpath(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", ".."))
@@ -127,6 +128,8 @@ class Process:
 
     def launch(self, command: Sequence[str], **options) -> None:
         """Runs the command; `options` are Popen's."""
+        if self in Process.running:
+            self.record_crash()
         with open(self.log_path, "ab") as log:
             self.log_start = log.tell()
             self.process = subprocess.Popen(
@@ -148,6 +151,17 @@ class Process:
     def log(self) -> str:
         with open(self.log_path, "rb") as log:
             return log.read().decode("utf-8", "replace")
+
+    def output(self) -> str:
+        """The log since the last start."""
+        with open(self.log_path, "rb") as log:
+            log.seek(self.log_start)
+            return log.read().decode("utf-8", "replace")
+
+    def record_crash(self) -> None:
+        """Fails the test at its end if the last start has crashed."""
+        status = self.process.poll()
+        crashes.examine(self.log_path, self.pid, status, self.output() if os.path.exists(self.log_path) else "")
 
     def forget_log(self) -> None:
         """Of one that ended well; a long run would fill the folder."""
@@ -182,6 +196,7 @@ class Process:
             code = self.process.wait(timeout)
         except subprocess.TimeoutExpired:
             return None
+        self.record_crash()
         Process.running.discard(self)
         return code
 
@@ -255,7 +270,7 @@ class Server(Process):
 
     def has_lost_port(self) -> bool:
         # Needletail starts without its default peer URL, so that line must not hide the real cause of an exit.
-        lines = self.log()[self.log_start :].lower().splitlines()
+        lines = self.output().lower().splitlines()
         return any("address already in use" in line and "default peer url" not in line for line in lines)
 
     def wait_until_ready(self, timeout: float = 90, pause: float = 0.01) -> float:
@@ -277,6 +292,13 @@ class Server(Process):
 
     def client(self, **options) -> Client:
         return Client(self.port, **options)
+
+
+def new_crashes() -> str:
+    """Describes the unexpected crashes since the last call, including those of processes that nothing has waited for."""
+    for process in list(Process.running):
+        process.record_crash()
+    return crashes.take()
 
 
 @atexit.register

@@ -109,10 +109,6 @@ class Node(Process):
         self.launch([*command, *self.bootstrap_flags, *self.flags, *more], pass_fds=pass_fds)
         self.was_started = True
 
-    def output(self) -> str:
-        """The log since the last start."""
-        return Path(self.log_path).read_bytes()[self.log_start :].decode(errors="replace")
-
     def send_signal(self, number: signal.Signals) -> None:
         self.process.send_signal(number)
         if number == signal.SIGSTOP and self.process.returncode is None:
@@ -248,9 +244,6 @@ class Testbed:
         for node, log in logs.items():
             # pytest shows this only for a test that fails.
             print(f"--- {self.folder.name}, {node.name} ---\n{log[-3000:]}")
-        # Otherwise a failed assertion in a member could pass for a rejected request.
-        crashed = [node for node, log in logs.items() if re.search("Fatal error|Assertion failed|Precondition failed", log)]
-        assert not crashed, f"{crashed} crashed"
 
     def node(self, program: Path | None = None) -> Node:
         """A member that is not started. Without bootstrap flags it is a single-member cluster."""
