@@ -11,6 +11,7 @@ import pytest
 from benchrun import Bench
 from harness import crashes
 from harness.catalog import DIRECTORY, SCRIPTS
+from harness.certificates import make_certificates
 from harness.servers import new_crashes
 from harness.skips import skip_plugin
 from launcher import Launcher, launching
@@ -91,6 +92,12 @@ def programs(pytestconfig: pytest.Config) -> Path:
 def tools(pytestconfig: pytest.Config) -> Path:
     """The directory of the build with assertions: needletail, needletailctl, needletail-bench and needletail-sim."""
     return build_directory(pytestconfig, "--tools")
+
+
+@pytest.fixture(scope="session")
+def certificates(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A directory of certificates and keys. The tests share it, so none may change it."""
+    return make_certificates(tmp_path_factory.mktemp("certificates"))
 
 
 @pytest.fixture

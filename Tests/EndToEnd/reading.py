@@ -5,7 +5,6 @@
 
 import random
 import ssl
-import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -13,7 +12,8 @@ from typing import Any
 import pytest
 from harness import OK, PREFACE, PUT, RANGE, WATCH, Client, StatusError, grpc, message, prefix_end, put_request, read_varint, revision_of
 from harness.native import CREDENTIAL
-from launcher import Launcher, Node
+from harness.node import Node
+from launcher import Launcher
 
 KIB, MIB = 1 << 10, 1 << 20
 OUT_OF_RANGE = 11
@@ -152,8 +152,3 @@ def pages(prefix: bytes, keys: list[bytes], limit: int, revision: int = 0) -> It
     """Each page's request and the keys that remain. Like Kubernetes, it continues from the last key and a zero byte."""
     for at in range(0, len(keys), limit):
         yield (RANGE, message(f1=keys[at - 1] + b"\0" if at else prefix, f2=prefix_end(prefix), f3=limit, f4=revision)), keys[at:]
-
-
-def metric(node: Node, name: str) -> int:
-    with urllib.request.urlopen(f"{node.url}/metrics", timeout=20, context=node.tls) as page:
-        return next(int(line.split()[1]) for line in page if line.startswith(f"{name} ".encode()))

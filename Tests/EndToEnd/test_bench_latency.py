@@ -290,7 +290,7 @@ def stopped_once(bench: Bench, launcher: Launcher, with_client: bool, as_matrix:
                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as client:
         assert eventually(lambda: has_sentinel(client.pid) or client.poll() is not None, 90)
         time.sleep(0.3)
-        processes = [node.process.pid, *([client.pid] if with_client else [])]
+        processes = [node.pid, *([client.pid] if with_client else [])]
         try:
             for process in processes:
                 os.kill(process, signal.SIGSTOP)

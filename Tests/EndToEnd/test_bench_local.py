@@ -5,7 +5,8 @@ from pathlib import Path
 import pytest
 from benchrun import Bench
 from harness import eventually
-from test_bench_servers import RANGES, metric
+from harness.web import metric
+from test_bench_servers import RANGES
 
 
 def test_local_gets_send_no_request(bench: Bench) -> None:

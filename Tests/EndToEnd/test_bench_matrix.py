@@ -3,13 +3,15 @@
 import itertools
 import json
 import re
+from pathlib import Path
 
 import pytest
 from benchrun import Bench, Run
 from harness import free_port
 from harness.users import Caller
-from launcher import Launcher, make_certificates
-from test_bench_servers import HANDSHAKES, PASSWORD, metric, start_secure
+from harness.web import metric
+from launcher import Launcher
+from test_bench_servers import HANDSHAKES, PASSWORD, start_secure
 
 ENGINE = {"configuration": "engine: backend", "load": "threads: 1"}
 YCSB = ENGINE | {"records": "n: 1k", "top": "test: ycsb-a"}
@@ -201,8 +203,9 @@ ask: {latency: p99.9}
     assert len(set(run.values("label"))) == 4 and all(label in html for label in run.values("label"))
 
 
-def test_existing_cluster_with_a_read_only_user(bench: Bench, launcher: Launcher) -> None:
-    node, url = start_secure(launcher, make_certificates(bench.directory))
+def test_existing_cluster_with_a_read_only_user(bench: Bench, launcher: Launcher, certificates: Path) -> None:
+    node, url = start_secure(launcher, certificates)
+    (bench.directory / "ca.pem").symlink_to(certificates / "ca.pem")
     caller = Caller(node.port)
     for number in range(30):
         caller.do("kv/put", key=b"/registry/pods/%d" % number, value=b"pod")

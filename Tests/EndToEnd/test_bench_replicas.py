@@ -6,7 +6,8 @@ import json
 import pytest
 from benchrun import Bench
 from harness import eventually
-from test_bench_servers import RANGES, metric
+from harness.web import metric
+from test_bench_servers import RANGES
 
 ETCD = "--with 'etcd=etcd --heartbeat-interval 10 --election-timeout 100'"
 UPSTREAM, REPLICA, TOTAL = (f"{part}_cpu_us_per_request" for part in ("upstream", "replica", "server"))

@@ -2,41 +2,27 @@
 
 import base64
 import re
-import ssl
-import urllib.request
 from pathlib import Path
 
 import pytest
 from benchrun import Bench
 from harness import eventually, prefix_end
+from harness.node import Node
 from harness.testbed import STABLE_ELECTIONS
 from harness.users import Caller, enable_users
-from launcher import Launcher, Node, make_certificates
+from harness.web import metric
+from launcher import Launcher
 
 PROTOCOLS = ["native", "etcd"]
 SERVERS = ["needletail", "needletail-grpc"]
 PASSWORD = "s3cr3t:hunter2"
 RANGES = "etcd_mvcc_range_total"
 HANDSHAKES = 'needletail_tls_handshakes_total{result="ok"}'
-UNVERIFIED = ssl.create_default_context()
-UNVERIFIED.check_hostname, UNVERIFIED.verify_mode = False, ssl.CERT_NONE
-HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=UNVERIFIED))
-
-
-def metric(url: str, name: str) -> float:
-    with HTTP.open(f"{url}/metrics", timeout=30) as response:
-        lines = response.read().decode().splitlines()
-    return next(float(line.split()[-1]) for line in lines if line.startswith(name + " "))
 
 
 @pytest.fixture
 def node(launcher: Launcher) -> Node:
     return launcher.node().start("--bcrypt-cost=4").ready()
-
-
-@pytest.fixture(scope="module")
-def certificates(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return make_certificates(tmp_path_factory.mktemp("certificates"))
 
 
 def target(node: Node, protocol: str = "etcd") -> str:

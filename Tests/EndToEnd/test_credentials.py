@@ -10,10 +10,11 @@ from typing import Any
 
 import pytest
 from harness import eventually
+from harness.node import Node
 from harness.servers import environment
 from harness.testbed import STABLE_ELECTIONS, TIMEOUT
 from harness.users import DENIED, WRONG_PASSWORD, Caller, enable_users
-from launcher import Launcher, Node, etcd, launching, make_certificates
+from launcher import Launcher, etcd, launching
 
 # The result of `save_duplicates`, restored by release 0.2.0 and saved again by it. It holds every duplicate.
 IMPORTED_BY_0_2_0 = Path(__file__).parent / "data/duplicate-permissions-0.2.0.snapshot"
@@ -84,7 +85,7 @@ def test_revoke_removes_stored_duplicates(launcher: Launcher, tokens: str) -> No
     root.do("auth/role/revoke", role="app", **RANGE)
     assert access(node) == []
     assert root.error("auth/role/revoke", role="app", **RANGE) == "etcdserver: permission is not granted to the role"
-    node.process.kill()
+    node.kill()
     assert permissions(Caller(node.start().ready().port).log_in("root")) == ["READ"]
 
 
@@ -152,16 +153,6 @@ def test_hash_does_not_bypass_the_minimum_length(launcher: Launcher) -> None:
 # A key of another algorithm than its certificate
 
 
-@pytest.fixture(scope="module")
-def certificates(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The usual EC certificates, and a self-signed RSA and Ed25519 one."""
-    directory = make_certificates(tmp_path_factory.mktemp("certificates"))
-    for name, algorithm in (("rsa", "rsa:2048"), ("ed25519", "ed25519")):
-        subprocess.run(["openssl", "req", "-x509", "-newkey", algorithm, "-nodes", "-subj", f"/CN={name}", "-keyout",
-                        f"{name}.key", "-out", f"{name}.pem"], cwd=directory, check=True, capture_output=True, timeout=60)
-    return directory
-
-
 def tls_node(launcher: Launcher, certificates: Path) -> Node:
     """A member with three pairs of files. Each file is named after its flag."""
     node = launcher.node(scheme="https", peer_scheme="https")
@@ -177,7 +168,7 @@ def tls_node(launcher: Launcher, certificates: Path) -> Node:
 def test_key_type_mismatch_at_start(launcher: Launcher, certificates: Path, prefix: str, certificate: str, key: str) -> None:
     node = tls_node(launcher, certificates)
     node.start(f"--{prefix}cert-file={certificates}/{certificate}.pem", f"--{prefix}key-file={certificates}/{key}.key")
-    assert node.process.wait(TIMEOUT) == 1
+    assert node.wait(TIMEOUT) == 1
     assert f"--{prefix}key-file" in node.output() and MISMATCH in node.output()
 
 

@@ -12,9 +12,10 @@ from pathlib import Path
 
 import pytest
 from harness import eventually
+from harness.node import Node
 from harness.servers import environment, pip_etcd
 from harness.testbed import TIMEOUT
-from launcher import Launcher, Node, etcd, launching, make_certificates
+from launcher import Launcher, etcd, launching
 
 FAST_ELECTION = ("--heartbeat-interval=10", "--election-timeout=100")
 
@@ -88,11 +89,6 @@ class Etcd:
         return self.ctl("lease", "grant", str(seconds)).split()[1]
 
 
-@pytest.fixture(scope="module")
-def certificates(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return make_certificates(tmp_path_factory.mktemp("certificates"))
-
-
 @pytest.fixture(scope="module", params=["3.4-plain", "3.4-secure", "3.5-plain", "3.5-secure"])
 def server(request: pytest.FixtureRequest, programs: Path, certificates: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Etcd]:
     release, mode = request.param.split("-")
@@ -150,7 +146,7 @@ def test_watch_continues_after_a_restart(server: Etcd) -> None:
         # etcd restores a token only by replaying its login from the WAL. After a commit of the backend, the token is certainly lost.
         server.etcdctl("put", "after the login", "1")
         server.etcdctl("defrag")
-        server.node.process.kill()
+        server.node.kill()
         server.start()
         server.etcdctl("put", "watched", "2")
         assert read_lines(watch, 3) == ["PUT", "watched", "2"]

@@ -6,9 +6,10 @@ from contextlib import closing
 
 import pytest
 from harness.goaway import GoAwayProxy
+from harness.node import Node
 from harness.testbed import TIMEOUT, wait_for
 from harness.users import Caller, enable_users
-from launcher import Launcher, Node, etcd
+from launcher import Launcher, etcd
 from test_ctl_against_etcd import FAST_ELECTION, Tool, read_lines
 
 each_limit = pytest.mark.parametrize("limit", [1, 2, 7])
@@ -20,12 +21,12 @@ def node(launcher: Launcher) -> Node:
 
 
 def proxy(node: Node, limit: int) -> str:
-    return node.launcher.cleanup.enter_context(closing(GoAwayProxy(node.port, limit))).url
+    return node.cleanup.enter_context(closing(GoAwayProxy(node.port, limit))).url
 
 
 def proxied(node: Node, limit: int, *flags: str, endpoints: int = 1) -> Tool:
     urls = ",".join(proxy(node, limit) for _ in range(endpoints))
-    return Tool(node.launcher.programs / "needletailctl", f"--endpoints={urls}", "--dial-timeout=30s", "--command-timeout=30s", *flags)
+    return Tool(node.program.with_name("needletailctl"), f"--endpoints={urls}", "--dial-timeout=30s", "--command-timeout=30s", *flags)
 
 
 def lines(pairs: list[tuple[str, str]]) -> str:
@@ -58,7 +59,7 @@ def test_commands_with_a_login(node: Node, limit: int, endpoints: int) -> None:
     assert tool("get", "a", "z").split() == ["a", "1", "b", "2", "c", "3"]
     assert len(tool("dump").splitlines()) == 3
     assert tool("lock", "name", "echo", "held") == "held\n"
-    proxied(node, limit, "--user=root:password")("snapshot", "save", str(node.launcher.directory / "file"))
+    proxied(node, limit, "--user=root:password")("snapshot", "save", str(node.cwd / "file"))
 
 
 @each_limit

@@ -5,9 +5,10 @@ from pathlib import Path
 
 import pytest
 from harness.certificates import CA, LOOPBACK
+from harness.node import Node
 from harness.servers import environment
 from harness.testbed import wait_for
-from launcher import Launcher, Node
+from launcher import Launcher
 
 
 def start(launcher: Launcher, name: str, ca: CA | None) -> Node:
@@ -26,7 +27,7 @@ def tls_flags(ca: CA, prefix: str = "") -> list[str]:
 
 def assert_mirrors(source: Node, destination: Node, *flags: str) -> None:
     assert source.request("/v3/kv/put", {"key": b"key"}) == 200
-    command = [source.launcher.programs / "needletailctl", f"--endpoints=127.0.0.1:{source.port}", "--dial-timeout=10s",
+    command = [source.program.with_name("needletailctl"), f"--endpoints=127.0.0.1:{source.port}", "--dial-timeout=10s",
                "--command-timeout=30s", "make-mirror", f"127.0.0.1:{destination.port}", *flags]
     with subprocess.Popen(command, env=environment()) as mirror:
         try:

@@ -16,10 +16,12 @@ from typing import NamedTuple
 
 import pytest
 from harness import Failure, StatusError, eventually
+from harness.node import Node
 from harness.testbed import TIMEOUT
 from harness.users import Caller, enable_users
-from launcher import Launcher, Node, launching
-from reading import GRPC, MIB, Connection, Model, Native, each_protocol, get, metric, pages, random_values, start, successful
+from harness.web import metric
+from launcher import Launcher, launching
+from reading import GRPC, MIB, Connection, Model, Native, each_protocol, get, pages, random_values, start, successful
 from test_waiting_reads import LARGE_VALUE, UNREAD_GETS, check_earlier_credential_applies, check_unread_responses_are_bounded
 
 MEMORY = 96 * MIB
@@ -79,7 +81,7 @@ def written_store(programs: Path, tmp_path_factory: pytest.TempPathFactory) -> I
             model.put(writer, {b"pods/%05d" % number: random.randbytes(size) for number, size in enumerate(sizes)})
             past = writer.put(b"other", b"1")
             writer.put(b"other", b"2")
-        assert node.process.stop() == 0
+        assert node.stop() == 0
         yield Store(node, model, past)
 
 
@@ -88,12 +90,12 @@ def evicted_store(written_store: Store) -> Iterator[Store]:
     """Its server is not running."""
     evict(written_store.node.data)
     yield written_store
-    written_store.node.process.kill()
+    written_store.node.kill()
 
 
 def start_limited(node: Node, cgroup: Path) -> None:
-    wrapper = node.launcher.root / "limited"
-    wrapper.write_text(f"#!/bin/sh\necho $$ > '{cgroup}/cgroup.procs' && exec '{node.launcher.programs}/needletail' \"$@\"\n")
+    wrapper = node.folder / "limited"
+    wrapper.write_text(f"#!/bin/sh\necho $$ > '{cgroup}/cgroup.procs' && exec '{node.program}' \"$@\"\n")
     wrapper.chmod(0o755)
     # The stop timeout is longer than a test waits, so that it cannot hide a get that never ends.
     node.start("--reactors=1", "--stop-timeout=60000", program=str(wrapper)).ready()
@@ -119,13 +121,13 @@ def own_store(cgroup: Path, written_store: Store, launcher: Launcher) -> Store:
 
 
 def restart_cold(node: Node, cgroup: Path) -> None:
-    assert node.process.stop() == 0
+    assert node.stop() == 0
     evict(node.data)
     start_limited(node, cgroup)
 
 
 def bytes_read(node: Node) -> int:
-    return int(dict(line.split(": ") for line in Path(f"/proc/{node.process.pid}/io").read_text().splitlines())["read_bytes"])
+    return int(dict(line.split(": ") for line in Path(f"/proc/{node.pid}/io").read_text().splitlines())["read_bytes"])
 
 
 # Ranges
@@ -150,8 +152,8 @@ def test_cold_store_returns_exact_pages(cold_store: Store) -> None:
 # Gets that wait off their reactor
 
 
-def disk_waits(node: Node) -> int:
-    return metric(node, "needletail_disk_waits_total")
+def disk_waits(node: Node) -> float:
+    return metric(node.url, "needletail_disk_waits_total")
 
 
 def check_concurrent_gets(store: Store, connections: list[Connection], groups: Iterator[list[bytes]]) -> None:
@@ -209,7 +211,7 @@ def test_connections_close_while_gets_wait(cold_store: Store, connect: type[Conn
     node, groups = cold_store.node, cold_store.random_keys(40)
 
     def sockets() -> int:
-        return sum(path.is_socket() for path in Path(f"/proc/{node.process.pid}/fd").iterdir())
+        return sum(path.is_socket() for path in Path(f"/proc/{node.pid}/fd").iterdir())
 
     with closing(connect(node)) as survivor:
         survivor.pipeline([get(b"other")])
@@ -225,7 +227,7 @@ def test_connections_close_while_gets_wait(cold_store: Store, connect: type[Conn
         assert eventually(have_waited, TIMEOUT, pause=0)
         cold_store.model.check_gets(survivor, next(groups))
         assert eventually(lambda: sockets() <= before)
-    assert node.process.stop() == 0, node.output()
+    assert node.stop() == 0, node.output()
 
 
 def test_sigterm_while_gets_wait(cold_store: Store) -> None:
@@ -242,7 +244,7 @@ def test_sigterm_while_gets_wait(cold_store: Store) -> None:
             assert eventually(lambda: disk_waits(node) >= 300, TIMEOUT)
             assert not any(future.done() for future in loads)
         finally:
-            status = node.process.stop()
+            status = node.stop()
     assert status == 0, node.output()
     for future in loads:
         future.result()
@@ -325,7 +327,7 @@ def await_every_page_cached(node: Node) -> None:
 
 
 def is_warming(node: Node) -> bool:
-    for name in Path(f"/proc/{node.process.pid}/task").glob("*/comm"):
+    for name in Path(f"/proc/{node.pid}/task").glob("*/comm"):
         # A thread can end in between.
         with suppress(OSError):
             if "warm" in name.read_text():

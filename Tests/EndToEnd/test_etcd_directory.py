@@ -8,8 +8,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from harness.node import Node
 from harness.servers import environment
-from launcher import Launcher, Node, etcd, launching
+from launcher import Launcher, etcd, launching
 
 # etcd then keeps new writes only in its WAL.
 NO_COMMITS = "--backend-batch-interval=1h"
@@ -25,9 +26,9 @@ def fill_etcd(node: Node, *flags: str, kill: bool = False) -> None:
     node.start("--heartbeat-interval=10", "--election-timeout=100", *flags, program=etcd()).ready()
     assert node.request("/v3/kv/put", {"key": b"key", "value": b"value"}) == 200
     if kill:
-        node.process.kill()
+        node.kill()
     else:
-        node.process.stop()
+        node.stop()
 
 
 def files(directory: Path) -> dict[Path, int]:
@@ -36,9 +37,9 @@ def files(directory: Path) -> dict[Path, int]:
 
 def rejection(node: Node, *flags: str) -> str:
     """Checks that a start fails and changes nothing, not even by opening its log file. Returns the error."""
-    before = files(node.launcher.directory)
+    before = files(node.cwd)
     assert node.start("--log-outputs=server.log", *flags).exit_status() == 1
-    assert files(node.launcher.directory) == before
+    assert files(node.cwd) == before
     return node.output()
 
 
@@ -70,7 +71,7 @@ def test_separate_wal(launcher: Launcher) -> None:
 def test_wal_of_etcd_with_a_needletail_directory(launcher: Launcher) -> None:
     fill_etcd(launcher.node("old"), "--wal-dir=wal")
     node = launcher.node().start().ready()
-    node.process.stop()
+    node.stop()
     assert "holds etcd's write-ahead log" in rejection(node, "--wal-dir=wal")
 
 
@@ -81,7 +82,7 @@ def test_default_directory(launcher: Launcher) -> None:
     error = rejection(node)
     assert_migration_advice(error)
     assert "a.etcd" in error and "--data-dir ./a.needletail" in error
-    node.start("--data-dir=a.needletail").ready().process.stop()
+    node.start("--data-dir=a.needletail").ready().stop()
     node.start().ready()
 
 
@@ -93,7 +94,7 @@ def test_printed_commands_migrate_a_killed_etcd(launcher: Launcher) -> None:
     node.start(program=etcd()).ready()
     variables = environment() | {"PATH": f"{launcher.programs}:{os.environ['PATH']}", "ETCDCTL_API": "3", "ETCDCTL_DIAL_TIMEOUT": "60s"}
     subprocess.run(["sh", "-ec", "\n".join(commands)], cwd=launcher.directory, env=variables, check=True, timeout=60)
-    node.process.stop()
+    node.stop()
     assert node.start("--data-dir=etcd's data.needletail").ready().ctl("get", "key") == "key\nvalue\n"
 
 
@@ -101,7 +102,7 @@ def test_printed_commands_migrate_a_killed_etcd(launcher: Launcher) -> None:
 def test_etcd_on_a_needletail_directory(launcher: Launcher, flags: list[str]) -> None:
     node = launcher.node().start(*flags).ready()
     node.ctl("put", "key", "value")
-    node.process.stop()
+    node.stop()
     assert node.start(*flags, program=etcd()).exit_status() is not None
     assert (node.data / "member/snap/db").exists()
     assert node.start(*flags).ready().ctl("get", "key") == "key\nvalue\n"

@@ -16,8 +16,9 @@ from typing import Any
 
 import pytest
 from harness.disks import run_tool
+from harness.node import Node
 from harness.servers import ROOT, environment, pip_etcd
-from launcher import Launcher, Node, etcd, launching
+from launcher import Launcher, etcd, launching
 
 EVERYTHING = {"key": b"\0", "range_end": b"\0"}
 RELEASED = Path(ROOT, "Tests/Released")
@@ -124,7 +125,7 @@ def etcd_tool(program: str, *arguments: str | Path) -> str:
 
 
 def save(node: Node, user: str = "") -> Path:
-    file = node.launcher.directory / f"{node.settings['name']}.snapshot"
+    file = node.cwd / f"{node.settings['name']}.snapshot"
     node.ctl("snapshot", "save", str(file), *([f"--user={user}:{user}-example"] if user else []))
     return file
 
@@ -363,7 +364,7 @@ def assert_restores(launcher: Launcher, snapshot: Path, target: Path, *flags: st
     assert "not empty" in launcher.ctl("snapshot", "restore", str(snapshot), f"--data-dir={target}", *flags).stderr
     node = launcher.node().start(f"--data-dir={target}", *flags).ready()
     assert node.ctl("get", "key") == "key\nvalue\n"
-    node.process.stop()
+    node.stop()
 
 
 @pytest.mark.parametrize("wal", ["", "logs", "data/wal", "data/member/wal"])
@@ -402,7 +403,7 @@ def test_restore_rejects_a_dangling_link(launcher: Launcher, snapshot: Path) -> 
 def load(node: Node, count: int, value_size: int) -> None:
     """Writes the keys in scattered order, so that revision order differs from key order."""
     rng = random.Random(6)
-    command = [str(node.launcher.programs / "needletailctl"), f"--endpoints={node.url}", "--command-timeout=60s", "load", "-"]
+    command = [str(node.program.with_name("needletailctl")), f"--endpoints={node.url}", "--command-timeout=60s", "load", "-"]
     with subprocess.Popen(command, stdin=subprocess.PIPE, env=environment()) as process:
         assert process.stdin
         for number in range(count):
@@ -422,7 +423,7 @@ def test_a_gibibyte_in_bounded_memory(launcher: Launcher, count: int, value_size
     file = launcher.directory / "export.db"
     program = str(launcher.programs / "needletailctl")
     subprocess.run([program, f"--endpoints={node.url}", "snapshot", "save", launcher.directory / "large"], check=True)
-    node.process.stop()
+    node.stop()
     peak = peak_memory(program, "snapshot", "export", str(launcher.directory / "large"), str(file))
     print(f"exported {file.stat().st_size >> 20} MiB with {peak >> 20} MiB resident")
     assert file.stat().st_size > 1 << 30 and peak < 256 << 20

@@ -14,9 +14,10 @@ import pytest
 import yaml
 from harness.apiserver import MISSING, NODE_ADDRESS, APIServer, Json, find_kubernetes
 from harness.namespaces import private_network
+from harness.node import Node
 from harness.servers import ROOT, pip_etcd
 from harness.testbed import wait_for
-from launcher import Launcher, Node, launching
+from launcher import Launcher, launching
 from launcher import etcd as debian_etcd
 
 pytestmark = pytest.mark.soak
@@ -149,7 +150,7 @@ def test_watch_survives_the_leader(launcher: Launcher) -> None:
     path = api.namespace("failover") + "/configmaps"
     with api.watch(path, f"resourceVersion={version(api.call('GET', path))}") as events:
         api.create(path, "before")
-        wait_for("a leader", lambda: [node for node in nodes if "\netcd_server_is_leader 1\n" in get(f"{node.url}/metrics")])[0].process.kill()
+        wait_for("a leader", lambda: [node for node in nodes if "\netcd_server_is_leader 1\n" in get(f"{node.url}/metrics")])[0].kill()
         # 409 shows that an earlier attempt took effect.
         wait_for("a write", lambda: api.status("POST", path, {"metadata": {"name": "after"}}) in (201, 409))
         assert [event["object"]["metadata"].get("name") for event in itertools.islice(events, 2)] == ["before", "after"]
@@ -181,7 +182,7 @@ def test_migration(launcher: Launcher, to_etcd: bool) -> None:
     before = api.call("GET", path)["items"]
     api.kill()
     subprocess.run([etcd_tool("etcdctl"), f"--endpoints={source.url}", "snapshot", "save", snapshot], check=True, timeout=60)
-    source.process.kill()
+    source.kill()
     api = start_api(launcher, [(restore_in_etcd(target, snapshot) if to_etcd else target.restore(snapshot).start()).ready()])
     assert len(before) == 20 and api.call("GET", path)["items"] == before
     assert version(api.call("PUT", f"{path}/c00", before[0] | {"data": {"key": "value"}})) > version(before[-1])
@@ -226,8 +227,7 @@ def static_pod(launcher: Launcher) -> tuple[Node, Json]:
     node, pki = launcher.node("pod"), launcher.root / "pki/etcd"
     node.port, node.url, node.tls = 2379, "https://127.0.0.1:2379", ssl.create_default_context(cafile=pki / "ca.crt")
     node.tls.load_cert_chain(pki / "healthcheck-client.crt", pki / "healthcheck-client.key")
-    node.process.launch([str(launcher.root / program), *flags])
-    launcher.cleanup.callback(node.process.kill)
+    node.launch([str(launcher.root / program), *flags])
     return node.ready(), container
 
 
@@ -252,8 +252,8 @@ def test_static_pod_flags_take_effect(static_pod: tuple[Node, Json]) -> None:
 
     assert ignored() == []
     # This shows that the pattern recognizes the warning.
-    node.process.stop()
-    node.process.launch([*node.process.process.args, "--max-wals=9"])
+    node.stop()
+    node.launch([*node.process.args, "--max-wals=9"])
     node.ready()
     assert ignored() == ["--max-wals"]
 

@@ -11,10 +11,12 @@ from pathlib import Path
 import pytest
 from harness import (
     COMPACT, INVALID_ARGUMENT, LEASE_GRANT, RANGE, StatusError, eventually, fields, grpc, message, prefix_end, revision_of)
+from harness.node import Node
 from harness.users import DENIED, NOBODY, enable_users
-from launcher import Launcher, Node, launching
+from harness.web import metric
+from launcher import Launcher, launching
 from reading import (
-    GRPC, KIB, MIB, OUT_OF_RANGE, REACTORS, Connection, Model, Native, Request, each_protocol, each_reactor, get, metric,
+    GRPC, KIB, MIB, OUT_OF_RANGE, REACTORS, Connection, Model, Native, Request, each_protocol, each_reactor, get,
     random_values, start, successful)
 
 FRAME = 16_384
@@ -212,9 +214,9 @@ def test_stalled_gets_hold_no_pin(launcher: Launcher, reactor: str) -> None:
         # The gauge is sampled. A streamed range does hold a pin, so the gauge's fall proves a sample after the write.
         stall(lister, [everything_under(b"large/")])
         writer.put(b"other", b"1")
-        assert eventually(lambda: metric(node, "needletail_readers_holding_back") > 0)
+        assert eventually(lambda: metric(node.url, "needletail_readers_holding_back") > 0)
         lister.close()
-        assert eventually(lambda: metric(node, "needletail_readers_holding_back") == 0)
+        assert eventually(lambda: metric(node.url, "needletail_readers_holding_back") == 0)
         # The pins did not go because the server dropped the clients.
         for getter, submitted in zip(getters, streams):
             for key, outcome in zip(keys, getter.collect(submitted)):

@@ -28,11 +28,11 @@ from harness import eventually
 from harness.clusters import Relay
 from harness.servers import ROOT
 from harness.users import Caller, enable_users
-from launcher import FAST_ELECTIONS, etcd, page
+from harness.web import metric
+from launcher import FAST_ELECTIONS, etcd
 
 SITE = os.environ.get("NEEDLETAIL_SITE") or os.path.join(ROOT, ".build-test/python/site")
 LIBRARY = os.environ.get("NEEDLETAIL_LIB") or os.path.join(ROOT, ".build-lib")
-PEER_SETTINGS = ("listen-peer-urls", "initial-advertise-peer-urls", "initial-cluster")
 SHARED = "--local-reads"
 
 
@@ -53,10 +53,7 @@ def upstream(launcher):
 
 
 def replica_of(launcher, port):
-    node = launcher.node("replica")
-    node.settings = {name: value for name, value in node.settings.items() if name not in PEER_SETTINGS}
-    node.settings["replica-of"] = f"http://127.0.0.1:{port}"
-    return node
+    return launcher.node("replica").replicate(f"http://127.0.0.1:{port}")
 
 
 @pytest.fixture
@@ -79,10 +76,6 @@ def outcome(store, key=b"k"):
 
 def becomes(store, expected):
     return eventually(lambda: outcome(store) == expected)
-
-
-def metric(node, name):
-    return float(re.search(rf"^{name} (\S+)", page(node.port, "/metrics"), re.M)[1])
 
 
 @pytest.mark.parametrize(("flags", "message"), [
@@ -145,7 +138,7 @@ def test_python_releases_its_references_and_pins(needletail, replica):
 
         before, after = calls(), calls()
         assert after[:2] == before[:2] and after[2] < before[2] + 500
-        command = [replica.launcher.programs / "needletail", "db", "readers", replica.data / "member/db"]
+        command = [replica.program, "db", "readers", replica.data / "member/db"]
         assert re.search(rf"^ *{os.getpid()} +0 ", subprocess.check_output(command, text=True), re.M), "a transaction is open"
 
 
@@ -253,22 +246,22 @@ def test_c_interface_and_its_costs(replica, tmp_path):
 
 def test_a_stopped_and_restarted_replica(needletail, upstream, replica):
     with needletail.LocalStore(replica.data, 2) as strict, needletail.LocalStore(replica.data, None) as lenient:
-        replica.process.stop()
+        replica.stop()
         assert becomes(strict, "StaleError") and outcome(lenient) == b"v"
         put(upstream, b"k", b"second")
         replica.start().ready()
         assert outcome(lenient) == "UnavailableError"
-        replica.process.kill()
+        replica.kill()
         replica.start(SHARED).ready()
         assert outcome(lenient) == b"second" and becomes(strict, b"second")
-        replica.process.stop()
+        replica.stop()
     pytest.raises(needletail.UnavailableError, needletail.LocalStore, replica.data)
 
 
 def test_a_restart_without_the_upstream_is_stale(needletail, upstream, replica):
     with needletail.LocalStore(replica.data, 3600) as strict, needletail.LocalStore(replica.data, None) as lenient:
-        replica.process.stop()
-        upstream.process.kill()
+        replica.stop()
+        upstream.kill()
         replica.start(SHARED)
         assert becomes(strict, "StaleError") and outcome(lenient) == b"v"
 
@@ -285,7 +278,7 @@ def test_denial(needletail, upstream, replica):
 
 def test_a_directory_that_is_created_again(needletail, upstream, replica):
     with needletail.LocalStore(replica.data, None) as store:
-        replica.process.kill()
+        replica.kill()
         shutil.rmtree(replica.data)
         put(upstream, b"k", b"second")
         replica.start(SHARED).ready()
@@ -307,10 +300,10 @@ def test_a_reader_holds_its_pin_until_it_dies(replica):
         try:
             assert os.WIFSTOPPED(os.waitpid(reader.pid, os.WUNTRACED)[1])
             put(replica, b"k", b"second")
-            assert eventually(lambda: metric(replica, name) == 1)
+            assert eventually(lambda: metric(replica.url, name) == 1)
         finally:
             reader.kill()
-    assert eventually(lambda: metric(replica, name) == 0)
+    assert eventually(lambda: metric(replica.url, name) == 0)
 
 
 READS_AS_NOBODY = """
@@ -346,11 +339,11 @@ def test_another_user(needletail, launcher, upstream):
         assert (read(group), read()) == ("v", "EACCES")
         (data / "member/db-shm").chmod(0o640)
         assert read(group) == "EACCES"
-        replica.process.kill()
+        replica.kill()
         replica.start(*flags).ready()
         assert (modes(), read(group)) == ({}, "EACCES")
         assert "other users have access" not in replica.output()
-        replica.process.kill()
+        replica.kill()
 
 
 class Workload:
@@ -427,28 +420,28 @@ class Storm:
 
     def kill(self):
         """Sometimes the start is killed too, or is followed by a base copy."""
-        self.replica.process.kill()
+        self.replica.kill()
         if self.rng.random() < 0.3:
             self.compact()
         if self.rng.random() < 0.3:
             self.replica.start(SHARED)
             time.sleep(self.rng.uniform(0, 0.2))
-            self.replica.process.kill()
+            self.replica.kill()
         self.replica.start(SHARED).ready()
 
     def pause(self, store):
-        self.replica.process.process.send_signal(signal.SIGSTOP)
+        self.replica.send_signal(signal.SIGSTOP)
         assert becomes(store, "StaleError")
-        self.replica.process.process.send_signal(signal.SIGCONT)
+        self.replica.send_signal(signal.SIGCONT)
 
     def cut(self, store):
         """Ends with a base copy in a replica that serves."""
-        copies = metric(self.replica, "needletail_replica_copies_total")
+        copies = metric(self.replica.url, "needletail_replica_copies_total")
         self.link.cut(True)
         assert becomes(store, "StaleError")
         self.compact()
         self.link.cut(False)
-        assert eventually(lambda: metric(self.replica, "needletail_replica_copies_total") > copies)
+        assert eventually(lambda: metric(self.replica.url, "needletail_replica_copies_total") > copies)
 
     def check_own_write(self, store):
         def attempt():

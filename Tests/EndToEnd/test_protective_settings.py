@@ -8,9 +8,10 @@ from pathlib import Path
 
 import pytest
 from harness import eventually
+from harness.node import Node
 from harness.servers import environment
 from harness.testbed import STABLE_ELECTIONS, TIMEOUT
-from launcher import Launcher, Node, launching, make_certificates, setting
+from launcher import Launcher, launching, setting
 
 
 @pytest.fixture
@@ -126,9 +127,7 @@ def test_gateway_on(launcher: Launcher) -> None:
 # TLS rules
 
 
-def test_allowed_common_names_of_clients(launcher: Launcher, tmp_path: Path) -> None:
-    certificates = make_certificates(tmp_path)
-
+def test_allowed_common_names_of_clients(launcher: Launcher, certificates: Path) -> None:
     def client(name: str) -> ssl.SSLContext:
         context = ssl.create_default_context(cafile=certificates / "ca.pem")
         context.load_cert_chain(certificates / f"{name}.pem", certificates / f"{name}.key")
@@ -141,7 +140,7 @@ def test_allowed_common_names_of_clients(launcher: Launcher, tmp_path: Path) -> 
     node.start(yaml=section + f"  trusted-ca-file: {certificates}/ca.pem\n").ready()
     node.tls = client("member")
     assert node.request("/health") == 0
-    node.process.stop()
+    node.stop()
     assert node.start(yaml=section).exit_status() == 1
     assert "--client-cert-allowed-cn needs --trusted-ca-file" in node.output()
 

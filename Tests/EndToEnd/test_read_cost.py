@@ -40,7 +40,7 @@ def test_reactors_retain_no_common_object(launcher: Launcher, tmp_path: Path, co
     assert not {(address, caller) for _, address, caller in retains if len(threads[address]) > 1}
     # Each reactor retains its own record of the user, which shows that the library counts.
     # A periodic thread also appears in the log if one of its counts happens to reach a multiple of 1,000.
-    names = {Path(f"/proc/{node.process.pid}/task/{thread}/comm").read_text().strip() for thread in {line[0] for line in retains}}
+    names = {Path(f"/proc/{node.pid}/task/{thread}/comm").read_text().strip() for thread in {line[0] for line in retains}}
     assert not authenticated or {"reactor-0", "reactor-1"} <= names
 
 

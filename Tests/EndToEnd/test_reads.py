@@ -10,24 +10,21 @@ from pathlib import Path
 
 import pytest
 from harness import COMPACT, DELETE_RANGE, OK, PUT, RANGE, Failure, StatusError, eventually, fields, message, put_request
+from harness.node import Node
 from harness.users import enable_users
-from launcher import Launcher, Node, make_certificates
+from harness.web import metric
+from launcher import Launcher
 from reading import (
-    GRPC, KIB, MIB, OUT_OF_RANGE, Connection, Model, Native, each_protocol, each_reactor, get, metric, pages, random_values, start)
+    GRPC, KIB, MIB, OUT_OF_RANGE, Connection, Model, Native, each_protocol, each_reactor, get, pages, random_values, start)
 
 MOVING = ("--reactors=2", "--experimental-balancing=always")
-
-
-@pytest.fixture(scope="module")
-def certificates(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return make_certificates(tmp_path_factory.mktemp("certificates"))
 
 
 # Moves between reactors
 
 
-def moves(node: Node) -> int:
-    return metric(node, "needletail_connections_moved_total")
+def moves(node: Node) -> float:
+    return metric(node.url, "needletail_connections_moved_total")
 
 
 def check_mixed_load(node: Node, connection: Connection) -> None:
@@ -118,7 +115,7 @@ def test_sigterm_during_moves(launcher: Launcher, reactor: str) -> None:
     for thread in threads:
         thread.start()
     assert eventually(lambda: min(rounds) >= 10, 120)
-    assert node.process.stop(signal.SIGTERM) == 0, node.output()
+    assert node.stop(signal.SIGTERM) == 0, node.output()
     for thread in threads:
         thread.join()
 
@@ -168,9 +165,9 @@ def test_polling_server_sleeps_when_idle(launcher: Launcher, reactor: str) -> No
         assert all(client.get(b"key") == b"value" for _ in range(500))
 
         def idle_cpu_seconds() -> float:
-            before = node.process.cpu_seconds()
+            before = node.cpu_seconds()
             time.sleep(1)
-            return node.process.cpu_seconds() - before
+            return node.cpu_seconds() - before
 
         # Background work, such as a checkpoint, can fall into one interval.
         assert eventually(lambda: idle_cpu_seconds() < 0.1, seconds=60)

@@ -6,10 +6,12 @@ from contextlib import closing
 import pytest
 from harness import StatusError, message
 from harness.native import CREDENTIAL
+from harness.node import Node
 from harness.testbed import STABLE_ELECTIONS
 from harness.users import DENIED, Caller, enable_users
-from launcher import Launcher, Node
-from reading import GRPC, KIB, MIB, Model, Native, get, metric, random_values, successful
+from harness.web import metric
+from launcher import Launcher
+from reading import GRPC, KIB, MIB, Model, Native, get, random_values, successful
 
 # Just below the limit on the streams of one connection. The responses are more than 60 MiB.
 UNREAD_GETS, LARGE_VALUE = 250, 256 * KIB
@@ -27,7 +29,7 @@ def check_earlier_credential_applies(connection: Native, model: Model, key: byte
 
 
 def anonymous_memory(node: Node) -> int:
-    with open(f"/proc/{node.process.pid}/status") as status:
+    with open(f"/proc/{node.pid}/status") as status:
         return next(int(line.split()[1]) * KIB for line in status if line.startswith("RssAnon:"))
 
 
@@ -51,7 +53,7 @@ def follower(launcher: Launcher) -> Node:
     nodes = [node.start("--reactors=1", "--bcrypt-cost=4", STABLE_ELECTIONS) for node in launcher.cluster()]
     for node in nodes:
         node.ready()
-    return next(node for node in nodes if not metric(node, "etcd_server_is_leader"))
+    return next(node for node in nodes if not metric(node.url, "etcd_server_is_leader"))
 
 
 @pytest.mark.parametrize("may_read", [False, True], ids=["denied", "served"])

@@ -5,7 +5,8 @@ from pathlib import Path
 
 import pytest
 from harness.certificates import CA, LOOPBACK, KeyPair
-from launcher import FAST_ELECTIONS, Launcher, Node
+from harness.node import Node
+from launcher import FAST_ELECTIONS, Launcher
 
 # The algorithm and the extensions of certificates that Go accepts and OpenSSL's defaults reject.
 UNUSUAL = {

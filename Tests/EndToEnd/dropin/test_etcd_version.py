@@ -7,8 +7,10 @@ import subprocess
 import pytest
 from harness import INVALID_ARGUMENT, message
 from harness.grpc import Connection
+from harness.node import Node
 from harness.users import Caller
-from launcher import Launcher, Node, page
+from harness.web import page
+from launcher import Launcher
 
 from .calls import call
 
@@ -27,7 +29,7 @@ def node(module_launcher: Launcher) -> Node:
 
 @pytest.mark.smoke
 def test_same_version_everywhere(node: Node) -> None:
-    printed = subprocess.check_output([node.launcher.programs / "needletail", "--version"], text=True, timeout=60)
+    printed = subprocess.check_output([node.program, "--version"], text=True, timeout=60)
     with Connection(node.port) as connection:
         assert call(connection, "Maintenance.Status")["version"] == VERSION
     assert Caller(node.port).do("maintenance/status")["version"] == VERSION

@@ -5,8 +5,9 @@ from pathlib import Path
 
 import pytest
 from harness.grpc import Connection
+from harness.node import Node
 from harness.servers import environment
-from launcher import Launcher, Node, setting
+from launcher import Launcher, setting
 
 from .calls import call
 
@@ -76,7 +77,7 @@ def test_empty_data_directory_means_the_default(launcher: Launcher) -> None:
 
 def test_zero_validity_is_rejected_with_auto_tls(launcher: Launcher) -> None:
     node = launcher.node(scheme="https").start("--auto-tls", "--self-signed-cert-validity=0")
-    assert node.process.wait(60) == 1
+    assert node.wait(60) == 1
     assert "validity" in node.output().lower()
 
 
@@ -86,7 +87,7 @@ def test_name_with_a_slash(launcher: Launcher) -> None:
     for _ in range(2):
         with Connection(node.start().ready().port) as connection:
             assert [member["name"] for member in call(connection, "Cluster.MemberList")["members"]] == ["zone/a"]
-        node.process.stop()
+        node.stop()
 
 
 @pytest.mark.parametrize(("name", "value"), [

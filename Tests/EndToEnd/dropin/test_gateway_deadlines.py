@@ -10,9 +10,10 @@ from typing import Any
 
 import pytest
 from harness.certificates import CA, LOOPBACK
+from harness.node import Node
 from harness.testbed import STABLE_ELECTIONS, to_json, wait_for
-from launcher import Launcher, Node, page
-from reading import metric
+from harness.web import metric, page
+from launcher import Launcher
 
 from .wire import Response, Wire, call, count_keys, post
 
@@ -118,10 +119,9 @@ def test_http_2(launcher: Launcher, ca: CA) -> None:
 
 def test_calls_without_a_quorum(launcher: Launcher) -> None:
     nodes = [node.start(STABLE_ELECTIONS) for node in launcher.cluster()]
-    survivor, *others = sorted((node.ready() for node in nodes), key=lambda node: metric(node, "etcd_server_is_leader"))
+    survivor, *others = sorted((node.ready() for node in nodes), key=lambda node: metric(node.url, "etcd_server_is_leader"))
     for node in others:
-        node.process.process.send_signal(signal.SIGSTOP)
-        os.waitid(os.P_PID, node.process.pid, os.WSTOPPED | os.WNOWAIT)
+        node.send_signal(signal.SIGSTOP)
     requests: dict[str, dict[str, Any]] = {
         "kv/put": {"key": b"a"}, "kv/range": {"key": b"a"}, "lease/grant": {"TTL": 60}, "lease/keepalive": {"ID": 1},
         "lease/timetolive": {"ID": 1}, "lock/lock": {"name": b"a"}}
@@ -129,7 +129,7 @@ def test_calls_without_a_quorum(launcher: Launcher) -> None:
         for path, body in requests.items():
             check_exceeded(wire.request(post(path, body, SOON)))
         for node in others:
-            node.process.process.send_signal(signal.SIGCONT)
+            node.send_signal(signal.SIGCONT)
         wait_for("a write", lambda: wire.request(post("kv/put", {"key": b"b"})).status == 200)
     # The expired put no longer counts as in flight.
     puts = r'grpc_server_{}_total\{{[^}}]*grpc_method="Put"[^}}]*\}} (\d+)'

@@ -4,7 +4,8 @@ import base64
 import socket
 
 import pytest
-from launcher import Launcher, Node
+from harness.node import Node
+from launcher import Launcher
 
 from .wire import Wire, call
 

@@ -11,8 +11,9 @@ import hpack
 import pytest
 from harness.certificates import CA, LOOPBACK
 from harness.grpc import END_HEADERS, END_STREAM, HEADERS, RST_STREAM, Connection, Stream, frame
+from harness.node import Node
 from harness.testbed import to_json
-from launcher import Launcher, Node
+from launcher import Launcher
 
 from .calls import call
 

@@ -30,7 +30,7 @@ def test_tls_key(launcher: Launcher, ca: CA, algorithm: str, encoding: str, labe
 def test_guard_public_key_labeled_as_private(launcher: Launcher, ca: CA) -> None:
     pair = ca.issue("server", LOOPBACK)
     write_key(pair.key, pair.key, "pkix", "EC PRIVATE KEY")
-    assert launcher.node(scheme="https").start(*pair.flags()).process.wait(60) == 1
+    assert launcher.node(scheme="https").start(*pair.flags()).wait(60) == 1
 
 
 @pytest.mark.parametrize(("method", "algorithm", "private", "public_label"), [

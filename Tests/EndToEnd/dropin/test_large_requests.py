@@ -8,9 +8,10 @@ import random
 import pytest
 from harness import INVALID_ARGUMENT, OK, Client, put_request
 from harness.grpc import Connection
+from harness.node import Node
 from harness.testbed import TIMEOUT
 from harness.users import Caller
-from launcher import Launcher, Node
+from launcher import Launcher
 
 from .calls import call
 
@@ -34,7 +35,7 @@ def test_30_mib_value_is_replicated_and_recovered(launcher: Launcher) -> None:
     with Connection(follower.port) as connection:
         call(connection, "KV.Put", key=b"key", value=value)
     for node in nodes:
-        node.process.kill()
+        node.kill()
     for node in nodes:
         node.start(*flags)
     for node in nodes:

@@ -36,7 +36,7 @@ def test_alarm_for_all_members(launcher: Launcher, server: str, kind: str) -> No
 def test_alarm_for_all_members_is_replayed(launcher: Launcher) -> None:
     node = launcher.node().start().ready()
     Caller(node.port).do("maintenance/alarm", action="ACTIVATE", alarm="NOSPACE")
-    node.process.kill()
+    node.kill()
     node.start()
     wait_for("the restart", lambda: node.request("/readyz") == 200)
     assert node.ctl("alarm", "list") == "alarm:NOSPACE \n"

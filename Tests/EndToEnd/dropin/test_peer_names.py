@@ -8,9 +8,10 @@ import pytest
 from harness import eventually
 from harness.certificates import CA
 from harness.dns import A, PTR, SEARCH_DOMAIN, Network, private_network
+from harness.node import Node
 from harness.testbed import during, wait_for
 from harness.users import Caller
-from launcher import FAST_ELECTIONS, Launcher, Node
+from launcher import FAST_ELECTIONS, Launcher
 
 # Release 0.2.0 remembered a failed lookup for 60 s, so a longer wait would hide that fault.
 QUORUM_SECONDS = 40
@@ -32,7 +33,7 @@ def start(network: Network, node: Node, *flags: str) -> Node:
 
 
 def is_healthy(node: Node, seconds: int = 1) -> bool:
-    assert node.process.alive(), node.output()
+    assert node.alive(), node.output()
     command = [*node.wrapper, "curl", "--silent", "--fail", "--noproxy", "*", "--max-time", str(seconds), f"{node.url}/health"]
     return subprocess.run(command, capture_output=True).returncode == 0
 
@@ -114,7 +115,7 @@ def test_guard_different_peer_urls_are_rejected(launcher: Launcher, network: Net
     network.add_host("m.svc.test", address)
     node = launcher.node()
     start(network, node, f"--initial-cluster=a=http://m.svc.test:{node.peer_port + port_offset}")
-    assert node.process.wait(60) == 1
+    assert node.wait(60) == 1
     assert "--initial-advertise-peer-urls" in node.output()
 
 
@@ -138,6 +139,6 @@ def test_unix_peer_urls(launcher: Launcher, scheme: str) -> None:
     assert (launcher.directory / f"127.0.0.1:{first.peer_port}").is_socket()
     wait_for("a write", lambda: Caller(first.port).error("kv/put", key=b"key") is None)
     # A killed member leaves its socket file behind.
-    second.process.kill()
+    second.kill()
     second.start(*flags).ready()
     wait_for("the key", lambda: Caller(second.port).ask("kv/range", key=b"key").get("kvs"))

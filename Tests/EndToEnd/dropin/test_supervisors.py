@@ -60,7 +60,7 @@ def test_not_ready_before_a_quorum_exists(launcher: Launcher, systemd: Systemd) 
         for node in (first, second):
             node.ready()
         for node in (first, second):
-            node.process.kill()
+            node.kill()
 
 
 @pytest.mark.parametrize("name", ["missing", "x" * 200], ids=["missing", "too-long"])

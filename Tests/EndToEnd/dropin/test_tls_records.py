@@ -6,8 +6,9 @@ import subprocess
 
 import pytest
 from harness.certificates import CA, LOOPBACK
+from harness.node import Node
 from harness.testbed import to_json
-from launcher import Launcher, Node
+from launcher import Launcher
 
 VALUE = random.Random(1).randbytes(300_000)
 

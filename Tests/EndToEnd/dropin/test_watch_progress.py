@@ -9,8 +9,9 @@ from typing import Any
 import pytest
 from harness import eventually
 from harness.grpc import Connection, Stream
+from harness.node import Node
 from harness.testbed import TIMEOUT
-from launcher import FAST_ELECTIONS, Launcher, Node
+from launcher import FAST_ELECTIONS, Launcher
 
 from .calls import SCHEMA, call, request_progress, start
 

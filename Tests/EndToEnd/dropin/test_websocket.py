@@ -11,10 +11,12 @@ from typing import Any
 import pytest
 from browser import Browser, program
 from harness.certificates import CA, LOOPBACK
+from harness.node import Node
 from harness.testbed import TIMEOUT, to_json, wait_for
 from harness.users import enable_users
-from launcher import Launcher, Node
-from reading import KIB, MIB, metric
+from harness.web import metric
+from launcher import Launcher
+from reading import KIB, MIB
 from test_waiting_reads import anonymous_memory
 from websockets.sync.client import ClientConnection, connect
 
@@ -68,7 +70,7 @@ def test_watch(node: Node) -> None:
         assert ask(client, cancel_request={"watch_id": 1})["result"]["canceled"]
         assert client.ping().wait(TIMEOUT)
     assert client.close_code == 1000
-    wait_for("the watches to end", lambda: metric(node, WATCHERS) == 0)
+    wait_for("the watches to end", lambda: metric(node.url, WATCHERS) == 0)
 
 
 def test_keepalive(node: Node) -> None:
@@ -155,10 +157,10 @@ def test_malformed_json_ends_a_stream(node: Node) -> None:
 def test_shutdown(launcher: Launcher) -> None:
     node = launcher.node().start().ready()
     with Wire(node).upgrade("watch") as stream, Wire(node).upgrade("kv/range") as idle:
-        node.process.process.terminate()
+        node.process.terminate()
         for wire in (stream, idle):
             assert (wire.message()["code"], wire.close_code()) == (14, 1001)
-    assert node.process.wait() == 0
+    assert node.wait() == 0
 
 
 def test_tls(launcher: Launcher, ca: CA) -> None:
@@ -324,7 +326,7 @@ def test_stalled_clients_are_disconnected(launcher: Launcher) -> None:
         send_pings_until_blocked(deaf)
         partial.send(frame(TEXT, b"{"))
         assert partial.close_code() == 1008
-        wait_for("the stalled watch to end", lambda: metric(node, WATCHERS) == 1)
+        wait_for("the stalled watch to end", lambda: metric(node.url, WATCHERS) == 1)
         call(node, "kv/put", key=b"a")
         assert idle.message()["result"]["events"]
 

@@ -8,8 +8,8 @@ import socket
 from dataclasses import dataclass
 from typing import Any
 
+from harness.node import Node
 from harness.testbed import TIMEOUT, to_json
-from launcher import Node
 
 CONTINUATION, TEXT, BINARY, CLOSE, PING, PONG = 0, 1, 2, 8, 9, 10
 FIN = 0x80

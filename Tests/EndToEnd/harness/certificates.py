@@ -5,6 +5,8 @@ import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
+from .servers import ROOT
+
 LOOPBACK = "subjectAltName=IP:127.0.0.1"
 
 
@@ -20,6 +22,15 @@ def make_key(path: Path, algorithm: str) -> Path:
     name, option = ("RSA", f"rsa_keygen_bits:{bits}") if family == "RSA" else ("EC", f"ec_paramgen_curve:{algorithm}")
     openssl("genpkey", "-algorithm", name, "-pkeyopt", option, "-out", path)
     return path
+
+
+def make_certificates(directory: Path) -> Path:
+    """The EC certificates that the Swift tests use too, and a self-signed RSA and Ed25519 one."""
+    subprocess.run([Path(ROOT, "Tests/Support/certificates.sh"), directory], check=True, timeout=120)
+    for name, algorithm in (("rsa", "rsa:2048"), ("ed25519", "ed25519")):
+        openssl("req", "-x509", "-newkey", algorithm, "-nodes", "-subj", f"/CN={name}", "-keyout", directory / f"{name}.key",
+                "-out", directory / f"{name}.pem")
+    return directory
 
 
 @dataclass(frozen=True)

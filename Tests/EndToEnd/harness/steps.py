@@ -34,7 +34,7 @@ def kill_at_step(node: Node, step: int, is_done: Callable[[], object]) -> str | 
     strace += ["-e", "signal=none", "-e", f"inject={CALLS}:delay_enter={DELAY_MICROSECONDS}"]
     try:
         # strace cannot see writes that go through io_uring.
-        node.start(strace, ["--wal-io=pwritev2"], [writer])
+        node.start("--wal-io=pwritev2", wrapper=strace, pass_fds=[writer])
     finally:
         os.close(writer)
     # strace prints the arguments on entry and completes the line on return, so the pattern must not need the line's end.

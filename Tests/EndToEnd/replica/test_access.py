@@ -14,7 +14,7 @@ from harness.testbed import HOST, PASSWORD, TIMEOUT, Node, wait_for
 from launcher import FAST_ELECTIONS, Launcher
 from launcher import etcd as etcd_program
 
-from replica.testbed import ALL, BRIEFLY, KEY, ReplicaTestbed, login_flags, prefix, revision, wait_for_log
+from replica.testbed import ALL, BRIEFLY, KEY, ReplicaTestbed, login_flags, prefix, revision
 
 DENIED = "etcdserver: permission denied"
 OWN = b"/service/key"
@@ -87,7 +87,7 @@ def test_revocation_and_new_grant(testbed: ReplicaTestbed, kind: str) -> None:
     wait_for("the denial", is_denied)
     assert watch.to_end() == []
     assert_gets_nothing(testbed, replica, token)
-    wait_for_log(replica, "the upstream denies access", "--replica-user")
+    replica.wait_for_log("the upstream denies access", "--replica-user")
     upstream.retry("auth/user/grant", {"user": "service", "role": "service"}, root)
     assert replica.read(KEY, replica.login("service")) == b"secret"
     assert replica.copies() == 1
@@ -101,7 +101,7 @@ def test_anonymous_replica_when_auth_is_enabled(testbed: ReplicaTestbed, etcd: N
     root = etcd.login("root")
     etcd.write(KEY, b"secret", token=root)
     assert watch.to_end() == []
-    wait_for_log(replica, "the upstream denies access", "--replica-user")
+    replica.wait_for_log("the upstream denies access", "--replica-user")
     assert_anonymous_gets_nothing(testbed, replica)
     # Without this file, a replica that starts without its upstream serves nothing.
     wait_for("the identity's removal", lambda: not access.exists())
@@ -238,7 +238,7 @@ def test_upstream_of_another_ca_is_not_trusted(launcher: Launcher) -> None:
     replica = launcher.replica([upstream]).start(f"--replica-trusted-ca-file={other.certificate}")
     wait_for("the rejection", lambda: "the upstream is unavailable" in replica.output() and "certificate" in replica.output())
     assert replica.request("/livez") == 0
-    replica.process.kill()
+    replica.kill()
     replica.start(f"--replica-trusted-ca-file={ca.certificate}").ready()
 
 
@@ -248,4 +248,4 @@ def test_client_certificate_forbids_a_plaintext_listener(launcher: Launcher) -> 
     replica = launcher.replica([upstream], scheme="https")
     replica.settings["listen-client-urls"] += f",http://{HOST}:{launcher.ports.reserve()}"
     replica.start(*pair.flags(), f"--trusted-ca-file={ca.certificate}", "--client-cert-auth", *pair.flags("replica-"))
-    assert replica.process.wait(TIMEOUT) == 1 and "TLS on every client URL" in replica.output()
+    assert replica.wait(TIMEOUT) == 1 and "TLS on every client URL" in replica.output()

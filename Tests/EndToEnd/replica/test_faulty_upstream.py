@@ -11,7 +11,7 @@ from harness.grpc import Connection
 from harness.testbed import wait_for
 
 from replica.mock import CLUSTER_ID, DELETE, Fault, MockUpstream, encode, framed
-from replica.testbed import ALL, KEY, Replica, ReplicaTestbed, wait_for_log
+from replica.testbed import ALL, KEY, Replica, ReplicaTestbed
 
 COPYING, UNAVAILABLE = "taking a base copy of the upstream", "the upstream is unavailable"
 # A length prefix just above the replica's limit, and the beginning of such a message.
@@ -77,7 +77,7 @@ def test_watch_response(testbed: ReplicaTestbed, mock: MockUpstream, replica: Re
         mock.faults["Watch"] = fault
         mock.put(KEY, b"new")
         mock.put(b"last", b"1")
-    wait_for_log(replica, *logged)
+    replica.wait_for_log(*logged)
     assert_recovers(replica, mock)
     if COPYING in logged:
         assert (watch.to_end(), watch.compact_revision) == ([], mock.revision + 1)
@@ -91,7 +91,7 @@ def test_stored_revision_differs_after_a_reconnection(mock: MockUpstream, replic
     mock.events[-1]["kv"]["value"] = b"rewritten"
     mock.put(b"last", b"1")
     replica.reconnect()
-    wait_for_log(replica, COPYING, "differs")
+    replica.wait_for_log(COPYING, "differs")
     assert_recovers(replica, mock)
 
 
@@ -115,7 +115,7 @@ def test_page_of_the_base_copy(testbed: ReplicaTestbed, mock: MockUpstream, name
     replica = testbed.plan_replica(mock.port)
     replica.start()
     assert wait_for("a serializable read", lambda: replica.read_local(KEY)).value == b"old"
-    wait_for_log(replica, logged)
+    replica.wait_for_log(logged)
     assert_recovers(replica, mock)
 
 
@@ -132,7 +132,7 @@ def test_probe_response(mock: MockUpstream, replica: Replica, name: str) -> None
     with mock.lock:
         mock.faults["Txn"], logged = PROBE_FAULTS[name]
         mock.put(KEY, b"new")
-    wait_for_log(replica, UNAVAILABLE, logged)
+    replica.wait_for_log(UNAVAILABLE, logged)
     assert_recovers(replica, mock)
     assert replica.copies() == 1
 
@@ -143,7 +143,7 @@ def test_silent_watch_makes_no_read_stale(mock: MockUpstream, replica: Replica) 
     mock.faults["Watch"] = lambda _: b""
     mock.put(KEY, b"new")
     assert replica.read(KEY) == b"new"
-    wait_for_log(replica, UNAVAILABLE, "no response for 5 s")
+    replica.wait_for_log(UNAVAILABLE, "no response for 5 s")
     assert replica.copies() == 1
 
 
@@ -159,7 +159,7 @@ def test_backlog_that_never_arrives_is_copied(mock: MockUpstream, replica: Repli
     mock.faults["Watch"] = withhold
     mock.put(KEY, b"new")
     assert replica.read(KEY) == b"new"
-    wait_for_log(replica, COPYING, "the watch makes no progress")
+    replica.wait_for_log(COPYING, "the watch makes no progress")
 
 
 def test_write_without_a_response_is_not_sent_again(mock: MockUpstream, replica: Replica) -> None:
@@ -169,7 +169,7 @@ def test_write_without_a_response_is_not_sent_again(mock: MockUpstream, replica:
 
     mock.faults["Put"] = fall_silent
     assert replica.put(KEY, b"once", timeout=60).status == 503
-    wait_for_log(replica, UNAVAILABLE, "no response for 5 s")
+    replica.wait_for_log(UNAVAILABLE, "no response for 5 s")
     replica.write(b"last")
     assert_recovers(replica, mock)
     assert [event["kv"]["value"] for event in mock.events].count(b"once") == 1

@@ -10,7 +10,7 @@ from harness.testbed import Node, copy_directory, during, wait_for
 
 from replica.testbed import (
     ALL, BRIEFLY, KEY, ReplicaTestbed, assert_same_keys, change, commit, compact, comparable, current_revision, delete, fill, grant,
-    prefix, put, revision, wait_for_log, writing)
+    prefix, put, revision, writing)
 
 # On a slow link, this value holds up the watch, so a probe returns a revision that the replica does not have yet.
 LARGE, SLOW_RATE = b"x" * 400_000, 4 << 20
@@ -209,7 +209,7 @@ def test_another_cluster_at_the_same_address(testbed: ReplicaTestbed, etcd: Node
     replica.disconnect()
     replica.relay.target = other.port
     replica.reconnect()
-    wait_for_log(replica, "the upstream is unavailable", "cluster ID mismatch")
+    replica.wait_for_log("the upstream is unavailable", "cluster ID mismatch")
     assert not replica.put(b"stray", timeout=BRIEFLY)
     assert not replica.call("kv/range", {"key": KEY}, timeout=BRIEFLY)
     assert replica.read_local(KEY, timeout=60).value == b"old"
@@ -217,7 +217,7 @@ def test_another_cluster_at_the_same_address(testbed: ReplicaTestbed, etcd: Node
     # The ID must also survive a restart.
     replica.kill()
     replica.start()
-    wait_for_log(replica, "cluster ID mismatch")
+    replica.wait_for_log("cluster ID mismatch")
     replica.relay.target = etcd.port
     etcd.write(KEY, b"new")
     assert_same_keys(replica, etcd)
@@ -235,7 +235,7 @@ def test_restored_upstream(testbed: ReplicaTestbed, etcd: Node) -> None:
     shutil.rmtree(etcd.directory)
     backup.rename(etcd.directory)
     etcd.start()
-    wait_for_log(replica, "the upstream was restored from a backup", "delete its data directory")
+    replica.wait_for_log("the upstream was restored from a backup", "delete its data directory")
     assert not replica.call("kv/range", {"key": KEY}, timeout=BRIEFLY)
     assert replica.read_local(KEY, timeout=60).value == b"lost"
     assert replica.stop() == 0
@@ -243,7 +243,7 @@ def test_restored_upstream(testbed: ReplicaTestbed, etcd: Node) -> None:
     etcd.write(KEY, b"rewritten")
     assert revision(etcd.write(b"same")) == last
     replica.start()
-    wait_for_log(replica, "the upstream was restored from a backup")
+    replica.wait_for_log("the upstream was restored from a backup")
     assert not replica.call("kv/range", {"key": KEY}, timeout=BRIEFLY)
     assert replica.copies() == 0
     etcd.write(b"higher")
@@ -284,7 +284,7 @@ def test_first_start_waits_for_the_upstream(testbed: ReplicaTestbed) -> None:
     upstream = testbed.node()
     replica = testbed.plan_replica(upstream.port)
     replica.start()
-    wait_for_log(replica, "the upstream is unavailable")
+    replica.wait_for_log("the upstream is unavailable")
     assert replica.get("/livez")[0] == 0
     upstream.start()
     assert_same_keys(replica, upstream)
@@ -297,8 +297,8 @@ def test_next_endpoint_takes_over(testbed: ReplicaTestbed, needletail: Node) -> 
     urls = [f"http://127.0.0.1:{port}" for port in (replica.relay.port, needletail.port)]
     replica.start(more=[f"--replica-of={','.join(urls)}"])
     assert replica.read(KEY) == b"old"
-    wait_for_log(replica, "connected to the upstream", urls[0])
+    replica.wait_for_log("connected to the upstream", urls[0])
     replica.relay.cut(True)
-    wait_for_log(replica, "connected to the upstream", urls[1])
+    replica.wait_for_log("connected to the upstream", urls[1])
     replica.write(KEY, b"new")
     assert_same_keys(replica, needletail)

@@ -149,7 +149,7 @@ def test_invalid_flags(launcher: Launcher, flag: str, message: str) -> None:
     upstream = launcher.node("upstream")
     Path(launcher.directory, "empty").write_text("\n")
     replica = launcher.replica([upstream]).start(*flag.format(peer=upstream.peer_url).split())
-    assert replica.process.wait(TIMEOUT) == 1
+    assert replica.wait(TIMEOUT) == 1
     assert flag.partition("=")[0] in replica.output() and message in replica.output()
     assert not replica.data.exists()
 
@@ -157,7 +157,7 @@ def test_invalid_flags(launcher: Launcher, flag: str, message: str) -> None:
 def test_credentials_in_a_url_are_rejected_and_not_logged(launcher: Launcher) -> None:
     upstream = launcher.node("upstream")
     replica = launcher.replica([upstream]).start("--replica-of=http://service:secret@127.0.0.1:1")
-    assert replica.process.wait(TIMEOUT) == 1
+    assert replica.wait(TIMEOUT) == 1
     assert "cannot contain credentials" in replica.output() and "secret" not in replica.output()
 
 

@@ -2,7 +2,7 @@
 
 import itertools
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -114,25 +114,8 @@ def assert_same_keys(replica: Node, upstream: Node) -> None:
     assert comparable(replica.read_all()) == comparable(upstream.read_all())
 
 
-def wait_for_log(node: Node, *texts: str) -> None:
-    """Waits for a line that has all the texts."""
-
-    def is_logged() -> bool:
-        assert node.alive(), f"{node} exited with status {node.process.returncode}"
-        return any(all(text in line for text in texts) for line in node.output().splitlines())
-
-    wait_for(f"{node} to log {texts}", is_logged)
-
-
 class Replica(Node):
     """Its `relay` leads to the upstream, and not to a peer port."""
-
-    def start(self, wrapper: Sequence[str] = (), more: Sequence[str] = (), pass_fds: Sequence[int] = ()) -> None:
-        url = f"http://{HOST}:{self.port}"
-        command = [*wrapper, str(self.program), f"--name={self.name}", f"--data-dir={self.directory}"]
-        command += [f"--listen-client-urls={url}", f"--advertise-client-urls={url}", f"--replica-of=http://{HOST}:{self.relay.port}"]
-        self.launch([*command, *self.flags, *more], pass_fds=pass_fds)
-        self.was_started = True
 
     def disconnect(self) -> None:
         self.relay.cut(True)
@@ -203,6 +186,7 @@ class ReplicaTestbed(Testbed):
         """A replica that is not started."""
         node = Replica(self.program, self.folder, f"r{len(self.nodes) + 1}", self.ports, self.flags)
         node.relay.target = upstream_port
+        node.replicate(f"http://{HOST}:{node.relay.port}")
         if user:
             node.flags += login_flags(user, self.folder)
         self.nodes.append(node)

@@ -5,14 +5,10 @@ import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
-from harness.servers import environment
+from harness.node import run
 from harness.testbed import HOST, TIMEOUT, Node, Testbed, during, initial_cluster, leader_first, wait_for
 
 FORCE = "--force-new-cluster"
-
-
-def run(*command: str | Path) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT, env=environment())
 
 
 def ctl(testbed: Testbed, *arguments: str | Path) -> str:
@@ -35,11 +31,6 @@ def assert_keep_running(testbed: Testbed, nodes: Sequence[Node]) -> None:
     """Watches the members for long enough that their peers dial them several times."""
     for _ in during(4 * testbed.election_timeout):
         assert not [node for node in nodes if not node.alive()], "members have exited"
-
-
-def wait_for_log(node: Node, text: str) -> None:
-    wait_for(f"{node} to log {text!r}", lambda: not node.alive() or text in node.output())
-    assert text in node.output(), f"{node} exited"
 
 
 # Members

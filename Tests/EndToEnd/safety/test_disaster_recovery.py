@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from harness.testbed import HOST, NO_RECONFIG_CHECK, STABLE_ELECTION_TIMEOUT, TIMEOUT, Node, Testbed, during, wait_for
 
-from .procedures import assert_exits_with, disconnect, restore, wait_for_log
+from .procedures import assert_exits_with, disconnect, restore
 
 STALE_PEER = "but this member's log begins after entry"
 
@@ -31,7 +31,7 @@ def test_lost_database_is_not_replaced_by_stale_copy(testbed: Testbed) -> None:
     # The member waits while only the stale peer is reachable, and then tries the others.
     disconnect(damaged, leader, other)
     damaged.start()
-    wait_for_log(damaged, STALE_PEER)
+    damaged.wait_for_log(STALE_PEER)
     assert not damaged.read_local(b"last", timeout=0.2)
 
     damaged.relay.rejected = frozenset()

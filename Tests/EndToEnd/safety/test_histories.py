@@ -17,7 +17,6 @@ from .procedures import (
     restore,
     save_snapshot,
     transfer_leadership,
-    wait_for_log,
     wipe,
     write_everywhere,
 )
@@ -128,7 +127,7 @@ def test_forcing_one_member_leaves_the_others_running(testbed: Testbed) -> None:
     agreed_history([forced], other_than=before)
 
     for node in healthy:
-        wait_for_log(node, "different histories")
+        node.wait_for_log("different histories")
     assert_separate(testbed, [forced], healthy)
     assert agreed_history(healthy) == before
 

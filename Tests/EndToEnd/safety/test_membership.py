@@ -174,7 +174,6 @@ def test_printed_variables_start_member(testbed: Testbed) -> None:
     flags = [f"--data-dir={node.directory}", f"--listen-client-urls={url}", f"--advertise-client-urls={url}"]
     flags += [f"--listen-peer-urls=http://{HOST}:{node.peer_port}", *node.flags]
     node.launch([str(node.program), *flags], env=environment() | variables)
-    node.was_started = True
     assert node.retry("kv/range", {"key": b"before", "serializable": True}).value == b"1"
     wait_for("the member to publish its name", lambda: node.name in [member.get("name") for member in leader.members()])
 

@@ -17,7 +17,6 @@ from .procedures import (
     restore,
     save_snapshot,
     start_slow_rescue,
-    wait_for_log,
     wipe,
     write_everywhere,
 )
@@ -102,7 +101,7 @@ def test_rescue_does_not_copy_wiped_peer(testbed: Testbed) -> None:
     assert wiped.wait_until_started() and damaged.wait_until_started()
     for _ in during(4 * testbed.election_timeout):
         assert not damaged.read_local(b"restored", timeout=0.2), "the member serves although no peer has the data"
-    wait_for_log(damaged, "no peer has supplied a copy yet")
+    damaged.wait_for_log("no peer has supplied a copy yet")
     assert wiped.alive(), "one rejection still leaves the restored member a quorum"
 
     intact.start()
@@ -121,6 +120,7 @@ def test_member_is_live_and_stops_during_rescue(testbed: Testbed) -> None:
     assert not damaged.read_local(b"fill/0", timeout=0.2)
     assert damaged.stop() == 0
     assert "fetched a snapshot" not in damaged.output()
+    damaged.is_damaged = True
 
 
 def test_rescue_resumes_after_kill(testbed: Testbed) -> None:
