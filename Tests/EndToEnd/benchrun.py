@@ -12,6 +12,7 @@ from typing import Any
 
 from harness import Process, eventually
 from harness.servers import environment
+from report import written
 
 Row = dict[str, Any]
 
@@ -42,10 +43,13 @@ class Bench:
         """The client URL of every start of a Needletail member."""
         return re.findall(r"--listen-client-urls (\S+)", self.log.read_text())
 
+    def run(self, arguments: str, stderr: int = subprocess.PIPE, **variables: str) -> subprocess.CompletedProcess[str]:
+        return subprocess.run([self.program, *shlex.split(arguments)], cwd=self.directory, env=environment() | variables, text=True,
+                              stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=stderr, timeout=300)
+
     def call(self, arguments: str, status: int | None = 0, **variables: str) -> str:
         """The output of a command that must exit with `status`, unless that is None."""
-        done = subprocess.run([self.program, *shlex.split(arguments)], cwd=self.directory, env=environment() | variables, text=True,
-                              stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=300)
+        done = self.run(arguments, subprocess.STDOUT, **variables)
         assert status in (None, done.returncode), done.stdout
         return done.stdout
 
@@ -85,3 +89,20 @@ class Bench:
             finally:
                 # After SIGKILL, the benchmark's cgroups would remain.
                 process.stop()
+
+    def analyze(self, command: str, *files: list[Row], options: str = "", first: Row | None = None) -> subprocess.CompletedProcess[str]:
+        """Runs `report` or `compare` on result files with these rows."""
+        paths = [written(str(self.directory), f"run{i}", lines, first) for i, lines in enumerate(files)]
+        return self.run(shlex.join([command, *paths, *options.split()]))
+
+    def report(self, lines: list[Row], options: str = "", first: Row | None = None) -> str:
+        done = self.analyze("report", lines, options=options, first=first)
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    def results(self, lines: list[Row], options: str = "") -> dict[tuple[str, str], Row]:
+        found = json.loads(self.report(lines, f"--format json {options}"))["results"]
+        return {(row["configuration"], row["metric"]): row for row in found}
+
+    def compare(self, old: list[Row], new: list[Row], options: str = "") -> int:
+        return self.analyze("compare", old, new, options=options).returncode

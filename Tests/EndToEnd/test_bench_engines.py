@@ -9,15 +9,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from benchrun import Bench
 
 ROOT = Path(__file__).resolve().parents[2]
 QUICK = "--n 100 --reps 1 --threads 1 --tests full"
 COMMON_FIELDS = {"label", "test", "n", "value_bytes", "rep", "ops_per_s", "errors"}
-
-
-def bench(tools: Path, arguments: str, **variables: str) -> subprocess.CompletedProcess[str]:
-    command = [tools / "needletail-bench", *arguments.split()]
-    return subprocess.run(command, capture_output=True, text=True, env=os.environ | variables, timeout=300)
 
 
 def rows(result: subprocess.CompletedProcess[str]) -> list[dict[str, Any]]:
@@ -33,27 +29,27 @@ def unloadable(tmp_path: Path) -> str:
     return str(tmp_path)
 
 
-def test_default_engines(tools: Path) -> None:
-    assert [row["label"] for row in rows(bench(tools, f"engine {QUICK}"))] == ["backend", "lmdb", "lmdb-writemap", "rocksdb"]
+def test_default_engines(bench: Bench) -> None:
+    assert [row["label"] for row in rows(bench.run(f"engine {QUICK}"))] == ["backend", "lmdb", "lmdb-writemap", "rocksdb"]
 
 
-def test_default_engines_skip_missing_libraries(tools: Path, unloadable: str) -> None:
-    result = bench(tools, f"engine {QUICK}", LD_LIBRARY_PATH=unloadable)
+def test_default_engines_skip_missing_libraries(bench: Bench, unloadable: str) -> None:
+    result = bench.run(f"engine {QUICK}", LD_LIBRARY_PATH=unloadable)
     assert [row["label"] for row in rows(result)] == ["backend"]
     assert re.findall(r"skipping engine (\S+):", result.stderr) == ["lmdb", "lmdb-writemap", "rocksdb"]
 
 
 @pytest.mark.parametrize("command", [f"engine {QUICK}", "ycsb --n 1000 --reps 1"])
 @pytest.mark.parametrize(("engine", "package"), [("lmdb", "liblmdb0"), ("rocksdb", "librocksdb-dev")])
-def test_named_engine_is_missing(tools: Path, unloadable: str, command: str, engine: str, package: str) -> None:
-    result = bench(tools, f"{command} --engines {engine}", LD_LIBRARY_PATH=unloadable)
+def test_named_engine_is_missing(bench: Bench, unloadable: str, command: str, engine: str, package: str) -> None:
+    result = bench.run(f"{command} --engines {engine}", LD_LIBRARY_PATH=unloadable)
     assert result.returncode > 0
     assert f"install {package}" in result.stderr
 
 
-def test_library_lacks_a_function(tools: Path, tmp_path: Path) -> None:
+def test_library_lacks_a_function(bench: Bench, tmp_path: Path) -> None:
     subprocess.run(["cc", "-shared", "-xc", "/dev/null", "-o", tmp_path / "librocksdb.so"], check=True)
-    result = bench(tools, f"engine {QUICK} --engines rocksdb", LD_LIBRARY_PATH=str(tmp_path))
+    result = bench.run(f"engine {QUICK} --engines rocksdb", LD_LIBRARY_PATH=str(tmp_path))
     assert result.returncode > 0
     assert "install a newer RocksDB" in result.stderr
 
@@ -78,18 +74,18 @@ def test_declarations_match_the_library(module: str, header: str, constants: str
 
 
 @pytest.mark.parametrize("n", [1, 2, 17])
-def test_tiny_datasets(tools: Path, n: int) -> None:
+def test_tiny_datasets(bench: Bench, n: int) -> None:
     """The benchmark itself fails if the engines' checksums differ."""
     tests = "load,bulk,get,multiget,zipf,miss,scan100,full,count"
-    found = rows(bench(tools, f"engine --n {n} --reps 1 --threads 1 --thin 16 --tests {tests} --engines backend,lmdb,rocksdb,hash"))
+    found = rows(bench.run(f"engine --n {n} --reps 1 --threads 1 --thin 16 --tests {tests} --engines backend,lmdb,rocksdb,hash"))
     assert {row["test"] for row in found} == set(tests.split(","))
     for row in found:
         assert row.keys() >= COMMON_FIELDS
         assert (row["n"], row["key_bytes"], row["value_bytes"], row["errors"]) == (n, 24, 256, 0)
 
 
-def test_reader_processes(tools: Path) -> None:
-    result = bench(tools, "engine --processes 2 --commit-rate 200 --tests get,getsame --n 500 --value-size 100 --thin 100 --reps 1")
+def test_reader_processes(bench: Bench) -> None:
+    result = bench.run("engine --processes 2 --commit-rate 200 --tests get,getsame --n 500 --value-size 100 --thin 100 --reps 1")
     found = rows(result)
     arrangements = {"": (None, None), "+processes": (2, None), "+processes+writer": (2, 200)}
     assert [(row["test"], row["label"], row.get("processes"), row.get("commit_rate")) for row in found] == [
@@ -100,10 +96,10 @@ def test_reader_processes(tools: Path) -> None:
     assert "ns per transaction" in result.stderr
 
 
-def test_failed_reader_process_fails_the_run(tools: Path, tmp_path: Path) -> None:
+def test_failed_reader_process_fails_the_run(bench: Bench, tmp_path: Path) -> None:
     (tmp_path / "setpriv").write_text("#!/bin/sh\nexit 3\n")
     (tmp_path / "setpriv").chmod(0o755)
-    result = bench(tools, "engine --processes 1 --tests get --n 100 --thin 100", PATH=f"{tmp_path}:{os.environ['PATH']}")
+    result = bench.run("engine --processes 1 --tests get --n 100 --thin 100", PATH=f"{tmp_path}:{os.environ['PATH']}")
     assert result.returncode == 1
     assert "a reader process exited with status 3" in result.stderr
 
@@ -116,24 +112,24 @@ def test_failed_reader_process_fails_the_run(tools: Path, tmp_path: Path) -> Non
     ("--processes 1 --commit-rate 0", "--commit-rate must be a number"),
     ("--commit-rate 5", "--commit-rate requires --processes or --writer"),
 ])
-def test_invalid_reader_processes(tools: Path, arguments: str, message: str) -> None:
-    result = bench(tools, f"engine --n 100 {arguments}")
+def test_invalid_reader_processes(bench: Bench, arguments: str, message: str) -> None:
+    result = bench.run(f"engine --n 100 {arguments}")
     assert result.returncode > 0
     assert message in result.stderr
 
 
 @pytest.mark.parametrize(("engine", "resource"), [("backend", "disk space"), ("hash", "memory")])
-def test_dataset_does_not_fit(tools: Path, tmp_path: Path, engine: str, resource: str) -> None:
+def test_dataset_does_not_fit(bench: Bench, tmp_path: Path, engine: str, resource: str) -> None:
     if shutil.disk_usage(tmp_path).free > 400_000_000 * 16_384:
         pytest.skip("the file system can hold the largest dataset")
-    result = bench(tools, f"engine --n 400M --shape value16k --tests get --engines {engine} --dir {tmp_path}")
+    result = bench.run(f"engine --n 400M --shape value16k --tests get --engines {engine} --dir {tmp_path}")
     assert result.returncode > 0
     assert f"of {resource}" in result.stderr and "use fewer records" in result.stderr
 
 
 @pytest.mark.parametrize("command", ["mvcc --n 200", "watch --watchers 3"])
-def test_common_fields(tools: Path, command: str) -> None:
-    found = rows(bench(tools, f"{command} --reps 1 --seconds 0.1 --no-pin"))
+def test_common_fields(bench: Bench, command: str) -> None:
+    found = rows(bench.run(f"{command} --reps 1 --seconds 0.1 --no-pin"))
     assert found
     for row in found:
         assert row.keys() >= COMMON_FIELDS

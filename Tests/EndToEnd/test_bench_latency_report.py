@@ -4,23 +4,18 @@ import csv
 import json
 import re
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 from xml.etree import ElementTree
 
 import pytest
+from benchrun import Bench, Row
 from browser import Browser, program
 from report import histogram
-from test_bench_report import SCHEMA_3, Bench, Row
+from test_bench_report import SCHEMA_3
 
 REPETITIONS = range(1, 6)
 SECONDS = 10
 ASK_P99 = {"ask": {"latency": "p99"}}
-
-
-@pytest.fixture
-def bench(tools: Path, tmp_path: Path) -> Bench:
-    return Bench(tools / "needletail-bench", tmp_path)
 
 
 def latencies(values: list[float]) -> Row:
@@ -110,7 +105,7 @@ def test_one_operation_is_selected(bench: Bench, operation: str, expected: list[
 
 
 def test_an_unknown_operation_is_rejected(bench: Bench) -> None:
-    for done in (bench.run("report", MIX, options="--operation scan"), bench.run("compare", MIX, MIX, options="--operation scan")):
+    for done in (bench.analyze("report", MIX, options="--operation scan"), bench.analyze("compare", MIX, MIX, options="--operation scan")):
         assert done.returncode != 0 and "expected one of all, read, update" in done.stderr
 
 
@@ -137,7 +132,7 @@ def test_compare_finds_slower_reads_behind_slow_updates(bench: Bench) -> None:
     old, new = mixed("needletail", 1e5, 8e7), mixed("needletail", 2e5, 8e7)
     status = {name: bench.compare(old, new, f"--metrics p99 --operation {name}") for name in ("read", "update", "all")}
     assert status == {"read": 1, "update": 0, "all": 0}
-    done = bench.run("compare", old, new, options="--metrics p99 --format json")
+    done = bench.analyze("compare", old, new, options="--metrics p99 --format json")
     assert done.returncode == 1
     assert {row["operation"] for row in json.loads(done.stdout)["results"] if row["verdict"] == "worse, sure"} == {"read"}
 
@@ -155,7 +150,7 @@ def test_a_missed_background_rate_is_noted(bench: Bench) -> None:
     notes = {row["configuration"]: row["note"] for row in table(bench, lines, "p50", "--operation get")}
     assert notes == {"keeps": "", "misses": "a background load missed its rate"}
     assert re.search(r"! .*misses at .*missed its rate", bench.report(lines))
-    assert "missed its rate" in bench.run("compare", lines, lines).stdout
+    assert "missed its rate" in bench.analyze("compare", lines, lines).stdout
 
 
 @pytest.mark.smoke
@@ -177,10 +172,10 @@ def test_a_capacity_that_is_not_the_servers_is_noted(bench: Bench, limiter: str,
 
 def test_compare_judges_capacity_and_not_its_steps(bench: Bench) -> None:
     high, low = search("needletail", 4000), search("needletail", 3500)
-    done = bench.run("compare", high, low, options="--format json")
+    done = bench.analyze("compare", high, low, options="--format json")
     assert done.returncode == 1 and {row["metric"] for row in json.loads(done.stdout)["results"]} == {"capacity"}
     assert bench.compare(low, high) == 0
-    done = bench.run("compare", high, search("needletail", 0))
+    done = bench.analyze("compare", high, search("needletail", 0))
     assert done.returncode != 0 and "no rate meets the limit" in done.stdout + done.stderr
 
 
@@ -195,7 +190,7 @@ def test_pauses_withhold_a_verdict_only_if_they_could_explain_it(bench: Bench, l
     text = bench.report(lines)
     assert ("stalls: 4 % of the time, up to 400 ms" in text and "even: none" in text) == is_explained
     assert ("stalls stalled: a request took 400 ms" in text) != is_explained
-    done = bench.run("compare", even, stalled("even", **pauses(*lengths)))
+    done = bench.analyze("compare", even, stalled("even", **pauses(*lengths)))
     assert (done.returncode, "no verdict on p99" in done.stdout) == ((0, True) if is_explained else (1, False))
 
 

@@ -5,16 +5,14 @@ import io
 import json
 import random
 import re
-import subprocess
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 from xml.etree import ElementTree
 
 import pytest
-from report import histogram, written
+from benchrun import Bench, Row
+from report import histogram
 
-Row = dict[str, Any]
 SCHEMA_3 = {"members": 1, "tls": False, "auth": False, "endpoint": "leader", "reads": "linearizable", "key_bytes": 24, "value_bytes": 256,
             "distribution": "uniform", "client_threads": 1, "cache": "warm", "data": "generated", "saturated": False, "errors": 0}
 
@@ -35,33 +33,6 @@ def noisy(rng: random.Random, nanoseconds: float) -> list[Row]:
     """Ten repetitions that differ by about 4%, each with a long tail."""
     scales = [nanoseconds * rng.lognormvariate(0, 0.04) for _ in range(10)]
     return rows([[scale * rng.lognormvariate(0, 0.5) for _ in range(2000)] for scale in scales])
-
-
-@dataclass
-class Bench:
-    program: Path
-    directory: Path
-
-    def run(self, command: str, *files: list[Row], options: str = "", first: Row | None = None) -> subprocess.CompletedProcess[str]:
-        paths = [written(str(self.directory), f"run{i}", lines, first) for i, lines in enumerate(files)]
-        return subprocess.run([self.program, command, *paths, *options.split()], capture_output=True, text=True, timeout=120)
-
-    def report(self, lines: list[Row], options: str = "", first: Row | None = None) -> str:
-        done = self.run("report", lines, options=options, first=first)
-        assert done.returncode == 0, done.stderr
-        return done.stdout
-
-    def results(self, lines: list[Row], options: str = "") -> dict[tuple[str, str], Row]:
-        found = json.loads(self.report(lines, f"--format json {options}"))["results"]
-        return {(row["configuration"], row["metric"]): row for row in found}
-
-    def compare(self, old: list[Row], new: list[Row], options: str = "") -> int:
-        return self.run("compare", old, new, options=options).returncode
-
-
-@pytest.fixture
-def bench(tools: Path, tmp_path: Path) -> Bench:
-    return Bench(tools / "needletail-bench", tmp_path)
 
 
 def test_percentiles_are_of_all_requests(bench: Bench) -> None:
@@ -142,7 +113,7 @@ def test_saturated_replaces_the_rule_for_old_results(bench: Bench) -> None:
 
 def test_errors_and_client_bound_results_are_marked(bench: Bench) -> None:
     marked = steady(1e5, errors=3, client_bound=True)
-    for text in (bench.report(marked), bench.run("compare", steady(1e5), marked).stdout):
+    for text in (bench.report(marked), bench.analyze("compare", steady(1e5), marked).stdout):
         assert "client-bound, 15 errors" in text
         assert "raise client-threads" in text.lower()
     assert "5,000 errors" in bench.report(rows([[]] * 5, errors=1000))
@@ -162,7 +133,7 @@ def test_load_axes_are_named_when_they_vary(bench: Bench, axis: Row, name: str) 
 def test_labels_stay_text_in_every_format(bench: Bench, command: str) -> None:
     label = '=HYPERLINK("a,b") | <img> *x* `y` [z](w) \\'
     files = [steady(1e5, label=label)] * (2 if command == "compare" else 1)
-    text = {name: bench.run(command, *files, options=f"--format {name}").stdout for name in ("markdown", "csv", "json")}
+    text = {name: bench.analyze(command, *files, options=f"--format {name}").stdout for name in ("markdown", "csv", "json")}
     from_json, from_csv = json.loads(text["json"])["results"], list(csv.DictReader(io.StringIO(text["csv"])))
     assert {row["configuration"] for row in from_json} == {label}
     assert {row["configuration"] for row in from_csv} == {"'" + label}
@@ -172,7 +143,7 @@ def test_labels_stay_text_in_every_format(bench: Bench, command: str) -> None:
 
 def test_equal_runs_are_rarely_called_different(bench: Bench) -> None:
     rng = random.Random(2)
-    outputs = [bench.run("compare", noisy(rng, 1e5), noisy(rng, 1e5)) for _ in range(20)]
+    outputs = [bench.analyze("compare", noisy(rng, 1e5), noisy(rng, 1e5)) for _ in range(20)]
     assert all("metrics" in done.stdout for done in outputs)
     assert sum(", sure" in done.stdout for done in outputs) <= 1
 
@@ -196,7 +167,7 @@ def test_compare_options(bench: Bench, options: str, code: int) -> None:
     "compare --format xml", "report --percentiles 100", "report --percentiles rate", "report --percentiles 50,,99"])
 def test_invalid_options_are_named(bench: Bench, arguments: str) -> None:
     command, option, value = arguments.split()
-    done = bench.run(command, steady(1e5), options=f"{option} {value}")
+    done = bench.analyze(command, steady(1e5), options=f"{option} {value}")
     assert done.returncode == 64
     assert option in done.stderr.splitlines()[0]
 
@@ -222,6 +193,6 @@ def test_old_results_match_new_ones_with_the_same_axes(bench: Bench, old: Row, n
 @pytest.mark.parametrize("matching", [False, True])
 def test_different_consistency_has_no_verdict(bench: Bench, matching: bool) -> None:
     grpc, others = {"server": "needletail-grpc", "label": "grpc"}, steady(1e5) if matching else []
-    done = bench.run("compare", steady(1e5, **grpc) + others, steady(1e5, **SCHEMA_3 | grpc) + others)
+    done = bench.analyze("compare", steady(1e5, **grpc) + others, steady(1e5, **SCHEMA_3 | grpc) + others)
     assert done.returncode == 2
     assert "grpc has serializable reads before and linearizable reads after" in done.stdout + done.stderr

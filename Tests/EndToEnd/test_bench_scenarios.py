@@ -2,7 +2,6 @@
 
 import itertools
 import json
-import subprocess
 
 import pytest
 
@@ -18,17 +17,13 @@ seconds: 50ms
 """
 
 
-def bench(tools, directory, *arguments):
-    return subprocess.run([tools / "needletail-bench", *arguments], capture_output=True, text=True, cwd=directory, timeout=120)
-
-
-def test_each_scenario_is_measured_once_across_a_resume(tools, tmp_path):
+def test_each_scenario_is_measured_once_across_a_resume(bench, tmp_path):
     (tmp_path / "m.yaml").write_text(MATRIX)
     results = tmp_path / "m.jsonl"
-    assert bench(tools, tmp_path, "matrix", "m.yaml", "--out", results).returncode == 0
+    assert bench.run("matrix m.yaml --out m.jsonl").returncode == 0
     kept = results.read_text().splitlines(keepends=True)[:6]
     results.write_text("".join(kept))
-    assert bench(tools, tmp_path, "matrix", "m.yaml", "--out", results, "--resume").returncode == 0
+    assert bench.run("matrix m.yaml --out m.jsonl --resume").returncode == 0
 
     lines = results.read_text().splitlines(keepends=True)
     assert lines[:6] == kept
@@ -43,15 +38,15 @@ def test_each_scenario_is_measured_once_across_a_resume(tools, tmp_path):
     ("flags", "cause"),
     [("--tests watch,get", "cannot be mixed"), ("--tls", "without members, tls"), ("--cache cold", "take no"), ("--n 5", "100 or more")],
 )
-def test_unsupported_settings_are_rejected(tools, tmp_path, flags, cause):
+def test_unsupported_settings_are_rejected(bench, tmp_path, flags, cause):
     (tmp_path / "m.yaml").write_text(MATRIX)
-    result = bench(tools, tmp_path, "matrix", "m.yaml", "--dry-run", *flags.split())
+    result = bench.run(f"matrix m.yaml --dry-run {flags}")
     assert result.returncode != 0 and cause in result.stderr, result.stderr
 
 
-def test_built_in_matrices_are_valid_and_fit_their_budgets(tools, tmp_path):
-    names = [line.split()[0] for line in bench(tools, tmp_path, "matrix", "--list").stdout.splitlines()]
+def test_built_in_matrices_are_valid_and_fit_their_budgets(bench):
+    names = [line.split()[0] for line in bench.run("matrix --list").stdout.splitlines()]
     assert {"read-path", "tls-cost", "grpc", "larger-than-memory", "failover"} <= set(names)
     for name in names:
-        result = bench(tools, tmp_path, "matrix", name, "--dry-run")
+        result = bench.run(f"matrix {name} --dry-run")
         assert result.returncode == 0 and "warning" not in result.stderr, (name, result.stderr)

@@ -6,7 +6,6 @@ import re
 import shutil
 import signal
 import socket
-import subprocess
 import urllib.request
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
@@ -15,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from benchrun import Bench
 from harness import Process, Server, eventually, free_port, prefix_end
 from harness.servers import debian_etcd
 
@@ -122,32 +122,22 @@ def start(programs: Path, tmp_path: Path) -> Iterator[Start]:
         yield start_target
 
 
-@dataclass
-class Bench:
-    program: Path
-    directory: Path
-
-    def command(self, target: Target, flags: str) -> list[str]:
-        """Flags in `flags` override the defaults here."""
-        defaults = f"server --target 127.0.0.1:{target.port} --protocol {target.protocol} --n 200 --reps 1 --seconds 0.05 --loads 4x8"
-        return [str(self.program), *defaults.split(), "--dir", str(self.directory), *flags.split()]
-
-    def run(self, target: Target, flags: str = "", status: int | None = 0) -> tuple[list[Any], str]:
-        """The measurements and the standard error of a run that must exit with `status`, unless that is None."""
-        done = subprocess.run(self.command(target, flags), capture_output=True, text=True, timeout=300)
-        assert status in (None, done.returncode), done.stderr
-        return [row for row in map(json.loads, done.stdout.splitlines()) if "test" in row], done.stderr
+def arguments(target: Target, flags: str) -> str:
+    """Flags in `flags` override the defaults here."""
+    return f"server --target 127.0.0.1:{target.port} --protocol {target.protocol} --n 200 --reps 1 --seconds 0.05 --loads 4x8 --dir . {flags}"
 
 
-@pytest.fixture
-def bench(tools: Path, tmp_path: Path) -> Bench:
-    return Bench(tools / "needletail-bench", tmp_path)
+def measure(bench: Bench, target: Target, flags: str = "", status: int | None = 0) -> tuple[list[Any], str]:
+    """The measurements and the standard error of a run that must exit with `status`, unless that is None."""
+    done = bench.run(arguments(target, flags))
+    assert status in (None, done.returncode), done.stderr
+    return [row for row in map(json.loads, done.stdout.splitlines()) if "test" in row], done.stderr
 
 
 def test_every_shape_stays_under_the_prefix(start: Start, bench: Bench) -> None:
     target = start("native")
     for shape in ("pods", "random8", "paths", "uuid", "ycsb", "value16", "value1k", "value16k"):
-        rows, _ = bench.run(target, f"--shape {shape} --n 50 --loads 1x1")
+        rows, _ = measure(bench, target, f"--shape {shape} --n 50 --loads 1x1")
         assert [row["test"] for row in rows] == ["get", "put"], shape
         # The last 50 revisions are the deletions.
         loaded = target.writes() + 1 - 50
@@ -162,7 +152,7 @@ def test_other_keys_survive(start: Start, bench: Bench, kind: str) -> None:
     keys = [bytes.fromhex("00000001c4415072"), PREFIX[:-1], prefix_end(PREFIX)]
     for key in keys:
         target.put(key, b"mine")
-    bench.run(target, "--shape random8")
+    measure(bench, target, "--shape random8")
     assert target.count() == len(keys)
     assert [target.get(key) for key in keys] == [b"mine"] * len(keys)
 
@@ -171,7 +161,7 @@ def test_other_keys_survive(start: Start, bench: Bench, kind: str) -> None:
 def test_prefix_in_use_is_rejected(start: Start, bench: Bench, kind: str) -> None:
     target = start(kind)
     target.put(PREFIX + b"000000000", b"mine")
-    _, errors = bench.run(target, status=1)
+    _, errors = measure(bench, target, status=1)
     assert "/bench-records/ is not empty" in errors
     assert target.writes() == 1
 
@@ -186,7 +176,7 @@ def test_puts_stop_at_half_the_free_quota(start: Start, bench: Bench, kind: str,
     target.put(b"app", bytes(MIB // 2))
     assert eventually(lambda: target.used_bytes() > MIB // 2)
     before = target.used_bytes()
-    rows, errors = bench.run(target, f"--tests put --seconds 600 --reps 2 {flags}")
+    rows, errors = measure(bench, target, f"--tests put --seconds 600 --reps 2 {flags}")
     assert "quota of 4 MiB" in errors
     assert [row.get("stopped_by") for row in rows] == ["write limit"]
     assert rows[0]["requests"] > 0 and rows[0]["seconds"] < 600
@@ -200,37 +190,37 @@ def test_puts_stop_at_half_the_free_quota(start: Start, bench: Bench, kind: str,
 @pytest.mark.parametrize("kind", KINDS)
 def test_records_beyond_the_quota_are_rejected(start: Start, bench: Bench, kind: str) -> None:
     target = start(kind, 4 * MIB)
-    _, errors = bench.run(target, "--n 20k", status=1)
+    _, errors = measure(bench, target, "--n 20k", status=1)
     assert "cannot load 20000 records" in errors
     assert target.writes() == 0
 
 
 def test_max_write_bytes_does_not_lift_the_quota(start: Start, bench: Bench) -> None:
-    _, errors = bench.run(start("native", 4 * MIB), "--n 20k --max-write-bytes 1GiB", status=1)
+    _, errors = measure(bench, start("native", 4 * MIB), "--n 20k --max-write-bytes 1GiB", status=1)
     assert "quota of 4 MiB" in errors
 
 
 def test_target_without_quota_has_a_limit(start: Start, bench: Bench) -> None:
-    _, errors = bench.run(start("native", -1), "--n 10M", status=1)
+    _, errors = measure(bench, start("native", -1), "--n 10M", status=1)
     assert "1 GiB, because the target has no quota" in errors
 
 
 def test_unreported_quota_is_assumed(start: Start, bench: Bench) -> None:
     target = start("redis")
     target.call(b"ACL", b"SETUSER", b"default", b"-info")
-    _, errors = bench.run(target, "--n 10M", status=1)
+    _, errors = measure(bench, target, "--n 10M", status=1)
     assert "assumed quota of 2 GiB" in errors
 
 
 @pytest.mark.parametrize("kind", KINDS)
 def test_max_write_bytes_counts_every_put(start: Start, bench: Bench, kind: str) -> None:
     target = start(kind)
-    bench.run(target, "--tests put --seconds 600 --max-write-bytes 256KiB")
+    measure(bench, target, "--tests put --seconds 600 --max-write-bytes 256KiB")
     assert target.writes() == (256 << 10) // RECORD_BYTES + 200
 
 
 def test_gets_continue_after_the_limit(start: Start, bench: Bench) -> None:
-    rows, errors = bench.run(start("native"), f"--tests put,get --max-write-bytes {200 * RECORD_BYTES}")
+    rows, errors = measure(bench, start("native"), f"--tests put,get --max-write-bytes {200 * RECORD_BYTES}")
     assert [row["test"] for row in rows] == ["get"]
     assert "raise --max-write-bytes" in errors
 
@@ -240,7 +230,7 @@ def test_writer_stops_at_the_limit(start: Start, bench: Bench) -> None:
     # On a slow machine the gets can end before the writer starts. The next attempt then gets more time.
     for seconds in (0.2, 2, 20):
         before = target.writes()
-        rows, errors = bench.run(target, f"--tests get --writer --seconds {seconds} --max-write-bytes {205 * RECORD_BYTES}", status=None)
+        rows, errors = measure(bench, target, f"--tests get --writer --seconds {seconds} --max-write-bytes {205 * RECORD_BYTES}", status=None)
         if not rows:
             break
     assert not rows and re.search("Error: .*write limit of 205 puts", errors), errors
@@ -250,7 +240,7 @@ def test_writer_stops_at_the_limit(start: Start, bench: Bench) -> None:
 def test_invalid_max_write_bytes_is_rejected(start: Start, bench: Bench) -> None:
     target = start("native")
     for size in ("0", "many", "1.5", "nanMiB", "1e30GiB"):
-        _, errors = bench.run(target, f"--max-write-bytes {size}", status=64)
+        _, errors = measure(bench, target, f"--max-write-bytes {size}", status=64)
         assert "expected a positive size" in errors, size
 
 
@@ -267,7 +257,7 @@ def test_signal_deletes_the_records(start: Start, bench: Bench, kind: str, numbe
     target.put(b"app", b"mine")
     process = Process(str(bench.directory / "bench.log"))
     # The benchmark leaves SIGHUP ignored if it inherits that, as under nohup.
-    process.launch(["env", "--default-signal=HUP", *bench.command(target, f"--seconds 600 {flags}")])
+    process.launch(["env", "--default-signal=HUP", bench.program, *arguments(target, f"--seconds 600 {flags}").split()], cwd=bench.directory)
     with process:
         assert eventually(lambda: target.writes() > 500, 120), process.log()
         assert process.stop(number) == 128 + number, process.log()
@@ -277,7 +267,7 @@ def test_signal_deletes_the_records(start: Start, bench: Bench, kind: str, numbe
 def test_error_deletes_the_records(start: Start, bench: Bench) -> None:
     target = start("native")
     process = Process(str(bench.directory / "bench.log"))
-    process.launch(bench.command(target, "--tests get --seconds 600"))
+    process.launch([bench.program, *arguments(target, "--tests get --seconds 600").split()], cwd=bench.directory)
     with process:
         assert eventually(lambda: target.writes() == 200, 120), process.log()
         target.put(PREFIX + b"000000000", b"fails the verification")
