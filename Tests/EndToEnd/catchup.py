@@ -14,7 +14,7 @@ from collections.abc import Iterator
 
 from harness import (
     COMPACT, DELETE_RANGE, LEASE_GRANT, RANGE, WATCH, Client, Cluster, Member, Programs, Report, StatusError, eventually, fields,
-    main, message)
+    main, message, wait_for)
 from harness.faults import MEMBER_ADD, MOVE_LEADER, Faults
 
 LEASES = 12
@@ -43,7 +43,7 @@ def cut_off(cluster: Cluster, member: Member, forgets: bool) -> Iterator[Client]
     for other in others * forgets:
         other.stop()
         cluster.start(other)
-        eventually(other.answers, 30)
+        wait_for(f"{other.name} to restart", other.answers)
     member.relay.cut(False)
 
 
@@ -166,7 +166,7 @@ def unknown_leader(report: Report, cluster: Cluster) -> None:
     cluster.founders += f",m4={new.peer_url}"
     cluster.members.append(new)
     cluster.start(new, "existing")
-    eventually(new.answers, 30)
+    wait_for("the new member", new.answers)
     with cluster.leader().client() as client:
         client.call(MOVE_LEADER, message(f1=new.status()[0]))
     cluster.start(away)
@@ -193,7 +193,7 @@ def never_alone_by_accident(report: Report, programs: Programs, folder: str) -> 
 
     # The member writes the two files in either order.
     history = pathlib.Path(founder.directory, "member", "history")
-    eventually(lambda: has_term() and new.peer_url.encode() in history.read_bytes(), 60)
+    wait_for("the founder's term and history", lambda: has_term() and new.peer_url.encode() in history.read_bytes(), 60)
     founder.kill()
     shutil.copy(f"{folder}/alone.db", f"{founder.directory}/member/db")
     damage(founder, "corrupt")
@@ -247,7 +247,7 @@ def joiner(report: Report, programs: Programs, folder: str, megabytes: int) -> N
         client.call(MEMBER_ADD, message(f1=new.peer_url.encode(), f2=1))
         began, before = time.monotonic(), len(times)
         new.start(f"{cluster.founders},m4={new.peer_url}", "existing", flags)
-        eventually(lambda: has(b"/busy"), 600, 0.1)
+        wait_for("the learner to catch up under load", lambda: has(b"/busy"), 600, 0.1)
         client.put(b"/last", b"1")
     is_there = eventually(lambda: has(b"/last"), 120, 0.1)
     is_over.set()

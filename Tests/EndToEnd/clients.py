@@ -15,7 +15,7 @@ import time
 # The generated code of etcd3 0.12 is older than the C++ implementation of protobuf that some machines have.
 os.environ.setdefault("PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION", "python")
 
-from harness import add_peer, add_server, eventually, main_beside_etcd, optional_packages
+from harness import add_peer, add_server, eventually, main_beside_etcd, optional_packages, wait_for
 
 with optional_packages():
     import etcd3
@@ -164,7 +164,7 @@ def locks(client):
     def work(name):
         queued = etcd3.client(port=client.port_of).lock("queue", ttl=60)
         # etcd3 misses a release between its transaction and its watch. Its `with` would then time out and enter unlocked.
-        eventually(lambda: queued.acquire(timeout=0.5), 60)
+        wait_for("the lock", lambda: queued.acquire(timeout=0.5), 60)
         order.append(("in", name))
         time.sleep(0.05)
         order.append(("out", name))

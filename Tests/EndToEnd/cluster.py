@@ -12,7 +12,7 @@ import threading
 import time
 import urllib.request
 
-from harness import COMPACT, Client, Cluster, Failure, Member, Programs, Report, StatusError, eventually, main, message
+from harness import COMPACT, Client, Cluster, Failure, Member, Programs, Report, StatusError, eventually, main, message, wait_for
 from harness.faults import Faults
 from harness.waiting import retrying
 
@@ -135,7 +135,7 @@ def run(report: Report, programs: Programs, folder: str, options: argparse.Names
     readers = [Reader(writers, ports, rng.getrandbits(32)) for _ in range(READERS)]
     for thread in writers + readers:
         thread.start()
-    eventually(lambda: all(thread.count for thread in writers + readers))
+    wait_for("a response to every client", lambda: all(thread.count for thread in writers + readers))
     wrong: list[str] = []
     for cycle in range(1, options.cycles + 1):
         time.sleep(rng.uniform(0.1, options.seconds))

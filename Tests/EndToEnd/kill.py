@@ -345,7 +345,8 @@ class Killer:
 
     def end_load(self, server, pause):
         """Kills the server; some are stopped in their tracks for a while before that, and go on for a moment."""
-        eventually(lambda: self.ledger.acknowledgements > 0)
+        if not eventually(lambda: self.ledger.acknowledgements > 0):
+            self.report.check(False, "a write is acknowledged before the kill", server.log()[-2000:])
         if pause:
             server.process.send_signal(signal.SIGSTOP)
             time.sleep(pause)

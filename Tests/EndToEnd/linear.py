@@ -16,7 +16,7 @@ import time
 
 from harness import (
     COMPACT, DELETE_RANGE, LEASE_GRANT, LEASE_REVOKE, LEASE_TIME_TO_LIVE, PUT, RANGE, Cluster, Failure, Member, Server,
-    StatusError, eventually, fields, main, message, revision_of)
+    StatusError, fields, main, message, revision_of, wait_for)
 from harness.disks import small_disk
 from harness.faults import Faults
 from harness.hosts import make_hosts
@@ -419,7 +419,7 @@ def record(report, store, options, rng, path):
         gate.open(servers)
         store.live(deadline - time.monotonic())
         wanted = max(OPERATIONS_MIN, OPERATIONS_PER_LIFE * (kills + 1))
-        eventually(lambda wanted=wanted: operations() > wanted or any(worker.failure for worker in workers), 120)
+        wait_for(f"{wanted} operations", lambda wanted=wanted: operations() > wanted or any(worker.failure for worker in workers))
         end_life(servers)
         gate.close()
         gate.wait_until_empty()

@@ -74,7 +74,8 @@ def killed_first_starts(report: Report, programs: Programs, folder: str, stride:
         process = traced(programs, directory, "/dev/null", "-e", f"inject={call}:signal=KILL:when={ordinal}")
         # The number of writes that wake other threads varies, so a start may lack this step.
         log = Path(f"{directory}.log")
-        eventually(lambda process=process, log=log: process.poll() is not None or b"ready to serve" in log.read_bytes(), 120)
+        if not eventually(lambda process=process, log=log: process.poll() is not None or b"ready to serve" in log.read_bytes(), 120):
+            faults.append(f"step {step}: the start hangs")
         kills += process.poll() is not None
         end(process)
         try:

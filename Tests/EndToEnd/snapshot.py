@@ -12,7 +12,7 @@ import subprocess
 import threading
 import time
 
-from harness import Failure, Server, eventually, main
+from harness import Failure, Server, eventually, main, wait_for
 from harness.clusters import Relay
 from harness.servers import LONG_REQUEST_TIMEOUT
 
@@ -98,7 +98,7 @@ def save_under_load(report, programs, folder, server):
     file = os.path.join(folder, "busy.snapshot")
     writer = Writer(server)
     writer.start()
-    eventually(lambda: writer.done >= 20)
+    report.check(eventually(lambda: writer.done >= 20), "writes are acknowledged before the snapshot")
     before = writer.done
     done = programs.run_ctl(server.port, "snapshot", "save", file)
     during = writer.done - before
@@ -130,8 +130,12 @@ def kill_and_resume(report, programs, folder, server):
         saving = subprocess.Popen([programs.ctl, f"--endpoints=127.0.0.1:{relay.port}", "--dial-timeout=30s", "snapshot", "save", file],
                                   stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         floor = (sizes[-1] if sizes else 0) + (3 << 20)
-        eventually(lambda s=saving, floor=floor: s.poll() is not None or (os.path.exists(part) and os.path.getsize(part) > floor), pause=0.002)
-        saving.send_signal(signal.SIGKILL)
+        try:
+            wait_for(
+                "the download to advance",
+                lambda s=saving, floor=floor: s.poll() is not None or (os.path.exists(part) and os.path.getsize(part) > floor), pause=0.002)
+        finally:
+            saving.send_signal(signal.SIGKILL)
         saving.wait()
         relay.close()
         if not os.path.exists(part):

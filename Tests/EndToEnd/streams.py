@@ -12,7 +12,7 @@ import socket
 import threading
 import time
 
-from harness import ANSWER, OK, RANGE, WATCH, Client, add_server, eventually, main_beside_etcd, message, optional_packages
+from harness import ANSWER, OK, RANGE, WATCH, Client, add_server, main_beside_etcd, message, optional_packages, wait_for
 from harness.servers import debian_etcd
 
 with optional_packages():
@@ -62,12 +62,12 @@ def half_closed(store):
             connection.half_close(stream)
         # One answer to each message, then an event at a time for each watch.
         wanted = {name: len(bodies) for name, (_, bodies) in requests.items()}
-        wait_for(connection, streams, wanted)
+        wait_for_messages(connection, streams, wanted)
         for i in range(2):
             call(connection, "put", "PutRequest", key=b"seen", value=b"%d" % i)
             wanted["a watch"] += 1
             wanted["two watches"] += 2
-            wait_for(connection, streams, wanted)
+            wait_for_messages(connection, streams, wanted)
         connection.wait([stream for name, stream in streams.items() if "keep-alive" in name])
         # What comes besides, an end above all.
         while connection.receive(0.5):
@@ -79,7 +79,7 @@ def half_closed(store):
     return seen
 
 
-def wait_for(connection, streams, wanted):
+def wait_for_messages(connection, streams, wanted):
     """Until each stream has brought that many messages, or is over."""
     deadline = time.monotonic() + 60
     while time.monotonic() < deadline and any(len(one.messages) < wanted[name] and not one.done for name, one in streams.items()):
@@ -202,9 +202,9 @@ def stop(report, program):
 def wait_until_all_wait(port, calls, streams):
     """Those who watch have heard something, and those who wait for the lock or for leadership stand in its queue."""
     watching = {name: stream for name, stream in streams.items() if "lock" not in name and "campaign" not in name}
-    wait_for(calls, watching, dict.fromkeys(watching, 1))
+    wait_for_messages(calls, watching, dict.fromkeys(watching, 1))
     with Client(port) as client:
-        eventually(lambda: client.range_page(b"l/", b"l0", 0)[2] == 4 and client.range_page(b"e/", b"e0", 0)[2] == 3)
+        wait_for("the waiters' keys", lambda: client.range_page(b"l/", b"l0", 0)[2] == 4 and client.range_page(b"e/", b"e0", 0)[2] == 3)
     # Half a body was sent first of all, and is seen by nobody.
     time.sleep(0.5)
 
@@ -230,7 +230,7 @@ def work_goes_on(report, program):
             call(writer, "put", "PutRequest", key=b"k", value=b"v")
         # The stop must meet responses that have begun. A native connection's first bytes are only its hello.
         for one in (web, image, native.socket, calls.socket):
-            eventually(lambda one=one: len(one.recv(1000, socket.MSG_PEEK)) == 1000)
+            wait_for("a response to begin", lambda one=one: len(one.recv(1000, socket.MSG_PEEK)) == 1000)
         puts = [threading.Thread(target=put_until_told, args=(writer, outcomes)) for writer in writers]
         for thread in puts:
             thread.start()

@@ -16,7 +16,7 @@ import subprocess
 import urllib.parse
 import urllib.request
 
-from harness import Server, add_peer, add_server, eventually, main_beside_etcd
+from harness import Server, add_peer, add_server, eventually, main_beside_etcd, wait_for
 
 FORM = {"Content-Type": "application/x-www-form-urlencoded"}
 NAMES = ["a", "b", "c", "_h"]
@@ -190,7 +190,7 @@ def watched(side, line, wanted, environment):
     before = side.watchers()
     process = subprocess.Popen(command(side, line), env=environment, stdout=subprocess.PIPE, text=True)
     try:
-        eventually(lambda: side.watchers() > before)
+        wait_for("the watch to start", lambda: side.watchers() > before)
         side.ask("PUT", "/w", [("value", "1")])
         side.ask("DELETE", "/w")
         return next((one for one in process.stdout if one.startswith(wanted)), None)

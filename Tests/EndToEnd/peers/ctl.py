@@ -10,7 +10,7 @@ import tempfile
 import time
 import urllib.request
 
-from harness import eventually, grpc
+from harness import eventually, grpc, wait_for
 from harness.protobuf import Malformed, Schema
 from harness.servers import ctl_timeouts
 from harness.stores import Store
@@ -115,7 +115,7 @@ class Side:
 
     def watchers_when_idle(self):
         """The gauge of watchers once all earlier watch streams have ended. etcd's can drop below zero."""
-        eventually(lambda: self.gauge("watch_stream_total") <= 0 and self.gauge("watcher_total") <= 0)
+        wait_for("earlier watches to end", lambda: self.gauge("watch_stream_total") <= 0 and self.gauge("watcher_total") <= 0)
         return self.gauge("watcher_total")
 
     def filled(self, arg):
@@ -217,7 +217,7 @@ class Both:
         begun = self.begin(args, data)
         _, running = begun
         if change:
-            eventually(lambda: all(side.gauge("watcher_total") > count for side, count in zip(self.sides, idle)))
+            wait_for("both watches to start", lambda: all(side.gauge("watcher_total") > count for side, count in zip(self.sides, idle)))
             change()
         began = last = time.monotonic()
         sizes = None
