@@ -27,7 +27,7 @@ SILENT = ["env", "SWIFT_BACKTRACE=enable=no"]
 
 def crash(server: Process) -> None:
     os.kill(server.pid, signal.SIGSEGV)
-    wait_for("the signal to arrive", lambda: not server.alive() or "*** Signal" in server.output())
+    wait_for("the signal to arrive", lambda: not server.alive() or "done ***" in server.output())
 
 
 def corrupt(node: Node) -> None:
@@ -75,6 +75,7 @@ def case_crash_of_a_server_that_the_harness_did_not_start(launcher: Launcher) ->
             server.send_signal(signal.SIGSEGV)
             assert any("done ***" in line for line in server.stderr)
         finally:
+            crashes.wait_for_backtrace(server.pid)
             server.kill()
 
 

@@ -10,8 +10,10 @@ import re
 import signal
 from pathlib import Path
 
+from .waiting import eventually
+
 SIGNALS = (signal.SIGILL, signal.SIGTRAP, signal.SIGSEGV, signal.SIGBUS, signal.SIGABRT)
-# The backtracer delays the exit by seconds, so a test may kill the process first. After a signal that another process has sent,
+# The backtracer delays the exit, so a test may kill the process first. After a signal that another process has sent,
 # the process even continues. The backtracer's first line is written at once.
 LAST_WORDS = re.compile(
     rf"(\*\*\* Signal ({'|'.join(str(number.value) for number in SIGNALS)}):|Fatal error|Assertion failed|Precondition failed).*")
@@ -26,12 +28,28 @@ def record_in(directory: str) -> None:
     global _directory
     _directory = Path(directory)
     _directory.mkdir(exist_ok=True)
-    os.environ["SWIFT_BACKTRACE"] = f"output-to={directory}"
+    # Looking up symbols takes many seconds, and a process that is killed meanwhile leaves no file.
+    settings = os.environ.get("SWIFT_BACKTRACE") or "symbolicate=off,threads=crashed"
+    os.environ["SWIFT_BACKTRACE"] = f"{settings},output-to={directory}"
 
 
 def expect(pid: int) -> None:
     """Allows this process to crash."""
     _settled.add(pid)
+
+
+def wait_for_backtrace(pid: int) -> None:
+    """A backtracer never exits if its process is killed first."""
+
+    def is_done() -> bool:
+        try:
+            children = [child for file in Path(f"/proc/{pid}/task").glob("*/children") for child in file.read_text().split()]
+            return all(Path(f"/proc/{child}/comm").read_text() != "swift-backtrace\n" for child in children)
+        except OSError:
+            return True
+
+    # The crash is recorded even without its backtrace.
+    eventually(is_done)
 
 
 def cause(status: int | None, output: str) -> str | None:
@@ -47,6 +65,7 @@ def cause(status: int | None, output: str) -> str | None:
 def examine(name: str, pid: int, status: int | None, output: str) -> None:
     """Records the process if it has crashed."""
     if _directory and (reason := cause(status, output)):
+        wait_for_backtrace(pid)
         # The backtracer names its files PROGRAM-PID-TIME.log.
         (_directory / f"harness-{pid}-0.log").write_text(f"{reason}\n{name} ends with:\n{output[-3000:]}")
 

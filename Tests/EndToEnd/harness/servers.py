@@ -201,6 +201,7 @@ class Process:
         return code
 
     def kill(self) -> None:
+        crashes.wait_for_backtrace(self.pid)
         self.process.kill()
         self.wait()
 
