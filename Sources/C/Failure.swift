@@ -27,6 +27,9 @@ struct Failure: Error {
 
   /// The engine's messages name Swift options, so some are replaced.
   init(_ error: DatabaseError) {
+    // A wait for the turn times out routinely, and the first message instantiates types.
+    Forks.delay()
+    defer { Forks.allow() }
     switch error {
     case .io(_, let code, _):
       self.init([ENOENT: NT_NOT_FOUND, ESTALE: NT_REPLACED, EAGAIN: NT_BUSY][code] ?? NT_IO, error.description)

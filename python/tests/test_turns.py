@@ -168,6 +168,31 @@ assert env.stat()["entries"] == 6
     subprocess.run([sys.executable, "-c", program], cwd=tmp_path, check=True, timeout=120)
 
 
+def test_a_child_forked_during_the_first_commit_writes(tmp_path):
+    """Only the first commit of a process holds locks of the Swift runtime, so each round needs a new interpreter."""
+    program = """
+import needletail, os, signal, threading
+env, children = needletail.open("db"), []
+def write():
+    with env.begin(write=True) as txn:
+        txn.cursor().putmulti((b"%d" % number, bytes(number * 50)) for number in range(100))
+(thread := threading.Thread(target=write)).start()
+while thread.is_alive() and len(children) < 12:
+    if (child := os.fork()) == 0:
+        signal.alarm(60)
+        signal.raise_signal(signal.SIGSTOP)
+        write()
+        os._exit(0)
+    children.append(child)
+    os.waitpid(child, os.WUNTRACED)
+for child in children:
+    os.kill(child, signal.SIGCONT)
+assert not any([os.waitpid(child, 0)[1] for child in children])
+"""
+    for _ in range(20):
+        subprocess.run([sys.executable, "-c", program], cwd=tmp_path, check=True, timeout=120)
+
+
 def test_freeing_an_inherited_write_transaction_does_not_end_the_childs_own(env):
     def work():
         with ThreadPoolExecutor(1) as pool:

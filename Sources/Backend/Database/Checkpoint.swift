@@ -50,6 +50,8 @@ extension Database {
 
   /// Returns when `transaction`, which has been published, is durable. Throws as `checkpoint`.
   func makeDurable(_ transaction: UInt64) throws(DatabaseError) {
+    Forks.delay()
+    defer { Forks.allow() }
     guard checkpointer.queue.leads(transaction) else { return }
     defer { checkpointer.queue.end() }
     do throws(DatabaseError) { try checkpoint(force: false) } catch {

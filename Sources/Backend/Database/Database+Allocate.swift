@@ -1,7 +1,5 @@
 // Allocating file pages for the open batch, and growing the file for them. Under the role.
 
-import NeedletailThreads
-
 extension Database {
   /// Allocates `count` pages into `sealed.numbers`. Under the writer lock.
   func allocatePages(_ count: Int, leaving spare: Int) throws(DatabaseError) {
@@ -94,8 +92,8 @@ extension Database {
   /// Throws if the process has forked, or a checkpoint has failed, since the batch began.
   private func withWriterLockInBatch(_ body: () throws(DatabaseError) -> Void) throws(DatabaseError) {
     try checkHome()
-    writerLock.lock()
-    defer { writerLock.unlock() }
+    lockWriter()
+    defer { unlockWriter() }
     try writer.checkWritable()
     try body()
   }

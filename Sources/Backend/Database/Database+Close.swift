@@ -22,32 +22,27 @@ extension Database {
   ///
   /// Open snapshots stay valid and keep the file locked until they end. All other calls throw `closed` afterwards. If
   /// the final sync fails, the error goes to `DatabaseOptions.closeFailed`. Call `sync` first to have it thrown.
-  public func close() { close(reporting: options.closeFailed) }
+  public func close() { if let error = closeReturningError() { options.closeFailed(error) } }
 
   /// As `close`, but returns the error instead of passing it to `DatabaseOptions.closeFailed`.
   package func closeReturningError() -> DatabaseError? {
-    var failure: DatabaseError?
-    close { failure = $0 }
-    return failure
-  }
-
-  private func close(reporting closeFailed: (DatabaseError) -> Void) {
     // A forked child must not modify its parent's file.
     guard home.isHere else {
       readers.participant?.detach()
-      return closeStores()
+      closeStores()
+      return nil
     }
-    guard !role.isMine else { return closeFailed(.inUse(path: path)) }
+    guard !role.isMine else { return .inUse(path: path) }
     // Take the role first, so that syncs continue while this waits for an open update.
-    role.holding {
+    return role.holding {
       turns?.background.stop()
-      withAllLocks { closeLocked(reporting: closeFailed) }
+      return withAllLocks(closeLocked)
     }
   }
 
-  private func closeLocked(reporting closeFailed: (DatabaseError) -> Void) {
-    guard !writer.isClosed else { return }
-    if savesAtClose, let error = save() { closeFailed(error) }
+  private func closeLocked() -> DatabaseError? {
+    guard !writer.isClosed else { return nil }
+    let failure = savesAtClose ? save() : nil
     if let turns { giveUpTurn(turns) }
     readers.participant?.admitOthers()
     writer.isClosed = true
@@ -57,6 +52,7 @@ extension Database {
     readers.isClosing = true
     publishStatistics(&writer)
     closeFile()
+    return failure
   }
 
   /// Runs a final checkpoint, and ends sharing if no other participant remains. Under all locks, so that nothing is

@@ -45,7 +45,7 @@ extension Database {
     if mayReclaim(&writer) { reclaim(&writer) }
     batch.open(after: readers.current, base: store.base, names: writer.names.list)
     writer.batchPhase = .open
-    writerLock.unlock()
+    unlockWriter()
   }
 
   /// Publishes the batch, or discards it and throws.
@@ -54,7 +54,7 @@ extension Database {
       if let failure = batch.failure { throw failure }
       // The process may have forked since `beginBatch`.
       try checkHome()
-      writerLock.lock()
+      lockWriter()
       if batch.isChanged { try publish(defersExport: syncs && turns != nil && !mutant(.exportsBeforeSync)) }
     } catch {
       abortBatch()
@@ -67,7 +67,7 @@ extension Database {
   func abortBatch() {
     // A forked child must not take the writer lock, because its holder may exist only in the parent.
     guard home.isHere else { return }
-    if !writerLock.isMine { writerLock.lock() }
+    if !writerLock.isMine { lockWriter() }
     // Pages that a spill is still writing must not be reused.
     try? awaitWrite()
     for (first, run) in batch.scratch.overflows where !mutant(.abandonedValuesKept) { release(first, count: run.pages) }
@@ -84,13 +84,24 @@ extension Database {
     unlockRoleAndWriter()
   }
 
-  @inline(__always) func lockRoleAndWriter() {
-    role.lock()
+  /// For the holder of the role.
+  @inline(__always) func lockWriter() {
+    Forks.delay()
     writerLock.lock()
   }
 
-  @inline(__always) func unlockRoleAndWriter() {
+  @inline(__always) func unlockWriter() {
     writerLock.unlock()
+    Forks.allow()
+  }
+
+  @inline(__always) func lockRoleAndWriter() {
+    role.lock()
+    lockWriter()
+  }
+
+  @inline(__always) func unlockRoleAndWriter() {
+    unlockWriter()
     role.unlock()
   }
 }

@@ -170,7 +170,11 @@ public final class Database: @unchecked Sendable {
 
   /// Runs `body` while no other thread updates or checkpoints.
   func withAllLocks<R, E: Error>(_ body: () throws(E) -> R) throws(E) -> R {
-    try role.holding { () throws(E) in try checkpointer.lock.holding { () throws(E) in try writerLock.holding(body) } }
+    try role.holding { () throws(E) in
+      Forks.delay()
+      defer { Forks.allow() }
+      return try checkpointer.lock.holding { () throws(E) in try writerLock.holding(body) }
+    }
   }
 
   /// Throws `inUse` inside an update, which would wait for itself, and in a forked child.

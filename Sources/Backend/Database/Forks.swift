@@ -1,5 +1,9 @@
-// Opening runs lazy initializers and instantiates types. A child that was forked in the middle of one could never open a
-// database, so `fork` waits for the opens of other threads.
+// Code that runs for the first time calls lazy initializers and instantiates types, under locks of the Swift runtime. A
+// child that was forked meanwhile would wait for these locks forever. So `fork` waits while another thread opens, begins
+// or ends an update, syncs or closes.
+//
+// A waiting `fork` blocks `delay`, and may come from inside an update. So `delay` follows the role and precedes the
+// database's other locks, and no thread waits for the role or the turn before `allow`.
 
 import CNeedletail
 

@@ -55,33 +55,42 @@ package struct OpenWrite {
 
   // MARK: Edits
 
+  /// Only a database's first edits delay forks. They instantiate the types that edits use, and the delay's two atomic
+  /// operations would slow every bulk load.
+  @inline(__always) private func edit<R>(_ body: () throws(DatabaseError) -> R) throws(DatabaseError) -> R {
+    let delaysForks = batch.edits < 1 << 16
+    if delaysForks { Forks.delay() }
+    defer { if delaysForks { Forks.allow() } }
+    return try body()
+  }
+
   package func createTree(_ name: String) throws(DatabaseError) -> TreePlace {
-    try batch.findOrCreateTree(name)
+    try edit { () throws(DatabaseError) in try batch.findOrCreateTree(name) }
   }
 
   package func dropTree(_ name: String) throws(DatabaseError) {
-    _ = try batch.removeTree(name)
+    _ = try edit { () throws(DatabaseError) in try batch.removeTree(name) }
   }
 
   package func deleteAll(in place: TreePlace) throws(DatabaseError) {
-    _ = try batch.deleteAll(in: place)
+    _ = try edit { () throws(DatabaseError) in try batch.deleteAll(in: place) }
   }
 
   package func put(
     _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, in place: TreePlace
   ) throws(DatabaseError) {
-    try batch.put(key.bytes, value.bytes, in: place)
+    try edit { () throws(DatabaseError) in try batch.put(key.bytes, value.bytes, in: place) }
   }
 
   /// Throws `unsorted` unless `key` is greater than the tree's last key.
   package func append(
     _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, in place: TreePlace
   ) throws(DatabaseError) {
-    try batch.append(key.bytes, value.bytes, in: place)
+    try edit { () throws(DatabaseError) in try batch.append(key.bytes, value.bytes, in: place) }
   }
 
   package func delete(_ key: UnsafeRawBufferPointer, in place: TreePlace) throws(DatabaseError) -> Bool {
-    try batch.delete(key.bytes, in: place)
+    try edit { () throws(DatabaseError) in try batch.delete(key.bytes, in: place) }
   }
 }
 

@@ -248,6 +248,8 @@ extension Database {
   /// Runs a checkpoint for the background thread. Returns false if that thread is no longer needed. If an error latches
   /// the writer, the next update reports it.
   func syncInBackground() -> Bool {
+    Forks.delay()
+    defer { Forks.allow() }
     try? checkpoint()
     return withWriter { writer in
       endTurnIfIdle(&writer)
