@@ -204,10 +204,11 @@ extension Database {
 
   /// Ends the turn unless it is reserved, an update is open, or updates are yet to be synced.
   func endTurnIfIdle(_ writer: inout Writer) {
-    guard let turns, writer.turn.isHeld, writer.turn.reservations == 0,
-      writer.batchPhase == .closed || mutant(.turnEndsUnderOpenBatch), writer.checkpoints.inFlight == nil,
-      !needsSync(&writer)
-    else { return }
+    guard let turns, writer.turn.isHeld, writer.checkpoints.inFlight == nil, !needsSync(&writer) else { return }
+    if writer.latch != nil, let exporter = writer.exporter, exporter.exportedTransaction > writer.checkpoints.durable {
+      turns.lock.noteSyncFailed()
+    }
+    guard writer.turn.reservations == 0, writer.batchPhase == .closed || mutant(.turnEndsUnderOpenBatch) else { return }
     if writer.latch == nil, writer.sharedFormat.isShared {
       reclaim(&writer)
       publishStatistics(&writer)

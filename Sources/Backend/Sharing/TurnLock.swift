@@ -25,6 +25,9 @@ struct TurnLock: Sendable {
   private static var wanted: UInt64 { 1 }
   private static var overdue: UInt64 { 2 }
 
+  /// A value of `synced`.
+  private static var failed: UInt64 { .max }
+
   private let participant: Participant
   private let memory: SharedMemory
   private let process = secret ^ UInt64(getpid()) << 48
@@ -88,15 +91,23 @@ struct TurnLock: Sendable {
     if isUnsynced { wake(.synced) }
   }
 
-  /// Returns when the updates that another process has exported so far are durable, or that process has died. `taking`
-  /// must be held to take the turn.
+  /// For a holder whose exported updates can never become durable. The next turn undoes them.
+  func noteSyncFailed() { noteSynced(Self.failed) }
+
+  /// Returns when the updates that another process has exported so far are durable, or that process has died. Throws
+  /// `io` if it has failed to save them. `taking` must be held to take the turn.
   func awaitHoldersSync(taking: Lock, path: String) throws(DatabaseError) {
     let wanted = memory[.current].pointee.load(ordering: .acquiring) >> 1
     let turn = memory[.turnsTaken].relaxed
-    while isUnsynced, memory[.turnsTaken].relaxed == turn, isTaken {
+    while true {
+      // Load this first, because the holder reports a failure before it ends its turn.
+      let isPending = isUnsynced && memory[.turnsTaken].relaxed == turn && isTaken
       let reportsSyncs = memory[.syncingTurn].pointee.load(ordering: .acquiring) == turn
       let synced = memory[.synced].pointee.load(ordering: .acquiring)
-      if reportsSyncs, synced >= wanted { return }
+      if reportsSyncs, synced == Self.failed {
+        throw .io(operation: "another process's sync of \(path)", errno: EIO, offset: 0)
+      }
+      if !isPending || (reportsSyncs && synced >= wanted) { return }
       if !reportsSyncs, taking.lock(within_s: 0) {
         defer { taking.unlock() }
         try requestEndOfTurn(path: path)

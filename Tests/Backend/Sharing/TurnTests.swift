@@ -133,6 +133,21 @@ extension Database {
     #expect(!first.hasTurn)
   }
 
+  @Test func aSyncFailsWhileAnotherWritersVisibleUpdatesAreLost() throws {
+    let fixture = try SharedFixture()
+    let (first, second) = (try fixture.turnTaker(crashes: true), try fixture.turnTaker())
+    first.turns?.background.stop()
+    try first.write(generations: 1...1)
+    let open = try first.beginWrite()
+    first.withWriter { $0.fail(.io(operation: "fdatasync", errno: EIO, offset: 0)) }
+    #expect(!first.syncInBackground())
+    #expect(throws: DatabaseError.self) { try second.sync() }
+    open.abort()
+    #expect(throws: DatabaseError.self) { try second.sync() }
+    try second.commit(generation: 2)
+    first.close()
+  }
+
   @Test func aSyncReturnsWhileAnotherThreadWaitsForTheTurn() throws {
     let fixture = try SharedFixture()
     let (first, second) = (try fixture.turnTaker(), try fixture.turnTaker())
