@@ -119,7 +119,7 @@ class Environment(BaseEnvironment):
         self._describe()  # opens the file
         if is_new:
             set_permissions(data_file(path, subdir), mode)
-        if not sync and not readonly:
+        if not readonly:
             close_when_worker_ends(self)
 
     def __getstate__(self) -> tuple[str, dict[str, bool]]:

@@ -211,6 +211,19 @@ def test_freeing_an_inherited_write_transaction_does_not_end_the_childs_own(env)
     finish(child)
 
 
+def test_workers_that_end_normally_keep_the_range_of_transaction_numbers(tmp_path):
+    def work():
+        unclosed.append(needletail.open(tmp_path / "db"))
+        increment(unclosed[0])
+
+    unclosed, ranges = [], set()
+    for _ in range(3):
+        finish(start(work))
+        with needletail.open(tmp_path / "db") as env:
+            ranges.add(env.begin().id() >> 40)
+    assert len(ranges) == 1
+
+
 def test_durable_commits_start_no_thread(tmp_path):
     def work():
         with needletail.open(tmp_path / "db") as env:

@@ -56,6 +56,8 @@ extension Database {
     defer { checkpointer.lock.unlock() }
     guard writerLock.lock(within_s: 30) else { return .inUse(path: path) }
     defer { writerLock.unlock() }
+    // Without a handover, the next writer would recover as after a crash.
+    defer { endTurnIfIdle(&writer) }
     return hasRole && !writer.isClosed ? save() : savePublished()
   }
 }

@@ -62,6 +62,16 @@ struct CleanCloseTests {
     #expect(try fixture.copy().rangeOfNextWrite() == range + 1)
   }
 
+  @Test func anExitBesideAnotherParticipantKeepsTheRange() throws {
+    let (database, reader) = (try fixture.turnTaker(), try fixture.reader())
+    database.turns?.background.stop()
+    try database.write(generations: 2...2)
+    #expect(database.saveAtExit() == nil)
+    database.die()
+    #expect(try fixture.rangeOfNextWrite() == range)
+    reader.close()
+  }
+
   @Test func anExitInsideAnUpdateSavesEarlierUpdatesWithoutTheMark() throws {
     let database = try fixture.turnTaker()
     try database.write(generations: 2...2)
