@@ -31,12 +31,16 @@ import Synchronization
   defer { Forks.allow() }
   return status { () throws(Failure) in
     db?.pointee = nil
-    guard let handle = DatabasePointer(inherited), let db else { throw .null }
+    guard let handle = DatabasePointer(inherited) else { throw .null }
     guard handle.pointee.local == nil else { throw .localHandle }
     guard !handle.pointee.home.isHere else {
       throw .invalid("the handle was not inherited through fork: use it as it is")
     }
     let parents = handle.pointee.database
+    guard let db else {
+      parents.closeInheritedDescriptors()
+      return NT_OK
+    }
     db.pointee = try makeHandle(parents.filePath, parents.options) { () throws(DatabaseError) in try parents.reopen() }
     return NT_OK
   }

@@ -27,6 +27,8 @@ void attachment_release(Attachment *attachment) {
 }
 
 void environment_detach(Environment *env) {
+  if (env->inherited) nt_reopen(env->inherited->handle, NULL);
+  env->inherited = NULL;
   attachment_release(env->process.attachment);
   env->process.attachment = NULL;
 }
@@ -104,7 +106,6 @@ static int try_attach(Environment *env, Attachment *opened) {
   environment_detach(env);
   opened->id = ++last_id;
   env->process.attachment = attachment_retain(opened);
-  env->inherited = NULL;
   env->has_opened = true;
   environment_measure(env);
   return NT_OK;

@@ -55,7 +55,10 @@ static PyObject *environment_close(Environment *env, NO_PARAMETERS) {
     if (txn && !txn->busy) transaction_abort(txn, TRANSACTION_ENDED_BY_CLOSE);
     else if (!yield_to_threads()) Py_RETURN_NONE;
   }
-  if (!env->process.attachment) Py_RETURN_NONE;
+  if (!env->process.attachment) {
+    environment_detach(env);
+    Py_RETURN_NONE;
+  }
   /* No other reference remains. Closing the handle here releases the GIL and reports an error. */
   nt_db *handle = env->process.attachment->handle;
   env->process.attachment->handle = NULL;

@@ -117,6 +117,10 @@ def replace_directory(path, value):
     path.with_name("new").rename(path)
 
 
+def descriptors_in(directory):
+    return [int(name) for name in os.listdir("/proc/self/fd") if os.path.realpath(f"/proc/self/fd/{name}").startswith(str(directory))]
+
+
 every_open = pytest.mark.parametrize("options", [{}, {"readonly": True}, {"readonly": True, "lock": False}], ids=str)
 
 
@@ -141,8 +145,25 @@ def test_workers_read_the_parents_file_after_its_directory_is_replaced(tmp_path,
     may_start.set()
     child.join(60)
     child.kill()
+    env.close()
     assert child.exitcode == 0
     assert needletail.open(tmp_path / "db").begin().get(b"key") == b"new"
+
+
+@every_open
+@pytest.mark.parametrize("reads", [False, True])
+def test_a_worker_needs_no_more_descriptors_than_its_parent(tmp_path, options, reads):
+    def work():
+        if reads:
+            assert env.begin().get(b"key") == b"value"
+        assert len(descriptors_in(tmp_path)) == count
+        env.close()
+        assert not descriptors_in(tmp_path)
+
+    store(tmp_path / "db", b"value")
+    with needletail.open(tmp_path / "db", **options) as env:
+        count = len(descriptors_in(tmp_path))
+        run_in_child(work)
 
 
 def test_a_worker_follows_a_replaced_file_as_its_parent_does(tmp_path):
@@ -193,8 +214,7 @@ def test_a_worker_that_changes_its_user_has_locks_of_its_own(tmp_path, options):
 def test_an_inherited_transaction_never_reads_another_file(tmp_path):
     def work():
         # As a daemon does, reuse the numbers of the inherited descriptors.
-        numbers = [number for number in map(int, os.listdir("/proc/self/fd"))
-                   if os.path.realpath(f"/proc/self/fd/{number}").startswith(str(tmp_path))]
+        numbers = descriptors_in(tmp_path)
         for number in numbers:
             os.dup2(os.open(os.devnull, os.O_RDONLY), number)
         with pytest.raises(needletail.Error, match="replaced"):

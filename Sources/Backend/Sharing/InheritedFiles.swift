@@ -49,12 +49,19 @@ extension Database {
     assert(!home.isHere)
     var options = options
     (options.create, options.shared) = (false, options.shared || readers.participant != nil)
-    guard let file = store as? FilePageStore, file.lock.hasSpare else {
-      throw .io(operation: "reopen \(path)", errno: EBADF, offset: 0)
-    }
-    let database = try Self.open(path, options, InheritedFiles(store: file, shared: readers.participant?.file))
-    file.lock.release()
-    readers.participant?.detach()
+    let shared = readers.participant?.file
+    guard let file = store as? FilePageStore, file.lock.hasSpare, options.readOnly || shared?.lock.hasSpare != false
+    else { throw .io(operation: "reopen \(path)", errno: EBADF, offset: 0) }
+    let database = try Self.open(path, options, InheritedFiles(store: file, shared: shared))
+    closeInheritedDescriptors()
     return database
+  }
+
+  /// In a forked child. The parent's mappings stay, because inherited values point into them.
+  package func closeInheritedDescriptors() {
+    assert(!home.isHere)
+    readers.participant?.detach()
+    // Without its spare, the child may have closed all descriptors and reused their numbers.
+    if let file = store as? FilePageStore, file.lock.hasSpare { file.closeDescriptors() }
   }
 }

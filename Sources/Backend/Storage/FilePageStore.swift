@@ -52,8 +52,8 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   private let hugeBytes: Int
   private var readsSinglePages = false
   private var isClosed = false
-  /// False for a second mapping of another store's file.
-  private let ownsFile: Bool
+  /// False for a second mapping of another store's file, and after `closeDescriptors`.
+  private var ownsFile: Bool
   /// Whether the file's holes are yet to be allocated. A writer that takes turns postpones that until its first turn.
   private var mayHaveHoles: Bool
   /// UIO_MAXIOV.
@@ -494,7 +494,11 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     stores?.unmap()
     mapping.unmap()
     unmapOldMappings()
-    guard ownsFile else { return }
+    closeDescriptors()
+  }
+
+  func closeDescriptors() {
+    guard exchange(&ownsFile, with: false) else { return }
     if !isImmutable { Glibc.close(descriptor) }
     lock.release()
   }
