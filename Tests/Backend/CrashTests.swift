@@ -261,7 +261,7 @@ struct CrashTests {
   @Test func bothAreasKnowTheirChanges() throws {
     var pages = PublishedPages(FreeSpace(geometry: try PageGeometry(pageSize: 512), pages: 8192))
     for area in [0, 1] { _ = pages.takeChangedGroups(area: area) }
-    pages.set(100, count: 1, isLive: true)
+    pages.set([PageID(100)], isLive: true) { ($0, 1) }
     for area in [0, 1] {
       let taken = pages.takeChangedGroups(area: area).map { $0.group }
       let takenAgain = pages.takeChangedGroups(area: area).map { $0.group }

@@ -20,18 +20,21 @@ extension Database {
       throw error
     }
     publishSnapshot(defersExport: defersExport)
-    for run in batch.replaced.runs { writer.published.set(run.first, count: Int(run.count), isLive: false) }
-    for id in sealed.numbers { becameLive(id, count: 1) }
-    for (first, run) in batch.scratch.overflows { becameLive(first, count: run.pages) }
-    if batch.spillBudget.hasSpilled { for id in space.releaseAllHeld() { becameLive(id, count: 1) } }
+    writer.published.set(batch.replaced.runs, isLive: false) { ($0.first, $0.count) }
+    becameLive(sealed.numbers)
+    for (first, run) in batch.scratch.overflows {
+      space.becameLive(first, count: run.pages)
+      writer.published.set(CollectionOfOne(first), isLive: true) { ($0, UInt32(run.pages)) }
+    }
+    if batch.spillBudget.hasSpilled { becameLive(space.releaseAllHeld()) }
     findPinnedEpochs(&writer)
     reclaim(replaced: batch.replaced.runs, &writer)
     writer.statistics.batches += 1
   }
 
-  @inline(__always) private func becameLive(_ first: PageID, count: Int) {
-    space.becameLive(first, count: count)
-    writer.published.set(first, count: count, isLive: true)
+  private func becameLive(_ ids: [PageID]) {
+    for id in ids { space.becameLive(id, count: 1) }
+    writer.published.set(ids, isLive: true) { ($0, 1) }
   }
 
   /// Waits until the pages of a spill in flight are in the file.

@@ -58,7 +58,7 @@ package struct OpenWrite {
   /// Only a database's first edits delay forks. They instantiate the types that edits use, and the delay's two atomic
   /// operations would slow every bulk load.
   @inline(__always) private func edit<R>(_ body: () throws(DatabaseError) -> R) throws(DatabaseError) -> R {
-    let delaysForks = batch.edits < 1 << 16
+    let delaysForks = batch.edits < 4096
     if delaysForks { Forks.delay() }
     defer { if delaysForks { Forks.allow() } }
     return try body()

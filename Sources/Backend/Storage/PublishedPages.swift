@@ -36,12 +36,24 @@ struct PublishedPages {
 
   func isLive(_ page: Int) -> Bool { page < pages && live[page >> 6] >> UInt64(page & 63) & 1 == 1 }
 
-  @inline(__always) mutating func set(_ first: PageID, count: Int, isLive: Bool) {
-    for page in Int(first)..<Int(first) + count {
-      assert(page < pages && self.isLive(page) != isLive)
-      live[page >> 6] ^= 1 << UInt64(page & 63)
-      if !changedPages.contains(page) { touchGroup(of: page) }
+  /// Takes a whole list, so that the bitmap's uniqueness is checked once and not for each page.
+  @inline(__always) mutating func set<Runs: Collection>(
+    _ runs: Runs, isLive: Bool, _ extent: (Runs.Element) -> (first: PageID, count: UInt32)
+  ) {
+    guard !runs.isEmpty else { return }
+    var words = exchange(&live, with: [])
+    words.withUnsafeMutableBufferPointer { words in
+      for run in runs {
+        let (first, count) = extent(run)
+        precondition(Int(first) + Int(count) <= pages)
+        for page in Int(first)..<Int(first) + Int(count) {
+          words[page >> 6] ^= 1 << UInt64(page & 63)
+          assert((words[page >> 6] >> UInt64(page & 63) & 1 == 1) == isLive)
+          if !changedPages.contains(page) { touchGroup(of: page) }
+        }
+      }
     }
+    live = words
   }
 
   @inline(never) private mutating func touchGroup(of page: Int) {
