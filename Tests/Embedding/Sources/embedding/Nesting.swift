@@ -11,7 +11,7 @@ func nestedCalls(_ folder: String, _ checks: Checks) throws {
       checks.refuses("\(what) inside an update", body) { $0 as? DatabaseError == .inUse(path: path) }
     }
     refuses("an update") { try database.update { _ in } }
-    refuses("sync") { try database.sync() }
+    try database.sync()
     refuses("shrink") { _ = try database.shrink() }
     refuses("a check") { _ = try database.check() }
     try update.put(bytes("k").span.bytes, bytes("v").span.bytes, in: update.tree("t"))
