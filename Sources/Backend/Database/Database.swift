@@ -46,7 +46,7 @@ public final class Database: @unchecked Sendable {
   @exclusivity(unchecked) var sealed = (numbers: [PageID](), runs: [PageRun]())
   /// The latest statistics, without those of the readers.
   let noted = Guarded(DatabaseStatistics())
-  @exclusivity(unchecked) private(set) var batch: WriteBatch!
+  let batch: WriteBatch
 
   // MARK: Opening
 
@@ -126,8 +126,8 @@ public final class Database: @unchecked Sendable {
       published: PublishedPages(opened.free), snapshots: snapshots, names: names, version: opened.meta.version,
       checkpoints: CheckpointState(opened.meta, slot: opened.slot),
       sharedFormat: SharedFormat(opened, isShared: participant != nil))
-    batch = WriteBatch(
-      geometry: geometry, allocator: self, base: store.base, verified: verified, bytesMax: options.batchBytes)
+    batch = WriteBatch(geometry: geometry, base: store.base, verified: verified, bytesMax: options.batchBytes)
+    batch.attach(to: self)
     turns?.background.attach(self)
     try start(from: opened, readOnly: options.readOnly)
     self.savesAtClose = savesAtClose && !options.readOnly

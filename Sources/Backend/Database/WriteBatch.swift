@@ -14,7 +14,7 @@ package final class WriteBatch {
   let geometry: PageGeometry
   let scratch: ScratchPages
   /// Not retained, which would cost several atomic operations for each page. The database outlives the open batch.
-  private unowned(unsafe) let allocator: Database
+  @exclusivity(unchecked) private unowned(unsafe) var allocator: Database!
   @exclusivity(unchecked) private var base: UnsafeRawPointer
   private let verified: VerifiedPages?
   @exclusivity(unchecked) private(set) var isOpen = false
@@ -40,18 +40,17 @@ package final class WriteBatch {
   @inline(__always) var path: UnsafeMutablePointer<PathStep> { descent.path }
   @inline(__always) var depth: Int { descent.depth }
 
-  init(
-    geometry: PageGeometry, allocator: Database, base: UnsafeRawPointer, verified: VerifiedPages?,
-    bytesMax: Int
-  ) {
+  init(geometry: PageGeometry, base: UnsafeRawPointer, verified: VerifiedPages?, bytesMax: Int) {
     spillBudget = SpillBudget(pagesMax: bytesMax / geometry.pageSize)
     self.verified = verified
     self.geometry = geometry
-    self.allocator = allocator
     self.base = base
     scratch = ScratchPages(pageSize: geometry.pageSize)
     buffers = EditBuffers(pageSize: geometry.pageSize)
   }
+
+  /// A separate step, so that `Database.batch` can be a constant. Each use of a variable would retain the batch.
+  func attach(to allocator: Database) { self.allocator = allocator }
 
   deinit {
     descent.free()
