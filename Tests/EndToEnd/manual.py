@@ -44,7 +44,7 @@ FOREIGN_FLAGS = {
     "--patches",  # kubeadm
 }
 # Top-level directories whose files the manual may name.
-SOURCE_DIRECTORIES = ["Sources", "Tests", "Benchmarks", "Fuzz", "Plugins", "proto", "perf", "packaging", "docs", ".ci"]
+SOURCE_DIRECTORIES = ["Sources", "Tests", "Benchmarks", "Fuzz", "Plugins", "proto", "perf", "packaging", "python", "docs", ".ci"]
 # Phrases that the manual and the help must not use, with the standard term for each.
 DIALECT = {
     r"users (are|aren't|are not) asked for|asks? for users": "authentication is enabled",
