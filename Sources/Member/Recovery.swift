@@ -163,7 +163,11 @@ package struct Recovery {
     if isNew, mutant(.forceKeepsHistory) { record.id = stored.id }
     if forcesNewCluster { record.isForced = true }
     // Only a restore leaves a complete database without a log.
-    if bootstrap.file.parts == .tree { record.isRestored = true }
+    if bootstrap.file.parts == .tree {
+      record.isRestored = true
+      // A record without members would rule out a rescue.
+      if table.records.count > 1 { record.members = table.listed }
+    }
     if table.awaitsRescue, record.members.isEmpty, bootstrap.plan.identity == store.identity {
       // The flags are the next best list of peers. Members that were added later dial this one.
       record.members = MemberTable(bootstrapping: bootstrap.plan, store.identity, diskID: diskID).listed

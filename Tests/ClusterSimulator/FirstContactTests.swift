@@ -16,7 +16,7 @@ private final class InitialMember {
   /// The frames that the current process has sent, and why it has exited.
   private(set) var sent: [PeerMessage] = []
   private(set) var error: String?
-  private let directory: SimulatedDirectory
+  let directory: SimulatedDirectory
   private var random = SimulatedRandom(1)
   private var now_ns: UInt64 = 1
   private var connections: UInt32 = 0
@@ -191,6 +191,12 @@ private final class InitialMember {
       #expect(member.error == nil && member.messages.contains { $0.type == .preVote })
       try member.restart()
     }
+  }
+
+  /// The core's own write of the record may never complete.
+  @Test func theFirstHistoryRecordOfARestoredMemberListsItsPeers() throws {
+    let member = try InitialMember(isRestored: true)
+    #expect(member.directory.history?.members.count == 3)
   }
 
   /// A learner needs it if the only voter has crashed during its promotion.
