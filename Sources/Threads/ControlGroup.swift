@@ -15,17 +15,18 @@ package struct ControlGroup: Equatable {
   /// `list` is the content of /proc/self/cgroup, in version 2 ("0::/path") or version 1 ("4:memory:/path").
   package static func all(of controller: String, in list: String) -> [ControlGroup] {
     var found: [ControlGroup] = []
-    for line in list.split(separator: "\n") {
-      let parts = line.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false)
+    // Split bytes, not characters, which took a tenth of the time to open a database.
+    for line in Array(list.utf8).split(separator: UInt8(ascii: "\n")) {
+      let parts = line.split(separator: UInt8(ascii: ":"), maxSplits: 2, omittingEmptySubsequences: false)
       guard parts.count == 3 else { continue }
       let isUnified = parts[1].isEmpty
-      guard isUnified || parts[1].split(separator: ",").contains(Substring(controller)) else { continue }
-      let root = isUnified ? "/sys/fs/cgroup" : "/sys/fs/cgroup/" + controller
-      let path = parts[2].split(separator: "/")
-      for depth in (0...path.count).reversed() {
-        let folder = ([root] + path.prefix(depth).map(String.init)).joined(separator: "/")
-        found.append(ControlGroup(folder: folder, isUnified: isUnified))
+      let controllers = parts[1].split(separator: UInt8(ascii: ","))
+      guard isUnified || controllers.contains(where: { $0.elementsEqual(controller.utf8) }) else { continue }
+      var folders = [isUnified ? "/sys/fs/cgroup" : "/sys/fs/cgroup/" + controller]
+      for name in parts[2].split(separator: UInt8(ascii: "/")) {
+        folders.append(folders[folders.count - 1] + "/" + String(decoding: name, as: UTF8.self))
       }
+      found += folders.reversed().map { ControlGroup(folder: $0, isUnified: isUnified) }
     }
     return found
   }

@@ -113,7 +113,7 @@ extension Database {
     let geometry = try PageGeometry(pageSize: pageSize)
     let firstWide =
       exported.map { $0.firstWide(after: meta, pageSize: pageSize, fileSize: store.size) } ?? meta.firstWide
-    var free = FreeSpace(geometry: geometry, pages: Int(meta.pages), firstWide: firstWide)
+    var free = FreeSpace(geometry: geometry, pages: 0, firstWide: firstWide)
     try loadBitmap(&free, meta, area: slot, store: store)
     let isOtherMetaInvalid = try isOtherMetaInvalid(meta, slot: slot, store: store, free: free, path: path)
     free.extend(to: Int(min(store.size >> geometry.shift, UInt64(dirtyBit))))
@@ -175,7 +175,9 @@ extension Database {
   }
 
   private static func chooseMeta(_ store: any PageStore, path: String) throws(DatabaseError) -> (Meta, Int, Int) {
-    try chooseMeta(fileSize: store.size, path: path) { store.base + $0 }
+    // Covers the meta pages and the first bitmaps for every page size.
+    store.startReading(offset: 0, count: 4 * PageGeometry.pageSizeMax)
+    return try chooseMeta(fileSize: store.size, path: path) { store.base + $0 }
   }
 
   /// Returns the valid meta page with the higher checkpoint number. The second page's offset depends on the page size.
@@ -211,11 +213,12 @@ extension Database {
     _ free: inout FreeSpace, _ meta: Meta, area: Int, store: any PageStore
   ) throws(DatabaseError) {
     let pageSize = free.geometry.pageSize
-    let groupPages = free.groupPages
+    let (pages, groupPages) = (Int(meta.pages), free.groupPages)
     var checksums: [UInt32] = []
-    for group in 0..<free.groups {
+    for group in 0..<free.layout.groups(pages: pages) {
       let id = free.layout.bitmapPage(group: group, area: area)
-      guard id < free.pages else { break }
+      guard id < pages else { break }
+      if group > 0 { store.startReading(offset: id * pageSize, count: pageSize) }
       let page = store.base + id * pageSize
       let header = PageHeader(page)
       guard header.id == PageID(id) else { throw .corrupt(page: PageID(id), reason: .identity) }
@@ -225,11 +228,13 @@ extension Database {
       }
       guard header.transaction <= meta.transaction else { throw .corrupt(page: PageID(id), reason: .transaction) }
       checksums.append(header.crc)
-      for i in 0..<groupPages / 64 where !free.markLive(page.u64(headerSize + 8 * i), word: group * groupPages / 64 + i)
-      {
-        throw .corrupt(page: PageID(id), reason: .bounds)
-      }
+      let (first, end) = (group * groupPages, (group + 1) * groupPages)
+      func word(_ index: Int) -> UInt64 { page.u64(headerSize + 8 * (index - first / 64)) }
+      guard free.extend(to: min(pages, end), liveWord: word),
+        ((free.pages + 63) / 64..<end / 64).allSatisfy({ word($0) == 0 })
+      else { throw .corrupt(page: PageID(id), reason: .bounds) }
     }
+    free.extend(to: pages)
     guard meta.bitmap == 0 || meta.bitmap == Meta.bitmapChecksum(checksums) else {
       let first = free.layout.bitmapPage(group: 0, area: area)
       throw .corrupt(page: PageID(first), reason: .stale)

@@ -101,7 +101,8 @@ public final class Database: @unchecked Sendable {
     checkpointer = Checkpointer(store: store, geometry: opened.geometry, regionBytes: options.regionBytes)
     growth = FileGrowth(store: store, geometry: opened.geometry, slack: options.slack)
     let follows = participant != nil && (options.readOnly || options.takesTurns)
-    let pagesMax = follows ? Follower.pagesMax(geometry) : min(store.capacity >> geometry.shift, UInt64(dirtyBit))
+    let bytesMax = options.readOnly ? store.size : store.capacity
+    let pagesMax = follows ? Follower.pagesMax(geometry) : min(bytesMax >> geometry.shift, UInt64(dirtyBit))
     verified = options.verifiesReads ? try VerifiedPages(pages: pagesMax, newest: opened.meta.transaction) : nil
     hints =
       options.usesRecordHints && (options.reservesAhead || RecordHints.suit(fileSize: store.size)) ? RecordHints() : nil

@@ -46,11 +46,6 @@ struct Bitmap {
     bits[index] |= mask
   }
 
-  mutating func remove(_ mask: UInt64, word index: Int) {
-    if bits[index] != 0, bits[index] & ~mask == 0 { summarize(zeroWord: index) }
-    bits[index] &= ~mask
-  }
-
   /// True if the word was zero.
   private static func set(_ bit: Int, in word: inout UInt64) -> Bool {
     defer { word |= 1 << UInt64(bit & 63) }

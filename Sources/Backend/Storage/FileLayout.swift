@@ -54,7 +54,9 @@ struct FileLayout: Equatable {
     if let firstWide, page >= firstWide * groupPages {
       return (page - firstWide * groupPages) % (span * groupPages) < 2 * span
     }
-    return page % groupPages < 2 + (page < groupPages ? Self.metaPages(pageSize: pageSize) : 0)
+    // A division of 32 bits is several times faster.
+    let place = Int(UInt32(truncatingIfNeeded: page) % UInt32(groupPages))
+    return place < 2 + (page < groupPages ? Self.metaPages(pageSize: pageSize) : 0)
   }
 
   /// The reserved pages among the 64 of a bitmap word. Groups begin at a word boundary, and so do all reserved runs.

@@ -87,7 +87,8 @@ final class FilePageStore: PageStore, @unchecked Sendable {
           if !readOnly, create, nt_file_size(descriptor) == 0 { try syncDirectory(of: path) }
           return try FilePageStore(
             descriptor: descriptor, lock: lock, path: path, readOnly: readOnly, reservation: reservation,
-            hugePages: hugePages, reservesAhead: reservesAhead, isImmutable: isImmutable, takesTurns: takesTurns)
+            hugePages: hugePages, reservesAhead: reservesAhead, isImmutable: isImmutable, takesTurns: takesTurns,
+            canGrow: !readOnly || locking != nil)
         }
       } catch {
         Glibc.close(descriptor)
@@ -144,7 +145,8 @@ final class FilePageStore: PageStore, @unchecked Sendable {
 
   private init(
     descriptor: Int32, lock: FileLock, path: String, readOnly: Bool, reservation: UInt64, hugePages: Bool,
-    reservesAhead: Bool, isImmutable: Bool = false, takesTurns: Bool = false, ownsFile: Bool = true
+    reservesAhead: Bool, isImmutable: Bool = false, takesTurns: Bool = false, ownsFile: Bool = true,
+    canGrow: Bool = true
   ) throws(DatabaseError) {
     var status = stat()
     guard fstat(descriptor, &status) == 0 else { throw .io(operation: "fstat \(path)", errno: errno, offset: 0) }
@@ -167,6 +169,8 @@ final class FilePageStore: PageStore, @unchecked Sendable {
       wanted = min(wanted, limit / 2)
       share = FileMapping.aligned(min(wanted, FileMapping.limitedShare(size: size, readOnly: readOnly)))
     }
+    // A large reservation needs page tables of its own, which a short program would notice.
+    if !canGrow { share = size }
     (mapping, self.stores) = try FileMapping.reserve(descriptor, size: size, wanted: share, writable: stores)
     // If the kernel granted less than the share, a later remap would not get more.
     capacity = mapping.capacity < share ? mapping.capacity : max(mapping.capacity, wanted)
@@ -177,6 +181,11 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     extent = Guarded(Extent(filled: size, size: size))
     adviseNewMapping()
     if isImmutable { Glibc.close(descriptor) }
+  }
+
+  func startReading(offset: Int, count: Int) {
+    // In a small file, the huge page around these bytes is a good part of what gets will need.
+    if size > 32 << 20 { posix_fadvise(descriptor, offset, count, POSIX_FADV_WILLNEED) }
   }
 
   private func adviseNewMapping() {

@@ -54,8 +54,13 @@ struct FreeSpace {
   // MARK: Growing and loading
 
   /// Adds the pages of a grown file as reusable.
-  mutating func extend(to newPages: Int) {
-    guard newPages > pages else { return }
+  mutating func extend(to newPages: Int) { _ = extend(to: newPages) { _ in 0 } }
+
+  /// Adds pages, of which those in `liveWord` are live and the others reusable. False if a live one is reserved or not
+  /// among them. It works on whole words for speed: each open, and each change of the writing process, loads the bitmap.
+  mutating func extend(to newPages: Int, liveWord: (Int) -> UInt64) -> Bool {
+    guard newPages > pages else { return true }
+    regions.grow(toPages: newPages)
     live.grow(to: (newPages + 63) & ~63)
     reusable.grow(to: (newPages + 63) & ~63)
     held.grow(to: (newPages + 63) & ~63)
@@ -65,25 +70,20 @@ struct FreeSpace {
     forbiddenPages = 0
     for index in first >> 6..<(newPages + 63) >> 6 {
       let added = UInt64.max << max(0, first - index << 6) & ~(UInt64.max << (newPages - index << 6))
-      let mask = added & ~layout.reservedMask(word: index)
-      reusable.insert(mask, word: index)
-      regions.add(mask, word: index, sign: 1)
-      reusablePages += mask.nonzeroBitCount
+      let (usable, marked) = (added & ~layout.reservedMask(word: index), liveWord(index))
+      guard marked & ~usable == 0 else { return false }
+      if usable != marked {
+        reusable.insert(usable ^ marked, word: index)
+        regions.add(usable ^ marked, word: index)
+        reusablePages += (usable ^ marked).nonzeroBitCount
+      }
+      if marked != 0 {
+        live.insert(marked, word: index)
+        livePages += marked.nonzeroBitCount
+        usedEnd = max(usedEnd, (index + 1) << 6 - marked.leadingZeroBitCount)
+      }
     }
     runs.noteGrowth(first..<newPages)
-  }
-
-  /// Marks the pages of one word of the file's bitmap as live. False if one is reserved, beyond the file or already
-  /// marked. It works on whole words for speed: processes that take turns reload the bitmap at each change of writer.
-  mutating func markLive(_ mask: UInt64, word index: Int) -> Bool {
-    guard mask != 0 else { return true }
-    guard mask & ~reusable.word(index) == 0 else { return false }
-    reusable.remove(mask, word: index)
-    regions.add(mask, word: index, sign: -1)
-    reusablePages -= mask.nonzeroBitCount
-    live.insert(mask, word: index)
-    livePages += mask.nonzeroBitCount
-    usedEnd = max(usedEnd, (index + 1) << 6 - mask.leadingZeroBitCount)
     return true
   }
 

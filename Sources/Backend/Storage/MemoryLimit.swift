@@ -7,14 +7,24 @@ import Synchronization
 
 package enum MemoryLimit {
   /// As of the last time that a database was opened.
-  static var bytes: UInt64 { known.load(ordering: .relaxed) }
-  private static let known = Atomic<UInt64>(current)
+  static var bytes: UInt64 {
+    if known.load(ordering: .relaxed) == 0 { refresh() }
+    return known.load(ordering: .relaxed)
+  }
+  private static let known = Atomic<UInt64>(0)
+  private static let expiry_ns = Atomic<UInt64>(0)
   private static var current: UInt64 { min(physical, controlGroup ?? .max) }
 
-  /// A container can be resized, and a process can be moved to another control group.
+  /// A container can be resized, and a process can be moved to another control group. Reading the limits takes a
+  /// fifth of an open, so the opens of 10 ms share one reading.
   static func refresh() {
+    let now_ns = monotonicNanoseconds()
+    guard now_ns >= expiry_ns.load(ordering: .acquiring) else { return }
+    defer { expiry_ns.store(now_ns + 10_000_000, ordering: .releasing) }
     let now = current
-    if known.exchange(now, ordering: .relaxed) != now { large.store(now / 4 * 3, ordering: .relaxed) }
+    guard known.load(ordering: .acquiring) != now else { return }
+    large.store(now / 4 * 3, ordering: .relaxed)
+    known.store(now, ordering: .releasing)
   }
 
   /// The limit for heap memory, which `ulimit -d` also bounds.
@@ -25,7 +35,7 @@ package enum MemoryLimit {
   }
 
   /// A larger file does not stay in memory, so reads fetch only the pages that they need. Tests lower it.
-  static let large = Atomic<UInt64>(bytes / 4 * 3)
+  static let large = Atomic<UInt64>(.max)
 
   static func isExceeded(by size: UInt64) -> Bool { size > large.load(ordering: .relaxed) }
 

@@ -20,18 +20,21 @@ struct Regions {
 
   init(pageSize: Int) { length = max(1, Self.bytes / pageSize) }
 
-  /// Adds `sign` for each page of `mask`, which is the word at `index` of a bitmap. Adds regions as needed.
-  mutating func add(_ mask: UInt64, word index: Int, sign: Int32) {
+  mutating func grow(toPages pages: Int) {
+    while free.count * length < pages {
+      free.append(0)
+      isTouched.append(false)
+    }
+  }
+
+  /// Counts the pages of `mask`, which is the word at `index` of a bitmap, as free.
+  mutating func add(_ mask: UInt64, word index: Int) {
     var rest = mask
     while rest != 0 {
       let region = (index << 6 | rest.trailingZeroBitCount) &>> length.trailingZeroBitCount
-      while region >= free.count {
-        free.append(0)
-        isTouched.append(false)
-      }
       // With large pages, a word spans two regions. Shifting by 64 or more gives 0.
       let later = rest & UInt64.max << ((region + 1) * length - index << 6)
-      free[region] += sign * Int32((rest ^ later).nonzeroBitCount)
+      free[region] += Int32((rest ^ later).nonzeroBitCount)
       rest = later
     }
   }

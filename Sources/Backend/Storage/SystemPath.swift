@@ -25,6 +25,8 @@ extension String {
 
   /// The C string for a path, or for a message that contains paths.
   package var systemBytes: [CChar] {
+    // 0xef begins the escape.
+    guard utf8.contains(0xef) else { return Array(utf8CString) }
     var bytes: [UInt8] = []
     var rest = unicodeScalars[...]
     while let scalar = rest.popFirst() {

@@ -11,19 +11,23 @@ import Synchronization
 struct VerifiedPages: @unchecked Sendable {
   private let words: UnsafeMutablePointer<Atomic<UInt64>>
   private let byteCount: Int
-  /// Stored after the last bit, so that the handle stays small.
-  private var newestWord: UnsafeMutablePointer<Atomic<UInt64>> { words + byteCount / 8 - 1 }
+  /// Stored before the first bit, so that the handle stays small and a small file touches one page.
+  private var newestWord: UnsafeMutablePointer<Atomic<UInt64>> { words - Self.headerWords }
+  /// Keeps the writes of `newest` away from the cache lines of the bits.
+  private static var headerWords: Int { 16 }
+  /// Clearing this much takes less time than a mapping and its first fault.
+  private static var heapBytesMax: Int { 32 << 10 }
 
   /// Reserves `pages` bits. Memory is committed as bits are set. `newest`: the transaction that the database was opened
   /// at.
   init(pages: UInt64, newest: UInt64) throws(DatabaseError) {
     byteCount = Int(pages / 64) * 8 + 4096
-    guard
-      let memory = mmap(
-        nil, byteCount, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0),
-      memory != MAP_FAILED
-    else { throw .reservation(bytes: pages / 8, errno: errno) }
-    words = memory.bindMemory(to: Atomic<UInt64>.self, capacity: byteCount / 8)
+    let memory =
+      byteCount <= Self.heapBytesMax
+      ? calloc(1, byteCount)
+      : mmap(nil, byteCount, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0)
+    guard let memory, memory != MAP_FAILED else { throw .reservation(bytes: pages / 8, errno: errno) }
+    words = memory.bindMemory(to: Atomic<UInt64>.self, capacity: byteCount / 8) + Self.headerWords
     newestWord.pointee.store(newest, ordering: .relaxed)
   }
 
@@ -36,7 +40,7 @@ struct VerifiedPages: @unchecked Sendable {
   }
 
   /// The number of pages that have a bit.
-  var capacity: UInt64 { UInt64(byteCount - 8) * 8 }
+  var capacity: UInt64 { UInt64(byteCount - 8 * Self.headerWords) * 8 }
 
   /// The raw bits, for the lookups in C.
   @inline(__always) var bits: UnsafeRawPointer { UnsafeRawPointer(words) }
@@ -57,5 +61,7 @@ struct VerifiedPages: @unchecked Sendable {
     }
   }
 
-  func free() { munmap(words, byteCount) }
+  func free() {
+    if byteCount <= Self.heapBytesMax { Glibc.free(newestWord) } else { munmap(newestWord, byteCount) }
+  }
 }
