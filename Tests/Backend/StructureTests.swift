@@ -245,6 +245,30 @@ struct StructureTests {
     }
   }
 
+  /// The garbage makes the sizes add up, so only the search for overlaps can tell.
+  @Test(arguments: seeds(2)) func aLeafIsValidOnlyIfNoRecordsOverlap(seed: UInt64) throws {
+    var random = SeededGenerator(seed)
+    let page = UnsafeMutableRawPointer.allocate(byteCount: 512, alignment: 8)
+    defer { page.deallocate() }
+    let header = MutablePageHeader(page)
+    header.format(id: 9, transaction: 1, level: 0, tree: 0, pageSize: 512)
+    header.setCount(4)
+    header.setUpper(384)
+    for _ in 0..<2000 {
+      let starts = (0..<4).map { _ in 376 + 8 * random.below(17) }
+      for (i, start) in starts.enumerated() {
+        page.setU64(headerSize + 8 * i, UInt64(i))
+        page.setU16(LeafPage.slotOffset(i, count: 4), start)
+        page.setU16(start, 8)
+        page.setU16(start + 2, 4 + 8 * random.below(3))
+      }
+      let bytes = starts.flatMap { $0..<$0 + LeafPage(page).recordLength($0) }
+      header.setGarbage(128 - bytes.count)
+      let isValid = Set(bytes).count == bytes.count && bytes.allSatisfy { 384..<512 ~= $0 }
+      #expect((PageGeometry(known: 512).fault(in: page, level: 0) == nil) == isValid, "\(starts)")
+    }
+  }
+
   @Test func checkerSeesAWrongSample() throws {
     let patient = try Patient(pageSize: 4096, count: 3000)
     let victim = patient.copy()

@@ -16,10 +16,9 @@ extension PageGeometry {
     guard header.prefixLength <= prefixMax, lower <= header.upper, header.upper <= pageSize,
       header.garbage <= pageSize - header.upper
     else { return .bounds }
-    return withUnsafeTemporaryAllocation(of: UInt64.self, capacity: pageSize / 64) { words in
+    return withUnsafeTemporaryAllocation(of: UInt64.self, capacity: pageSize / 64 + 1) { words in
       words.initialize(repeating: 0)
-      // The buffer is not empty.
-      var room = Occupancy(words: words.baseAddress.unsafelyUnwrapped)
+      var room = Occupancy(words: words)
       return level == 0 ? fault(in: LeafPage(page), &room) : fault(in: BranchPage(page), level: level, &room)
     }
   }
@@ -30,18 +29,21 @@ extension PageGeometry {
     let n = leaf.count
     let prefix = leaf.prefixLength
     var previous = SortedKey(head: 0, rest: -1, tail: page)
+    let (restMax, sizeMax) = (storedKeyMax &- prefix, entryMax &- leafEntryOverhead &- prefix)
     for i in 0..<n {
       let record = leaf.recordOffset(i, count: n)
-      guard record >= upper, record <= pageSize &- 4 else { return .bounds }
-      let length = prefix &+ page.u16(record)
-      let end = record &+ leaf.recordLength(record)
-      guard end <= pageSize, length >= 1, length <= storedKeyMax,
-        leafEntryOverhead &+ length &+ leaf.storedValueLength(record) <= entryMax, room.take(record, end)
-      else { return .bounds }
-      let key = SortedKey(head: leaf.head(i), rest: length &- prefix, tail: page + record + 4)
-      guard key.isPadded, previous < key else { return .order }
+      guard _fastPath(record <= pageSize &- 4) else { return .bounds }
+      let (rest, stored) = (page.u16(record), leaf.storedValueLength(record))
+      let end = record &+ max(rest, 8) &- 4 &+ stored
+      // One test for all: no difference is negative.
+      guard _fastPath((pageSize &- end) | (restMax &- rest) | (sizeMax &- rest &- stored) >= 0) else { return .bounds }
+      room.take(record, end)
+      let key = SortedKey(head: leaf.head(i), rest: rest, tail: page + record + 4)
+      guard _fastPath(key.isPadded), _fastPath(previous < key) else { return .order }
       previous = key
     }
+    // Only the first key could be empty.
+    guard n == 0 || leaf.keyLength(0) > 0, room.isDisjoint(from: upper) else { return .bounds }
     return room.taken &+ leaf.header.garbage == pageSize &- upper ? nil : .bounds
   }
 
@@ -57,7 +59,8 @@ extension PageGeometry {
       if slot >= headerSize {
         guard slot >= upper, slot <= pageSize &- 2 else { return .bounds }
         rest = page.u16(slot)
-        guard rest > 8, slot &+ rest &- 6 <= pageSize, room.take(slot, slot &+ rest &- 6) else { return .bounds }
+        guard rest > 8, slot &+ rest &- 6 <= pageSize else { return .bounds }
+        room.take(slot, slot &+ rest &- 6)
       } else if slot > 8 {
         return .bounds
       }
@@ -70,7 +73,7 @@ extension PageGeometry {
     }
     // A published page never refers to a scratch page.
     for i in 0...n where branch.child(i) == 0 || branch.child(i) & dirtyBit != 0 { return .pageOutOfFile }
-    return room.taken &+ branch.header.garbage <= pageSize &- upper ? nil : .bounds
+    return room.isDisjoint(from: upper) && room.taken &+ branch.header.garbage <= pageSize &- upper ? nil : .bounds
   }
 }
 
@@ -84,30 +87,52 @@ private struct SortedKey {
   @inline(__always) var isPadded: Bool { rest >= 8 || head &<< UInt64(truncatingIfNeeded: 8 &* rest) == 0 }
 
   @inline(__always) static func < (a: SortedKey, b: SortedKey) -> Bool {
-    a.head == b.head ? compareTails(a.tail, a.rest, b.tail, b.rest) < 0 : a.head < b.head
+    _fastPath(a.head < b.head) || a.head == b.head && compareTails(a.tail, a.rest, b.tail, b.rest) < 0
   }
 }
 
-/// Which bytes of a page belong to a record: a bit each.
+/// Finds overlapping records without visiting their bytes.
+///
+/// Each record flips one bit at its start and one at its end. The remaining bits enclose the bytes that an odd number of
+/// records cover. Those add up to the records' lengths only if no byte is covered twice.
 private struct Occupancy {
-  let words: UnsafeMutablePointer<UInt64>
+  /// A bit for each offset, including the page's end.
+  let words: UnsafeMutableBufferPointer<UInt64>
   private(set) var taken = 0
+  /// The last start is flipped late, because the next record often ends there and would flip it back.
+  private var lastStart = 0
 
-  /// Returns false if one of the bytes is taken. The range must be nonempty and inside the page.
-  mutating func take(_ start: Int, _ end: Int) -> Bool {
+  init(words: UnsafeMutableBufferPointer<UInt64>) {
+    self.words = words
+    flip(lastStart)
+  }
+
+  @inline(__always) private func flip(_ offset: Int) { words[offset &>> 6] ^= 1 &<< UInt64(truncatingIfNeeded: offset) }
+
+  /// The range must be nonempty and inside the page.
+  @inline(__always) mutating func take(_ start: Int, _ end: Int) {
     taken &+= end &- start
-    let last = (end &- 1) &>> 6
-    var word = start &>> 6
-    var mask = UInt64.max &<< UInt64(truncatingIfNeeded: start & 63)
-    while word < last {
-      guard words[word] & mask == 0 else { return false }
-      words[word] |= mask
-      mask = .max
-      word &+= 1
+    if end != lastStart {
+      flip(lastStart)
+      flip(end)
     }
-    mask &= UInt64.max &>> UInt64(truncatingIfNeeded: 63 &- (end &- 1) & 63)
-    guard words[word] & mask == 0 else { return false }
-    words[word] |= mask
-    return true
+    lastStart = start
+  }
+
+  /// Whether no ranges overlap or begin before `lowest`. Call it once, after the last `take`.
+  @inline(__always) func isDisjoint(from lowest: Int) -> Bool {
+    flip(lastStart)
+    var covered = 0
+    for index in words.indices {
+      var bits = words[index]
+      while bits != 0 {
+        let offset = index &<< 6 &+ bits.trailingZeroBitCount
+        guard offset >= lowest else { return false }
+        // Starts and ends alternate, and so do their signs.
+        covered = offset &- covered
+        bits &= bits &- 1
+      }
+    }
+    return covered == taken
   }
 }
