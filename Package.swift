@@ -37,7 +37,7 @@ let package = Package(
     .package(url: "https://github.com/HdrHistogram/hdrhistogram-swift", from: "0.2.0"),
   ],
   targets: [
-    // C, header-only shims.
+    // C shims, mostly headers.
     .target(name: "CNeedletail", path: "Sources/Shims/CNeedletail"),
     // What a process believes of its processor, to measure what that is worth.
     .target(name: "CProcessor", path: "Sources/Shims/CProcessor"),

@@ -63,22 +63,11 @@ struct LookupTests {
     var generator = SeededGenerator(seed)
     for n in Array(0...80) + [127, 128, 240, 255, 256, 257, 271, 272, 273, 600, 3000] {
       let heads = heads(n, &generator)
-      let samples = (0..<n / 16).map { heads[16 * $0 + 15] }
       for target in targets(heads, &generator) {
         let below = heads.count { $0 < target }
-        let block = samples.count { $0 < target }
         withHeads(heads, at: headerSize) { page in
-          let start = (page + headerSize).assumingMemoryBound(to: UInt64.self)
-          #expect(nt_leaf_search(start, n, target) == below, "seed \(seed) n \(n) target \(target)")
-          #expect(nt_leaf_search_scalar(start, n, target) == below, "seed \(seed) n \(n) target \(target)")
-          if n <= 16 {
-            #expect(nt_find_in_block(start, n, target) == below, "seed \(seed) n \(n) target \(target)")
-            #expect(nt_count_below_scalar(start, n, target) == below, "seed \(seed) n \(n) target \(target)")
-          }
-        }
-        withHeads(samples, at: headerSize) { page in
-          #expect(nt_find_block(page, n, target) == block, "seed \(seed) n \(n) target \(target)")
-          #expect(nt_find_block_scalar(page, n, target) == block, "seed \(seed) n \(n) target \(target)")
+          #expect(nt_search_heads(page + headerSize, n, target) == below, "seed \(seed) n \(n) target \(target)")
+          #expect(nt_search_heads_scalar(page + headerSize, n, target) == below, "seed \(seed) n \(n) target \(target)")
         }
       }
     }
@@ -122,42 +111,6 @@ struct LookupTests {
     }
   }
 
-  /// Whatever the processor can, the steps end at the same place.
-  @Test(arguments: KeyShape.allCases, [512, 4096]) func stepsAgree(shape: KeyShape, pageSize: Int) throws {
-    var options = DatabaseOptions()
-    options.pageSize = pageSize
-    let directory = try TemporaryDirectory()
-    let database = try Database.open(directory.file("db"), options)
-    defer { database.close() }
-    let keys = (0..<3000).map { shape.key($0, keyMax: pageSize / 4 - 24) }
-    let tree = try database.write { batch in
-      let tree = try batch.openTree("t")
-      for key in keys.prefix(2900) { try batch.put(tree, key, [1, 2, 3]) }
-      return tree
-    }
-    try database.withSnapshot { snapshot in
-      let view = snapshot.tree(tree)
-      var pages = view.source.pages
-      var found = 0
-      for key in keys where view.prefixLength <= key.count {
-        key.withUnsafeBytes { key in
-          guard let bytes = key.baseAddress else { return }
-          var (one, other) = (view.lookup(of: bytes, key.count), view.lookup(of: bytes, key.count))
-          let level = nt_find_leaf(&pages, &one, view.root.level)
-          #expect(nt_find_leaf_scalar(&pages, &other, view.root.level) == level)
-          if level == 0 {
-            nt_find_records(&pages, &one, 1)
-            nt_find_records_scalar(&pages, &other, 1)
-          }
-          #expect(one.state == other.state && one.id == other.id && one.place == other.place && one.head == other.head)
-          if one.state == NT_ON_ITS_WAY { found += 1 }
-        }
-      }
-      // The heads of long keys are all the same: each meets a tie.
-      #expect(found > 0 || shape == .long)
-    }
-  }
-
   /// Any damage: many keys at once give what each gives alone, or its error; and nothing ends the process.
   @Test(arguments: seeds(20)) func damageIsMetAlike(seed: UInt64) throws {
     var generator = SeededGenerator(seed)
@@ -194,6 +147,25 @@ struct LookupTests {
         }
       }
     }
+  }
+
+  @Test(arguments: ["own root", String(repeating: "packed", count: 20)])
+  func containsFindsKeysInUpdatesAndSnapshots(name: String) throws {
+    let directory = try TemporaryDirectory()
+    let database = try Database.open(directory.file("db"))
+    let keys = ["empty", "large", String(repeating: "long", count: 500)]
+    let (probes, expected) = (keys + ["", "larg", keys[2] + "er"], [true, true, true, false, false, false])
+    var found: [Bool] = []
+    try database.update { update in
+      let tree = try update.tree(name)
+      for key in keys { try update.put(key, key == "empty" ? "" : String(repeating: "v", count: 9000), in: tree) }
+      for key in probes { found.append(try update.contains(key, in: tree)) }
+    }
+    var reader = try database.reader()
+    try reader.read { snapshot in
+      for key in probes { found.append(try snapshot.tree(name).contains(Array(key.utf8))) }
+    }
+    #expect(found == expected + expected)
   }
 
   @Test func manyThroughThePublicFace() throws {

@@ -107,6 +107,7 @@ struct Patient {
           var more = forward ? try cursor.first() : try cursor.last()
           var steps = 0
           while more, steps < 100_000 {
+            touch(try cursor.entry.value)
             touch(try cursor.key)
             touch(try cursor.value)
             more = forward ? try cursor.next() : try cursor.previous()
@@ -114,6 +115,13 @@ struct Patient {
           }
           if steps == 100_000 { throw Difference("a scan does not end") }
         }
+      }
+      // The gets learn hints, follow them, and then follow wrong ones into any page.
+      _ = view.hintWords
+      for round in 0..<4 {
+        if round > 1 { view.scrambleHints(&random) }
+        if round == 3 { answer { _ = try view.values(probes) } }
+        for key in probes { answer { _ = try view.value(key) } }
       }
     }
     for round in 0..<4 {

@@ -6,9 +6,11 @@ import Testing
 
 /// One at a time: they set what counts as large.
 @Suite(.serialized) struct ReadAheadTests {
-  private static let normal = MemoryLimit.large.load(ordering: .relaxed)
+  private static let normal = MemoryLimit.bytes / 4 * 3
 
   private func withLarge<R>(_ bytes: UInt64, _ body: () throws -> R) rethrows -> R {
+    // The first reading of the limits sets `large`.
+    _ = Self.normal
     MemoryLimit.large.store(bytes, ordering: .relaxed)
     defer { MemoryLimit.large.store(Self.normal, ordering: .relaxed) }
     return try body()
@@ -54,6 +56,13 @@ import Testing
       let grown = try flags(at: store.base)
       #expect(grown.contains("rr") && !grown.contains("hg"))
     }
+  }
+
+  @Test func aLargeFileGetsNoGuessedChildren() throws {
+    let database = try Patient(pageSize: 512).open()
+    func guesses() throws -> Bool { try database.withSnapshot { $0.tree(TreeID(0)).pages(gets: 1).guesses } }
+    #expect(try guesses())
+    #expect(try !withLarge(1 << 20, guesses))
   }
 
   /// Every child once, in order, in windows that grow; whichever way, and from wherever.

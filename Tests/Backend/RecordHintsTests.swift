@@ -1,57 +1,95 @@
-// Guesses of where records lie: they settle, and wrong ones change no answer.
+// The rules of hints and of their table. `FastPathTests` compares the results under wrong hints.
 
 import Testing
 
 @testable import NeedletailBackend
 
 struct RecordHintsTests {
-  /// Two trees share the database's guesses: the same keys lie elsewhere in each, so that reading them in turns meets a
-  /// wrong guess at nearly every get.
-  @Test func wrongGuessesChangeNoAnswer() throws {
+  /// Groups of keys that differ only in the middle, beyond the heads of the branches. Leaves of different groups then
+  /// differ only in their prefixes.
+  private static let keys = (0..<1280).map { i in
+    Array("\(i / 640)-shared-by-many-\(i / 64 % 10)-shared-by-some-".utf8) + [UInt8(i % 64)]
+  }
+
+  private func load(_ path: String, trees: Int = 1) throws -> Database {
+    let database = try Database.open(path)
+    try database.write { batch in
+      for number in 0..<trees {
+        let tree = try batch.openTree("\(number)")
+        for key in Self.keys { try batch.put(tree, key, key + [UInt8](repeating: 0, count: 300 + 100 * number)) }
+      }
+    }
+    return database
+  }
+
+  private func wrongValues(_ view: TreeView, _ keys: [[UInt8]] = keys) throws -> Int {
+    try keys.count { try view.value($0)?.starts(with: $0) != true }
+  }
+
+  @Test func aGuessedLeafMustHaveThePrefixOfTheKey() throws {
     let directory = try TemporaryDirectory()
-    let database = try Database.open(directory.file("db"))
-    defer { database.close() }
-    let keys = (0..<70_000).map { KeyShape.sharedPrefix.key($0, keyMax: 100) }
-    let trees = try ["short", "long"].map { name in
-      try database.write { batch in
-        let tree = try batch.openTree(name)
-        for (i, key) in keys.enumerated() { try batch.append(tree, key, value(i, name)) }
-        return tree
+    var random = SeededGenerator(1)
+    try load(directory.file("db")).withSnapshot { (snapshot) throws in
+      let view = snapshot.tree(TreeID(0))
+      for _ in 0..<3 {
+        #expect(try wrongValues(view) == 0)
+        view.scrambleHints(&random)
       }
-    }
-    try database.withSnapshot { snapshot in
-      let (short, long) = (snapshot.tree(trees[0]), snapshot.tree(trees[1]))
-      var wrong = 0
-      for _ in 0..<2 {
-        for (i, key) in keys.enumerated() {
-          if try short.value(key) != value(i, "short") { wrong += 1 }
-          if try long.value(key) != value(i, "long") { wrong += 1 }
-        }
-      }
-      #expect(wrong == 0)
-      #expect(try short.value(keys[0] + [0]) == nil)
     }
   }
 
-  private func value(_ i: Int, _ name: String) -> [UInt8] {
-    [UInt8](repeating: UInt8(truncatingIfNeeded: i), count: name.utf8.count * (i % 3 + 1))
+  @Test func aGuessVerifiesNoPage() throws {
+    let directory = try TemporaryDirectory()
+    try load(directory.file("db")).close()
+    var random = SeededGenerator(1)
+    try Database.open(directory.file("db")).withSnapshot { (snapshot) throws in
+      let view = snapshot.tree(TreeID(0))
+      func verified() -> Int { (0..<view.source.limit).count { view.source.verified?.contains($0) == true } }
+      let some = Array(Self.keys[100..<140])
+      _ = view.hintWords
+      #expect(try wrongValues(view, some) == 0)
+      let before = verified()
+      for _ in 0..<20 {
+        view.scrambleHints(&random)
+        #expect(try wrongValues(view, some) == 0)
+      }
+      #expect(verified() == before)
+    }
   }
 
-  @Test func aGuessIsRightOnceItWasCorrected() throws {
+  @Test func hintsSettleAlthoughTwoTreesHaveEqualKeys() throws {
+    let directory = try TemporaryDirectory()
+    try load(directory.file("db"), trees: 2).withSnapshot { (snapshot) throws in
+      let views = [snapshot.tree(TreeID(0)), snapshot.tree(TreeID(1))]
+      for view in views + views { #expect(try wrongValues(view) == 0) }
+      let settled = Array(views[0].hintWords)
+      #expect(try wrongValues(views[0], Self.keys.reversed()) == 0)
+      #expect(settled.count { $0 != 0 } > Self.keys.count * 9 / 10)
+      #expect(zip(settled, views[0].hintWords).count { $0 != $1 } < Self.keys.count / 20)
+    }
+  }
+
+  @Test func aTreeGetsARegionOnlyAfterManyGets() throws {
     let hints = try #require(RecordHints())
     defer { hints.free() }
-    let key = KeyShape.sharedPrefix.key(7, keyMax: 100)
-    try key.withUnsafeBytes { key in
-      let start = try #require(key.baseAddress)
-      func guess(_ entries: UInt64) -> RecordHint? {
-        hints.hint(for: start, key.count, prefix: 3, entries: entries, pageShift: 12)
-      }
-      #expect(guess(1000) == nil)
-      let first = try #require(guess(1_000_000))
-      #expect(!first.confirm(3210))
-      let second = try #require(guess(1_000_000))
-      #expect(second.offset == 3200)
-      #expect(second.confirm(3210))
+    #expect(hints.buckets(of: TreeID(0), entries: 1_000_000, gets: 10_000).count == 0)
+    let first = hints.buckets(of: TreeID(0), entries: 1_000_000, gets: 10_000)
+    #expect(first.count * 8 >= 2_000_000)
+    // It keeps the region while it grows a little, and until it has been read often at a larger size.
+    #expect(hints.buckets(of: TreeID(0), entries: 1_500_000, gets: 100_000) == first)
+    #expect(hints.buckets(of: TreeID(0), entries: 2_000_000, gets: 1) == first)
+    #expect(hints.buckets(of: TreeID(0), entries: 2_000_000, gets: 100_000).count * 8 >= 4_000_000)
+    #expect(hints.buckets(of: TreeID(0), entries: .max, gets: 1 << 40).count == 0)
+  }
+
+  @Test func allRegionsLieWithin32MiB() throws {
+    let hints = try #require(RecordHints())
+    defer { hints.free() }
+    #expect(RecordHints.byteCount < 32 << 20)
+    for tree in 0..<treesMax {
+      let (start, count) = hints.buckets(of: TreeID(UInt8(tree)), entries: 1 << (tree % 25), gets: 1 << 20)
+      let offset = try #require(start) - hints.table
+      #expect(count > 0 && offset >= 0 && offset + Int(count) * 32 <= RecordHints.byteCount)
     }
   }
 }

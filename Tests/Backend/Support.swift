@@ -71,6 +71,23 @@ extension TreeView {
   func rank(_ key: [UInt8]) throws -> UInt64 { try key.withUnsafeBytes { try rank($0) } }
 }
 
+extension TreeView {
+  /// The tree's hints. It gets its region now, as if it had been read often.
+  var hintWords: UnsafeMutableBufferPointer<UInt32> {
+    let pages = pages(gets: 1 << 20)
+    return .init(start: pages.buckets?.assumingMemoryBound(to: UInt32.self), count: Int(pages.bucket_count) * 8)
+  }
+
+  /// Flips one bit or many in each hint, but keeps its tag, so that its key follows it. Empty words become random.
+  func scrambleHints(_ random: inout SeededGenerator) {
+    let words = hintWords
+    for i in words.indices {
+      let (noise, bit) = (UInt32(truncatingIfNeeded: random.next()), UInt32(256) << random.below(24))
+      words[i] ^= words[i] == 0 ? noise : noise & 1 == 0 ? noise & ~255 : bit
+    }
+  }
+}
+
 extension Database {
   /// Runs `body` on a pinned snapshot.
   func withSnapshot<R>(_ body: (SnapshotView) throws -> R) throws -> R {

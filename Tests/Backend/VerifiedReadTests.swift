@@ -40,6 +40,8 @@ struct VerifiedReadTests {
     defer { database.close() }
     return try database.withSnapshot { snapshot in
       let tree = try #require(database.tree(named: "t"))
+      // A test of existence neither verifies a value outside the leaf nor marks it as verified.
+      if length > 4096 { #expect(try key(17).withUnsafeBytes { try snapshot.tree(tree).contains($0) }) }
       do {
         return try snapshot.tree(tree).value(key(17)) == value(17, length) ? "right" : "wrong"
       } catch DatabaseError.corrupt(_, .checksum) {

@@ -54,14 +54,40 @@ static void check_searches(size_t count) {
     const uint64_t target = i < 3 * count ? heads[i / 3] + i % 3 - 1 : i == 3 * count ? 0 : UINT64_MAX;
     size_t below = 0;
     while (below < count && heads[below] < target) below++;
-    check(nt_leaf_search(heads, count, target) == below, "nt_leaf_search", count);
-    check(nt_find_block(page, count * 16, target) == below, "nt_find_block", count);
-    if (count <= 16) check(nt_find_in_block(heads, count, target) == below, "nt_find_in_block", count);
+    check(nt_search_heads(heads, count, target) == below, "nt_search_heads", count);
+  }
+}
+
+/// A tree of one leaf. Key i is the first i bytes of `text`, and its value has i % 3 bytes.
+static void check_descent(void) {
+  enum { KEYS = 60 };
+  static _Alignas(64) uint8_t page[4096], text[KEYS + 1], buckets[32 * NT_BUCKET_BYTES];
+  for (size_t i = 0; i < sizeof text; i++) text[i] = (uint8_t)next_random();
+  page[16] = 1, page[20] = KEYS;
+  uint16_t record = sizeof page;
+  const uint8_t *values[KEYS + 1];
+  for (int i = 1; i <= KEYS; i++) {
+    const int tail = i > 8 ? i - 8 : 0;
+    record -= 4 + tail + i % 3;
+    page[record] = i, page[record + 2] = i % 3, values[i] = page + record + 4 + tail;
+    memcpy(page + record + 4, text + 8, tail);
+    for (int byte = 0; byte < i - tail; byte++) page[32 + 8 * i - 1 - byte] = text[byte];
+    memcpy(page + 32 + 8 * KEYS + 2 * (i - 1), &record, 2);
+  }
+  const struct nt_pages pages = {.base = page, .shift = 12, .size = sizeof page, .prefix = page, .limit = 1, .buckets = buckets, .bucket_count = 32};
+  // The second round follows the hints of the first.
+  for (int round = 0; round < 2; round++) {
+    for (int i = 1; i <= KEYS; i++) {
+      const struct nt_span value = nt_best_descent()->get(&pages, (struct nt_span){text, i});
+      check(value.start == values[i] && value.count == i % 3, "a get", i);
+      check(nt_best_descent()->get(&pages, (struct nt_span){text + 1, i}).count == NT_MISSING, "a missing key", i);
+    }
   }
 }
 
 int main(void) {
   check_checksums();
+  check_descent();
   for (size_t count = 0; count <= 400; count++) check_searches(count);
 #if defined(__aarch64__)
   check(nt_has_crc32(), "nt_has_crc32", 0);

@@ -6,7 +6,8 @@ cd "$(dirname "$0")"
 out=$(mktemp -d)
 trap 'rm -rf "$out"' EXIT
 
-build() { clang -O2 -Wall -Werror -Wno-nullability-completeness -I ../../Sources/Shims/CNeedletail/include processor.c "$@"; }
+shim=../../Sources/Shims/CNeedletail
+build() { clang -O2 -Wall -Werror -Wno-nullability-completeness -I $shim/include processor.c $shim/lookups.c "$@"; }
 
 build -o "$out/native"
 "$out/native"

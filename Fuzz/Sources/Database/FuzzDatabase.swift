@@ -22,9 +22,10 @@ func fuzzDatabase(_ bytes: UnsafeRawBufferPointer) {
   }
   defer { database.close() }
   var user = DatabaseUser(database: database)
-  user.look()
+  let noise = bytes.reduce(UInt32(1)) { $0 &* 31 &+ UInt32($1) }
+  user.look(hintNoise: noise)
   for _ in 0..<64 where !input.isEmpty { user.work(&input) }
-  user.look()
+  user.look(hintNoise: noise)
 }
 
 /// Errors of the engine are answers. Any other, a trap or a look outside a page is a finding.
@@ -47,7 +48,7 @@ struct DatabaseUser {
     }
   }
 
-  func look() {
+  func look(hintNoise: UInt32 = 1) {
     answer {
       let report = try database.check()
       if wasSound, !report.isClean { fatalError("a sound database is no longer: \(report.problems)") }
@@ -60,7 +61,11 @@ struct DatabaseUser {
     for tree in 0..<view.treeCount {
       let view = view.tree(TreeID(UInt8(tree)))
       for forward in [true, false] { answer { try scan(view, forward) } }
-      answer { try lookUp(view) }
+      // The lookups learn hints, follow them, and then follow wrong ones. The second look begins with stale hints.
+      for noise in [0, 0, hintNoise] {
+        scrambleHints(of: view, noise)
+        lookUp(view)
+      }
     }
   }
 
@@ -69,17 +74,42 @@ struct DatabaseUser {
     var more = forward ? try cursor.first() : try cursor.last()
     // A damaged branch may lead to the same leaves again and again.
     for _ in 0..<4000 where more {
+      read(try cursor.entry.value)
       read(try cursor.key)
       read(try cursor.value)
       more = forward ? try cursor.next() : try cursor.previous()
     }
   }
 
-  private func lookUp(_ view: TreeView) throws {
+  /// Gives the tree its hints at once, and changes all their fields but the tags.
+  private func scrambleHints(of view: TreeView, _ noise: UInt32) {
+    let pages = view.pages(gets: 1 << 20)
+    guard let words = pages.buckets?.assumingMemoryBound(to: UInt32.self) else { return }
+    // A corrupt count of entries can ask for the whole table.
+    for i in 0..<min(Int(pages.bucket_count) * 8, 4096) where words[i] != 0 {
+      words[i] ^= (noise &* UInt32(i + 1)) & ~255
+    }
+  }
+
+  private func lookUp(_ view: TreeView) {
     for i in stride(from: 0, to: 400, by: 23) {
-      try Moments.key(i).withUnsafeBytes { key in
-        if let value = try view.get(key) { read(value) }
-        _ = try view.rank(key)
+      Moments.key(i).withUnsafeBytes { key in
+        answer {
+          var value: UnsafeRawBufferPointer?
+          if i % 2 == 0 {
+            value = try view.get(key)
+          } else {
+            try [key].withUnsafeBufferPointer { try view.get($0, into: &value) }
+          }
+          if let value { read(value) }
+          if wasSound, try view.getChecked(key)?.baseAddress != value?.baseAddress {
+            fatalError("a hint decided a result")
+          }
+          _ = try view.contains(key)
+          _ = try view.rank(key)
+          var cursor = view.cursor()
+          if try cursor.seek(key) { read(try cursor.entry.key) }
+        }
       }
     }
   }

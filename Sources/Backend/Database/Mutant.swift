@@ -54,6 +54,7 @@ enum Mutant: String, CaseIterable, Sendable {
   case scrubsStaleMeta
   case scrubsBesideCheckpoints
   case seeksWithoutPrefix
+  case guessesWithoutPrefix
   case oldFormatLeft
   case labelsMoveFirstToLast
   case cursorIgnoresEdits

@@ -131,8 +131,9 @@ package struct SnapshotView {
     TreeView(
       source: PageSource(
         base: base, shift: shift, pageSize: pageSize, limit: snapshot.pointee.limit, verified: verified,
-        scratch: nil, hints: hints),
-      root: Int(id.raw) < treesMax ? snapshot.pointee.roots[Int(id.raw)] : .empty)
+        scratch: nil),
+      root: Int(id.raw) < treesMax ? snapshot.pointee.roots[Int(id.raw)] : .empty,
+      hints: Int(id.raw) < treesMax ? hints : nil, id: id)
   }
 }
 

@@ -10,9 +10,25 @@ package struct TreeSlice {
     _fastPath(packedID == 0) ? try view.get(key) : try getPacked(key)
   }
 
+  /// The same without a copy of the slice, which Swift makes to call a method through a pointer.
+  package static func get(
+    _ key: UnsafeRawBufferPointer, in slice: UnsafePointer<TreeSlice>
+  ) throws(DatabaseError) -> UnsafeRawBufferPointer? {
+    guard _fastPath(slice.pointee.packedID == 0) else { return try slice.pointee.getPacked(key) }
+    let result = slice.pointee.view.fastGet(key)
+    guard _fastPath(result.count >= 0) else { return try slice.pointee.view.finish(result, key) }
+    return UnsafeRawBufferPointer(start: result.start, count: result.count)
+  }
+
   @inline(never)
   private func getPacked(_ key: UnsafeRawBufferPointer) throws(DatabaseError) -> UnsafeRawBufferPointer? {
     try withPackedKey(packedID, key) { (key) throws(DatabaseError) in try view.get(key) }
+  }
+
+  /// As `TreeView.contains`.
+  package func contains(_ key: UnsafeRawBufferPointer) throws(DatabaseError) -> Bool {
+    guard packedID != 0 else { return try view.contains(key) }
+    return try withPackedKey(packedID, key) { (key) throws(DatabaseError) in try view.contains(key) }
   }
 
   /// As `TreeView.get(_:into:)`.

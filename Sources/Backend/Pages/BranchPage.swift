@@ -58,7 +58,7 @@ struct BranchPage {
   /// references are prefetched with its heads, which saves one dependent miss for each level (7–10 % of a get over 1M
   /// keys).
   @inline(__always) func findBlock(_ target: UInt64, count n: Int) -> Int {
-    let block = nt_find_block(page, n, target)
+    let block = n < 16 ? 0 : nt_search_heads(page + headerSize, n &>> 4, target)
     let heads = page + Self.headsOffset(n)
     let children = heads + n &* 8 + block &* 64
     nt_prefetch(heads + block &* 128)
@@ -74,7 +74,7 @@ struct BranchPage {
   ) -> Int {
     let heads = page + Self.headsOffset(n)
     let left = n &- block &* 16
-    let low = block &* 16 &+ nt_find_in_block(heads + block &* 128, left < 16 ? left : 16, target)
+    let low = block &* 16 &+ nt_search_heads(heads + block &* 128, left < 16 ? left : 16, target)
     if low == n || heads.u64(low &* 8) != target { return low }
     return searchTies(from: low, head: target, key, length, pageSize: pageSize)
   }

@@ -3,8 +3,8 @@
 //   header · heads u64[n] · slots u16[n] · prefix · free space · records
 //   record: u16 rest length · u16 value length · key bytes past prefix and head · value
 //
-// `rest length` counts the key's bytes after the prefix, including the head. A descent never compares the prefix,
-// because the fence keys imply it. The prefix is stored for cursors, which return whole keys.
+// `rest length` counts the key's bytes after the prefix, including the head. The fence keys imply the prefix, so a
+// descent compares it only after a hint has chosen a child. Cursors need it to return whole keys.
 // A value length with the high bit set means an overflow reference instead of a value:
 //   u32 first page of the run · u32 crc32c of the value · u64 value length
 
@@ -34,7 +34,7 @@ struct LeafPage {
 
   /// Index of the first head not smaller than `head`.
   @inline(__always) func lowerBound(head: UInt64, count: Int) -> Int {
-    nt_leaf_search(page + headerSize, count, head)
+    nt_search_heads(page + headerSize, count, head)
   }
 
   /// Where `key` is, or where it would go.
@@ -49,16 +49,6 @@ struct LeafPage {
     let order = compare(i, key, length, prefix: prefix, count: n, pageSize: pageSize)
     if order <= 0 { return (i, order == 0) }
     return searchTies(from: i &+ 1, head: head, key, length, pageSize: pageSize)
-  }
-
-  /// Prefetches five cache lines, which cover a record with a short key and a value of 256 bytes.
-  @inline(__always) func prefetchRecord(_ offset: Int) {
-    let record = page + offset
-    nt_prefetch(record)
-    nt_prefetch(record + 64)
-    nt_prefetch(record + 128)
-    nt_prefetch(record + 192)
-    nt_prefetch(record + 256)
   }
 
   /// Binary search among entries whose heads equal the key's, so that keys with a long common start still cost O(log

@@ -17,7 +17,7 @@ import CNeedletail
 package typealias PageID = UInt32
 
 let dirtyBit: PageID = 1 << 31
-let headerSize = 32
+@inlinable var headerSize: Int { 32 }
 /// The maximum value length in bytes, including the part of a long key that is stored with it.
 let valueMax = Int(Int32.max)
 /// No valid tree is deeper: with two children in each branch, it would have at least 2^24 leaves.

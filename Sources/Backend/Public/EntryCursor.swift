@@ -1,10 +1,12 @@
 // A cursor that works for both ordinary and packed trees.
 
+import Glibc
+
 /// A cursor over the entries of one named tree.
-package struct EntryCursor: ~Copyable {
-  private var cursor: Cursor
-  private let packedID: UInt32
-  private let isPacked: Bool
+@usableFromInline package struct EntryCursor: ~Copyable {
+  @usableFromInline var cursor: Cursor
+  @usableFromInline var packedID: UInt32
+  @usableFromInline var isPacked: Bool
   /// The cursor is on an entry of the container that does not belong to this packed tree.
   private var isOutside = false
 
@@ -18,6 +20,34 @@ package struct EntryCursor: ~Copyable {
     self.init(tree, packedID: place.packedID, isPacked: place.packedID != 0)
   }
 
+  /// Makes this an unpositioned cursor of another tree or snapshot of the same database, without allocating.
+  package mutating func reset(to slice: UnsafePointer<TreeSlice>) {
+    cursor.reset(to: slice.pointee.view)
+    (packedID, isPacked, isOutside) = (slice.pointee.packedID, slice.pointee.packedID != 0, false)
+  }
+
+  /// Frees the copy of a long key, which may have megabytes.
+  package mutating func trim() { if cursor.longBuffer != nil { free(cursor.longBuffer.take()) } }
+
+  /// `next` (1) or `previous` (-1) and then `entry`, for a cursor that is on an entry. Returns nil, without moving, if
+  /// that takes more than `LeafPosition`. The last key is invalid either way.
+  @inlinable @inline(__always) package mutating func fastStep(_ direction: Int) -> PlainEntry? {
+    guard _fastPath(cursor.position.step(direction)) else { return nil }
+    if let entry = cursor.position.plainEntry() {
+      if _fastPath(!isPacked) { return entry }
+      if isOwn(entry.key, entry.keyLength) {
+        return (entry.key + 4, entry.keyLength &- 4, entry.value, entry.valueLength)
+      }
+    }
+    cursor.position.index &-= direction
+    return nil
+  }
+
+  /// Whether a key of the container belongs to this packed tree.
+  @inlinable @inline(__always) func isOwn(_ key: UnsafeRawPointer, _ length: Int) -> Bool {
+    length > 4 && key.loadUnaligned(as: UInt32.self) == packedID.bigEndian
+  }
+
   @inline(__always) var isValid: Bool { cursor.isValid && !isOutside }
 
   package var key: UnsafeRawBufferPointer {
@@ -28,7 +58,7 @@ package struct EntryCursor: ~Copyable {
   }
 
   /// The key and the value.
-  package var entry: (key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer) {
+  @inlinable package var entry: RawEntry {
     @inline(__always) mutating get throws(DatabaseError) {
       let entry = try cursor.entry
       return _fastPath(!isPacked) ? entry : (UnsafeRawBufferPointer(rebasing: entry.key[4...]), entry.value)
@@ -67,7 +97,7 @@ package struct EntryCursor: ~Copyable {
     isOutside = true
     guard found else { return false }
     let key = try cursor.key
-    guard key.count > 4, let bytes = key.baseAddress, UInt32(bigEndian: bytes.u32(0)) == packedID else { return false }
+    guard let bytes = key.baseAddress, isOwn(bytes, key.count) else { return false }
     isOutside = false
     return true
   }

@@ -43,7 +43,7 @@ package struct TreePlace: Sendable, Equatable {
   // The buffer needs no padding: the engine reads keys in words, but never beyond their end.
   try withUnsafeTemporaryAllocation(byteCount: 4 + key.count, alignment: 8) { (buffer) throws(DatabaseError) in
     buffer.storeBytes(of: packedID.bigEndian, as: UInt32.self)
-    UnsafeMutableRawBufferPointer(rebasing: buffer[4...]).copyMemory(from: key)
+    if let from = key.baseAddress, let to = buffer.baseAddress { copyShort(from, to: to + 4, key.count) }
     return try body(UnsafeRawBufferPointer(buffer))
   }
 }

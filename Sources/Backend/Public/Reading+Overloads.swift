@@ -16,6 +16,18 @@ extension Tree {
     try get(key.span.bytes)
   }
 
+  /// Returns whether the tree has the UTF-8 bytes of `key`.
+  @_disfavoredOverload
+  public func contains(_ key: String) throws(DatabaseError) -> Bool {
+    try contains(key.utf8.span.bytes)
+  }
+
+  /// Returns whether the tree has `key`.
+  @_disfavoredOverload
+  public func contains(_ key: [UInt8]) throws(DatabaseError) -> Bool {
+    try contains(key.span.bytes)
+  }
+
   /// Returns the number of entries whose key is less than the UTF-8 bytes of `key`.
   @_disfavoredOverload
   public func rank(of key: String) throws(DatabaseError) -> UInt64 {

@@ -180,6 +180,12 @@ public struct Tree: ~Escapable {
     return _overrideLifetime(RawSpan(_unsafeBytes: bytes), copying: self)
   }
 
+  /// Returns whether the tree has `key`, without reading or verifying its value. O(log n). Throws `corrupt`.
+  @_disfavoredOverload
+  public func contains(_ key: RawSpan) throws(DatabaseError) -> Bool {
+    try place.withKey(key) { (key) throws(DatabaseError) in try view.contains(key) }
+  }
+
   /// Looks up several keys and calls `body` for each, in list order, with the key's index and its value or nil.
   ///
   /// This is faster than separate gets because the cache misses of up to 16 lookups overlap. Throws `corrupt`, in which

@@ -136,6 +136,18 @@ extension Update {
     try get(key.span.bytes, in: tree)
   }
 
+  /// Returns whether the tree has the UTF-8 bytes of `key`, including this update's changes.
+  @_disfavoredOverload
+  public func contains(_ key: String, in tree: TreeName) throws(DatabaseError) -> Bool {
+    try contains(key.utf8.span.bytes, in: tree)
+  }
+
+  /// Returns whether the tree has `key`, including this update's changes.
+  @_disfavoredOverload
+  public func contains(_ key: [UInt8], in tree: TreeName) throws(DatabaseError) -> Bool {
+    try contains(key.span.bytes, in: tree)
+  }
+
   /// Returns the number of entries whose key is less than the UTF-8 bytes of `key`.
   @_disfavoredOverload
   public func rank(of key: String, in tree: TreeName) throws(DatabaseError) -> UInt64 {

@@ -85,6 +85,14 @@ public struct Update: ~Copyable, ~Escapable {
     return try place.withKey(key) { (key) throws(DatabaseError) in try batch.get(place.id, key).map { [UInt8]($0) } }
   }
 
+  /// Returns whether the tree has `key`, including this update's changes, without reading or verifying its value.
+  /// O(log n). Throws `corrupt`.
+  @_disfavoredOverload
+  public func contains(_ key: RawSpan, in tree: TreeName) throws(DatabaseError) -> Bool {
+    let place = try batch.place(of: tree)
+    return try place.withKey(key) { (key) throws(DatabaseError) in try batch.view(place.id).contains(key) }
+  }
+
   /// Returns copies of the values of `keys`, in list order. If this update has not changed the tree, the cache misses
   /// of up to 16 lookups overlap. Throws `corrupt`.
   public func get(_ keys: borrowing KeyList, in tree: TreeName) throws(DatabaseError) -> [[UInt8]?] {

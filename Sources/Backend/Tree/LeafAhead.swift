@@ -1,77 +1,65 @@
-// Brings the leaves that a scan is about to read into the CPU cache. They follow each other in key order and not in memory, so the
-// hardware cannot predict them, and each begins with a TLB miss.
+// Brings the leaf that a scan reads next into the CPU cache. Leaves follow each other in key order and not in memory, so
+// the hardware cannot predict them, and each begins with a TLB miss.
 //
-// The header of a leaf is requested three leaves early. While the scan is in the leaf before it, its records are requested in key order,
-// about one at each step: all at once would fill the CPU's miss buffers and stall. A record's offset is not trusted, only prefetched.
+// Each step in the current leaf requests its share of the next one: all at once would fill the CPU's miss buffers and
+// stall.
 import CNeedletail
 
-struct LeafAhead {
-  private static var distance: Int { 3 }
-  /// The most cache lines that are prefetched for one record. The hardware prefetcher handles the rest of a longer one.
-  private static var linesMax: Int { 8 }
+@usableFromInline struct LeafAhead {
+  /// The most that a step requests. Many callers read little of a larger record, and the hardware follows the others.
+  @inlinable static var shareMax: Int { 512 }
 
-  /// True from a seek until the first step. Prefetching waits for that step, because many seeks are followed by none.
-  var isAfterSeek = false
-  /// The next leaf, the slot of its next record to request, and how many remain.
-  private var page: UnsafeRawPointer
-  private var slot: UnsafeRawPointer
-  private var remaining = 0
-  private var slotStride = 2
-  private var recordsPerStep = 1
-  /// The average distance from a record's first byte to its last, capped at `linesMax` cache lines.
-  private var recordSpan = 0
+  /// The first byte that has not been requested.
+  @usableFromInline var next: UnsafeRawPointer
+  /// The bytes that a step requests.
+  @usableFromInline var share = 0
+  /// A leaf with larger records is requested by its slots, whose offsets are not trusted.
+  @usableFromInline var large: (page: UnsafeRawPointer, slots: UnsafePointer<UInt16>, last: Int)?
 
-  init(_ anywhere: UnsafeRawPointer) { (page, slot) = (anywhere, anywhere) }
+  /// Requests nothing new.
+  init(_ anywhere: UnsafeRawPointer) { next = anywhere }
 
-  @inline(__always) mutating func step() {
-    var count = min(remaining, recordsPerStep)
-    remaining &-= count
-    while count > 0 {
-      let record = page + slot.u16(0)
-      var offset = 0
+  /// Spreads the leaf over that many steps. `mayRead`: reading its header will not wait for the disk.
+  @inline(__always) init(_ leaf: LeafPage, pageSize: Int, steps: Int, mayRead: Bool) {
+    next = leaf.page
+    share = Int(UInt32(truncatingIfNeeded: pageSize) / UInt32(truncatingIfNeeded: max(1, steps)))
+    guard share > Self.shareMax else { return }
+    share = Self.shareMax
+    guard mayRead, leaf.count > 0, leaf.isWellFormed(pageSize: pageSize) else { return }
+    let slots = leaf.page + LeafPage.slotOffset(0, count: leaf.count)
+    large = (leaf.page, slots.assumingMemoryBound(to: UInt16.self), leaf.count &- 1)
+  }
+
+  /// The scan has reached that index of the current leaf.
+  @inlinable @inline(__always) mutating func step(_ index: Int) {
+    if _slowPath(share > 128) {
+      if let large { next = large.page + Int(large.slots[min(index, large.last)]) }
+      var line = next
+      next += share
       repeat {
-        nt_prefetch(record + offset)
-        offset &+= 64
-      } while offset < recordSpan
-      nt_prefetch(record + recordSpan)
-      slot += slotStride
-      count &-= 1
+        nt_prefetch(line)
+        line += 64
+      } while line <= next
+    } else {
+      nt_prefetch_far(next)
+      nt_prefetch_far(next + 64)
+      next += share
     }
   }
+}
 
-  /// Called at the first step after a seek. Prefetches the next records of the current leaf, which the seek has not
-  /// requested. Returns the number of steps until the scan leaves this leaf.
-  mutating func begin(in leaf: LeafPage, at index: Int, _ direction: Int) -> Int {
-    (isAfterSeek, remaining) = (false, 0)
-    let count = leaf.count
-    let steps = direction > 0 ? count &- 1 &- index : index
-    for step in 0..<min(16, max(0, steps)) {
-      nt_prefetch(leaf.page + leaf.recordOffset(index &+ direction &* (step &+ 1), count: count))
+extension LeafPage {
+  /// Prefetches where the next 12 records from `index` on begin and end. Their offsets are not trusted. Near the leaf's
+  /// end it takes earlier ones too, because a loop of varying length costs more.
+  @inline(__always) func prefetchRecords(from index: Int, _ direction: Int, pageSize: Int) {
+    let (count, some) = (count, min(count, 12))
+    let length = Int(UInt32(truncatingIfNeeded: pageSize &- header.upper) / UInt32(truncatingIfNeeded: max(1, count)))
+    let first = direction > 0 ? min(index, count &- some) : max(index, some &- 1)
+    for step in 0..<some {
+      let record = page + recordOffset(first &+ direction &* step, count: count)
+      nt_prefetch(record)
+      nt_prefetch(record + (length &- 1))
     }
-    return steps &+ 1
-  }
-
-  /// Prepares the prefetching of the leaves after `child`, in which the scan will take `steps` steps. `isFirst`: no
-  /// header of the branch's further children has been requested yet.
-  mutating func enter(
-    child: Int, of branch: BranchPage, _ direction: Int, steps: Int, isFirst: Bool, _ source: PageSource
-  ) {
-    func id(_ leaves: Int) -> PageID {
-      let index = child &+ direction &* leaves
-      return index >= 0 && index <= branch.count ? branch.child(index) : .max
-    }
-    remaining = 0
-    if isFirst { source.prefetchHeader(id(2)) }
-    source.prefetchHeader(id(Self.distance))
-    guard id(1) < source.limit else { return }
-    let leaf = LeafPage(source.address(id(1)))
-    let count = leaf.count
-    guard count > 0, steps > 0, leaf.isWellFormed(pageSize: source.pageSize) else { return }
-    for offset in stride(from: 192, to: min(leaf.lower, 2 << 10), by: 64) { nt_prefetch(leaf.page + offset) }
-    (page, remaining, slotStride) = (leaf.page, count, 2 &* direction)
-    slot = page + LeafPage.slotOffset(direction > 0 ? 0 : count &- 1, count: count)
-    recordsPerStep = min((count &+ steps &- 1) / steps, 8)
-    recordSpan = min(max(0, source.pageSize &- leaf.header.upper) / count, 64 &* Self.linesMax) &- 1
   }
 }
 
@@ -79,6 +67,6 @@ extension PageSource {
   /// The lines of a page that a search reads first.
   @inline(__always) func prefetchHeader(_ id: PageID) {
     guard id < limit else { return }
-    for line in 0..<3 { nt_prefetch(address(id) + line &* 64) }
+    for line in 0..<4 { nt_prefetch(address(id) + line &* 64) }
   }
 }

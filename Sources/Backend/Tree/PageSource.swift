@@ -14,8 +14,6 @@ struct PageSource {
   let verified: VerifiedPages?
   /// The dirty pages of the batch, or nil for a published snapshot.
   let scratch: Unmanaged<ScratchPages>?
-  /// Nil if hints are disabled.
-  var hints: RecordHints?
 
   /// The longest key that a page stores in full.
   @inline(__always) var keyMax: Int { PageGeometry.keyMax(pageSize: pageSize) }
@@ -30,6 +28,11 @@ struct PageSource {
     let start = Int(bitPattern: address(first))
     let aligned = start & -Int(getpagesize())
     madvise(UnsafeMutableRawPointer(bitPattern: aligned), start - aligned + count << Int(shift), MADV_WILLNEED)
+  }
+
+  /// Starts reading a page unless it has been read or written since the file was opened.
+  func startFirstRead(of id: PageID) {
+    if id < limit, verified?.contains(id) == false { startReading(id, count: 1) }
   }
 
   @inline(__always) func address(_ id: PageID) -> UnsafeRawPointer {
@@ -163,6 +166,7 @@ struct PageSource {
       throw .corrupt(page: run.first, reason: .pageOutOfFile)
     }
     let page = address(run.first)
+    nt_prefetch(page + (headerSize &+ Int(run.length) &- 1))
     if !isRequested, pages > 1, isLargerThanMemory { startReading(run.first, count: Int(pages)) }
     let header = PageHeader(page)
     guard header.id == run.first else { throw .corrupt(page: run.first, reason: .identity) }

@@ -1,71 +1,92 @@
-// Predicts the offset of a key's record in its leaf, with one byte for each key. In a tree larger than the CPU caches,
-// a get waits for two dependent misses: the leaf's heads, and then the record. A correct hint overlaps them.
+// Remembers how gets reached their keys. A hint chooses among children whose separators share the key's head, and
+// locates the record, so that a get compares one key and waits for its leaf once. The C shim's hints.h has its fields.
 //
-// A hint is only used for a prefetch, so a wrong one cannot affect the result. Copying a page keeps its record offsets,
-// so hints survive copy-on-write. Any thread may correct them.
+// A hint never decides a result (see lookups.c), so nothing invalidates hints, and any thread may write them.
 
 import CNeedletail
 import Glibc
 import Synchronization
 
-/// Trivial handle to the table, which all trees of a database share.
+/// Trivial handle to a database's table. Each tree that is read often gets a region of buckets in it.
 struct RecordHints: @unchecked Sendable {
-  private let bytes: UnsafeMutablePointer<Atomic<UInt8>>
+  private struct Region: ~Copyable {
+    /// The first bucket in the high half, and the number of buckets in the low half.
+    let extent = Atomic<UInt64>(0)
+    /// The most entries for which the region is kept.
+    let entriesMax = Atomic<UInt64>(0)
+    /// The gets that have asked for a larger region. A lost increment only delays it.
+    let requests = Atomic<UInt64>(0)
+  }
 
-  /// A tree with fewer entries uses no hints, because it fits in the CPU caches.
-  private static var entriesMin: UInt64 { 1 << 16 }
-  /// A tree uses two to four bytes of the table for each entry, which makes four in five hints correct. The table's
-  /// size is limited to 16 MiB.
-  private static var bitsMax: Int { 24 }
-  private static var byteCount: Int { 1 << bitsMax }
+  /// Each tree's region, and then the bucket at which the next region begins.
+  private let regions: UnsafeMutablePointer<Region>
+  let table: UnsafeMutableRawPointer
+
+  static var byteCount: Int { 30 << 20 }
+  private static var bucketsMax: UInt64 { UInt64(byteCount / NT_BUCKET_BYTES) }
+  /// Entries for each bucket of eight hints. In a `new` region 1% of them find no word, and in a `full` one 9%. Beyond
+  /// `useless`, too few keys have a hint to pay for the hashing.
+  private static var load: (new: UInt64, full: UInt64, useless: UInt64) { (4, 7, 32) }
+  /// The table has small pages until this much is in use, so that a small database takes little memory.
+  private static var smallPageBytes: Int { 512 << 10 }
 
   /// Under `ulimit -v`, the table must not take more address space than the file.
   static func suit(fileSize: UInt64) -> Bool { fileSize >= byteCount || FileMapping.addressSpaceLimit == nil }
 
-  /// Memory is committed as trees grow. Nil if address space is short, which disables hints.
+  /// Memory is committed as regions are used. Nil if address space is short, which disables hints.
   init?() {
     guard
       let memory = mmap(
         nil, Self.byteCount, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0),
       memory != MAP_FAILED
     else { return nil }
-    // With small pages, most hints would cause a TLB miss.
-    madvise(memory, Self.byteCount, MADV_HUGEPAGE)
-    bytes = memory.bindMemory(to: Atomic<UInt8>.self, capacity: Self.byteCount)
+    table = memory
+    regions = .allocate(capacity: treesMax + 1)
+    for i in 0...treesMax { (regions + i).initialize(to: Region()) }
   }
 
-  func free() { munmap(bytes, Self.byteCount) }
-
-  /// Returns and prefetches the hint for a key, or nil if the tree is too small or the key too short. `prefix`: the
-  /// length of the tree's common prefix.
-  @inline(__always) func hint(
-    for key: UnsafeRawPointer, _ length: Int, prefix: Int, entries: UInt64, pageShift: UInt64
-  ) -> RecordHint? {
-    guard entries >= Self.entriesMin, length >= 8 else { return nil }
-    // Hash only the 8 bytes after the common prefix and the last 8 bytes, because keys mostly differ there.
-    let product = (keyHead(key, prefix, length) ^ 0x9e37_79b9_7f4a_7c15).multipliedFullWidth(
-      by: key.u64(length &- 8) ^ 0xe703_7ed1_a0b4_28db)
-    let shift = max(UInt64(truncatingIfNeeded: entries.leadingZeroBitCount) &- 2, UInt64(64 - Self.bitsMax))
-    let place = bytes + Int(truncatingIfNeeded: (product.high ^ product.low) &>> shift)
-    nt_prefetch(place)
-    return RecordHint(place: place, unit: pageShift &- 8)
+  func free() {
+    munmap(table, Self.byteCount)
+    regions.deallocate()
   }
-}
 
-struct RecordHint {
-  fileprivate let place: UnsafeMutablePointer<Atomic<UInt8>>
-  /// A byte names one of 256 parts of a page.
-  fileprivate let unit: UInt64
+  /// The buckets of a tree with that many entries, for `gets` gets. There are none until the tree has been read often.
+  @inline(__always)
+  func buckets(of tree: TreeID, entries: UInt64, gets: Int) -> (start: UnsafeMutableRawPointer?, count: UInt64) {
+    let region = regions + Int(tree.raw)
+    let fits = entries <= region.pointee.entriesMax.load(ordering: .relaxed)
+    let extent = _fastPath(fits) ? region.pointee.extent.load(ordering: .relaxed) : request(region, entries, gets)
+    return (table + Int(extent >> 32) &* NT_BUCKET_BYTES, extent & 0xffff_ffff)
+  }
 
-  @inline(__always) var offset: Int { Int(place.pointee.load(ordering: .relaxed)) &<< Int(truncatingIfNeeded: unit) }
+  /// Assigns a new region after one get for every 512 bytes of it, so that a short program does not pay for its memory.
+  @inline(never) private func request(_ region: UnsafeMutablePointer<Region>, _ entries: UInt64, _ gets: Int) -> UInt64
+  {
+    guard entries <= Self.bucketsMax * Self.load.useless else { return 0 }
+    let buckets = min(entries / Self.load.new + 1, Self.bucketsMax)
+    let requests = region.pointee.requests.load(ordering: .relaxed) + UInt64(gets)
+    let isDue = requests > 16 + buckets / UInt64(512 / NT_BUCKET_BYTES)
+    region.pointee.requests.store(isDue ? 0 : requests, ordering: .relaxed)
+    if isDue {
+      let load = buckets < Self.bucketsMax ? Self.load.full : Self.load.useless
+      region.pointee.entriesMax.store(buckets * load, ordering: .relaxed)
+      region.pointee.extent.store(allocate(buckets) << 32 | buckets, ordering: .relaxed)
+    }
+    return region.pointee.extent.load(ordering: .relaxed)
+  }
 
-  /// True if the hint was right. A wrong one is corrected only sometimes: two keys that share a hint would otherwise write it
-  /// alternately for ever, and each write takes the cache line from all other readers.
-  @inline(__always) func confirm(_ record: Int) -> Bool {
-    let found = UInt8(truncatingIfNeeded: record &>> Int(truncatingIfNeeded: unit))
-    let guessed = place.pointee.load(ordering: .relaxed)
-    if guessed == found { return true }
-    if guessed == 0 || nt_one_in_eight() != 0 { place.pointee.store(found, ordering: .relaxed) }
-    return false
+  /// Returns the first of the buckets. At the table's end, or in a race, regions overlap and share their buckets.
+  private func allocate(_ buckets: UInt64) -> UInt64 {
+    let next = regions[treesMax].extent.load(ordering: .relaxed)
+    let first = next + buckets <= Self.bucketsMax ? next : 0
+    regions[treesMax].extent.store(first + buckets, ordering: .relaxed)
+    // With small pages, most hints of a large table would cause a TLB miss.
+    let isLarge = Int(next + buckets) * NT_BUCKET_BYTES > Self.smallPageBytes
+    if isLarge || next == 0 { madvise(table, Self.byteCount, isLarge ? MADV_HUGEPAGE : MADV_NOHUGEPAGE) }
+    // The hints of abandoned regions would leave new ones no empty words. Clearing a part of a huge page would split it.
+    let (start, huge) = (Int(bitPattern: table) + Int(first) * NT_BUCKET_BYTES, FileMapping.alignment)
+    let (from, to) = ((start + huge - 1) & -huge, (start + Int(buckets) * NT_BUCKET_BYTES) & -huge)
+    if from < to { madvise(UnsafeMutableRawPointer(bitPattern: from), to - from, MADV_DONTNEED) }
+    return first
   }
 }

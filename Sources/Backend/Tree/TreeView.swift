@@ -7,20 +7,25 @@ import CNeedletail
 package struct TreeView {
   let source: PageSource
   let root: TreeRoot
-  /// The common prefix of all keys, stored in the root page. It is the only prefix that a lookup compares: below the
-  /// root, the fence keys imply the rest.
+  /// The common prefix of all keys, stored in the root page. Below the root, the fence keys imply the rest.
   let prefix: UnsafeRawPointer
   /// Negative if unknown, because the tree is empty, or its root is dirty or corrupt.
   let prefixLength: Int
+  /// Nil in a batch, and if hints are disabled.
+  let hints: RecordHints?
+  /// Selects the tree's hints.
+  let id: TreeID
+  /// False for a file larger than memory, where a wrong guess could read even a verified page from disk.
+  let guessesChildren: Bool
 
-  init(source: PageSource, root: TreeRoot) {
-    self.source = source
-    self.root = root
+  init(source: PageSource, root: TreeRoot, hints: RecordHints? = nil, id: TreeID = TreeID(0)) {
+    (self.source, self.root, self.hints, self.id) = (source, root, hints, id)
     (prefix, prefixLength) = Self.knownPrefix(source, root)
+    guessesChildren = hints != nil && !source.isLargerThanMemory
   }
 
   private static func knownPrefix(_ source: PageSource, _ root: TreeRoot) -> (UnsafeRawPointer, Int) {
-    guard root.page != 0, root.page < source.limit,
+    guard root.page != 0, root.page < source.limit, root.level < depthLimit,
       let page = try? source.root(root),
       let prefix = try? storedPrefix(of: page, level: Int(root.level), source)
     else { return (source.base, -1) }
@@ -37,30 +42,32 @@ package struct TreeView {
   ///
   /// The bytes are in the mapped file, or in a batch's scratch pages. Throws `corrupt` if a page does not match its
   /// parent.
-  @inline(__always)
+  @inline(never)
   package func get(_ key: UnsafeRawBufferPointer) throws(DatabaseError) -> UnsafeRawBufferPointer? {
-    guard let bytes = key.baseAddress, key.count > 0 else { return nil }
-    guard _fastPath(key.count <= source.keyMax) else { return try getLong(key) }
-    let result = fastGet(bytes, key.count)
-    if _fastPath(result.count >= 0) { return UnsafeRawBufferPointer(start: result.start, count: result.count) }
-    return result.count == FastResult.missing ? nil : try rest(of: result, key)
+    try finish(fastGet(key), key)
   }
 
-  /// Completes a get whose fast path found an overflow reference or fell back.
-  @inline(never)
-  func rest(
-    of result: FastResult, _ key: UnsafeRawBufferPointer
-  ) throws(DatabaseError) -> UnsafeRawBufferPointer? {
-    if result.count == FastResult.overflow, let reference = result.start {
-      let leaf = reference - (reference - source.base) & (source.pageSize - 1)
-      return try source.overflowValue(OverflowReference(reference), of: leaf)
-    }
-    return try getChecked(key)
+  /// Whether the tree has `key`. Reads and verifies no value, unless it holds the rest of a long key.
+  package func contains(_ key: UnsafeRawBufferPointer) throws(DatabaseError) -> Bool {
+    guard key.count <= source.keyMax else { return try find(long: key).isFound }
+    let result = fastGet(key).count
+    guard result == NT_UNUSUAL else { return result != NT_MISSING }
+    // Among large values the tree's pages lie far apart, and a page fault would read the megabytes around each.
+    return try findChecked(key, readsSinglePages: root.live < source.limit / 8) != nil
   }
 
   /// The checked path of `get`, which handles every case and reports every error.
   @inline(never)
   func getChecked(_ key: UnsafeRawBufferPointer) throws(DatabaseError) -> UnsafeRawBufferPointer? {
+    guard key.count <= source.keyMax else { return try getLong(key) }
+    guard let (leaf, index) = try findChecked(key, readsSinglePages: false) else { return nil }
+    return try source.value(of: leaf, index)
+  }
+
+  @inline(__always)
+  private func findChecked(
+    _ key: UnsafeRawBufferPointer, readsSinglePages: Bool
+  ) throws(DatabaseError) -> (leaf: LeafPage, index: Int)? {
     guard root.page != 0, let bytes = key.baseAddress, key.count > 0 else { return nil }
     let length = key.count
     var page = try source.root(root)
@@ -73,6 +80,8 @@ package struct TreeView {
       }
       let child = branch.childIndex(bytes, length, pageSize: source.pageSize)
       level &-= 1
+      source.prefetchHeader(branch.child(child))
+      if readsSinglePages { source.startFirstRead(of: branch.child(child)) }
       page = try source.child(branch, child, level: level)
     }
     let leaf = LeafPage(page)
@@ -80,7 +89,7 @@ package struct TreeView {
       throw source.boundsError(page)
     }
     let (index, found) = leaf.search(bytes, length, pageSize: source.pageSize)
-    return found ? try source.value(of: leaf, index) : nil
+    return found ? (leaf, index) : nil
   }
 
   /// Whether `key` begins with the common prefix of all keys: see `prefix`.

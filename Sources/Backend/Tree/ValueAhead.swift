@@ -1,6 +1,8 @@
 // Prefetches the overflow values that a scan is about to read. Each has its own pages, so a scan would otherwise wait
 // for one cache miss or disk read after another. The leaf lists them all, so the waits can overlap.
 
+import CNeedletail
+
 struct ValueAhead {
   /// This window is smaller than the one for leaves, because submitting a disk read takes CPU time, during which a
   /// server's other clients wait.
@@ -39,6 +41,7 @@ struct ValueAhead {
     for i in 0..<count {
       guard let run = run(entries.lowerBound &+ i, of: leaf, source), run.first < source.limit else { continue }
       pages[i] = source.address(run.first)
+      nt_prefetch(pages[i] + (headerSize &+ Int(UInt32(truncatingIfNeeded: run.length)) &- 1))
     }
     return (0..<count).reduce(0) { $0 &+ pages[$1].load(as: UInt8.self) }
   }

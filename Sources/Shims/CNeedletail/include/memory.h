@@ -9,19 +9,11 @@
 
 static inline void nt_prefetch(const void *_Nonnull address) { __builtin_prefetch(address, 0, 3); }
 
+/// Into the second-level cache, for bytes that are not needed at once.
+static inline void nt_prefetch_far(const void *_Nonnull address) { __builtin_prefetch(address, 0, 2); }
+
 /// Orders loads and stores for the compiler only: the processor's half is membarrier's job.
 static inline void nt_compiler_fence(void) { __atomic_signal_fence(__ATOMIC_SEQ_CST); }
-
-/// True about one time in eight. It takes the CPU's counter, because a generator would need state for each thread.
-static inline int nt_one_in_eight(void) {
-  unsigned long long ticks = 0;
-#if defined(__x86_64__)
-  ticks = __builtin_ia32_rdtsc();
-#elif defined(__aarch64__)
-  __asm__ volatile("mrs %0, cntvct_el0" : "=r"(ticks));
-#endif
-  return ticks * 0x9e3779b97f4a7c15ull >> 61 == 0;
-}
 
 /// Registers the process for private expedited membarriers. Returns 0, or -1 if the kernel or a sandbox rejects it.
 static inline int nt_membarrier_register(void) { return (int)syscall(SYS_membarrier, 1 << 4, 0, 0); }

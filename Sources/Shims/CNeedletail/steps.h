@@ -1,0 +1,99 @@
+// The state of a lookup, and what its steps in branches and in leaves share.
+#pragma once
+#include "hints.h"
+
+#define prefetch __builtin_prefetch
+
+typedef const struct nt_pages Pages;
+typedef struct nt_span Span;
+
+typedef struct {
+  const void *key, *page;
+  long length;
+  /// The key's first 8 bytes after the page's prefix.
+  uint64_t head;
+  /// The number of the page's separators or entries, and their heads.
+  long count;
+  const uint64_t *heads;
+  /// The separator or entry at which the next step begins.
+  long index;
+  /// NULL without hints.
+  uint32_t *bucket;
+  /// The key's tag and the choices so far, as its hint should have them, and their number of bits.
+  uint32_t trail, used;
+  /// The page's number, and the hint for the leaf or 0.
+  uint32_t id, hint;
+  /// Whether the bucket is read, and whether a hint has chosen a child.
+  bool follows_hint, is_guess;
+  Span result;
+} Lookup;
+
+/// The variant of the descent, which is constant wherever the steps are inlined.
+typedef struct {
+  nt_count_below below;
+  tag_search find_tag;
+  /// These two are not inlined, which leaves the registers to a descent that needs neither.
+  long (*compare_separators)(Pages *, const void *page, const void *key, long length, long first);
+  Span (*get_again)(Pages *, Span key);
+  bool is_batch;
+} Way;
+
+enum { HEADER = 32, LINE = 64, BLOCK = 16, OVERFLOW_FLAG = 0x8000, OVERFLOW_BYTES = 16 };
+
+NT_INLINE long level_of(const uint8_t *page) { return page[17]; }
+NT_INLINE long count_of(const void *page) { return u16(page + 20); }
+NT_INLINE long prefix_of(const void *page) { return u16(page + 22); }
+NT_INLINE const uint64_t *branch_heads(const void *page, long n) { return page + ((HEADER + n / BLOCK * 8 + 63) & ~63); }
+NT_INLINE const uint64_t *leaf_heads(const void *page) { return page + HEADER; }
+
+/// Ends the lookup. A step returns whether its lookup goes on.
+NT_INLINE bool end(Lookup *lookup, long code) {
+  lookup->result = (Span){NULL, code};
+  return false;
+}
+
+/// Read as late as possible, so that the bucket's cache miss overlaps the descent.
+NT_INLINE uint32_t hint_of(const Lookup *lookup, Way way) {
+  const uint32_t *word = lookup->follows_hint ? way.find_tag(lookup->bucket, (uint8_t)lookup->trail) : NULL;
+  return word ? __atomic_load_n(word, __ATOMIC_RELAXED) : 0;
+}
+
+NT_INLINE void move_to(Pages *pages, Lookup *lookup, uint32_t id) {
+  lookup->id = id;
+  lookup->page = pages->base + ((uint64_t)id << pages->shift);
+}
+
+/// Checks that the page has been verified, has the expected number and kind, and contains the arrays that a search by
+/// heads reads. An unverified page is not touched, because a wrong guess must not read from disk.
+NT_INLINE bool enter(Pages *pages, Lookup *lookup, long level) {
+  const void *page = lookup->page;
+  const uint64_t *verified = pages->verified;
+  const uint32_t id = lookup->id;
+  if (likely(verified) && unlikely(!(__atomic_load_n(verified + id / 64, __ATOMIC_RELAXED) >> id % 64 & 1)))
+    return end(lookup, NT_UNUSUAL);
+  const long n = count_of(page), prefix = prefix_of(page);
+  // Counts of 2 bytes end by byte 14.5 n + 101 of a branch. With its slots, a valid one has at least 16 n + 70 bytes.
+  const long bytes = level ? n * 16 + 70 : HEADER + n * 10 + prefix;
+  if (unlikely(u32(page + 4) != id) || unlikely(u16(page + 16) != (level ? 2 | level << 8 : 1)) ||
+      unlikely(bytes > pages->size) || unlikely(prefix > lookup->length))
+    return end(lookup, NT_UNUSUAL);
+  lookup->count = n, lookup->heads = level ? branch_heads(page, n) : leaf_heads(page);
+  lookup->head = key_head(lookup->key, prefix, lookup->length);
+  return true;
+}
+
+/// Finds and prefetches the key's bucket.
+NT_INLINE void request_hint(Pages *pages, Lookup *lookup, bool follows) {
+  if (unlikely(!pages->bucket_count)) return;
+  const uint64_t hash = hash_key(lookup->key, lookup->length, pages->seed);
+  prefetch(lookup->bucket = pages->buckets + ((hash >> 32) * pages->bucket_count >> 32) * NT_BUCKET_BYTES);
+  lookup->trail |= (uint8_t)hash ?: 1;
+  lookup->follows_hint = follows;
+}
+
+/// `word` must outlive the lookup.
+NT_INLINE void prepare(Lookup *lookup, Span key, uint64_t *word) {
+  lookup->key = padded(key.start, key.count, word), lookup->length = key.count;
+  lookup->bucket = NULL, lookup->trail = 0, lookup->used = TAG_BITS + PART_BITS;
+  lookup->follows_hint = lookup->is_guess = false;
+}

@@ -1,0 +1,246 @@
+// Compares the fast paths of gets, seeks and steps with the checked ones and with a dictionary.
+
+import CNeedletail
+import Glibc
+import Synchronization
+import Testing
+
+@testable import NeedletailBackend
+
+private typealias Entries = [[UInt8]: [UInt8]]
+
+/// A tree whose keys share long parts, are prefixes of each other, end in 0x00 or 0xff, or exceed a page's limit.
+private struct TiedTree {
+  let directory: TemporaryDirectory
+  let database: Database
+  let tree: TreeID
+  var entries = Entries()
+  var keys: [[UInt8]] = []
+  var random: SeededGenerator
+
+  init(pageSize: Int, seed: UInt64) throws {
+    directory = try TemporaryDirectory()
+    database = try Database.open(directory.file("db"), options(pageSize: pageSize))
+    tree = try database.write { try $0.openTree("t") }
+    random = SeededGenerator(seed)
+    let prefix = [UInt8](repeating: 47, count: [0, 3, 21][Int(seed % 3)])
+    for _ in 0..<1500 { keys.append(prefix + newKey()) }
+    try edit(1500)
+  }
+
+  private mutating func newKey() -> [UInt8] {
+    var key: [UInt8] = []
+    for _ in 0...random.below(5) {
+      key += repeatElement([0, 97, 255][random.below(3)], count: [1, 2, 8, 9, 19][random.below(5)])
+    }
+    guard random.below(100) == 0 else { return key }
+    return key + repeatElement(1, count: max(0, database.geometry.keyMax - key.count - 24 + random.below(48)))
+  }
+
+  mutating func edit(_ count: Int) throws {
+    let pageSize = database.geometry.pageSize
+    try database.write { batch in
+      for _ in 0..<count {
+        let key = keys[random.below(keys.count)]
+        let length = random.below(random.below(100) == 0 ? pageSize : random.below(2) == 0 ? 3 : pageSize / 32)
+        entries[key] = random.below(5) == 0 ? nil : [UInt8](repeating: UInt8(random.below(256)), count: length)
+        if let value = entries[key] { try batch.put(tree, key, value) } else { _ = try batch.delete(tree, key) }
+      }
+    }
+  }
+
+  /// Each key, and one of its neighbours.
+  var probes: [[UInt8]] {
+    keys.enumerated().flatMap { (i: Int, key: [UInt8]) -> [[UInt8]] in
+      switch i % 4 {
+      case 0: [key, key + [0]]
+      case 1: [key, key + [255]]
+      case 2: [key, Array(key.dropLast())]
+      default: [key, [1] + key]
+      }
+    }
+  }
+}
+
+/// A region of memory between two that fault.
+private final class GuardedMemory {
+  private static let margin = 1 << 20
+  let bytes: UnsafeMutableRawBufferPointer
+
+  init(count: Int) throws {
+    let start = try #require(mmap(nil, count + 2 * Self.margin, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0))
+    try #require(mprotect(start + Self.margin, count, PROT_READ | PROT_WRITE) == 0)
+    bytes = .init(start: start + Self.margin, count: count)
+  }
+
+  deinit { munmap(bytes.baseAddress.map { $0 - Self.margin }, bytes.count + 2 * Self.margin) }
+
+  func place(_ source: [UInt8], atEnd: Bool) -> UnsafeRawBufferPointer {
+    let place = UnsafeMutableRawBufferPointer(rebasing: atEnd ? bytes.suffix(source.count) : bytes.prefix(source.count))
+    place.copyBytes(from: source)
+    return UnsafeRawBufferPointer(place)
+  }
+}
+
+struct FastPathTests {
+  private static let pageSizes = [PageGeometry.pageSizeMin, 4096, PageGeometry.pageSizeMax]
+
+  /// Counts the wrong results of single and batched gets. `disturb` runs before each kind, because gets repair hints.
+  private func wrongGets(
+    _ view: TreeView, _ probes: [[UInt8]], _ entries: Entries, disturb: () throws -> Void = {}
+  ) throws -> Int {
+    try disturb()
+    var wrong = try zip(probes, view.values(probes)).count { entries[$0] != $1 }
+    try disturb()
+    for probe in probes {
+      try probe.withUnsafeBytes { key in
+        let (fast, checked, exists) = (try view.get(key), try view.getChecked(key), try view.contains(key))
+        let isSame = fast?.baseAddress == checked?.baseAddress && exists == (checked != nil)
+        if !isSame || fast.map([UInt8].init) != entries[probe] { wrong += 1 }
+      }
+    }
+    return wrong
+  }
+
+  @Test(arguments: pageSizes, seeds(3)) func randomHintsChangeNoResult(pageSize: Int, seed: UInt64) throws {
+    let tied = try TiedTree(pageSize: pageSize, seed: seed)
+    var random = SeededGenerator(seed)
+    try tied.database.withSnapshot { snapshot in
+      let view = snapshot.tree(tied.tree)
+      #expect(try wrongGets(view, tied.probes, tied.entries) == 0)
+      #expect(view.root.level > 0 && view.hintWords.count { $0 != 0 } > tied.entries.count / 2)
+      for _ in 0..<3 {
+        let wrong = try wrongGets(view, tied.probes, tied.entries) { view.scrambleHints(&random) }
+        #expect(wrong == 0)
+      }
+    }
+  }
+
+  @Test(arguments: pageSizes, seeds(3))
+  func anOldSnapshotAndAWriterShareHintsButNoResults(pageSize: Int, seed: UInt64) throws {
+    var tied = try TiedTree(pageSize: pageSize, seed: seed)
+    let (database, tree, probes, old) = (tied.database, tied.tree, tied.probes, tied.entries)
+    try database.withSnapshot { snapshot in
+      nonisolated(unsafe) let view = snapshot.tree(tree)
+      let rounds = Atomic(0)
+      let reader = TestThread {
+        for _ in 0..<4 where (try? wrongGets(view, probes, old)) == 0 { rounds.add(1, ordering: .relaxed) }
+      }
+      defer {
+        reader.join()
+        let correct = rounds.load(ordering: .relaxed)
+        #expect(correct == 4)
+      }
+      for _ in 0..<4 {
+        try tied.edit(300)
+        #expect(try database.withSnapshot { try wrongGets($0.tree(tree), probes, tied.entries) } == 0)
+        #expect(try wrongGets(view, probes, old) == 0)
+      }
+    }
+  }
+
+  /// A fallback to the checked path would hide a wrong or slow descent. The keys lie next to memory that faults.
+  @Test(arguments: pageSizes, seeds(3)) func eachInstructionSetSettlesEveryTieItself(pageSize: Int, seed: UInt64) throws
+  {
+    let tied = try TiedTree(pageSize: pageSize, seed: seed)
+    let memory = try GuardedMemory(count: 1 << 16)
+    try tied.database.withSnapshot { snapshot in
+      let view = snapshot.tree(tied.tree)
+      var pages = view.pages(gets: 1 << 20)
+      var path = [nt_path_step](repeating: nt_path_step(page: view.prefix, index: 0), count: depthLimit)
+      var wrong = 0
+      for descent in [nt_scalar_descent, nt_best_descent().pointee] {
+        view.hintWords.update(repeating: 0)
+        for atEnd in [false, true] {
+          for probe in tied.probes where 1...view.source.keyMax ~= probe.count {
+            let key = memory.place(probe, atEnd: atEnd)
+            let span = nt_span(start: key.baseAddress, count: key.count)
+            var batch = span
+            descent.get_many(&pages, &batch, 1, false)
+            for result in [batch, descent.get(&pages, span)] {
+              let value = try view.finish(result, key).map([UInt8].init)
+              if result.count == NT_UNUSUAL || value != tied.entries[probe] { wrong += 1 }
+            }
+            guard probe.starts(with: UnsafeRawBufferPointer(start: view.prefix, count: view.prefixLength)) else {
+              continue
+            }
+            if try !descent.seek(&pages, span, &path) || rank(path[...Int(pages.level)]) != view.rank(key) {
+              wrong += 1
+            }
+          }
+        }
+      }
+      #expect(wrong == 0)
+    }
+  }
+
+  private func rank(_ path: ArraySlice<nt_path_step>) -> UInt64 {
+    path.reduce(0) {
+      $0 + (PageHeader($1.page).level > 0 ? BranchPage($1.page).liveCount(before: $1.index) : UInt64($1.index))
+    }
+  }
+
+  @Test(arguments: pageSizes, seeds(3)) func fastSeeksAndStepsAgreeWithCheckedOnes(pageSize: Int, seed: UInt64) throws {
+    let tied = try TiedTree(pageSize: pageSize, seed: seed)
+    let sorted = tied.entries.keys.sorted(by: lexicographic)
+    var random = SeededGenerator(seed)
+    try tied.database.withSnapshot { snapshot in
+      let view = snapshot.tree(tied.tree)
+      var fast = view.cursor()
+      var checked = view.cursor()
+      var wrong = 0
+      for probe in tied.probes.prefix(600) where 1...view.source.keyMax ~= probe.count {
+        var index = Int(try view.rank(probe))
+        try probe.withUnsafeBytes { _ = (try fast.seek($0), try checked.seekChecked($0)) }
+        let trend = random.below(2) * 2 - 1
+        for _ in 0..<30 {
+          let isInside = sorted.indices.contains(index)
+          if fast.isValid != isInside { wrong += 1 }
+          guard isInside, fast.isValid else { break }
+          for entry in [try fast.entry, try checked.checkedEntry()] {
+            if Array(entry.key) != sorted[index] || Array(entry.value) != tied.entries[sorted[index]] { wrong += 1 }
+          }
+          let direction = random.below(5) == 0 ? -trend : trend
+          _ = (try fast.step(direction), try checked.slowStep(direction))
+          index += direction
+        }
+      }
+      #expect(wrong == 0)
+    }
+  }
+
+  /// The page ends where the mapping does, as a file's last page can.
+  @Test(arguments: [0, 1], seeds(3)) func noReadLeavesACorruptPage(level: Int, seed: UInt64) throws {
+    let patient = try Patient(pageSize: 512)
+    let pages = patient.find(level == 0 ? .leaf : .branch, level: level)
+    let keys = patient.entries.keys.sorted(by: lexicographic)
+    let memory = try GuardedMemory(count: 1 << 16)
+    let last = PageID(memory.bytes.count / 512 - 1)
+    let source = PageSource(
+      base: try #require(memory.bytes.baseAddress), shift: 9, pageSize: 512, limit: last + 1, verified: nil,
+      scratch: nil)
+    let hints = try #require(RecordHints())
+    defer { hints.free() }
+    var random = SeededGenerator(seed)
+    var answers = 0
+    for _ in 0..<150 {
+      _ = memory.place(patient.bytes(pages[random.below(pages.count)]), atEnd: true)
+      let page = UnsafeMutableRawPointer(mutating: source.address(last))
+      page.setU32(4, last)
+      for _ in 0..<random.below(12) {
+        page.setU16(20 + 2 * random.below(246), [random.below(50), 512 - random.below(50), 0x8000][random.below(3)])
+      }
+      let view = TreeView(source: source, root: TreeRoot(page: last, level: Int32(level), live: 400), hints: hints)
+      view.scrambleHints(&random)
+      answers += keys.count { (try? view.value($0)?.count ?? 0) != nil }
+      _ = try? view.values(keys)
+      var cursor = view.cursor()
+      _ = try? cursor.first()
+      while cursor.isValid {
+        if let entry = try? cursor.entry { blackHole(entry.value.last ?? 0) }
+        _ = try? cursor.next()
+      }
+    }
+    #expect(answers > 0)
+  }
+}
