@@ -20,7 +20,20 @@ import NeedletailBackend
   _ cursor: OpaquePointer?, _ op: Int32, _ key: UnsafeMutablePointer<nt_bytes>?,
   _ value: UnsafeMutablePointer<nt_bytes>?
 ) -> Int32 {
-  status { () throws(Failure) in
+  guard let entry = CursorPointer(cursor)?.fastStep(Int(op)) else {
+    return cursorGet(cursor, op, key, value)
+  }
+  key?.pointee = nt_bytes(data: entry.key, size: entry.keyLength)
+  value?.pointee = nt_bytes(data: entry.value, size: entry.valueLength)
+  return Int32(NT_OK)
+}
+
+/// Out of line, so that a step inside a leaf saves no registers for errors.
+@inline(never) private func cursorGet(
+  _ cursor: OpaquePointer?, _ op: Int32, _ key: UnsafeMutablePointer<nt_bytes>?,
+  _ value: UnsafeMutablePointer<nt_bytes>?
+) -> Int32 {
+  do throws(Failure) {
     guard let cursor = CursorPointer(cursor) else { throw .null }
     let transaction = try cursor.checkedTransaction()
     let operation = Int(op)
@@ -30,9 +43,13 @@ import NeedletailBackend
       guard let key else { throw .null }
       target = try key.pointee.asSeekKey()
     }
-    guard try cursor.perform(operation, target: target, in: transaction, value: value) else { return NT_NOT_FOUND }
+    guard try cursor.perform(operation, target: target, in: transaction, value: value) else {
+      return Int32(NT_NOT_FOUND)
+    }
     key?.pointee = nt_bytes(cursor.pointee.key)
-    return NT_OK
+    return Int32(NT_OK)
+  } catch {
+    return error.report()
   }
 }
 
@@ -51,5 +68,5 @@ import NeedletailBackend
 @c @implementation public func nt_cursor_close(_ cursor: OpaquePointer?) {
   // Do nothing in a forked child, where the transaction's list of cursors may be in the middle of a change.
   guard let cursor = CursorPointer(cursor), cursor.pointee.home.isHere else { return }
-  cursor.destroy()
+  cursor.close()
 }

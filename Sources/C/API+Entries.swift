@@ -9,10 +9,12 @@ import NeedletailBackend
 ) -> Int32 {
   status { () throws(Failure) in
     let transaction = try TransactionPointer(checking: txn)
-    guard let value else { throw .null }
     let key = try key.asKey()
     let slice = try transaction.slice(of: transaction.tree(tree))
-    let found = try engine { () throws(DatabaseError) in try slice.pointee.get(key) }
+    guard let value else {
+      return try engine { () throws(DatabaseError) in try slice.pointee.contains(key) } ? NT_OK : NT_NOT_FOUND
+    }
+    let found = try engine { () throws(DatabaseError) in try TreeSlice.get(key, in: slice) }
     value.pointee = found.map { nt_bytes($0) } ?? nt_bytes()
     return found == nil ? NT_NOT_FOUND : NT_OK
   }
@@ -64,7 +66,7 @@ private func getGroup(
     let write = try transaction.beginEdit()
     let known = try transaction.place(of: transaction.tree(tree), write)
     return try engine { () throws(DatabaseError) in
-      if flags.hasAny(NT_NO_OVERWRITE), !flags.hasAny(NT_APPEND), try write.slice(known).get(key) != nil {
+      if flags.hasAny(NT_NO_OVERWRITE), !flags.hasAny(NT_APPEND), try write.slice(known).contains(key) {
         return NT_EXISTS
       }
       try transaction.withStable(key) { (key) throws(DatabaseError) in

@@ -16,12 +16,14 @@ struct CursorHandle: ~Copyable {
   let home: HomeProcess.Mark
   /// Nil once the transaction has ended.
   var transaction: TransactionPointer?
-  let tree: TreePointer
+  var tree: TreePointer
   var entries: EntryCursor
   /// The transaction's `edits` when `entries` was last positioned. If it differs or is nil, `entries` is stale and the
   /// cursor must seek again.
   var edits: UInt64?
   var position = Position.new
+  /// The cursor is on an entry in an open read transaction, so a step needs no further checks.
+  var canStep = false
   /// The current key while `position` is `atKey`. It lies in `keyCopy` in a write transaction, and otherwise in the
   /// engine's cursor.
   var key = UnsafeRawBufferPointer(start: nil, count: 0)
@@ -32,27 +34,48 @@ struct CursorHandle: ~Copyable {
 }
 
 extension CursorPointer {
-  static func make(_ transaction: TransactionPointer, _ tree: TreePointer) throws(Failure) -> CursorPointer {
+  @inline(__always) static func make(_ transaction: TransactionPointer, _ tree: TreePointer) throws(Failure)
+    -> CursorPointer
+  {
     let slice = try transaction.slice(of: tree)
-    let cursor = allocate(capacity: 1)
-    cursor.initialize(
-      to: CursorHandle(
-        home: transaction.pointee.home, transaction: transaction, tree: tree, entries: slice.pointee.cursor(),
-        edits: transaction.pointee.edits, next: transaction.pointee.cursors))
+    let cursor = transaction.pointee.spareCursor.take() ?? allocate(transaction.pointee.home, tree, slice)
+    cursor.pointee.entries.reset(to: slice)
+    (cursor.pointee.transaction, cursor.pointee.tree) = (transaction, tree)
+    (cursor.pointee.edits, cursor.pointee.position) = (transaction.pointee.edits, .new)
+    (cursor.pointee.previous, cursor.pointee.next) = (nil, transaction.pointee.cursors)
     transaction.pointee.cursors?.pointee.previous = cursor
     transaction.pointee.cursors = cursor
     return cursor
   }
 
-  func detach() {
+  @inline(never)
+  private static func allocate(_ home: HomeProcess.Mark, _ tree: TreePointer, _ slice: UnsafePointer<TreeSlice>) -> Self
+  {
+    let cursor = allocate(capacity: 1)
+    cursor.initialize(to: CursorHandle(home: home, tree: tree, entries: slice.pointee.cursor()))
+    return cursor
+  }
+
+  @inline(__always) func detach() {
+    pointee.canStep = false
     guard let transaction = pointee.transaction.take() else { return }
     if transaction.pointee.cursors == self { transaction.pointee.cursors = pointee.next }
     pointee.previous?.pointee.next = pointee.next
     pointee.next?.pointee.previous = pointee.previous
   }
 
-  func destroy() {
+  /// The transaction keeps one closed cursor, without the copies of a long key.
+  @inline(__always) func close() {
+    let transaction = pointee.transaction
     detach()
+    guard let transaction, transaction.pointee.spareCursor == nil, pointee.keyCopy.count <= 1024 else {
+      return destroy()
+    }
+    pointee.entries.trim()
+    transaction.pointee.spareCursor = self
+  }
+
+  func destroy() {
     pointee.keyCopy.deallocate()
     deinitialize(count: 1).deallocate()
   }
@@ -63,14 +86,23 @@ extension CursorPointer {
     return transaction.isReading ? transaction : try TransactionPointer(checking: OpaquePointer(transaction))
   }
 
+  /// NT_NEXT or NT_PREV by `EntryCursor.fastStep`, if `canStep`. After nil, the caller must `perform` the operation.
+  @inline(__always) func fastStep(_ operation: Int) -> PlainEntry? {
+    guard _fastPath(pointee.canStep), _fastPath(pointee.home.isHere) else { return nil }
+    let entry =
+      _fastPath(operation == NT_NEXT)
+      ? pointee.entries.fastStep(1) : operation == NT_PREV ? pointee.entries.fastStep(-1) : nil
+    if let entry { pointee.key = UnsafeRawBufferPointer(start: entry.key, count: entry.keyLength) }
+    return entry
+  }
+
   /// Performs an operation of `nt_cursor_get`. Returns whether the cursor is on an entry.
   @inline(__always) func perform(
     _ operation: Int, target: UnsafeRawBufferPointer, in transaction: TransactionPointer,
     value: UnsafeMutablePointer<nt_bytes>?
   ) throws(Failure) -> Bool {
     let isStale = pointee.edits != transaction.pointee.edits
-    // In a read transaction, `key` points into the cursor that `renew` destroys. That is safe: there the cursor is
-    // stale only after an error, which has also moved `position` off `atKey`.
+    pointee.canStep = false
     if _slowPath(isStale) { try renew(in: transaction) }
     do throws(DatabaseError) {
       pointee.edits = nil
@@ -84,6 +116,7 @@ extension CursorPointer {
         try arrive(copiesKey: !transaction.isReading, value: value)
       }
       pointee.edits = transaction.pointee.edits
+      pointee.canStep = pointee.position == .atKey && transaction.isReading
       return pointee.position == .atKey
     } catch {
       pointee.position = operation == NT_PREV || operation == NT_LAST ? .beforeFirst : .afterLast
@@ -93,18 +126,14 @@ extension CursorPointer {
 
   @inline(never) private func renew(in transaction: TransactionPointer) throws(Failure) {
     let slice = try transaction.slice(of: pointee.tree)
-    // With Swift 6.3, a plain assignment here leaks the buffers of the old cursor.
-    withUnsafeMutablePointer(to: &pointee.entries) {
-      $0.deinitialize(count: 1)
-      $0.initialize(to: slice.pointee.cursor())
-    }
+    pointee.entries.reset(to: slice)
   }
 
   private enum Landing {
     case onKey, onSuccessor, afterLast
   }
 
-  private func seekOwnKey() throws(DatabaseError) -> Landing {
+  @inline(never) private func seekOwnKey() throws(DatabaseError) -> Landing {
     guard try pointee.entries.seek(pointee.key) else { return .afterLast }
     let found = try pointee.entries.key
     return found.count == pointee.key.count && found.elementsEqual(pointee.key) ? .onKey : .onSuccessor
@@ -113,20 +142,25 @@ extension CursorPointer {
   /// Moves the engine's cursor. If there is no entry, sets `position` to the end that it passed.
   @inline(__always)
   private func move(_ operation: Int, target: UnsafeRawBufferPointer, isStale: Bool) throws(DatabaseError) -> Bool {
+    let isForward = operation != NT_PREV && operation != NT_LAST
+    let isStep = operation == NT_NEXT || operation == NT_PREV
+    let end: CursorHandle.Position = isForward ? .afterLast : .beforeFirst
     let found: Bool
-    switch (operation, pointee.position) {
-    case (NT_NEXT, .atKey):
+    if operation == NT_SEEK {
+      found = try pointee.entries.seek(target)
+    } else if isStep, pointee.position == .atKey {
       let landing = isStale ? try seekOwnKey() : .onKey
-      found = landing == .onKey ? try pointee.entries.next() : landing == .onSuccessor
-    case (NT_PREV, .atKey):
-      let landing = isStale ? try seekOwnKey() : .onKey
-      found = landing == .afterLast ? try pointee.entries.last() : try pointee.entries.previous()
-    case (NT_NEXT, .afterLast), (NT_PREV, .beforeFirst): found = false
-    case (NT_NEXT, _), (NT_FIRST, _): found = try pointee.entries.first()
-    case (NT_PREV, _), (NT_LAST, _): found = try pointee.entries.last()
-    default: found = try pointee.entries.seek(target)
+      if isForward {
+        found = landing == .onKey ? try pointee.entries.next() : landing == .onSuccessor
+      } else {
+        found = landing == .afterLast ? try pointee.entries.last() : try pointee.entries.previous()
+      }
+    } else if isStep, pointee.position == end {
+      found = false
+    } else {
+      found = isForward ? try pointee.entries.first() : try pointee.entries.last()
     }
-    if !found { pointee.position = operation == NT_PREV || operation == NT_LAST ? .beforeFirst : .afterLast }
+    if !found { pointee.position = end }
     return found
   }
 

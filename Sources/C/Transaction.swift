@@ -13,28 +13,16 @@ struct Transaction: ~Copyable {
     case idle, reading, ending
   }
 
-  /// A tree that was found by name. Entries outlive the transaction, so the next one on the same snapshot finds them.
-  struct CachedTree {
-    var tree: TreePointer?
-    /// The ID of the snapshot for which this tree's entry in `slices` is valid. A write transaction never sets it,
-    /// because every edit invalidates the slice.
-    var transaction = UInt64.max
-    /// A write transaction caches `place`, which is valid while `OpenWrite.treeSlotGeneration` equals this value.
-    var version: UInt64 = 0
-    var place: TreePlace?
-  }
-
-  static var cachedTrees: Int { 16 }
-
   let phase = Atomic(Phase.idle)
   let home: HomeProcess.Mark
   let owner: DatabasePointer
   let defaultTree: TreePointer
-  let cache: UnsafeMutablePointer<CachedTree>
-  let slices = UnsafeMutablePointer<TreeSlice>.allocate(capacity: cachedTrees)
+  var trees = TreeCache()
   var id: UInt64 = 0
   /// The first of the open cursors.
   var cursors: CursorPointer?
+  /// A closed cursor, so that opening the next one allocates nothing.
+  var spareCursor: CursorPointer?
   /// The result of `nt_tree_names`, in one allocation.
   var names: UnsafeMutableRawPointer?
 
@@ -59,21 +47,19 @@ extension TransactionPointer {
   static func make(
     owner: DatabasePointer, home: HomeProcess.Mark, defaultTree: TreePointer, reader: ReaderHandle?
   ) -> TransactionPointer {
-    let cache = UnsafeMutablePointer<Transaction.CachedTree>.allocate(capacity: Transaction.cachedTrees)
-    cache.initialize(repeating: Transaction.CachedTree(), count: Transaction.cachedTrees)
     // Whole pairs of cache lines, so that the transactions of different threads share none.
     let bytes = (MemoryLayout<Transaction>.size + 127) & ~127
     let transaction = UnsafeMutableRawPointer.allocate(byteCount: bytes, alignment: 128)
       .bindMemory(to: Transaction.self, capacity: 1)
     transaction.initialize(
-      to: Transaction(home: home, owner: owner, defaultTree: defaultTree, cache: cache, reader: reader))
+      to: Transaction(home: home, owner: owner, defaultTree: defaultTree, reader: reader))
     return transaction
   }
 
   func destroy() {
     pointee.reader?.free()
-    pointee.cache.deallocate()
-    pointee.slices.deallocate()
+    pointee.trees.free()
+    pointee.spareCursor?.destroy()
     deinitialize(count: 1).deallocate()
   }
 
@@ -108,33 +94,36 @@ extension TransactionPointer {
 
   /// The tree as the transaction sees it now. A pointer, valid until the next call: copying a slice slows a get down.
   @inline(__always) func slice(of tree: TreePointer) throws(Failure) -> UnsafePointer<TreeSlice> {
-    let index = tree.pointee.cacheIndex
-    if _slowPath(pointee.cache[index].tree != tree || pointee.cache[index].transaction != pointee.id) {
-      try findSlice(of: tree)
+    var index = pointee.trees.index(of: tree)
+    let entry = pointee.trees.entries + index
+    if _slowPath(entry.pointee.tree != tree || entry.pointee.transaction != pointee.id) {
+      index = try findSlice(of: tree)
     }
-    return UnsafePointer(pointee.slices + index)
+    return UnsafePointer(pointee.trees.slices + index)
   }
 
-  @inline(never) private func findSlice(of tree: TreePointer) throws(Failure) {
-    let index = tree.pointee.cacheIndex
+  /// Returns its index in the cache.
+  @inline(never) private func findSlice(of tree: TreePointer) throws(Failure) -> Int {
     if let write = pointee.write {
       let place = try place(of: tree, write)
       pointee.hasLent = true
-      pointee.slices[index] = try engine { () throws(DatabaseError) in try write.slice(place) }
-      return
+      pointee.trees.slices[0] = try engine { () throws(DatabaseError) in try write.slice(place) }
+      return 0
     }
     try checkOwner(of: tree)
     try checkHasTrees()
     guard let snapshot = pointee.snapshot else { throw .ended }
     let found = try engine { () throws(DatabaseError) in try snapshot.slice(named: tree.pointee.name) }
     guard found != nil || tree == pointee.defaultTree else { throw Failure(.noSuchTree(tree.pointee.name)) }
-    pointee.slices[index] = found ?? snapshot.emptySlice
-    pointee.cache[index] = Transaction.CachedTree(tree: tree, transaction: pointee.id)
+    let index = pointee.trees.claim(for: tree)
+    pointee.trees.slices[index] = found ?? snapshot.emptySlice
+    pointee.trees.entries[index].transaction = pointee.id
+    return index
   }
 
   /// Nil for the default tree before it is written.
   func place(of tree: TreePointer, _ write: OpenWrite) throws(Failure) -> TreePlace? {
-    let cached = pointee.cache + tree.pointee.cacheIndex
+    let cached = pointee.trees.entries + pointee.trees.index(of: tree)
     let version = write.treeSlotGeneration
     if cached.pointee.tree == tree, cached.pointee.version == version { return cached.pointee.place }
     try checkOwner(of: tree)
@@ -142,7 +131,8 @@ extension TransactionPointer {
       guard tree == pointee.defaultTree else { throw Failure(.noSuchTree(tree.pointee.name)) }
       return nil
     }
-    cached.pointee = Transaction.CachedTree(tree: tree, version: version, place: place)
+    let index = pointee.trees.claim(for: tree)
+    pointee.trees.entries[index] = TreeCache.Entry(tree: tree, version: version, place: place)
     return place
   }
 

@@ -7,8 +7,8 @@ typealias TreePointer = UnsafeMutablePointer<TreeHandle>
 
 struct TreeHandle {
   let owner: DatabasePointer
-  /// Its entry in a transaction's cache.
-  let cacheIndex: Int
+  /// Handles are numbered from 0, for `TreeCache`.
+  let number: Int
   let name: String
 }
 
@@ -23,7 +23,7 @@ final class TreeRegistry {
   init(owner: DatabasePointer) {
     self.owner = owner
     defaultTree = .allocate(capacity: 1)
-    defaultTree.initialize(to: TreeHandle(owner: owner, cacheIndex: 0, name: Self.defaultName))
+    defaultTree.initialize(to: TreeHandle(owner: owner, number: 0, name: Self.defaultName))
     named.withLock { $0[Array(Self.defaultName.utf8)] = UInt(bitPattern: defaultTree) }
   }
 
@@ -38,7 +38,7 @@ final class TreeRegistry {
     return named.withLock { named in
       if let address = named[key] { return OpaquePointer(bitPattern: address) }
       let tree = TreePointer.allocate(capacity: 1)
-      tree.initialize(to: TreeHandle(owner: owner, cacheIndex: named.count % Transaction.cachedTrees, name: name))
+      tree.initialize(to: TreeHandle(owner: owner, number: named.count, name: name))
       named[key] = UInt(bitPattern: tree)
       return OpaquePointer(tree)
     }
