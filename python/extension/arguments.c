@@ -15,7 +15,7 @@ static bool parse_keywords(const Signature *signature, PyObject *const *values, 
   return true;
 }
 
-bool parse_arguments(const Signature *signature, FASTCALL_PARAMETERS, PyObject **out) {
+bool parse_any_arguments(const Signature *signature, FASTCALL_PARAMETERS, PyObject **out) {
   if (nargs > MAX_PARAMETERS || (nargs > 0 && !signature->names[nargs - 1]))
     return PyErr_Format(PyExc_TypeError, "%s() got too many arguments (%zd)", signature->function, nargs);
   for (int at = 0; at < MAX_PARAMETERS; at++) out[at] = at < nargs ? args[at] : NULL;

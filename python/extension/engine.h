@@ -160,6 +160,10 @@ bool yield_to_threads(void);
 #define FASTCALL_PARAMETERS PyObject *const *args, Py_ssize_t nargs, PyObject *kwnames
 #define NO_PARAMETERS PyObject *Py_UNUSED(unused)
 
+/* A HOT function inlines all that it calls, across files, except the COLD functions. */
+#define HOT __attribute__((flatten))
+#define COLD __attribute__((cold, noinline))
+
 static inline void release_object(PyObject **object) { Py_XDECREF(*object); }
 /* A reference that is released at the end of its scope. */
 #define OWNED __attribute__((cleanup(release_object))) PyObject *
@@ -167,9 +171,9 @@ static inline void release_object(PyObject **object) { Py_XDECREF(*object); }
 /* errors.c. The raise functions return NULL. */
 
 bool import_errors(void);
-void *raise_error(const char *class_name, const char *format, ...);
+COLD void *raise_error(const char *class_name, const char *format, ...);
 /* For these two, errno must still be that of the library's call. */
-void *raise_code(int code);
+COLD void *raise_code(int code);
 void *raise_open_error(Environment *env, const Attachment *attempt, int code);
 void *raise_write_excluded(Environment *env);
 /* Whether code is NT_OK. Raises otherwise. */
@@ -187,7 +191,14 @@ typedef struct {
 } Signature;
 
 /* Sets out[i] to a borrowed reference, or to NULL if an optional argument is absent or None. */
-bool parse_arguments(const Signature *signature, FASTCALL_PARAMETERS, PyObject **out);
+bool parse_any_arguments(const Signature *signature, FASTCALL_PARAMETERS, PyObject **out);
+/* The same. Most calls pass just the required arguments, by position. */
+static inline bool parse_arguments(const Signature *signature, FASTCALL_PARAMETERS, PyObject **out) {
+  if (kwnames || nargs != signature->required) return parse_any_arguments(signature, args, nargs, kwnames, out);
+  memset(out, 0, MAX_PARAMETERS * sizeof *out);
+  for (int at = 0; at < signature->required; at++) out[at] = args[at];
+  return true;
+}
 #define PARSE(out, ...)                                                                                                \
   static const Signature signature = {__VA_ARGS__};                                                                    \
   PyObject *out[MAX_PARAMETERS];                                                                                       \
@@ -258,7 +269,7 @@ FileID file_id(const char *file);
 bool file_id_matches(FileID a, FileID b);
 /* Each gives an active object of an earlier generation a handle of this process, or raises. */
 bool transaction_inherit(Transaction *txn);
-bool cursor_inherit(Cursor *cursor);
+COLD bool cursor_inherit(Cursor *cursor);
 
 /* records.c: operations on single keys. */
 

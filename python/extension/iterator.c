@@ -21,7 +21,7 @@ PyObject *iterator_new(Cursor *cursor, int step, Part parts) {
   return (PyObject *)iterator;
 }
 
-static PyObject *iterator_next(Iterator *iterator) {
+HOT static PyObject *iterator_next(Iterator *iterator) {
   Cursor *cursor = iterator->cursor;
   Entry entry;
   if (!cursor_enter(cursor) || !cursor->positioned) return NULL;

@@ -6,7 +6,7 @@ static bool enter(Transaction *txn, PyObject *db, nt_tree **tree) {
   return parse_database(db, txn->env, &database) && database_enter(database, txn, tree);
 }
 
-PyObject *record_get(Transaction *txn, FASTCALL_PARAMETERS) {
+HOT PyObject *record_get(Transaction *txn, FASTCALL_PARAMETERS) {
   PARSE(argument, "get", 1, {"key", "default", "db"});
   nt_bytes key, value;
   nt_tree *tree;

@@ -12,13 +12,17 @@ bool transaction_wait(Transaction *txn) {
   return !txn->busy;
 }
 
-bool transaction_enter(Transaction *txn) {
+COLD static bool enter_slowly(Transaction *txn) {
   if (transaction_wait(txn) && txn->state == TRANSACTION_ACTIVE) return true;
   if (txn->generation != process_generation && txn->state == TRANSACTION_ACTIVE)
     return transaction_inherit(txn) && transaction_enter(txn);
   if (txn->state == TRANSACTION_ENDED_BY_CLOSE)
     return raise_error("Error", "the transaction was aborted because its environment was closed");
   return raise_error("Error", "the transaction has ended");
+}
+
+bool transaction_enter(Transaction *txn) {
+  return (txn->generation == process_generation && !txn->busy && txn->state == TRANSACTION_ACTIVE) || enter_slowly(txn);
 }
 
 /* A waiter gets the GIL whenever this thread releases it, so it would always find the transaction busy again. Keeping
