@@ -33,7 +33,8 @@ static void null_pointers(void) {
   INVALID(nt_count(NULL, NULL, &count));
   INVALID(nt_count(txn, NULL, NULL));
   INVALID(nt_get(NULL, NULL, key, &value));
-  INVALID(nt_get(txn, NULL, key, NULL));
+  INVALID(nt_get(NULL, NULL, key, NULL));
+  GIVES(NT_NOT_FOUND, nt_get(txn, NULL, key, NULL));
   INVALID(nt_get_many(txn, NULL, 1, NULL, &value));
   INVALID(nt_get_many(txn, NULL, 1, &key, NULL));
   OK(nt_get_many(txn, NULL, 0, NULL, NULL));
@@ -61,6 +62,7 @@ static void sizes_and_flags(void) {
   nt_bytes bad[] = {{"k", 0}, {"k", NT_KEY_MAX + 1}, {NULL, 1}, {"k", SIZE_MAX}, {"k", SIZE_MAX / 2}, {"k", 1ul << 31}};
   for (int i = 0; i < 6; i++) {
     INVALID(nt_get(txn, NULL, bad[i], &value));
+    INVALID(nt_get(txn, NULL, bad[i], NULL));
     INVALID(nt_get_many(txn, NULL, 1, &bad[i], &value));
     INVALID(nt_put(txn, NULL, bad[i], key, 0));
     INVALID(nt_delete(txn, NULL, bad[i]));
@@ -172,6 +174,7 @@ static void corrupt_files(void) {
   nt_txn *txn = begin(db, 0);
   nt_bytes value;
   nt_cursor *cursor;
+  GIVES(NT_CORRUPT, nt_get(txn, NULL, text("k"), NULL));
   GIVES(NT_CORRUPT, nt_get(txn, NULL, text("k"), &value));
   OK(nt_cursor_open(txn, NULL, &cursor));
   GIVES(NT_CORRUPT, nt_cursor_get(cursor, NT_NEXT, NULL, &value));
@@ -182,6 +185,35 @@ static void corrupt_files(void) {
   memset(contents, 'x', size);
   CHECK(pwrite(file, contents, size, 0) == size);
   GIVES(NT_CORRUPT, nt_open("db", NULL, &db));
+}
+
+static void existence_tests_skip_a_corrupt_value(void) {
+  static char large[100000], contents[8 << 20];
+  const char *names[] = {"ordinary", "packed, because its name has more than 31 bytes"};
+  nt_bytes key = text("k"), value;
+  strcpy(large + sizeof large / 2, "recognizable");
+  for (int i = 0; i < 2; i++) {
+    nt_db *db = open_db(names[i]);
+    nt_txn *txn = begin(db, NT_WRITE);
+    OK(nt_put(txn, create_tree(txn, names[i]), key, bytes(large, sizeof large), 0));
+    OK(nt_commit(txn));
+    OK(nt_close(db));
+    int file = open(names[i], O_RDWR);
+    char *found = memmem(contents, read(file, contents, sizeof contents), "recognizable", 12);
+    CHECK(found && pwrite(file, "R", 1, found - contents) == 1);
+    db = open_db(names[i]);
+    for (int writes = 0; writes < 2; writes++) {
+      nt_tree *tree;
+      txn = begin(db, writes ? NT_WRITE : 0);
+      OK(nt_tree_open(txn, names[i], 0, &tree));
+      /* Only the first lookup meets an unverified leaf. */
+      for (int j = 0; j < 3; j++) OK(nt_get(txn, tree, key, NULL));
+      if (writes) GIVES(NT_EXISTS, nt_put(txn, tree, key, key, NT_NO_OVERWRITE));
+      GIVES(NT_CORRUPT, nt_get(txn, tree, key, &value));
+      nt_abort(txn);
+    }
+    OK(nt_close(db));
+  }
 }
 
 static void open_errors_name_the_path(void) {
@@ -228,4 +260,4 @@ static void local_reads_without_a_replica(void) {
 const test argument_tests[] = {
     TEST(null_pointers), TEST(sizes_and_flags),           TEST(options),         TEST(wrong_handles), TEST(full_file),
     TEST(corrupt_files), TEST(open_errors_name_the_path), TEST(paths_are_bytes), TEST(local_reads_without_a_replica),
-    {0}};
+    TEST(existence_tests_skip_a_corrupt_value), {0}};

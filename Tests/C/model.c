@@ -24,11 +24,14 @@ static uint32_t below(uint32_t limit) {
   return (seed >> 33) % limit;
 }
 
-/* Some keys are longer than a page holds. */
+/* The shared prefix changes its length every 100 keys. Even keys end in zeros. Some keys are longer than a page holds. */
 static nt_bytes key_of(int key) {
   static char keys[KEYS][3000];
-  snprintf(keys[key], sizeof keys[key], "%04d", key);
-  return bytes(keys[key], key % 50 ? 4 + key % 30 : 3000);
+  static const int widths[KEYS / 100] = {3, 70, 9, 300, 3, 30};
+  int start = sprintf(keys[key], "%d%*d", key / 100, widths[key / 100], key);
+  int size = key % 50 ? start + key % (key % 7 ? 30 : 200) : 3000;
+  memset(keys[key] + start, key % 2 ? key : 0, size - start);
+  return bytes(keys[key], size);
 }
 
 static nt_bytes value_of(uint32_t value) {
@@ -45,19 +48,19 @@ static int nearest(const uint32_t *values, int key, int step) {
   return key < 0 ? BEFORE_FIRST : key >= KEYS ? AFTER_LAST : key;
 }
 
-static void move_cursor(view *view, int tree) {
+static void move_cursor(view *view, int tree, int op) {
   const uint32_t *values = view->model.values[tree];
-  int op = below(3) ? NT_NEXT + (int)below(2) : (int)below(6), target = below(KEYS), at = view->positions[tree];
+  int target = below(KEYS), at = view->positions[tree];
   if (op == NT_FIRST || (op == NT_NEXT && at == NEW)) at = nearest(values, 0, 1);
   else if (op == NT_LAST || (op == NT_PREV && at == NEW)) at = nearest(values, KEYS - 1, -1);
   else if (op == NT_NEXT) at = nearest(values, at + 1, 1);
   else if (op == NT_PREV) at = nearest(values, at - 1, -1);
   else if (op == NT_SEEK) at = nearest(values, target, 1);
   view->positions[tree] = at;
-  int exists = at >= 0 && at < KEYS && values[at], wants_value = below(4);
+  int exists = at >= 0 && at < KEYS && values[at], wants_key = op == NT_SEEK || below(4), wants_value = below(4);
   nt_bytes key = key_of(target), value;
-  GIVES(exists ? NT_OK : NT_NOT_FOUND, nt_cursor_get(view->cursors[tree], op, &key, wants_value ? &value : NULL));
-  if (exists) CHECK(same(key, key_of(at)) && (!wants_value || agrees(value, values[at])));
+  GIVES(exists ? NT_OK : NT_NOT_FOUND, nt_cursor_get(view->cursors[tree], op, wants_key ? &key : NULL, wants_value ? &value : NULL));
+  if (exists) CHECK((!wants_key || same(key, key_of(at))) && (!wants_value || agrees(value, values[at])));
 }
 
 static void read_something(view *view) {
@@ -68,11 +71,15 @@ static void read_something(view *view) {
   if (size == 1) GIVES(values[chosen[0]] ? NT_OK : NT_NOT_FOUND, nt_get(view->txn, trees[tree], keys[0], found));
   else OK(nt_get_many(view->txn, trees[tree], size, keys, found));
   for (int i = 0; i < size; i++) CHECK(agrees(found[i], values[chosen[i]]));
+  int tested = below(KEYS);
+  GIVES(values[tested] ? NT_OK : NT_NOT_FOUND, nt_get(view->txn, trees[tree], key_of(tested), NULL));
   uint64_t count;
   OK(nt_count(view->txn, trees[tree], &count));
   for (int key = 0; key < KEYS; key++) count -= values[key] != 0;
   CHECK(count == 0);
-  move_cursor(view, tree);
+  int op = below(3) ? NT_NEXT + (int)below(2) : (int)below(6);
+  /* A run of steps crosses leaves. */
+  for (int moves = below(20) ? 1 : below(60); moves > 0; moves--) move_cursor(view, tree, op);
 }
 
 static void edit_something(view *view) {
