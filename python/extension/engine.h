@@ -194,8 +194,8 @@ typedef struct {
 bool parse_any_arguments(const Signature *signature, FASTCALL_PARAMETERS, PyObject **out);
 /* The same. Most calls pass just the required arguments, by position. */
 static inline bool parse_arguments(const Signature *signature, FASTCALL_PARAMETERS, PyObject **out) {
-  if (kwnames || nargs != signature->required) return parse_any_arguments(signature, args, nargs, kwnames, out);
   memset(out, 0, MAX_PARAMETERS * sizeof *out);
+  if (kwnames || nargs != signature->required) return parse_any_arguments(signature, args, nargs, kwnames, out);
   for (int at = 0; at < signature->required; at++) out[at] = args[at];
   return true;
 }
@@ -274,6 +274,7 @@ COLD bool cursor_inherit(Cursor *cursor);
 /* records.c: operations on single keys. */
 
 PyObject *record_get(Transaction *txn, FASTCALL_PARAMETERS);
+PyObject *record_contains(Transaction *txn, FASTCALL_PARAMETERS);
 PyObject *record_put(Transaction *txn, FASTCALL_PARAMETERS);
 PyObject *record_delete(Transaction *txn, FASTCALL_PARAMETERS);
 PyObject *record_replace(Transaction *txn, FASTCALL_PARAMETERS);

@@ -21,6 +21,18 @@ HOT PyObject *record_get(Transaction *txn, FASTCALL_PARAMETERS) {
   return succeeded(code) ? present(txn, raw_value(txn, value)) : NULL;
 }
 
+HOT PyObject *record_contains(Transaction *txn, FASTCALL_PARAMETERS) {
+  PARSE(argument, "contains", 1, {"key", "db"});
+  nt_bytes key;
+  nt_tree *tree;
+  OWNED owner = parse_key(argument[0], &key);
+  if (!owner || !enter(txn, argument[1], &tree)) return NULL;
+  PyThreadState *thread = transaction_suspend(txn, txn->env->exceeds_memory);
+  int code = nt_get(txn->handle, tree, key, NULL);
+  transaction_resume(txn, thread);
+  return code == NT_NOT_FOUND || succeeded(code) ? PyBool_FromLong(code == NT_OK) : NULL;
+}
+
 PyObject *record_put(Transaction *txn, FASTCALL_PARAMETERS) {
   PARSE(argument, "put", 2, {"key", "value", "dupdata", "overwrite", "append", "db"});
   nt_bytes key;

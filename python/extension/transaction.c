@@ -227,6 +227,8 @@ static void transaction_dealloc(Transaction *txn) {
 static PyMethodDef methods[] = {
     FASTCALL("get", record_get,
              "get($self, /, key, default=None, db=None)\n--\n\nReturn the value of key, or default."),
+    FASTCALL("contains", record_contains,
+             "contains($self, /, key, db=None)\n--\n\nReturn whether key exists, without reading its value."),
     FASTCALL("get_many", batch_get_many,
              "get_many($self, /, keys, db=None)\n--\n\nReturn the keys' values, with None for a missing key."),
     FASTCALL("put", record_put,

@@ -4,6 +4,7 @@ import array
 import itertools
 import os
 import random
+import resource
 import subprocess
 import sys
 
@@ -20,6 +21,7 @@ def test_get_many(env, records, buffers, write, count):
     with env.begin(write=write, buffers=buffers) as txn:
         values = txn.get_many(iter(keys))
         assert txn.cursor().getmulti(keys) == [(key, records[key]) for key in keys if key in records]
+        assert txn.cursor().getmulti(keys, values=False) == [key for key in keys if key in records]
     assert values == [records.get(key) for key in keys]
     assert {type(value) for value in values} <= {memoryview if buffers else bytes, type(None)}
 
@@ -29,7 +31,67 @@ def test_get_many_in_a_named_database(env):
     assert env.begin().get_many(keys, db=env.open_db(b"named")) == [b"value"] * 3 + [None]
 
 
+def test_contains_sees_its_own_transaction_and_database(env, records):
+    named, old = env.open_db(b"named"), env.begin()
+    with env.begin(write=True) as txn:
+        txn.delete(b"0001")
+        txn.put(b"new", b"")
+        assert txn.contains(b"new") is True and txn.contains(b"0001") is False
+    assert all(map(old.contains, records)) and not old.contains(b"new")
+    assert old.contains(bytearray(b"key"), named) and not old.contains(b"0001", db=named)
+    assert env.begin(db=named).contains(b"key") and not old.contains(b"key")
+
+
+def open_with_corrupt_value(directory, size):
+    with needletail.open(directory) as env, env.begin(write=True) as txn:
+        txn.put(b"key", b"recognizable".center(size))
+    file = directory / "data.ntdb"
+    file.write_bytes(file.read_bytes().replace(b"recognizable", b"Recognizable"))
+    return needletail.open(directory)
+
+
+@pytest.mark.parametrize("write", [False, True])
+def test_existence_tests_neither_read_nor_verify_a_large_value(tmp_path, write):
+    with open_with_corrupt_value(tmp_path, 100_000) as env:
+        txn = env.begin(write=write)
+        assert txn.contains(b"key") and txn.cursor().set_key(b"key")
+        assert list(txn.cursor().iternext(values=False)) == [b"key"]
+        if write:
+            assert not txn.put(b"key", b"", overwrite=False)
+        with pytest.raises(needletail.CorruptedError):
+            txn.get(b"key")
+
+
+def test_existence_tests_report_a_corrupt_leaf(tmp_path):
+    with open_with_corrupt_value(tmp_path, 20) as env:
+        with pytest.raises(needletail.CorruptedError):
+            env.begin().contains(b"key")
+
+
+def test_existence_tests_read_little_from_a_cold_cache(tmp_path):
+    keys = [b"%03d" % number for number in range(150)]
+    with needletail.open(tmp_path, map_size=1 << 30, sync=False) as env:
+        for key in keys:
+            with env.begin(write=True) as txn:
+                txn.put(key, bytes(1_000_000))
+
+    def cold_bytes(method):
+        with (tmp_path / "data.ntdb").open("rb") as file:
+            os.fsync(file)
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        before = resource.getrusage(resource.RUSAGE_SELF).ru_inblock
+        with needletail.open(tmp_path, readonly=True) as env, env.begin() as txn:
+            assert all(method(txn, key) for key in keys[::5])
+        return 512 * (resource.getrusage(resource.RUSAGE_SELF).ru_inblock - before)
+
+    if cold_bytes(needletail.Transaction.get) < 30_000_000:
+        pytest.skip("tmpfs has no disk")
+    assert cold_bytes(needletail.Transaction.contains) < 6_000_000
+
+
 @pytest.mark.parametrize(("error", "call"), [
+    (TypeError, lambda txn: txn.contains("text")),
+    (needletail.BadValsizeError, lambda txn: txn.contains(b"")),
     (TypeError, lambda txn: txn.get("text")),
     (TypeError, lambda txn: txn.get(5)),
     (TypeError, lambda txn: txn.get()),

@@ -72,7 +72,7 @@ def test_every_method_raises_after_the_end(env, end, write):
     cursor = txn.cursor()
     iterator = iter(cursor)
     end(txn)
-    arguments = dict.fromkeys(["get", "pop", "set_key", "set_range", "delete"], (b"0001",)) | {
+    arguments = dict.fromkeys(["get", "contains", "pop", "set_key", "set_range", "delete"], (b"0001",)) | {
         "put": (b"a", b""), "replace": (b"a", b""), "get_many": ([],), "getmulti": ([],), "putmulti": ([],), "drop": (named,)}
     for owner in (txn, cursor):
         for name in {name for name in dir(owner) if name[0] != "_"} - {"abort", "close", "env", "txn"}:
