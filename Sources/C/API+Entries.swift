@@ -66,7 +66,9 @@ private func getGroup(
     let write = try transaction.beginEdit()
     let known = try transaction.place(of: transaction.tree(tree), write)
     return try engine { () throws(DatabaseError) in
-      if flags.hasAny(NT_NO_OVERWRITE), !flags.hasAny(NT_APPEND), try write.slice(known).contains(key) {
+      if flags.hasAny(NT_NO_OVERWRITE), !flags.hasAny(NT_APPEND),
+        try write.slice(known).contains(key, readsLittle: false)
+      {
         return NT_EXISTS
       }
       try transaction.withStable(key) { (key) throws(DatabaseError) in

@@ -68,12 +68,15 @@ def test_existence_tests_report_a_corrupt_leaf(tmp_path):
             env.begin().contains(b"key")
 
 
-def test_existence_tests_read_little_from_a_cold_cache(tmp_path):
-    keys = [b"%03d" % number for number in range(150)]
+@pytest.mark.parametrize(("count", "small_records"), [(30, 0), (150, 50)])
+def test_existence_tests_read_little_from_a_cold_cache(tmp_path, count, small_records):
+    keys = [b"%03d" % number for number in range(count)]
     with needletail.open(tmp_path, map_size=1 << 30, sync=False) as env:
         for key in keys:
             with env.begin(write=True) as txn:
                 txn.put(key, bytes(1_000_000))
+                for number in range(small_records):
+                    txn.put(b"%s/%d" % (key, number), bytes(50))
 
     def cold_bytes(method):
         with (tmp_path / "data.ntdb").open("rb") as file:
@@ -81,7 +84,7 @@ def test_existence_tests_read_little_from_a_cold_cache(tmp_path):
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
         before = resource.getrusage(resource.RUSAGE_SELF).ru_inblock
         with needletail.open(tmp_path, readonly=True) as env, env.begin() as txn:
-            assert all(method(txn, key) for key in keys[::5])
+            assert all(method(txn, key) for key in keys[::count // 30])
         return 512 * (resource.getrusage(resource.RUSAGE_SELF).ru_inblock - before)
 
     if cold_bytes(needletail.Transaction.get) < 30_000_000:

@@ -26,9 +26,11 @@ package struct TreeSlice {
   }
 
   /// As `TreeView.contains`.
-  package func contains(_ key: UnsafeRawBufferPointer) throws(DatabaseError) -> Bool {
-    guard packedID != 0 else { return try view.contains(key) }
-    return try withPackedKey(packedID, key) { (key) throws(DatabaseError) in try view.contains(key) }
+  package func contains(_ key: UnsafeRawBufferPointer, readsLittle: Bool = true) throws(DatabaseError) -> Bool {
+    guard packedID != 0 else { return try view.contains(key, readsLittle: readsLittle) }
+    return try withPackedKey(packedID, key) { (key) throws(DatabaseError) in
+      try view.contains(key, readsLittle: readsLittle)
+    }
   }
 
   /// As `TreeView.get(_:into:)`.

@@ -184,8 +184,8 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   }
 
   func startReading(offset: Int, count: Int) {
-    // In a small file, the huge page around these bytes is a good part of what gets will need.
-    if size > 32 << 20 { posix_fadvise(descriptor, offset, count, POSIX_FADV_WILLNEED) }
+    // One page fault reads all of a smaller file.
+    if size > 2 * FileMapping.alignment { posix_fadvise(descriptor, offset, count, POSIX_FADV_WILLNEED) }
   }
 
   private func adviseNewMapping() {

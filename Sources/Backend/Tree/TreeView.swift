@@ -48,12 +48,14 @@ package struct TreeView {
   }
 
   /// Whether the tree has `key`. Reads and verifies no value, unless it holds the rest of a long key.
-  package func contains(_ key: UnsafeRawBufferPointer) throws(DatabaseError) -> Bool {
+  ///
+  /// Among large values the tree's pages lie far apart, and a page fault would read the megabytes around each.
+  /// `readsLittle` reads such a page alone, which keeps its surroundings from being cached as a huge page.
+  package func contains(_ key: UnsafeRawBufferPointer, readsLittle: Bool = true) throws(DatabaseError) -> Bool {
     guard key.count <= source.keyMax else { return try find(long: key).isFound }
     let result = fastGet(key).count
     guard result == NT_UNUSUAL else { return result != NT_MISSING }
-    // Among large values the tree's pages lie far apart, and a page fault would read the megabytes around each.
-    return try findChecked(key, readsSinglePages: root.live < source.limit / 8) != nil
+    return try findChecked(key, readsSinglePages: readsLittle && root.live < source.limit) != nil
   }
 
   /// The checked path of `get`, which handles every case and reports every error.
