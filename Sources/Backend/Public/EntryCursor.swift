@@ -22,7 +22,8 @@ import Glibc
 
   /// Makes this an unpositioned cursor of another tree or snapshot of the same database, without allocating.
   package mutating func reset(to slice: UnsafePointer<TreeSlice>) {
-    cursor.reset(to: slice.pointee.view)
+    // A stored property always has a pointer.
+    cursor.reset(to: slice.pointer(to: \.view).unsafelyUnwrapped)
     (packedID, isPacked, isOutside) = (slice.pointee.packedID, slice.pointee.packedID != 0, false)
   }
 
@@ -67,8 +68,11 @@ import Glibc
 
   @inline(__always) package var value: UnsafeRawBufferPointer { get throws(DatabaseError) { try cursor.value } }
 
-  package mutating func seek(_ key: UnsafeRawBufferPointer) throws(DatabaseError) -> Bool {
-    guard isPacked else { return try cursor.seek(key) }
+  @inlinable package mutating func seek(_ key: UnsafeRawBufferPointer) throws(DatabaseError) -> Bool {
+    isPacked ? try seekPacked(key) : try cursor.seek(key)
+  }
+
+  @usableFromInline mutating func seekPacked(_ key: UnsafeRawBufferPointer) throws(DatabaseError) -> Bool {
     let found = try withPackedKey(packedID, key) { (key) throws(DatabaseError) in try cursor.seek(key) }
     return try arrive(found)
   }

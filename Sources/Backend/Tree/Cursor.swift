@@ -29,7 +29,7 @@ import Glibc
     let nowhere = tree.source.base
     path = InlineArray(repeating: Step(page: nowhere, index: 0))
     position = LeafPosition(nowhere, count: 0, pageSize: tree.source.pageSize, key: nil)
-    reset(to: tree)
+    reset()
   }
 
   deinit {
@@ -38,9 +38,14 @@ import Glibc
   }
 
   /// Makes this an unpositioned cursor of another view of the same database. It keeps its key buffer.
-  @inline(__always) mutating func reset(to tree: TreeView) {
-    assert(tree.source.pageSize == position.end - position.page)
-    self.tree = tree
+  @inline(__always) mutating func reset(to view: UnsafePointer<TreeView>) {
+    assert(view.pointee.source.pageSize == tree.source.pageSize)
+    // An assignment would copy the view twice.
+    withUnsafeMutablePointer(to: &tree) { $0.update(from: view, count: 1) }
+    reset()
+  }
+
+  @inline(__always) private mutating func reset() {
     depth = min(Int(tree.root.level), depthLimit - 1)
     readAhead = tree.source.isLargerThanMemory && depth > 0 ? ReadAhead() : nil
     invalidate()
@@ -50,7 +55,7 @@ import Glibc
 
   /// Moves to the first entry whose key is not less than `key`. Returns false if there is none. O(log n), or O(1) if
   /// the entry is in the current leaf.
-  @discardableResult
+  @usableFromInline @discardableResult
   package mutating func seek(_ key: UnsafeRawBufferPointer) throws(DatabaseError) -> Bool {
     guard let bytes = key.baseAddress, key.count > 0 else { return try first() }
     guard _fastPath(key.count <= tree.source.keyMax) else { return try move(toRank: try tree.find(long: key).rank) }

@@ -53,12 +53,17 @@ extension LeafPage {
   /// end it takes earlier ones too, because a loop of varying length costs more.
   @inline(__always) func prefetchRecords(from index: Int, _ direction: Int, pageSize: Int) {
     let (count, some) = (count, min(count, 12))
-    let length = Int(UInt32(truncatingIfNeeded: pageSize &- header.upper) / UInt32(truncatingIfNeeded: max(1, count)))
     let first = direction > 0 ? min(index, count &- some) : max(index, some &- 1)
+    func record(_ step: Int) -> UnsafeRawPointer { page + recordOffset(first &+ direction &* step, count: count) }
+    guard count &* 128 < pageSize || count < 12 else {
+      // The hardware fetches the line beside each, which mostly covers a small record.
+      for step in 0..<12 { nt_prefetch(record(step)) }
+      return
+    }
+    let length = Int(UInt32(truncatingIfNeeded: pageSize &- header.upper) / UInt32(truncatingIfNeeded: max(1, count)))
     for step in 0..<some {
-      let record = page + recordOffset(first &+ direction &* step, count: count)
-      nt_prefetch(record)
-      nt_prefetch(record + (length &- 1))
+      nt_prefetch(record(step))
+      nt_prefetch(record(step) + (length &- 1))
     }
   }
 }
