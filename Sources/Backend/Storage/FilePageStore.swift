@@ -184,8 +184,9 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   }
 
   func startReading(offset: Int, count: Int) {
-    // One page fault reads all of a smaller file.
-    if size > 2 * FileMapping.alignment { posix_fadvise(descriptor, offset, count, POSIX_FADV_WILLNEED) }
+    // One page fault reads all of a small file, and only one page of a file larger than memory.
+    guard size > 2 * FileMapping.alignment, !MemoryLimit.isExceeded(by: size) else { return }
+    posix_fadvise(descriptor, offset, count, POSIX_FADV_WILLNEED)
   }
 
   private func adviseNewMapping() {
