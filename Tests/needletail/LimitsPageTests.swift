@@ -194,6 +194,7 @@ private func count(_ number: some BinaryInteger) -> String {
   private func engine() -> [String: String] {
     let options = DatabaseOptions()
     return [
+      "Memory for hints": size(RecordHints.byteCount),
       "Key size (embedded)": size(Database.keyLengthMax),
       "Value size": size(valueMax),
       "Tree name": size(treeNameMax),

@@ -111,6 +111,9 @@ NT_INLINE void get_many(Pages *pages, Span *spans, size_t count, bool stops_at_l
   }
 }
 
+// The C API's library exports every visible name that begins with nt_.
+#define HIDDEN __attribute__((visibility("hidden")))
+
 #define DESCENT(way, attributes)                                                                                       \
   static const Way way;                                                                                                \
   attributes static long compare_separators_##way(                                                                     \
@@ -128,7 +131,7 @@ NT_INLINE void get_many(Pages *pages, Span *spans, size_t count, bool stops_at_l
     return seek(pages, key, path, way);                                                                                \
   }                                                                                                                    \
   static const Way way = {nt_count_below_##way, find_tag_##way, compare_separators_##way, get_again_##way, false};     \
-  const struct nt_descent nt_##way##_descent = {get_##way, get_many_##way, seek_##way};
+  HIDDEN const struct nt_descent nt_##way##_descent = {get_##way, get_many_##way, seek_##way};
 
 // Without `noinline`, Swift's clang takes some of these functions for cold, and optimizes them for size.
 DESCENT(scalar, __attribute__((noinline)))
