@@ -27,7 +27,7 @@ struct RecordHints: @unchecked Sendable {
   /// Entries for each bucket of eight hints. In a `new` region 1% of them find no word, and in a `full` one 9%. Beyond
   /// `useless`, too few keys have a hint to pay for the hashing.
   private static var load: (new: UInt64, full: UInt64, useless: UInt64) { (4, 7, 32) }
-  /// The table has small pages until this much is in use, so that a small database takes little memory.
+  /// The first regions have small pages, up to this size in all, so that a small database takes little memory.
   private static var smallPageBytes: Int { 512 << 10 }
 
   /// Under `ulimit -v`, the table must not take more address space than the file.
@@ -40,6 +40,8 @@ struct RecordHints: @unchecked Sendable {
         nil, Self.byteCount, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0),
       memory != MAP_FAILED
     else { return nil }
+    // With small pages, most hints of a large table would cause a TLB miss. A get must make no system call, so advise now.
+    madvise(memory + Self.smallPageBytes, Self.byteCount - Self.smallPageBytes, MADV_HUGEPAGE)
     table = memory
     regions = .allocate(capacity: treesMax + 1)
     for i in 0...treesMax { (regions + i).initialize(to: Region()) }
@@ -77,16 +79,12 @@ struct RecordHints: @unchecked Sendable {
 
   /// Returns the first of the buckets. At the table's end, or in a race, regions overlap and share their buckets.
   private func allocate(_ buckets: UInt64) -> UInt64 {
-    let next = regions[treesMax].extent.load(ordering: .relaxed)
+    var next = regions[treesMax].extent.load(ordering: .relaxed)
+    if Int(next + buckets) * NT_BUCKET_BYTES > Self.smallPageBytes {
+      next = max(next, UInt64(FileMapping.alignment / NT_BUCKET_BYTES))
+    }
     let first = next + buckets <= Self.bucketsMax ? next : 0
     regions[treesMax].extent.store(first + buckets, ordering: .relaxed)
-    // With small pages, most hints of a large table would cause a TLB miss.
-    let isLarge = Int(next + buckets) * NT_BUCKET_BYTES > Self.smallPageBytes
-    if isLarge || next == 0 { madvise(table, Self.byteCount, isLarge ? MADV_HUGEPAGE : MADV_NOHUGEPAGE) }
-    // The hints of abandoned regions would leave new ones no empty words. Clearing a part of a huge page would split it.
-    let (start, huge) = (Int(bitPattern: table) + Int(first) * NT_BUCKET_BYTES, FileMapping.alignment)
-    let (from, to) = ((start + huge - 1) & -huge, (start + Int(buckets) * NT_BUCKET_BYTES) & -huge)
-    if from < to { madvise(UnsafeMutableRawPointer(bitPattern: from), to - from, MADV_DONTNEED) }
     return first
   }
 }
