@@ -1,5 +1,6 @@
 # One command per purpose; `make` alone lists them.
 SWIFT    ?= swift
+SWIFT_BUILD = $(SWIFT) build $$(.ci/requirements --flags)
 # Tests/Released/makers stays as it was.
 SOURCES   = Package.swift Plugins Sources $(filter-out Tests/Released,$(wildcard Tests/*)) Tests/Released/consumer Benchmarks \
             Fuzz/Sources
@@ -8,7 +9,7 @@ PRODUCTS  = .build/release
 STATIC    = --scratch-path .build-static -c release --static-swift-stdlib
 # The tests have a build directory of their own, because these flags change every object. .ci/swiftc selects the modules to optimise.
 # An optimised build omits `assert` unless -assert-config says otherwise.
-BUILD_TESTS = SWIFT_EXEC=$(CURDIR)/.build-toolchain/bin/swiftc $(SWIFT) build --build-tests -c release \
+BUILD_TESTS = SWIFT_EXEC=$(CURDIR)/.build-toolchain/bin/swiftc $(SWIFT_BUILD) --build-tests -c release \
               -debug-info-format none -Xswiftc -gline-tables-only -Xswiftc -enable-testing -Xswiftc -assert-config -Xswiftc Debug
 TESTED    = .build-test/release
 UNIT_TESTS = .ci/unit-tests $(TESTED)
@@ -49,15 +50,19 @@ endif
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-deps: ## Install the missing Debian packages that the build needs
+deps: ## Install the missing Debian packages that the build needs, and check their versions
 	@bash .ci/dependencies build
+	@.ci/requirements swift libraries
 
 deps-python:
 	@bash .ci/dependencies python
+	@.ci/requirements $(ALSO_REQUIRED) python
 	@bash .ci/test-venv
 
-deps-basic: deps ## Install what `make test` needs; starts no service (OFFLINE=1: install nothing)
-	@bash .ci/dependencies basic
+prepare-tests = bash .ci/dependencies build && bash .ci/dependencies basic && .ci/requirements swift test-libraries python
+
+deps-basic: ## Install what `make test` needs; starts no service (OFFLINE=1: install nothing)
+	@$(prepare-tests)
 	@bash .ci/test-venv
 
 deps-test: deps-basic ## Install the tools of all other tests and of the benchmarks too
@@ -67,19 +72,20 @@ deps-kubernetes: ## Install kube-apiserver and kubeadm with micromamba, unless K
 	@.ci/kubernetes $(KUBERNETES)
 
 build: deps ## Build needletail and needletailctl in release mode, into .build/release
-	$(SWIFT) build -c release --product needletail
-	$(SWIFT) build -c release --product needletailctl
+	$(SWIFT_BUILD) -c release --product needletail
+	$(SWIFT_BUILD) -c release --product needletailctl
 
 static: deps ## Build needletail, needletailctl and needletail-bench with the Swift runtime linked in
-	$(SWIFT) build $(STATIC) --product needletail
-	$(SWIFT) build $(STATIC) --product needletailctl
-	$(SWIFT) build $(STATIC) --product needletail-bench
+	$(SWIFT_BUILD) $(STATIC) --product needletail
+	$(SWIFT_BUILD) $(STATIC) --product needletailctl
+	$(SWIFT_BUILD) $(STATIC) --product needletail-bench
 
 install: ## Install the binaries of `make static`, a systemd unit, man pages and completions (PREFIX=/usr/local)
 	packaging/install .build-static/release $(PREFIX) $(DESTDIR)
 
 lib: ## Build the C library, its header and its pkg-config file in .build-lib
-	$(SWIFT) build -c release --product NeedletailC
+	@.ci/requirements swift
+	$(SWIFT_BUILD) -c release --product NeedletailC
 	packaging/lib $(PRODUCTS) $(LIB)
 
 install-lib: ## Install the files of `make lib` (PREFIX=/usr/local)
@@ -103,7 +109,8 @@ endef
 # $(call install-wheel,DIST_DIR,SITE_DIR)
 install-wheel = rm -rf $(2) && $(PYTHON) -m pip install --quiet --no-index --root-user-action=ignore --target $(2) $(1)/needletail-*.whl
 
-wheel: $(if $(NEEDLETAIL_LIB),,lib) deps-python ## Build the Python wheel in dist (NEEDLETAIL_LIB=dir: use the library in it)
+wheel: ALSO_REQUIRED = $(if $(NEEDLETAIL_LIB),,swift)
+wheel: deps-python $(if $(NEEDLETAIL_LIB),,lib) ## Build the Python wheel in dist (NEEDLETAIL_LIB=dir: use the library in it)
 	$(call make-wheel,$(or $(NEEDLETAIL_LIB),.build-lib),.build-python,dist)
 
 # For the tests and for perf/python-reads.
@@ -117,13 +124,14 @@ cluster: build ## Build and run a three-member test cluster in this terminal (SE
 	$(PRODUCTS)/needletail cluster $(SERVE)
 
 quick: ## Build in debug mode and run the fast unit tests; installs nothing (FILTER=regex: other suites and tests)
-	$(SWIFT) build --scratch-path .build-quick --build-tests
+	@.ci/requirements swift test-libraries python=3.10
+	$(SWIFT_BUILD) --scratch-path .build-quick --build-tests
 	.ci/unit-tests .build-quick/debug --filter '$(or $(FILTER),$(QUICK))'
 
 # Debian packages are installed before the stages start, because sudo may need the terminal.
 test: ## Run the tests for every commit: unit tests, C, Python, released data and one end-to-end test of each feature
 	@echo "make test: 12 to 20 minutes on two cores from a clean clone, most of them for the build. Logs: .build-logs"
-	@bash .ci/dependencies build && bash .ci/dependencies basic
+	@$(prepare-tests)
 	@SKIP='$(LONG_TESTS)' .ci/stages --jobs 2 $@ build-tests deps-basic build-test-lib:build-tests,deps-basic \
 	  test-unit:build-tests,deps-basic test-smoke:build-test-lib test-lib:build-test-lib test-python:build-test-lib \
 	  test-released-data:build-test-lib
@@ -208,7 +216,7 @@ test-end-to-end: $(if $(SCRIPTS),$(if $(filter safety test_mixed_versions test_o
 test-end-to-end: $(if $(SCRIPTS),$(if $(filter safety test_shared_files test_local_reads,$(SCRIPTS)),lib),lib)
 test-end-to-end: $(if $(SCRIPTS),$(if $(filter test_local_reads,$(SCRIPTS)),build-test-lib),build-test-lib)
 test-end-to-end: deps-test build build-tests ## Run the end-to-end tests with pytest (SCRIPTS="names": only those tests; JOBS=n: workers)
-	$(SWIFT) build -c release --product swift-client-bench
+	$(SWIFT_BUILD) -c release --product swift-client-bench
 	$(END_TO_END) -m 'not soak and not release$(if $(MARKS), and $(MARKS))' --numprocesses=$(JOBS) --programs=$(PRODUCTS) \
 	  --tools=$(TESTED) --scripts='$(SCRIPTS)'
 
@@ -219,7 +227,7 @@ test-speed: deps-test build ## Check the instructions, allocations and locks per
 	perf/count-calls --server $(PRODUCTS)/needletail
 
 build-bench: build ## Build needletail-bench too
-	$(SWIFT) build -c release --product needletail-bench
+	$(SWIFT_BUILD) -c release --product needletail-bench
 
 bench: deps-test build-bench ## Compare the servers' read performance, in up to 15 minutes; writes to .build-bench (MATRIX=name: another matrix)
 	perf/bench
@@ -241,9 +249,9 @@ lint: deps-python ## Check Swift style, Python errors and types, the layering of
 	.ci/core
 
 docs: deps ## Generate the API reference of the Swift libraries as HTML in .build/docs
-	$(SWIFT) build --target NeedletailSnapshot
-	$(SWIFT) build --target NeedletailClient
-	$(SWIFT) build --target NeedletailLocal
+	$(SWIFT_BUILD) --target NeedletailSnapshot
+	$(SWIFT_BUILD) --target NeedletailClient
+	$(SWIFT_BUILD) --target NeedletailLocal
 	.ci/docs .build/debug .build/docs
 
 messages: deps-python ## Regenerate Sources/Messages/Generated after a change in proto/
