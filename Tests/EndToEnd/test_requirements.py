@@ -144,3 +144,24 @@ def test_only_the_tests_need_a_recent_nghttp2(system):
     system.library("libnghttp2", "1.43.0")
     assert "nghttp2: found 1.43.0, need 1.61" in system.refusal("quick")
     assert system.builds("build")
+
+
+@pytest.mark.parametrize("script", ["install", "deb"])
+@pytest.mark.parametrize("needs_swift", [True, False])
+def test_packaging_warns_once_if_the_binaries_need_swift(tmp_path, script, needs_swift):
+    def run(*command):
+        return subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=True)
+
+    if script == "deb" and not shutil.which("dpkg-shlibdeps"):
+        pytest.skip("needs dpkg-dev")
+    # The man pages need a help text. That it names the library must not cause a warning.
+    (tmp_path / "main.c").write_text(
+        '#include <stdio.h>\nint main(void) { puts("USAGE:\\n libswiftCore.so\\nCOMMANDS:\\n a  b\\nGLOBAL FLAGS:\\n c"); }')
+    run("gcc", "-shared", "-fPIC", "main.c", "-o", "libswiftCore.so")
+    runtime = ["-L.", f"-Wl,--no-as-needed,-rpath={tmp_path}", "-lswiftCore"] if needs_swift else []
+    run("gcc", "main.c", "-o", "needletail", *runtime)
+    for name in ("needletailctl", "needletail-bench"):
+        shutil.copy(tmp_path / "needletail", tmp_path / name)
+    done = run(ROOT / "packaging" / script, tmp_path, tmp_path / "out", *(["1.0"] if script == "deb" else []))
+    assert done.stderr.count("warning") == done.stderr.count("`make static`") == needs_swift
+    assert "warning" not in done.stdout
