@@ -1,5 +1,6 @@
 """Every runner names its skips. With CI=true, a skip fails unless harness/skips.py lists its reason."""
 
+import errno
 import os
 import runpy
 import subprocess
@@ -10,6 +11,7 @@ import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
 SUMMARY_SKIP = runpy.run_path(str(ROOT / ".ci/stages"))["SKIP"]
+WITHOUT_IO_URING = ROOT / ".ci/without-io-uring"
 LISTED, UNLISTED = "cannot create a cgroup", "needs a tool"
 CASES = [("true", LISTED, True), ("true", UNLISTED, False), ("", UNLISTED, True)]
 
@@ -59,3 +61,14 @@ def test_an_unlisted_skip_in_a_child_of_a_python_test_fails_in_ci(tmp_path, ci, 
 def test_an_unlisted_skip_of_an_end_to_end_module_fails_in_ci(tmp_path):
     source = f"pytest.skip({UNLISTED!r}, allow_module_level=True)"
     check_pytest(tmp_path, "pytest.ini", "Tests/EndToEnd", source, "true", UNLISTED, False)
+
+
+def test_without_io_uring_denies_its_three_system_calls():
+    source = "import ctypes\nfor call in 425, 426, 427: ctypes.CDLL(None, use_errno=True).syscall(call, -1, 0); print(ctypes.get_errno())"
+    errors = subprocess.check_output([WITHOUT_IO_URING, sys.executable, "-c", source]).split()
+    assert [*map(int, errors)] == [errno.EPERM] * 3
+
+
+def test_without_io_uring_ignores_no_further_signal():
+    command = ["grep", "SigIgn", "/proc/self/status"]
+    assert subprocess.check_output([WITHOUT_IO_URING, *command]) == subprocess.check_output(command)
