@@ -15,6 +15,7 @@ import urllib.request
 
 from harness import PREFACE, Client, Failure, Server, StatusError, eventually, main
 from harness.servers import LONG_REQUEST_TIMEOUT
+from harness.uring import NO_IO_URING, has_io_uring
 
 LIMIT = 200
 
@@ -163,6 +164,8 @@ def run_small_files(report, programs, folder):
 
 def run_refused(report, programs, folder):
     """The operations that are tried before io_uring is chosen."""
+    if not has_io_uring():
+        return report.skip("operations of io_uring that are refused", NO_IO_URING)
     compiler = shutil.which("cc") or shutil.which("clang")
     if compiler is None:
         return report.skip("operations of io_uring that are refused", "there is no C compiler")
@@ -183,6 +186,9 @@ def run_refused(report, programs, folder):
 
 def run(report, programs, folder, options, rng):
     for kind in ("io_uring", "epoll"):
+        if kind == "io_uring" and not has_io_uring():
+            report.skip("descriptor limits with io_uring", NO_IO_URING)
+            continue
         run_crowded(report, programs, folder, kind)
         run_without_descriptors(report, programs, folder, kind)
     run_too_few(report, programs, folder)

@@ -13,6 +13,7 @@ import pytest
 from harness import OK, PREFACE, PUT, RANGE, WATCH, Client, StatusError, grpc, message, prefix_end, put_request, read_varint, revision_of
 from harness.native import CREDENTIAL
 from harness.node import Node
+from harness.uring import NO_IO_URING, has_io_uring
 from launcher import Launcher
 
 KIB, MIB = 1 << 10, 1 << 20
@@ -21,7 +22,7 @@ PATHS = {RANGE: "/etcdserverpb.KV/Range", PUT: "/etcdserverpb.KV/Put"}
 
 Request = tuple[int, bytes]
 Outcome = bytes | StatusError
-REACTORS = ["io_uring", "epoll"]
+REACTORS = [pytest.param("io_uring", marks=pytest.mark.skipif(not has_io_uring(), reason=NO_IO_URING)), "epoll"]
 each_reactor = pytest.mark.parametrize("reactor", REACTORS)
 
 

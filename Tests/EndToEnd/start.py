@@ -162,7 +162,7 @@ def run(report, programs, folder, options, rng):
     with Started(link, folder, *words, variables={"ETCD_NAME": "two", "ETCD_MAX_TXN_OPS": "1", "ETCD_NONSENSE": "1"}, name="etcd") as server:
         output = server.log()
         report.check(all(line in output for line in LINES), "under etcd's name it logs its three lines", output)
-        warned = [line for line in output.splitlines() if " warn " in line and not re.search("slow|took", line)]
+        warned = [line for line in output.splitlines() if " warn " in line and not re.search("slow|took|io_uring is unavailable", line)]
         report.check(
             len(warned) == 4 and all(any(name in line for line in warned) for name in ["--unsafe-no-fsync", "--auto-tls", "ETCD_NAME", "ETCD_NONSENSE"]),
             "it warns of what has no effect, a line each", "\n".join(warned))

@@ -72,3 +72,12 @@ def test_without_io_uring_denies_its_three_system_calls():
 def test_without_io_uring_ignores_no_further_signal():
     command = ["grep", "SigIgn", "/proc/self/status"]
     assert subprocess.check_output([WITHOUT_IO_URING, *command]) == subprocess.check_output(command)
+
+
+def test_a_tiers_summary_names_the_tests_that_need_io_uring(tmp_path):
+    (tmp_path / "test_example.py").write_text("from reading import each_reactor\n@each_reactor\ndef test_example(reactor): pass\n")
+    (tmp_path / "Makefile").write_text(f"stage:\n\t'{sys.executable}' -m pytest -c '{ROOT}/pytest.ini' --rootdir . test_example.py\n")
+    summary = subprocess.check_output([WITHOUT_IO_URING, ROOT / ".ci/stages", "tier", "stage"], cwd=tmp_path, text=True,
+                                      env=os.environ | {"CI": "", "MAKEFLAGS": ""})
+    assert "test_example[io_uring] - Skipped: io_uring is unavailable\n" in summary
+    assert "1 passed, 0 failed, 1 skipped" in summary

@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterator
 from typing import TypeVar
 
 from harness import PREFACE, PUT, Client, Programs, Report, eventually, main, put_request
+from harness.uring import NO_IO_URING, has_io_uring
 from tls import Certificates, Started, ask
 
 Result = TypeVar("Result")
@@ -167,7 +168,10 @@ def revocation(report: Report, programs: Programs, folder: str, files: Certifica
 def run(report: Report, programs: Programs, folder: str, *_: object) -> None:
     files = Certificates(folder)
     words = [*files.server(), "--trusted-ca-file", files["ca.pem"], "--client-crl-file", files["revoked.crl"]]
-    for transport in ("auto", "epoll"):
+    for transport in ("io_uring", "epoll"):
+        if transport == "io_uring" and not has_io_uring():
+            report.skip("guards of TLS with io_uring", NO_IO_URING)
+            continue
         with Started(programs.server, folder, *words, f"--reactor={transport}") as server:
             for version in (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3):
                 def context(name: str | None, version: ssl.TLSVersion = version) -> ssl.SSLContext:

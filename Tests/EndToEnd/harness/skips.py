@@ -21,7 +21,7 @@ ALLOWED_SKIPS = {
     "cgroups are read-only": r"cannot create a cgroup",
     "the temporary directory is in memory": r"tmpfs has no disk",
     "mount namespaces are unavailable": r"a start without /proc: no mounts of its own|cannot create a mount namespace",
-    "io_uring is denied, or Linux is older than 6.0": r"io_uring is unavailable",
+    "io_uring is denied, or Linux is older than 6.0": r"([^:]+: )?io_uring is unavailable",
     "cachestat is denied, or Linux is older than 6.5": r"cachestat is unavailable",
     "the machine has another file system": r"the temporary directory is not on ext4",
 }
