@@ -11,7 +11,7 @@ from .servers import Server
 
 def memory_folder() -> str | None:
     """A folder on a memory file system if there is one: what is compared are answers, not disks."""
-    return "/dev/shm" if os.access("/dev/shm", os.W_OK) else None
+    return "/dev/shm" if os.access("/dev/shm", os.W_OK) and shutil.disk_usage("/dev/shm").free >= 1 << 30 else None
 
 
 class Store(Server):
