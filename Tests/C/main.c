@@ -8,6 +8,7 @@
 enum { SKIPPED = 77 };
 
 unsigned long long seed;
+static const char *running;
 
 void fail(const char *file, int line, const char *what, const char *detail) {
   fprintf(stderr, "%s:%d: %s: %s (last error: %s)\n", file, line, what, detail, nt_last_error());
@@ -15,11 +16,12 @@ void fail(const char *file, int line, const char *what, const char *detail) {
 }
 
 void skip(const char *reason) {
-  fprintf(stderr, "%s\n", reason);
+  dprintf(STDOUT_FILENO, "SKIPPED %s - %s\n", running, reason);
   _exit(SKIPPED);
 }
 
-static const char *outcome(const test *test) {
+static void run_test(const test *test) {
+  running = test->name;
   fflush(stdout);
   pid_t child = fork();
   CHECK(child >= 0);
@@ -31,7 +33,8 @@ static const char *outcome(const test *test) {
   }
   int status;
   CHECK(waitpid(child, &status, 0) == child);
-  return status == 0 ? "ok" : WIFEXITED(status) && WEXITSTATUS(status) == SKIPPED ? "SKIPPED" : "FAILED";
+  if (WIFEXITED(status) && WEXITSTATUS(status) == SKIPPED) return;
+  printf("%s %s\n", status == 0 ? "ok" : "FAILED", test->name);
 }
 
 static int is_selected(const test *test, char **names) {
@@ -46,7 +49,7 @@ int main(int argc, char **argv) {
   seed = strtoull(argv[1], NULL, 10);
   for (const test *const *list = test_lists; *list; list++) {
     for (const test *test = *list; test->name; test++) {
-      if (is_selected(test, argv + 2)) printf("%s %s\n", outcome(test), test->name);
+      if (is_selected(test, argv + 2)) run_test(test);
     }
   }
   return 0;
