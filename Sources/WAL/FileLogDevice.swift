@@ -182,9 +182,8 @@ package final class FileLogDevice: LogDevice, @unchecked Sendable {
   }
 
   package func writeDurable(_ file: LogFile, _ bytes: UnsafeRawBufferPointer, at offset: UInt64) throws(WALError) {
-    guard let base = bytes.baseAddress else { return }
     self.written?.add(bytes.count)
-    let written = nt_pwrite_dsync(file.descriptor, base, bytes.count, Int64(clamping: offset))
+    let written = DurableWrite(descriptor: file.descriptor, bytes: bytes, offset: offset).perform()
     try checkWrite(file, offset, bytes.count, written)
   }
 
@@ -209,8 +208,6 @@ package final class FileLogDevice: LogDevice, @unchecked Sendable {
     let code = nt_fsync(directoryDescriptor)
     if code < 0 { throw .failed("fsync of the directory", directory, -code) }
   }
-
-  package func adopt(buffers: [UnsafeMutableRawBufferPointer]) { writer.adopt(buffers: buffers) }
 
   package func beginWrite(
     _ file: LogFile, _ bytes: UnsafeRawBufferPointer, at offset: UInt64, slot: Int

@@ -6,7 +6,6 @@ import CUring
 protocol GroupWriter: AnyObject {
   var name: String { get }
   var maximumInFlight: Int { get }
-  func adopt(buffers: [UnsafeMutableRawBufferPointer])
   func begin(_ file: LogFile, _ bytes: UnsafeRawBufferPointer, at offset: UInt64, slot: Int) throws(WALError)
   func take(wait: Bool) throws(WALError) -> WriteCompletion?
   func shutdown()
@@ -25,12 +24,9 @@ final class SerialGroupWriter: GroupWriter {
     self.name = name
   }
 
-  func adopt(buffers: [UnsafeMutableRawBufferPointer]) {}
-
   func begin(_ file: LogFile, _ bytes: UnsafeRawBufferPointer, at offset: UInt64, slot: Int) throws(WALError) {
-    guard let base = bytes.baseAddress else { return }
-    done = WriteCompletion(
-      slot: slot, result: nt_pwrite_dsync(file.descriptor, base, bytes.count, Int64(clamping: offset)))
+    let write = DurableWrite(descriptor: file.descriptor, bytes: bytes, offset: offset)
+    done = WriteCompletion(slot: slot, result: write.perform())
     nt_signal_raise(signal)
   }
 
@@ -42,13 +38,16 @@ final class SerialGroupWriter: GroupWriter {
   func shutdown() {}
 }
 
-/// Uses io_uring, with several durable writes in flight from registered buffers to a registered file. The first write
-/// enables the ring, so its thread becomes the ring's single issuer, regardless of which thread opened the log.
+/// Uses io_uring, with several durable writes in flight to a registered file. The first write enables the ring, so its
+/// thread becomes the ring's single issuer, regardless of which thread opened the log.
+///
+/// The buffers are not registered. They would take 5 MiB of the 8 MiB of locked memory that a user's processes share.
 final class RingGroupWriter: GroupWriter {
   let name = "io_uring"
   let maximumInFlight: Int
   private let ring: UnsafeMutablePointer<io_uring>
-  private var registered: [UnsafeMutableRawBufferPointer] = []
+  /// The writes in flight, by slot. The log has one more slot for its open group.
+  private var writes: [DurableWrite?]
   /// The name of the registered file. Nil before the first write, and permanently if the kernel rejects registration.
   /// Files are compared by name, because descriptors are reused and segment names are not.
   private var registeredFile: String?
@@ -58,6 +57,7 @@ final class RingGroupWriter: GroupWriter {
 
   init(inFlight: Int, signal: Int32) throws(WALError) {
     maximumInFlight = inFlight
+    writes = Array(repeating: nil, count: inFlight + 1)
     ring = .allocate(capacity: 1)
     ring.initialize(to: io_uring())
     var code = nt_wal_ring_probe()
@@ -79,12 +79,6 @@ final class RingGroupWriter: GroupWriter {
     ring.deallocate()
   }
 
-  func adopt(buffers: [UnsafeMutableRawBufferPointer]) {
-    let vectors = buffers.map { iovec(iov_base: $0.baseAddress, iov_len: $0.count) }
-    // Registration fails under a low locked-memory limit. Unregistered writes then work, a little more slowly.
-    if io_uring_register_buffers(ring, vectors, UInt32(vectors.count)) == 0 { registered = buffers }
-  }
-
   func begin(_ file: LogFile, _ bytes: UnsafeRawBufferPointer, at offset: UInt64, slot: Int) throws(WALError) {
     guard let base = bytes.baseAddress, let count = UInt32(exactly: bytes.count) else { return }
     if !isEnabled {
@@ -93,14 +87,9 @@ final class RingGroupWriter: GroupWriter {
       isEnabled = true
     }
     useFile(file)
-    var buffer: Int32 = -1
-    if slot < registered.count, let own = registered[slot].baseAddress, own == base,
-      bytes.count <= registered[slot].count
-    {
-      buffer = Int32(slot)
-    }
+    writes[slot] = DurableWrite(descriptor: file.descriptor, bytes: bytes, offset: offset)
     let code = nt_wal_ring_write(
-      ring, file.descriptor, registeredFile == file.name ? 1 : 0, base, count, offset, buffer, UInt64(slot))
+      ring, file.descriptor, registeredFile == file.name ? 1 : 0, base, count, offset, UInt64(slot))
     if code < 0 { throw .failed("write", file.name, -code) }
   }
 
@@ -120,7 +109,9 @@ final class RingGroupWriter: GroupWriter {
     var outcome: Int32 = 0
     let code = nt_wal_ring_take(ring, wait ? 1 : 0, &tag, &outcome)
     if code < 0 { throw .failed("waiting for io_uring in", "the log", -code) }
-    return code == 0 ? nil : WriteCompletion(slot: Int(truncatingIfNeeded: tag), result: Int(outcome))
+    guard code > 0 else { return nil }
+    let slot = Int(tag)
+    return WriteCompletion(slot: slot, result: writes[slot].take()?.finish(afterRing: outcome) ?? Int(outcome))
   }
 
   func shutdown() {

@@ -49,8 +49,6 @@ package protocol LogDevice: AnyObject, Sendable {
   func remove(_ name: String) throws(WALError)
   func syncDirectory() throws(WALError)
 
-  /// Registers the buffers for group writes, one per slot. They stay valid until `shutdown`.
-  func adopt(buffers: [UnsafeMutableRawBufferPointer])
   /// Starts a durable write. `bytes` must not change until its completion is taken. A write that fails for lack of
   /// space may be retried.
   func beginWrite(_ file: LogFile, _ bytes: UnsafeRawBufferPointer, at offset: UInt64, slot: Int) throws(WALError)

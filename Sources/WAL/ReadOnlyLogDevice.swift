@@ -80,7 +80,6 @@ package final class ReadOnlyLogDevice: LogDevice {
     .system(operation: operation, file: file, code: EROFS)
   }
 
-  package func adopt(buffers: [UnsafeMutableRawBufferPointer]) {}
   package func takeCompletion(wait: Bool) throws(WALError) -> WriteCompletion? { nil }
   package func shutdown() {}
 }

@@ -85,7 +85,6 @@ package final class WAL: @unchecked Sendable {
     let buffers = (0...min(options.groupsInFlight, device.maximumInFlight)).map {
       GroupBuffer(slot: $0, capacity: options.groupSize)
     }
-    device.adopt(buffers: buffers.map(\.memory))
     open = buffers[0]
     free = Array(buffers.dropFirst())
   }

@@ -69,7 +69,6 @@ final class FaultyDevice: LogDevice, @unchecked Sendable {
   func rename(_ from: String, to: String) throws(WALError) { try base.rename(from, to: to) }
   func remove(_ name: String) throws(WALError) { try base.remove(name) }
   func syncDirectory() throws(WALError) { try base.syncDirectory() }
-  func adopt(buffers: [UnsafeMutableRawBufferPointer]) { base.adopt(buffers: buffers) }
   func beginWrite(_ file: LogFile, _ bytes: UnsafeRawBufferPointer, at offset: UInt64, slot: Int) throws(WALError) {
     if fault.current == .broken { throw .system(operation: "write", file: file.name, code: 5) }
     while fault.current == .stuck { usleep(1_000) }

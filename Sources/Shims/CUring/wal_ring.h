@@ -36,18 +36,13 @@ static inline int nt_wal_ring_use_file(struct io_uring *_Nonnull ring, int descr
   return result < 0 ? result : 0;
 }
 
-/// Starts one durable write. `buffer` is the index of the registered buffer that holds `bytes`, or -1. With
-/// `registered_file` the file is the registered one, else `descriptor`. 0 or -errno; 0 means the kernel took it.
+/// Starts one durable write. With `registered_file` the file is the registered one, else `descriptor`. 0 or -errno; 0
+/// means the kernel took it.
 static inline int nt_wal_ring_write(struct io_uring *_Nonnull ring, int descriptor, int registered_file,
-                                    const void *_Nonnull bytes, unsigned count, uint64_t offset, int buffer,
-                                    uint64_t tag) {
+                                    const void *_Nonnull bytes, unsigned count, uint64_t offset, uint64_t tag) {
   struct io_uring_sqe *sqe = io_uring_get_sqe(ring);
   if (!sqe) return -EBUSY;
-  int file = registered_file ? 0 : descriptor;
-  if (buffer >= 0)
-    io_uring_prep_write_fixed(sqe, file, bytes, count, offset, buffer);
-  else
-    io_uring_prep_write(sqe, file, bytes, count, offset);
+  io_uring_prep_write(sqe, registered_file ? 0 : descriptor, bytes, count, offset);
   // liburing 2.3's prep functions take no flags; they clear this field.
   sqe->rw_flags = NT_WAL_RWF_DSYNC;
   if (registered_file) io_uring_sqe_set_flags(sqe, IOSQE_FIXED_FILE);
@@ -81,7 +76,7 @@ static inline int nt_wal_ring_try(struct io_uring *_Nonnull ring, int file) {
   uint64_t tag;
   int32_t outcome;
   int result = nt_wal_ring_enable(ring);
-  if (result == 0) result = nt_wal_ring_write(ring, file, 0, "", 1, 0, -1, 0);
+  if (result == 0) result = nt_wal_ring_write(ring, file, 0, "", 1, 0, 0);
   if (result == 0) result = nt_wal_ring_take(ring, 1, &tag, &outcome);
   return result < 0 ? result : outcome < 0 ? outcome : 0;
 }

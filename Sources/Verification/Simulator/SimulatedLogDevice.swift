@@ -290,8 +290,6 @@ package final class SimulatedLogDevice: LogDevice, @unchecked Sendable {
 
   // MARK: Groups
 
-  package func adopt(buffers: [UnsafeMutableRawBufferPointer]) {}
-
   package func beginWrite(
     _ handle: LogFile, _ bytes: UnsafeRawBufferPointer, at offset: UInt64, slot: Int
   ) throws(WALError) {
