@@ -12,6 +12,9 @@
 #include <openssl/x509v3.h>
 #include <stdlib.h>
 #include <string.h>
+#if OPENSSL_VERSION_NUMBER < 0x30000000L
+#error "Needletail needs OpenSSL 3.0 or newer (package libssl-dev)"
+#endif
 #include "chains.h"
 
 /// Encrypted bytes: unread input, and output to be sent.

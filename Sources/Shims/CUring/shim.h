@@ -12,6 +12,11 @@
 #include <sys/select.h>
 #pragma pop_macro("__USE_XOPEN")
 #include <liburing.h>
+// liburing has version macros only since 2.4. This flag came with 2.3.
+#ifndef IORING_SETUP_DEFER_TASKRUN
+#error "Needletail needs liburing 2.3 or newer (package liburing-dev)"
+#else
 #include "wal_ring.h"
 #include "reactor_ring.h"
 #include "reactor_probe.h"
+#endif
