@@ -288,6 +288,7 @@ let package = Package(
         "TestSupport",
       ],
       path: "Tests/needletailctl", swiftSettings: settings),
+    .testTarget(name: "BenchTests", dependencies: ["needletail-bench"], path: "Tests/Bench", swiftSettings: settings),
     .testTarget(
       name: "needletailTests",
       dependencies: [

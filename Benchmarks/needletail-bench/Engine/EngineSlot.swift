@@ -53,6 +53,8 @@ protocol EngineSlot: AnyObject {
   /// Runs `body` while a thread overwrites random records, in `rate` commits per second or at full speed.
   func withWriter<R>(rate: Int?, _ body: () throws -> R) throws -> (result: R, work: BackgroundWriter.Work)
   var fileBytes: Int { get }
+  /// The bytes of the store that this process maps with huge pages.
+  var hugePageBytes: Int { get }
   var isOpen: Bool { get }
   func close()
 }
@@ -78,6 +80,9 @@ final class Slot<Store: Engine>: EngineSlot {
   var isReadOnly: Bool { Store.isReadOnly }
 
   var isOpen: Bool { store != nil }
+  var hugePageBytes: Int {
+    Footprint(withHugePagesOf: getpid(), below: URL(fileURLWithPath: folder).resolvingSymlinksInPath().path).hugePages
+  }
 
   private func fresh(_ name: String) throws -> Store {
     let path = folder + "/" + name

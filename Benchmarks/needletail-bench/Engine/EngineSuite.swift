@@ -203,6 +203,7 @@ struct EngineSuite {
     if !place.variant.isEmpty { line.add("variant", place.variant) }
     if let memory = setup.server.memory { line.add("memory", memory) }
     if read != nil { line.add("disk_bytes_read", measured.diskBytesRead) }
+    if read?.inProcesses == false { line.add("file_pmd_mapped_bytes", slot.hugePageBytes) }
     line.add("rep", place.repetition)
     line.add("tries", measured.tries)
     line.add("ops_per_s", figure: rate)

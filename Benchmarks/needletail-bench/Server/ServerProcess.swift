@@ -156,7 +156,7 @@ final class ServerProcess {
   func evictFiles() { syncFiles(below: folder, evicts: true) }
 
   /// Zero after the process has exited.
-  var footprint: Footprint { Footprint(of: process.processIdentifier) }
+  var footprint: Footprint { Footprint(withHugePagesOf: process.processIdentifier) }
 
   /// The end of the server's log.
   var logTail: String {

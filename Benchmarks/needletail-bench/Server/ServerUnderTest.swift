@@ -1,6 +1,5 @@
-// The servers of a run: their binaries, their versions, and CPU pinning.
+// The servers of a run: their binaries and their versions.
 import Foundation
-import NeedletailThreads
 
 /// Binaries to start instead of the default ones.
 struct ServerBinaries {
@@ -67,35 +66,5 @@ extension [ServerUnderTest] {
       programs.add(one.setup.label, program)
     }
     return programs
-  }
-}
-
-/// Separate CPUs for the servers and for the client threads, so that they do not compete.
-struct Pinning: CustomStringConvertible {
-  let servers: String
-  let client: String
-
-  /// Gives each client thread a CPU, but leaves the servers at least half of the CPUs. Nil with fewer than two CPUs.
-  init?(clientThreads: Int = 1) {
-    let processors = Processors.allowed.map(String.init)
-    guard processors.count >= 2 else { return nil }
-    let count = min(clientThreads, processors.count / 2)
-    client = processors.suffix(count).joined(separator: ",")
-    servers = processors.dropLast(count).joined(separator: ",")
-  }
-
-  /// The number of CPUs that the calling thread may use.
-  static var clientCPUCount: Int { max(1, Processors.allowed.count) }
-
-  var description: String { "servers on \(servers), client on \(client)" }
-
-  func pinClient() throws {
-    let process = Process()
-    process.executableURL = URL(fileURLWithPath: "/usr/bin/env")
-    process.arguments = ["taskset", "-c", "-p", client, "\(getpid())"]
-    process.standardOutput = FileHandle.nullDevice
-    try process.run()
-    process.waitUntilExit()
-    if process.terminationStatus != 0 { throw BenchError("taskset failed; use --no-pin to run without CPU pinning") }
   }
 }

@@ -1,5 +1,6 @@
 // The CPU time of this process, of other processes, and of the whole machine.
 import Foundation
+import NeedletailThreads
 
 enum CPUTime {
   /// The CPU time of this process, in ns.
@@ -43,11 +44,16 @@ enum CPUTime {
   private static func ofKernelThreads() -> UInt64 {
     let names = (try? FileManager.default.contentsOfDirectory(atPath: "/proc")) ?? []
     return names.compactMap { Int32($0) }.reduce(0) { sum, process in
-      // Only a kernel thread has no executable.
-      var byte: CChar = 0
-      let isKernel = readlink("/proc/\(process)/exe", &byte, 1) < 0 && errno == ENOENT
+      let isKernel = ControlGroup.text("/proc/\(process)/stat").map(isKernelThread) ?? false
       return sum + (isKernel ? of(process: process) ?? 0 : 0)
     }
+  }
+
+  /// Looks for PF_KTHREAD in the text of /proc/PID/stat, which every user can read. The name in it may contain ")".
+  static func isKernelThread(stat: String) -> Bool {
+    guard let nameEnd = stat.utf8.lastIndex(of: UInt8(ascii: ")")) else { return false }
+    let fields = stat.utf8[nameEnd...].split(separator: UInt8(ascii: " "), maxSplits: 8)
+    return fields.count > 7 && (UInt32(Substring(fields[7])) ?? 0) & 0x20_0000 != 0
   }
 }
 

@@ -5,6 +5,8 @@ struct Footprint {
   /// Includes mapped file pages, which the kernel can reclaim.
   var resident = 0
   var anonymous = 0
+  /// The part of `resident` that maps files with huge pages. Only `init(withHugePagesOf:)` measures it.
+  var hugePages = 0
   /// The highest `resident` since `resetPeak`.
   var peak = 0
   /// Since the process started.
@@ -24,6 +26,30 @@ struct Footprint {
     peak = number("VmHWM") << 10
   }
 
+  /// The kernel walks the process's page tables for this, so it must not run during a measurement.
+  init(withHugePagesOf process: Int32, below folder: String = "") {
+    self.init(of: process)
+    let maps = (try? FileHandle(forReadingAtPath: "/proc/\(process)/smaps")?.readToEnd()) ?? Data()
+    hugePages = Self.hugePageBytes(in: String(decoding: maps, as: UTF8.self), below: folder)
+  }
+
+  /// Sums `FilePmdMapped` of the shared mappings of files below `folder`. A file that is mapped once for reads and once
+  /// for writes counts once.
+  static func hugePageBytes(in maps: String, below folder: String) -> Int {
+    var bytesByAccess: [Substring: Int] = [:]
+    var access: Substring?
+    for line in maps.utf8.split(separator: UInt8(ascii: "\n")) {
+      let words = line.split(separator: UInt8(ascii: " "), maxSplits: 2).map { Substring($0) }
+      guard words.count == 3 else { continue }
+      if !words[0].hasSuffix(":") {
+        access = words[1].hasSuffix("s") && words[2].contains(" \(folder)/") ? words[1] : nil
+      } else if let access, words[0] == "FilePmdMapped:" {
+        bytesByAccess[access, default: 0] += (Int(words[1]) ?? 0) << 10
+      }
+    }
+    return bytesByAccess.values.max() ?? 0
+  }
+
   /// Resets the kernel's record of peak resident memory. If the reset fails, `peak` covers the process's whole
   /// lifetime.
   static func resetPeak(of process: Int32) {
@@ -33,6 +59,7 @@ struct Footprint {
   mutating func add(_ other: Footprint) {
     resident += other.resident
     anonymous += other.anonymous
+    hugePages += other.hugePages
     diskBytesRead += other.diskBytesRead
   }
 }
@@ -41,5 +68,6 @@ extension JSONLine {
   mutating func add(memory: Footprint) {
     add("rss_anonymous_bytes", memory.anonymous)
     add("rss_bytes", memory.resident)
+    add("file_pmd_mapped_bytes", memory.hugePages)
   }
 }
