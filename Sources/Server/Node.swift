@@ -157,7 +157,9 @@ package final class Node: @unchecked Sendable {
       ScrubThread(store.database, figures: status.scrub, options: options.scrub, logger: logger),
     ]
     guard options.warmsCache else { return always }
-    return always + [WarmThread(path: store.database.filePath, hugePages: options.database.hugePages)]
+    return always + [
+      WarmThread(path: store.database.filePath, hugePages: store.database.hugePages?.areRequested ?? false)
+    ]
   }
 
   /// Starts the threads. Writes are served from then on.

@@ -10,7 +10,7 @@ import Testing
 extension Trait where Self == ConditionTrait {
   /// The engine writes through a mapping only on ext4.
   fileprivate static var needsExt4: Self {
-    .enabled(if: try withStore { nt_overwrites_in_place($0.descriptor) != 0 }, "the temporary directory is not on ext4")
+    .enabled(if: try withStore { $0.fileSystem == .ext4 }, "the temporary directory is not on ext4")
   }
 
   fileprivate static var needsCachestat: Self {
@@ -21,7 +21,7 @@ extension Trait where Self == ConditionTrait {
 private func withStore<Value>(_ body: (FilePageStore) throws -> Value) throws -> Value {
   let directory = try TemporaryDirectory()
   let store = try FilePageStore.open(
-    directory.file("folios"), create: true, readOnly: false, reservation: 1 << 30, hugePages: true)
+    directory.file("folios"), create: true, readOnly: false, reservation: 1 << 30, hugePages: .always)
   defer { store.close() }
   return try body(store)
 }
@@ -121,7 +121,7 @@ struct FolioTests {
           #expect(same, "seed \(seed) round \(round)")
         }
       }
-      if nt_overwrites_in_place(store.descriptor) != 0, nt_is_dirty(store.descriptor, 0) >= 0 {
+      if store.fileSystem == .ext4, nt_is_dirty(store.descriptor, 0) >= 0 {
         #expect(store.storedBytes > 0, "seed \(seed): the mapping was never used")
       }
       // What came through the mapping must reach the file, not only this process's view of it.

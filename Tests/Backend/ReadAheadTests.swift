@@ -16,44 +16,28 @@ import Testing
     return try body()
   }
 
-  /// The kernel's flags of the mapping that holds `address`: "rr" for random reads, "hg" and "nh" for huge pages or none.
-  private func flags(at address: UnsafeRawPointer) throws -> [Substring] {
-    let place = UInt(bitPattern: address)
-    var isInside = false
-    let smaps = try FileHandle(forReadingAtPath: "/proc/self/smaps")?.readToEnd() ?? Data()
-    for line in String(decoding: smaps, as: UTF8.self).split(separator: "\n") {
-      let head = line.prefix { $0 != " " }.split(separator: "-")
-      if head.count == 2, let from = UInt(head[0], radix: 16), let to = UInt(head[1], radix: 16) {
-        isInside = from <= place && place < to
-      } else if isInside, line.hasPrefix("VmFlags:") {
-        return line.dropFirst(8).split(separator: " ")
-      }
-    }
-    return []
-  }
-
   @Test func adviceFollowsTheSize() throws {
     try withLarge(12 << 20) {
       let directory = try TemporaryDirectory()
       func open() throws -> FilePageStore {
         try FilePageStore.open(
-          directory.file("db"), create: true, readOnly: false, reservation: 1 << 30, hugePages: true)
+          directory.file("db"), create: true, readOnly: false, reservation: 1 << 30, hugePages: .always)
       }
       var store = try open()
-      try #require(try !flags(at: store.base).isEmpty)
+      try #require(try !mappingFlags(at: store.base).isEmpty)
       try store.grow(to: 8 << 20)
-      #expect(try !flags(at: store.base).contains("rr"))
+      #expect(try !mappingFlags(at: store.base).contains("rr"))
       try store.grow(to: 16 << 20)
-      #expect(try flags(at: store.base).contains("rr"))
+      #expect(try mappingFlags(at: store.base).contains("rr"))
       try store.truncate(to: 8 << 20)
-      #expect(try !flags(at: store.base).contains("rr"))
+      #expect(try !mappingFlags(at: store.base).contains("rr"))
       store.close()
       // Opened small, it is read in huge pages until it grows out of memory.
       store = try open()
       defer { store.close() }
-      #expect(try !flags(at: store.base).contains("nh"))
+      #expect(try !mappingFlags(at: store.base).contains("nh"))
       try store.grow(to: 16 << 20)
-      let grown = try flags(at: store.base)
+      let grown = try mappingFlags(at: store.base)
       #expect(grown.contains("rr") && !grown.contains("hg"))
     }
   }

@@ -2,14 +2,16 @@
 import CUring
 import Testing
 
-/// Asks the kernel directly. With the product's own probe, a bug in the product could turn failures into skips.
-private let hasIOUring: Bool = {
+/// Nil without io_uring. Asks the kernel directly, because a bug in the product's probe could turn failures into skips.
+package let ioUringFeatures: UInt32? = {
   var ring = io_uring()
   // Linux 6.0 added this flag, and also the newest operation that a reactor needs: multishot receive.
-  guard io_uring_queue_init(2, &ring, IORING_SETUP_SINGLE_ISSUER) == 0 else { return false }
-  io_uring_queue_exit(&ring)
-  return true
+  guard io_uring_queue_init(2, &ring, IORING_SETUP_SINGLE_ISSUER) == 0 else { return nil }
+  defer { io_uring_queue_exit(&ring) }
+  return ring.features
 }()
+
+private var hasIOUring: Bool { ioUringFeatures != nil }
 
 /// The I/O methods that this machine can test.
 package func ioMethods<Method>(fallback: Method, ioUring: Method) -> [Method] {

@@ -10,12 +10,6 @@ import Testing
 struct ReactorTests {
   static let kinds = reactorKinds
 
-  @Test(.needsIOUring) func aReactorPrefersIOUring() throws {
-    let server = try EchoServer(.auto)
-    defer { server.stop() }
-    #expect(server.kinds == ["io_uring"])
-  }
-
   @Test("A pipeline of requests is answered in order, whatever its cuts", arguments: kinds)
   func everyByteBoundary(_ kind: ReactorKind) throws {
     let server = try EchoServer(kind)

@@ -1,4 +1,5 @@
 import Glibc
+import TestSupport
 import Testing
 
 @testable import NeedletailTransport
@@ -39,10 +40,11 @@ struct TransportTests {
     #expect(transport.endAll { _ in } == 0)
   }
 
-  @Test func aRingHearsOfEachMessage() throws {
+  @Test(.needsIOUring) func aRingHearsOfEachMessage() throws {
     let group = try ReactorGroup(count: 1)
     defer { group.free() }
-    var transport = try RingTransport(group: group, index: 0, listeners: [], limits: ReactorLimits())
+    let ring = try RingTransport(.ioUring, group: group, index: 0, listeners: [], limits: ReactorLimits())
+    var transport = try #require(ring)
     try postBetween(&transport, group) { $0.head != $0.batchEnd }
   }
 

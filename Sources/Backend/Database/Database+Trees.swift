@@ -3,6 +3,8 @@
 extension Database {
   /// The path that was passed to `open`.
   package var filePath: String { path }
+  /// Nil unless the database is in a file.
+  package var hugePages: HugePages? { (store as? FilePageStore)?.hugePages }
 
   /// A random number, chosen when the file was created.
   package var identifier: UInt64 { storeID }

@@ -34,16 +34,22 @@ extension Database {
     _ path: String, _ options: DatabaseOptions, _ inherited: InheritedFiles?, participates: Bool
   ) throws(DatabaseError) -> (FilePageStore, Participant?) {
     var participant: Participant?
+    var hugePages = options.hugePages ? HugePages.processSetting : .never
+    let isWriter = !options.readOnly && !options.takesTurns
     func attach(descriptor: Int32, lock: FileLock) throws(DatabaseError) -> Bool {
       participant = try Participant.attach(
-        path, descriptor: descriptor, lock: lock, isWriter: !options.readOnly && !options.takesTurns,
-        mayFormat: !options.readOnly, inherited: inherited)
-      return participant != nil
+        path, descriptor: descriptor, lock: lock, isWriter: isWriter, mayFormat: !options.readOnly, inherited: inherited
+      )
+      guard let shared = participant?.memory[.hugePages] else { return false }
+      // Readers follow the writer, because it has to write into the folios that they create.
+      if isWriter { shared.relaxed = hugePages.word }
+      if hugePages == .auto { hugePages = HugePages.Setting(word: shared.relaxed) }
+      return true
     }
     do throws(DatabaseError) {
       let store = try FilePageStore.open(
         path, create: options.create && !options.mustExist, readOnly: options.readOnly,
-        reservation: options.reservation, hugePages: options.hugePages, reservesAhead: options.reservesAhead,
+        reservation: options.reservation, hugePages: hugePages, reservesAhead: options.reservesAhead,
         isImmutable: options.immutable, takesTurns: options.takesTurns, inherited: inherited,
         locking: participates ? attach : nil)
       if !participates, inherited == nil { SharedFile.noteReplacement(of: path) }

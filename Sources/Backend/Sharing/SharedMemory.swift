@@ -45,6 +45,8 @@ struct SharedMemory: @unchecked Sendable {
     case releasesFlock
     /// The status of a read replica (`SharedStatus`). Both are 0 for any other writer.
     case available, confirmedAt
+    /// The writer's `HugePages.Setting`. Releases up to 0.4.0 ignore it.
+    case hugePages
     /// Snapshots older than this transaction use no page from `protectedLimit` on (`Database+Export`).
     case protectedBefore = 48
     case protectedLimit, livePages, pendingPages

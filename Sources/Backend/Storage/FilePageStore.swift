@@ -40,8 +40,13 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   /// Bytes that went through the writable mapping, for tests and reports.
   @exclusivity(unchecked) private(set) var storedBytes: UInt64 = 0
 
-  /// The intended folio size of the page cache. It divides `FileMapping.alignment`.
-  private let folio: Int
+  let fileSystem: FileSystem
+  let hugePages: HugePages
+  /// Writes to new space are padded to a multiple of this size, which divides `FileMapping.alignment`.
+  private var folio: Int { hugePages.areRequested ? FileMapping.alignment : Self.smallFolio }
+  private static let smallFolio = 64 << 10
+  /// Whether a `FileWarmer` may read the whole file after the open.
+  private let mayBeWarmed: Bool
   /// `filled`: the file up to this offset has been written in large folios, or existed when it was opened.
   private struct Extent {
     var filled: UInt64
@@ -64,9 +69,11 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   typealias Locking = (_ descriptor: Int32, _ lock: FileLock) throws(DatabaseError) -> Bool
 
   /// Opens `path`, creating it when `create`. Without `locking`, a writer excludes all others and a reader all writers.
+  /// `hugePages` is evaluated after `locking`, which may learn the setting from another process.
   static func open(
-    _ path: String, create: Bool, readOnly: Bool, reservation: UInt64, hugePages: Bool, reservesAhead: Bool = false,
-    isImmutable: Bool = false, takesTurns: Bool = false, inherited: InheritedFiles? = nil, locking: Locking? = nil
+    _ path: String, create: Bool, readOnly: Bool, reservation: UInt64, hugePages: @autoclosure () -> HugePages.Setting,
+    reservesAhead: Bool = false, isImmutable: Bool = false, takesTurns: Bool = false, inherited: InheritedFiles? = nil,
+    locking: Locking? = nil
   ) throws(DatabaseError) -> FilePageStore {
     // The kernel would ignore everything from the zero byte on.
     guard !path.utf8.contains(0) else { throw .io(operation: "open \(path)", errno: EINVAL, offset: 0) }
@@ -80,15 +87,16 @@ final class FilePageStore: PageStore, @unchecked Sendable {
         // If the file was replaced after `descriptor` was opened, the lock would protect another file.
         if let lock, lock.covers(descriptor), try locking?(descriptor, lock) != false {
           if locking == nil { try lockUnshared(lock, path: path, readOnly: readOnly, isImmutable: isImmutable) }
+          let fileSystem = FileSystem(of: descriptor)
           // Reopen on overlayfs, because a writer may have copied the file up before the locks were taken.
-          if readOnly, nt_is_overlay(descriptor) != 0 { try Overlay.reopen(descriptor, path: path, lock: lock) }
+          if readOnly, fileSystem == .overlay { try Overlay.reopen(descriptor, path: path, lock: lock) }
           // Any writer that finds the file empty syncs its directory, because the creator may have lost the race for
           // the lock.
           if !readOnly, create, nt_file_size(descriptor) == 0 { try syncDirectory(of: path) }
           return try FilePageStore(
             descriptor: descriptor, lock: lock, path: path, readOnly: readOnly, reservation: reservation,
-            hugePages: hugePages, reservesAhead: reservesAhead, isImmutable: isImmutable, takesTurns: takesTurns,
-            canGrow: !readOnly || locking != nil)
+            fileSystem: fileSystem, hugePages: HugePages(hugePages(), on: fileSystem), reservesAhead: reservesAhead,
+            isImmutable: isImmutable, takesTurns: takesTurns, canGrow: !readOnly || locking != nil)
         }
       } catch {
         Glibc.close(descriptor)
@@ -144,9 +152,9 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   }
 
   private init(
-    descriptor: Int32, lock: FileLock, path: String, readOnly: Bool, reservation: UInt64, hugePages: Bool,
-    reservesAhead: Bool, isImmutable: Bool = false, takesTurns: Bool = false, ownsFile: Bool = true,
-    canGrow: Bool = true
+    descriptor: Int32, lock: FileLock, path: String, readOnly: Bool, reservation: UInt64, fileSystem: FileSystem,
+    hugePages: HugePages, reservesAhead: Bool, isImmutable: Bool = false, takesTurns: Bool = false,
+    ownsFile: Bool = true, canGrow: Bool = true
   ) throws(DatabaseError) {
     var status = stat()
     guard fstat(descriptor, &status) == 0 else { throw .io(operation: "fstat \(path)", errno: errno, offset: 0) }
@@ -158,9 +166,10 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     self.descriptor = isImmutable ? lock.borrowedDescriptor : descriptor
     initialSize = reservesAhead ? UInt64(FileMapping.alignment) : 64 << 10
     (self.lock, self.isImmutable, self.ownsFile, mayHaveHoles) = (lock, isImmutable, ownsFile, takesTurns)
-    folio = hugePages ? FileMapping.alignment : 64 << 10
+    (self.fileSystem, self.hugePages, mayBeWarmed) = (fileSystem, hugePages, reservesAhead)
+    // Stores are cheaper than calls on a kernel without large folios too.
     let stores =
-      hugePages && !readOnly && FileMapping.addressSpaceLimit == nil
+      hugePages.setting != .never && !readOnly && fileSystem.overwritesInPlace && FileMapping.addressSpaceLimit == nil
       && Self.ensureBlocksAllocated(descriptor, takesTurns ? 0 : size)
     dirty = DirtyFolios(canConfirm: stores)
     var wanted = max(reservation, size * 2)
@@ -177,7 +186,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     // With MADV_HUGEPAGE, uncached pages are read in units of 2 MiB, which the kernel maps as huge pages (15–20 %
     // faster random gets on a reopened file). A file that may not fit in memory does not get this advice, because each
     // miss would read 2 MiB for one page.
-    hugeBytes = hugePages && size <= MemoryLimit.bytes / 4 ? Int(size) : 0
+    hugeBytes = hugePages.areRequested && size <= MemoryLimit.bytes / 4 ? Int(size) : 0
     extent = Guarded(Extent(filled: size, size: size))
     adviseNewMapping()
     if isImmutable { Glibc.close(descriptor) }
@@ -186,11 +195,14 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   func startReading(offset: Int, count: Int) {
     // One page fault reads all of a small file, and only one page of a file larger than memory.
     guard size > 2 * FileMapping.alignment, !MemoryLimit.isExceeded(by: size) else { return }
+    // These small folios would keep the 2 MiB around them from becoming a huge page.
+    if mayBeWarmed, hugePages.areRequested { return }
     posix_fadvise(descriptor, offset, count, POSIX_FADV_WILLNEED)
   }
 
   private func adviseNewMapping() {
     if hugeBytes > 0 { madvise(mapping.address, hugeBytes, MADV_HUGEPAGE) }
+    if hugePages.setting == .never { madvise(mapping.address, Int(mapping.capacity), MADV_NOHUGEPAGE) }
     readsSinglePages = false
     adviseReads()
   }
@@ -198,8 +210,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   /// Whether a store into the file's first `size` bytes cannot fail on a full disk. A copied file may be sparse, so
   /// this allocates its holes.
   private static func ensureBlocksAllocated(_ descriptor: Int32, _ size: UInt64) -> Bool {
-    guard nt_overwrites_in_place(descriptor) != 0 else { return false }
-    return size == 0 || posix_fallocate(descriptor, 0, off_t(size)) == 0
+    size == 0 || posix_fallocate(descriptor, 0, off_t(size)) == 0
   }
 
   /// Disables kernel read-ahead for a file larger than memory, where each miss would read and evict as much as 8 MiB.
@@ -242,13 +253,13 @@ final class FilePageStore: PageStore, @unchecked Sendable {
       let offset = group[0].offset
       if end > filled {
         defer { filled = extent.withLock { $0.filled } }
-        if try writeFresh(group, offset, end) { return folio == DirtyFolios.size ? dirty.fill(number) : () }
+        if try writeFresh(group, offset, end) { return hugePages.areRequested ? dirty.fill(number) : () }
       }
       guard let stores, end - offset < Self.callBytes, end <= UInt64(number + 1) * DirtyFolios.size,
         dirty.isDense(number)
       else { return try writeAll(group, at: offset) }
       store(group, through: stores, bypassesCaches: runs.count > Self.cachedRunsMax)
-      dirty.fill(number)
+      if hugePages.areRequested { dirty.fill(number) }
     }
     // Non-temporal stores must be visible before the snapshot that refers to them.
     nt_store_fence()
@@ -277,6 +288,8 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   private func forEachFolio(
     _ runs: [PageRun], _ body: (Int, UnsafeBufferPointer<PageRun>, UInt64) throws(DatabaseError) -> Void
   ) throws(DatabaseError) {
+    // A long call would create a large folio even without padding.
+    let folio = hugePages.setting == .never ? Self.smallFolio : FileMapping.alignment
     try runs.withUnsafeBufferPointer { (runs) throws(DatabaseError) in
       var i = 0
       while i < runs.count {
@@ -296,9 +309,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   /// If the contiguous runs reach beyond `Extent.filled`, writes them and returns true. Otherwise returns false, and
   /// the caller may write them without the lock, because padding never goes below `filled`.
   ///
-  /// The page cache should hold the file in folios of size `folio`, which the kernel can map as huge pages (15–20 %
-  /// faster random gets). A folio is as large as the write that creates it, so the runs are padded with zeros on both
-  /// sides.
+  /// A folio is as large as the write that creates it, so the runs are padded with zeros on both sides.
   ///
   /// The lock is needed because a checkpoint writes bitmap pages concurrently with the writer.
   private func writeFresh(
@@ -447,7 +458,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   func readOnlyMapping(path: String, _ options: DatabaseOptions) throws(DatabaseError) -> FilePageStore {
     try FilePageStore(
       descriptor: descriptor, lock: lock, path: path, readOnly: true, reservation: options.reservation,
-      hugePages: options.hugePages, reservesAhead: options.reservesAhead, ownsFile: false)
+      fileSystem: fileSystem, hugePages: hugePages, reservesAhead: options.reservesAhead, ownsFile: false)
   }
 
   /// For a writer whose turn begins. Any part of the file may hold data now, so none is filled with zeros.
@@ -459,7 +470,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   }
 
   /// Whether a writer could copy the file to another layer of an overlay, which the mapping would not show.
-  var mayBeCopiedUp: Bool { nt_is_overlay(descriptor) != 0 && fcntl(descriptor, F_GETFL) & O_ACCMODE == O_RDONLY }
+  var mayBeCopiedUp: Bool { fileSystem == .overlay && fcntl(descriptor, F_GETFL) & O_ACCMODE == O_RDONLY }
 
   /// Maps the file that a writer has copied up. `followGrowth` must follow.
   func followCopyUp(path: String) throws(DatabaseError) {

@@ -14,6 +14,7 @@ package final class FileWarmer {
   private let descriptor: Int32
   private let mapping: FileMapping
   private let size: Int
+  private let hugePages: Bool
   private var offset = 0
 
   /// Nil if the file cannot be read, or would occupy more than half of the memory and so evict what is in use.
@@ -28,8 +29,9 @@ package final class FileWarmer {
       close(descriptor)
       return nil
     }
-    if hugePages { madvise(mapping.address, capacity, MADV_HUGEPAGE) }
-    (self.descriptor, self.mapping, self.size) = (descriptor, mapping, size)
+    // The kernel's own read-ahead creates ever larger folios, so it must be off where they are unwanted.
+    madvise(mapping.address, capacity, hugePages ? MADV_HUGEPAGE : MADV_RANDOM)
+    (self.descriptor, self.mapping, self.size, self.hugePages) = (descriptor, mapping, size, hugePages)
   }
 
   deinit {
@@ -42,6 +44,7 @@ package final class FileWarmer {
     guard offset < size else { return false }
     let (start, count) = (mapping.address + offset, min(Self.stepBytes, size - offset))
     if !isResident(start, count) {
+      if !hugePages { requestSmallFolios(count) }
       if madvise(start, count, Self.populate) != 0 { read(count) }
       madvise(start, count, MADV_DONTNEED)
     }
@@ -49,7 +52,14 @@ package final class FileWarmer {
     return true
   }
 
-  /// For kernels before 5.14. POSIX_FADV_WILLNEED would stop at the disk's read-ahead or request size.
+  /// One call reads no more than the disk's read-ahead or request size.
+  private func requestSmallFolios(_ count: Int) {
+    for position in stride(from: offset, to: offset + count, by: Self.readBytes) {
+      posix_fadvise(descriptor, position, Self.readBytes, POSIX_FADV_WILLNEED)
+    }
+  }
+
+  /// For kernels before 5.14.
   private func read(_ count: Int) {
     withUnsafeTemporaryAllocation(byteCount: Self.readBytes, alignment: 1) { buffer in
       for position in stride(from: offset, to: offset + count, by: buffer.count) {

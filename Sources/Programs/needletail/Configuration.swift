@@ -62,6 +62,7 @@ struct Configuration {
   let stop_ms: Int32
   let scrubRate_mib: Int
   let warmsCache: Bool
+  let hugePages: HugePages.Setting
   let quotaBytes: Int64
   let watchProgress_ms: UInt64
   /// The buffer limits for all clients together: one for requests and responses, and one for watch events.
@@ -129,6 +130,7 @@ struct Configuration {
     connectionsMax = try flags.integer("max-connections", in: 1...1 << 20)
     connectionsPerAddress = try flags.integer("max-connections-per-address", in: 0...1 << 20) ?? 0
     warmsCache = flags["experimental-warm-cache"] == nil || flags.isOn("experimental-warm-cache")
+    hugePages = try flags.choice("huge-pages", HugePages.Setting.self) ?? .auto
     scrubRate_mib = try flags.integer("experimental-scrub-rate", in: 0...1 << 20) ?? 8
     // A replica must store whatever its upstream has.
     quotaBytes = replica != nil ? -1 : Int64(try flags.integer("quota-backend-bytes", in: Int.min...Int.max) ?? 0)

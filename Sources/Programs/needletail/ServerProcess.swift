@@ -6,6 +6,7 @@ import CNeedletail
 import CProcessor
 import Glibc
 import Logging
+import NeedletailBackend
 import NeedletailFrontend
 import NeedletailMember
 import NeedletailServer
@@ -36,6 +37,7 @@ struct ServerProcess {
     if configuration.searchesOneByOne, nt_search_one_by_one(1) == 0 {
       logger.warning("--experimental-head-search has no effect: this CPU supports only one search method")
     }
+    HugePages.processSetting = configuration.hugePages
     try DescriptorBudget.prepare(reactors: configuration.reactors)
     for warning in configuration.security.warnings + configuration.cluster.security.warnings
       + configuration.users.warnings
@@ -76,6 +78,7 @@ struct ServerProcess {
     try security?.start()
     if replica == nil { announceQuota() }
     announceRequestLimit()
+    announceHugePages(node.database)
     let latch = node.latch
     let transports = try reactors.start(context, metrics: metrics) { latch.fail($0) }
     announce(node, transports, reactors)
@@ -160,6 +163,12 @@ struct ServerProcess {
     logger.warning("exceeded recommended request limit", metadata: size)
     guard asked > limit else { return }
     logger.warning("--max-request-bytes is above the supported maximum", metadata: ["effective-bytes": "\(limit)"])
+  }
+
+  private func announceHugePages(_ database: Database) {
+    guard let choice = database.hugePages else { return }
+    logger.info(
+      "configured huge pages", metadata: ["requested": "\(choice.areRequested)", "reason": "\(choice.reason)"])
   }
 
   private func announce(_ node: Node, _ transports: [String], _ reactors: ReactorThreads) {

@@ -8,6 +8,10 @@
 #include <sys/mman.h>
 #include <sys/socket.h>
 
+// Since Linux 6.15, and unknown to liburing 2.3.
+#define NT_RING_FEAT_NO_IOWAIT (1U << 17)
+#define NT_RING_ENTER_NO_IOWAIT (1U << 7)
+
 struct nt_reactor_ring {
   struct io_uring ring;
   struct io_uring_buf_ring *_Nullable buffer_ring;
@@ -16,6 +20,8 @@ struct nt_reactor_ring {
   uint32_t buffer_size;
   /// Buffers added to the ring's tail and not yet published to the kernel.
   uint32_t returned;
+  /// The flags of every wait.
+  uint32_t enter_flags;
 };
 
 /// A completion, copied out.
@@ -79,6 +85,8 @@ static inline int nt_ring_open(struct nt_reactor_ring *_Nonnull r, unsigned entr
     nt_ring_close(r);
     return -ENOMEM;
   }
+  // A small request touches only the first page of its buffer.
+  madvise(memory, (size_t)buffer_count * buffer_size, MADV_NOHUGEPAGE);
   struct io_uring_buf_reg registration;
   memset(&registration, 0, sizeof registration);
   registration.ring_addr = (uintptr_t)r->buffer_ring;
@@ -92,7 +100,9 @@ static inline int nt_ring_open(struct nt_reactor_ring *_Nonnull r, unsigned entr
   io_uring_buf_ring_init(r->buffer_ring);
   for (uint32_t i = 0; i < buffer_count; i++) nt_ring_return_buffer(r, i);
   nt_ring_publish_buffers(r);
-  io_uring_register_ring_fd(&r->ring);
+  r->enter_flags = IORING_ENTER_GETEVENTS;
+  if (io_uring_register_ring_fd(&r->ring) == 1) r->enter_flags |= IORING_ENTER_REGISTERED_RING;
+  if (r->ring.features & NT_RING_FEAT_NO_IOWAIT) r->enter_flags |= NT_RING_ENTER_NO_IOWAIT;
   return 0;
 }
 
@@ -153,13 +163,17 @@ static inline int nt_ring_cancel(struct nt_reactor_ring *_Nonnull r, uint64_t ta
 }
 
 /// Submits the queued operations and waits up to `timeout_ms` for a completion, or without limit if it is negative. 0
-/// or -errno.
+/// or -errno. The waits of liburing 2.3 cannot pass NT_RING_ENTER_NO_IOWAIT.
 static inline int nt_ring_wait(struct nt_reactor_ring *_Nonnull r, int timeout_ms) {
-  struct io_uring_cqe *first = NULL;
+  struct io_uring_sq *queue = &r->ring.sq;
+  queue->sqe_head = queue->sqe_tail;
+  io_uring_smp_store_release(queue->ktail, queue->sqe_tail);
   struct __kernel_timespec time = {.tv_sec = timeout_ms / 1000, .tv_nsec = (timeout_ms % 1000) * 1000000ll};
-  int rc = timeout_ms < 0   ? io_uring_submit_and_wait(&r->ring, 1)
-           : timeout_ms > 0 ? io_uring_submit_and_wait_timeout(&r->ring, &first, 1, &time, NULL)
-                            : io_uring_submit_and_get_events(&r->ring);
+  struct io_uring_getevents_arg limit = {.ts = (uintptr_t)&time};
+  int is_timed = timeout_ms > 0;
+  int rc = io_uring_enter2(r->ring.enter_ring_fd, io_uring_sq_ready(&r->ring), timeout_ms != 0,
+                           r->enter_flags | (is_timed ? IORING_ENTER_EXT_ARG : 0), is_timed ? (void *)&limit : NULL,
+                           is_timed ? sizeof limit : 0);
   return rc == -ETIME || rc == -EINTR || rc == -EAGAIN || rc == -EBUSY || rc >= 0 ? 0 : rc;
 }
 

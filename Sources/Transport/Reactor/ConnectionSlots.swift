@@ -1,6 +1,8 @@
 // The records of a reactor's connections, indexed by slot. A record never moves. A slot's generation changes whenever
 // the slot is reused, so that a late event or response cannot reach another connection.
 
+import Glibc
+
 @usableFromInline
 struct ConnectionSlots {
   /// Slot and generation are packed into one word. The mask leaves its top bits free for the transports' tags.
@@ -18,7 +20,7 @@ struct ConnectionSlots {
 
   init(capacity: Int) {
     self.capacity = capacity
-    records = .allocate(capacity: capacity)
+    records = Self.reserveRecords(capacity)
     generations = .allocate(capacity: capacity)
     generations.initialize(repeating: 0, count: capacity)
     live = .allocate(capacity: capacity)
@@ -26,8 +28,20 @@ struct ConnectionSlots {
     vacant = SlotStack(capacity: capacity)
   }
 
+  /// Most records are never used. Memory from `malloc` could get huge pages, and so cost each reactor 2 MiB or more.
+  private static func reserveRecords(_ capacity: Int) -> UnsafeMutablePointer<ReactorConnection> {
+    let bytes = recordBytes(capacity)
+    guard let memory = mmap(nil, bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0),
+      memory != MAP_FAILED
+    else { fatalError("out of memory for \(capacity) connections") }
+    madvise(memory, bytes, MADV_NOHUGEPAGE)
+    return memory.bindMemory(to: ReactorConnection.self, capacity: capacity)
+  }
+
+  private static func recordBytes(_ capacity: Int) -> Int { max(1, capacity) * MemoryLayout<ReactorConnection>.stride }
+
   func free() {
-    records.deallocate()
+    munmap(records, Self.recordBytes(capacity))
     generations.deallocate()
     live.deallocate()
     vacant.free()

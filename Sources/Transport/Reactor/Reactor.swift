@@ -111,18 +111,9 @@ extension Reactor {
   }
 }
 
-/// Which transport a reactor uses.
-@usableFromInline
-package enum ReactorKind: String, Sendable, CaseIterable {
-  /// io_uring where the kernel and its sandbox allow it, else epoll.
-  case auto
-  case ioUring = "io_uring"
-  case epoll
-}
-
 extension Reactor {
   /// Runs a reactor on the calling thread until it is stopped. Creates the transport, reports its kind through
-  /// `started` ("io_uring", "epoll", or "epoll (io_uring refused: …)"), runs the loop and frees everything. Takes
+  /// `started` ("io_uring", "epoll", or "epoll (REASON)" if `auto` chose it), runs the loop and frees everything. Takes
   /// ownership of `listeners`, even on failure.
   @inlinable
   package static func run<H: Handler>(
@@ -132,9 +123,11 @@ extension Reactor {
     var rejection = ""
     if kind != .epoll {
       switch openRing(kind, group: group, index: index, listeners: listeners, limits: limits) {
-      case .success(var ring):
+      case .success(var ring?):
         started("io_uring")
         return try serve(&ring, &handler)
+      case .success(nil):
+        rejection = " (io_uring counts idle time as iowait before Linux 6.15)"
       case .failure(let error):
         guard kind == .auto else { throw close(listeners, error) }
         rejection = " (io_uring refused: \(error))"
@@ -148,9 +141,9 @@ extension Reactor {
   @usableFromInline
   static func openRing(
     _ kind: ReactorKind, group: ReactorGroup, index: Int, listeners: [Int32], limits: ReactorLimits
-  ) -> Result<RingTransport, ReactorError> {
+  ) -> Result<RingTransport?, ReactorError> {
     do throws(ReactorError) {
-      return .success(try RingTransport(group: group, index: index, listeners: listeners, limits: limits))
+      return .success(try RingTransport(kind, group: group, index: index, listeners: listeners, limits: limits))
     } catch {
       return .failure(error)
     }

@@ -44,31 +44,19 @@ package struct RingTransport: Transport {
 
   private static let entries: UInt32 = 1024
   private static let completions: UInt32 = 8192
-  private static let bufferCount: UInt32 = 512
-  private static let bufferSize: UInt32 = 8 << 10
 
   /// On success, the transport takes ownership of `listeners` and closes them. Call this on the thread that will use
-  /// the ring.
-  package init(
-    group: ReactorGroup, index: Int, listeners: [Int32], limits: ReactorLimits
+  /// the ring. Nil if `kind` does not accept this kernel's ring.
+  package init?(
+    _ kind: ReactorKind, group: ReactorGroup, index: Int, listeners: [Int32], limits: ReactorLimits
   ) throws(ReactorError) {
-    ring = .allocate(capacity: 1)
-    let rc = nt_ring_open(
-      ring, RingTransport.entries, RingTransport.completions, RingTransport.bufferCount, RingTransport.bufferSize)
-    guard rc == 0 else {
-      ring.deallocate()
-      throw ReactorError(call: "io_uring_setup", code: -rc)
-    }
-    var refused: UnsafePointer<CChar>?
-    let code = nt_ring_probe(ring, &refused)
-    guard code == 0 else {
-      nt_ring_close(ring)
-      ring.deallocate()
-      throw ReactorError(call: refused.map { String(cString: $0) } ?? "io_uring", code: -code)
+    ring = try Self.openRing(ReceiveBuffers(reactors: group.count))
+    guard kind.accepts(ringFeatures: ring.pointee.ring.features) else {
+      Self.close(ring)
+      return nil
     }
     do { timer = try SweepTimer() } catch {
-      nt_ring_close(ring)
-      ring.deallocate()
+      Self.close(ring)
       throw error
     }
     mailbox = group.mailbox(index)
@@ -79,6 +67,28 @@ package struct RingTransport: Transport {
     head = nt_ring_head(ring)
     batchEnd = head
     watchAll()
+  }
+
+  private static func openRing(_ buffers: ReceiveBuffers) throws(ReactorError) -> UnsafeMutablePointer<nt_reactor_ring>
+  {
+    let ring = UnsafeMutablePointer<nt_reactor_ring>.allocate(capacity: 1)
+    let rc = nt_ring_open(ring, entries, completions, buffers.count, buffers.size)
+    guard rc == 0 else {
+      ring.deallocate()
+      throw ReactorError(call: "io_uring_setup", code: -rc)
+    }
+    var refused: UnsafePointer<CChar>?
+    let code = nt_ring_probe(ring, &refused)
+    guard code == 0 else {
+      close(ring)
+      throw ReactorError(call: refused.map { String(cString: $0) } ?? "io_uring", code: -code)
+    }
+    return ring
+  }
+
+  private static func close(_ ring: UnsafeMutablePointer<nt_reactor_ring>) {
+    nt_ring_close(ring)
+    ring.deallocate()
   }
 
   /// Arms multishot polls for the mailbox, the timer and the listeners. A descriptor that is already polled then
@@ -394,8 +404,7 @@ package struct RingTransport: Transport {
       if connection.pointee.flags.contains(.sendInFlight) { connection.pointee.sending = OutBuffer() }
     }
     let cutOff = table.free(closed)
-    nt_ring_close(ring)
-    ring.deallocate()
+    Self.close(ring)
     listeners.free()
     timer.close()
     retries.deallocate()

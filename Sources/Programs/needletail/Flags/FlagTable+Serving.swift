@@ -232,7 +232,9 @@ extension FlagTable {
         "Extra free space allowed in the database file, as a percentage of the data (0 to 100). "
           + "It makes heavy writes more sequential."),
       Flag("reactors", .integer, "one for each CPU, at most 32", "Threads that serve connections."),
-      Flag("reactor", .text, "auto", "I/O method of these threads: auto, io_uring or epoll."),
+      Flag(
+        "reactor", .text, "auto",
+        "I/O method of these threads: auto, io_uring or epoll. Before Linux 6.15, auto chooses epoll."),
       Flag(
         "busy-poll", .duration, "0",
         "Time for which a reactor polls before it sleeps, up to 1ms. Try 50us. "
@@ -241,6 +243,10 @@ extension FlagTable {
         "experimental-balancing", .text, "load",
         "When connections move between reactors: load (away from a busy reactor), never, or always (for tests)."),
       Flag("wal-io", .text, "auto", "I/O method of the WAL: auto, io_uring or pwritev2."),
+      Flag(
+        "huge-pages", .text, "auto",
+        "When to cache the database file in huge pages: auto (if they suit the kernel and the file system), "
+          + "always or never."),
       Flag("max-connections", .integer, "16384 for each reactor", "Maximum number of client connections."),
       Flag(
         "max-connections-per-address", .integer, "0",

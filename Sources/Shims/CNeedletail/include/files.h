@@ -191,11 +191,10 @@ static inline int nt_is_on_network(int fd) {
   }
 }
 
-/// Whether overwriting allocated blocks never needs new space. True only for ext2 to ext4. On XFS, a plain `cp` makes
-/// two files share their blocks until one is written.
-static inline int nt_overwrites_in_place(int fd) {
+/// The type of the file's file system, or 0.
+static inline uint32_t nt_file_system(int fd) {
   struct statfs status;
-  return fstatfs(fd, &status) == 0 && status.f_type == 0xEF53;
+  return fstatfs(fd, &status) == 0 ? (uint32_t)status.f_type : 0;
 }
 
 /// Whether the page cache holds the byte at `offset` in a dirty folio: 1 or 0. -1 if the kernel cannot tell, as before Linux 6.5.
@@ -205,17 +204,9 @@ static inline int nt_is_dirty(int fd, uint64_t offset) {
   return syscall(NT_SYS_CACHESTAT, fd, range, &pages, 0) == 0 ? pages.dirty > 0 : -1;
 }
 
-static inline int nt_is_overlay(int fd) {
-  struct statfs status;
-  return fstatfs(fd, &status) == 0 && status.f_type == 0x794C7630;
-}
-
 /// Makes `fd` a copy of `source` that is closed on exec. 0 or -errno.
 static inline int nt_replace_descriptor(int fd, int source) {
   return syscall(SYS_dup3, source, fd, O_CLOEXEC) >= 0 ? 0 : -errno;
 }
 
-static inline int nt_is_tmpfs(int fd) {
-  struct statfs status;
-  return fstatfs(fd, &status) == 0 && status.f_type == 0x01021994;
-}
+static inline int nt_is_tmpfs(int fd) { return nt_file_system(fd) == 0x01021994; }
