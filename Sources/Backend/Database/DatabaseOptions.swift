@@ -40,7 +40,7 @@ public struct DatabaseOptions: Sendable {
   public var membarrier = true
   /// Whether to cache the file in huge pages of 2 MiB where they suit the kernel and the file system: on XFS from Linux
   /// 6.6, and on ext4 from 6.16. They speed up random gets. On ext4 they slow down small durable commits, because each
-  /// write visits all 512 blocks of its huge page. If a `shared` writer turns this off, readers that open later follow.
+  /// write visits all 512 blocks of its huge page. Later readers follow a writer that does not take turns.
   public var hugePages = true
   /// The free space that the file may add to speed up writes, as a fraction of the live data. Only large, scattered
   /// updates to a large database, with syncs between them, cause this growth. With 0, the file grows only when it has
