@@ -10,7 +10,8 @@ from .results import PICTURED, ROOT, Row, Unpublishable, conditions, distinct, i
 Cell = Callable[[list[Row]], str]
 # The titles of columns, in their order. Other labels follow as they are.
 SYSTEMS = {
-    "backend": "Needletail", "needletail": "Needletail, native", "needletail-grpc": "Needletail, gRPC",
+    "backend": "Needletail", "small-pages": "Needletail without huge pages",
+    "needletail": "Needletail, native", "needletail-grpc": "Needletail, gRPC",
     "lmdb": "LMDB", "py-lmdb": "py-lmdb", "rocksdb": "RocksDB", "etcd": "etcd {}", "valkey": "Valkey {}",
 }
 # The titles of an engine's tests. Other names appear as they are.

@@ -4,6 +4,7 @@ records: {n: 1M, shape: pods}
 configurations:
   lmdb:    {engine: lmdb}
   backend: {engine: backend}
+  small-pages: {engine: backend, options: [huge-pages=no]}
   rocksdb: {engine: rocksdb}
 tests: [get, getfresh, multiget, scan100]
 loads: [{threads: 1, thin: 4}]
