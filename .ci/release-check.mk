@@ -2,11 +2,12 @@
 
 SOAK_PARTS = soak-unit soak-engine soak-kills soak-cluster soak-linear soak-simulator soak-etcd soak-end-to-end soak-crowd \
              soak-python soak-replica soak-local-reads
-PARTS ?= mutants sanitize-address fuzz sanitize-thread test-old-releases test-packages $(SOAK_PARTS)
+PARTS ?= mutants sanitize-address fuzz sanitize-thread test-old-releases test-packages test-kernels $(SOAK_PARTS)
 
 MUTANTS      ?=
 FUZZ_SECONDS ?= 60
 FUZZED       ?=
+KERNELS      ?= linux-image-cloud-amd64 linux-image-6.12-cloud-amd64
 SOAK_CYCLES  ?= 200
 # Members killed and partitioned, of three and of five.
 SOAK_CLUSTER_CYCLES ?= 300
@@ -80,6 +81,10 @@ test-packages: deps-test build install-test-wheel static ## Build, install and r
 	$(PYTHON) -m pytest --noconftest -m soak python/tests/test_installation.py
 	packaging/check .build-static/release dist/needletail-*.whl
 	$(MAKE) image PROGRAMS=.build-static/release
+
+test-kernels: deps-python $(if $(PROGRAMS),,static) ## Test the Debian package on Debian's kernels under qemu (KERNELS="packages"; PROGRAMS=dir skips the build)
+	@bash .ci/dependencies guest
+	NEEDLETAIL_KERNELS='$(KERNELS)' NEEDLETAIL_PROGRAMS='$(or $(PROGRAMS),.build-static/release)' $(PYTHON) -m pytest Tests/Guest -v --capture=no
 
 soak: ## Run the long randomized tests, which are the soak- parts (NEEDLETAIL_SEED=n repeats a run)
 	@$(MAKE) --no-print-directory release-check PARTS='$(SOAK_PARTS)'
