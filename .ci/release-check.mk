@@ -35,7 +35,7 @@ against-etcd = $(PYTHON) Tests/EndToEnd/$(1).py --server $(PRODUCTS)/needletail 
 .PHONY: release-check build-asan build-old-releases sanitize soak $(PARTS) $(SOAK_PARTS)
 
 release-check: deps-test ## Run the long checks before a release, for hours (PARTS="names": only those; each is also a target)
-	@bash .ci/dependencies cross && bash .ci/dependencies image
+	@bash .ci/dependencies cross && bash .ci/dependencies image && bash .ci/dependencies guest
 	@echo "make release-check: NEEDLETAIL_SEED=$(FRESH) repeats the soak tests. Logs: .build-logs"
 	@MAKEFLAGS="$$MAKEFLAGS FRESH=$(FRESH)" .ci/stages $@ $(PARTS)
 
