@@ -234,7 +234,7 @@ extension FlagTable {
       Flag("reactors", .integer, "one for each CPU, at most 32", "Threads that serve connections."),
       Flag(
         "reactor", .text, "auto",
-        "I/O method of these threads: auto, io_uring or epoll. Before Linux 6.15, auto chooses epoll."),
+        "I/O method of these threads: auto, io_uring or epoll. auto avoids io_uring if it would show as iowait."),
       Flag(
         "busy-poll", .duration, "0",
         "Time for which a reactor polls before it sleeps, up to 1ms. Try 50us. "
