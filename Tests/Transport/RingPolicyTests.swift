@@ -31,7 +31,7 @@ struct RingPolicyTests {
     let server = try EchoServer(.ioUring, reactors: 17)
     defer { server.stop() }
     let socket = try PlainSocket(server)
-    let large = request("E", (0..<1 << 20).map { UInt8($0 % 251) })
+    let large = request("E", (0..<1_000_000).map { UInt8($0 % 251) })
     try socket.send(large)
     let isWhole = try socket.receive(exactly: large.count) == large
     #expect(isWhole)
