@@ -94,8 +94,10 @@ import Testing
     let directory = try TemporaryDirectory()
     let path = try build(directory, isCheckpointed: isCheckpointed)
     let all = try segments(path)
-    #expect(all.count >= 3)
-    try damage(path, all[1])
+    // The log leaves a segment early, and trims it, if a spare becomes ready. So any segment may be short.
+    let sizes = all.map { FileManager.default.contents(atPath: path + "/member/wal/" + $0)?.count ?? 0 }
+    let middle = try #require(all.indices.dropFirst().dropLast().first { sizes[$0] >= 4 * 4096 })
+    try damage(path, all[middle])
     if isCheckpointed {
       // The tree has it all, so a start does not read what is damaged.
       let copy = directory.path + "/copy-to-start"
@@ -109,7 +111,7 @@ import Testing
     let findings = care.look()
     care.close()
     let corruption = try #require(findings.corruption)
-    #expect(corruption.file == all[1] && findings.report == nil)
+    #expect(corruption.file == all[middle] && findings.report == nil)
     #expect(corruption.index == findings.last.index + 1 && corruption.lastIndex >= UInt64(LogCareTests.count) - 100)
     #expect(findings.applied.index == (isCheckpointed ? UInt64(LogCareTests.count) + 1 : 0))
     let kept = isCheckpointed ? LogCareTests.count : Int(findings.last.index) - 1
@@ -119,7 +121,7 @@ import Testing
     care = try LogCare(path)
     let report = try care.cut()
     care.close()
-    #expect(report.lost.count == all.count - 2 && report.torn != nil)
+    #expect(report.lost.count == all.count - middle - 1 && report.torn != nil)
     care = try LogCare(path)
     #expect(care.look().failure == nil)
     care.close()
