@@ -56,12 +56,7 @@ import NeedletailBackend
 @c @implementation public func nt_cursor_delete(_ cursor: OpaquePointer?) -> Int32 {
   status { () throws(Failure) in
     guard let cursor = CursorPointer(cursor) else { throw .null }
-    let transaction = try cursor.checkedTransaction()
-    guard cursor.pointee.position == .atKey else {
-      _ = try transaction.beginEdit()
-      return NT_NOT_FOUND
-    }
-    return try transaction.delete(cursor.pointee.key, in: cursor.pointee.tree)
+    return try cursor.delete(in: cursor.checkedTransaction()) ? NT_OK : NT_NOT_FOUND
   }
 }
 

@@ -1,7 +1,7 @@
 // What an `nt_cursor` points to.
 //
 // An edit invalidates the engine's cursor. So in a write transaction the handle keeps a copy of its key, and seeks that
-// key again after an edit.
+// key again after any edit but its own.
 
 import CNeedletailAPI
 import NeedletailBackend
@@ -107,7 +107,7 @@ extension CursorPointer {
     do throws(DatabaseError) {
       pointee.edits = nil
       if operation == NT_CURRENT {
-        guard pointee.position == .atKey, try (isStale ? seekOwnKey() : .onKey) == .onKey else {
+        guard pointee.position == .atKey, try isStale ? seekOwnKey() == .onKey : pointee.entries.isValid else {
           if !isStale { pointee.edits = transaction.pointee.edits }
           return false
         }
@@ -124,6 +124,16 @@ extension CursorPointer {
     }
   }
 
+  /// Deletes the cursor's key. Returns false if it has none, or no entry has it.
+  func delete(in transaction: TransactionPointer) throws(Failure) -> Bool {
+    let write = try transaction.beginEdit()
+    guard pointee.position == .atKey, let place = try transaction.place(of: pointee.tree, write),
+      try engine({ () throws(DatabaseError) in try write.delete(pointee.key, in: place) })
+    else { return false }
+    if write.moveToLastEdit(&pointee.entries, in: place) { pointee.edits = transaction.pointee.edits }
+    return true
+  }
+
   @inline(never) private func renew(in transaction: TransactionPointer) throws(Failure) {
     let slice = try transaction.slice(of: pointee.tree)
     pointee.entries.reset(to: slice)
@@ -136,7 +146,7 @@ extension CursorPointer {
   @inline(never) private func seekOwnKey() throws(DatabaseError) -> Landing {
     guard try pointee.entries.seek(pointee.key) else { return .afterLast }
     let found = try pointee.entries.key
-    return found.count == pointee.key.count && found.elementsEqual(pointee.key) ? .onKey : .onSuccessor
+    return compareKeys(found, pointee.key) == 0 ? .onKey : .onSuccessor
   }
 
   /// Moves the engine's cursor. If there is no entry, sets `position` to the end that it passed.

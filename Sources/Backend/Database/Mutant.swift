@@ -25,6 +25,12 @@ enum Mutant: String, CaseIterable, Sendable {
   case rightSpineKeepsPrefix
   case mergeKeepsLongerPrefix
   case mergeLosesCount
+  case mergeKeepsIndex
+  case mergeKeepsPath
+  case mergesOnce
+  case removalKeepsSamples
+  case lastLeafTakesAnyKey
+  case cursorFollowsOthers
   case replacedValueKept
   case abandonedValuesKept
   case editsUnchecked

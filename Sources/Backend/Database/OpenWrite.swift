@@ -92,6 +92,11 @@ package struct OpenWrite {
   package func delete(_ key: UnsafeRawBufferPointer, in place: TreePlace) throws(DatabaseError) -> Bool {
     try edit { () throws(DatabaseError) in try batch.delete(key.bytes, in: place) }
   }
+
+  /// After a successful `delete`, as `EntryCursor.followEdit`.
+  package func moveToLastEdit(_ cursor: inout EntryCursor, in place: TreePlace) -> Bool {
+    cursor.followEdit(of: batch, in: place)
+  }
 }
 
 extension Database {

@@ -39,7 +39,7 @@ extension WriteBatch {
   package func dropTree(named name: String) throws(DatabaseError) -> Bool {
     guard isOpen else { throw .batchClosed }
     guard let tree = tree(named: name) else { return false }
-    _ = try delete(tree, from: nil, to: nil)
+    try clear(tree)
     if Int(tree.raw) == catalog.names.count - 1 {
       catalog.removeLast()
       changed()

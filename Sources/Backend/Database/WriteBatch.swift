@@ -35,6 +35,7 @@ package final class WriteBatch {
   @exclusivity(unchecked) private(set) var spillBudget: SpillBudget
   @exclusivity(unchecked) var descent = Descent()
   @exclusivity(unchecked) var expected = ExpectedLeaves()
+  @exclusivity(unchecked) var cursorEdit = CursorEdit()
   let buffers: EditBuffers
 
   @inline(__always) var path: UnsafeMutablePointer<PathStep> { descent.path }

@@ -1,5 +1,4 @@
-// Edits a branch in scratch memory. Counts and child references change in place, as do separators if there is space.
-// Splits and merges rewrite the page from a `BranchContents`.
+// Edits a branch in scratch memory, in place and without allocating.
 
 import CNeedletail
 import Glibc
@@ -56,106 +55,112 @@ struct BranchEditor {
 }
 
 extension BranchEditor {
-  /// Inserts separator i and the child to its right. Returns false if they do not fit. `scratch` is a buffer of one
-  /// page. The caller must update the left child's count.
-  func insert(
-    at i: Int, separator: UnsafeRawBufferPointer, right: BranchContents.Child, scratch: UnsafeMutableRawPointer
-  ) -> Bool {
-    let n = view.count
-    let level = view.level
-    let prefixLength = view.prefixLength
-    guard let key = separator.baseAddress else { return false }
-    let rest = separator.count - prefixLength
-    let tail = rest > 8 ? 2 + rest - 8 : 0
-    let upper = view.header.upper
-    guard BranchPage.prefixOffset(n + 1, level: level) + prefixLength + tail <= upper else { return false }
+  func set(_ i: Int, _ child: BranchChild) {
+    setChild(i, child.id)
+    setLiveCount(i, child.live)
+  }
 
-    // The arrays move by different distances, so they are rebuilt from a copy.
-    memcpy(scratch, page, view.lower)
-    let old = UnsafeRawPointer(scratch)
-    let width = BranchPage.countWidth(level: level)
-    spread(old, from: BranchPage.headsOffset(n), to: BranchPage.headsOffset(n + 1), at: i, of: n, width: 8)
-    spread(
-      old, from: BranchPage.childrenOffset(n), to: BranchPage.childrenOffset(n + 1), at: i + 1, of: n + 1, width: 4)
-    spread(
-      old, from: BranchPage.countsOffset(n), to: BranchPage.countsOffset(n + 1), at: i + 1, of: n + 1, width: width)
-    spread(
-      old, from: BranchPage.slotsOffset(n, level: level), to: BranchPage.slotsOffset(n + 1, level: level), at: i,
-      of: n, width: 2)
-    memcpy(
-      page + BranchPage.prefixOffset(n + 1, level: level), old + BranchPage.prefixOffset(n, level: level), prefixLength)
-    let header = MutablePageHeader(page)
-    header.setCount(n + 1)
-    page.setU64(BranchPage.headsOffset(n + 1) + 8 * i, keyHead(key, prefixLength, separator.count))
-    if tail == 0 {
-      page.setU16(BranchPage.slotsOffset(n + 1, level: level) + 2 * i, rest)
-    } else {
-      page.setU16(BranchPage.slotsOffset(n + 1, level: level) + 2 * i, upper - tail)
-      page.setU16(upper - tail, rest)
-      memcpy(page + upper - tail + 2, key + prefixLength + 8, rest - 8)
-      header.setUpper(upper - tail)
-    }
-    setChild(i + 1, right.id)
-    setLiveCount(i + 1, right.live)
-    writeSamples()
+  /// Inserts separator i and the child to its right. Returns false if they do not fit. The caller must update the left
+  /// child's count.
+  func insert(at i: Int, separator: UnsafeRawBufferPointer, right: BranchChild, _ buffers: EditBuffers) -> Bool {
+    let needed = BranchPage.size(
+      separators: view.count + 1, tails: tailSize(separator), prefixLength: view.prefixLength, level: view.level)
+    guard needed <= view.header.upper + view.header.garbage else { return false }
+    if needed > view.header.upper { rewrite(prefixLength: view.prefixLength, buffers) }
+    resize(i..<i, to: 1)
+    writeSeparator(i, separator)
+    set(i + 1, right)
     return true
   }
 
-  /// Replaces separator i. Returns false, and changes nothing, if it does not fit. `keyBuffer` must hold any key plus 8
-  /// bytes.
-  func replaceSeparator(at i: Int, _ separator: UnsafeRawBufferPointer, keyBuffer: UnsafeMutableRawPointer) -> Bool {
-    let n = view.count
-    let level = view.level
-    let prefixLength = view.prefixLength
-    guard let key = separator.baseAddress else { return false }
-    let rest = separator.count - prefixLength
-    assert(i < n && rest >= 0)
-    let slotOffset = BranchPage.slotsOffset(n, level: level) + 2 * i
-    let slot = UnsafeRawPointer(page).u16(slotOffset)
-    let oldTail = slot < headerSize ? 0 : 2 + UnsafeRawPointer(page).u16(slot) - 8
-    let newTail = rest > 8 ? 2 + rest - 8 : 0
-    var garbage = view.header.garbage + oldTail
-    let header = MutablePageHeader(page)
-    if newTail == 0 {
-      page.setU16(slotOffset, rest)
+  /// Removes separators, and the child to the right of each.
+  func remove(_ separators: Range<Int>) {
+    discardTails(separators)
+    resize(separators, to: 0)
+  }
+
+  /// Replaces separator i. Returns false, and changes nothing, if it does not fit.
+  func replaceSeparator(at i: Int, _ separator: UnsafeRawBufferPointer, _ buffers: EditBuffers) -> Bool {
+    let (old, new) = (view.tailsSize(i..<i + 1, prefixLength: view.prefixLength), tailSize(separator))
+    let free = view.header.upper - view.lower
+    guard new <= free + view.header.garbage + old else { return false }
+    let sample = view.page.u64(headerSize + 8 * (i >> 4))
+    if new <= old {
+      MutablePageHeader(page).setGarbage(view.header.garbage + old - new)
+      writeSeparator(i, separator, tailAt: view.page.u16(slotOffset(i)))
     } else {
-      var offset = slot
-      if newTail <= oldTail {
-        garbage -= newTail
-      } else {
-        offset = view.header.upper - newTail
-        guard offset >= view.lower else { return rewrite(replacing: i, with: separator, keyBuffer: keyBuffer) }
-        header.setUpper(offset)
-        page.setU16(slotOffset, offset)
+      discardTails(i..<i + 1)
+      page.setU16(slotOffset(i), 0)
+      if new > free { rewrite(prefixLength: view.prefixLength, buffers) }
+      writeSeparator(i, separator)
+    }
+    if i & 15 == 15, mutant(.replacedSampleKept) { page.setU64(headerSize + 8 * (i >> 4), sample) }
+    return true
+  }
+
+  /// Rebuilds the branch without garbage, with a prefix of the same or a shorter length. Uses `buffers.page` and
+  /// `buffers.entry`.
+  func rewrite(prefixLength: Int, _ buffers: EditBuffers) {
+    memcpy(buffers.page, page, pageSize)
+    let old = BranchPage(buffers.page)
+    var builder = BranchBuilder(
+      page, pageSize: pageSize, count: old.count, prefix: .init(start: old.prefix, count: prefixLength))
+    builder.append(old, buffer: buffers.entry)
+  }
+
+  /// Sets separator i, with its tail in the free space.
+  func writeSeparator(_ i: Int, _ separator: UnsafeRawBufferPointer) {
+    let upper = view.header.upper - tailSize(separator)
+    assert(i < view.count && upper >= view.lower)
+    MutablePageHeader(page).setUpper(upper)
+    writeSeparator(i, separator, tailAt: upper)
+  }
+
+  private func writeSeparator(_ i: Int, _ separator: UnsafeRawBufferPointer, tailAt offset: Int) {
+    guard let key = separator.baseAddress else { return }
+    let (head, rest) = (keyHead(key, view.prefixLength, separator.count), separator.count - view.prefixLength)
+    page.setU64(BranchPage.headsOffset(view.count) + 8 * i, head)
+    if i & 15 == 15 { page.setU64(headerSize + 8 * (i >> 4), head) }
+    page.setU16(slotOffset(i), rest > 8 ? offset : rest)
+    guard rest > 8 else { return }
+    page.setU16(offset, rest)
+    memcpy(page + offset + 2, key + view.prefixLength + 8, rest - 8)
+  }
+
+  private func slotOffset(_ i: Int) -> Int { BranchPage.slotsOffset(view.count, level: view.level) + 2 * i }
+
+  private func tailSize(_ separator: UnsafeRawBufferPointer) -> Int {
+    BranchPage.tailSize(rest: separator.count - view.prefixLength)
+  }
+
+  private func discardTails(_ separators: Range<Int>) {
+    let size = view.tailsSize(separators, prefixLength: view.prefixLength)
+    MutablePageHeader(page).setGarbage(view.header.garbage + size)
+  }
+
+  /// Replaces the separators in `gap`, and the child to the right of each, with `length` undefined ones.
+  private func resize(_ gap: Range<Int>, to length: Int) {
+    let (old, new) = (view.count, view.count - gap.count + length)
+    let (level, prefixLength) = (view.level, view.prefixLength)
+    // The gap cuts each of the four arrays, which leaves five pieces. Piece k lies between cuts k and k + 1.
+    func cut(_ k: Int, at i: Int, of n: Int) -> Int {
+      switch k {
+      case 0: BranchPage.headsOffset(n)
+      case 1: BranchPage.headsOffset(n) + 8 * i
+      case 2: BranchPage.childrenOffset(n) + 4 * (i + 1)
+      case 3: BranchPage.countsOffset(n) + BranchPage.countWidth(level: level) * (i + 1)
+      case 4: BranchPage.slotsOffset(n, level: level) + 2 * i
+      default: BranchPage.prefixOffset(n, level: level) + prefixLength
       }
-      page.setU16(offset, rest)
-      memcpy(page + offset + 2, key + prefixLength + 8, rest - 8)
     }
-    header.setGarbage(garbage)
-    let head = keyHead(key, prefixLength, separator.count)
-    page.setU64(BranchPage.headsOffset(n) + 8 * i, head)
-    if i & 15 == 15, !mutant(.replacedSampleKept) { page.setU64(headerSize + 8 * (i >> 4), head) }
-    return true
-  }
-
-  private func rewrite(
-    replacing i: Int, with separator: UnsafeRawBufferPointer, keyBuffer: UnsafeMutableRawPointer
-  ) -> Bool {
-    let level = view.level
-    let prefixLength = view.prefixLength
-    var contents = BranchContents(view, keyBuffer: keyBuffer)
-    contents.separators[i] = [UInt8](separator)
-    guard contents.encodedSize(prefixLength: prefixLength, level: level) <= pageSize else { return false }
-    let prefix = [UInt8](UnsafeRawBufferPointer(start: view.prefix, count: prefixLength))
-    MutablePageHeader(page).setUpper(pageSize)
-    prefix.withUnsafeBytes { contents.encode(into: page, pageSize: pageSize, level: level, prefix: $0) }
-    return true
-  }
-
-  /// Copies an array of `count` elements from `old`, leaving a gap for one at index `at`.
-  private func spread(_ old: UnsafeRawPointer, from: Int, to: Int, at: Int, of count: Int, width: Int) {
-    memcpy(page + to, old + from, at * width)
-    memcpy(page + to + (at + 1) * width, old + from + at * width, (count - at) * width)
+    for step in 0..<5 {
+      // In this order, a piece overwrites only those that have already moved.
+      let k = new > old ? 4 - step : step
+      let (from, to) = (cut(k, at: gap.upperBound, of: old), cut(k, at: gap.lowerBound + length, of: new))
+      if from != to { memmove(page + to, page + from, cut(k + 1, at: gap.lowerBound, of: old) - from) }
+    }
+    MutablePageHeader(page).setCount(new)
+    if new > old || !mutant(.removalKeepsSamples) { writeSamples() }
   }
 
   private func writeSamples() {
@@ -164,96 +169,5 @@ extension BranchEditor {
     let samples = n >> 4
     for j in 0..<samples { page.setU64(headerSize + 8 * j, view.head(16 * j + 15, count: n)) }
     memset(page + headerSize + 8 * samples, 0, heads - headerSize - 8 * samples)
-  }
-}
-
-/// A decoded branch, for splits and merges.
-struct BranchContents {
-  struct Child {
-    var id: PageID
-    var live: UInt64
-  }
-  /// Whole separators, prefix included.
-  var separators: [[UInt8]] = []
-  var children: [Child] = []
-
-  init() {}
-
-  init(_ branch: BranchPage, keyBuffer: UnsafeMutableRawPointer) {
-    let n = branch.count
-    separators.reserveCapacity(n + 2)
-    children.reserveCapacity(n + 3)
-    for i in 0..<n {
-      let length = branch.copySeparator(i, to: keyBuffer)
-      separators.append([UInt8](UnsafeRawBufferPointer(start: keyBuffer, count: length)))
-    }
-    for i in 0...n { children.append(Child(id: branch.child(i), live: branch.liveCount(i))) }
-  }
-
-  /// Separators [from, to) and the children around them.
-  func slice(from: Int, to: Int) -> BranchContents {
-    var part = BranchContents()
-    part.separators = Array(separators[from..<to])
-    part.children = Array(children[from...to])
-    return part
-  }
-
-  var live: UInt64 { children.reduce(0) { $0 + $1.live } }
-
-  static func encodedSize(separators n: Int, tails: Int, prefixLength: Int, level: Int) -> Int {
-    BranchPage.prefixOffset(n, level: level) + prefixLength + tails
-  }
-
-  private static func tailSize(_ length: Int, prefixLength: Int) -> Int {
-    let rest = length - prefixLength
-    return rest > 8 ? 2 + rest - 8 : 0
-  }
-
-  func encodedSize(prefixLength: Int, level: Int) -> Int {
-    let tails = separators.reduce(0) { $0 + Self.tailSize($1.count, prefixLength: prefixLength) }
-    return Self.encodedSize(separators: separators.count, tails: tails, prefixLength: prefixLength, level: level)
-  }
-
-  /// Writes the contents into a formatted page. The caller has checked that they fit.
-  func encode(
-    into page: UnsafeMutableRawPointer, pageSize: Int, level: Int, prefix: UnsafeRawBufferPointer
-  ) {
-    let n = separators.count
-    let prefixLength = prefix.count
-    assert(children.count == n + 1)
-    assert(encodedSize(prefixLength: prefixLength, level: level) <= pageSize)
-    let header = MutablePageHeader(page)
-    header.setCount(n)
-    header.setPrefixLength(prefixLength)
-    header.setGarbage(0)
-    if let source = prefix.baseAddress { memcpy(page + BranchPage.prefixOffset(n, level: level), source, prefixLength) }
-    let heads = BranchPage.headsOffset(n)
-    // The padding between samples and heads is zeroed, so that equal contents give equal pages.
-    memset(page + headerSize, 0, heads - headerSize)
-    let slots = BranchPage.slotsOffset(n, level: level)
-    var upper = pageSize
-    for (i, separator) in separators.enumerated() {
-      separator.withUnsafeBytes { bytes in
-        guard let key = bytes.baseAddress else { return }
-        let head = keyHead(key, prefixLength, bytes.count)
-        page.setU64(heads + 8 * i, head)
-        if i & 15 == 15 { page.setU64(headerSize + 8 * (i >> 4), head) }
-        let rest = bytes.count - prefixLength
-        if rest <= 8 {
-          page.setU16(slots + 2 * i, rest)
-        } else {
-          upper -= 2 + rest - 8
-          page.setU16(slots + 2 * i, upper)
-          page.setU16(upper, rest)
-          memcpy(page + upper + 2, key + prefixLength + 8, rest - 8)
-        }
-      }
-    }
-    header.setUpper(upper)
-    let editor = BranchEditor(page, pageSize: pageSize)
-    for (i, child) in children.enumerated() {
-      editor.setChild(i, child.id)
-      editor.setLiveCount(i, child.live)
-    }
   }
 }

@@ -25,30 +25,26 @@ struct LeafEditor {
   /// reclaim.
   var free: Int { view.header.upper - view.lower }
   var freeAfterRewrite: Int { free + view.header.garbage }
-  /// Bytes in use, excluding the header.
-  var used: Int { pageSize - headerSize - freeAfterRewrite }
 
   /// Inserts an entry at index `i`. The caller has checked that it fits.
   func insert(at i: Int, head: UInt64, rest: Int, tail: UnsafeRawPointer, value: StoredValue) {
     let n = view.count
-    let prefixLength = view.prefixLength
     let tailLength = max(0, rest - 8)
     let upper = view.header.upper - 4 - tailLength - value.bytes.count
     assert(i <= n && upper >= view.lower + 10)
     // Highest part first: each move's target overlaps only what has already moved.
-    memmove(page + LeafPage.prefixOffset(count: n + 1), page + LeafPage.prefixOffset(count: n), prefixLength)
-    memmove(
-      page + LeafPage.slotOffset(i + 1, count: n + 1), page + LeafPage.slotOffset(i, count: n), 2 * (n - i))
-    memmove(page + LeafPage.slotOffset(0, count: n + 1), page + LeafPage.slotOffset(0, count: n), 2 * i)
-    memmove(page + headerSize + 8 * (i + 1), page + headerSize + 8 * i, 8 * (n - i))
-    page.setU64(headerSize + 8 * i, head)
-    page.setU16(LeafPage.slotOffset(i, count: n + 1), upper)
+    let (headAt, slotAt) = (headerSize &+ 8 &* i, LeafPage.slotOffset(i, count: n))
+    memmove(page + slotAt + 10, page + slotAt, view.lower &- slotAt)
+    memmove(page + headAt + 8, page + headAt, slotAt &- headAt)
+    page.setU64(headAt, head)
+    page.setU16(slotAt &+ 8, upper)
     header.setCount(n + 1)
     header.setUpper(upper)
     writeRecord(at: upper, rest: rest, tail: tail, value: value)
   }
 
-  private func writeRecord(at offset: Int, rest: Int, tail: UnsafeRawPointer, value: StoredValue) {
+  @inline(__always)
+  fileprivate func writeRecord(at offset: Int, rest: Int, tail: UnsafeRawPointer, value: StoredValue) {
     let tailLength = max(0, rest - 8)
     page.setU16(offset, rest)
     page.setU16(offset + 2, value.lengthField)
@@ -79,12 +75,9 @@ struct LeafEditor {
     } else {
       header.setGarbage(view.header.garbage + length)
     }
-    let prefixLength = view.prefixLength
-    memmove(page + headerSize + 8 * i, page + headerSize + 8 * (i + 1), 8 * (n - 1 - i))
-    memmove(page + LeafPage.slotOffset(0, count: n - 1), page + LeafPage.slotOffset(0, count: n), 2 * i)
-    memmove(
-      page + LeafPage.slotOffset(i, count: n - 1), page + LeafPage.slotOffset(i + 1, count: n), 2 * (n - 1 - i))
-    memmove(page + LeafPage.prefixOffset(count: n - 1), page + LeafPage.prefixOffset(count: n), prefixLength)
+    let (headEnd, slotAt) = (headerSize &+ 8 &* i &+ 8, LeafPage.slotOffset(i, count: n))
+    memmove(page + headEnd - 8, page + headEnd, slotAt &- headEnd)
+    memmove(page + slotAt - 8, page + slotAt + 2, view.lower &- slotAt &- 2)
     header.setCount(n - 1)
   }
 }
@@ -116,69 +109,73 @@ struct LeafBuilder {
   }
 
   /// Adds an entry whose whole key is given.
-  mutating func append(key: UnsafeRawPointer, length: Int, value: StoredValue) {
-    let rest = length - prefixLength
-    let tail = max(0, rest - 8)
-    append(
-      head: keyHead(key, prefixLength, length), rest: rest, tail: key + (length - tail), tailLength: tail,
-      lengthField: value.lengthField, value: value.bytes)
+  @inline(__always) mutating func append(key: UnsafeRawPointer, length: Int, value: StoredValue) {
+    let rest = length &- prefixLength
+    upper &-= 4 &+ max(0, rest &- 8) &+ value.bytes.count
+    assert(written < count && rest >= 0 && upper >= LeafPage.prefixOffset(count: count) + prefixLength)
+    page.setU64(headerSize &+ 8 &* written, keyHead(key, prefixLength, length))
+    page.setU16(LeafPage.slotOffset(written, count: count), upper)
+    LeafEditor(page, pageSize: pageSize).writeRecord(at: upper, rest: rest, tail: key + prefixLength + 8, value: value)
+    written &+= 1
+    MutablePageHeader(page).setUpper(upper)
   }
 
   /// Adds entries [from, to) of another leaf. `buffer` must hold any key plus 8 bytes.
   mutating func append(_ source: LeafPage, from: Int, to: Int, buffer: UnsafeMutableRawPointer) {
-    let n = source.count
-    let samePrefix = source.prefixLength == prefixLength
-    if !samePrefix { buffer.copyMemory(from: source.prefix, byteCount: source.prefixLength) }
+    guard source.prefixLength != prefixLength else { return copy(source, from: from, to: to) }
+    let (n, oldPrefix) = (source.count, source.prefixLength)
+    buffer.copyMemory(from: source.prefix, byteCount: oldPrefix)
     for i in from..<to {
       let record = source.recordOffset(i, count: n)
-      let tail = source.tailLength(record)
       let stored = UnsafeRawBufferPointer(
-        start: source.page + record + 4 + tail, count: source.storedValueLength(record))
-      let lengthField = source.page.u16(record + 2)
-      if samePrefix {
-        append(
-          head: source.head(i), rest: source.page.u16(record), tail: source.page + record + 4, tailLength: tail,
-          lengthField: lengthField, value: stored)
-      } else {
-        let length = source.prefixLength + source.copyRest(i, to: buffer + source.prefixLength, count: n)
-        let rest = length - prefixLength
-        let newTail = max(0, rest - 8)
-        append(
-          head: keyHead(UnsafeRawPointer(buffer), prefixLength, length), rest: rest,
-          tail: UnsafeRawPointer(buffer) + (length - newTail), tailLength: newTail, lengthField: lengthField,
-          value: stored)
-      }
+        start: source.page + record + 4 + source.tailLength(record), count: source.storedValueLength(record))
+      append(
+        key: buffer, length: oldPrefix &+ source.copyRest(i, to: buffer + oldPrefix, count: n),
+        value: StoredValue(bytes: stored, isOverflow: source.isOverflow(record)))
     }
   }
 
-  private mutating func append(
-    head: UInt64, rest: Int, tail: UnsafeRawPointer, tailLength: Int, lengthField: Int, value: UnsafeRawBufferPointer
-  ) {
-    assert(written < count && rest >= 0)
-    upper -= 4 + tailLength + value.count
+  /// With an equal prefix, heads and records stay as they are. Adjacent records move in one copy.
+  private mutating func copy(_ source: LeafPage, from: Int, to: Int) {
+    assert(written + to - from <= count)
+    memcpy(page + headerSize + 8 * written, source.page + headerSize + 8 * from, 8 * (to - from))
+    let (n, page, slots) = (source.count, page, page + LeafPage.slotOffset(written - from, count: count))
+    var (upper, start, end) = (upper, 0, 0)
+    for i in from..<to {
+      let record = source.recordOffset(i, count: n)
+      let length = source.recordLength(record)
+      if record &+ length != start {
+        memcpy(page + upper, source.page + start, end &- start)
+        end = record &+ length
+      }
+      (start, upper) = (record, upper &- length)
+      slots.setU16(2 &* i, upper)
+    }
     assert(upper >= LeafPage.prefixOffset(count: count) + prefixLength)
-    page.setU64(headerSize + 8 * written, head)
-    page.setU16(LeafPage.slotOffset(written, count: count), upper)
-    page.setU16(upper, rest)
-    page.setU16(upper + 2, lengthField)
-    if tailLength > 0 { memcpy(page + upper + 4, tail, tailLength) }
-    if let source = value.baseAddress, value.count > 0 { memcpy(page + upper + 4 + tailLength, source, value.count) }
-    written += 1
+    memcpy(page + upper, source.page + start, end &- start)
+    (self.upper, written) = (upper, written + to - from)
     MutablePageHeader(page).setUpper(upper)
   }
+
 }
 
+/// An entry's weight is the bytes that it takes in a leaf. Weights exclude the leaf's prefix.
 extension LeafPage {
-  /// The bytes that entries [from, to) need in a page with another prefix, excluding the prefix itself.
-  func weight(from: Int, to: Int, prefixLength newPrefix: Int) -> Int {
-    let n = count
-    let shift = prefixLength - newPrefix
-    var total = 0
-    for i in from..<to {
-      let record = recordOffset(i, count: n)
-      let rest = page.u16(record) + shift
-      total += leafEntryOverhead + max(0, rest - 8) + storedValueLength(record)
+  /// Of all entries. Reads only the header.
+  @inline(__always) func weight(pageSize: Int) -> Int { 10 &* count &+ pageSize &- header.upper &- header.garbage }
+
+  @inline(__always) func weight(of i: Int) -> Int { 10 &+ recordLength(recordOffset(i, count: count)) }
+
+  /// Of entries [from, to) in a page with that prefix.
+  func weight(from: Int, to: Int, prefixLength newPrefix: Int, pageSize: Int) -> Int {
+    let (n, shift) = (count, prefixLength - newPrefix)
+    func sum(_ entries: Range<Int>) -> Int {
+      entries.reduce(0) { total, i in
+        let record = recordOffset(i, count: n)
+        return total &+ leafEntryOverhead &+ max(0, page.u16(record) &+ shift &- 8) &+ storedValueLength(record)
+      }
     }
-    return total
+    // Each record is a likely cache miss, so read the smaller part.
+    return shift == 0 && 2 * (to - from) > n ? weight(pageSize: pageSize) - sum(0..<from) - sum(to..<n) : sum(from..<to)
   }
 }

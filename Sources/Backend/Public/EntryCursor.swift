@@ -27,6 +27,17 @@ import Glibc
     (packedID, isPacked, isOutside) = (slice.pointee.packedID, slice.pointee.packedID != 0, false)
   }
 
+  /// Moves to the entry that the batch's last edit has put, or between the neighbours of the one that it has deleted.
+  /// Returns false if the batch has lost that position, as after a spill. The cursor must then be reset.
+  @inline(__always) mutating func followEdit(of batch: WriteBatch, in place: TreePlace) -> Bool {
+    guard let leaf = batch.descent.leaf else { return false }
+    assert(leaf.tree == place.id)
+    let view = TreeView(source: batch.source, root: batch.catalog.roots[Int(place.id.raw)])
+    cursor.follow(&batch.descent, to: leaf.page, in: view)
+    (packedID, isPacked, isOutside) = (place.packedID, place.packedID != 0, false)
+    return true
+  }
+
   /// Frees the copy of a long key, which may have megabytes.
   package mutating func trim() { if cursor.longBuffer != nil { free(cursor.longBuffer.take()) } }
 
@@ -49,7 +60,7 @@ import Glibc
     length > 4 && key.loadUnaligned(as: UInt32.self) == packedID.bigEndian
   }
 
-  @inline(__always) var isValid: Bool { cursor.isValid && !isOutside }
+  @inline(__always) package var isValid: Bool { cursor.isValid && !isOutside }
 
   package var key: UnsafeRawBufferPointer {
     @inline(__always) mutating get throws(DatabaseError) {
@@ -87,13 +98,13 @@ import Glibc
 
   @inline(__always) package mutating func next() throws(DatabaseError) -> Bool {
     guard isPacked else { return try cursor.next() }
-    guard isValid else { return false }
+    guard !isOutside else { return false }
     return try arrive(cursor.next())
   }
 
   @inline(__always) package mutating func previous() throws(DatabaseError) -> Bool {
     guard isPacked else { return try cursor.previous() }
-    guard isValid else { return false }
+    guard !isOutside else { return false }
     return try arrive(cursor.previous())
   }
 

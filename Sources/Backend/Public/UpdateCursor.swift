@@ -3,8 +3,8 @@
 /// A cursor over a tree inside an update. It starts unpositioned and moves in key order, in both directions.
 ///
 /// The cursor tracks its position by key, so it stays valid across any edit in the same update. If its entry is
-/// deleted, `next` and `previous` move to the neighbouring entries without skipping any. A step costs amortised O(1);
-/// the first step after an edit costs O(log n).
+/// deleted, `next` and `previous` move to the neighbouring entries without skipping any. A step costs amortised O(1),
+/// also after the cursor's own `put` or `delete`. The first step after any other edit costs O(log n).
 public struct UpdateCursor: ~Copyable, ~Escapable {
   private let batch: WriteBatch
   private let tree: TreeName
@@ -14,12 +14,14 @@ public struct UpdateCursor: ~Copyable, ~Escapable {
   /// The value of `batch.edits` when `cursor` moved to the current key, or nil. `cursor` is valid while the count is
   /// unchanged.
   private var arrival: UInt64?
+  private let number: UInt64
 
   @_lifetime(immortal)
   fileprivate init(_ batch: WriteBatch, _ tree: TreeName) throws(DatabaseError) {
     cursor = try batch.cursor(tree)
     self.batch = batch
     self.tree = tree
+    number = batch.cursorEdit.takeNumber()
   }
 
   // MARK: The entry
@@ -44,13 +46,15 @@ public struct UpdateCursor: ~Copyable, ~Escapable {
   private func isAtEntry() throws(DatabaseError) -> Bool {
     if arrival == batch.edits { return true }
     let home = try batch.place(of: tree)
-    return try home.withKey(place.span.bytes) { (key) throws(DatabaseError) in try batch.get(home.id, key) != nil }
+    return try home.withKey(place.span.bytes) { (key) throws(DatabaseError) in try batch.view(home.id).contains(key, readsLittle: false) }
   }
 
   /// Deletes the current entry and leaves the cursor between its neighbours. Returns false if there is no entry.
   @discardableResult
   public func delete() throws(DatabaseError) -> Bool {
-    try batch.delete(place.span.bytes, in: batch.place(of: tree))
+    guard try batch.delete(place.span.bytes, in: batch.place(of: tree)) else { return false }
+    batch.cursorEdit.note(by: number, edits: batch.edits)
+    return true
   }
 
   /// Replaces the current value. Returns false, and changes nothing, if the cursor is not on an entry. Throws
@@ -59,6 +63,7 @@ public struct UpdateCursor: ~Copyable, ~Escapable {
   public func put(_ value: RawSpan) throws(DatabaseError) -> Bool {
     guard try isAtEntry() else { return false }
     try batch.put(place.span.bytes, value, in: batch.place(of: tree))
+    batch.cursorEdit.note(by: number, edits: batch.edits)
     return true
   }
 
@@ -94,31 +99,30 @@ public struct UpdateCursor: ~Copyable, ~Escapable {
   @_lifetime(self: copy self)
   public mutating func previous() throws(DatabaseError) -> Bool {
     guard !place.isEmpty else { return false }
-    _ = try seekCurrentKey()
-    return try arrive(cursor.isValid ? cursor.previous() : cursor.last())
+    let isAtKey = try seekCurrentKey()
+    return try arrive(isAtKey || cursor.isValid ? cursor.previous() : cursor.last())
   }
 
-  /// Recreates `cursor` if the batch has been edited. Also clears `arrival` until `arrive` sets it again, because the
-  /// move in between may throw.
-  @_lifetime(self: copy self)
-  private mutating func refresh() throws(DatabaseError) {
-    let isFresh = arrival == batch.edits || mutant(.cursorIgnoresEdits) && arrival != nil
-    arrival = nil
-    if !isFresh { cursor = try batch.cursor(tree) }
+  /// Brings `cursor` up to date with the batch's edits, and returns whether it has kept its position. Also clears
+  /// `arrival` until `arrive` sets it again, because the move in between may throw.
+  @_lifetime(self: copy self) @discardableResult
+  private mutating func refresh() throws(DatabaseError) -> Bool {
+    if let arrival = arrival.take(), arrival == batch.edits || mutant(.cursorIgnoresEdits) { return true }
+    let home = try batch.place(of: tree)
+    if batch.cursorEdit.take(by: number, edits: batch.edits), cursor.followEdit(of: batch, in: home) { return true }
+    withUnsafePointer(to: TreeSlice(view: try batch.view(home.id), packedID: home.packedID)) { cursor.reset(to: $0) }
+    return false
   }
 
-  /// Moves `cursor` to the first entry not less than the current key. Returns whether that entry has the current key.
+  /// Returns true if `cursor` is at the current key. Otherwise it is at the first greater one, if there is one.
   @_lifetime(self: copy self)
   private mutating func seekCurrentKey() throws(DatabaseError) -> Bool {
-    if arrival == batch.edits || mutant(.cursorIgnoresEdits) && arrival != nil {
-      arrival = nil
-      return true
-    }
-    try refresh()
+    if try refresh() { return true }
     let place = place
     let found = try place.span.bytes.withUnsafeBytes { (key) throws(DatabaseError) in try cursor.seek(key) }
     guard found else { return false }
-    return try cursor.key.elementsEqual(place)
+    let key = try cursor.key
+    return place.withUnsafeBytes { compareKeys(key, $0) == 0 }
   }
 
   @_lifetime(self: copy self)
@@ -131,6 +135,26 @@ public struct UpdateCursor: ~Copyable, ~Escapable {
     place.removeAll(keepingCapacity: true)
     place.append(contentsOf: key)
     arrival = batch.edits
+    return true
+  }
+}
+
+/// Which `UpdateCursor` made a batch's last edit. The batch records it, because a cursor's edits are not mutating.
+struct CursorEdit {
+  private var cursors: UInt64 = 0
+  private var last: (cursor: UInt64, edits: UInt64) = (0, 0)
+
+  mutating func takeNumber() -> UInt64 {
+    cursors += 1
+    return cursors
+  }
+
+  mutating func note(by cursor: UInt64, edits: UInt64) { last = (cursor, edits) }
+
+  /// True at most once, because the cursor then moves on.
+  mutating func take(by cursor: UInt64, edits: UInt64) -> Bool {
+    guard last.edits == edits, last.cursor == cursor || mutant(.cursorFollowsOthers) else { return false }
+    last = (0, 0)
     return true
   }
 }

@@ -10,6 +10,8 @@ import Glibc
 
   @usableFromInline var position: LeafPosition
   @usableFromInline package private(set) var isValid = false
+  /// The cursor's entry has been deleted. `position` has the index of its successor, which may be the leaf's count.
+  private(set) var isBetween = false
   private(set) var tree: TreeView
   /// The root's level, which is the number of branches in `path`.
   private var depth = 0
@@ -49,6 +51,18 @@ import Glibc
     depth = min(Int(tree.root.level), depthLimit - 1)
     readAhead = tree.source.isLargerThanMemory && depth > 0 ? ReadAhead() : nil
     invalidate()
+  }
+
+  /// Takes over the position of a batch's last edit. `view` is the edited tree.
+  @inline(__always) mutating func follow(_ descent: inout Descent, to leaf: UnsafeRawPointer, in view: TreeView) {
+    (tree, depth) = (view, descent.depth)
+    for step in 0..<depth { path[step] = Step(page: descent.path[step].page, index: descent.path[step].index) }
+    // The next leaf is still worth fetching.
+    let ahead = position.ahead
+    position = LeafPosition(leaf, count: LeafPage(leaf).count, pageSize: view.source.pageSize, key: position.key)
+    (position.index, position.ahead) = (descent.lastEdit.index, ahead)
+    (isValid, isBetween) = (!descent.lastEdit.isRemoval, descent.lastEdit.isRemoval)
+    if isValid { position.scanEnd = LeafPage(leaf).count }
   }
 
   // MARK: Moving
@@ -154,16 +168,22 @@ import Glibc
 
   /// The first step of a scan, or one that leaves the leaf.
   @usableFromInline @inline(never) mutating func slowStep(_ direction: Int) throws(DatabaseError) -> Bool {
-    guard isValid else { return false }
+    guard isValid else { return try isBetween ? leaveGap(direction) : false }
     guard 0..<leaf.count ~= position.index &+ direction else { return try leaveLeaf(direction) }
     position.index &+= direction
     scanLeaf(direction)
     return true
   }
 
+  private mutating func leaveGap(_ direction: Int) throws(DatabaseError) -> Bool {
+    if direction > 0 { position.index &-= 1 }
+    (isValid, isBetween, position.scanEnd) = (true, false, leaf.count)
+    return try position.step(direction) ? true : leaveLeaf(direction)
+  }
+
   // MARK: Leaves
 
-  @inline(__always) private mutating func invalidate() { (isValid, position.scanEnd) = (false, 0) }
+  @inline(__always) private mutating func invalidate() { (isValid, isBetween, position.scanEnd) = (false, false, 0) }
 
   @inline(__always) private mutating func endScan() {
     invalidate()

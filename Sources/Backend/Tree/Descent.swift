@@ -5,8 +5,8 @@ struct PathStep {
   var index: Int
 }
 
-/// A tree's last leaf. Any descent in that tree invalidates it.
-struct AppendPosition {
+/// A leaf in scratch memory.
+struct WritableLeaf {
   var tree: TreeID
   var id: PageID
   var page: UnsafeMutableRawPointer
@@ -19,8 +19,12 @@ struct Descent {
   private(set) var depth = 0
   /// Changes whenever `path` or its pages may have changed.
   private(set) var generation: UInt64 = 0
-  /// The position of the next `append`, and the branches above it.
-  private(set) var appendPosition: AppendPosition?
+  /// The leaf at the end of `path`, while `path` is valid. Edits in key order find their entries there.
+  private(set) var leaf: WritableLeaf?
+  /// The index in `leaf` of the entry that was last put, or of the successor of the one that was last removed.
+  var lastEdit = (index: 0, isRemoval: false)
+  /// A tree's last leaf, and the branches above it, for the next `append`. Any other edit of that tree invalidates it.
+  private(set) var appendPosition: WritableLeaf?
   let appendPath = UnsafeMutablePointer<PathStep>.allocate(capacity: depthLimit)
   /// The leaf and index of the last insertion. They reveal ascending keys in the middle of a tree, for which a leaf
   /// splits as it does for an append.
@@ -41,25 +45,45 @@ struct Descent {
   @inline(__always) mutating func noteEdit() { generation &+= 1 }
 
   @inline(__always) mutating func enter(_ tree: TreeID) {
+    leaf = nil
+    stay(in: tree)
+  }
+
+  /// An edit reuses `path`.
+  @inline(__always) mutating func stay(in tree: TreeID) {
     generation &+= 1
     if appendPosition?.tree == tree, !mutant(.appendPositionKept) { appendPosition = nil }
+  }
+
+  @inline(__always) mutating func arrive(at leaf: WritableLeaf) { self.leaf = leaf }
+
+  /// `path` no longer leads to `leaf`.
+  @inline(__always) mutating func forgetLeaf() {
+    leaf = nil
+    generation &+= 1
   }
 
   /// Pages have changed without a descent.
   @inline(__always) mutating func forgetPositions() {
     appendPosition = nil
-    generation &+= 1
+    forgetLeaf()
   }
 
   @inline(__always) mutating func noteInsert(leaf: PageID, index: Int) { lastInsert = (leaf, index) }
 
   @inline(__always) mutating func forgetInsert() { lastInsert = (0, -1) }
 
-  /// `path` must lead to the position's leaf.
-  @inline(__always) mutating func saveAppendPosition(_ position: AppendPosition) {
+  /// `leaf` must be the tree's last.
+  @inline(__always) mutating func saveAppendPosition() {
     assert(isRightmost)
     appendPath.update(from: path, count: depth)
-    appendPosition = position
+    appendPosition = leaf
+  }
+
+  /// Whether `path` leads to the tree's first leaf.
+  @inline(__always) var isLeftmost: Bool {
+    for step in 0..<depth where path[step].index > 0 { return false }
+    return true
   }
 
   /// Whether `path` leads to the tree's last leaf.

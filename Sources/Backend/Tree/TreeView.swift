@@ -66,9 +66,10 @@ package struct TreeView {
     return try source.value(of: leaf, index)
   }
 
+  /// `visit` gets the level of each branch on the way, and the index of the chosen child.
   @inline(__always)
-  private func findChecked(
-    _ key: UnsafeRawBufferPointer, readsSinglePages: Bool
+  func findChecked(
+    _ key: UnsafeRawBufferPointer, readsSinglePages: Bool, visit: (_ level: Int, _ child: Int) -> Void = { _, _ in }
   ) throws(DatabaseError) -> (leaf: LeafPage, index: Int)? {
     guard root.page != 0, let bytes = key.baseAddress, key.count > 0 else { return nil }
     let length = key.count
@@ -81,6 +82,7 @@ package struct TreeView {
         throw source.boundsError(page)
       }
       let child = branch.childIndex(bytes, length, pageSize: source.pageSize)
+      visit(level, child)
       level &-= 1
       source.prefetchHeader(branch.child(child))
       if readsSinglePages { source.startFirstRead(of: branch.child(child)) }

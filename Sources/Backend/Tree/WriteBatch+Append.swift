@@ -41,10 +41,7 @@ extension WriteBatch {
   ) throws(DatabaseError) {
     try put(tree, key, value)
     // The put's last descent ended at the leaf that has the entry.
-    guard descent.isRightmost else { return }
-    let id =
-      depth == 0 ? catalog.roots[Int(tree.raw)].page : BranchPage(path[depth - 1].page).child(path[depth - 1].index)
-    descent.saveAppendPosition(AppendPosition(tree: tree, id: id, page: scratch[id]))
+    if descent.isRightmost { descent.saveAppendPosition() }
   }
 
   private enum Attempt {
@@ -56,7 +53,7 @@ extension WriteBatch {
   }
 
   private func append(
-    at position: AppendPosition, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer
+    at position: WritableLeaf, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer
   ) -> Attempt {
     let leaf = LeafEditor(position.page, pageSize: geometry.pageSize)
     let prefix = leaf.view.prefixLength

@@ -25,7 +25,7 @@ extension WriteBatch {
     guard low < high else { return 0 }
     let removed = high - low
     guard removed <= view.count else { throw .corrupt(page: view.root.page, reason: .count) }
-    descent.forgetPositions()
+    defer { descent.forgetPositions() }
     if removed == view.count {
       try clear(tree)
     } else {
@@ -43,8 +43,11 @@ extension WriteBatch {
     return removed
   }
 
-  private func clear(_ tree: TreeID) throws(DatabaseError) {
+  /// Frees all pages of a tree.
+  func clear(_ tree: TreeID) throws(DatabaseError) {
     let root = catalog.roots[Int(tree.raw)]
+    guard root.page != 0 else { return }
+    descent.forgetPositions()
     let page = try source.page(root.page, level: Int(root.level))
     if root.page & dirtyBit == 0 { try check(page, rootOf: tree) }
     try drop { (dropped) throws(DatabaseError) in try drop(root.page, page, &dropped) }
@@ -192,29 +195,17 @@ extension WriteBatch {
   ) -> UInt64 {
     var live = UInt64(edge.leaf.view.count)
     for step in stride(from: depth - 1, to: parting, by: -1) {
-      let branch = BranchPage(UnsafeRawPointer(edge.path[step].page))
-      let index = edge.path[step].index
-      var contents = BranchContents(branch, keyBuffer: buffers.entry)
-      contents.children[index].live = live
+      let editor = BranchEditor(edge.path[step].page, pageSize: geometry.pageSize)
+      let (branch, index) = (editor.view, edge.path[step].index)
+      editor.setLiveCount(index, live)
       // The fence key comes from ancestors that are still unchanged. It is finite, because the paths diverge at a
       // separator.
       if isLeft, index < branch.count, let high = fence(edge.path, above: step, lower: false) {
-        let low = contents.separators[index]
-        let empty = makeEmptySubtree(tree, level: branch.level - 1, low, high)
-        contents = contents.slice(from: 0, to: index)
-        contents.separators.append(low)
-        contents.children.append(.init(id: empty, live: 0))
-        keys.append(low)
+        empty(tree, editor, index + 1...branch.count, separator(index, of: branch), high, &keys)
       } else if !isLeft, index > 0, let low = fence(edge.path, above: step, lower: true) {
-        let high = contents.separators[index - 1]
-        let empty = makeEmptySubtree(tree, level: branch.level - 1, low, high)
-        contents = contents.slice(from: index, to: branch.count)
-        contents.separators.insert(high, at: 0)
-        contents.children.insert(.init(id: empty, live: 0), at: 0)
-        keys.append(low)
+        empty(tree, editor, 0...index - 1, low, separator(index - 1, of: branch), &keys)
       }
-      rewrite(edge.path[step].page, contents)
-      live = contents.live
+      live = branch.totalCount
     }
     return live
   }
@@ -224,41 +215,38 @@ extension WriteBatch {
     _ tree: TreeID, _ left: Edge, _ right: Edge, at step: Int, _ leftLive: UInt64, _ rightLive: UInt64,
     _ keys: inout [[UInt8]]
   ) {
-    let branch = BranchPage(UnsafeRawPointer(left.path[step].page))
+    let branch = BranchEditor(left.path[step].page, pageSize: geometry.pageSize)
     let (first, last) = (left.path[step].index, right.path[step].index)
-    var contents = BranchContents(branch, keyBuffer: buffers.entry)
-    contents.children[first].live = leftLive
-    contents.children[last].live = rightLive
-    if last > first + 1 {
-      let low = contents.separators[first]
-      let high = contents.separators[last - 1]
-      let empty = makeEmptySubtree(tree, level: branch.level - 1, low, high)
-      contents.children.replaceSubrange(first + 1..<last, with: [.init(id: empty, live: 0)])
-      contents.separators.removeSubrange(first + 1..<last - 1)
-      keys.append(low)
-    }
-    rewrite(left.path[step].page, contents)
+    branch.setLiveCount(first, leftLive)
+    branch.setLiveCount(last, rightLive)
+    guard last > first + 1 else { return }
+    let (low, high) = (separator(first, of: branch.view), separator(last - 1, of: branch.view))
+    empty(tree, branch, first + 1...last - 1, low, high, &keys)
+  }
+
+  /// Replaces the children between two fence keys with one empty child, and appends a key inside it to `keys`.
+  private func empty(
+    _ tree: TreeID, _ branch: BranchEditor, _ children: ClosedRange<Int>, _ low: [UInt8], _ high: [UInt8],
+    _ keys: inout [[UInt8]]
+  ) {
+    branch.remove(children.lowerBound..<children.upperBound)
+    let id = makeEmptySubtree(tree, level: branch.view.level - 1, low, high)
+    branch.set(children.lowerBound, BranchChild(id: id, live: 0))
+    keys.append(low)
+  }
+
+  private func separator(_ i: Int, of branch: BranchPage) -> [UInt8] {
+    [UInt8](UnsafeRawBufferPointer(start: buffers.fence, count: branch.copySeparator(i, to: buffers.fence)))
   }
 
   /// The lower (or upper) fence of the page at `steps[step]`; nil where it is infinite.
   private func fence(_ steps: [PathStep], above step: Int, lower: Bool) -> [UInt8]? {
     for above in steps[..<step].reversed() {
       let branch = BranchPage(UnsafeRawPointer(above.page))
-      let separator = lower ? above.index - 1 : above.index
-      guard separator >= 0, separator < branch.count else { continue }
-      let length = branch.copySeparator(separator, to: buffers.fence)
-      return [UInt8](UnsafeRawBufferPointer(start: buffers.fence, count: length))
+      let i = lower ? above.index - 1 : above.index
+      if 0..<branch.count ~= i { return separator(i, of: branch) }
     }
     return nil
-  }
-
-  /// The contents fit, because they have the same prefix and a subset of the separators.
-  private func rewrite(_ page: UnsafeMutableRawPointer, _ contents: BranchContents) {
-    let branch = BranchPage(UnsafeRawPointer(page))
-    let level = branch.level
-    let prefix = [UInt8](UnsafeRawBufferPointer(start: branch.prefix, count: branch.prefixLength))
-    reformat(page)
-    prefix.withUnsafeBytes { contents.encode(into: page, pageSize: geometry.pageSize, level: level, prefix: $0) }
   }
 
   /// A subtree without entries between two fences: an empty leaf, under branches of one child.
@@ -273,10 +261,9 @@ extension WriteBatch {
       _ = LeafBuilder(page, pageSize: geometry.pageSize, count: 0, prefix: start, prefixLength: bytes.count)
     }
     for level in stride(from: 1, through: level, by: 1) {
-      var contents = BranchContents()
-      contents.children = [.init(id: id, live: 0)]
+      let child = BranchChild(id: id, live: 0)
       (id, page) = newPage(tree: tree, level: level)
-      prefix.withUnsafeBytes { contents.encode(into: page, pageSize: geometry.pageSize, level: level, prefix: $0) }
+      prefix.withUnsafeBytes { BranchBuilder(page, pageSize: geometry.pageSize, count: 0, prefix: $0).append(child) }
     }
     return id
   }
@@ -291,13 +278,9 @@ extension WriteBatch {
         guard let bytes = key.baseAddress else { return }
         var level = 0
         while level <= Int(catalog.roots[Int(tree.raw)].level), catalog.roots[Int(tree.raw)].page != 0,
-          let (id, page) = try? descend(tree, bytes, key.count)
+          let (_, leaf) = try? descend(tree, bytes, key.count)
         {
-          if level == 0 {
-            rebalanceLeaf(tree, LeafEditor(page, pageSize: geometry.pageSize), id, key)
-          } else {
-            rebalanceBranch(tree, step: depth - level, key)
-          }
+          rebalance(tree, level == 0 ? leaf : path[depth - level].page, step: depth - level, key)
           level += 1
         }
       }

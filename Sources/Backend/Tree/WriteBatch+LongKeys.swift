@@ -30,15 +30,17 @@ extension WriteBatch {
     needs(version: FormatVersion.longKeys)
   }
 
-  /// Calls `body` with the stored form of a long key. Returns nil if the key is absent.
-  func withStored<R>(
-    _ tree: TreeID, long key: UnsafeRawBufferPointer, _ body: (UnsafeRawBufferPointer) throws(DatabaseError) -> R
-  ) throws(DatabaseError) -> R? {
+  @inline(never) func deleteLong(_ tree: TreeID, _ key: UnsafeRawBufferPointer) throws(DatabaseError) -> Bool {
     let view = try view(tree)
-    let place = try view.find(long: key)
-    guard place.isFound else { return nil }
-    let label = try view.longEntry(at: place.rank).label
-    return try withStoredKey(key, label: label, keyMax: geometry.keyMax, body)
+    let long = try view.find(long: key)
+    guard long.isFound else { return false }
+    let label = try view.longEntry(at: long.rank).label
+    return try withStoredKey(key, label: label, keyMax: geometry.keyMax) { (name) throws(DatabaseError) in
+      guard let place = try findEntry(tree, name) else { return false }
+      try discardOverflow(LeafPage(place.page), place.index)
+      remove(tree, name, at: place)
+      return true
+    }
   }
 
   // MARK: Labels
@@ -123,13 +125,15 @@ extension WriteBatch {
     var bytes: [UInt8] = []
     var isOverflow = false
     try withStoredKey(key, label: old, keyMax: geometry.keyMax) { (name) throws(DatabaseError) in
-      let isThere = try remove(tree, name) { (leaf, index) in
-        let record = leaf.recordOffset(index, count: leaf.count)
-        isOverflow = leaf.isOverflow(record)
-        let start = leaf.page + record + 4 + leaf.tailLength(record)
-        bytes = [UInt8](UnsafeRawBufferPointer(start: start, count: leaf.storedValueLength(record)))
+      guard let place = try findEntry(tree, name) else {
+        throw .corrupt(page: catalog.roots[Int(tree.raw)].page, reason: .order)
       }
-      guard isThere else { throw .corrupt(page: catalog.roots[Int(tree.raw)].page, reason: .order) }
+      let leaf = LeafPage(place.page)
+      let record = leaf.recordOffset(place.index, count: leaf.count)
+      isOverflow = leaf.isOverflow(record)
+      let start = leaf.page + record + 4 + leaf.tailLength(record)
+      bytes = [UInt8](UnsafeRawBufferPointer(start: start, count: leaf.storedValueLength(record)))
+      remove(tree, name, at: place)
     }
     try bytes.span.bytes.withUnsafeBytes { (bytes) throws(DatabaseError) in
       try withStoredKey(key, label: new, keyMax: geometry.keyMax) { (name) throws(DatabaseError) in

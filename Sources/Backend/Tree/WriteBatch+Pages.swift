@@ -11,10 +11,16 @@ extension WriteBatch {
   // MARK: Copying
 
   /// The root of a tree that is not empty, as a scratch page: copied at most once per batch.
+  @inline(__always)
   func writableRoot(_ tree: TreeID) throws(DatabaseError) -> (id: PageID, page: UnsafeMutableRawPointer) {
     descent.enter(tree)
     let root = catalog.roots[Int(tree.raw)]
     if root.page & dirtyBit != 0 { return (root.page, scratch[root.page]) }
+    return try copyRoot(root, of: tree)
+  }
+
+  @inline(never)
+  private func copyRoot(_ root: TreeRoot, of tree: TreeID) throws(DatabaseError) -> (id: PageID, page: UnsafeMutableRawPointer) {
     let published: UnsafeRawPointer
     if let own = scratch.upcomingCopy(of: root.page) {
       published = own

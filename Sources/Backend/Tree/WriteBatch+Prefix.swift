@@ -5,13 +5,17 @@ import Glibc
 extension WriteBatch {
   /// Shortens the tree's prefix if `key` does not begin with it. Only the pages on the two spines, which have an
   /// infinite fence key, are rewritten. All other pages derive their prefix from two finite fence keys.
-  func admit(_ tree: TreeID, _ key: UnsafeRawBufferPointer) throws(DatabaseError) {
+  @inline(__always) func admit(_ tree: TreeID, _ key: UnsafeRawBufferPointer) throws(DatabaseError) {
     let root = PageHeader(try writableRoot(tree).page)
     let prefix = root.level == 0 ? LeafPage(root.page).prefix : BranchPage(root.page).prefix
     if let bytes = key.baseAddress, root.prefixLength <= key.count, equalBytes(prefix, bytes, root.prefixLength) {
       return
     }
     let shared = commonPrefix(key, UnsafeRawBufferPointer(start: prefix, count: root.prefixLength))
+    try shortenPrefix(tree, to: shared)
+  }
+
+  @inline(never) private func shortenPrefix(_ tree: TreeID, to shared: Int) throws(DatabaseError) {
     // Copy both spines first, so that a corrupt page is found before anything has changed.
     for rightSpine in [false, true] { try copySpine(tree, right: rightSpine) }
     for rightSpine in [false, true] where !(rightSpine && mutant(.rightSpineKeepsPrefix)) {
@@ -49,24 +53,21 @@ extension WriteBatch {
   }
 
   private func shorten(_ tree: TreeID, _ branch: BranchEditor, step: Int, to prefixLength: Int) -> Bool {
-    let contents = BranchContents(branch.view, keyBuffer: buffers.entry)
-    let level = branch.view.level
-    guard contents.encodedSize(prefixLength: prefixLength, level: level) <= geometry.pageSize else {
+    let view = branch.view
+    let tails = view.tailsSize(0..<view.count, prefixLength: prefixLength)
+    let size = BranchPage.size(separators: view.count, tails: tails, prefixLength: prefixLength, level: view.level)
+    guard size <= geometry.pageSize else {
       // Its separators all begin with the longer prefix, so it splits like any page.
-      splitBranch(tree, step: step, contents, appended: false)
+      splitBranch(tree, step: step, BranchContents(view, keyBuffer: buffers.entry), appended: false)
       return false
     }
-    memcpy(buffers.fence, branch.view.prefix, prefixLength)
-    reformat(branch.page)
-    contents.encode(
-      into: branch.page, pageSize: geometry.pageSize, level: level,
-      prefix: UnsafeRawBufferPointer(start: buffers.fence, count: prefixLength))
+    branch.rewrite(prefixLength: prefixLength, buffers)
     return true
   }
 
   private func shorten(_ tree: TreeID, _ leaf: LeafEditor, _ id: PageID, to prefixLength: Int) -> Bool {
     let n = leaf.view.count
-    let size = leaf.view.weight(from: 0, to: n, prefixLength: prefixLength) + prefixLength
+    let size = leaf.view.weight(from: 0, to: n, prefixLength: prefixLength, pageSize: geometry.pageSize) + prefixLength
     guard size <= geometry.capacity else {
       splitLeaf(
         tree, leaf, id, at: max(1, n / 2), newKey: UnsafeRawBufferPointer(start: nil, count: 0))

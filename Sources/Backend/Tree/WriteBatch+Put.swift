@@ -2,15 +2,6 @@
 
 import Glibc
 
-/// The position of a key, or its insertion point, in a writable leaf.
-package struct EntryPosition {
-  fileprivate let id: PageID
-  fileprivate let page: UnsafeMutableRawPointer
-  fileprivate let index: Int
-  fileprivate let isFound: Bool
-  fileprivate let generation: UInt64
-}
-
 extension WriteBatch {
   /// `get` for a key that is put next. The returned position saves the put its descent, unless another edit intervenes.
   /// Like an edit, this invalidates earlier reads.
@@ -22,17 +13,8 @@ extension WriteBatch {
       return (try get(tree, key), nil)
     }
     changed()
-    try admit(tree, key)
     let place = try find(tree, key)
     return (place.isFound ? try source.value(of: LeafPage(place.page), place.index) : nil, place)
-  }
-
-  private func find(_ tree: TreeID, _ key: UnsafeRawBufferPointer) throws(DatabaseError) -> EntryPosition {
-    // Callers never pass an empty key.
-    let bytes = key.baseAddress.unsafelyUnwrapped
-    let (id, page) = try descend(tree, bytes, key.count)
-    let (index, isFound) = LeafPage(page).search(bytes, key.count, pageSize: geometry.pageSize)
-    return EntryPosition(id: id, page: page, index: index, isFound: isFound, generation: descent.generation)
   }
 
   /// Sets `key` to `value`. Copies O(log n) pages, or none if the path is already dirty.
@@ -78,15 +60,13 @@ extension WriteBatch {
     let length = whole.count
     var known = located?.generation == descent.generation || mutant(.stalePlaceUsed) ? located : nil
     descent.noteEdit()
-    if known == nil {
-      if catalog.roots[Int(tree.raw)].page == 0 { makeRootLeaf(tree, key, length) }
-      try admit(tree, whole)
-    }
+    if catalog.roots[Int(tree.raw)].page == 0 { makeRootLeaf(tree, key, length) }
     var hasRedistributed = false
     while true {
       let place = if let place = known.take() { place } else { try find(tree, whole) }
       let (id, index) = (place.id, place.index)
       let leaf = LeafEditor(place.page, pageSize: geometry.pageSize)
+      descent.lastEdit = (index, isRemoval: false)
       if place.isFound {
         try discardOverflow(leaf.view, index)
         if leaf.replaceInPlace(at: index, value: value) { return }
@@ -103,7 +83,8 @@ extension WriteBatch {
         descent.noteInsert(leaf: id, index: index)
         return
       }
-      if !hasRedistributed, !isAppend(leaf, id, index), redistribute(leaf, index, whole, value) {
+      descent.forgetLeaf()
+      if !hasRedistributed, !isAppend(leaf, id, index), !isPrepend(leaf, index), redistribute(leaf, index, whole, value) {
         hasRedistributed = true
         continue
       }
@@ -118,27 +99,6 @@ extension WriteBatch {
     let prefix = min(length, geometry.prefixMax)
     _ = LeafBuilder(page, pageSize: geometry.pageSize, count: 0, prefix: key, prefixLength: prefix)
     catalog.setRoot(of: tree, TreeRoot(page: id, level: 0, live: 0))
-  }
-
-  /// Descends to the leaf for `key`, makes every page on the way writable, and records the branches in `path`.
-  func descend(
-    _ tree: TreeID, _ key: UnsafeRawPointer, _ length: Int
-  ) throws(DatabaseError) -> (PageID, UnsafeMutableRawPointer) {
-    let slot = Int(tree.raw)
-    descent.setDepth(catalog.roots[slot].level)
-    // A split may add one level.
-    guard depth < depthLimit - 1 else { throw .corrupt(page: catalog.roots[slot].page, reason: .depth) }
-    var (id, page) = try writableRoot(tree)
-    for step in 0..<depth {
-      let branch = BranchPage(UnsafeRawPointer(page))
-      guard branch.prefixLength <= length else { throw source.boundsError(UnsafeRawPointer(page)) }
-      path[step] = PathStep(page: page, index: branch.childIndex(key, length, pageSize: geometry.pageSize))
-      (id, page) = try writableChild(step)
-    }
-    guard PageHeader(UnsafeRawPointer(page)).prefixLength <= length else {
-      throw source.boundsError(UnsafeRawPointer(page))
-    }
-    return (id, page)
   }
 
   /// Adds `delta` to the entry counts of the tree and of every branch in `path`.

@@ -18,7 +18,8 @@ extension WriteBatch {
     guard let sibling = sibling(step, neighbour) else { return false }
     let first = min(own, neighbour)
     let pair = LeafPair(
-      left: own == first ? leaf.view : LeafPage(sibling), right: own == first ? LeafPage(sibling) : leaf.view)
+      left: own == first ? leaf.view : LeafPage(sibling), right: own == first ? LeafPage(sibling) : leaf.view,
+      pageSize: geometry.pageSize)
     let count = pair.count
     let position = own == first ? index : pair.left.count + index
     let entry = leafEntryOverhead + value.bytes.count
@@ -40,7 +41,7 @@ extension WriteBatch {
 
     guard let siblingPage = writableSibling(step, neighbour) else { return false }
     guard
-      mutant(.redistributionKeepsSeparator) || parent.replaceSeparator(at: first, separator, keyBuffer: buffers.entry)
+      mutant(.redistributionKeepsSeparator) || parent.replaceSeparator(at: first, separator, buffers)
     else { return false }
     let pages = own == first ? (leaf.page, siblingPage) : (siblingPage, leaf.page)
     rebuild(pages, cut: cut, separator, left, right)
@@ -88,7 +89,7 @@ extension WriteBatch {
     memcpy(buffers.page, pages.0, pageSize)
     memcpy(buffers.sibling, pages.1, pageSize)
     let old = LeafPair(
-      left: LeafPage(UnsafeRawPointer(buffers.page)), right: LeafPage(UnsafeRawPointer(buffers.sibling)))
+      left: LeafPage(UnsafeRawPointer(buffers.page)), right: LeafPage(UnsafeRawPointer(buffers.sibling)), pageSize: pageSize)
     let prefix = separator.baseAddress.unsafelyUnwrapped
     reformat(pages.0)
     var builder = LeafBuilder(pages.0, pageSize: pageSize, count: cut, prefix: prefix, prefixLength: leftPrefix)
@@ -104,35 +105,30 @@ extension WriteBatch {
 private struct LeafPair {
   let left: LeafPage
   let right: LeafPage
+  let pageSize: Int
   var count: Int { left.count + right.count }
 
   /// The bytes that entries [from, to) and their prefix need in one page.
   func size(from: Int, to: Int, prefixLength: Int) -> Int {
     let n = left.count
-    let inLeft = left.weight(from: min(from, n), to: min(to, n), prefixLength: prefixLength)
-    let inRight = right.weight(from: max(from, n) - n, to: max(to, n) - n, prefixLength: prefixLength)
+    let inLeft = left.weight(from: min(from, n), to: min(to, n), prefixLength: prefixLength, pageSize: pageSize)
+    let inRight = right.weight(from: max(from, n) - n, to: max(to, n) - n, prefixLength: prefixLength, pageSize: pageSize)
     return prefixLength + inLeft + inRight
   }
 
   /// Where to cut so that both sides weigh the same, with an entry of `newWeight` at `position`.
   func middle(adding newWeight: Int, at position: Int) -> Int {
     let n = left.count
-    func weight(_ i: Int) -> Int {
-      i < n
-        ? left.weight(from: i, to: i + 1, prefixLength: left.prefixLength)
-        : right.weight(from: i - n, to: i - n + 1, prefixLength: right.prefixLength)
+    func weight(_ i: Int) -> Int { i < n ? left.weight(of: i) : right.weight(of: i - n) }
+    // Start at the present boundary, so that only the entries that move are read.
+    var (cut, before) = (n, left.weight(pageSize: pageSize))
+    let total = before + right.weight(pageSize: pageSize) + newWeight
+    func goesRight(_ i: Int, before: Int) -> Bool { 2 * (before + (position <= i ? newWeight : 0)) + weight(i) >= total }
+    while cut > 0, goesRight(cut - 1, before: before - weight(cut - 1)) {
+      (cut, before) = (cut - 1, before - weight(cut - 1))
     }
-    let total =
-      left.weight(from: 0, to: n, prefixLength: left.prefixLength)
-      + right.weight(from: 0, to: right.count, prefixLength: right.prefixLength) + newWeight
-    var before = 0
-    for i in 0..<count {
-      if i == position { before += newWeight }
-      let next = weight(i)
-      if 2 * before + next >= total { return i }
-      before += next
-    }
-    return count
+    while cut < count, !goesRight(cut, before: before) { (cut, before) = (cut + 1, before + weight(cut)) }
+    return cut
   }
 
   private func copyKey(_ i: Int, to out: UnsafeMutableRawPointer) -> Int {

@@ -25,12 +25,13 @@ extension WriteBatch {
     // down to the new key. That may lengthen the prefix by up to 8 bytes without shrinking the entries, because a head
     // always takes 8 bytes. If 8 bytes are not free, the last entry moves to the new leaf too.
     if isAppend(leaf, id, index) { return leaf.freeAfterRewrite >= 8 ? n : max(1, n - 1) }
+    if isPrepend(leaf, index) { return 1 }
     // Otherwise split at the entry boundary that is nearest to the middle by size.
     precondition(n >= 2)
-    let total = view.weight(from: 0, to: n, prefixLength: view.prefixLength)
+    let total = view.weight(pageSize: geometry.pageSize)
     var left = 0
     for i in 0..<n {
-      let weight = view.weight(from: i, to: i + 1, prefixLength: view.prefixLength)
+      let weight = view.weight(of: i)
       if 2 * left + weight >= total { return max(1, i) }
       left += weight
     }
@@ -43,6 +44,10 @@ extension WriteBatch {
     let n = leaf.view.count
     return index == n && (descent.isRightmost || descent.lastInsert == (id, n - 1))
   }
+
+  /// Whether keys appear to descend: the entry goes at the start of the tree. Such a split keeps one entry back, which
+  /// would waste too much of a leaf with few entries.
+  func isPrepend(_ leaf: LeafEditor, _ index: Int) -> Bool { index == 0 && leaf.view.count >= 16 && descent.isLeftmost }
 
   /// Cuts a leaf before entry `cut`; with `cut` = count the right half is empty, to receive `newKey`.
   func splitLeaf(_ tree: TreeID, _ leaf: LeafEditor, _ id: PageID, at cut: Int, newKey: UnsafeRawBufferPointer) {
@@ -92,8 +97,8 @@ extension WriteBatch {
   /// Records in the parent at `path[step]` that its child has split. Splits a full parent, and adds a level at the
   /// root. `prefixLength` is that of the split page, which a new root inherits.
   func insertSeparator(
-    _ tree: TreeID, step: Int, _ separator: UnsafeRawBufferPointer, left: BranchContents.Child,
-    right: BranchContents.Child, prefixLength: Int
+    _ tree: TreeID, step: Int, _ separator: UnsafeRawBufferPointer, left: BranchChild,
+    right: BranchChild, prefixLength: Int
   ) {
     guard step >= 0 else {
       growRoot(tree, separator, left: left, right: right, prefixLength: prefixLength)
@@ -103,27 +108,16 @@ extension WriteBatch {
     let index = path[step].index
     assert(parent.view.child(index) == left.id)
     parent.setLiveCount(index, left.live)
-    if parent.insert(at: index, separator: separator, right: right, scratch: buffers.page) { return }
+    if parent.insert(at: index, separator: separator, right: right, buffers) { return }
 
     var contents = BranchContents(parent.view, keyBuffer: buffers.entry)
     contents.separators.insert([UInt8](separator), at: index)
     contents.children.insert(right, at: index + 1)
-    // Replaced separators may have left garbage, which a rewrite reclaims.
-    let level = parent.view.level
-    let prefixLength = parent.view.prefixLength
-    if contents.encodedSize(prefixLength: prefixLength, level: level) <= geometry.pageSize {
-      memcpy(buffers.fence, parent.view.prefix, prefixLength)
-      reformat(parent.page)
-      contents.encode(
-        into: parent.page, pageSize: geometry.pageSize, level: level,
-        prefix: UnsafeRawBufferPointer(start: buffers.fence, count: prefixLength))
-      return
-    }
     splitBranch(tree, step: step, contents, appended: index == parent.view.count)
   }
 
   private func growRoot(
-    _ tree: TreeID, _ separator: UnsafeRawBufferPointer, left: BranchContents.Child, right: BranchContents.Child,
+    _ tree: TreeID, _ separator: UnsafeRawBufferPointer, left: BranchChild, right: BranchChild,
     prefixLength: Int
   ) {
     let slot = Int(tree.raw)
@@ -134,7 +128,7 @@ extension WriteBatch {
     contents.separators = [[UInt8](separator)]
     contents.children = [left, right]
     contents.encode(
-      into: page, pageSize: geometry.pageSize, level: level,
+      into: page, pageSize: geometry.pageSize,
       prefix: UnsafeRawBufferPointer(rebasing: separator[..<prefixLength]))
     catalog.moveRoot(of: tree, to: id, level: Int32(level))
   }
@@ -156,10 +150,10 @@ extension WriteBatch {
       let id = PageHeader(UnsafeRawPointer(page)).id
       reformat(page)
       leftPart.encode(
-        into: page, pageSize: geometry.pageSize, level: level, prefix: UnsafeRawBufferPointer(rebasing: up[..<left]))
+        into: page, pageSize: geometry.pageSize, prefix: UnsafeRawBufferPointer(rebasing: up[..<left]))
       let (rightID, rightPage) = newPage(tree: tree, level: level)
       rightPart.encode(
-        into: rightPage, pageSize: geometry.pageSize, level: level,
+        into: rightPage, pageSize: geometry.pageSize,
         prefix: UnsafeRawBufferPointer(rebasing: up[..<right]))
       insertSeparator(
         tree, step: step - 1, up, left: .init(id: id, live: leftPart.live),

@@ -1,0 +1,98 @@
+// Finds the place of an edit, and makes the path to it writable.
+
+import CNeedletail
+
+/// The position of a key, or its insertion point, in a writable leaf.
+package struct EntryPosition {
+  let id: PageID
+  let page: UnsafeMutableRawPointer
+  let index: Int
+  let isFound: Bool
+  let generation: UInt64
+}
+
+/// Keys are in their stored form, and not empty.
+extension WriteBatch {
+  /// The position for a put, in a tree that has a root.
+  @inline(__always) func find(_ tree: TreeID, _ key: UnsafeRawBufferPointer) throws(DatabaseError) -> EntryPosition {
+    if let place = findInLastLeaf(tree, key) { return place }
+    try admit(tree, key)
+    let bytes = key.baseAddress.unsafelyUnwrapped
+    let (id, page) = try descend(tree, bytes, key.count)
+    let (index, isFound) = LeafPage(page).search(bytes, key.count, pageSize: geometry.pageSize)
+    return EntryPosition(id: id, page: page, index: index, isFound: isFound, generation: descent.generation)
+  }
+
+  /// The position of an existing entry. A miss copies no page.
+  @inline(__always)
+  func findEntry(_ tree: TreeID, _ key: UnsafeRawBufferPointer) throws(DatabaseError) -> EntryPosition? {
+    guard let place = findInLastLeaf(tree, key) else { return try descendToEntry(tree, key) }
+    return place.isFound ? place : nil
+  }
+
+  /// Nil unless the key is sure to belong in the leaf of the previous edit.
+  @inline(__always) private func findInLastLeaf(_ tree: TreeID, _ key: UnsafeRawBufferPointer) -> EntryPosition? {
+    guard let last = descent.leaf, last.tree == tree else { return nil }
+    let (leaf, bytes) = (LeafPage(last.page), key.baseAddress.unsafelyUnwrapped)
+    guard leaf.prefixLength <= key.count, equalBytes(leaf.prefix, bytes, leaf.prefixLength) else { return nil }
+    let (index, isFound) = leaf.search(bytes, key.count, pageSize: geometry.pageSize)
+    guard isFound || index > 0 || descent.isLeftmost,
+      index < leaf.count || descent.isRightmost || mutant(.lastLeafTakesAnyKey)
+    else { return nil }
+    descent.stay(in: tree)
+    return EntryPosition(id: last.id, page: last.page, index: index, isFound: isFound, generation: descent.generation)
+  }
+
+  @inline(never)
+  private func descendToEntry(_ tree: TreeID, _ key: UnsafeRawBufferPointer) throws(DatabaseError) -> EntryPosition? {
+    try beginDescent(tree)
+    let (path, depth) = (path, depth)
+    let found = try view(tree).findChecked(key, readsSinglePages: false) { path[depth &- $0].index = $1 }
+    guard let found else { return nil }
+    var (id, page) = try writableRoot(tree)
+    for step in 0..<depth {
+      path[step].page = page
+      (id, page) = try writableChild(step)
+    }
+    descent.arrive(at: WritableLeaf(tree: tree, id: id, page: page))
+    return EntryPosition(id: id, page: page, index: found.index, isFound: true, generation: descent.generation)
+  }
+
+  /// Descends to the leaf for `key`, makes every page on the way writable, and records the branches in `path`.
+  func descend(
+    _ tree: TreeID, _ key: UnsafeRawPointer, _ length: Int
+  ) throws(DatabaseError) -> (PageID, UnsafeMutableRawPointer) {
+    try beginDescent(tree)
+    var (id, page) = try writableRoot(tree)
+    for step in 0..<depth {
+      let branch = BranchPage(UnsafeRawPointer(page))
+      guard branch.prefixLength <= length else { throw source.boundsError(UnsafeRawPointer(page)) }
+      path[step] = PathStep(page: page, index: branch.childIndex(key, length, pageSize: geometry.pageSize))
+      (id, page) = try writableChild(step)
+    }
+    LeafPage(page).prefetchForEdit()
+    guard PageHeader(UnsafeRawPointer(page)).prefixLength <= length else {
+      throw source.boundsError(UnsafeRawPointer(page))
+    }
+    descent.arrive(at: WritableLeaf(tree: tree, id: id, page: page))
+    return (id, page)
+  }
+
+  @inline(__always) private func beginDescent(_ tree: TreeID) throws(DatabaseError) {
+    let root = catalog.roots[Int(tree.raw)]
+    descent.forgetLeaf()
+    descent.setDepth(root.level)
+    // A split may add one level.
+    guard depth < depthLimit - 1 else { throw .corrupt(page: root.page, reason: .depth) }
+  }
+}
+
+extension LeafPage {
+  /// Overlaps the cache misses of the heads, the slots and the next record.
+  @inline(__always) fileprivate func prefetchForEdit() {
+    for line in 1..<6 { nt_prefetch(page + 64 &* line) }
+    for offset in stride(from: 6 * 64, to: min(lower &+ 10, 1024), by: 64) { nt_prefetch(page + offset) }
+    nt_prefetch(page + header.upper - 1)
+    nt_prefetch(page + header.upper - 65)
+  }
+}
