@@ -15,7 +15,9 @@ extension Database {
   /// Frees the pages and mappings that no pinned epoch needs.
   func reclaim(_ writer: inout Writer) {
     findPinnedEpochs(&writer)
-    release(writer.reclaimer.reclaim(epochs: mutant(.reclaimsWithoutAsking) ? [] : writer.epochs))
+    writer.reclaimer.reclaim(epochs: mutant(.reclaimsWithoutAsking) ? [] : writer.epochs.ascending) {
+      release($0.first, count: Int($0.count))
+    }
     if store.hasOldMappings, !isOldMappingNeeded(writer) || mutant(.oldPlacesForgottenEarly) {
       store.unmapOldMappings()
     }
@@ -23,7 +25,7 @@ extension Database {
 
   /// Frees those of the replaced pages that no pinned epoch holds. The others wait in the reclaimer.
   func reclaim(replaced pages: [FreedPage], _ writer: inout Writer) {
-    for page in pages where writer.reclaimer.add(page, epochs: writer.epochs) {
+    for page in pages where writer.reclaimer.add(page, epochs: writer.epochs.ascending) {
       release(page.first, count: Int(page.count))
     }
   }
@@ -44,25 +46,34 @@ extension Database {
 
   /// Renews `writer.epochs`, and recycles the snapshots that none of them holds.
   func findPinnedEpochs(_ writer: inout Writer) {
-    var epochs: [UInt64] = []
-    swap(&epochs, &writer.epochs)
-    defer { swap(&epochs, &writer.epochs) }
-    epochs.removeAll(keepingCapacity: true)
-    // Durable, in flight, published: this order is ascending, so only readers' pins make a sort necessary.
-    if !mutant(.durableNotPinned) { epochs.append(writer.checkpoints.durable) }
-    if let inFlight = writer.checkpoints.inFlight, !mutant(.checkpointInFlightNotPinned) { epochs.append(inFlight) }
-    let checkpoints = epochs.count
-    readers.forEachPin { (_, epoch) in epochs.append(epoch) }
+    readers.forEachChange(since: &writer.readerPins) { _, old, new in writer.epochs.move(from: old, to: new) }
+    findOtherPins(&writer)
+    writer.epochs.takeEnded { epoch in
+      if !mutant(.endedEpochForgotten) { writer.reclaimer.noteEnded(epoch) }
+      writer.snapshots.noteEnded(epoch)
+    }
+    writer.snapshots.recycle { writer.epochs.contains($0) }
+  }
+
+  /// The pins of checkpoints, of the published snapshot and of other processes.
+  private func findOtherPins(_ writer: inout Writer) {
+    var count = 0
+    @inline(__always) func note(_ pin: UInt64?) {
+      let new = pin ?? ReaderTable.idle
+      if count == writer.otherPins.count { writer.otherPins.append(ReaderTable.idle) }
+      if writer.otherPins[count] != new { writer.epochs.move(from: exchange(&writer.otherPins[count], with: new), to: new) }
+      count &+= 1
+    }
+    note(mutant(.durableNotPinned) ? nil : writer.checkpoints.durable)
+    note(mutant(.checkpointInFlightNotPinned) ? nil : writer.checkpoints.inFlight)
+    note(publishedTransaction)
     if let exporter = writer.exporter {
       // Readers can begin on the previous export until a checkpoint replaces it.
-      if exporter.deferred != nil, !mutant(.previousExportNotPinned) { epochs.append(exporter.exportedTransaction) }
+      note(exporter.deferred == nil || mutant(.previousExportNotPinned) ? nil : exporter.exportedTransaction)
+      note(writer.sharedFormat.heldForEarlierReleases)
       exporter.scan()
-      for pin in exporter.pins { epochs.append(pin.transaction) }
-      if let held = writer.sharedFormat.heldForEarlierReleases { epochs.append(held) }
+      for pin in exporter.pins { note(pin.transaction) }
     }
-    let hasReaders = epochs.count > checkpoints
-    epochs.append(readers.current.pointee.transaction.load(ordering: .relaxed))
-    if hasReaders { epochs.sort() }
-    writer.snapshots.recycle(epochs: epochs)
+    while writer.otherPins.count > count { writer.epochs.move(from: writer.otherPins.removeLast(), to: ReaderTable.idle) }
   }
 }

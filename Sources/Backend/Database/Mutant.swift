@@ -9,6 +9,7 @@ enum Mutant: String, CaseIterable, Sendable {
   case durableNotPinned
   case checkpointInFlightNotPinned
   case reclaimsWithoutAsking
+  case endedEpochForgotten
   case metaBeforeData
   case lastSyncMissing
   case bitmapOfTheMoment

@@ -146,14 +146,30 @@ final class ReaderTable: @unchecked Sendable {
     return epochs
   }
 
-  /// The writer's half of the protocol above.
   func forEachPin(_ body: (_ slot: Int, _ epoch: UInt64) -> Void) {
+    var none: [UInt64] = []
+    forEachChange(since: &none) { slot, _, epoch in body(slot, epoch) }
+  }
+
+  /// The writer's half of the protocol above. Calls `body` for each slot that differs from `seen`, and updates `seen`.
+  @inline(__always)
+  func forEachChange(since seen: inout [UInt64], _ body: (_ slot: Int, _ old: UInt64, _ new: UInt64) -> Void) {
     if usesMembarrier { _ = nt_membarrier() } else { atomicMemoryFence(ordering: .sequentiallyConsistent) }
     slots.withLock { slots in
-      for i in 0..<(mutant(.scansFirstReaders) ? min(slots.end, Self.piece) : slots.end) {
-        let epoch = slots.slot(i).pointee.load(ordering: .acquiring)
-        if epoch != Self.idle { body(i, epoch) }
+      let end = mutant(.scansFirstReaders) ? min(slots.end, Self.piece) : slots.end
+      if seen.count < end { seen += repeatElement(Self.idle, count: end - seen.count) }
+      seen.withUnsafeMutableBufferPointer { seen in
+        for first in Swift.stride(from: 0, to: seen.count, by: Self.piece) {
+          var slot = slots.slot(first)
+          for i in first..<min(seen.count, first &+ Self.piece) {
+            let epoch = slot.pointee.load(ordering: .acquiring)
+            if _slowPath(epoch != seen[i]) { body(i, exchange(&seen[i], with: epoch), epoch) }
+            slot += Self.stride / 8
+          }
+        }
       }
+      // The slots from `end` on are free, and so were idle.
+      if seen.count > end { seen.removeLast(seen.count - end) }
     }
   }
 }

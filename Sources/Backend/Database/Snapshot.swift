@@ -59,6 +59,8 @@ typealias SnapshotPointer = UnsafeMutablePointer<Snapshot>
 struct SnapshotPool {
   private var idle: [SnapshotPointer] = []
   private var retired: [SnapshotPointer] = []
+  /// Retired snapshots whose transaction is pinned.
+  private var pinned: [UInt64: [SnapshotPointer]] = [:]
   private var all: [SnapshotPointer] = []
 
   mutating func take() -> SnapshotPointer {
@@ -72,23 +74,22 @@ struct SnapshotPool {
   /// Takes a snapshot that is no longer published, but may still be pinned.
   mutating func retire(_ snapshot: SnapshotPointer) { retired.append(snapshot) }
 
-  /// Makes a retired snapshot reusable unless its transaction is in `epochs`, which is ascending.
-  mutating func recycle(epochs: [UInt64]) {
-    for i in retired.indices.reversed() where !epochs.contains(retired[i].pointee.transaction.load(ordering: .relaxed))
-    {
-      retired.swapAt(i, retired.count - 1)
-      idle.append(retired.removeLast())
+  /// Makes the newly retired snapshots reusable, at once or when their epoch ends.
+  mutating func recycle(isPinned: (UInt64) -> Bool) {
+    while let snapshot = retired.popLast() {
+      let epoch = snapshot.pointee.transaction.load(ordering: .relaxed)
+      if isPinned(epoch) { pinned[epoch, default: []].append(snapshot) } else { idle.append(snapshot) }
     }
   }
+
+  mutating func noteEnded(_ epoch: UInt64) { if let ended = pinned.removeValue(forKey: epoch) { idle += ended } }
 
   mutating func free() {
     for snapshot in all {
       snapshot.deinitialize(count: 1)
       snapshot.deallocate()
     }
-    all = []
-    idle = []
-    retired = []
+    self = SnapshotPool()
   }
 }
 

@@ -13,8 +13,11 @@ extension Database {
     var hasCheckpointBegun = false
     var reclaimer = Reclaimer()
     var snapshots: SnapshotPool
-    /// The pinned transactions as of the last `findPinnedEpochs`, ascending.
-    var epochs: [UInt64] = []
+    /// The pinned transactions as of the last `findPinnedEpochs`.
+    var epochs = PinnedEpochs()
+    /// What that call found in each slot of the reader table, and in the other pins.
+    var readerPins: [UInt64] = []
+    var otherPins: [UInt64] = []
     var names: TreeNames
     /// The format version that the published state needs.
     var version: UInt32

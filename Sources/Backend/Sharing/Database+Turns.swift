@@ -184,12 +184,12 @@ extension Database {
   /// Takes the listed pages that a reader still pins out of the free space.
   private func keep(_ listed: [FreedPage]) {
     findPinnedEpochs(&writer)
-    for page in listed where Reclaimer.isHeld(page, epochs: writer.epochs) {
+    for page in listed where Reclaimer.isHeld(page, epochs: writer.epochs.ascending) {
       let end = min(Int(page.first) + Int(page.count), space.pages)
       for run in space.takeAll(in: min(Int(page.first), end)..<end) {
         var part = page
         (part.first, part.count) = (PageID(run.lowerBound), UInt32(run.count))
-        _ = writer.reclaimer.add(part, epochs: writer.epochs)
+        _ = writer.reclaimer.add(part, epochs: writer.epochs.ascending)
       }
     }
     _ = writer.reclaimer.takeUnlisted()

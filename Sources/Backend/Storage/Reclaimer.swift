@@ -29,19 +29,21 @@ struct Reclaimer {
   }
 
   private var waiting: [UInt64: Held] = [:]
+  /// The keys of `waiting` that are no longer pinned.
+  private var ended: [UInt64] = []
   private(set) var pendingPages = 0
 
   /// Keeps the page if an epoch holds it. True if it is reusable at once. `epochs` is ascending.
   @inline(__always) mutating func add(_ page: FreedPage, epochs: [UInt64]) -> Bool {
     // Only the newest pinned epoch below `freed` matters: if it is below `born`, so are all others.
-    let index = Self.lowerBound(epochs, page.freed)
+    let index = epochs.lowerBound(page.freed)
     guard index > 0, epochs[index - 1] >= page.born else { return true }
     keep(page, for: epochs[index - 1])
     return false
   }
 
   static func isHeld(_ page: FreedPage, epochs: [UInt64]) -> Bool {
-    let index = lowerBound(epochs, page.freed)
+    let index = epochs.lowerBound(page.freed)
     return index > 0 && epochs[index - 1] >= page.born
   }
 
@@ -65,34 +67,19 @@ struct Reclaimer {
 
   func waitsOnly(for epoch: UInt64, _ other: UInt64?) -> Bool { waiting.keys.allSatisfy { $0 == epoch || $0 == other } }
 
-  /// Re-examines the pages whose epoch is no longer pinned, and returns those that have become reusable.
-  mutating func reclaim(epochs: [UInt64]) -> [FreedPage] {
+  mutating func noteEnded(_ epoch: UInt64) { if waiting.index(forKey: epoch) != nil { ended.append(epoch) } }
+
+  /// Re-examines the pages whose epoch has ended, and calls `release` with those that have become reusable.
+  mutating func reclaim(epochs: [UInt64], release: (FreedPage) -> Void) {
+    if mutant(.reclaimsWithoutAsking) { ended = Array(waiting.keys) }
     // Order does not matter for the outcome: each page's fate depends on `epochs` alone.
-    let gone = waiting.keys.filter { !Self.contains(epochs, $0) }
-    var reusable: [FreedPage] = []
-    for epoch in gone {
+    while let epoch = ended.popLast() {
       guard let held = waiting.removeValue(forKey: epoch) else { continue }
       pendingPages -= held.pages
-      for page in held.runs where add(page, epochs: epochs) { reusable.append(page) }
+      for page in held.runs where add(page, epochs: epochs) { release(page) }
     }
-    return reusable
   }
 
   /// The pages filed under `epoch`, for reports on long readers.
   func pages(heldBy epoch: UInt64) -> Int { waiting[epoch]?.pages ?? 0 }
-
-  private static func lowerBound(_ epochs: [UInt64], _ epoch: UInt64) -> Int {
-    var low = 0
-    var high = epochs.count
-    while low < high {
-      let middle = (low + high) / 2
-      if epochs[middle] < epoch { low = middle + 1 } else { high = middle }
-    }
-    return low
-  }
-
-  private static func contains(_ epochs: [UInt64], _ epoch: UInt64) -> Bool {
-    let index = lowerBound(epochs, epoch)
-    return index < epochs.count && epochs[index] == epoch
-  }
 }
