@@ -2,7 +2,8 @@
 //
 // On ext4, a write call visits all 512 buffer heads of its folio, which costs several times as much as copying a page. A store
 // through a mapping costs only the copy, but the kernel then writes back the whole folio. So a store is allowed only where
-// half of the folio is dirty anyway, which at most doubles the bytes that reach the disk.
+// half of the folio is dirty anyway, which at most doubles the bytes that reach the disk. It is also allowed after as many
+// write calls as the folio has blocks, which adds at most one block for each call. Small commits to a few keys need that.
 //
 // The kernel or another process can write a folio back at any time. Blocks of earlier batches therefore count only while
 // the kernel confirms that the folio is still dirty. Without such a confirmation, one batch must fill half of the folio.
@@ -16,6 +17,8 @@ struct DirtyFolios {
   private struct Folio {
     var blocks = InlineArray<8, UInt64>(repeating: 0)
     var count = 0
+    /// The write calls since the folio was clean.
+    var calls = 0
     /// The number of blocks that the latest batch wrote.
     var batchCount = 0
     /// The last batch that wrote to the folio, and its last block there.
@@ -81,9 +84,12 @@ struct DirtyFolios {
   }
 
   /// Whether the batch may store into a folio that it has added to.
-  func isDense(_ number: Int) -> Bool {
-    (canConfirm ? folios[number].count : folios[number].batchCount) >= Self.blocks / 2
+  func allowsStores(_ number: Int) -> Bool {
+    guard canConfirm else { return folios[number].batchCount >= Self.blocks / 2 }
+    return folios[number].count >= Self.blocks / 2 || folios[number].calls >= Self.blocks
   }
+
+  mutating func noteCall(_ number: Int) { folios[number].calls += 1 }
 
   /// Marks all blocks of a folio as dirty. The batch must have added to it.
   mutating func fill(_ number: Int) {

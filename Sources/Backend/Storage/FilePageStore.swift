@@ -255,9 +255,13 @@ final class FilePageStore: PageStore, @unchecked Sendable {
         defer { filled = extent.withLock { $0.filled } }
         if try writeFresh(group, offset, end) { return hugePages.areRequested ? dirty.fill(number) : () }
       }
-      guard let stores, end - offset < Self.callBytes, end <= UInt64(number + 1) * DirtyFolios.size,
-        dirty.isDense(number)
-      else { return try writeAll(group, at: offset) }
+      guard let stores, end - offset < Self.callBytes, end <= UInt64(number + 1) * DirtyFolios.size else {
+        return try writeAll(group, at: offset)
+      }
+      guard dirty.allowsStores(number) else {
+        dirty.noteCall(number)
+        return try writeAll(group, at: offset)
+      }
       store(group, through: stores, bypassesCaches: runs.count > Self.cachedRunsMax)
       if hugePages.areRequested { dirty.fill(number) }
     }
