@@ -33,6 +33,7 @@ enum Mutant: String, CaseIterable, Sendable {
   case lastLeafTakesAnyKey
   case cursorFollowsOthers
   case replacedValueKept
+  case freedRunUnchecked
   case abandonedValuesKept
   case editsUnchecked
   case scrubsWithoutPin

@@ -1,8 +1,6 @@
 // A batch of edits, built in scratch memory and published atomically. The tree algorithms are in the extensions under
 // Tree/.
 
-import CNeedletail
-import Glibc
 import Synchronization
 
 /// The edits of one `Database.write` call. One thread uses it, and only inside that call: afterwards its methods throw
@@ -14,7 +12,7 @@ package final class WriteBatch {
   let geometry: PageGeometry
   let scratch: ScratchPages
   /// Not retained, which would cost several atomic operations for each page. The database outlives the open batch.
-  @exclusivity(unchecked) private unowned(unsafe) var allocator: Database!
+  @exclusivity(unchecked) private(set) unowned(unsafe) var allocator: Database!
   @exclusivity(unchecked) private var base: UnsafeRawPointer
   private let verified: VerifiedPages?
   @exclusivity(unchecked) private(set) var isOpen = false
@@ -244,64 +242,5 @@ package final class WriteBatch {
   /// file was opened cannot be newer than that open.
   func newest(_ id: PageID) -> UInt64 {
     if let verified, !verified.contains(id) { verified.newest } else { transaction }
-  }
-
-  // MARK: Values
-
-  /// Returns `value` as a leaf stores it: inline, or as a reference to an overflow run that this allocates and fills.
-  func store(
-    _ value: UnsafeRawBufferPointer, keyLength: Int, tree: TreeID, reference: UnsafeMutableRawPointer
-  ) throws(DatabaseError) -> StoredValue {
-    if leafEntryOverhead + keyLength + value.count <= geometry.entryMax {
-      return StoredValue(bytes: value, isOverflow: false)
-    }
-    let pages = Int(OverflowReference.pages(length: UInt64(value.count), pageSize: geometry.pageSize))
-    guard value.count <= valueMax else { throw .valueLength(value.count, maximum: valueMax) }
-    let first = try allocator.allocateRun(pages)
-    let memory = UnsafeMutableRawPointer.allocate(byteCount: pages * geometry.pageSize, alignment: 64)
-    memset(memory + (pages - 1) * geometry.pageSize, 0, geometry.pageSize)
-    let header = MutablePageHeader(memory)
-    header.format(id: first, transaction: transaction, level: 0, tree: tree.raw, pageSize: geometry.pageSize)
-    memory.storeBytes(of: PageType.overflow.rawValue, toByteOffset: 16, as: UInt8.self)
-    header.setUpper(pages)
-    if let source = value.baseAddress { memcpy(memory + headerSize, source, value.count) }
-    // This checksum covers only the header. The value's checksum is stored in the leaf.
-    memory.setU32(0, PageHeader(UnsafeRawPointer(memory)).overflowChecksum)
-    scratch.addOverflow(first, .init(memory: memory, pages: pages, valueLength: value.count))
-    let crc = value.baseAddress.map { nt_crc32c(0, $0, value.count) } ?? 0
-    OverflowReference(first: first, crc: crc, length: UInt64(value.count)).store(reference)
-    return StoredValue(
-      bytes: UnsafeRawBufferPointer(start: reference, count: overflowReferenceSize), isOverflow: true)
-  }
-
-  /// Frees the entry's overflow run, if it has one.
-  func discardOverflow(_ leaf: LeafPage, _ i: Int) throws(DatabaseError) {
-    guard let run = leaf.overflow(at: leaf.recordOffset(i, count: leaf.count)), !mutant(.replacedValueKept) else {
-      return
-    }
-    if !releaseScratch(run) { try freeOverflow(run, of: leaf.page) }
-  }
-
-  /// Frees a run that is still in scratch memory. Returns false if the run is in the file.
-  func releaseScratch(_ run: OverflowReference) -> Bool {
-    guard let scratchRun = scratch.removeOverflow(run.first) else { return false }
-    allocator.release(run.first, count: scratchRun.pages)
-    return true
-  }
-
-  /// Frees a run in the file. Its header is verified first, because the transaction in the header determines how long
-  /// the pages are retained.
-  func freeOverflow(_ run: OverflowReference, of leaf: UnsafeRawPointer) throws(DatabaseError) {
-    _ = try source.overflowValue(run, of: leaf)
-    guard PageHeader(source.start(ofRun: run.first)).isOverflowIntact else {
-      throw .corrupt(page: run.first, reason: .checksum)
-    }
-    try free(run.first, count: Int(OverflowReference.pages(length: run.length, pageSize: geometry.pageSize)))
-  }
-
-  /// Frees what `store` allocated for an edit that failed.
-  func undo(_ value: StoredValue) {
-    guard value.isOverflow, let reference = value.bytes.baseAddress else { return }
-    _ = releaseScratch(OverflowReference(reference))
   }
 }

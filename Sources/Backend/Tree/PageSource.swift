@@ -160,22 +160,12 @@ struct PageSource {
   @inline(__always) func storedValue(
     _ run: OverflowReference, of leaf: UnsafeRawPointer, isRequested: Bool
   ) throws(DatabaseError) -> UnsafeRawBufferPointer {
-    guard run.length <= UInt64(Int32.max) else { throw .corrupt(page: run.first, reason: .bounds) }
-    let pages = pages(of: run)
-    guard run.first < fileLimit, UInt64(run.first) + pages <= UInt64(fileLimit) else {
-      throw .corrupt(page: run.first, reason: .pageOutOfFile)
-    }
+    let pages = try checkedPages(of: run)
     let page = address(run.first)
     nt_prefetch(page + (headerSize &+ Int(run.length) &- 1))
-    if !isRequested, pages > 1, isLargerThanMemory { startReading(run.first, count: Int(pages)) }
+    if !isRequested, pages > 1, isLargerThanMemory { startReading(run.first, count: pages) }
     let header = PageHeader(page)
-    guard header.id == run.first else { throw .corrupt(page: run.first, reason: .identity) }
-    guard header.type == PageType.overflow.rawValue else { throw .corrupt(page: run.first, reason: .kind) }
-    guard header.upper == pages else { throw .corrupt(page: run.first, reason: .bounds) }
-    // If the run is newer than its leaf, its pages have been reused for another value.
-    guard header.transaction <= PageHeader(leaf).transaction else {
-      throw .corrupt(page: run.first, reason: .transaction)
-    }
+    try check(header, of: run, in: leaf)
     let value = UnsafeRawBufferPointer(start: page + headerSize, count: Int(run.length))
     if let verified, !verified.contains(run.first) {
       guard header.isOverflowIntact, nt_crc32c(0, page + headerSize, value.count) == run.crc else {
@@ -184,5 +174,27 @@ struct PageSource {
       verified.insert(run.first)
     }
     return value
+  }
+
+  /// The number of a run's pages. Throws unless they lie in the file.
+  @inline(__always) func checkedPages(of run: OverflowReference) throws(DatabaseError) -> Int {
+    guard run.length <= UInt64(Int32.max) else { throw .corrupt(page: run.first, reason: .bounds) }
+    let pages = pages(of: run)
+    guard run.first < fileLimit, UInt64(run.first) + pages <= UInt64(fileLimit) else {
+      throw .corrupt(page: run.first, reason: .pageOutOfFile)
+    }
+    return Int(truncatingIfNeeded: pages)
+  }
+
+  /// Verifies that this is the header of the run that the leaf refers to.
+  @inline(__always)
+  func check(_ header: PageHeader, of run: OverflowReference, in leaf: UnsafeRawPointer) throws(DatabaseError) {
+    guard header.id == run.first else { throw .corrupt(page: run.first, reason: .identity) }
+    guard header.type == PageType.overflow.rawValue else { throw .corrupt(page: run.first, reason: .kind) }
+    guard header.upper == pages(of: run) else { throw .corrupt(page: run.first, reason: .bounds) }
+    // If the run is newer than its leaf, its pages have been reused for another value.
+    guard header.transaction <= PageHeader(leaf).transaction else {
+      throw .corrupt(page: run.first, reason: .transaction)
+    }
   }
 }

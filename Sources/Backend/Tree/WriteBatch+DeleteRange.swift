@@ -103,12 +103,14 @@ extension WriteBatch {
     _ leaf: LeafPage, from: Int, to: Int, _ dropped: inout DroppedPages
   ) throws(DatabaseError) {
     let n = leaf.count
+    // The disk reads overlap.
+    for i in from..<to { leaf.overflow(at: leaf.recordOffset(i, count: n)).map(requestHeader) }
     for i in from..<to where !mutant(.rangeDeletionKeepsValues) {
       guard let run = leaf.overflow(at: leaf.recordOffset(i, count: n)) else { continue }
       if scratch.overflows[run.first] != nil {
         dropped.runs.append(run)
       } else {
-        try freeOverflow(run, of: leaf.page)
+        try freeOverflow(run, of: leaf.page, isRequested: true)
       }
     }
   }
