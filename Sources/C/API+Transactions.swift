@@ -98,3 +98,10 @@ private func endTurn(_ handle: DatabasePointer) {
   guard let transaction = TransactionPointer(txn), transaction.pointee.home.isHere else { return 0 }
   return transaction.pointee.id
 }
+
+@c @implementation public func nt_txn_set_memory(_ txn: OpaquePointer?, _ bytes: UInt64) -> Int32 {
+  status { () throws(Failure) in
+    try TransactionPointer(checking: txn).checkedWrite().setMemory(bytes: bytes == 0 ? nil : Int(clamping: bytes))
+    return NT_OK
+  }
+}

@@ -142,11 +142,16 @@ extension TransactionPointer {
 
   // MARK: Edits
 
-  /// To be called before every edit.
-  func beginEdit() throws(Failure) -> OpenWrite {
+  func checkedWrite() throws(Failure) -> OpenWrite {
     guard let write = pointee.write else {
       throw Failure(NT_NOT_WRITABLE, "the transaction is read-only: begin it with NT_WRITE")
     }
+    return write
+  }
+
+  /// To be called before every edit.
+  func beginEdit() throws(Failure) -> OpenWrite {
+    let write = try checkedWrite()
     pointee.edits &+= 1
     return write
   }

@@ -87,6 +87,7 @@ extension Node {
     let path = directory.databasePath
     var databaseOptions = options.database
     databaseOptions.reservesAhead = true
+    databaseOptions.batchBytes = databaseOptions.batchBytes ?? 32 << 20
     // Applied entries are already in the log, and nothing may be written after a log error.
     databaseOptions.savesAtClose = false
     databaseOptions.mustExist = directory.identityFile.parts.contains(.tree)

@@ -75,13 +75,22 @@ extension Database {
     if isHeld { space.hold(first, count: count) } else { space.becameLive(first, count: count) }
   }
 
-  /// Writes the batch's dirty pages to the file, as publication would, and frees their memory. The batch then uses them
-  /// like published pages. No snapshot, meta page or bitmap refers to them, so they are free after a crash or an abort.
-  func spill() throws(DatabaseError) {
+  /// Waits until the pages of the last spill are in the file, and frees their memory.
+  func finishSpill() throws(DatabaseError) {
+    guard batch.scratch.spillWrite != nil else { return }
+    // A checkpoint may need the writer lock meanwhile. A forked child has no thread to wait for.
+    try checkHome()
+    try? batch.scratch.spillWrite?.awaitWrite()
+    try withWriterLockInBatch { () throws(DatabaseError) in try awaitWrite() }
+    batch.endSpill()
+  }
+
+  /// Writes that many dirty tree pages and all values to the file, as publication would. The batch then uses them like
+  /// published pages. No snapshot, meta page or bitmap refers to them, so they are free after a crash or an abort.
+  func spill(treePages: Int) throws(DatabaseError) {
     try withWriterLockInBatch { () throws(DatabaseError) in
-      try awaitWrite()
       release(batch.takeFreedSpills())
-      try sealPages()
+      try sealPages(spilling: treePages)
       writer.batchPhase = .spilled
     }
     for id in sealed.numbers { space.hold(id, count: 1) }

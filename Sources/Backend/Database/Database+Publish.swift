@@ -46,16 +46,17 @@ extension Database {
     }
   }
 
-  /// Allocates file pages for the batch's dirty pages. Afterwards `sealed` has the numbers of the tree pages and all
-  /// runs to write.
-  func sealPages() throws(DatabaseError) {
+  /// Allocates file pages for the batch's dirty pages, or for the part that it spills. Afterwards `sealed` has the
+  /// numbers of the tree pages and all runs to write.
+  func sealPages(spilling part: Int? = nil) throws(DatabaseError) {
     let scratch = batch.scratch
     let grows = scratch.pages + space.heldPages > batch.replaced.pageCount
-    try allocatePages(scratch.liveCount, leaving: grows ? spare : 0)
+    try allocatePages(part ?? scratch.liveCount, leaving: grows ? spare : 0)
     sealed.runs.removeAll(keepingCapacity: true)
-    scratch.seal(numbers: sealed.numbers) { id, page in
+    func add(_ id: PageID, _ page: UnsafeMutableRawPointer) {
       sealed.runs.append(PageRun(offset: offset(of: id), bytes: .init(start: page, count: geometry.pageSize)))
     }
+    if part == nil { scratch.seal(numbers: sealed.numbers, body: add) } else { batch.sealPart(numbers: sealed.numbers, body: add) }
     for (first, run) in scratch.overflows {
       sealed.runs.append(
         PageRun(offset: offset(of: first), bytes: .init(start: run.memory, count: run.pages * geometry.pageSize)))
@@ -70,7 +71,7 @@ extension Database {
         if run.pages > 1 { verified.remove(first + 1, count: run.pages - 1) }
       }
     }
-    let bytes = UInt64(scratch.pages) << geometry.shift
+    let bytes = UInt64(sealed.numbers.count + scratch.overflowPages) << geometry.shift
     writer.checkpoints.noteWritten(bytes: bytes)
     writer.statistics.bytesWritten += bytes
   }

@@ -127,7 +127,7 @@ public final class Database: @unchecked Sendable {
       published: PublishedPages(opened.free), snapshots: snapshots, names: names, version: opened.meta.version,
       checkpoints: CheckpointState(opened.meta, slot: opened.slot),
       sharedFormat: SharedFormat(opened, isShared: participant != nil))
-    batch = WriteBatch(geometry: geometry, base: store.base, verified: verified, bytesMax: options.batchBytes)
+    batch = WriteBatch(geometry: geometry, base: store.base, verified: verified, options: options)
     batch.attach(to: self)
     turns?.background.attach(self)
     try start(from: opened, readOnly: options.readOnly)

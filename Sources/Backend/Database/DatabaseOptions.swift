@@ -46,6 +46,11 @@ public struct DatabaseOptions: Sendable {
   /// updates to a large database, with syncs between them, cause this growth. With 0, the file grows only when it has
   /// no free page.
   public var slack = 1.0
+  /// The most memory in bytes that an update uses for its changes. A larger update writes some of them to the file
+  /// early, and stays atomic. More memory speeds up a large update with scattered keys.
+  ///
+  /// Nil means 200 MiB, or an eighth of the process's memory limit if that is less. Less than 1 MiB counts as 1 MiB.
+  public var updateMemory: Int?
 
   /// Whether gets use `RecordHints`. Benchmarks turn it off for comparison.
   package var usesRecordHints = true
@@ -58,8 +63,8 @@ public struct DatabaseOptions: Sendable {
     var line = "needletail: \(what): \(error)\n"
     _ = line.withUTF8 { write(STDERR_FILENO, $0.baseAddress, $0.count) }
   }
-  /// The bytes of dirty pages that a batch keeps in memory before it spills.
-  package var batchBytes = 32 << 20
+  /// Replaces `updateMemory` with a fixed limit on the bytes of dirty pages.
+  package var batchBytes: Int?
   /// The size of a step of a paced checkpoint. The kernel writes back whole folios, so only tests use a smaller one.
   package var regionBytes = 2 << 20
   /// Whether closing and process exit run a final checkpoint. A program with a write-ahead log turns this off, because

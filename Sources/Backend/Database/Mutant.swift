@@ -74,6 +74,7 @@ enum Mutant: String, CaseIterable, Sendable {
   case abandonedSpillsKept
   case spillsNotAwaited
   case spillsHideDamage
+  case branchSpilledBeforeChildren
   case slackIsNeeded
   case slackWhileShrinking
   case sizeNotRestated

@@ -26,6 +26,9 @@ package struct OpenWrite {
     if let failure = batch.failure { throw failure }
   }
 
+  /// Overrides `DatabaseOptions.updateMemory` for this transaction.
+  package func setMemory(bytes: Int?) { batch.setMemory(bytes: bytes) }
+
   package func commit(_ durability: Durability) throws(DatabaseError) {
     database.role.adopt()
     let newest = batch.transactionToSync

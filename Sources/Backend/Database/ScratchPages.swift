@@ -2,8 +2,6 @@
 // within the batch cost nothing, and the others can be contiguous. A large batch bounds this memory by spilling
 // (`Database.spill`).
 
-import Glibc
-
 /// Used by the writer only. A reference is the page's index here with `dirtyBit` set.
 final class ScratchPages {
   struct OverflowRun {
@@ -12,13 +10,16 @@ final class ScratchPages {
     var valueLength: Int
   }
 
-  private let pageSize: Int
-  @exclusivity(unchecked) private var table: UnsafeMutablePointer<UnsafeMutableRawPointer>
-  @exclusivity(unchecked) private var capacity = 0
-  @exclusivity(unchecked) private var slabs: [UnsafeMutableRawPointer] = []
-  /// The latest spill, and the memory of its pages. That memory is reused after the next spill.
+  let pageSize: Int
+  @exclusivity(unchecked) private var memory: ScratchMemory
+  @inline(__always) private var table: UnsafeMutablePointer<UnsafeMutableRawPointer> { memory.table }
+  /// The latest spill, with its pages and runs. Their memory is reused after `endSpill`.
   @exclusivity(unchecked) private(set) var spillWrite: SpillWrite?
-  @exclusivity(unchecked) private var spilledSlabs: [UnsafeMutableRawPointer] = []
+  @exclusivity(unchecked) private var spilled: [PageID] = []
+  /// Its pages and runs begin within these page numbers.
+  @exclusivity(unchecked) private(set) var spillRange: Range<PageID> = .max ..< .max
+  /// The pages that the batch has spilled so far.
+  @exclusivity(unchecked) private var spilledTotal = 0
   @exclusivity(unchecked) private var spilledOverflows: [PageID: OverflowRun] = [:]
   /// The number of pages in the file.
   @exclusivity(unchecked) var fileLimit: PageID = 0
@@ -30,33 +31,36 @@ final class ScratchPages {
   @exclusivity(unchecked) private var publishedCount = 0
   /// Overflow runs. They are numbered at once, because leaves refer to them by number.
   @exclusivity(unchecked) private(set) var overflows: [PageID: OverflowRun] = [:]
-  @exclusivity(unchecked) private var overflowPages = 0
+  @exclusivity(unchecked) private(set) var overflowPages = 0
+  /// The number of dirty tree pages.
+  @exclusivity(unchecked) private(set) var liveCount = 0
 
-  private static let slabPages = 64
+  /// The most pages that `upcomingCopy` finds.
+  private static let publishedMax = 64
   /// Every batch uses the first pages, so they need no prefetch.
   private static let cachedPages = 8
-  /// Memory kept between batches.
-  private static let keptBytes = 64 << 20
+  /// A larger batch returns its memory. A smaller one leaves up to half as much to the next.
+  private static let largeBytes = 64 << 20
 
-  init(pageSize: Int) {
+  init(pageSize: Int, usesHugePages: Bool) {
     self.pageSize = pageSize
-    table = .allocate(capacity: 1)
+    memory = ScratchMemory(pageSize: pageSize, usesHugePages: usesHugePages)
   }
 
   deinit {
     for run in overflows.values { run.memory.deallocate() }
     for run in spilledOverflows.values { run.memory.deallocate() }
-    for slab in slabs + spilledSlabs { slab.deallocate() }
-    table.deallocate()
+    memory.free()
   }
 
   /// Returns a page with undefined contents.
   func allocate() -> PageID {
+    liveCount += 1
     if let index = unused.popLast() {
       inUse[index] = true
       return PageID(index) | dirtyBit
     }
-    if used == capacity { addSlab() }
+    if used == memory.count { memory.grow() }
     if used < inUse.count { inUse[used] = true } else { inUse.append(true) }
     used += 1
     return PageID(used - 1) | dirtyBit
@@ -74,21 +78,8 @@ final class ScratchPages {
 
   /// The likely address of the second page to be allocated from now, for a prefetch.
   var upcoming: UnsafeRawPointer? {
-    used > Self.cachedPages && used + 1 < capacity ? UnsafeRawPointer(table[used + 1]) : nil
-  }
-
-  private func addSlab() {
-    add(slab: .allocate(byteCount: pageSize * Self.slabPages, alignment: 4096))
-  }
-
-  private func add(slab: UnsafeMutableRawPointer) {
-    slabs.append(slab)
-    let grown = UnsafeMutablePointer<UnsafeMutableRawPointer>.allocate(capacity: capacity + Self.slabPages)
-    grown.update(from: table, count: capacity)
-    table.deallocate()
-    table = grown
-    for i in 0..<Self.slabPages { (table + capacity + i).initialize(to: slab + i * pageSize) }
-    capacity += Self.slabPages
+    if unused.count > 1 { return UnsafeRawPointer(table[unused[unused.count - 2]]) }
+    return used > Self.cachedPages && used + 1 < memory.count ? UnsafeRawPointer(table[used + 1]) : nil
   }
 
   /// Removes the page from the batch.
@@ -97,6 +88,7 @@ final class ScratchPages {
     assert(inUse[index])
     inUse[index] = false
     unused.append(index)
+    liveCount -= 1
   }
 
   @inline(__always) subscript(_ id: PageID) -> UnsafeMutableRawPointer { table[Int(id & ~dirtyBit)] }
@@ -129,7 +121,6 @@ final class ScratchPages {
 
   // MARK: Publication
 
-  var liveCount: Int { used - unused.count }
   /// The number of pages in memory, including overflow pages.
   var pages: Int { liveCount + overflowPages }
 
@@ -161,56 +152,62 @@ final class ScratchPages {
   @exclusivity(unchecked) private var number: [PageID] = []
   func numberAfterSeal(_ id: PageID) -> PageID { id & dirtyBit != 0 ? number[Int(id & ~dirtyBit)] : id }
 
-  /// Hands all pages over to a spill. The previous spill must have completed.
-  func beginSpill(_ spillWrite: SpillWrite) {
-    for run in spilledOverflows.values { run.memory.deallocate() }
-    spilledOverflows = overflows
-    overflows = [:]
-    let free = spilledSlabs
-    spilledSlabs = slabs
-    slabs = []
-    capacity = 0
-    for slab in free { add(slab: slab) }
-    self.spillWrite = spillWrite
-    forgetPages()
-  }
-
-  /// Waits until the spilled pages are in the file, and frees their memory.
-  func awaitSpill() throws(DatabaseError) {
-    try spillWrite?.awaitWrite()
-    forgetSpill()
-  }
-
-  private func forgetSpill() {
-    for run in spilledOverflows.values { run.memory.deallocate() }
-    spilledOverflows = [:]
-    for slab in spilledSlabs { slab.deallocate() }
-    spilledSlabs = []
-    spillWrite = nil
-  }
-
-  /// Discards all pages, and keeps some memory for the next batch. `isPublished`: the pages are in the published
-  /// snapshot.
+  /// Discards all pages. `isPublished`: they are in the published snapshot.
   func reset(isPublished: Bool) {
     if used > 0 {
-      publishedCount = isPublished || mutant(.abandonedPagesReused) ? min(used, number.count, Self.slabPages) : 0
+      publishedCount = isPublished || mutant(.abandonedPagesReused) ? min(used, number.count, Self.publishedMax) : 0
     }
     if !overflows.isEmpty {
       for run in overflows.values { run.memory.deallocate() }
       overflows.removeAll(keepingCapacity: true)
     }
-    if spillWrite != nil { forgetSpill() }
-    forgetPages()
-    let kept = max(1, Self.keptBytes / (pageSize * Self.slabPages))
-    while slabs.count > kept {
-      slabs.removeLast().deallocate()
-      capacity -= Self.slabPages
+    if spillWrite != nil { endSpill() }
+    if !unused.isEmpty { unused.removeAll(keepingCapacity: true) }
+    if (used + spilledTotal) * pageSize > Self.largeBytes { returnMemory() }
+    memory.trim(toBytes: Self.largeBytes / 2)
+    (used, liveCount, overflowPages, spilledTotal) = (0, 0, 0, 0)
+  }
+
+  private func returnMemory() {
+    memory.trim(toBytes: ScratchMemory.hugeBytes)
+    (inUse, unused, number, publishedCount) = ([], [], [], 0)
+  }
+
+  // MARK: Spills
+
+  /// Seals the pages that a `SpillSweep` has chosen and numbered, and calls `body` with each. They are no longer dirty.
+  func seal(spilling ids: [PageID], numbers: [PageID], body: (PageID, UnsafeMutableRawPointer) -> Void) {
+    assert(spilled.isEmpty)
+    (spilled, publishedCount) = (ids, 0)
+    liveCount -= ids.count
+    for (i, id) in ids.enumerated() {
+      inUse[Int(id & ~dirtyBit)] = false
+      MutablePageHeader(self[id]).setID(numbers[i])
+      MutablePageHeader(self[id]).seal(pageSize: pageSize, fetching: i + 1 < ids.count ? self[ids[i + 1]] : nil)
+      body(numbers[i], self[id])
     }
   }
 
-  private func forgetPages() {
-    overflowPages = 0
-    if !unused.isEmpty { unused.removeAll(keepingCapacity: true) }
-    used = 0
+  /// Hands the sealed pages and all overflow runs over to a spill.
+  func beginSpill(_ spillWrite: SpillWrite) {
+    assert(self.spillWrite == nil)
+    spilledTotal += spilled.count + overflowPages
+    swap(&overflows, &spilledOverflows)
+    (self.spillWrite, overflowPages) = (spillWrite, 0)
+    guard let offsets = spillWrite.offsets else { return }
+    spillRange = PageID(offsets.lowerBound / UInt64(pageSize))..<PageID(offsets.upperBound / UInt64(pageSize)) + 1
+  }
+
+  /// The memory of a page or run of the spill in flight.
+  func spilling(_ first: PageID) -> UnsafeRawPointer? {
+    spillRange.contains(first) ? spillWrite?.run(at: UInt64(first) * UInt64(pageSize)) : nil
+  }
+
+  /// Frees the memory of a spill that has completed.
+  func endSpill() {
+    for run in spilledOverflows.values { run.memory.deallocate() }
+    spilledOverflows.removeAll(keepingCapacity: true)
+    while let id = spilled.popLast() { unused.append(Int(id & ~dirtyBit)) }
+    (spillWrite, spillRange) = (nil, .max ..< .max)
   }
 }

@@ -31,16 +31,18 @@ final class SpillWrite: @unchecked Sendable {
     if let failure { throw failure }
   }
 
-  var firstOffset: UInt64 { runs.first?.offset ?? .max }
+  /// Where the first and the last run begin.
+  var offsets: ClosedRange<UInt64>? { runs.last.map { runs[0].offset...$0.offset } }
 
   /// The run that begins at `offset`. O(log runs).
   func run(at offset: UInt64) -> UnsafeRawPointer? {
-    var low = 0
-    var high = runs.count
-    while low < high {
-      let middle = (low + high) / 2
-      if runs[middle].offset < offset { low = middle + 1 } else { high = middle }
+    guard !runs.isEmpty else { return nil }
+    var (low, count) = (0, runs.count)
+    while count > 1 {
+      let half = count &>> 1
+      low &+= runs[low &+ half].offset <= offset ? half : 0
+      count &-= half
     }
-    return low < runs.count && runs[low].offset == offset ? runs[low].bytes.baseAddress : nil
+    return runs[low].offset == offset ? runs[low].bytes.baseAddress : nil
   }
 }

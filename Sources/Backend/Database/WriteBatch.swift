@@ -31,6 +31,8 @@ package final class WriteBatch {
   @exclusivity(unchecked) var catalog = TreeCatalog()
   @exclusivity(unchecked) private(set) var replaced = ReplacedPages()
   @exclusivity(unchecked) private(set) var spillBudget: SpillBudget
+  private let initialBudget: SpillBudget
+  @exclusivity(unchecked) private var sweep = SpillSweep()
   @exclusivity(unchecked) var descent = Descent()
   @exclusivity(unchecked) var expected = ExpectedLeaves()
   @exclusivity(unchecked) var cursorEdit = CursorEdit()
@@ -39,12 +41,15 @@ package final class WriteBatch {
   @inline(__always) var path: UnsafeMutablePointer<PathStep> { descent.path }
   @inline(__always) var depth: Int { descent.depth }
 
-  init(geometry: PageGeometry, base: UnsafeRawPointer, verified: VerifiedPages?, bytesMax: Int) {
-    spillBudget = SpillBudget(pagesMax: bytesMax / geometry.pageSize)
+  init(geometry: PageGeometry, base: UnsafeRawPointer, verified: VerifiedPages?, options: DatabaseOptions) {
+    initialBudget =
+      options.batchBytes.map { SpillBudget(dirtyBytes: $0, pageSize: geometry.pageSize) }
+      ?? SpillBudget(bytes: options.readOnly ? 0 : options.updateMemory, pageSize: geometry.pageSize)
+    spillBudget = initialBudget
     self.verified = verified
     self.geometry = geometry
     self.base = base
-    scratch = ScratchPages(pageSize: geometry.pageSize)
+    scratch = ScratchPages(pageSize: geometry.pageSize, usesHugePages: options.hugePages && HugePages.processSetting != .never)
     buffers = EditBuffers(pageSize: geometry.pageSize)
   }
 
@@ -81,20 +86,21 @@ package final class WriteBatch {
     isOpen = false
     descent.forgetPositions()
     replaced.removeAll()
-    spillBudget.reset()
+    spillBudget = initialBudget
     scratch.reset(isPublished: isPublished)
   }
 
   /// The file has grown and may have been remapped. Pointers into the old mapping stay valid until the batch closes.
   func raiseLimit(to limit: PageID, base: UnsafeRawPointer) {
-    self.limit = limit
+    // Reads from the first page of a spill in flight on take the slow path, which looks in memory first.
+    self.limit = min(limit, scratch.spillRange.lowerBound)
     self.base = base
     scratch.fileLimit = limit
   }
 
   // MARK: Large batches
 
-  /// Spills the dirty pages if they exceed their budget. A batch that may grow large calls this between edits. A result
+  /// Spills some dirty pages if they exceed their budget. A batch that may grow large calls this between edits. A result
   /// of true invalidates all earlier reads of the batch, in every tree.
   ///
   /// A failed spill fails the batch. The exception is a full disk after an edit that only deleted: deletions must work
@@ -102,24 +108,37 @@ package final class WriteBatch {
   @discardableResult @inline(__always)
   package func spillIfNeeded(isDeletion: Bool = false) throws(DatabaseError) -> Bool {
     guard isOpen else { throw .batchClosed }
-    guard _slowPath(spillBudget.isExceeded(by: scratch.pages)) else { return false }
+    guard _slowPath(isOverBudget) else { return false }
     try spill(isDeletion: isDeletion)
     return true
   }
 
+  @inline(__always) private var isOverBudget: Bool {
+    spillBudget.isExceeded(treePages: scratch.liveCount, valuePages: scratch.overflowPages)
+  }
+
+  /// Overrides `DatabaseOptions.updateMemory` until the batch closes.
+  func setMemory(bytes: Int?) {
+    spillBudget.resize(to: bytes.map { SpillBudget(bytes: $0, pageSize: geometry.pageSize) } ?? initialBudget)
+  }
+
   @inline(never) private func spill(isDeletion: Bool) throws(DatabaseError) {
     try beginEdit()
-    let pages = scratch.pages
+    descent.forgetInsert()
+    descent.forgetPositions()
     do throws(DatabaseError) {
-      try allocator.spill()
-      // Wait for a very large spill, so that one huge value leaves memory before the next is copied in.
-      if spillBudget.isFarExceeded(by: pages), !mutant(.spillsNotAwaited) { try scratch.awaitSpill() }
+      try allocator.finishSpill()
+      if spillBudget.grow(treePages: scratch.liveCount), !isOverBudget { return }
+      let (treePages, valuePages) = (spillBudget.excess(treePages: scratch.liveCount), scratch.overflowPages)
+      try allocator.spill(treePages: treePages)
+      // One huge value must leave memory before the next is copied in.
+      if spillBudget.mustAwait(treePages: treePages, valuePages: valuePages) { try allocator.finishSpill() }
     } catch {
       guard isDeletion, case .noSpace = error else {
         fail(error)
         throw error
       }
-      spillBudget.noteFullDisk(pages: pages)
+      spillBudget.noteFullDisk(pages: scratch.pages)
     }
   }
 
@@ -131,18 +150,23 @@ package final class WriteBatch {
 
   func takeFreedSpills() -> [FreedPage] { replaced.takeSpilled() }
 
-  /// Hands the dirty pages over to `spillWrite`. The file has `limit` pages. Reads from the first spilled page on take
-  /// the slow path, which looks in memory first.
+  /// Chooses a dirty page for each number, seals it, and calls `body` with it.
+  func sealPart(numbers: [PageID], body: (PageID, UnsafeMutableRawPointer) -> Void) {
+    scratch.seal(spilling: sweep.assign(numbers, scratch, &catalog), numbers: numbers, body: body)
+  }
+
+  /// Hands the sealed pages over to `spillWrite`. The file has `limit` pages.
   func beginSpill(_ spillWrite: SpillWrite, limit: PageID, base: UnsafeRawPointer) {
-    catalog.numberRoots(scratch)
     spillBudget.noteSpill()
     scratch.beginSpill(spillWrite)
     // Force publication even if no entry has changed, because the spilled pages must become live or free.
     changed()
-    descent.forgetInsert()
-    descent.forgetPositions()
     raiseLimit(to: limit, base: base)
-    self.limit = PageID(min(UInt64(limit), spillWrite.firstOffset >> geometry.shift))
+  }
+
+  func endSpill() {
+    scratch.endSpill()
+    limit = scratch.fileLimit
   }
 
   // MARK: User words
@@ -211,6 +235,7 @@ package final class WriteBatch {
   func retire(_ first: PageID, count: Int, born: UInt64? = nil) -> Bool {
     let isOwn = spillBudget.hasSpilled && allocator.isHeld(first)
     guard allocator.retire(first, count: count) else { return false }
+    if isOwn { spillBudget.noteReturn() }
     let born = isOwn ? transaction : min(born ?? PageHeader(source.address(first)).transaction, transaction - 1)
     replaced.append(FreedPage(first: first, count: UInt32(count), born: born, freed: transaction))
     return true

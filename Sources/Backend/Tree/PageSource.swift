@@ -20,11 +20,11 @@ struct PageSource {
 
   /// Whether the file exceeds `MemoryLimit.large`. A page cache miss then reads only one page, unless `startReading`
   /// has requested more.
-  var isLargerThanMemory: Bool { MemoryLimit.isExceeded(by: UInt64(limit) &<< shift) }
+  var isLargerThanMemory: Bool { MemoryLimit.isExceeded(by: UInt64(fileLimit) &<< shift) }
 
   /// Starts reading pages from disk, without waiting for them.
   func startReading(_ first: PageID, count: Int) {
-    guard first < limit, count <= Int(limit - first) else { return }
+    guard first < fileLimit, count <= Int(fileLimit - first) else { return }
     let start = Int(bitPattern: address(first))
     let aligned = start & -Int(getpagesize())
     madvise(UnsafeMutableRawPointer(bitPattern: aligned), start - aligned + count << Int(shift), MADV_WILLNEED)
@@ -32,7 +32,7 @@ struct PageSource {
 
   /// Starts reading a page unless it has been read or written since the file was opened.
   func startFirstRead(of id: PageID) {
-    if id < limit, verified?.contains(id) == false { startReading(id, count: 1) }
+    if id < fileLimit, verified?.contains(id) == false { startReading(id, count: 1) }
   }
 
   @inline(__always) func address(_ id: PageID) -> UnsafeRawPointer {
@@ -91,8 +91,12 @@ struct PageSource {
   }
 
   @inline(never) private func slowPage(_ id: PageID, level: Int) throws(DatabaseError) -> UnsafeRawPointer {
-    if let scratch, id & dirtyBit != 0, let page = scratch._withUnsafeGuaranteedRef({ $0.page(id) }) { return page }
+    if let scratch, id & dirtyBit != 0, let page = scratch._withUnsafeGuaranteedRef({ $0.page(id) }) {
+      for line in 0..<4 { nt_prefetch(page + line &* 64) }
+      return page
+    }
     guard id < fileLimit else { throw .corrupt(page: id, reason: .pageOutOfFile) }
+    for line in 0..<4 { nt_prefetch(address(id) + line &* 64) }
     let page = start(ofRun: id)
     let header = PageHeader(page)
     guard header.id == id, header.kind == PageHeader.kind(level: level) else { throw wrongPage(page, id, level: level) }
@@ -109,8 +113,7 @@ struct PageSource {
 
   /// The address of a page or run: in the memory of a spill in flight, or else in the file.
   func start(ofRun first: PageID) -> UnsafeRawPointer {
-    let spillWrite = scratch?._withUnsafeGuaranteedRef { $0.spillWrite }
-    return spillWrite?.run(at: UInt64(first) << shift) ?? address(first)
+    scratch?._withUnsafeGuaranteedRef { $0.spilling(first) } ?? address(first)
   }
 
   @inline(never) private func wrongPage(_ page: UnsafeRawPointer, _ id: PageID, level: Int) -> DatabaseError {
