@@ -7,11 +7,20 @@ import NeedletailThreads
 /// into them.
 package struct OpenWrite {
   private unowned(unsafe) let database: Database
-  private unowned(unsafe) let batch: WriteBatch
+  private let openBatch: Unmanaged<WriteBatch>
+  private let role: Unmanaged<Lock>
+  private var batch: WriteBatch { openBatch.takeUnretainedValue() }
 
   fileprivate init(_ database: Database) {
     self.database = database
-    batch = database.batch
+    (openBatch, role) = (.passUnretained(database.batch), .passUnretained(database.role))
+  }
+
+  /// `batch` without reference counting, which would take a sixth of an edit's time.
+  @inline(__always) private func withBatch<R>(_ body: (WriteBatch) throws(DatabaseError) -> R) throws(DatabaseError) -> R {
+    try openBatch._withUnsafeGuaranteedRef { batch in
+      Result { () throws(DatabaseError) in try body(batch) }
+    }.get()
   }
 
   package var transaction: UInt64 { batch.transaction }
@@ -22,8 +31,8 @@ package struct OpenWrite {
   /// Makes the calling thread the owner of the writer's role. A call on this thread that would wait for this transaction
   /// then fails instead of deadlocking. Throws the error that has made a commit impossible, if there is one.
   package func resume() throws(DatabaseError) {
-    database.role.adopt()
-    if let failure = batch.failure { throw failure }
+    role._withUnsafeGuaranteedRef { $0.adopt() }
+    if _slowPath(openBatch._withUnsafeGuaranteedRef { $0.hasFailed }) { try batch.throwFailure() }
   }
 
   /// Overrides `DatabaseOptions.updateMemory` for this transaction.
@@ -48,7 +57,7 @@ package struct OpenWrite {
   /// A tree without entries if `place` is nil.
   package func slice(_ place: TreePlace?) throws(DatabaseError) -> TreeSlice {
     guard let place else { return TreeSlice(view: TreeView(source: batch.source, root: .empty), packedID: 0) }
-    return TreeSlice(view: try batch.view(place.id), packedID: place.packedID)
+    return try withBatch { (batch) throws(DatabaseError) in TreeSlice(view: try batch.view(place.id), packedID: place.packedID) }
   }
 
   package func treeNames() throws(DatabaseError) -> [String] {
@@ -60,45 +69,45 @@ package struct OpenWrite {
 
   /// Only a database's first edits delay forks. They instantiate the types that edits use, and the delay's two atomic
   /// operations would slow every bulk load.
-  @inline(__always) private func edit<R>(_ body: () throws(DatabaseError) -> R) throws(DatabaseError) -> R {
+  @inline(__always) private func edit<R>(_ body: (WriteBatch) throws(DatabaseError) -> R) throws(DatabaseError) -> R {
     let delaysForks = batch.edits < 4096
     if delaysForks { Forks.delay() }
     defer { if delaysForks { Forks.allow() } }
-    return try body()
+    return try withBatch(body)
   }
 
   package func createTree(_ name: String) throws(DatabaseError) -> TreePlace {
-    try edit { () throws(DatabaseError) in try batch.findOrCreateTree(name) }
+    try edit { (batch) throws(DatabaseError) in try batch.findOrCreateTree(name) }
   }
 
   package func dropTree(_ name: String) throws(DatabaseError) {
-    _ = try edit { () throws(DatabaseError) in try batch.removeTree(name) }
+    _ = try edit { (batch) throws(DatabaseError) in try batch.removeTree(name) }
   }
 
   package func deleteAll(in place: TreePlace) throws(DatabaseError) {
-    _ = try edit { () throws(DatabaseError) in try batch.deleteAll(in: place) }
+    _ = try edit { (batch) throws(DatabaseError) in try batch.deleteAll(in: place) }
   }
 
   package func put(
     _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, in place: TreePlace
   ) throws(DatabaseError) {
-    try edit { () throws(DatabaseError) in try batch.put(key.bytes, value.bytes, in: place) }
+    try edit { (batch) throws(DatabaseError) in try batch.put(key.bytes, value.bytes, in: place) }
   }
 
   /// Throws `unsorted` unless `key` is greater than the tree's last key.
   package func append(
     _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, in place: TreePlace
   ) throws(DatabaseError) {
-    try edit { () throws(DatabaseError) in try batch.append(key.bytes, value.bytes, in: place) }
+    try edit { (batch) throws(DatabaseError) in try batch.append(key.bytes, value.bytes, in: place) }
   }
 
   package func delete(_ key: UnsafeRawBufferPointer, in place: TreePlace) throws(DatabaseError) -> Bool {
-    try edit { () throws(DatabaseError) in try batch.delete(key.bytes, in: place) }
+    try edit { (batch) throws(DatabaseError) in try batch.delete(key.bytes, in: place) }
   }
 
   /// After a successful `delete`, as `EntryCursor.followEdit`.
   package func moveToLastEdit(_ cursor: inout EntryCursor, in place: TreePlace) -> Bool {
-    cursor.followEdit(of: batch, in: place)
+    openBatch._withUnsafeGuaranteedRef { cursor.followEdit(of: $0, in: place) }
   }
 }
 

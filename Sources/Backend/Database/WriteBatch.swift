@@ -23,6 +23,8 @@ package final class WriteBatch {
   @exclusivity(unchecked) private(set) var version = FormatVersion.first
   /// An error that left an edit incomplete. The batch must then not be published.
   @exclusivity(unchecked) private(set) var failure: DatabaseError?
+  /// Cheaper to test than `failure`.
+  @exclusivity(unchecked) private(set) var hasFailed = false
   /// Counts the edits, including failed ones, which may also have moved entries.
   @exclusivity(unchecked) private(set) var edits: UInt64 = 0
   /// Whether there is anything to publish.
@@ -71,7 +73,7 @@ package final class WriteBatch {
     isOpen = true
     isChanged = false
     version = FormatVersion.first
-    failure = nil
+    if hasFailed { (failure, hasFailed) = (nil, false) }
     descent.forgetInsert()
     descent.forgetPositions()
   }
@@ -144,9 +146,11 @@ package final class WriteBatch {
 
   /// Rejects an edit of a failed batch, and makes open `UpdateCursor`s seek again.
   @inline(__always) func beginEdit() throws(DatabaseError) {
-    if let failure { throw failure }
+    if _slowPath(hasFailed) { try throwFailure() }
     edits &+= 1
   }
+
+  @inline(never) func throwFailure() throws(DatabaseError) { if let failure { throw failure } }
 
   func takeFreedSpills() -> [FreedPage] { replaced.takeSpilled() }
 
@@ -250,7 +254,7 @@ package final class WriteBatch {
 
   func changed() { isChanged = true }
   func needs(version: UInt32) { self.version = max(self.version, version) }
-  func fail(_ error: DatabaseError) { failure = failure ?? error }
+  func fail(_ error: DatabaseError) { (failure, hasFailed) = (failure ?? error, true) }
 
   /// Counts an edit, so that open `UpdateCursor`s seek again, and returns the batch.
   var edited: WriteBatch {

@@ -140,6 +140,7 @@ import Glibc
 
   @discardableResult
   package mutating func first() throws(DatabaseError) -> Bool {
+    if isBetween, isGap(atEnd: -1) { return try leaveGap(1) }
     endScan()
     guard tree.root.page != 0 else { return false }
     try descend(toLast: false)
@@ -148,6 +149,7 @@ import Glibc
 
   @discardableResult
   package mutating func last() throws(DatabaseError) -> Bool {
+    if isBetween, isGap(atEnd: 1) { return try leaveGap(-1) }
     endScan()
     guard tree.root.page != 0 else { return false }
     try descend(toLast: true)
@@ -172,6 +174,18 @@ import Glibc
     guard 0..<leaf.count ~= position.index &+ direction else { return try leaveLeaf(direction) }
     position.index &+= direction
     scanLeaf(direction)
+    return true
+  }
+
+  /// Whether the deleted entry is known to have been the tree's first (-1) or last (1), as in a queue or a stack. One
+  /// empty child may lie beyond it at each level.
+  @inline(__always) private func isGap(atEnd side: Int) -> Bool {
+    guard position.index == (side < 0 ? 0 : leaf.count) else { return false }
+    for step in 0..<depth {
+      let (branch, index) = (BranchPage(path[step].page), path[step].index)
+      let end = side < 0 ? 0 : branch.count
+      guard index == end || index &+ side == end && branch.liveCount(end) == 0 else { return false }
+    }
     return true
   }
 

@@ -92,7 +92,7 @@ extension WriteBatch {
       let id = branch.child(i)
       let page = try source.page(id, level: level)
       if id & dirtyBit == 0, !mutant(.rangeDeletionUnchecked) {
-        try check(page, level: level)
+        try check(page, level: level, next: i + 1 < children.upperBound ? branch.child(i + 1) : nil)
         if let reason = branch.fault(ofChild: i, page, geometry) { throw .corrupt(page: id, reason: reason) }
       }
       try drop(id, page, &dropped)

@@ -100,12 +100,12 @@ extension WriteBatch {
 
   // MARK: Verification
 
-  /// Verifies a page by itself.
-  func check(_ page: UnsafeRawPointer, level: Int) throws(DatabaseError) {
+  /// Verifies a page by itself, and prefetches the page `next` meanwhile.
+  func check(_ page: UnsafeRawPointer, level: Int, next: PageID? = nil) throws(DatabaseError) {
     let header = PageHeader(page)
     guard header.transaction <= newest(header.id) else { throw .corrupt(page: header.id, reason: .transaction) }
     guard isLive(header.id) else { throw .corrupt(page: header.id, reason: .freePage) }
-    guard checksum(of: header) == header.crc || mutant(.editsUnchecked) else {
+    guard checksum(of: header, next: next) == header.crc || mutant(.editsUnchecked) else {
       throw .corrupt(page: header.id, reason: .checksum)
     }
     if !isVerified(header.id), let reason = geometry.fault(in: page, level: level) {

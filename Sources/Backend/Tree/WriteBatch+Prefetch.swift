@@ -73,9 +73,11 @@ extension WriteBatch {
     }
   }
 
-  /// The checksum of a published page that is about to be copied. Prefetches the next expected leaf meanwhile.
-  func checksum(of header: PageHeader) -> UInt32 {
-    let next = header.level == 0 ? expected.page(after: header.id).map { source.address($0) } : nil
+  /// The checksum of a published page that is about to be copied. Prefetches `next` or the next expected leaf
+  /// meanwhile.
+  func checksum(of header: PageHeader, next: PageID?) -> UInt32 {
+    let id = next ?? (header.level == 0 ? expected.page(after: header.id) : nil)
+    let next = id.flatMap { $0 < limit ? source.address($0) : nil }
     return header.checksum(pageSize: geometry.pageSize, fetching: next, scratch.upcoming)
   }
 }
