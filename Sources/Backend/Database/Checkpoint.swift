@@ -115,8 +115,8 @@ extension Database {
     if meta.firstWide != nil { writer.version = max(writer.version, FormatVersion.wideGroups) }
     (meta.version, meta.isShared) = (writer.version, writer.sharedFormat.isShared)
     meta.heldForEarlierReleases = writer.sharedFormat.heldForEarlierReleases
-    meta.words = snapshot.pointee.wordList
-    meta.trees = Array(zip(writer.names.list, snapshot.pointee.rootList)).map { (name: $0.0, root: $0.1) }
+    for i in 0..<wordsMax { meta.words[i] = snapshot.pointee.words[i] }
+    meta.trees = (0..<snapshot.pointee.treeCount).map { (name: writer.names.list[$0], root: snapshot.pointee.roots[$0]) }
     let besideSpill = writer.batchPhase == .spilled
     checkpointer.unsynced.withLock { $0.beginCheckpoint(besideSpill: besideSpill) }
     writer.hasCheckpointBegun = true

@@ -72,7 +72,7 @@ final class Checkpointer: @unchecked Sendable {
     let groups = layout.groups(pages: Int(work.meta.pages))
     // After opening, the first checkpoint of each slot writes all groups.
     bitmapChecksums[work.slot] += repeatElement(0, count: max(0, groups - bitmapChecksums[work.slot].count))
-    let memory = UnsafeMutableRawPointer.allocate(byteCount: max(1, work.groups.count) * pageSize, alignment: 64)
+    let memory = UnsafeMutableRawPointer.allocate(byteCount: max(1, work.groups.count) * pageSize, alignment: 16)
     defer { memory.deallocate() }
     var runs: [PageRun] = []
     for (i, group) in work.groups.enumerated() {
@@ -102,7 +102,7 @@ final class Checkpointer: @unchecked Sendable {
     _ meta: Meta, slot: Int, store: any PageStore, pageSize: Int,
     then: (PageRun) throws(DatabaseError) -> Void = { _ in }
   ) throws(DatabaseError) {
-    let page = UnsafeMutableRawPointer.allocate(byteCount: metaSize, alignment: 64)
+    let page = UnsafeMutableRawPointer.allocate(byteCount: metaSize, alignment: 16)
     defer { page.deallocate() }
     meta.encode(into: page, pageSize: pageSize)
     let offset = UInt64(FileLayout.metaOffset(slot: slot, pageSize: pageSize))

@@ -115,6 +115,17 @@ struct Bitmap {
     return min(position - start, limit)
   }
 
+  /// The start of the first run of `length` members that lies in `range` and within one word.
+  func firstShortRun(_ length: Int, in range: Range<Int>) -> Int? {
+    for index in range.lowerBound >> 6..<(range.upperBound + 63) >> 6 {
+      var starts = word(index) & UInt64.max << max(0, range.lowerBound - index << 6)
+      for _ in 1..<length { starts &= starts >> 1 }
+      let first = index << 6 + starts.trailingZeroBitCount
+      if starts != 0, first + length <= range.upperBound { return first }
+    }
+    return nil
+  }
+
   var members: Int { bits.reduce(0) { $0 + $1.nonzeroBitCount } }
 
   /// Bits [64·index, 64·index + 64), which are clear beyond `count`.

@@ -26,6 +26,10 @@ struct FreeSpace {
   private var forbiddenPages = 0
   /// No snapshot has used a page from here on.
   private(set) var usedEnd = 0
+  /// Whether no pages have been allocated since a checkpoint began.
+  private var isAfterCheckpoint = false
+  /// Whether the region being filled had adjacent pages for the last two small durable commits.
+  private var hadAdjacent = (last: false, before: false)
   var available: Int { reusablePages - forbiddenPages }
 
   init(geometry: PageGeometry, pages: Int, firstWide: Int? = nil) {
@@ -97,6 +101,7 @@ struct FreeSpace {
   mutating func allocate(_ count: Int, into ids: inout [PageID]) -> Bool {
     guard count <= available else { return false }
     ids.removeAll(keepingCapacity: true)
+    if exchange(&isAfterCheckpoint, with: false), 1...16 ~= count { takeAdjacent(count, &ids) } else { regions.forgetOldChoice() }
     while ids.count < count, let region = regions.next(before: allowed, of: pages) {
       take(count - ids.count, of: region, &ids)
     }
@@ -108,7 +113,22 @@ struct FreeSpace {
   }
 
   /// A checkpoint has begun, so the regions that were written so far are about to be clean.
-  mutating func forgetTouchedRegions() { regions.forgetTouched() }
+  mutating func forgetTouchedRegions() {
+    regions.forgetTouched()
+    isAfterCheckpoint = true
+  }
+
+  /// For a small batch after a checkpoint, which is probably a durable commit. Adjacent pages take one write call and
+  /// one disk request. Staying in the region saves a scan of all regions, and the kernel's records of its 512 blocks are
+  /// still in the CPU cache. Takes nothing if the region has no such pages.
+  private mutating func takeAdjacent(_ count: Int, _ ids: inout [PageID]) {
+    // Try one other region when this one runs out. If that is no better, the file is fragmented.
+    if hadAdjacent.before, !hadAdjacent.last { regions.forgetOldChoice() }
+    guard let region = regions.next(before: allowed, of: pages) else { return }
+    let first = reusable.firstShortRun(count, in: region)
+    hadAdjacent = (first != nil, hadAdjacent.last)
+    if let first { take(count, of: first..<first + count, &ids) }
+  }
 
   func hasClusteredSpace(for count: Int) -> Bool { regions.hasSpace(for: count) }
 

@@ -92,9 +92,11 @@ struct Meta: Equatable {
     for (i, word) in words.enumerated() { page.setU64(64 + 8 * i, word) }
     for (i, tree) in trees.enumerated() {
       let at = page + treesOffset + treeSize * i
-      var name = Array(tree.name.utf8.prefix(nameMax))
-      at.storeBytes(of: UInt8(name.count), as: UInt8.self)
-      memcpy(at + 1, &name, name.count)
+      var name = tree.name
+      name.withUTF8 { name in
+        at.storeBytes(of: UInt8(min(name.count, nameMax)), as: UInt8.self)
+        if let bytes = name.baseAddress { memcpy(at + 1, bytes, min(name.count, nameMax)) }
+      }
       at.setU32(32, tree.root.page)
       at.setU32(36, UInt32(tree.root.level))
       at.setU64(40, tree.root.live)

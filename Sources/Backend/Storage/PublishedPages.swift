@@ -83,6 +83,9 @@ struct PublishedPages {
   func words(of group: Int) -> [UInt64] {
     let count = layout.groupPages / 64
     let present = live[(group * count..<(group + 1) * count).clamped(to: live.indices)]
-    return Array(present) + repeatElement(0, count: count - present.count)
+    return Array(unsafeUninitializedCapacity: count) { words, initialized in
+      words[words.initialize(fromContentsOf: present)...].initialize(repeating: 0)
+      initialized = count
+    }
   }
 }

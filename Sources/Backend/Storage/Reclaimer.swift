@@ -23,6 +23,7 @@ struct Reclaimer {
     var listed = 0
 
     mutating func append(_ run: FreedPage) {
+      if runs.isEmpty { runs.reserveCapacity(4) }
       runs.append(run)
       pages += Int(run.count)
     }

@@ -15,8 +15,11 @@ struct Regions {
   private var free: [Int32] = []
   /// Whether pages were allocated in the region since the last checkpoint.
   private var isTouched: [Bool] = []
+  private var touched: [Int] = []
   /// The regions to fill, from last to first.
   private var chosen: [Int] = []
+  /// Whether they were chosen before the last checkpoint.
+  private var isChoiceOld = false
 
   init(pageSize: Int) { length = max(1, Self.bytes / pageSize) }
 
@@ -43,9 +46,12 @@ struct Regions {
 
   /// A checkpoint has begun.
   mutating func forgetTouched() {
-    for region in isTouched.indices { isTouched[region] = false }
-    chosen.removeAll(keepingCapacity: true)
+    while let region = touched.popLast() { isTouched[region] = false }
+    isChoiceOld = true
   }
+
+  /// Makes `next` choose again, unless it has done so since the last checkpoint.
+  @inline(__always) mutating func forgetOldChoice() { if isChoiceOld { chosen.removeAll(keepingCapacity: true) } }
 
   /// The next region to allocate from, below page `end` of a file with `pages` pages. Nil if none has a free page.
   mutating func next(before end: Int, of pages: Int) -> Range<Int>? {
@@ -54,7 +60,7 @@ struct Regions {
     while true {
       while let region = chosen.last {
         if free[region] > 0, region < count {
-          isTouched[region] = true
+          if !exchange(&isTouched[region], with: true) { touched.append(region) }
           return region * length..<(region + 1) * length
         }
         chosen.removeLast()
@@ -84,7 +90,9 @@ struct Regions {
   private mutating func choose(_ all: Range<Int>) -> Bool {
     // A few free pages do not justify writing a region, even a touched one.
     let some = Int32(max(1, length / 16))
-    for region in all where isTouched[region] && free[region] >= some && chosen.count < Self.chosenMax {
+    isChoiceOld = false
+    touched.sort()
+    for region in touched where all.contains(region) && free[region] >= some && chosen.count < Self.chosenMax {
       chosen.append(region)
     }
     if chosen.isEmpty {

@@ -8,6 +8,8 @@ struct UnsyncedRegions {
   /// bytes that no checkpoint has synced yet. Both are capped at `regionBytes`.
   private var written: [UInt32] = []
   private var syncing: [UInt32] = []
+  /// The regions where either count is not zero, so that a checkpoint's work does not grow with the file.
+  private var listed: [Int] = []
 
   /// The most regions that one step spans. The span is bounded, because a step also writes the pages in it that have
   /// become dirty since the checkpoint began.
@@ -31,6 +33,7 @@ struct UnsyncedRegions {
       var (region, left) = (region(of: run.offset), UInt64(truncatingIfNeeded: run.bytes.count))
       var room = regionBytes &- (run.offset & (regionBytes &- 1))
       while left > 0 {
+        if written[region] == 0, syncing[region] == 0 { listed.append(region) }
         let part = min(left, room)
         written[region] = UInt32(truncatingIfNeeded: min(regionBytes, UInt64(written[region]) &+ part))
         (region, left, room) = (region &+ 1, left &- part, regionBytes)
@@ -42,7 +45,10 @@ struct UnsyncedRegions {
   mutating func noteForCheckpoint(offset: UInt64, count: Int) {
     let regions = regions(offset: offset, count: count)
     reserve(through: regions.upperBound)
-    for region in regions { syncing[region] = max(1, syncing[region]) }
+    for region in regions where syncing[region] == 0 {
+      if written[region] == 0 { listed.append(region) }
+      syncing[region] = 1
+    }
   }
 
   private mutating func reserve(through region: Int) {
@@ -56,19 +62,22 @@ struct UnsyncedRegions {
   /// sync, or lie beyond its end.
   mutating func beginCheckpoint(besideSpill: Bool = false) {
     if mutant(.failedCheckpointsRegionsForgotten) { endCheckpoint() }
-    for i in written.indices where written[i] > 0 {
+    for i in listed where written[i] > 0 {
       syncing[i] = min(UInt32(regionBytes), syncing[i] + written[i])
       if !besideSpill || mutant(.spilledRegionsForgotten) { written[i] = 0 }
     }
   }
 
-  mutating func endCheckpoint() { syncing.withUnsafeMutableBufferPointer { $0.update(repeating: 0) } }
+  mutating func endCheckpoint() {
+    for region in listed { syncing[region] = 0 }
+    listed.removeAll { [written] in written[$0] == 0 }
+  }
 
   /// What the checkpoint in flight must sync of the file's first `size` bytes, in ascending steps of at most a region's worth of
   /// written bytes. Sparse regions share a step, because each step costs the device a flush.
   func checkpointSteps(size: UInt64) -> [Range<UInt64>] {
     var steps: [(regions: ClosedRange<Int>, bytes: UInt64)] = []
-    for region in 0..<min(syncing.count, region(of: size - 1) + 1) where syncing[region] > 0 {
+    for region in listed.sorted() where region <= self.region(of: size - 1) && syncing[region] > 0 {
       let bytes = UInt64(syncing[region])
       if let last = steps.last, last.bytes + bytes <= regionBytes,
         region - last.regions.lowerBound < Self.stepRegionsMax
