@@ -40,27 +40,39 @@ struct FolioTests {
     var folios = DirtyFolios(canConfirm: true)
     // The same blocks again make nothing dirty.
     for _ in 0..<4 { write(0..<255, &folios) }
-    #expect(!folios.isDense(3) && folios.dirtiedBytes == 255 * 4096)
+    #expect(!folios.allowsStores(3) && folios.dirtiedBytes == 255 * 4096)
     write(255..<256, &folios)
-    #expect(folios.isDense(3))
+    #expect(folios.allowsStores(3))
     folios.fill(3)
     #expect(folios.dirtiedBytes == folio)
     write(0..<1, &folios, isDirty: false)
-    #expect(!folios.isDense(3) && folios.dirtiedBytes == folio + 4096)
+    #expect(!folios.allowsStores(3) && folios.dirtiedBytes == folio + 4096)
     write(0..<256, &folios)
-    #expect(folios.isDense(3))
+    #expect(folios.allowsStores(3))
     write(0..<1, &folios, syncs: 1)
-    #expect(!folios.isDense(3))
+    #expect(!folios.allowsStores(3))
+  }
+
+  @Test func storesFollowAsManyCallsAsAFolioHasBlocksUntilItIsWrittenBack() {
+    var folios = DirtyFolios(canConfirm: true)
+    for _ in 0..<512 {
+      write(0..<1, &folios)
+      #expect(!folios.allowsStores(3))
+      folios.noteCall(3)
+    }
+    #expect(folios.allowsStores(3))
+    write(0..<1, &folios, isDirty: false)
+    #expect(!folios.allowsStores(3))
   }
 
   @Test func withoutConfirmationOneBatchMustFillHalf() {
     var folios = DirtyFolios(canConfirm: true)
     write(0..<300, &folios)
-    #expect(folios.isDense(3))
+    #expect(folios.allowsStores(3))
     write(300..<301, &folios, isDirty: nil)
-    #expect(!folios.isDense(3))
+    #expect(!folios.allowsStores(3))
     write(0..<256, &folios)
-    #expect(folios.isDense(3))
+    #expect(folios.allowsStores(3))
   }
 
   /// A store would make the disk write 2 MiB for each page.

@@ -58,7 +58,7 @@ import Testing
     contents.children = (0...100).map { .init(id: PageID($0 + 10), live: 1) }
     contents.separators = (0..<100).map { [UInt8($0 + 1)] }
     MutablePageHeader(memory).format(id: 1, transaction: 1, level: 1, tree: 0, pageSize: 4096)
-    contents.encode(into: memory, pageSize: 4096, level: 1, prefix: UnsafeRawBufferPointer(start: nil, count: 0))
+    contents.encode(into: memory, pageSize: 4096, prefix: UnsafeRawBufferPointer(start: nil, count: 0))
     let branch = BranchPage(UnsafeRawPointer(memory))
     #expect(branch.count == 100)
     for isForward in [true, false] {

@@ -75,14 +75,21 @@ struct ReclaimTests {
     for _ in 0..<300 {
       var reclaimer = Reclaimer()
       var waiting: [FreedPage] = []
-      var epochs: [UInt64] = []
+      var (epochs, slots) = (PinnedEpochs(), [UInt64](repeating: 0, count: 1 + random.below(40)))
       var now: UInt64 = 10
       for _ in 0..<60 {
         now += 1
-        epochs = epochs.filter { _ in random.below(4) != 0 }
-        if random.below(2) == 0 { epochs.append(now - 1) }
-        let pinned = (epochs + [now]).sorted()
-        var freed = Set(reclaimer.reclaim(epochs: pinned).map { $0.first })
+        // Now and then all readers move at once. A late reader may pin an older epoch for a moment.
+        let odds = random.below(20) == 0 ? 1 : slots.count
+        for i in slots.indices where random.below(odds) == 0 {
+          let new = random.below(4) == 0 ? 0 : now - 1 - UInt64(random.below(2))
+          epochs.move(from: exchange(&slots[i], with: new), to: new)
+        }
+        epochs.takeEnded { reclaimer.noteEnded($0) }
+        let pinned = Set(slots).subtracting([0]).sorted()
+        #expect(epochs.ascending == pinned)
+        var freed: Set<PageID> = []
+        reclaimer.reclaim(epochs: pinned) { freed.insert($0.first) }
         let new = (0..<random.below(4)).map { i in
           FreedPage(
             first: PageID(now) * 10 + PageID(i), count: 1, born: 1 + UInt64(random.below(Int(now) - 1)), freed: now)
@@ -95,6 +102,20 @@ struct ReclaimTests {
         #expect(reclaimer.pendingPages == waiting.count)
       }
     }
+  }
+
+  @Test func theEndOfASnapshotFreesWhatOnlyItHeld() throws {
+    let database = try Database(store: SimulatedPageStore(), path: "ends", options: options(pageSize: 512))
+    let readers = try (0..<12).map { _ in try database.makeReader() }
+    var snapshots: Set<SnapshotPointer> = []
+    for i in 0..<200 {
+      snapshots.insert(readers[i % 12].pin().snapshot)
+      try database.write { try $0.put($0.openTree("t"), [1], [UInt8(i)]) }
+    }
+    #expect(database.statistics.pendingBytes == 12 * 512 && snapshots.count <= 15)
+    for reader in readers { reader.free() }
+    try database.write { _ in }
+    #expect(database.statistics.pendingBytes == 0)
   }
 
   @Test func bitmapAgreesWithASet() {

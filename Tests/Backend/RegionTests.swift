@@ -45,6 +45,18 @@ struct RegionTests {
     #expect(regions(free.allocate(50)) == [1])
   }
 
+  @Test func smallDurableCommitsTakeAdjacentPagesOfOneRegion() throws {
+    var free = try full()
+    for (first, count) in [(512, 1), (514, 2), (520, 6)] { free.release(PageID(first), count: count) }
+    #expect(free.allocate(3) == [520, 521, 522])
+    free.release(1024, count: 512)
+    // The region is left only when it has no such pages.
+    for expected: [PageID] in [[523, 524, 525], [512, 514, 515], [1024, 1025, 1026]] {
+      free.forgetTouchedRegions()
+      #expect(free.allocate(3) == expected)
+    }
+  }
+
   /// A file that is to become shorter gives nothing from its end, wherever that is.
   @Test(arguments: [2 * 512, 2 * 512 + 100]) func nothingIsTakenFromAnEndThatGoes(_ end: Int) throws {
     var free = try full()

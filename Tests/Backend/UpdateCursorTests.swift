@@ -280,7 +280,7 @@ struct UpdateCursorTests {
 }
 
 extension UpdateCursor {
-  fileprivate func copiedKey() throws -> [UInt8]? {
+  func copiedKey() throws -> [UInt8]? {
     guard let key = try key() else { return nil }
     return key.withUnsafeBytes { [UInt8]($0) }
   }

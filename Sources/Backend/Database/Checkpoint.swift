@@ -116,7 +116,9 @@ extension Database {
     (meta.version, meta.isShared) = (writer.version, writer.sharedFormat.isShared)
     meta.heldForEarlierReleases = writer.sharedFormat.heldForEarlierReleases
     for i in 0..<wordsMax { meta.words[i] = snapshot.pointee.words[i] }
-    meta.trees = (0..<snapshot.pointee.treeCount).map { (name: writer.names.list[$0], root: snapshot.pointee.roots[$0]) }
+    meta.trees = (0..<snapshot.pointee.treeCount).map {
+      (name: writer.names.list[$0], root: snapshot.pointee.roots[$0])
+    }
     let besideSpill = writer.batchPhase == .spilled
     checkpointer.unsynced.withLock { $0.beginCheckpoint(besideSpill: besideSpill) }
     writer.hasCheckpointBegun = true

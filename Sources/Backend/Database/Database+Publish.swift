@@ -56,7 +56,11 @@ extension Database {
     func add(_ id: PageID, _ page: UnsafeMutableRawPointer) {
       sealed.runs.append(PageRun(offset: offset(of: id), bytes: .init(start: page, count: geometry.pageSize)))
     }
-    if part == nil { scratch.seal(numbers: sealed.numbers, body: add) } else { batch.sealPart(numbers: sealed.numbers, body: add) }
+    if part == nil {
+      scratch.seal(numbers: sealed.numbers, body: add)
+    } else {
+      batch.sealPart(numbers: sealed.numbers, body: add)
+    }
     for (first, run) in scratch.overflows {
       sealed.runs.append(
         PageRun(offset: offset(of: first), bytes: .init(start: run.memory, count: run.pages * geometry.pageSize)))

@@ -61,7 +61,9 @@ extension Database {
     @inline(__always) func note(_ pin: UInt64?) {
       let new = pin ?? ReaderTable.idle
       if count == writer.otherPins.count { writer.otherPins.append(ReaderTable.idle) }
-      if writer.otherPins[count] != new { writer.epochs.move(from: exchange(&writer.otherPins[count], with: new), to: new) }
+      if writer.otherPins[count] != new {
+        writer.epochs.move(from: exchange(&writer.otherPins[count], with: new), to: new)
+      }
       count &+= 1
     }
     note(mutant(.durableNotPinned) ? nil : writer.checkpoints.durable)
@@ -74,6 +76,8 @@ extension Database {
       exporter.scan()
       for pin in exporter.pins { note(pin.transaction) }
     }
-    while writer.otherPins.count > count { writer.epochs.move(from: writer.otherPins.removeLast(), to: ReaderTable.idle) }
+    while writer.otherPins.count > count {
+      writer.epochs.move(from: writer.otherPins.removeLast(), to: ReaderTable.idle)
+    }
   }
 }

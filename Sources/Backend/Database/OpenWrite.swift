@@ -17,7 +17,9 @@ package struct OpenWrite {
   }
 
   /// `batch` without reference counting, which would take a sixth of an edit's time.
-  @inline(__always) private func withBatch<R>(_ body: (WriteBatch) throws(DatabaseError) -> R) throws(DatabaseError) -> R {
+  @inline(__always) private func withBatch<R>(_ body: (WriteBatch) throws(DatabaseError) -> R) throws(DatabaseError)
+    -> R
+  {
     try openBatch._withUnsafeGuaranteedRef { batch in
       Result { () throws(DatabaseError) in try body(batch) }
     }.get()
@@ -57,7 +59,9 @@ package struct OpenWrite {
   /// A tree without entries if `place` is nil.
   package func slice(_ place: TreePlace?) throws(DatabaseError) -> TreeSlice {
     guard let place else { return TreeSlice(view: TreeView(source: batch.source, root: .empty), packedID: 0) }
-    return try withBatch { (batch) throws(DatabaseError) in TreeSlice(view: try batch.view(place.id), packedID: place.packedID) }
+    return try withBatch { (batch) throws(DatabaseError) in
+      TreeSlice(view: try batch.view(place.id), packedID: place.packedID)
+    }
   }
 
   package func treeNames() throws(DatabaseError) -> [String] {

@@ -19,7 +19,7 @@ struct SpillBudget {
   private(set) var limit: Int
   /// The pages that stay in memory beyond the limit, because the file had no space for them.
   private var unspilled = 0
-  /// The pages that have become dirty again since the last spill.
+  /// The pages that have become dirty again since the last spill or growth.
   private var returned = 0
   private(set) var hasSpilled = false
 
@@ -50,10 +50,11 @@ struct SpillBudget {
 
   @inline(__always) mutating func noteReturn() { returned &+= 1 }
 
-  /// Doubles the limit if at least a 16th of the newly dirty pages had been spilled before.
+  /// Doubles the limit if the returns amount to a 16th of a part. Waiting until most edits return would first
+  /// write half of the tree in vain.
   mutating func grow(treePages: Int) -> Bool {
     guard limit < limitMax, treePages + part > limit, returned * 16 >= part else { return false }
-    limit = min(limitMax, 2 * limit)
+    (limit, returned) = (min(limitMax, 2 * limit), 0)
     return true
   }
 

@@ -26,7 +26,9 @@ struct SpillSweep {
   }
 
   /// Returns the page's number if it is chosen.
-  private mutating func visit(_ id: PageID, _ numbers: [PageID], _ scratch: ScratchPages, _ chosen: inout [PageID]) -> PageID? {
+  private mutating func visit(_ id: PageID, _ numbers: [PageID], _ scratch: ScratchPages, _ chosen: inout [PageID])
+    -> PageID?
+  {
     let branch = BranchEditor(scratch[id], pageSize: scratch.pageSize)
     let level = branch.view.level
     if level > 0 {
@@ -34,7 +36,11 @@ struct SpillSweep {
       while hand[level] <= branch.view.count {
         let child = branch.view.child(hand[level])
         if child & dirtyBit != 0 {
-          if let number = visit(child, numbers, scratch, &chosen) { branch.setChild(hand[level], number) } else { isClean = false }
+          if let number = visit(child, numbers, scratch, &chosen) {
+            branch.setChild(hand[level], number)
+          } else {
+            isClean = false
+          }
           if chosen.count == numbers.count { return nil }
         }
         hand[level] += 1

@@ -53,7 +53,9 @@ extension WriteBatch {
 
   /// Frees a run in the file without reading its value. Its header is verified first, because the transaction in the
   /// header determines how long the pages are retained. `isRequested`: `requestHeader` has been called.
-  func freeOverflow(_ run: OverflowReference, of leaf: UnsafeRawPointer, isRequested: Bool = false) throws(DatabaseError) {
+  func freeOverflow(_ run: OverflowReference, of leaf: UnsafeRawPointer, isRequested: Bool = false)
+    throws(DatabaseError)
+  {
     let pages = try source.checkedPages(of: run)
     if !isRequested { requestHeader(of: run) }
     let header = PageHeader(source.start(ofRun: run.first))

@@ -51,7 +51,8 @@ package final class WriteBatch {
     self.verified = verified
     self.geometry = geometry
     self.base = base
-    scratch = ScratchPages(pageSize: geometry.pageSize, usesHugePages: options.hugePages && HugePages.processSetting != .never)
+    scratch = ScratchPages(
+      pageSize: geometry.pageSize, usesHugePages: options.hugePages && HugePages.processSetting != .never)
     buffers = EditBuffers(pageSize: geometry.pageSize)
   }
 

@@ -46,7 +46,9 @@ public struct UpdateCursor: ~Copyable, ~Escapable {
   private func isAtEntry() throws(DatabaseError) -> Bool {
     if arrival == batch.edits { return true }
     let home = try batch.place(of: tree)
-    return try home.withKey(place.span.bytes) { (key) throws(DatabaseError) in try batch.view(home.id).contains(key, readsLittle: false) }
+    return try home.withKey(place.span.bytes) { (key) throws(DatabaseError) in
+      try batch.view(home.id).contains(key, readsLittle: false)
+    }
   }
 
   /// Deletes the current entry and leaves the cursor between its neighbours. Returns false if there is no entry.

@@ -26,7 +26,9 @@ extension Database {
   private func protectOlderSnapshots(below limit: Int, _ memory: SharedMemory, _ writer: inout Writer) {
     let first = readers.current.pointee.transaction.load(ordering: .relaxed)
     findPinnedEpochs(&writer)
-    guard let oldest = writer.epochs.ascending.first(where: { $0 < first && $0 != writer.checkpoints.recovered }) else { return }
+    guard let oldest = writer.epochs.ascending.first(where: { $0 < first && $0 != writer.checkpoints.recovered }) else {
+      return
+    }
     // Record the end of the used pages at the first restart after the oldest pin began. That pin keeps only the pages
     // below this end. Otherwise each restart during one long transaction would grow the file.
     if oldest >= memory[.protectedBefore].relaxed {

@@ -101,7 +101,11 @@ struct FreeSpace {
   mutating func allocate(_ count: Int, into ids: inout [PageID]) -> Bool {
     guard count <= available else { return false }
     ids.removeAll(keepingCapacity: true)
-    if exchange(&isAfterCheckpoint, with: false), 1...16 ~= count { takeAdjacent(count, &ids) } else { regions.forgetOldChoice() }
+    if exchange(&isAfterCheckpoint, with: false), 1...16 ~= count {
+      takeAdjacent(count, &ids)
+    } else {
+      regions.forgetOldChoice()
+    }
     while ids.count < count, let region = regions.next(before: allowed, of: pages) {
       take(count - ids.count, of: region, &ids)
     }

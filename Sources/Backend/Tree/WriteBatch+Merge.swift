@@ -15,7 +15,8 @@ extension WriteBatch {
   @inline(__always) private func weight(_ page: UnsafeRawPointer) -> Int {
     let header = PageHeader(page)
     guard header.level > 0 else { return LeafPage(page).weight(pageSize: geometry.pageSize) }
-    return BranchPage.prefixOffset(header.count, level: header.level) + geometry.capacity - header.upper - header.garbage
+    return BranchPage.prefixOffset(header.count, level: header.level) + geometry.capacity - header.upper
+      - header.garbage
   }
 
   /// Merges `page` while it is underfull, and then its ancestors. It is the branch at `path[step]`, or the leaf if `step`
@@ -33,7 +34,9 @@ extension WriteBatch {
   }
 
   /// Tries the neighbour with fewer entries first, so that empty pages do not pile up behind a queue.
-  private func mergeWithNeighbour(_ page: UnsafeMutableRawPointer, under step: Int, _ key: UnsafeRawBufferPointer) -> Bool {
+  private func mergeWithNeighbour(_ page: UnsafeMutableRawPointer, under step: Int, _ key: UnsafeRawBufferPointer)
+    -> Bool
+  {
     let (parent, index) = (BranchPage(path[step].page), path[step].index)
     let side = index > 0 && index < parent.count && parent.liveCount(index - 1) < parent.liveCount(index + 1) ? -1 : 1
     return merge(page, with: index + side, under: step, key) || merge(page, with: index - side, under: step, key)

@@ -20,7 +20,9 @@ extension WriteBatch {
   }
 
   @inline(never)
-  private func copyRoot(_ root: TreeRoot, of tree: TreeID) throws(DatabaseError) -> (id: PageID, page: UnsafeMutableRawPointer) {
+  private func copyRoot(_ root: TreeRoot, of tree: TreeID) throws(DatabaseError) -> (
+    id: PageID, page: UnsafeMutableRawPointer
+  ) {
     let published: UnsafeRawPointer
     if let own = scratch.upcomingCopy(of: root.page) {
       published = own

@@ -84,7 +84,8 @@ extension WriteBatch {
         return
       }
       descent.forgetLeaf()
-      if !hasRedistributed, !isAppend(leaf, id, index), !isPrepend(leaf, index), redistribute(leaf, index, whole, value) {
+      if !hasRedistributed, !isAppend(leaf, id, index), !isPrepend(leaf, index), redistribute(leaf, index, whole, value)
+      {
         hasRedistributed = true
         continue
       }

@@ -89,7 +89,8 @@ extension WriteBatch {
     memcpy(buffers.page, pages.0, pageSize)
     memcpy(buffers.sibling, pages.1, pageSize)
     let old = LeafPair(
-      left: LeafPage(UnsafeRawPointer(buffers.page)), right: LeafPage(UnsafeRawPointer(buffers.sibling)), pageSize: pageSize)
+      left: LeafPage(UnsafeRawPointer(buffers.page)), right: LeafPage(UnsafeRawPointer(buffers.sibling)),
+      pageSize: pageSize)
     let prefix = separator.baseAddress.unsafelyUnwrapped
     reformat(pages.0)
     var builder = LeafBuilder(pages.0, pageSize: pageSize, count: cut, prefix: prefix, prefixLength: leftPrefix)
@@ -112,7 +113,8 @@ private struct LeafPair {
   func size(from: Int, to: Int, prefixLength: Int) -> Int {
     let n = left.count
     let inLeft = left.weight(from: min(from, n), to: min(to, n), prefixLength: prefixLength, pageSize: pageSize)
-    let inRight = right.weight(from: max(from, n) - n, to: max(to, n) - n, prefixLength: prefixLength, pageSize: pageSize)
+    let inRight = right.weight(
+      from: max(from, n) - n, to: max(to, n) - n, prefixLength: prefixLength, pageSize: pageSize)
     return prefixLength + inLeft + inRight
   }
 
@@ -123,7 +125,9 @@ private struct LeafPair {
     // Start at the present boundary, so that only the entries that move are read.
     var (cut, before) = (n, left.weight(pageSize: pageSize))
     let total = before + right.weight(pageSize: pageSize) + newWeight
-    func goesRight(_ i: Int, before: Int) -> Bool { 2 * (before + (position <= i ? newWeight : 0)) + weight(i) >= total }
+    func goesRight(_ i: Int, before: Int) -> Bool {
+      2 * (before + (position <= i ? newWeight : 0)) + weight(i) >= total
+    }
     while cut > 0, goesRight(cut - 1, before: before - weight(cut - 1)) {
       (cut, before) = (cut - 1, before - weight(cut - 1))
     }
