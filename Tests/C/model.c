@@ -82,8 +82,15 @@ static void read_something(view *view) {
   for (int moves = below(20) ? 1 : below(60); moves > 0; moves--) move_cursor(view, tree, op);
 }
 
+static void delete_at_cursor(view *view, int tree) {
+  uint32_t *values = view->model.values[tree];
+  int at = view->positions[tree], exists = at >= 0 && at < KEYS && values[at];
+  GIVES(exists ? NT_OK : NT_NOT_FOUND, nt_cursor_delete(view->cursors[tree]));
+  if (exists) values[at] = 0;
+}
+
 static void edit_something(view *view) {
-  int tree = below(TREES), key = below(KEYS), other = key ^ 1, at = view->positions[tree], choice = below(1000);
+  int tree = below(TREES), key = below(KEYS), other = key ^ 1, choice = below(1000);
   uint32_t *values = view->model.values[tree];
   nt_bytes value;
   if (choice < 600) {
@@ -100,13 +107,48 @@ static void edit_something(view *view) {
     GIVES(values[key] ? NT_OK : NT_NOT_FOUND, nt_delete(view->txn, trees[tree], key_of(key)));
     values[key] = 0;
   } else if (choice < 999) {
-    int exists = at >= 0 && at < KEYS && values[at];
-    GIVES(exists ? NT_OK : NT_NOT_FOUND, nt_cursor_delete(view->cursors[tree]));
-    if (exists) values[at] = 0;
+    delete_at_cursor(view, tree);
   } else {
     OK((below(2) ? nt_tree_clear : nt_tree_drop)(view->txn, trees[tree]));
     if (names[tree]) create_tree(view->txn, names[tree]);
     memset(values, 0, KEYS * sizeof *values);
+  }
+}
+
+static void random_edits(view *view) {
+  for (int i = below(600); i > 0; i--) (below(2) ? edit_something : read_something)(view);
+}
+
+/* Runs of deletes would otherwise leave too few leaves to merge. Either order of puts fills the leaves differently. */
+static void refill(view *view, int tree) {
+  uint32_t *values = view->model.values[tree];
+  for (int i = 0, stride = below(2) ? 1 : 277; i < KEYS; i++) {
+    int key = i * stride % KEYS;
+    if (!values[key]) OK(nt_put(view->txn, trees[tree], key_of(key), value_of(values[key] = 1 + below(1000000)), 0));
+  }
+}
+
+/* A cursor keeps its path across its own deletes. Any other call may repair a wrong path, so some runs make none. */
+static void delete_run(view *view, int tree) {
+  static const int ops[] = {NT_NEXT, NT_PREV, NT_FIRST, NT_LAST};
+  int op = ops[below(4)], deletes_all = below(2), asks_current = below(2), is_disturbed = !below(3);
+  move_cursor(view, tree, below(2) ? NT_SEEK : op == NT_PREV ? NT_LAST : NT_FIRST);
+  for (int steps = below(4) ? below(KEYS / 2) : KEYS + 1; steps > 0; steps--) {
+    if (deletes_all || below(4)) delete_at_cursor(view, tree);
+    if (asks_current && below(2)) move_cursor(view, tree, NT_CURRENT);
+    if (is_disturbed && !below(10)) (below(2) ? edit_something : read_something)(view);
+    if (is_disturbed && !below(10)) delete_at_cursor(view, tree);
+    move_cursor(view, tree, op);
+    if (asks_current && below(2)) move_cursor(view, tree, NT_CURRENT);
+  }
+}
+
+/* Some refills come last, so the runs meet committed pages as well as dirty ones. */
+static void delete_runs(view *view) {
+  for (int i = 0; i < 6; i++) (below(3) ? delete_run : refill)(view, below(TREES));
+  for (int tree = 0; tree < TREES; tree++) {
+    move_cursor(view, tree, NT_FIRST);
+    while (view->positions[tree] != AFTER_LAST) move_cursor(view, tree, NT_NEXT);
   }
 }
 
@@ -125,7 +167,7 @@ static void close_view(view *view, int commits) {
   for (int tree = 0; tree < TREES; tree++) nt_cursor_close(view->cursors[tree]);
 }
 
-static void random_operations(void) {
+static void compare_with_model(void (*edit)(view *), int rounds) {
   static model committed;
   static view reader, writer;
   for (int opens = 0; opens < 5; opens++) {
@@ -133,10 +175,10 @@ static void random_operations(void) {
     nt_txn *txn = begin(db, NT_WRITE);
     for (int tree = 1; tree < TREES; tree++) trees[tree] = create_tree(txn, names[tree]);
     OK(nt_commit(txn));
-    for (int round = 0; round < 100; round++) {
+    for (int round = 0; round < rounds; round++) {
       open_view(&reader, db, 0, &committed);
       open_view(&writer, db, NT_WRITE | NT_NO_SYNC, &committed);
-      for (int i = below(600); i > 0; i--) (below(2) ? edit_something : read_something)(&writer);
+      edit(&writer);
       int commits = below(4);
       close_view(&writer, commits);
       if (commits) committed = writer.model;
@@ -147,4 +189,8 @@ static void random_operations(void) {
   }
 }
 
-const test model_tests[] = {TEST(random_operations), {0}};
+static void random_operations(void) { compare_with_model(random_edits, 100); }
+
+static void deleting_cursors_keep_their_position_across_merges(void) { compare_with_model(delete_runs, 30); }
+
+const test model_tests[] = {TEST(random_operations), TEST(deleting_cursors_keep_their_position_across_merges), {0}};
