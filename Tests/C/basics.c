@@ -141,16 +141,6 @@ static void readers_survive_close(void) {
   OK(nt_close(open_db("db")));
 }
 
-static long anonymous_kib(void) {
-  FILE *status = fopen("/proc/self/status", "r");
-  char line[256];
-  long kib = -1;
-  while (fgets(line, sizeof line, status)) sscanf(line, "RssAnon: %ld", &kib);
-  fclose(status);
-  CHECK(kib > 0);
-  return kib;
-}
-
 /* Each value is copied from the previous entry, so puts receive pointers into pages that are about to be spilled. */
 static void large_transaction_spills(void) {
   static char first[50000] = "first";
@@ -169,6 +159,40 @@ static void large_transaction_spills(void) {
   uint64_t count;
   OK(nt_count(txn, NULL, &count));
   CHECK(count == 0);
+  nt_abort(txn);
+  OK(nt_close(db));
+}
+
+static void only_a_write_transaction_takes_a_memory_limit(void) {
+  nt_db *db = open_db("db");
+  nt_txn *reader = begin(db, 0);
+  GIVES(NT_INVALID, nt_txn_set_memory(NULL, 1 << 20));
+  GIVES(NT_NOT_WRITABLE, nt_txn_set_memory(reader, 1 << 20));
+  nt_abort(reader);
+  OK(nt_close(db));
+}
+
+/* Each round writes more than the minimum, so the limit also falls below what the transaction already has. */
+static void any_memory_limit_keeps_the_edits_and_values(void) {
+  static const uint64_t limits[] = {UINT64_MAX, 1, 0, 1 << 20, INT64_MAX};
+  static char first[500] = "first";
+  nt_db *db = open_db("db");
+  nt_txn *txn = begin(db, NT_WRITE | NT_NO_SYNC);
+  nt_bytes value = bytes(first, sizeof first);
+  uint32_t key = 0;
+  for (size_t round = 0; round < sizeof limits / sizeof *limits; round++) {
+    OK(nt_txn_set_memory(txn, limits[round]));
+    for (int i = 0; i < 5000; i++, key++) {
+      OK(nt_put(txn, NULL, bytes(&key, 4), value, 0));
+      OK(nt_get(txn, NULL, bytes(&key, 4), &value));
+    }
+  }
+  OK(nt_commit(txn));
+  txn = begin(db, 0);
+  while (key--) {
+    OK(nt_get(txn, NULL, bytes(&key, 4), &value));
+    CHECK(same(value, bytes(first, sizeof first)));
+  }
   nt_abort(txn);
   OK(nt_close(db));
 }
@@ -195,4 +219,5 @@ static void readers_are_listed(void) {
 
 const test basic_tests[] = {
     TEST(entries), TEST(trees), TEST(statistics), TEST(cursors_outlive_transactions), TEST(readers_survive_close),
-    TEST(large_transaction_spills), TEST(readers_are_listed), {0}};
+    TEST(large_transaction_spills), TEST(only_a_write_transaction_takes_a_memory_limit),
+    TEST(any_memory_limit_keeps_the_edits_and_values), TEST(readers_are_listed), {0}};

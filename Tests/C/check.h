@@ -77,4 +77,14 @@ static inline void store(nt_db *db, const char *key, const char *value) {
   OK(nt_commit(txn));
 }
 
+static inline long anonymous_kib(void) {
+  FILE *status = fopen("/proc/self/status", "r");
+  char line[256];
+  long kib = -1;
+  while (fgets(line, sizeof line, status)) sscanf(line, "RssAnon: %ld", &kib);
+  fclose(status);
+  CHECK(kib > 0);
+  return kib;
+}
+
 #endif
