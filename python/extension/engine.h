@@ -89,6 +89,7 @@ typedef struct {
   const Types *types;
   PyObject *file; /* bytes: the absolute path; NULL before __init__ */
   bool readonly, immutable, durable, closed, exceeds_memory;
+  uint64_t txn_memory; /* for nt_txn_set_memory; 0 means the default */
   bool has_opened; /* only the first open creates the file */
   const Attachment *inherited; /* an ancestor's, until this process has opened its file; never freed */
   ProcessState process;

@@ -15,7 +15,9 @@ static PyObject *environment_new(PyTypeObject *type, PyObject *Py_UNUSED(args), 
 static PyObject *environment_configure(Environment *env, PyObject *args) {
   PyObject *file;
   int readonly, immutable, durable;
-  if (!PyArg_ParseTuple(args, "O&ppp", PyUnicode_FSConverter, &file, &readonly, &immutable, &durable)) return NULL;
+  long long txn_memory;
+  if (!PyArg_ParseTuple(args, "O&pppL", PyUnicode_FSConverter, &file, &readonly, &immutable, &durable, &txn_memory))
+    return NULL;
   if (env->file) {
     Py_DECREF(file);
     return raise_error("Error", "the environment is already initialized");
@@ -24,6 +26,7 @@ static PyObject *environment_configure(Environment *env, PyObject *args) {
   env->readonly = readonly;
   env->immutable = immutable;
   env->durable = durable;
+  env->txn_memory = (uint64_t)txn_memory;
   Py_RETURN_NONE;
 }
 

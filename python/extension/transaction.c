@@ -89,6 +89,8 @@ static int begin_write(Environment *env, Transaction *txn) {
   PyThreadState *thread = PyEval_SaveThread();
   int code = nt_begin(attachment->handle, flags, &txn->handle);
   if (code == NT_IO && errno == ETIMEDOUT) code = TURN_PENDING;
+  /* This cannot fail in a write transaction that has just begun. */
+  if (code == NT_OK && env->txn_memory) nt_txn_set_memory(txn->handle, env->txn_memory);
   env->process.writer = txn->handle;
   pthread_mutex_unlock(&env->process.writer_call);
   PyEval_RestoreThread(thread);

@@ -94,6 +94,9 @@ class Environment(BaseEnvironment):
     With sync=False, a process that is killed loses the commits of its last second. create applies to the directory.
     LMDB's tuning arguments are ignored.
 
+    txn_memory is the most memory, in bytes, that a write transaction uses for its changes. A larger transaction writes
+    some of them early, and stays atomic. The default is 200 MiB, or an eighth of the memory limit if that is less.
+
     After fork, an environment keeps its parent's file. An unpickled one opens the path on first use, and is read-only.
     """
 
@@ -104,14 +107,16 @@ class Environment(BaseEnvironment):
         subdir: bool = True, readonly: bool = False, metasync: bool = True, sync: bool = True, map_async: bool = False,
         mode: int = 0o755, create: bool = True, readahead: bool = True, writemap: bool = False, meminit: bool = True,
         max_readers: int = 126, max_dbs: int = 0, max_spare_txns: int = 0, lock: bool = True,
+        *, txn_memory: int | None = None,
     ) -> None:
+        check_size("txn_memory", txn_memory)
         check_size("map_size", map_size)
         flags = {"subdir": subdir, "readonly": readonly, "metasync": metasync, "sync": sync, "map_async": map_async,
                  "readahead": readahead, "writemap": writemap, "meminit": meminit, "lock": lock}
         path = os.fsdecode(path)
         if not path:
             raise InvalidParameterError("the path must not be empty")
-        self.__setstate__((path, {name: bool(value) for name, value in flags.items()}))
+        self._set_options(path, {name: bool(value) for name, value in flags.items()}, txn_memory or 0)
         check_path(path, subdir)
         if subdir and create and not readonly:
             create_directory(path, mode)
@@ -130,11 +135,13 @@ class Environment(BaseEnvironment):
 
     def __setstate__(self, state: tuple[str, dict[str, bool]]) -> None:
         # The file is not opened here: multiprocessing.Pool hangs if unpickling a task fails.
-        path, flags = state
+        self._set_options(*state)
+
+    def _set_options(self, path: str, flags: dict[str, bool], txn_memory: int = 0) -> None:
         # os.path.abspath would resolve ".." wrongly after a symbolic link.
         absolute = path if os.path.isabs(path) else os.path.join(os.getcwd(), path)
         immutable = flags["readonly"] and not flags["lock"]
-        self._configure(data_file(absolute, flags["subdir"]), flags["readonly"], immutable, flags["sync"])
+        self._configure(data_file(absolute, flags["subdir"]), flags["readonly"], immutable, flags["sync"], txn_memory)
         self._path, self._absolute_path, self._flags = path, absolute, flags
 
     def __enter__(self) -> Self:

@@ -7,6 +7,7 @@ import random
 import resource
 import subprocess
 import sys
+from pathlib import Path
 
 import lmdb
 import needletail
@@ -60,6 +61,19 @@ def test_existence_tests_neither_read_nor_verify_a_large_value(tmp_path, write):
             assert not txn.put(b"key", b"", overwrite=False)
         with pytest.raises(needletail.CorruptedError):
             txn.get(b"key")
+
+
+@pytest.mark.parametrize("with_cursor", [False, True])
+def test_deletes_do_not_read_a_large_value(tmp_path: Path, with_cursor: bool) -> None:
+    with open_with_corrupt_value(tmp_path, 100_000) as env, env.begin(write=True) as txn:
+        # Deleting this key moves the cursor to the corrupt value.
+        txn.put(b"\0", b"")
+        cursor = txn.cursor()
+        keys = list(cursor.iternext(values=False))
+        assert cursor.first()
+        for key in keys:
+            assert cursor.delete() if with_cursor else txn.delete(key)
+        assert txn.stat()["entries"] == 0
 
 
 def test_existence_tests_report_a_corrupt_leaf(tmp_path):
@@ -268,6 +282,25 @@ def test_prev_after_deleting_the_last_entry_skips_nothing(env):
         cursor = txn.cursor()
         assert cursor.last() and txn.delete(b"0999") and not cursor.next()
         assert cursor.prev() and cursor.key() == b"0998"
+
+
+@pytest.mark.parametrize(("txn_memory", "writes_early"), [(None, False), (0, False), (1 << 40, False), (1 << 20, True)])
+def test_txn_memory_applies_to_every_write_transaction(tmp_path: Path, txn_memory: int | None, writes_early: bool) -> None:
+    with needletail.open(tmp_path, sync=False, txn_memory=txn_memory) as env:
+        # Unique values, so that only this transaction can have put one in the file.
+        for value in (os.urandom(500), os.urandom(500)):
+            with env.begin(write=True) as txn:
+                txn.cursor().putmulti((b"%05d" % number, value) for number in range(10_000))
+                assert (value in (tmp_path / "data.ntdb").read_bytes()) == writes_early
+            with env.begin() as txn:
+                assert list(txn.cursor().iternext(keys=False)) == [value] * 10_000
+
+
+@pytest.mark.parametrize("txn_memory", [-1, 1 << 64, 1e9, "1G"])
+def test_invalid_txn_memory_creates_nothing(tmp_path: Path, txn_memory: object) -> None:
+    with pytest.raises(OverflowError if isinstance(txn_memory, int) else TypeError):
+        needletail.open(tmp_path / "db", txn_memory=txn_memory)
+    assert not (tmp_path / "db").exists()
 
 
 def test_stubs_match_the_module(tmp_path):
