@@ -60,6 +60,11 @@ def cgroup() -> Iterator[Path]:
         yield group
 
 
+def require_disk(directory: Path) -> None:
+    if subprocess.check_output(["stat", "-f", "-c", "%T", directory], text=True).strip() == "tmpfs":
+        pytest.skip("tmpfs has no disk")
+
+
 def evict(directory: Path) -> None:
     for path in filter(Path.is_file, directory.rglob("*")):
         with path.open("rb") as file:
@@ -71,8 +76,7 @@ def evict(directory: Path) -> None:
 def written_store(programs: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Store]:
     """More than MEMORY of data. The tests share it, so none may write."""
     root = tmp_path_factory.mktemp("disk")
-    if subprocess.check_output(["stat", "-f", "-c", "%T", root], text=True).strip() == "tmpfs":
-        pytest.skip("tmpfs has no disk")
+    require_disk(root)
     with launching(programs, root) as launcher:
         node, model = start(launcher), Model()
         with Native(node) as writer:
