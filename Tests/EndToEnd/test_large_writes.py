@@ -109,3 +109,12 @@ def test_large_values_are_freed_without_being_read(writer: Writer, step: str) ->
     [usage] = writer.run(step, total=total, value=MB)
     # No read at all would mean that the cache was not cold.
     assert 0 < usage.read < total // 10
+
+
+@pytest.mark.parametrize("value", [500, 5000])
+def test_file_contains_no_uninitialized_memory(writer: Writer, value: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    # glibc then fills freed memory with this byte, and new allocations with its complement.
+    monkeypatch.setenv("MALLOC_PERTURB_", str(0x5A))
+    writer.run("put", "delete", "put", total=5 * MB, value=value)
+    contents = writer.file.read_bytes()
+    assert (contents.find(b"\x5a" * 8), contents.find(b"\xa5" * 8)) == (-1, -1)

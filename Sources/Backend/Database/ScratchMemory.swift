@@ -27,6 +27,8 @@ struct ScratchMemory {
   @inline(never) mutating func grow() {
     let isHuge = count * pageSize >= Self.hugeBytes
     let slab = isHuge ? mapSlab() : .allocate(byteCount: Self.smallBytes, alignment: 4096)
+    // The unused part of a page reaches the file, and must not contain what the application has freed.
+    if !isHuge { memset(slab, 0, Self.smallBytes) }
     let pages = (isHuge ? Self.hugeBytes : Self.smallBytes) / pageSize
     if count + pages > tableCapacity {
       tableCapacity = 2 * (count + pages)

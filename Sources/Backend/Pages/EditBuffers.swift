@@ -14,7 +14,12 @@ struct EditBuffers {
   let high: UnsafeMutableRawPointer
 
   init(pageSize: Int) {
-    func allocate(_ count: Int) -> UnsafeMutableRawPointer { .allocate(byteCount: count, alignment: 64) }
+    func allocate(_ count: Int) -> UnsafeMutableRawPointer {
+      let buffer = UnsafeMutableRawPointer.allocate(byteCount: count, alignment: 64)
+      // Unused bytes may be copied into a page.
+      buffer.initializeMemory(as: UInt8.self, repeating: 0, count: count)
+      return buffer
+    }
     (page, sibling) = (allocate(pageSize), allocate(pageSize))
     (separator, fence, entry) = (allocate(pageSize + 8), allocate(pageSize + 8), allocate(pageSize + 8))
     (low, high) = (allocate(pageSize + 8), allocate(pageSize + 8))
