@@ -2,6 +2,8 @@
 // within the batch cost nothing, and the others can be contiguous. A large batch bounds this memory by spilling
 // (`Database.spill`).
 
+import CNeedletail
+
 /// Used by the writer only. A reference is the page's index here with `dirtyBit` set.
 final class ScratchPages {
   struct OverflowRun {
@@ -171,6 +173,10 @@ final class ScratchPages {
   private func returnMemory() {
     memory.trim(toBytes: ScratchMemory.hugeBytes)
     (inUse, unused, number, publishedCount) = ([], [], [], 0)
+    // Runs come from the allocator, which keeps freed memory in the middle of its heap.
+    guard overflows.capacity + spilledOverflows.capacity > 0 else { return }
+    (overflows, spilledOverflows) = ([:], [:])
+    nt_trim_memory()
   }
 
   // MARK: Spills

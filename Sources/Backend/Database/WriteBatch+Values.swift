@@ -20,7 +20,8 @@ extension WriteBatch {
     let pages = Int(OverflowReference.pages(length: UInt64(value.count), pageSize: geometry.pageSize))
     guard value.count <= valueMax else { throw .valueLength(value.count, maximum: valueMax) }
     let first = try allocator.allocateRun(pages)
-    let memory = UnsafeMutableRawPointer.allocate(byteCount: pages * geometry.pageSize, alignment: 64)
+    // With a larger alignment, glibc could not reuse a freed run for one of the same size.
+    let memory = UnsafeMutableRawPointer.allocate(byteCount: pages * geometry.pageSize, alignment: 16)
     memset(memory + (pages - 1) * geometry.pageSize, 0, geometry.pageSize)
     let header = MutablePageHeader(memory)
     header.format(id: first, transaction: transaction, level: 0, tree: tree.raw, pageSize: geometry.pageSize)
