@@ -151,7 +151,13 @@ struct MergeTests {
     let walks = try Walks(seed: seed, size: 200, dirtyPages: 4)
     try walks.refill()
     for move in [Walks.Move.next, .previous] {
-      walks.store.faults[walks.store.operations + walks.random.below(3)] = .noSpace
+      // Exactly one write fails. A failed growth would not do, because deletions continue without it.
+      var writesLeft = 1 + walks.random.below(3)
+      walks.store.observer = { [unowned store = walks.store] in
+        guard case .write = $0 else { return }
+        writesLeft -= 1
+        store.isFull = writesLeft == 0
+      }
       #expect(throws: DatabaseError.self) { try walks.walk(move) }
       try walks.database.compare(walks.state)
       try walks.database.expectSound()
