@@ -77,6 +77,7 @@ struct ReclaimTests {
       var waiting: [FreedPage] = []
       var (epochs, slots) = (PinnedEpochs(), [UInt64](repeating: 0, count: 1 + random.below(40)))
       var now: UInt64 = 10
+      var (shared, list) = (PinnedEpochs(), [SlotPin]())
       for _ in 0..<60 {
         now += 1
         // Now and then all readers move at once. A late reader may pin an older epoch for a moment.
@@ -87,7 +88,9 @@ struct ReclaimTests {
         }
         epochs.takeEnded { reclaimer.noteEnded($0) }
         let pinned = Set(slots).subtracting([0]).sorted()
-        #expect(epochs.ascending == pinned)
+        shared.renew(&list) { report in for i in slots.indices where slots[i] != 0 { report(i, slots[i]) } }
+        shared.takeEnded { _ in }
+        #expect(epochs.ascending == pinned && shared.ascending == pinned)
         var freed: Set<PageID> = []
         reclaimer.reclaim(epochs: pinned) { freed.insert($0.first) }
         let new = (0..<random.below(4)).map { i in

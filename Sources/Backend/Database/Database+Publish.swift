@@ -101,6 +101,7 @@ extension Database {
     snapshot.pointee.base = store.base
     writer.published.follow(pages: space.pages, layout: space.layout)
     readers.publish(snapshot)
+    writer.needsBarrier = true
     writer.snapshots.retire(old)
     // Do not export the empty snapshot of `close`, because other processes keep reading the last state.
     guard let exporter = writer.exporter, !writer.isClosed else { return }

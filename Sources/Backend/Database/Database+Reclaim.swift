@@ -46,8 +46,11 @@ extension Database {
 
   /// Renews `writer.epochs`, and recycles the snapshots that none of them holds.
   func findPinnedEpochs(_ writer: inout Writer) {
+    // Since the barrier after the last publication, readers can only have pinned the published snapshot.
+    if exchange(&writer.needsBarrier, with: false) { readers.barrier() }
     readers.forEachChange(since: &writer.readerPins) { _, old, new in writer.epochs.move(from: old, to: new) }
-    findOtherPins(&writer)
+    findOwnPins(&writer)
+    if writer.exporter != nil || !writer.sharedPins.isEmpty { findSharedPins(&writer) }
     writer.epochs.takeEnded { epoch in
       if !mutant(.endedEpochForgotten) { writer.reclaimer.noteEnded(epoch) }
       writer.snapshots.noteEnded(epoch)
@@ -55,29 +58,26 @@ extension Database {
     writer.snapshots.recycle { writer.epochs.contains($0) }
   }
 
-  /// The pins of checkpoints, of the published snapshot and of other processes.
-  private func findOtherPins(_ writer: inout Writer) {
-    var count = 0
-    @inline(__always) func note(_ pin: UInt64?) {
-      let new = pin ?? ReaderTable.idle
-      if count == writer.otherPins.count { writer.otherPins.append(ReaderTable.idle) }
-      if writer.otherPins[count] != new {
-        writer.epochs.move(from: exchange(&writer.otherPins[count], with: new), to: new)
-      }
-      count &+= 1
-    }
-    note(mutant(.durableNotPinned) ? nil : writer.checkpoints.durable)
-    note(mutant(.checkpointInFlightNotPinned) ? nil : writer.checkpoints.inFlight)
-    note(publishedTransaction)
+  /// The pins of checkpoints, and of the snapshots that readers can begin on.
+  private func findOwnPins(_ writer: inout Writer) {
+    var pins = InlineArray<5, UInt64?>(repeating: nil)
+    pins[0] = mutant(.durableNotPinned) ? nil : writer.checkpoints.durable
+    pins[1] = mutant(.checkpointInFlightNotPinned) ? nil : writer.checkpoints.inFlight
+    pins[2] = publishedTransaction
     if let exporter = writer.exporter {
       // Readers can begin on the previous export until a checkpoint replaces it.
-      note(exporter.deferred == nil || mutant(.previousExportNotPinned) ? nil : exporter.exportedTransaction)
-      note(writer.sharedFormat.heldForEarlierReleases)
-      exporter.scan()
-      for pin in exporter.pins { note(pin.transaction) }
+      pins[3] = exporter.deferred == nil || mutant(.previousExportNotPinned) ? nil : exporter.exportedTransaction
+      pins[4] = writer.sharedFormat.heldForEarlierReleases
     }
-    while writer.otherPins.count > count {
-      writer.epochs.move(from: writer.otherPins.removeLast(), to: ReaderTable.idle)
+    for i in pins.indices {
+      let new = pins[i] ?? ReaderTable.idle
+      if writer.ownPins[i] != new { writer.epochs.move(from: exchange(&writer.ownPins[i], with: new), to: new) }
     }
+  }
+
+  /// The pins in shared memory. A reader that this misses uses the exported snapshot or a later one.
+  private func findSharedPins(_ writer: inout Writer) {
+    let participant = writer.exporter?.participant
+    writer.epochs.renew(&writer.sharedPins) { participant?.forEachPin($0) }
   }
 }

@@ -87,7 +87,7 @@ extension Database {
     result.transaction = readers.current.pointee.transaction.load(ordering: .relaxed)
     noted.withLock { $0 = result }
     if let exporter = writer.exporter, turns == nil || writer.turn.isHeld {
-      exporter.report(livePages: space.livePages, writer.reclaimer)
+      exporter.report(livePages: space.livePages, writer.reclaimer, pins: writer.sharedPins)
     }
     sizes.note(fileBytes: result.fileBytes, liveBytes: result.liveBytes)
   }

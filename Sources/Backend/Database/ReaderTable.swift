@@ -148,13 +148,20 @@ final class ReaderTable: @unchecked Sendable {
 
   func forEachPin(_ body: (_ slot: Int, _ epoch: UInt64) -> Void) {
     var none: [UInt64] = []
+    barrier()
     forEachChange(since: &none) { slot, _, epoch in body(slot, epoch) }
   }
 
-  /// The writer's half of the protocol above. Calls `body` for each slot that differs from `seen`, and updates `seen`.
+  /// The writer's step 2.
+  func barrier() {
+    // A reader that takes its slot after this lock sees the new snapshot.
+    guard slots.withLock({ $0.end > 0 }) else { return }
+    if usesMembarrier { _ = nt_membarrier() } else { atomicMemoryFence(ordering: .sequentiallyConsistent) }
+  }
+
+  /// The writer's step 3. Calls `body` for each slot that differs from `seen`, and updates `seen`.
   @inline(__always)
   func forEachChange(since seen: inout [UInt64], _ body: (_ slot: Int, _ old: UInt64, _ new: UInt64) -> Void) {
-    if usesMembarrier { _ = nt_membarrier() } else { atomicMemoryFence(ordering: .sequentiallyConsistent) }
     slots.withLock { slots in
       let end = mutant(.scansFirstReaders) ? min(slots.end, Self.piece) : slots.end
       if seen.count < end { seen += repeatElement(Self.idle, count: end - seen.count) }

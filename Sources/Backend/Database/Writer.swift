@@ -15,9 +15,12 @@ extension Database {
     var snapshots: SnapshotPool
     /// The pinned transactions as of the last `findPinnedEpochs`.
     var epochs = PinnedEpochs()
-    /// What that call found in each slot of the reader table, and in the other pins.
+    /// What that call found in each slot of the reader table, in the writer's own pins and in shared memory.
     var readerPins: [UInt64] = []
-    var otherPins: [UInt64] = []
+    var ownPins = InlineArray<5, UInt64>(repeating: ReaderTable.idle)
+    var sharedPins: [SlotPin] = []
+    /// Whether a snapshot has been published since that call.
+    var needsBarrier = true
     var names: TreeNames
     /// The format version that the published state needs.
     var version: UInt32

@@ -102,7 +102,7 @@ extension Database {
     if writer.sharedFormat.heldForEarlierReleases != nil { space.raiseUsedEnd(to: space.pages) }
     let exporter = Exporter(participant)
     exporter.export(Export(readers.current, version: writer.version, &space))
-    exporter.report(livePages: space.livePages, writer.reclaimer)
+    exporter.report(livePages: space.livePages, writer.reclaimer, pins: writer.sharedPins)
     // Store the ID last, because a nonzero ID shows that the shared memory is complete.
     participant.memory[.storeID].pointee.store(storeID, ordering: .releasing)
   }

@@ -29,8 +29,8 @@ final class Exporter {
   private var naming = (local: 0, exported: UInt64(0))
   /// The published snapshot, if it waits for its checkpoint.
   private(set) var deferred: Export?
-  /// The result of the last scan.
-  private(set) var pins: [(slot: Int, transaction: UInt64)] = []
+  /// The index of the pin that was reported last.
+  private var reportedPin = 0
   private var nextSweep_ns: UInt64 = 0
   /// The group of 256 blocks whose idle readers the next sweep tests.
   private var sweptGroup = 0
@@ -63,12 +63,6 @@ final class Exporter {
   /// Exports a snapshot that has become durable, unless an update that is not durable has exported a newer one.
   func noteSynced(_ export: Export) {
     if export.transaction > exportedTransaction || mutant(.olderSnapshotExported) { self.export(export) }
-  }
-
-  /// Updates `pins`. A reader that this misses uses the exported snapshot or a later one.
-  func scan() {
-    pins.removeAll(keepingCapacity: true)
-    participant.forEachPin { pins.append(($0, $1)) }
   }
 
   /// True at most once a second.
@@ -105,11 +99,14 @@ final class Exporter {
     return hadPin
   }
 
-  /// Stores the page counts in shared memory, for the readers' statistics and for `SharingReport`.
-  func report(livePages: Int, _ reclaimer: Reclaimer) {
+  /// Stores the page counts in shared memory, for the readers' statistics and for `SharingReport`. Many pins take turns,
+  /// because every commit calls this.
+  func report(livePages: Int, _ reclaimer: Reclaimer, pins: [SlotPin]) {
     memory[.livePages].relaxed = UInt64(livePages)
     memory[.pendingPages].relaxed = UInt64(reclaimer.pendingPages)
-    for pin in pins {
+    for _ in 0..<min(pins.count, 32) {
+      reportedPin = (reportedPin + 1) % pins.count
+      let pin = pins[reportedPin]
       let report = memory.report(ofSlot: pin.slot)
       (report.relaxed, (report + 1).relaxed) = (pin.transaction, UInt64(reclaimer.pages(heldBy: pin.transaction)))
     }

@@ -39,7 +39,7 @@ extension Participant {
     return SharedMemory.blocks
   }
 
-  func forEachPin(_ body: (_ slot: Int, _ transaction: UInt64) -> Void) {
+  @inline(__always) func forEachPin(_ body: (_ slot: Int, _ transaction: UInt64) -> Void) {
     memory.forEachBlock(below: blockCount) { memory.forEachPin(inBlock: $0, body) }
   }
 

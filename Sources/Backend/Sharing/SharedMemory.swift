@@ -145,7 +145,7 @@ struct SharedMemory: @unchecked Sendable {
   }
 
   /// `count` is `Participant.blockCount`.
-  func forEachBlock(below count: Int, _ body: (Int) -> Void) {
+  @inline(__always) func forEachBlock(below count: Int, _ body: (Int) -> Void) {
     for first in stride(from: 0, to: count, by: 64) {
       var bits = bitmapWord(ofBlock: first).pointee.load(ordering: .acquiring)
       while bits != 0 {
@@ -155,11 +155,12 @@ struct SharedMemory: @unchecked Sendable {
     }
   }
 
-  func forEachPin(inBlock block: Int, _ body: (_ slot: Int, _ transaction: UInt64) -> Void) {
+  @inline(__always) func forEachPin(inBlock block: Int, _ body: (_ slot: Int, _ transaction: UInt64) -> Void) {
     let used = min(usedSlots(ofBlock: block).pointee.load(ordering: .acquiring), UInt64(Self.blockSlots))
-    for number in block * Self.blockSlots..<block * Self.blockSlots + Int(used) {
-      let transaction = slot(number).pointee.load(ordering: .acquiring)
-      if transaction != ReaderTable.idle { body(number, transaction) }
+    let (first, start) = (block * Self.blockSlots, slot(block * Self.blockSlots))
+    for i in 0..<Int(used) {
+      let transaction = (start + i &* (ReaderTable.stride / 8)).pointee.load(ordering: .acquiring)
+      if transaction != ReaderTable.idle { body(first &+ i, transaction) }
     }
   }
 }

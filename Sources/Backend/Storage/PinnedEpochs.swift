@@ -1,6 +1,8 @@
 // The set of pinned epochs, updated by its changes. A commit therefore sorts nothing, and revisits only what an ended
 // epoch held.
 
+typealias SlotPin = (slot: Int, transaction: UInt64)
+
 struct PinnedEpochs {
   /// Distinct. Up to date after `takeEnded`.
   private(set) var ascending: [UInt64] = []
@@ -25,6 +27,23 @@ struct PinnedEpochs {
     precondition(ascending[index] == old && pins[index] > 0)
     pins[index] -= 1
     if pins[index] == 0 { ended.append(old) }
+  }
+
+  /// Replaces the pins in `list` with those that `scan` reports, in the order of their slots.
+  @inline(__always) mutating func renew(_ list: inout [SlotPin], scan: ((Int, UInt64) -> Void) -> Void) {
+    var next = 0
+    scan { slot, transaction in
+      if next == list.count || list[next] != (slot, transaction) { place((slot, transaction), at: next, in: &list) }
+      next &+= 1
+    }
+    while list.count > next { move(from: list.removeLast().transaction, to: 0) }
+  }
+
+  @inline(never) private mutating func place(_ pin: SlotPin, at index: Int, in list: inout [SlotPin]) {
+    let end = list[index...].firstIndex { $0.slot > pin.slot } ?? list.count
+    move(from: 0, to: pin.transaction)
+    for i in index..<end { move(from: list[i].transaction, to: 0) }
+    list.replaceSubrange(index..<end, with: CollectionOfOne(pin))
   }
 
   func contains(_ epoch: UInt64) -> Bool {
