@@ -149,8 +149,9 @@ struct MergeTests {
 
   @Test(arguments: seeds(4)) func aWriteThatFindsTheDiskFullUndoesTheWholeWalk(seed: UInt64) throws {
     let walks = try Walks(seed: seed, size: 200, dirtyPages: 4)
-    try walks.refill()
-    for move in [Walks.Move.next, .previous] {
+    var failures = 0
+    for move in Walks.Move.allCases + Walks.Move.allCases {
+      try walks.refill()
       // Exactly one write fails. A failed growth would not do, because deletions continue without it.
       var writesLeft = 1 + walks.random.below(3)
       walks.store.observer = { [unowned store = walks.store] in
@@ -158,10 +159,15 @@ struct MergeTests {
         writesLeft -= 1
         store.isFull = writesLeft == 0
       }
-      #expect(throws: DatabaseError.self) { try walks.walk(move) }
+      let before = failures
+      do { try walks.walk(move) } catch is DatabaseError { failures += 1 }
+      // A walk that deletes every entry writes nothing.
+      #expect((failures > before) == (writesLeft < 0))
+      (walks.store.observer, walks.store.isFull) = (nil, false)
       try walks.database.compare(walks.state)
       try walks.database.expectSound()
     }
+    #expect(failures > 0)
     try walks.walk(.next)
   }
 
