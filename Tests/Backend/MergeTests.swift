@@ -185,6 +185,43 @@ struct MergeTests {
     #expect(database.statistics.liveBytes == 0)
   }
 
+  @Test func anUnderfullLeafMergesWithBothNeighbours() throws {
+    let database = try Database(store: SimulatedPageStore(), path: "both", options: options(pageSize: 512))
+    try database.write { batch in
+      let tree = try batch.openTree("t")
+      // Ascending puts leave 13 of these entries in each leaf.
+      let leaves = (0..<6).map { Array(UInt8(13 * $0)..<UInt8(13 * $0 + 13)) }
+      for key in leaves.joined() { try batch.put(tree, [key], [UInt8](repeating: 1, count: 20)) }
+      // Two leaves keep one entry each. The leaf between them keeps two large ones, and so is not underfull.
+      for key in leaves[1][1...] + leaves[3][1...] + leaves[2][7...] { #expect(try batch.delete(tree, [key])) }
+      for key in leaves[2][..<2] { try batch.put(tree, [key], [UInt8](repeating: 1, count: 80)) }
+      for key in leaves[2][2..<7] { #expect(try batch.delete(tree, [key])) }
+      #expect(try batch.checkTree(tree).leafPages == leaves.count)
+      #expect(try batch.delete(tree, [leaves[2][0]]))
+      #expect(try batch.checkTree(tree).leafPages == leaves.count - 2)
+    }
+  }
+
+  /// The pages at the start of each queue have a short prefix, so they stay when they are empty.
+  @Test func aShrinkMovesPagesThatHaveNoKey() throws {
+    let database = try Database(store: SimulatedPageStore(), path: "keyless", options: options(pageSize: 512))
+    func key(_ queue: Int, _ i: Int) -> [UInt8] {
+      [UInt8](repeating: UInt8(queue), count: 60) + [UInt8(i >> 8), UInt8(i & 255)]
+    }
+    try database.write { batch in
+      for i in 0..<60 { try batch.put(batch.openTree("filler"), key(0, i), [UInt8](repeating: 1, count: 100_000)) }
+    }
+    try database.write { batch in
+      let tree = try batch.openTree("t")
+      try batch.put(tree, [255], [1])
+      for queue in 0..<20 { for i in 0..<2_000 { try batch.put(tree, key(queue, i), [1]) } }
+      for queue in 0..<20 { for i in 0..<700 + 7 * queue { #expect(try batch.delete(tree, key(queue, i))) } }
+    }
+    try database.write { batch in _ = try batch.deleteRange(batch.openTree("filler"), from: nil, to: nil) }
+    #expect(try database.shrink().outcome == .shrunk)
+    try database.expectSound()
+  }
+
   @Test func aCorruptValueCanBeDeletedOrReplacedUnlessItsHeaderIsWrong() throws {
     let original = try Patient(pageSize: 512)
     let keys = original.entries.filter { $0.value.count > 512 }.keys.sorted(by: lexicographic)

@@ -141,15 +141,26 @@ extension Database {
       try moveBatch { (batch) throws(DatabaseError) in for page in pages { try batch.move(page) } }
       position = Int(last) + 1
     }
-    // The remaining live pages hold overflow values.
+    // The remaining live pages have no key, or hold overflow values.
+    let isDone = try traverse(goal, goesOn) { (batch, tree, key) throws(DatabaseError) in
+      mutant(.keylessPagesStay) ? nil : try batch.moveKeylessPages(tree, reaching: goal, from: key)
+    }
+    guard isDone else { return false }
+    return try traverse(goal, goesOn) { (batch, tree, key) throws(DatabaseError) in
+      try batch.moveValues(tree, reaching: goal, from: key)
+    }
+  }
+
+  /// Passes through all trees in batches, unless the tail has no live page. `move` returns the key to continue with.
+  private func traverse(
+    _ goal: PageID, _ goesOn: () -> Bool, _ move: (WriteBatch, TreeID, [UInt8]) throws(DatabaseError) -> [UInt8]?
+  ) throws(DatabaseError) -> Bool {
     guard withRole({ _ in !space.livePages(from: Int(goal), atMost: 1).isEmpty }) else { return true }
     for tree in 0..<withRole({ $0.names.list.count }) {
       var key: [UInt8]? = []
       while let from = key, isEndForbidden(Int(goal)) {
         guard goesOn() else { return false }
-        try moveBatch { (batch) throws(DatabaseError) in
-          key = try batch.moveValues(TreeID(UInt8(tree)), reaching: goal, from: from)
-        }
+        try moveBatch { (batch) throws(DatabaseError) in key = try move(batch, TreeID(UInt8(tree)), from) }
       }
     }
     return true

@@ -29,6 +29,7 @@ enum Mutant: String, CaseIterable, Sendable {
   case mergeKeepsIndex
   case mergeKeepsPath
   case mergesOnce
+  case keylessPagesStay
   case removalKeepsSamples
   case lastLeafTakesAnyKey
   case cursorFollowsOthers

@@ -3,7 +3,7 @@
 import CNeedletail
 
 extension WriteBatch {
-  /// Relocates the tree page `id`. Does nothing if it is not part of a tree.
+  /// Relocates the tree page `id`. Does nothing if it is not part of a tree, or has no key.
   ///
   /// The header names the page's tree, and a descent to its first key or separator passes through the page.
   func move(_ id: PageID) throws(DatabaseError) {
@@ -26,6 +26,48 @@ extension WriteBatch {
     changed()
   }
 
+  /// Relocates the tree pages from page `end` on that `move` cannot find, because they have no key: empty leaves, and
+  /// branches with one child. It continues as `moveValues` does.
+  func moveKeylessPages(_ tree: TreeID, reaching end: PageID, from key: [UInt8]) throws(DatabaseError) -> [UInt8]? {
+    var (next, keys): ([UInt8]?, [[UInt8]]) = (key, [])
+    for _ in 0..<Self.branchesMax {
+      guard let key = next, keys.isEmpty else { break }
+      next = try findPages(tree, reaching: end, from: key, &keys)
+    }
+    for key in keys {
+      buffers.fence.copyMemory(from: key, byteCount: key.count)
+      _ = try descend(tree, buffers.fence, key.count)
+      changed()
+    }
+    return next
+  }
+
+  /// Examines the path to `key`, and the following children of its lowest branch. Adds a key between the fences of each
+  /// page from `end` on. Returns that branch's upper fence.
+  private func findPages(_ tree: TreeID, reaching end: PageID, from start: [UInt8], _ keys: inout [[UInt8]])
+    throws(DatabaseError) -> [UInt8]?
+  {
+    let root = catalog.roots[Int(tree.raw)]
+    var (id, key, next) = (root.page, start, [UInt8]?.none)
+    for level in stride(from: Int(root.level), to: 0, by: -1) {
+      let branch = BranchPage(try source.page(id, level: level))
+      try check(branch.page, level: level)
+      // The tree's prefix may have changed since the last batch.
+      let prefix = UnsafeRawBufferPointer(start: branch.prefix, count: branch.prefixLength)
+      if key.lexicographicallyPrecedes(prefix) { key = Array(prefix) }
+      guard key.starts(with: prefix) else { return nil }
+      func separator(_ i: Int) -> [UInt8] {
+        Array(UnsafeRawBufferPointer(start: buffers.fence, count: branch.copySeparator(i, to: buffers.fence)))
+      }
+      let index = branch.childIndex(key, key.count, pageSize: geometry.pageSize)
+      if id >= end || branch.child(index) >= end { keys.append(key) }
+      if level > 1, index < branch.count { next = separator(index) }
+      for i in index..<branch.count where level == 1 && branch.child(i + 1) >= end { keys.append(separator(i)) }
+      id = branch.child(index)
+    }
+    return next.flatMap { key.lexicographicallyPrecedes($0) ? $0 : nil }
+  }
+
   /// Relocates the overflow values that extend beyond page `end`. Examines a bounded number of entries from `key` on,
   /// or from the start if it is empty. Returns the key to continue with, or nil at the end of the tree.
   func moveValues(
@@ -37,7 +79,8 @@ extension WriteBatch {
     return next
   }
 
-  /// The bounds of one batch: entries examined, values moved, and their bytes.
+  /// The bounds of one batch: branches and entries examined, values moved, and their bytes.
+  private static let branchesMax = 64
   private static let entriesMax = 20_000
   private static let valuesMax = 64
   private static let bytesMax = 4 << 20
