@@ -47,8 +47,10 @@ extension Database {
   /// Renews `writer.epochs`, and recycles the snapshots that none of them holds.
   func findPinnedEpochs(_ writer: inout Writer) {
     // Since the barrier after the last publication, readers can only have pinned the published snapshot.
-    if exchange(&writer.needsBarrier, with: false) { readers.barrier() }
-    readers.forEachChange(since: &writer.readerPins) { _, old, new in writer.epochs.move(from: old, to: new) }
+    let needsBarrier = exchange(&writer.needsBarrier, with: false)
+    readers.forEachChange(since: &writer.readerPins, needsBarrier: needsBarrier) { _, old, new in
+      writer.epochs.move(from: old, to: new)
+    }
     findOwnPins(&writer)
     if writer.exporter != nil || !writer.sharedPins.isEmpty { findSharedPins(&writer) }
     writer.epochs.takeEnded { epoch in

@@ -13,7 +13,8 @@
 // as pinned while it is published.
 //
 // The table grows under a lock that the scan takes too. A slot that the scan did not find was therefore taken later,
-// and its reader sees the new snapshot from the start. Pins take no lock.
+// and its reader sees the new snapshot from the start. For the same reason, an empty table needs no barrier. Pins take
+// no lock.
 //
 // With membarrier(2), the reader's barrier is only a compiler fence: the writer's call makes every running thread
 // execute a full barrier, and descheduled threads already have. Without it the reader executes a real fence, which
@@ -148,21 +149,18 @@ final class ReaderTable: @unchecked Sendable {
 
   func forEachPin(_ body: (_ slot: Int, _ epoch: UInt64) -> Void) {
     var none: [UInt64] = []
-    barrier()
-    forEachChange(since: &none) { slot, _, epoch in body(slot, epoch) }
+    forEachChange(since: &none, needsBarrier: true) { slot, _, epoch in body(slot, epoch) }
   }
 
-  /// The writer's step 2.
-  func barrier() {
-    // A reader that takes its slot after this lock sees the new snapshot.
-    guard slots.withLock({ $0.end > 0 }) else { return }
-    if usesMembarrier { _ = nt_membarrier() } else { atomicMemoryFence(ordering: .sequentiallyConsistent) }
-  }
-
-  /// The writer's step 3. Calls `body` for each slot that differs from `seen`, and updates `seen`.
+  /// The writer's half of the protocol above. Calls `body` for each slot that differs from `seen`, and updates `seen`.
   @inline(__always)
-  func forEachChange(since seen: inout [UInt64], _ body: (_ slot: Int, _ old: UInt64, _ new: UInt64) -> Void) {
+  func forEachChange(
+    since seen: inout [UInt64], needsBarrier: Bool, _ body: (_ slot: Int, _ old: UInt64, _ new: UInt64) -> Void
+  ) {
     slots.withLock { slots in
+      if needsBarrier, slots.end > 0 {
+        if usesMembarrier { _ = nt_membarrier() } else { atomicMemoryFence(ordering: .sequentiallyConsistent) }
+      }
       let end = mutant(.scansFirstReaders) ? min(slots.end, Self.piece) : slots.end
       if seen.count < end { seen += repeatElement(Self.idle, count: end - seen.count) }
       seen.withUnsafeMutableBufferPointer { seen in
