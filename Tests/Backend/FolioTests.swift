@@ -65,6 +65,13 @@ struct FolioTests {
     #expect(!folios.allowsStores(3))
   }
 
+  @Test func callsThatSpreadOverManyBlocksAllowNoStores() {
+    var folios = DirtyFolios(canConfirm: true)
+    write(0..<100, &folios)
+    for _ in 0..<1_000 { folios.noteCall(3) }
+    #expect(!folios.allowsStores(3))
+  }
+
   @Test func withoutConfirmationOneBatchMustFillHalf() {
     var folios = DirtyFolios(canConfirm: true)
     write(0..<300, &folios)

@@ -3,7 +3,8 @@
 // On ext4, a write call visits all 512 buffer heads of its folio, which costs several times as much as copying a page. A store
 // through a mapping costs only the copy, but the kernel then writes back the whole folio. So a store is allowed only where
 // half of the folio is dirty anyway, which at most doubles the bytes that reach the disk. It is also allowed after as many
-// write calls as the folio has blocks, which adds at most one block for each call. Small commits to a few keys need that.
+// write calls as the folio has blocks, if they have rewritten the same few. That adds at most one block for each call, and
+// small commits to a few keys need it.
 //
 // The kernel or another process can write a folio back at any time. Blocks of earlier batches therefore count only while
 // the kernel confirms that the folio is still dirty. Without such a confirmation, one batch must fill half of the folio.
@@ -86,7 +87,8 @@ struct DirtyFolios {
   /// Whether the batch may store into a folio that it has added to.
   func allowsStores(_ number: Int) -> Bool {
     guard canConfirm else { return folios[number].batchCount >= Self.blocks / 2 }
-    return folios[number].count >= Self.blocks / 2 || folios[number].calls >= Self.blocks
+    return folios[number].count >= Self.blocks / 2
+      || folios[number].calls >= max(Self.blocks, 16 * folios[number].count)
   }
 
   mutating func noteCall(_ number: Int) { folios[number].calls += 1 }
