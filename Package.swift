@@ -100,6 +100,10 @@ let package = Package(
     // Files of bbolt, which etcd keeps its data in.
     .target(name: "NeedletailBolt", path: "Sources/Bolt", swiftSettings: settings),
 
+    // Key-value pairs as text: LMDB's dumps and JSON lines.
+    .target(
+      name: "NeedletailDumps", dependencies: ["NeedletailMessages"], path: "Sources/Dumps", swiftSettings: settings),
+
     // Simulated hardware: for tests only.
     .target(
       name: "NeedletailSimulator", dependencies: ["NeedletailBackend", "NeedletailThreads", "NeedletailWAL"],
@@ -194,15 +198,16 @@ let package = Package(
     .executableTarget(
       name: "needletail",
       dependencies: [
-        "CArguments", "CNeedletail", "CProcessor", "NeedletailBackend", "NeedletailCommit", "NeedletailFrontend",
-        "NeedletailMessages", "NeedletailNames",
+        "CArguments", "CNeedletail", "CProcessor", "NeedletailBackend", "NeedletailCommit", "NeedletailDumps",
+        "NeedletailFrontend", "NeedletailMessages", "NeedletailNames",
         "NeedletailMember", "NeedletailServer", "NeedletailServices", "NeedletailSnapshot", "NeedletailTLS",
         "NeedletailThreads", "NeedletailTransport", "NeedletailWAL", "NeedletailYAML", program("Logging", "swift-log"),
       ], path: "Sources/Programs/needletail", swiftSettings: settings),
     .executableTarget(
       name: "needletailctl",
       dependencies: [
-        "CArguments", "NeedletailClient", "NeedletailGRPCClient", "NeedletailMessages", "NeedletailNames",
+        "CArguments", "NeedletailClient", "NeedletailDumps", "NeedletailGRPCClient", "NeedletailMessages",
+        "NeedletailNames",
         "NeedletailMember", "NeedletailSnapshot", "NeedletailTLS", "NeedletailThreads",
       ],
       path: "Sources/Programs/needletailctl", swiftSettings: settings),
@@ -214,7 +219,8 @@ let package = Package(
       name: "needletail-bench",
       dependencies: [
         "CLMDB", "CRocksDB", "CNeedletail", "CNeedletailAPI", "CNghttp2", "CProcessor", "CZlib", "NeedletailBackend",
-        "NeedletailBytes", "NeedletailLocal",
+        "NeedletailBytes", "NeedletailDumps", "NeedletailLocal", "NeedletailMVCC", "NeedletailMember",
+        "NeedletailSnapshot",
         "NeedletailCommit", "NeedletailTLS", "NeedletailThreads", "NeedletailTransport", "NeedletailYAML",
         program("ArgumentParser", "swift-argument-parser"),
         program("Histogram", "hdrhistogram-swift"),
@@ -282,7 +288,8 @@ let package = Package(
     .testTarget(
       name: "needletailctlTests",
       dependencies: [
-        "needletailctl", "NeedletailClient", "NeedletailNames", "NeedletailThreads", "NeedletailTransport",
+        "needletailctl", "NeedletailClient", "NeedletailDumps", "NeedletailNames", "NeedletailThreads",
+        "NeedletailTransport",
         "NeedletailSnapshot",
         "FakeServer",
         "TestSupport",
@@ -292,7 +299,7 @@ let package = Package(
     .testTarget(
       name: "needletailTests",
       dependencies: [
-        "needletail", "NeedletailBackend", "NeedletailFrontend", "NeedletailLocal", "NeedletailMVCC",
+        "needletail", "NeedletailBackend", "NeedletailDumps", "NeedletailFrontend", "NeedletailLocal", "NeedletailMVCC",
         "NeedletailMember", "NeedletailServer", "NeedletailServices", "NeedletailTransport",
       ],
       path: "Tests/needletail",

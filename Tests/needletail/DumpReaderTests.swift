@@ -1,7 +1,7 @@
 // The parser of mdb_dump's text format.
 import Testing
 
-@testable import needletail
+@testable import NeedletailDumps
 
 /// Returns each section's name, keys and values in one list.
 private func parse(_ text: String, chunk: Int = 1) throws(DumpError) -> [[UInt8]] {

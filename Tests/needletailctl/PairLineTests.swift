@@ -4,6 +4,7 @@ import NeedletailTransport
 import TestSupport
 import Testing
 
+@testable import NeedletailDumps
 @testable import needletailctl
 
 private func read(_ line: [UInt8]) throws(PairLineError) -> (key: [UInt8], value: [UInt8]) {

@@ -4,6 +4,7 @@ import NeedletailTransport
 import NeedletailSnapshot
 import Testing
 
+@testable import NeedletailDumps
 @testable import needletailctl
 
 private func text(_ body: (inout OutBuffer) -> Void) -> String {

@@ -2,6 +2,7 @@
 // changes nothing. A successful one stores what was parsed, and its export imports to the same contents.
 
 @testable import NeedletailBackend
+@testable import NeedletailDumps
 @testable import NeedletailSimulator
 @testable import needletail
 

@@ -1,4 +1,5 @@
 // The command line tool's.
+@testable import NeedletailDumps
 @testable import NeedletailMessages
 @testable import NeedletailClient
 @testable import NeedletailTransport

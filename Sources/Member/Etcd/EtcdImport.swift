@@ -108,7 +108,7 @@ final class EtcdImport {
     }
   }
 
-  private static func pair(_ message: UnsafeRawBufferPointer) throws(ProtoError) -> (
+  static func pair(_ message: UnsafeRawBufferPointer) throws(ProtoError) -> (
     UnsafeRawBufferPointer, RecordFields
   ) {
     let nothing = UnsafeRawBufferPointer(start: nil, count: 0)

@@ -74,6 +74,22 @@ package struct EtcdSnapshot {
     while let item = try next(&rows) { try body(item.key, item.value) }
   }
 
+  /// Calls `body` with each retained version of each key, the oldest first. A deletion has no value.
+  package func forEachVersion(
+    _ body: (_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer?, _ bytesRead: Int) throws -> Void
+  ) throws {
+    guard var rows = try rows("key") else {
+      throw SnapshotError.library("this is a bbolt file without etcd's bucket 'key'")
+    }
+    while let item = try next(&rows) {
+      let revision = try EtcdRevision(item.key, path)
+      // A restore with --bump-revision leaves a row without a key.
+      if item.value.isEmpty { continue }
+      let (key, pair) = try EtcdImport.pair(item.value)
+      try body(key, revision.isDeletion ? nil : pair.value, Int(file.pagesRead) * file.pageSize)
+    }
+  }
+
   /// Each bucket can be read once.
   func rows(_ bucket: String) throws(SnapshotError) -> BoltCursor? {
     guard let found = buckets.first(where: { $0.name.elementsEqual(bucket.utf8) }) else { return nil }

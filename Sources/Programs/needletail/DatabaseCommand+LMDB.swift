@@ -2,6 +2,7 @@
 
 import Glibc
 import NeedletailBackend
+import NeedletailDumps
 
 extension DatabaseCommand {
   static let importDump = DatabaseCommand(

@@ -4,6 +4,7 @@
 // neither side buffers more than a chunk or two.
 
 import NeedletailClient
+import NeedletailDumps
 import NeedletailMessages
 
 extension Command {

@@ -6,6 +6,7 @@
 
 import Glibc
 import NeedletailClient
+import NeedletailDumps
 import NeedletailMessages
 
 extension Command {

@@ -1,6 +1,7 @@
 // Writes trees as a dump that mdb_load accepts.
 
 import NeedletailBackend
+import NeedletailDumps
 
 struct DumpExport {
   private let trees: [String]

@@ -1,6 +1,7 @@
 // Copies the entries of a dump into trees.
 
 import NeedletailBackend
+import NeedletailDumps
 
 struct DumpImport {
   private(set) var entries: UInt64 = 0

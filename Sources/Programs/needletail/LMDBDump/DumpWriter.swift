@@ -1,5 +1,7 @@
 // Writes a dump as a stream, through a buffer of fixed size.
 
+import NeedletailDumps
+
 struct DumpWriter {
   private static let bufferBytes = 1 << 16
 

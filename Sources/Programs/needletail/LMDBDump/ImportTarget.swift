@@ -2,6 +2,7 @@
 
 import Glibc
 import NeedletailBackend
+import NeedletailDumps
 import NeedletailMember
 import NeedletailSnapshot
 import NeedletailThreads

@@ -1,13 +1,13 @@
 // Parses a dump as a stream. Memory holds one chunk of input and one decoded entry.
 
-struct DumpReader {
-  struct Section: Equatable {
+package struct DumpReader {
+  package struct Section: Equatable {
     /// Nil for the unnamed database.
-    var name: String?
+    package var name: String?
     var encoding = DumpEncoding.bytevalue
   }
 
-  struct Limits {
+  package struct Limits {
     var headerLine = 4096
     /// The engine's limits.
     var key = 16 << 20
@@ -15,14 +15,14 @@ struct DumpReader {
   }
 
   /// The current entry.
-  private(set) var key: [UInt8] = []
-  private(set) var value: [UInt8] = []
+  package private(set) var key: [UInt8] = []
+  package private(set) var value: [UInt8] = []
   /// The number of the line that was read last.
-  private(set) var line = 0
+  package private(set) var line = 0
   /// The first line with an escape that mdb_dump 0.9.24 writes for other bytes: it does not escape backslashes.
-  private(set) var ambiguousLine: Int?
+  package private(set) var ambiguousLine: Int?
   /// The first line that shows an editor to have trimmed a dump in print format, where trailing spaces can be data.
-  private(set) var trimmedLine: Int?
+  package private(set) var trimmedLine: Int?
 
   private let limits: Limits
   private let read: () throws(DumpError) -> [UInt8]
@@ -31,13 +31,13 @@ struct DumpReader {
   private var encoding = DumpEncoding.bytevalue
 
   /// `read` returns the next chunk of input, which is empty at the end.
-  init(limits: Limits = Limits(), read: @escaping () throws(DumpError) -> [UInt8]) {
+  package init(limits: Limits = Limits(), read: @escaping () throws(DumpError) -> [UInt8]) {
     self.limits = limits
     self.read = read
   }
 
   /// Reads the next header. Returns nil at the end of the input.
-  mutating func nextSection() throws(DumpError) -> Section? {
+  package mutating func nextSection() throws(DumpError) -> Section? {
     if line == 0 { try rejectForeignFormat() }
     var text: [UInt8]
     repeat {
@@ -58,7 +58,7 @@ struct DumpReader {
   }
 
   /// Reads the section's next entry into `key` and `value`. Returns false at the end of the section.
-  mutating func nextEntry() throws(DumpError) -> Bool {
+  package mutating func nextEntry() throws(DumpError) -> Bool {
     guard let first = try peek() else { throw truncated }
     guard first == UInt8(ascii: " ") else {
       if try textLine().elementsEqual("DATA=END".utf8) { return false }

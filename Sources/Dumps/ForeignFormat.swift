@@ -1,8 +1,8 @@
 // Recognizes input that users mistake for a dump, so that the error can say what to do.
 
-enum ForeignFormat {
+package enum ForeignFormat {
   /// The number of leading bytes that `explanation` needs.
-  static let signatureBytes = 32
+  package static let signatureBytes = 32
 
   private static let compressors: [(name: String, magic: [UInt8], command: String)] = [
     ("gzip", [0x1F, 0x8B], "gzip -dc"),
@@ -21,7 +21,7 @@ enum ForeignFormat {
   ]
 
   /// Nil if the input is in no known format.
-  static func explanation(start: [UInt8]) -> String? {
+  package static func explanation(start: [UInt8]) -> String? {
     if let compressor = compressors.first(where: { start.starts(with: $0.magic) }) {
       return "the input is compressed with \(compressor.name): pipe the output of `\(compressor.command)` instead"
     }

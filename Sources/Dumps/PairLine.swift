@@ -1,23 +1,27 @@
 // A key-value pair as a JSON line: {"key": "...", "value": "..."}. Data that is not UTF-8 uses "key64" and "value64",
 // in base64.
 //
-// This is not a general JSON parser. It accepts only an object with exactly one key and one value, in either order. It
-// rejects any other input and reports the position in the line.
+// This is not a general JSON parser. By default it accepts only an object with exactly one key and one value, in either
+// order. It rejects any other input and reports the position in the line.
 
 import NeedletailMessages
 
 /// A parse error, with its 1-based byte position in the line.
-struct PairLineError: Error, Equatable, CustomStringConvertible {
-  let why: String
-  let column: Int
-  var description: String { "\(why) at byte \(column)" }
+package struct PairLineError: Error, Equatable, CustomStringConvertible {
+  package let why: String
+  package let column: Int
+  package var description: String { "\(why) at byte \(column)" }
 }
 
 /// Parses lines into key and value buffers, which it reuses.
-struct PairLineReader: ~Copyable {
+package struct PairLineReader: ~Copyable {
   private var keyBytes = OutBuffer()
   private var valueBytes = OutBuffer()
   private var scratch = OutBuffer()
+  private let isLenient: Bool
+
+  /// A lenient reader also accepts unknown and repeated members, and trailing commas. Text then has priority over base64.
+  package init(isLenient: Bool = false) { self.isLenient = isLenient }
 
   deinit {
     var (key, value, scratch) = (keyBytes, valueBytes, scratch)
@@ -27,18 +31,15 @@ struct PairLineReader: ~Copyable {
   }
 
   /// The key and value of the last line. They are valid until the next `read`.
-  var key: UnsafeRawBufferPointer { keyBytes.bytes }
-  var value: UnsafeRawBufferPointer { valueBytes.bytes }
+  package var key: UnsafeRawBufferPointer { keyBytes.bytes }
+  package var value: UnsafeRawBufferPointer { valueBytes.bytes }
 
-  mutating func read(_ line: UnsafeRawBufferPointer) throws(PairLineError) {
+  package mutating func read(_ line: UnsafeRawBufferPointer) throws(PairLineError) {
     guard String(validating: line, as: UTF8.self) != nil else {
       throw PairLineError(why: "line is not UTF-8", column: 1)
     }
-    var cursor = Cursor(line: line)
-    keyBytes.removeAll()
-    valueBytes.removeAll()
-    var hasKey = false
-    var hasValue = false
+    var cursor = Cursor(line: line, isLenient: isLenient)
+    var (key, value) = (Encoding?.none, Encoding?.none)
     guard !cursor.take(UInt8(ascii: "[")) else {
       let why = "expected one object per line, not an array: unexpected '['"
       throw PairLineError(why: why, column: cursor.at)
@@ -52,27 +53,22 @@ struct PairLineReader: ~Copyable {
       let name = String(decoding: scratch.bytes, as: UTF8.self)
       try cursor.expect(UInt8(ascii: ":"))
       switch name {
-      case "key" where !hasKey, "key64" where !hasKey:
-        try cursor.value(isBase64: name == "key64", into: &keyBytes, &scratch)
-        hasKey = true
-      case "value" where !hasValue, "value64" where !hasValue:
-        try cursor.value(isBase64: name == "value64", into: &valueBytes, &scratch)
-        hasValue = true
-      case "key", "key64", "value", "value64":
-        throw PairLineError(why: "member \"\(name)\" repeats the key or the value", column: column)
-      default:
-        throw PairLineError(why: "unknown member \"\(name)\"", column: column)
+      case "key", "key64": try cursor.member(name, at: column, seen: &key, into: &keyBytes, &scratch)
+      case "value", "value64": try cursor.member(name, at: column, seen: &value, into: &valueBytes, &scratch)
+      case _ where isLenient: try cursor.skipValue(&scratch)
+      default: throw PairLineError(why: "unknown member \"\(name)\"", column: column)
       }
-    } while cursor.take(UInt8(ascii: ","))
+    } while cursor.takeSeparator()
     try cursor.expect(UInt8(ascii: "}"))
+    if isLenient { _ = cursor.take(UInt8(ascii: ",")) }
     try cursor.expectEnd()
-    guard hasKey && hasValue else {
-      throw PairLineError(why: "line has no \(hasKey ? "value" : "key")", column: cursor.column)
+    guard key != nil, value != nil else {
+      throw PairLineError(why: "line has no \(key != nil ? "value" : "key")", column: cursor.column)
     }
   }
 
   /// Appends a pair as a line.
-  static func append(_ pair: (key: [UInt8], value: [UInt8]), to out: inout OutBuffer) {
+  package static func append(_ pair: (key: [UInt8], value: [UInt8]), to out: inout OutBuffer) {
     let isText =
       String(validating: pair.key, as: UTF8.self) != nil && String(validating: pair.value, as: UTF8.self) != nil
     if isText {
@@ -91,12 +87,15 @@ struct PairLineReader: ~Copyable {
   }
 }
 
+private enum Encoding {
+  case text, base64
+}
+
 /// A position in a line of valid UTF-8. Invariant: 0 ≤ at ≤ line.count.
 private struct Cursor {
   let line: UnsafeRawBufferPointer
+  let isLenient: Bool
   var at = 0
-
-  init(line: UnsafeRawBufferPointer) { self.line = line }
 
   var column: Int { at + 1 }
   var next: UInt8? { at < line.count ? line[at] : nil }
@@ -122,15 +121,48 @@ private struct Cursor {
     guard at == line.count else { throw fail("unexpected text after the object") }
   }
 
-  mutating func value(
-    isBase64: Bool, into out: inout OutBuffer, _ scratch: inout OutBuffer
+  /// Consumes a comma. False if no member follows.
+  mutating func takeSeparator() -> Bool {
+    guard take(UInt8(ascii: ",")) else { return false }
+    skipSpace()
+    return !isLenient || next != UInt8(ascii: "}")
+  }
+
+  /// Skips any JSON value. Only its strings are validated.
+  mutating func skipValue(_ scratch: inout OutBuffer) throws(PairLineError) {
+    var depth = 0
+    while let byte = next {
+      switch byte {
+      case UInt8(ascii: "\""):
+        try string(into: &scratch)
+        continue
+      case UInt8(ascii: "{"), UInt8(ascii: "["): depth += 1
+      case UInt8(ascii: "}"), UInt8(ascii: "]"), UInt8(ascii: ","):
+        if depth == 0 { return }
+        if byte != UInt8(ascii: ",") { depth -= 1 }
+      default: break
+      }
+      at += 1
+    }
+  }
+
+  /// Parses the key or the value. `seen` is the encoding in which the line has already had it.
+  mutating func member(
+    _ name: String, at nameColumn: Int, seen: inout Encoding?, into out: inout OutBuffer, _ scratch: inout OutBuffer
   ) throws(PairLineError) {
+    guard seen == nil || isLenient else {
+      throw PairLineError(why: "member \"\(name)\" repeats the key or the value", column: nameColumn)
+    }
+    let isBase64 = name.utf8.last == UInt8(ascii: "4")
+    if isBase64, seen == .text { return try skipValue(&scratch) }
+    seen = isBase64 ? .base64 : .text
+    out.removeAll()
     skipSpace()
     guard isBase64 else { return try string(into: &out) }
     let start = column
     scratch.removeAll()
     try string(into: &scratch)
-    guard StrictBase64.decode(scratch.bytes, into: &out) else {
+    guard StrictBase64.decode(scratch.bytes, into: &out, ignoresTrailingBits: isLenient) else {
       throw PairLineError(why: "string is not base64", column: start)
     }
   }

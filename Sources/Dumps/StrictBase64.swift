@@ -4,7 +4,7 @@
 import NeedletailMessages
 
 extension Base64 {
-  static func encode(_ bytes: [UInt8], into out: inout OutBuffer) {
+  package static func encode(_ bytes: [UInt8], into out: inout OutBuffer) {
     bytes.withUnsafeBytes { encode($0, into: &out) }
   }
 }
@@ -12,8 +12,11 @@ extension Base64 {
 enum StrictBase64 {
   private static let padding = UInt8(ascii: "=")
 
-  /// Appends the decoded bytes. Returns false for a wrong length, alphabet or padding, or for nonzero trailing bits.
-  static func decode(_ text: UnsafeRawBufferPointer, into out: inout OutBuffer) -> Bool {
+  /// Appends the decoded bytes. Returns false for a wrong length, alphabet or padding, or for nonzero trailing bits
+  /// unless it `ignoresTrailingBits`.
+  static func decode(_ text: UnsafeRawBufferPointer, into out: inout OutBuffer, ignoresTrailingBits: Bool = false)
+    -> Bool
+  {
     guard text.count % 4 == 0 else { return false }
     var at = 0
     while at < text.count {
@@ -27,7 +30,7 @@ enum StrictBase64 {
       out.append(byte: UInt8(truncatingIfNeeded: group >> 16))
       if pads < 2 { out.append(byte: UInt8(truncatingIfNeeded: group >> 8)) }
       if pads < 1 { out.append(byte: UInt8(truncatingIfNeeded: group)) }
-      if pads == 2 && group & 0xFFFF != 0 || pads == 1 && group & 0xFF != 0 { return false }
+      if !ignoresTrailingBits, pads == 2 && group & 0xFFFF != 0 || pads == 1 && group & 0xFF != 0 { return false }
       at += 4
     }
     return true

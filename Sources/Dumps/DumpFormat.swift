@@ -4,22 +4,22 @@
 // line and a value line for each entry, and `DATA=END`. Key and value lines start with a space.
 
 /// How keys and values are written. The raw value is that of the header's `format`.
-enum DumpEncoding: String {
+package enum DumpEncoding: String {
   /// Two hexadecimal digits for each byte.
   case bytevalue
   /// Printable ASCII as it is. Other bytes are a backslash and two hexadecimal digits.
   case print
 }
 
-enum DumpFormat {
+package enum DumpFormat {
   /// The tree that holds LMDB's unnamed database.
-  static let unnamedTree = "default"
+  package static let unnamedTree = "default"
   /// LMDB's limit for keys and for the names of databases.
-  static let lmdbKeyMax = 511
+  package static let lmdbKeyMax = 511
 
   /// Whether `value` has the shape of the record that LMDB keeps in its unnamed database for each named one. A dump
   /// does not mark these records.
-  static func isDatabaseRecord(_ value: [UInt8]) -> Bool {
+  package static func isDatabaseRecord(_ value: [UInt8]) -> Bool {
     guard value.count == 48 else { return false }
     return value.withUnsafeBytes { bytes in
       let flags = bytes.loadUnaligned(fromByteOffset: 4, as: UInt16.self)
@@ -34,10 +34,10 @@ enum DumpFormat {
   }
 }
 
-struct DumpError: Error, Equatable, CustomStringConvertible {
-  let description: String
+package struct DumpError: Error, Equatable, CustomStringConvertible {
+  package let description: String
 
-  init(_ description: String) { self.description = description }
+  package init(_ description: String) { self.description = description }
 
-  init(line: Int, _ reason: String) { description = "line \(line): \(reason)" }
+  package init(line: Int, _ reason: String) { description = "line \(line): \(reason)" }
 }
