@@ -90,10 +90,23 @@ struct Setup<Base: RawRepresentable<String>> {
   var program: String?
   /// A command that launches the binary, such as `nice -n 5`.
   var wrapper: [String] = []
+  /// Replaces `--dir`.
+  var directory: String?
   /// An engine uses only `memory`.
   var server = ServerOptions()
 
   init(_ base: Base) { (label, self.base, words) = (base.rawValue, base, []) }
+
+  /// The last value of `--NAME VALUE` or `--NAME=VALUE`, with one dash or two.
+  func value(ofFlag name: String) -> String? {
+    zip(words, words.dropFirst() + [""]).compactMap { word, next in
+      let parts = word.drop { $0 == "-" }.split(separator: "=", maxSplits: 1)
+      return word.hasPrefix("-") && parts.first == name[...] ? parts.dropFirst().first.map(String.init) ?? next : nil
+    }.last
+  }
+
+  /// The data directory that a server's flags name. Redis calls it `dir`.
+  var ownDataDirectory: String? { value(ofFlag: "data-dir") ?? value(ofFlag: "dir") }
 
   func renamed(_ label: String) -> Setup {
     var other = self

@@ -8,6 +8,7 @@
   F(int, mdb_cursor_open, (MDB_txn *a, MDB_dbi b, MDB_cursor **c), (a, b, c)) \
   F(int, mdb_cursor_renew, (MDB_txn *a, MDB_cursor *b), (a, b)) \
   F(int, mdb_dbi_open, (MDB_txn *a, const char *b, unsigned int c, MDB_dbi *d), (a, b, c, d)) \
+  F(int, mdb_del, (MDB_txn *a, MDB_dbi b, MDB_val *c, MDB_val *d), (a, b, c, d)) \
   F(void, mdb_env_close, (MDB_env *a), (a)) \
   F(int, mdb_env_create, (MDB_env **a), (a)) \
   F(int, mdb_env_open, (MDB_env *a, const char *b, unsigned int c, mdb_mode_t d), (a, b, c, d)) \

@@ -69,6 +69,7 @@
   F(void, rocksdb_write, \
     (rocksdb_t *a, const rocksdb_writeoptions_t *b, rocksdb_writebatch_t *c, char **d), (a, b, c, d)) \
   F(rocksdb_writebatch_t *, rocksdb_writebatch_create, (void), ()) \
+  F(void, rocksdb_writebatch_delete, (rocksdb_writebatch_t *a, const char *b, size_t c), (a, b, c)) \
   F(void, rocksdb_writebatch_destroy, (rocksdb_writebatch_t *a), (a)) \
   F(void, rocksdb_writebatch_put, \
     (rocksdb_writebatch_t *a, const char *b, size_t c, const char *d, size_t e), (a, b, c, d, e)) \

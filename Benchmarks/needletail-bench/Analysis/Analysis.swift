@@ -23,8 +23,6 @@ struct Analysis {
   private(set) var warnings: [String] = []
   private let byLoad: [Load: (loadResults: LoadResults, rankings: [Metric: Ranking])]
 
-  init(paths: [String]) throws { self.init(try Results(paths: paths)) }
-
   init(_ results: Results, percentiles requested: [Metric] = []) {
     (self.results, self.requested) = (results, requested)
     let configurations = Configurations(results)
@@ -38,7 +36,7 @@ struct Analysis {
     let percentiles = Set(requested.isEmpty ? usual : requested).sorted { ($0.slower ?? 0) > ($1.slower ?? 0) }
     self.percentiles = percentiles
     let cpu: [Metric] = results.lines.contains(where: \.hasReplicas) ? [.cpu, .upstreamCPU, .replicaCPU] : [.cpu]
-    let figures: [Metric] = [.capacity, .rate] + percentiles + cpu + [.diskBytes, .memory]
+    let figures: [Metric] = [.capacity, .rate] + percentiles + cpu + [.diskBytes, .memory, .size]
     self.figures = figures
     let found = resultsByLoad.map { loadResults in
       figures.compactMap { Ranking(loadResults, $0, limits, showsSaturation: $0 == percentiles[0]) }
@@ -66,8 +64,7 @@ struct LoadResults {
   static func all(_ results: Results, _ configurations: Configurations) -> [LoadResults] {
     var found: [Load: [String: [ResultLine]]] = [:]
     var tests: [String: Int] = [:]
-    for line in results.lines {
-      let (load, label) = (Load(line.fields, host: configurations.host(line)), configurations.name(line))
+    for (line, (load, label)) in zip(results.lines, configurations.lines) {
       found[load, default: [:]][label, default: []].append(line)
       if tests[load.what] == nil { tests[load.what] = tests.count }
     }

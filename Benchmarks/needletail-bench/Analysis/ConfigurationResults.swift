@@ -81,13 +81,8 @@ struct ConfigurationResults {
     }
   }
 
-  /// The number of saturated repetitions. Before schema 3, saturation meant that over 3 % of requests had no response.
-  var behind: Int {
-    lines.count { line in
-      line.fields.flag("saturated")
-        ?? ((line.fields.number("unanswered") ?? 0) > 0.03 * (line.fields.number("offered") ?? .infinity))
-    }
-  }
+  /// The number of saturated repetitions.
+  var behind: Int { lines.count(where: \.isSaturated) }
 
   var fellBehind: Bool { behind * 6 >= lines.count && behind > 0 }
 
@@ -97,7 +92,12 @@ struct ConfigurationResults {
 
   var isClientBound: Bool { lines.contains { $0.fields.flag("client_bound") == true } }
 
-  var errors: Double { lines.reduce(0) { $0 + max(0, $1.fields.number("errors") ?? 0) } }
+  private func sum(_ field: String) -> Double { lines.reduce(0) { $0 + max(0, $1.fields.number(field) ?? 0) } }
+
+  var errors: Double { sum("errors") }
+  var misses: Double { sum("misses") }
+  var missShare: Double { min(1, misses / max(1, sum("requests"))) }
+  var samples: Double { sum("samples") }
 
   /// The read consistency; empty if it does not apply.
   var reads: String {
@@ -112,7 +112,7 @@ struct ConfigurationResults {
   /// Caveats about the results, such as `client-bound` or `3 errors`.
   var caveats: [String] {
     (isClientBound ? ["client-bound"] : []) + (errors > 0 ? [counted(JSONLine.figure(errors), "error")] : [])
-      + loadCaveats
+      + (misses > 0 ? [grouped(JSONLine.figure(misses)) + " misses"] : []) + loadCaveats
   }
 
   /// Caveats for a background load that missed its rate, and for searches that the server did not limit.

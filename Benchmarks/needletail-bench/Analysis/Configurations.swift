@@ -2,76 +2,66 @@
 import Foundation
 
 struct Configurations {
-  private struct Identity: Hashable {
-    let label: String
-    let program: String
-    let settings: [String]
-  }
+  private typealias Named = (configuration: Identity.Configuration, line: ResultLine)
 
   /// The names in the user's order, the baseline first.
   private(set) var order: [String] = []
-  private var names: [Identity: String] = [:]
+  /// The load and the name of each line.
+  private(set) var lines: [(load: Load, name: String)] = []
   private var hosts: [String: String] = [:]
   private let runs: [String: Run]
 
   init(_ results: Results) {
     runs = results.runs
-    var found: [Identity: ResultLine] = [:]
-    var places: [Identity: (Int, Int, Int)] = [:]
-    let runs = Dictionary(uniqueKeysWithValues: results.order.enumerated().map { ($1, $0) })
-    for (i, line) in results.lines.enumerated() {
-      let identity = identity(line)
-      if found[identity] == nil { (found[identity], places[identity]) = (line, (runs[line.run] ?? 0, place(line), i)) }
-    }
-    let sorted = found.keys.sorted { (places[$0] ?? (0, 0, 0)) < (places[$1] ?? (0, 0, 0)) }
-    for identity in sorted {
-      let sameLabel = sorted.filter { $0.label == identity.label }.compactMap { found[$0] }
-      let plain = identity.label.isEmpty ? "unnamed" : identity.label.sanitized
-      let suffix = sameLabel.count < 2 ? "" : found[identity].flatMap { tell($0, apart: sameLabel) } ?? ""
-      let name = plain + suffix
+    nameHosts()
+    // The host is empty if all results come from one machine.
+    let identities = Identity.all(results) { runs[$0.run].flatMap { hosts[$0.host] } ?? "" }
+    let positions = Dictionary(uniqueKeysWithValues: results.order.enumerated().map { ($1, $0) })
+    var seen: Set<Identity.Configuration> = []
+    let all: [Named] = zip(identities, results.lines).map { ($0.configuration, $1) }
+    let position = { [self] (one: Named) -> (Int, Int) in (positions[one.line.run] ?? 0, place(one.line)) }
+    let sorted = all.filter { seen.insert($0.configuration).inserted }.sorted { position($0) < position($1) }
+    var names: [Identity.Configuration: String] = [:]
+    for one in sorted {
+      let label = one.configuration.label
+      let sameLabel = sorted.filter { $0.configuration.label == label }
+      let name =
+        (label.isEmpty ? "unnamed" : label.sanitized) + (sameLabel.count < 2 ? "" : tell(one, apart: sameLabel) ?? "")
       let duplicates = order.count { $0 == name || $0.hasPrefix(name + " #") }
       order.append(duplicates == 0 ? name : "\(name) #\(duplicates + 1)")
-      names[identity] = order.last
+      names[one.configuration] = order.last
     }
-    nameHosts()
+    lines = identities.map { ($0.load, names[$0.configuration] ?? "") }
   }
 
-  func name(_ line: ResultLine) -> String { names[identity(line)] ?? line.label }
-
-  /// Empty if all results come from one machine.
-  func host(_ line: ResultLine) -> String { runs[line.run].flatMap { hosts[$0.host] } ?? "" }
-
-  private func identity(_ line: ResultLine) -> Identity {
-    let run = runs[line.run]
-    let known = run?.hashes(line.label) ?? ""
-    let commit = line.isNeedletailSystem ? run?.fields.text("commit") ?? "" : ""
-    return Identity(label: line.label, program: known.isEmpty ? commit : known, settings: line.settings)
-  }
-
-  /// The label's offset in the run's header line. That line has the user's order; measurements are shuffled.
+  /// The label's position in the run's header. The header has the user's order; measurements are shuffled.
   private func place(_ line: ResultLine) -> Int {
+    if let labels = runs[line.run]?.fields["labels"] as? [String] { return labels.firstIndex(of: line.label) ?? .max }
+    // An older header names only the configurations that have a binary or a library.
     guard let text = runs[line.run]?.text, let found = text.range(of: JSONLine.quoted(line.label) + ":") else {
-      return 0
+      return line.isTarget ? .max : 0
     }
     return text.utf8.distance(from: text.startIndex, to: found.lowerBound)
   }
 
   /// A suffix that distinguishes configurations with the same label. It is the first of these that is unique for each:
   /// the version, the commit, the settings, their combination, the date.
-  private func tell(_ line: ResultLine, apart sameLabel: [ResultLine]) -> String? {
-    func version(_ line: ResultLine) -> String { runs[line.run]?.program(line.label).text("version") ?? "" }
-    func commit(_ line: ResultLine) -> String { String((runs[line.run]?.fields.text("commit") ?? "").prefix(7)) }
-    func date(_ line: ResultLine) -> String { String((runs[line.run]?.fields.text("date") ?? "").prefix(16)) }
-    let common = sameLabel.map { Set($0.settings) }.reduce(Set(line.settings)) { $0.intersection($1) }
-    func settings(_ line: ResultLine) -> String {
-      line.settings.filter { !common.contains($0) }.joined(separator: "; ")
+  private func tell(_ one: Named, apart sameLabel: [Named]) -> String? {
+    func version(_ one: Named) -> String { runs[one.line.run]?.program(one.line.label).text("version") ?? "" }
+    func commit(_ one: Named) -> String { String((runs[one.line.run]?.fields.text("commit") ?? "").prefix(7)) }
+    func date(_ one: Named) -> String { String((runs[one.line.run]?.fields.text("date") ?? "").prefix(16)) }
+    let common = sameLabel.map { Set($0.configuration.settings) }.reduce(Set(one.configuration.settings)) {
+      $0.intersection($1)
     }
-    func all(_ line: ResultLine) -> String {
+    func settings(_ one: Named) -> String {
+      one.configuration.settings.filter { !common.contains($0) }.joined(separator: "; ")
+    }
+    func all(_ one: Named) -> String {
       let varying = [version, commit, settings].filter { Set(sameLabel.map($0)).count > 1 }
-      return varying.map { $0(line) }.filter { !$0.isEmpty }.joined(separator: ", ")
+      return varying.map { $0(one) }.filter { !$0.isEmpty }.joined(separator: ", ")
     }
     for property in [version, commit, settings, all, date] where Set(sameLabel.map(property)).count == sameLabel.count {
-      let text = property(line).sanitized
+      let text = property(one).sanitized
       return text.isEmpty ? "" : " (\(text))"
     }
     return nil
@@ -95,17 +85,5 @@ extension Run {
     let cores = fields.text("cores")
     let parts = [fields.text("cpu"), cores.isEmpty ? "" : cores + (cores == "1" ? " core" : " cores")]
     return parts.filter { !$0.isEmpty }.joined(separator: ", ").sanitized
-  }
-}
-
-extension ResultLine {
-  /// The settings that the line records. CPU pinning is omitted because it depends on the machine. An engine's options
-  /// are in `config`.
-  fileprivate var settings: [String] {
-    let told = (fields["config"] as? String ?? "").components(separatedBy: "; ")
-    let flags = fields["server"] == nil ? [] : [fields.text("flags")]
-    let reads = fields["reads"] == nil ? [] : [fields.text("reads") + " reads"]
-    let others = (flags + told).filter { !$0.isEmpty && !$0.hasPrefix("servers on ") && !reads.contains($0) }
-    return others + reads + axes
   }
 }

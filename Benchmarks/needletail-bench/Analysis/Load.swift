@@ -5,7 +5,8 @@ struct Load: Hashable, Comparable {
   private static let fields = [
     "suite", "test", "shape", "n", "threads", "connections", "depth", "value_bytes", "watchers", "window", "loop",
     "target_per_s", "memory_limit", "key_bytes", "limit", "distribution", "client_threads", "cache", "data",
-    "event_list", "commit_rate", "restart", "beside_list", "within", "host", "background", "operation",
+    "event_list", "commit_rate", "restart", "beside_list", "within", "value_sizes", "inputs", "host", "background",
+    "operation",
   ]
 
   private var values: [String]
@@ -19,6 +20,12 @@ struct Load: Hashable, Comparable {
 
   /// Empty if the suite has no such field.
   subscript(_ field: String) -> String { Self.fields.firstIndex(of: field).map { values[$0] } ?? "" }
+
+  /// Describes the input files, if they differ from those of an otherwise equal load.
+  var inputs: String {
+    get { self["inputs"] }
+    set { if let index = Self.fields.firstIndex(of: "inputs") { values[index] = newValue } }
+  }
 
   func number(_ field: String) -> Double? { Double(self[field]) }
 
@@ -81,14 +88,16 @@ struct Load: Hashable, Comparable {
   }
 
   /// A title such as `40,000 reads/s`, followed by the fields that `isNamed` selects.
-  fileprivate func name(_ isNamed: (String) -> Bool) -> String {
+  fileprivate func name(varyingInShape: Set<String>, _ isNamed: (String) -> Bool) -> String {
     func part(_ field: String, always: Bool = false, _ text: (String) -> String) -> String? {
       self[field].isEmpty || !(always || isNamed(field)) ? nil : text(self[field])
     }
     // A named shape implies its usual sizes.
     let implied = isNamed("shape") ? impliedSizes(shape: self["shape"]) : [:]
+    let hasTable = RecordShape(rawValue: self["shape"]).map { !Dataset(shape: $0).hasComputedKeys } ?? false
     func size(_ field: String, _ things: String) -> String? {
-      Int(self[field]) == implied[field] ? nil : part(field) { grouped($0) + "-byte " + things }
+      Int(self[field]) == implied[field] || isNamed("shape") && hasTable && !varyingInShape.contains(field)
+        ? nil : part(field) { grouped($0) + "-byte " + things }
     }
     let depth = ["", "1"].contains(self["depth"]) ? "" : " × \(self["depth"])"
     let parts: [String?] = [
@@ -99,10 +108,12 @@ struct Load: Hashable, Comparable {
         counted($0, "connection") + depth
       },
       part("window") { "window \($0)" },
-      part("shape") { $0 },
+      self["data"] == "file" ? nil : part("shape") { $0 },
       part("n") { grouped($0) + " records" },
       size("key_bytes", "keys"),
       size("value_bytes", "values"),
+      part("value_sizes") { "sizes " + $0 },
+      part("inputs", always: true) { $0 },
       part("limit") { "limit " + grouped($0) },
       part("distribution") { $0 },
       part("client_threads") { counted($0, "client thread") },
@@ -137,7 +148,7 @@ struct LoadNames {
   init(_ loads: some Sequence<Load>) {
     var first: [String: Load] = [:]
     for load in loads {
-      for group in [load.family, load.what] {
+      for group in [load.family, load.what, load["shape"]] {
         let other = first[group, default: load]
         first[group] = other
         varying[group, default: []].formUnion(load.differing(from: other))
@@ -148,7 +159,9 @@ struct LoadNames {
   /// The load's short name. Many tests imply a distribution, so the distribution is named only if it varies within a
   /// test.
   subscript(_ load: Load) -> String {
-    load.name { varying[$0 == "distribution" ? load.what : load.family]?.contains($0) ?? false }
+    load.name(varyingInShape: varying[load["shape"]] ?? []) {
+      varying[$0 == "distribution" ? load.what : load.family]?.contains($0) ?? false
+    }
   }
 }
 

@@ -4,6 +4,8 @@ import Foundation
 
 enum Metric: Hashable {
   case rate, capacity, cpu, diskBytes, memory, maximum
+  /// The disk space of an engine's store after the load.
+  case size
   /// The parts of `cpu` that the members and the replicas use. Without replicas, the members use all of it.
   case upstreamCPU, replicaCPU
   case percentile(Double)
@@ -11,11 +13,11 @@ enum Metric: Hashable {
   static let p50 = percentile(50)
   static let p99 = percentile(99)
 
-  /// `rate`, `capacity`, `cpu`, `upstream-cpu`, `replica-cpu`, `disk`, `memory`, or a percentile: `99.9`, `p99.9` or
-  /// `p999`.
+  /// `rate`, `capacity`, `cpu`, `upstream-cpu`, `replica-cpu`, `disk`, `memory`, `size`, or a percentile: `99.9`,
+  /// `p99.9` or `p999`.
   init?(name: String) {
     let name = name.lowercased()
-    let named: [Metric] = [.rate, .capacity, .cpu, .upstreamCPU, .replicaCPU, .diskBytes, .memory]
+    let named: [Metric] = [.rate, .capacity, .cpu, .upstreamCPU, .replicaCPU, .diskBytes, .memory, .size]
     if let figure = named.first(where: { $0.key.lowercased() == name }) {
       self = figure
       return
@@ -48,6 +50,7 @@ enum Metric: Hashable {
     case .replicaCPU: "replica-CPU"
     case .diskBytes: "disk"
     case .memory: "memory"
+    case .size: "size"
     case .maximum: "max"
     case .percentile(let value): "p" + Self.digits(value).replacing("99.9", with: "999")
     }
@@ -64,6 +67,7 @@ enum Metric: Hashable {
       case .capacity: line.number("capacity_per_s")
       case .diskBytes: line.number("disk_bytes_per_write")
       case .memory: line.number("rss_peak_bytes")
+      case .size: line.number("file_bytes")
       case .maximum, .percentile: line.number(key + "_ns") ?? line.number(key + "_us").map { $0 * 1e3 }
       }
     return found.flatMap { (1e-9...1e18).contains($0) ? $0 : nil }
@@ -79,9 +83,9 @@ enum Metric: Hashable {
   /// Higher values are better.
   var isRate: Bool { self == .rate || self == .capacity }
 
-  private var isSize: Bool { self == .diskBytes || self == .memory }
+  private var isSize: Bool { self == .diskBytes || self == .memory || self == .size }
 
-  /// The metric is a resource that the server consumes.
+  /// The metric is a resource that the system consumes.
   var isCost: Bool { [.cpu, .upstreamCPU, .replicaCPU].contains(self) || isSize }
 
   var isLatency: Bool { slower != nil }
@@ -91,7 +95,7 @@ enum Metric: Hashable {
     switch self {
     case .percentile(let value): (100 - value) / 100
     case .maximum: 0
-    case .rate, .capacity, .cpu, .upstreamCPU, .replicaCPU, .diskBytes, .memory: nil
+    case .rate, .capacity, .cpu, .upstreamCPU, .replicaCPU, .diskBytes, .memory, .size: nil
     }
   }
 
@@ -107,6 +111,7 @@ enum Metric: Hashable {
     case .capacity: "capacity"
     case .diskBytes: "disk bytes per write"
     case .memory: "peak memory"
+    case .size: "size on disk"
     case .maximum: "maximum"
     case .p50: "median"
     case .percentile: "123".contains(share.suffix(1)) ? "p" + share : share + "th percentile"

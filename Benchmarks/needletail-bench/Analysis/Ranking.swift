@@ -39,8 +39,12 @@ struct Ranking {
     (load, self.figure) = (loadResults.load, figure)
     var series: [(participant: ConfigurationResults, series: Series)] = []
     var missing = limits.absent(loadResults).map { Missing(label: $0, why: limits.text(loadResults.load, $0)) }
+    let fewestMisses = loadResults.participants.map(\.missShare).min() ?? 0
     for participant in loadResults.participants {
-      if participant.fellBehind {
+      if participant.missShare > fewestMisses + 0.05 {
+        // A miss is less work than a hit.
+        missing.append(Missing(label: participant.label, why: "\(percent(participant.missShare)) misses"))
+      } else if participant.fellBehind {
         let few =
           participant.behind < participant.lines.count
           ? "saturated in \(participant.behind) of \(participant.lines.count)" : nil
@@ -142,6 +146,7 @@ extension Ranking {
       case .capacity: "The highest rate with \(load.latencyLimit?.title ?? "the latency within the limit") is \(value)"
       case .diskBytes: "The disk receives \(value) per write"
       case .memory: "The peak of resident memory is \(value)"
+      case .size: "The store takes \(value) on disk"
       case .p50: "The median latency is \(value)"
       case .percentile, .maximum: "The p\(figure.share) latency is \(value)"
       case .cpu: "The server uses \(value) of CPU time per request"

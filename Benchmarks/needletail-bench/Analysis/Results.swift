@@ -24,10 +24,15 @@ struct Run {
 struct ResultLine {
   /// The run's ID. A file can hold several runs, and a run can appear in several files.
   let run: String
-  let fields: [String: Any]
+  fileprivate(set) var fields: [String: Any]
   /// The JSON text. Empty for a line that was derived for one operation.
   let text: String
   let pauses: PauseExposure?
+
+  /// Before schema 3, saturation meant that over 3 % of requests had no response.
+  var isSaturated: Bool {
+    fields.flag("saturated") ?? ((fields.number("unanswered") ?? 0) > 0.03 * (fields.number("offered") ?? .infinity))
+  }
 
   var program: String { fields.text(fields["server"] == nil ? "engine" : "server") }
 
@@ -35,7 +40,7 @@ struct ResultLine {
   var label: String { fields["label"] == nil ? program : fields.text("label") }
 
   /// True for Needletail, false for a comparison system.
-  var isNeedletailSystem: Bool { program.lowercased().hasPrefix("needletail") || program == "backend" }
+  var isNeedletailSystem: Bool { program.lowercased().hasPrefix("needletail") || ["backend", "c"].contains(program) }
 
   var hasReplicas: Bool { fields.number("replicas") ?? 0 > 0 }
 
@@ -44,6 +49,10 @@ struct ResultLine {
 }
 
 extension ResultLine {
+  init(_ fields: [String: Any], run: String = "", text: String = "") {
+    self.init(run: run, fields: withImpliedAxes(fields), text: text, pauses: PauseExposure(fields))
+  }
+
   /// The axes of a server's configuration other than `reads`.
   var axes: [String] {
     guard fields["server"] != nil else { return [] }
@@ -62,6 +71,8 @@ struct Results {
   private(set) var lines: [ResultLine] = []
   /// Warnings about ignored input.
   private(set) var remarks: [String] = []
+  /// The last result of each run. A finished run can be resumed, so an earlier mark does not count.
+  private var ends: [String: (order: Double, isMarked: Bool)] = [:]
   private var seen: Set<String> = []
   /// Whether the results are restricted to one operation.
   let isSelection: Bool
@@ -84,6 +95,16 @@ struct Results {
     lines.removeAll { $0.operation != operation }
   }
 
+  init(text: String) throws {
+    isSelection = false
+    try parse(Data(text.utf8), "the results")
+  }
+
+  /// Whether a run has stopped before its last measurement. Files before 0.5.0 cannot show that.
+  var isUnfinished: Bool {
+    runs.contains { $0.value.fields.flag("marks_end") == true && ends[$0.key]?.isMarked != true }
+  }
+
   /// The field's value in the first run header that has it.
   func first<Value>(_ field: String, as _: Value.Type) -> Value? {
     order.lazy.compactMap { runs[$0]?.fields[field] as? Value }.first
@@ -94,6 +115,10 @@ struct Results {
     guard FileManager.default.fileExists(atPath: path, isDirectory: &isFolder), !isFolder.boolValue,
       let data = FileManager.default.contents(atPath: path)
     else { throw BenchError("cannot read \(path)") }
+    try parse(data, path)
+  }
+
+  private mutating func parse(_ data: Data, _ path: String) throws {
     let rows = String(decoding: data, as: UTF8.self).split(whereSeparator: \.isNewline).filter {
       !$0.allSatisfy(\.isWhitespace)
     }
@@ -119,9 +144,11 @@ struct Results {
       if runs[run] == nil { order.append(run) }
       runs[run] = Run(fields: fields, text: text)
     } else {
-      let line = ResultLine(
-        run: (fields["run"] as? String) ?? run, fields: withImpliedAxes(fields), text: text,
-        pauses: PauseExposure(fields))
+      let (id, order) = ((fields["run"] as? String) ?? run, fields.number("order") ?? 0)
+      if order >= ends[id]?.order ?? 0 { ends[id] = (order, fields.flag("finished") == true) }
+      var line = ResultLine(fields, run: id, text: text)
+      // Older files state the file system only in the header.
+      if fields["filesystem"] == nil, !line.isTarget { line.fields["filesystem"] = runs[id]?.fields["filesystem"] }
       // A file that is given twice must not double the repetitions.
       if seen.insert(line.run + text).inserted { lines += [line] + line.operationLines }
     }

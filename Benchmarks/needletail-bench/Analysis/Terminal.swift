@@ -1,4 +1,4 @@
-// The text summary at the end of a run: tables for the main ranking and the upstream's CPU time, and one line for
+// The text of `report`: tables for the main ranking and the upstream's CPU time, and one line for
 // each of the other rankings.
 import Foundation
 
@@ -29,7 +29,9 @@ extension Analysis {
   var first: Ranking? {
     if let capacity = rankings.first(where: \.load.isSearch) { return capacity }
     let whole = rankings.filter { $0.load["operation"].isEmpty }
-    let candidates = whole.isEmpty ? rankings : whole
+    // Engines are loaded first, but their gets matter most.
+    let gets = whole.allSatisfy { $0.load["suite"] == "engine" } ? whole.filter { $0.load["test"] == "get" } : []
+    let candidates = [gets, whole].first { !$0.isEmpty } ?? rankings
     let ask = results.first("ask", as: [String: Any].self)
     let (requestedRankings, usual) = (
       candidates.filter { $0.figure == asked }, highest(of: candidates) ?? candidates.first
@@ -119,7 +121,7 @@ extension Analysis {
   }
 
   /// Ratios are to the first configuration that has a result.
-  private func baseline(_ ranking: Ranking) -> Ranking.Entry? {
+  func baseline(_ ranking: Ranking) -> Ranking.Entry? {
     configurations.lazy.compactMap { label in ranking.places.first { $0.label == label } }.first
   }
 
@@ -161,6 +163,6 @@ extension Ranking {
   /// a search are left to the page.
   fileprivate var isInSummary: Bool {
     let hasLatency = (load.target != nil || !load["operation"].isEmpty) && (figure == .p50 || figure == .p99)
-    return !load.isSearchStep && (hasLatency || figure.isRate || figure == .diskBytes || figure == .replicaCPU)
+    return !load.isSearchStep && (hasLatency || figure.isRate || [.diskBytes, .replicaCPU, .size].contains(figure))
   }
 }

@@ -2,10 +2,12 @@
 
 extension Analysis {
   /// The warnings for one ranking, followed by those for all results.
-  func warnings(_ ranking: Ranking) -> [String] {
+  func warnings(_ ranking: Ranking) -> [String] { ownWarnings(ranking) + warnings }
+
+  func ownWarnings(_ ranking: Ranking) -> [String] {
     let levels = Set(ranking.places.map(\.participant.reads)).subtracting([""])
     let mixed = levels.count > 1 ? "This table mixes linearizable and serializable reads." : nil
-    return [clientDelay(ranking), mixed].compactMap { $0 } + warnings
+    return [clientDelay(ranking), mixed].compactMap { $0 }
   }
 
   var generalWarnings: [String] {
@@ -14,6 +16,12 @@ extension Analysis {
     let lacksRepetitions = rankings.contains { $0.places.count > 1 && $0.repetitions < 3 }
     let isUnmerged = rankings.contains { $0.figure.isLatency && !$0.places.allSatisfy(\.series.isMerged) }
     let found: [String?] = [
+      results.isUnfinished ? "A run did not finish, so some of its results are missing." : nil,
+      Self.memoryWarning(results.lines),
+      results.lines.first { $0.fields["skipped_records"] != nil }.map {
+        Self.skipWarning($0.fields.text("skipped_records"), $0.fields.text("key_bytes_max")).sanitized
+      },
+      affected { $0.misses > 0 }.map { "Requests did not find their keys, and misses are faster than hits: \($0)." },
       affected { $0.errors > 0 }.map { "Requests failed: \($0)." },
       affected(\.isClientBound).map { "The client was the bottleneck: \($0). Raise client-threads." },
       affected { !$0.loadCaveats.isEmpty }.map {
@@ -28,7 +36,23 @@ extension Analysis {
       lacksRepetitions ? "A significance test requires 3 repetitions. Use 10 to detect small differences." : nil,
       isUnmerged ? "Results without histograms show the median of their repetitions' percentiles." : nil,
     ]
-    return found.compactMap { $0 } + missingPercentiles + results.remarks.map(\.sanitized)
+    let handicaps = results.lines.compactMap { line in
+      (line.fields["handicap"] as? String).map { "\(line.label): \($0), which is slower." }
+    }
+    return found.compactMap { $0 } + missingPercentiles + (Set(handicaps).sorted() + results.remarks).map(\.sanitized)
+  }
+
+  /// Nil unless a result that depends on the disk was measured without one.
+  static func memoryWarning(_ lines: [ResultLine]) -> String? {
+    let affected = lines.filter { ["tmpfs", "ramfs"].contains($0.fields.text("filesystem")) && $0.dependsOnDisk }
+    guard let filesystem = affected.first?.fields.text("filesystem") else { return nil }
+    return
+      "The data of \(Set(affected.map(\.label)).sorted().joined(separator: ", ").sanitized) is on \(filesystem), where "
+      + "syncs cost nothing and no cache is cold. Use --dir with a directory on a disk."
+  }
+
+  static func skipWarning(_ count: String, _ keyLengthMax: String) -> String {
+    "All engines skip \(counted(count, "record")) of the data file: not all can store keys longer than \(keyLengthMax) bytes."
   }
 
   /// Each measurement once, without the steps of searches.
@@ -69,5 +93,23 @@ extension Analysis {
     let part = late > 0.9 * best.series.value ? "Nearly all" : percent(late / best.series.value)
     return
       "\(part) of \(best.label)'s latency is client delay (\(ranking.figure.text(late))). Measure on an idle machine."
+  }
+}
+
+extension ResultLine {
+  /// Whether the measurement syncs writes, or means to read from the disk.
+  fileprivate var dependsOnDisk: Bool {
+    if fields.text("cache") == "cold" || fields["memory"] != nil { return true }
+    let test = fields.text("test")
+    let writes = ([self] + operationLines).contains {
+      $0.operation == "put" || YCSBStep(rawValue: $0.operation)?.writes == true
+    }
+    return switch fields.text("suite") {
+    case "engine": WriteTest.all.contains { $0.name == test && $0.syncs != .never }
+    case "mvcc": test == "compact" || test.hasPrefix("restart")
+    case "watch": true
+    case _ where fields["engine"] != nil: writes && fields.text("config").contains("durable writes")
+    default: writes || test.hasSuffix("+writer") || fields["event_list"] != nil
+    }
   }
 }

@@ -11,10 +11,11 @@ struct CompareCommand: ParsableCommand {
       compared with its older version, repetition by repetition. This detects smaller changes than two separate \
       runs do.
 
-      The exit status is 1 for a statistically significant regression of Needletail or of a --target, and 0 \
-      otherwise. It is 2 if no verdict is possible: the files have no test in common, have fewer than 3 repetitions, \
-      come from different machines or differ in read consistency, or the results of an unchanged comparison system \
-      have changed.
+      The exit status is 1 for a statistically significant regression of Needletail or of a --target, or for a \
+      failure in every new repetition and in no old one. It is 2 if no verdict is possible: a run did not finish and \
+      lacks results, the files have no test in common, have fewer than 3 repetitions, come from different machines \
+      or differ in read consistency, or the results of an unchanged comparison system have changed. Otherwise it is \
+      0. A warning names the results that only one file has.
 
       A change is marked 'sure' if it exceeds --threshold and is significant at --alpha after correction for all \
       compared metrics. It is marked 'likely' if it is significant only without that correction, or if the \
@@ -28,8 +29,8 @@ struct CompareCommand: ParsableCommand {
   @Option(help: "The significance level.") var alpha = 0.05
   @Option(
     help: """
-      Metrics to compare: rate, capacity, cpu, upstream-cpu, replica-cpu, disk (bytes per write), memory and any \
-      percentile, such as p99.9.
+      Metrics to compare: rate, capacity, cpu, upstream-cpu, replica-cpu, disk (bytes per write), memory, size (of \
+      an engine's store) and any percentile, such as p99.9.
       """)
   var metrics = "rate,capacity,p50,p99,cpu"
   @Option(help: operationHelp) var operation: String?
@@ -45,7 +46,8 @@ struct CompareCommand: ParsableCommand {
       throw ValidationError("invalid value \(alpha) for --alpha: expected a number above 0 and up to 0.5")
     }
     let figures = try Metric.list(
-      metrics, "--metrics", "rate, capacity, cpu, upstream-cpu, replica-cpu, disk, memory or a percentile such as p99.9"
+      metrics, "--metrics",
+      "rate, capacity, cpu, upstream-cpu, replica-cpu, disk, memory, size or a percentile such as p99.9"
     ) { _ in true }
     return Comparison.Rules(figures: figures, threshold: percent / 100, alpha: alpha)
   }

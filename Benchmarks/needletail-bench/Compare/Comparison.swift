@@ -35,7 +35,8 @@ struct Comparison {
 
   init(old: ResultFile, new: ResultFile, rules: Rules) throws {
     let shared = Set(old.participants.keys).intersection(new.participants.keys)
-    let mismatch = Self.consistencyMismatch(old, new)
+    let coverage = Coverage(old: old, new: new)
+    let mismatch = Self.consistencyMismatch(old, new) ?? coverage.gap
     if shared.isEmpty { throw BenchError(mismatch ?? "the files have no test in common") }
     if old.hosts != new.hosts {
       throw BenchError("the files come from different machines: measure both runs on one machine")
@@ -58,10 +59,15 @@ struct Comparison {
       Self.rows([$0], names[$0.load], old, new, rules)
     }
     let withheld = shared.flatMap { Self.withheld($0, names[$0.load], old, new, rules) }.sorted()
-    collapses = shared.compactMap { Self.collapse($0, names[$0.load], old, new, rules) }.sorted()
+    collapses = shared.flatMap { cell in
+      coverage.newFailures(cell, judgesCapacity: rules.figures.contains(.capacity)).map {
+        "\(names[cell.load]), \(cell.label.sanitized): worse, \($0)"
+      }
+    }.sorted()
     if whole.isEmpty && single.isEmpty && collapses.isEmpty {
       throw BenchError(
-        withheld.first ?? "fewer than 3 repetitions have these metrics: run again with --reps 10, or change --metrics")
+        coverage.gap ?? withheld.first
+          ?? "fewer than 3 repetitions have these metrics: run again with --reps 10, or change --metrics")
     }
     let looks = single.isEmpty ? 1.0 : 2
     rows = (Self.withVerdicts(whole, looks, rules) + Self.withVerdicts(single, looks, rules)).sorted {
@@ -73,7 +79,7 @@ struct Comparison {
     noVerdictReason =
       mismatch ?? drifted.map { "\($0.title) changed although its binary did not: the machine's speed differed" }
     caveats =
-      withheld
+      coverage.warnings + withheld
       + shared.filter { $0.load["operation"].isEmpty || !shared.map(\.load).contains($0.load.whole) }.flatMap { cell in
         [("before", old), ("after", new)].compactMap { side, file -> String? in
           guard let participant = file.participants[cell], !participant.caveats.isEmpty else { return nil }
@@ -81,24 +87,6 @@ struct Comparison {
             + (participant.isClientBound ? "; raise client-threads" : "")
         }
       }.sorted()
-  }
-
-  /// Describes a failure that occurs in every new repetition and in no old one: no rate meets the latency limit, or a
-  /// background load misses its rate. Nil if there is no such failure.
-  private static func collapse(_ cell: Cell, _ name: String, _ old: ResultFile, _ new: ResultFile, _ rules: Rules)
-    -> String?
-  {
-    guard cell.isSubject, !cell.load.isBackground, let before = old.participants[cell],
-      let after = new.participants[cell],
-      min(before.lines.count, after.lines.count) >= 3
-    else { return nil }
-    let title = "\(name), \(cell.label.sanitized): worse, "
-    if rules.figures.contains(.capacity), before.failedSearches == 0, after.failedSearches == after.lines.count {
-      return title + "no rate meets the limit any more"
-    }
-    let isNewlyMissed =
-      !before.lines.contains(where: \.missesBackgroundRate) && after.lines.allSatisfy(\.missesBackgroundRate)
-    return isNewlyMissed ? title + "a background load misses its rate" : nil
   }
 
   /// Describes a result whose read consistency differs between the files, if there is one. The default for gRPC reads
@@ -124,8 +112,9 @@ struct Comparison {
     [("before", old), ("after", new)].flatMap { side, file -> [String] in
       guard let participant = file.participants[cell] else { return [] }
       let paused = rules.figures.filter { participant.series($0, allowsGaps: true)?.isPaused == true }
+      let few = participant.lines.count < 3 ? ["not compared: fewer than 3 repetitions; run again with --reps 10"] : []
       let reasons =
-        paused.map { "no verdict on \($0.key): pauses of the machine could explain it" }
+        few + paused.map { "no verdict on \($0.key): pauses of the machine could explain it" }
         + (participant.failedSearches > 0
           ? ["no rate meets the limit" + participant.share(participant.failedSearches)] : [])
       return reasons.map { "\(name), \(cell.label.sanitized), \(side): \($0)" }

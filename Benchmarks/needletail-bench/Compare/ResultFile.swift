@@ -29,6 +29,7 @@ struct ResultFile {
   private static let before = " before"
 
   private(set) var participants: [Cell: ConfigurationResults] = [:]
+  let isUnfinished: Bool
   private(set) var hosts: Set<String> = []
   /// The SHA-256 of the server binaries, by label.
   private(set) var programs: [String: Set<String>] = [:]
@@ -36,6 +37,7 @@ struct ResultFile {
   /// A line must match one filter of each key.
   init(path: String, filters: [ResultFilter], operation: String?) throws {
     let results = try Results(paths: [path], operation: operation)
+    isUnfinished = results.isUnfinished
     for run in results.runs.values {
       hosts.insert(run.host)
       for label in run.programs.keys { programs[label, default: []].insert(run.hashes(label)) }
@@ -77,6 +79,9 @@ struct ResultFile {
         new.participants[now] = participant
       }
     }
+    // Comparison systems have no older version.
+    let labels = Set(old.participants.keys.map(\.label))
+    new.participants = new.participants.filter { labels.contains($0.key.label) }
     if old.participants.isEmpty {
       throw BenchError("the file has no baseline: measure with --against OLD-BINARY, or pass two files")
     }

@@ -30,11 +30,12 @@ final class BackendEngine: Engine {
       for i in 0..<records.count {
         if options.prefetchesKeys, i % ahead == 0 {
           keys.removeAll()
-          for j in i..<min(i + ahead, records.count) { keys.append(records.keyBytes(j).bytes) }
+          for j in i..<min(i + ahead, records.count) { keys.append(records.key(j).bytes) }
           try update.prefetch(keys, in: tree)
         }
-        try update.put(records.keyBytes(i).bytes, records.valueBytes(i).bytes, in: tree)
+        try update.put(records.key(i).bytes, records.value(i).bytes, in: tree)
       }
+      for i in records.deletions { _ = try update.delete(records.key(i).bytes, in: tree) }
     }
   }
 
@@ -44,7 +45,7 @@ final class BackendEngine: Engine {
   func bulk(_ records: RecordBlock) throws {
     try database.update { update in
       let tree = try update.tree(Self.treeName)
-      for i in 0..<records.count { try update.append(records.keyBytes(i).bytes, records.valueBytes(i).bytes, in: tree) }
+      for i in 0..<records.count { try update.append(records.key(i).bytes, records.value(i).bytes, in: tree) }
     }
   }
   func endBulk() throws { try sync() }
@@ -84,11 +85,9 @@ final class ReusedKeys {
 }
 
 extension KeyList {
-  fileprivate mutating func refill(_ packed: UnsafeRawPointer, count: Int) {
+  fileprivate mutating func refill(_ wanted: UnsafeBufferPointer<Bytes>) {
     removeAll()
-    for i in 0..<count {
-      append(UnsafeRawBufferPointer(start: packed + i &* Record.keyLength, count: Record.keyLength).bytes)
-    }
+    for key in wanted { append(key.bytes) }
   }
 }
 
@@ -104,15 +103,15 @@ struct BackendTransaction: EngineTransaction, ~Copyable, ~Escapable {
   }
 
   @inline(__always)
-  func get(_ key: UnsafeRawPointer) throws -> UInt64? {
-    guard let value = try tree.get(UnsafeRawBufferPointer(start: key, count: Record.keyLength).bytes) else {
+  func get(_ key: Bytes) throws -> UInt64? {
+    guard let value = try tree.get(key.bytes) else {
       return nil
     }
     return Record.digest(value)
   }
 
-  func multiget(_ packed: UnsafeRawPointer, count: Int) throws -> (found: Int, sum: UInt64) {
-    keys.list.refill(packed, count: count)
+  func multiget(_ wanted: UnsafeBufferPointer<Bytes>) throws -> (found: Int, sum: UInt64) {
+    keys.list.refill(wanted)
     var found = 0
     var sum: UInt64 = 0
     try tree.get(keys.list) { _, value in
@@ -123,11 +122,11 @@ struct BackendTransaction: EngineTransaction, ~Copyable, ~Escapable {
     return (found, sum)
   }
 
-  func scan(from key: UnsafeRawPointer, limit: Int) throws -> (records: Int, sum: UInt64) {
+  func scan(from key: Bytes, limit: Int) throws -> (records: Int, sum: UInt64) {
     var cursor = tree.cursor()
     var records = 0
     var sum: UInt64 = 0
-    var found = try cursor.seek(UnsafeRawBufferPointer(start: key, count: Record.keyLength).bytes)
+    var found = try cursor.seek(key.bytes)
     while found {
       if let entry = try cursor.entry() { sum &+= Record.digest(entry.value) &+ Record.digest(key: entry.key) }
       records &+= 1
@@ -137,9 +136,9 @@ struct BackendTransaction: EngineTransaction, ~Copyable, ~Escapable {
     return (records, sum)
   }
 
-  func count(from: UnsafeRawPointer, to: UnsafeRawPointer) throws -> UInt64 {
-    try tree.rank(of: UnsafeRawBufferPointer(start: to, count: Record.keyLength).bytes)
-      &- tree.rank(of: UnsafeRawBufferPointer(start: from, count: Record.keyLength).bytes)
+  func count(from: Bytes, to: Bytes) throws -> UInt64 {
+    try tree.rank(of: to.bytes)
+      &- tree.rank(of: from.bytes)
   }
 }
 

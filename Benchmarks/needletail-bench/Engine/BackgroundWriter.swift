@@ -35,15 +35,14 @@ final class BackgroundWriter: @unchecked Sendable {
   private func run() {
     defer { ended.signal() }
     let batch = rate == nil ? 100 : Self.pacedBatch
-    let records = RecordBlock(capacity: batch)
+    let records = RecordBlock()
     let start = nanoseconds()
     var commits: UInt64 = 0
     var rng = Rng(seed: 0x5EED)
     do {
       // At least one commit, even if this thread is first scheduled after the reads have ended.
       repeat {
-        records.removeAll()
-        for _ in 0..<batch { records.append(id: rng.below(n)) }
+        records.fill(batch) { _ in rng.below(n) }
         try write(records)
         commits += 1
         // The schedule is fixed, so a writer that was late catches up.

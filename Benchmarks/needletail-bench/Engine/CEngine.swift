@@ -21,6 +21,7 @@ struct CFunctions: @unchecked Sendable {
   let get: @convention(c) (Handle, Handle, nt_bytes, Bytes) -> Int32
   let getMany: @convention(c) (Handle, Handle, Int, Bytes, Bytes) -> Int32
   let put: @convention(c) (Handle, Handle, nt_bytes, nt_bytes, UInt32) -> Int32
+  let delete: @convention(c) (Handle, Handle, nt_bytes) -> Int32
   let cursorOpen: @convention(c) (Handle, Handle, Out) -> Int32
   let cursorGet: @convention(c) (Handle, Int32, Bytes, Bytes) -> Int32
   let cursorClose: @convention(c) (Handle) -> Void
@@ -37,7 +38,7 @@ struct CFunctions: @unchecked Sendable {
     let functions = CFunctions(
       lastError: find("nt_last_error"), open: find("nt_open"), sync: find("nt_sync"), close: find("nt_close"),
       begin: find("nt_begin"), commit: find("nt_commit"), abort: find("nt_abort"), get: find("nt_get"),
-      getMany: find("nt_get_many"), put: find("nt_put"), cursorOpen: find("nt_cursor_open"),
+      getMany: find("nt_get_many"), put: find("nt_put"), delete: find("nt_delete"), cursorOpen: find("nt_cursor_open"),
       cursorGet: find("nt_cursor_get"), cursorClose: find("nt_cursor_close"))
     if missing == nil { loaded = functions }
     return missing
@@ -76,10 +77,11 @@ final class CEngine: Engine {
     try c.check(c.begin(database, UInt32(NT_WRITE | beginFlags), &transaction))
     do {
       for i in 0..<records.count {
-        let key = nt_bytes(data: records.key(i), size: Record.keyLength)
-        let value = nt_bytes(data: records.value(i), size: Record.valueLength)
+        let key = nt_bytes(records.key(i))
+        let value = nt_bytes(records.value(i))
         try c.check(c.put(transaction, nil, key, value, UInt32(putFlags)))
       }
+      for i in records.deletions { try c.check(c.delete(transaction, nil, nt_bytes(records.key(i)))) }
     } catch {
       c.abort(transaction)
       throw error
@@ -121,16 +123,17 @@ struct CReader: EngineReader, EngineTransaction {
   }
 
   @inline(__always)
-  func get(_ key: UnsafeRawPointer) throws -> UInt64? {
+  func get(_ key: Bytes) throws -> UInt64? {
     var value = nt_bytes()
-    guard try c.finds(c.get(handle, nil, nt_bytes(data: key, size: Record.keyLength), &value)) else { return nil }
+    guard try c.finds(c.get(handle, nil, nt_bytes(key), &value)) else { return nil }
     return Record.digest(value.data, value.size)
   }
 
-  func multiget(_ packed: UnsafeRawPointer, count: Int) throws -> (found: Int, sum: UInt64) {
-    try withUnsafeTemporaryAllocation(of: nt_bytes.self, capacity: 2 * count) { memory in
+  func multiget(_ wanted: UnsafeBufferPointer<Bytes>) throws -> (found: Int, sum: UInt64) {
+    let count = wanted.count
+    return try withUnsafeTemporaryAllocation(of: nt_bytes.self, capacity: 2 * count) { memory in
       guard let keys = memory.baseAddress else { return (0, 0) }
-      for i in 0..<count { keys[i] = nt_bytes(data: packed + i &* Record.keyLength, size: Record.keyLength) }
+      for i in 0..<count { keys[i] = nt_bytes(wanted[i]) }
       try c.check(c.getMany(handle, nil, count, keys, keys + count))
       var found = 0
       var sum: UInt64 = 0
@@ -144,17 +147,17 @@ struct CReader: EngineReader, EngineTransaction {
   }
 
   /// Calls `body` with each key and value from `start` on, until it returns false.
-  @inline(__always) private func walk(from start: UnsafeRawPointer, _ body: (nt_bytes, nt_bytes) -> Bool) throws {
+  @inline(__always) private func walk(from start: Bytes, _ body: (nt_bytes, nt_bytes) -> Bool) throws {
     var cursor: OpaquePointer?
     try c.check(c.cursorOpen(handle, nil, &cursor))
     defer { c.cursorClose(cursor) }
-    var key = nt_bytes(data: start, size: Record.keyLength)
+    var key = nt_bytes(start)
     var value = nt_bytes()
     var operation = NT_SEEK
     while try c.finds(c.cursorGet(cursor, Int32(operation), &key, &value)), body(key, value) { operation = NT_NEXT }
   }
 
-  func scan(from key: UnsafeRawPointer, limit: Int) throws -> (records: Int, sum: UInt64) {
+  func scan(from key: Bytes, limit: Int) throws -> (records: Int, sum: UInt64) {
     var records = 0
     var sum: UInt64 = 0
     try walk(from: key) { key, value in
@@ -166,13 +169,17 @@ struct CReader: EngineReader, EngineTransaction {
   }
 
   /// The C API has no rank function, so this scans the range.
-  func count(from: UnsafeRawPointer, to: UnsafeRawPointer) throws -> UInt64 {
+  func count(from: Bytes, to: Bytes) throws -> UInt64 {
     var total: UInt64 = 0
     try walk(from: from) { key, _ in
-      guard memcmp(key.data, to, Record.keyLength) < 0 else { return false }
+      guard Bytes(start: key.data, count: key.size).compare(to) < 0 else { return false }
       total &+= 1
       return true
     }
     return total
   }
+}
+
+extension nt_bytes {
+  @inline(__always) fileprivate init(_ bytes: Bytes) { self.init(data: bytes.baseAddress, size: bytes.count) }
 }

@@ -26,7 +26,7 @@ protocol Engine: AnyObject {
   /// The engine holds its records only in memory, and is excluded from the write tests.
   static var isReadOnly: Bool { get }
 
-  /// Writes the batch in one transaction. If `durable`, the batch is on disk on return.
+  /// Applies the puts and deletions in one transaction. If `durable`, the batch is on disk on return.
   func write(_ records: RecordBlock, durable: Bool) throws
 
   /// Makes all previous writes durable.
@@ -62,14 +62,14 @@ protocol EngineReader: ~Copyable {
 
 protocol EngineTransaction: ~Copyable, ~Escapable {
   /// `Record.digest` of the value, or `nil` when the key is missing.
-  func get(_ key: UnsafeRawPointer) throws -> UInt64?
+  func get(_ key: Bytes) throws -> UInt64?
 
-  /// Looks up `count` contiguous keys. Returns the number found and the sum of their digests.
-  func multiget(_ keys: UnsafeRawPointer, count: Int) throws -> (found: Int, sum: UInt64)
+  /// Looks up several keys. Returns the number found and the sum of their digests.
+  func multiget(_ wanted: UnsafeBufferPointer<Bytes>) throws -> (found: Int, sum: UInt64)
 
   /// Reads up to `limit` records, from the first key at or after `key`. Returns their number and their digest sum.
-  func scan(from key: UnsafeRawPointer, limit: Int) throws -> (records: Int, sum: UInt64)
+  func scan(from key: Bytes, limit: Int) throws -> (records: Int, sum: UInt64)
 
   /// The number of keys in [from, to).
-  func count(from: UnsafeRawPointer, to: UnsafeRawPointer) throws -> UInt64
+  func count(from: Bytes, to: Bytes) throws -> UInt64
 }

@@ -2,15 +2,14 @@
 import ArgumentParser
 import Foundation
 
-extension RecordShape: ExpressibleByArgument {}
-
 struct EngineCommand: ParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "engine", abstract: "Benchmarks the storage engine, LMDB and RocksDB without a server.",
     discussion: """
-      Tests: load, bulk, get, getfresh, multiget, zipf, miss, scan100, full, count, ow1000, churn, commit1 and \
-      commit100. The tests getsame, ow1000sync, churnzipf and churnseq run only if --tests names them. These names of \
-      RocksDB's db_bench are also accepted: \(DBBenchTest.summary).
+      --data-file compares Needletail, LMDB and RocksDB on your own records, in speed and size. Its defaults are one \
+      thread and the tests \(fileTests.joined(separator: ", ")).
+
+      \(EngineTests.help)
 
       Engines: backend (Needletail), c (Needletail's C library), lmdb, lmdb-writemap, rocksdb and hash. hash is an \
       in-memory table that shows the upper limit for read tests. --with adds a named configuration of an engine:
@@ -29,15 +28,17 @@ struct EngineCommand: ParsableCommand {
       transaction). Use at most one reader less than the machine has CPUs.
 
       The engines are measured interleaved. Results are written as JSON lines to standard output or --out. Progress \
-      and a table of ratios go to standard error. If a checksum differs between engines or repetitions, the run \
+      and a summary go to standard error. If a checksum differs between engines or repetitions, the run \
       exits with status 1.
       """)
 
-  @Option(help: "Shape of the records: \(RecordShape.allCases.map(\.rawValue).joined(separator: ", ")).")
-  var shape = RecordShape.pods
-  @Option(help: "Number of records, such as 250k or 1M.", transform: number) var n: UInt64 = 1_000_000
+  private static let fileTests = ["load", "get", "miss", "seek", "scan100"]
+
+  @Option(help: MatrixFlags.dataFileHelp) var dataFile: String?
+  @Option(help: MatrixFlags.shapeHelp) var shape: String?
+  @Option(help: "Number of records, such as 250k or 1M. The default is 1M.", transform: number) var n: UInt64?
   @Option(help: "Key size in bytes, at least 8, comma-separated.") var keySize: String?
-  @Option(help: "Value size in bytes, up to 1MiB, comma-separated.") var valueSize: String?
+  @Option(help: MatrixFlags.valueSizeHelp) var valueSize: String?
   @Option(help: "warm, or cold: reopen the store with its files evicted, and skip the warm-up.") var cache: String?
   @Option(help: "A cgroup memory limit for read tests, such as 256MiB. Requires root.") var memory: String?
   @Option(help: "Reader threads, comma-separated. The default is 1,2.") var threads: String?
@@ -62,7 +63,7 @@ struct EngineCommand: ParsableCommand {
   @Flag(help: "Write JSON lines to standard output. This is the default.") var json = false
   @Option(help: "Write the JSON lines to this file instead of standard output.") var out: String?
   @Flag(help: "Also write the results as a CSV file next to the --out file.") var csv = false
-  @Option(help: "Directory for the data. The default is a temporary directory.") var dir: String?
+  @Option(help: "Directory for the data. The default is $TMPDIR, or else /var/tmp.") var dir: String?
   @Option(help: "Keep the loaded stores in this directory, and reuse those of earlier runs.")
   var stores: String?
   @Option(help: "Divide the operation count of each read test by this number, for stores larger than memory.")
@@ -70,26 +71,27 @@ struct EngineCommand: ParsableCommand {
 
   func validate() throws {
     if csv, out == nil { throw ValidationError("--csv requires --out FILE") }
-    guard n >= 1, n <= 400_000_000 else {
+    guard (1...400_000_000).contains(n ?? 1) else {
       throw ValidationError("--n must be from 1 to 400000000: keys have nine digits")
     }
+    _ = try shape.map { try parsed($0, "shape for --shape (\(RecordShape.names))", RecordShape.init) }
     guard thin >= 1 else { throw ValidationError("--thin must be at least 1") }
-    if stores != nil, testNames.contains(where: { WriteTest(rawValue: $0) != nil }) {
+    if stores != nil, !testNames.allSatisfy(EngineTests.isRead) {
       throw ValidationError("--stores supports only read tests: select them with --tests")
     }
     guard reps >= 1 else { throw ValidationError("--reps must be at least 1") }
     _ = try parsedLoads()
     _ = try parsedEngines()
-    for name in testNames where ReadTest(rawValue: name) == nil && WriteTest(rawValue: name) == nil {
+    for name in testNames where !EngineTests.names.contains(name) {
       throw ValidationError("unknown test '\(name)'")
     }
     if testNames.isEmpty { throw ValidationError("--tests must name at least one test") }
   }
 
   private var testNames: [String] {
-    if tests == nil, processes != nil { return [ReadTest.get, .getfresh, .getsame].map(\.rawValue) }
-    guard let tests else { return WriteTest.usual.map(\.rawValue) + ReadTest.usual.map(\.rawValue) }
-    return list(tests).map { DBBenchTest(rawValue: $0)?.name ?? $0 }
+    if tests == nil, processes != nil { return ["get", "getfresh", "getsame"] }
+    guard let tests else { return dataFile == nil ? EngineTests.usual(inMatrix: false) : Self.fileTests }
+    return list(tests).map(EngineTests.resolve)
   }
 
   private func parsedLoads() throws -> [Matrix.Load] {
@@ -117,7 +119,7 @@ struct EngineCommand: ParsableCommand {
   }
 
   private func parsedReaders() throws -> [Int] {
-    let counts = list(processes ?? threads ?? "1,2").map { Int($0) ?? 0 }
+    let counts = list(processes ?? threads ?? (dataFile == nil ? "1,2" : "1")).map { Int($0) ?? 0 }
     guard !counts.isEmpty, counts.allSatisfy({ (1...64).contains($0) }) else {
       throw ValidationError("--\(processes == nil ? "threads" : "processes") must be numbers from 1 to 64")
     }
@@ -125,21 +127,27 @@ struct EngineCommand: ParsableCommand {
   }
 
   private func parsedEngines() throws -> [Setup<EngineName>] {
-    try setups(engines, with, usual: processes == nil ? EngineName.usual : [.backend, .lmdb], "engine")
+    let usual = EngineName.usual.filter { dataFile == nil || $0 != .lmdbWriteMap }
+    let all = try setups(engines, with, usual: processes == nil ? usual : [.backend, .lmdb], "engine")
+    // The first configuration is the baseline.
+    return all.filter { $0.label == "lmdb" } + all.filter { $0.label != "lmdb" }
   }
 
   func run() throws {
     let isDefault = self.engines == nil && with.isEmpty
-    let settings = Settings(flags: ["key-size": keySize, "value-size": valueSize, "cache": cache, "memory": memory])
+    let settings = Settings(flags: [
+      "data-file": dataFile, "n": n.map { "\($0)" }, "shape": shape, "key-size": keySize, "value-size": valueSize,
+      "cache": cache, "memory": memory,
+    ])
     let engines = try (isDefault ? parsedEngines().withoutMissingEngines() : parsedEngines()).flatMap {
       try $0.variants(settings)
     }
     try engines.requireLibraries()
     var matrix = Matrix(name: "engine", subject: .engines(engines), tests: testNames, repetitions: reps)
-    matrix.records = Matrix.Records(counts: [n], shape: shape)
+    matrix.records = Matrix.Records(counts: [1_000_000])
     matrix.loads = try parsedLoads()
     try matrix.apply(flags: settings)
-    try EngineMatrix(matrix: matrix, engines: engines, stores: stores)
-      .run(MatrixRun(options: RunOptions(out: out, csv: csv, dir: dir)))
+    try MatrixRun(options: RunOptions(out: out, csv: csv, dir: dir), stores: stores).run(
+      EngineMatrix(matrix: matrix, engines: engines))
   }
 }

@@ -14,11 +14,18 @@ extension EngineName {
 }
 
 extension [Setup<EngineName>] {
+  /// Skips a file's keys that one of the engines cannot store, so that all get the same records.
+  func limitingKeys(of dataset: Dataset) -> Dataset {
+    var dataset = dataset
+    dataset.keyLengthMax = reduce(Dataset.keySizeMax) { Swift.min($0, $1.base.keyLengthMax) }
+    return dataset
+  }
+
   /// Checks `n` records of the current `Record` sizes. `directory` is nil if the stores may exist already.
   func checkCapacity(n: UInt64, directory: String?) throws {
-    for setup in self where Record.keyLength > setup.base.keyLengthMax {
+    for setup in self where Record.keyLengthMax > setup.base.keyLengthMax {
       throw BenchError(
-        "engine \(setup.label) cannot store keys of \(Record.keyLength) bytes; "
+        "engine \(setup.label) cannot store keys of \(Record.keyLengthMax) bytes; "
           + "use a key size of at most \(setup.base.keyLengthMax)")
     }
     let bytes = Double(n) * Double(Record.length)
@@ -28,10 +35,10 @@ extension [Setup<EngineName>] {
         "\(n) records of \(Record.length) bytes need at least \(readable(bytes * Double(copies)))B of \(resource), "
           + "but \(readable(available))B are available; use fewer records or smaller values")
     }
-    // All stores exist at the same time. A hash table holds its records twice while it sorts them.
+    // All stores exist at the same time.
     let tables = count { $0.base == .hash }
     if tables > 0 {
-      try check(copies: tables + 1, of: "memory", available: Double(ProcessInfo.processInfo.physicalMemory))
+      try check(copies: tables, of: "memory", available: Double(ProcessInfo.processInfo.physicalMemory))
     }
     var status = statvfs()
     // Some file systems report no size.

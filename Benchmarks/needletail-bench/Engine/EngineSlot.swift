@@ -13,22 +13,30 @@ enum EngineName: String, CaseIterable, Codable {
 }
 
 extension Setup<EngineName> {
-  /// Each shape and record count has its own directory, so that a kept store is not reused for another dataset.
-  func makeSlot(n: UInt64, directory: String, keepsStores: Bool) -> any EngineSlot {
+  /// The store for the current records. Each dataset has its own directory, so that a kept store is not reused for another.
+  func makeSlot(directory: String, keepsStores: Bool) -> any EngineSlot {
+    func slot<Store: Engine>(_: Store.Type) -> any EngineSlot {
+      Slot<Store>(
+        folder: "\(directory)/\(label)/\(Self.storeName)", options: words, keepsStores: keepsStores && base != .hash)
+    }
+    return switch base {
+    case .backend: slot(BackendEngine.self)
+    case .c: slot(CEngine.self)
+    case .lmdb: slot(LMDBEngine.self)
+    case .lmdbWriteMap: slot(LMDBWriteMapEngine.self)
+    case .rocksdb: slot(RocksDBEngine.self)
+    case .hash: slot(HashEngine.self)
+    }
+  }
+
+  private static var storeName: String {
+    let (dataset, plain) = (Record.dataset, Dataset(shape: Record.dataset.shape))
+    if dataset.source != .generated, let table = Record.table { return "file-\(table.hash)" }
     // The name includes the key and value sizes only if they differ from the shape's defaults, so that stores kept by
     // earlier releases are found.
-    let ownKeyLength = Dataset(count: 1, shape: Record.shape).keyLength
-    let isResized = (Record.keyLength, Record.valueLength) != (ownKeyLength, Record.shape.valueLength)
-    let sizes = isResized ? "-k\(Record.keyLength)-v\(Record.valueLength)" : ""
-    let folder = "\(directory)/\(label)/\(Record.shape.rawValue)-\(n)\(sizes)"
-    return switch base {
-    case .backend: Slot<BackendEngine>(n: n, folder: folder, options: words, keepsStores: keepsStores)
-    case .c: Slot<CEngine>(n: n, folder: folder, options: words, keepsStores: keepsStores)
-    case .lmdb: Slot<LMDBEngine>(n: n, folder: folder, options: words, keepsStores: keepsStores)
-    case .lmdbWriteMap: Slot<LMDBWriteMapEngine>(n: n, folder: folder, options: words, keepsStores: keepsStores)
-    case .rocksdb: Slot<RocksDBEngine>(n: n, folder: folder, options: words, keepsStores: keepsStores)
-    case .hash: Slot<HashEngine>(n: n, folder: folder, options: words, keepsStores: false)
-    }
+    let isResized = dataset.keySize != nil || dataset.valueSizes != plain.valueSizes
+    let mix = dataset.valueSizes.isConstant ? "" : "-\(stableHash(dataset.valueSizes.name))"
+    return "\(dataset.shape)-\(dataset.count)" + (isResized ? "-k\(Record.keyLength)-v\(Record.valueLength)\(mix)" : "")
   }
 }
 
@@ -37,10 +45,8 @@ protocol EngineSlot: AnyObject {
   var configuration: String { get }
   var handicap: String? { get }
   var isReadOnly: Bool { get }
-  /// Loads a new store, or opens a kept one. It stays open for the following tests.
-  func load() throws -> Measurement
-  func bulk() throws -> Measurement
-  func write(_ test: WriteTest, seed: UInt64) throws -> Measurement
+  /// The test `load` opens a kept store if there is one.
+  func write(_ test: WriteTest) throws -> Measurement
   /// Each thread calls `whenWarm` between its warm-up and its measurement.
   func read(_ read: EngineRead, seed: UInt64, zipf: Zipf?, whenWarm: @escaping () throws -> Void) throws
     -> [Measurement]
@@ -60,7 +66,7 @@ protocol EngineSlot: AnyObject {
 }
 
 final class Slot<Store: Engine>: EngineSlot {
-  private let n: UInt64
+  private let n = Record.count
   private let folder: String
   private let options: [String]
   /// Reuse a store that an earlier run loaded.
@@ -68,8 +74,7 @@ final class Slot<Store: Engine>: EngineSlot {
   private var store: Store?
   private var isEvicted = false
 
-  init(n: UInt64, folder: String, options: [String], keepsStores: Bool) {
-    self.n = n
+  init(folder: String, options: [String], keepsStores: Bool) {
     self.folder = folder
     self.options = options
     self.keepsStores = keepsStores
@@ -99,7 +104,15 @@ final class Slot<Store: Engine>: EngineSlot {
   /// The files of the write tests are a few times the size of their data.
   private func warmMemory() { WarmMemory.touch(bytes: max(256 << 20, Int(n) * Record.length * 4)) }
 
-  func load() throws -> Measurement {
+  func write(_ test: WriteTest) throws -> Measurement {
+    switch test.store {
+    case .new: try load(test)
+    case .temporary: try writeTemporary(test)
+    case .loaded: try overwrite(test)
+    }
+  }
+
+  private func load(_ test: WriteTest) throws -> Measurement {
     close()
     // The marker file is written after a complete load. It records the options, because some affect the store's layout.
     let (loaded, layoutOptions) = (folder + "/loaded", options.joined(separator: " "))
@@ -111,7 +124,7 @@ final class Slot<Store: Engine>: EngineSlot {
     let store = try fresh("random")
     warmMemory()
     self.store = store
-    let result = try WriteTest.load.run(store, n: n, seed: 0)
+    let result = try test.run(store)
     try store.settle()
     if keepsStores, !FileManager.default.createFile(atPath: loaded, contents: Data(layoutOptions.utf8)) {
       throw BenchError("cannot write \(loaded)")
@@ -119,22 +132,22 @@ final class Slot<Store: Engine>: EngineSlot {
     return result
   }
 
-  func bulk() throws -> Measurement {
+  private func writeTemporary(_ test: WriteTest) throws -> Measurement {
     let sorted = try fresh("sorted")
     defer {
       sorted.close()
       try? FileManager.default.removeItem(atPath: folder + "/sorted")
     }
     warmMemory()
-    return try WriteTest.bulk.run(sorted, n: n, seed: 0)
+    return try test.run(sorted)
   }
 
-  func write(_ test: WriteTest, seed: UInt64) throws -> Measurement {
+  private func overwrite(_ test: WriteTest) throws -> Measurement {
     let store = try opened()
     warmMemory()
     let device = test.countsDeviceBytes ? Device(of: folder) : nil
     let before = device?.writtenBytes
-    var result = try test.run(store, n: n, seed: seed)
+    var result = try test.run(store)
     if let before, let after = device?.writtenBytes { result.deviceBytes = after - before }
     try store.settle()
     return result
@@ -193,9 +206,9 @@ final class Slot<Store: Engine>: EngineSlot {
   /// its record hints.
   private static func getEveryKey(_ reader: inout Store.Reader, n: UInt64) throws {
     let key = KeyBlock(capacity: 1)
+    defer { withExtendedLifetime(key) {} }
     for id in 0..<n {
-      key.set(0, number: 2 * id)
-      guard try reader.transaction({ try $0.get(key.key(0)) }) != nil else {
+      guard try reader.transaction({ try $0.get(key.key(id)) }) != nil else {
         throw BenchError("record \(id) is missing")
       }
     }

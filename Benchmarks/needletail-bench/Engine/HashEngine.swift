@@ -1,4 +1,4 @@
-// An in-memory baseline: a sorted array of all records, and a hash table of their indexes. It is bound only by memory
+// An in-memory baseline: a sorted array of all records, and a hash table of their offsets. It is bound only by memory
 // access, so it is an upper bound for the reads of engines that store pages in a file.
 import CNeedletail
 import Glibc
@@ -7,21 +7,24 @@ final class HashEngine: Engine {
   static var configuration: String { "a hash table and a sorted array in memory: no file, no transactions, no writer" }
   static var isReadOnly: Bool { true }
 
-  private let capacity: Int
-  fileprivate private(set) var count = 0
-  fileprivate private(set) var records: UnsafeMutableRawPointer
-  /// Open addressing, at most half full. An entry is 0, or has 24 bits of the hash above 40 bits of record index + 1.
+  fileprivate let count: Int
+  fileprivate let records: UnsafeMutableRawPointer
+  /// The offset of each record, and that of the end.
+  fileprivate let offsets: UnsafeMutablePointer<Int>
+  /// Open addressing, at most half full. An entry is 0, or has 24 bits of the hash above 40 bits of offset + 1.
   fileprivate let table: UnsafeMutablePointer<UInt64>
   fileprivate let mask: Int
 
   init(directory: String, count: UInt64, options: [String]) throws {
     guard options.isEmpty else { throw BenchError("hash has no options") }
-    guard count < 1 << 40 else { throw BenchError("hash: too many records") }
-    capacity = Int(count)
+    self.count = Int(count)
+    offsets = .allocate(capacity: self.count + 1)
+    offsets[0] = 0
+    for i in 0..<self.count { offsets[i + 1] = offsets[i] + HashRecord.headerLength + Record.length(of: UInt64(i)) }
     var size = 16
-    while size < 2 * capacity { size *= 2 }
+    while size < 2 * count { size *= 2 }
     mask = size - 1
-    records = try Self.memory(capacity * Record.length)
+    records = try Self.memory(offsets[self.count])
     table = try Self.memory(size * 8).bindMemory(to: UInt64.self, capacity: size)
   }
 
@@ -35,28 +38,18 @@ final class HashEngine: Engine {
 
   // MARK: Loading
 
+  /// `sync` takes the records from their source instead, which has them in key order.
   func write(_ block: RecordBlock, durable: Bool) throws {
-    guard !durable, count + block.count <= capacity else { throw BenchError("hash supports only read tests") }
-    memcpy(records + count * Record.length, block.key(0), block.count * Record.length)
-    count += block.count
+    guard !durable else { throw BenchError("hash supports only read tests") }
   }
 
-  /// Sorts the records and builds the hash table.
   func sync() throws {
-    let unsorted = records
-    let order = (0..<count).sorted {
-      memcmp(unsorted + $0 * Record.length, unsorted + $1 * Record.length, Record.keyLength) < 0
-    }
-    records = try Self.memory(capacity * Record.length)
-    for (place, i) in order.enumerated() {
-      let record = records + place * Record.length
-      memcpy(record, unsorted + i * Record.length, Record.length)
-      let hash = Self.hash(record)
+    for i in 0..<count {
+      let hash = HashRecord(id: UInt64(i), at: records + offsets[i]).key.hash()
       var slot = Int(truncatingIfNeeded: hash) & mask
       while table[slot] != 0 { slot = (slot + 1) & mask }
-      table[slot] = hash & ~(1 << 40 - 1) | UInt64(place + 1)
+      table[slot] = hash & ~(1 << 40 - 1) | UInt64(offsets[i] + 1)
     }
-    munmap(unsorted, capacity * Record.length)
   }
 
   func beginBulk() throws { throw BenchError("hash supports only read tests") }
@@ -66,28 +59,37 @@ final class HashEngine: Engine {
   func makeReader() -> HashReader { HashReader(self) }
 
   func close() {
-    munmap(records, capacity * Record.length)
+    munmap(records, offsets[count])
     munmap(table, (mask + 1) * 8)
+    offsets.deallocate()
+  }
+}
+
+/// The lengths of a key and a value, followed by their bytes.
+private struct HashRecord {
+  static var headerLength: Int { 8 }
+  let start: UnsafeRawPointer
+
+  init(_ start: UnsafeRawPointer) { self.start = start }
+
+  init(id: UInt64, at place: UnsafeMutableRawPointer) {
+    let key = Record.writeKey(id: id, to: place + Self.headerLength)
+    let value = Record.writeValue(id: id, to: place + Self.headerLength + key)
+    place.storeBytes(of: (UInt32(key), UInt32(value)), as: (UInt32, UInt32).self)
+    start = UnsafeRawPointer(place)
   }
 
-  /// Hashes all bytes of a key: the last eight, then each word before them.
-  @inline(__always)
-  fileprivate static func hash(_ key: UnsafeRawPointer) -> UInt64 {
-    var hash = mix64(key.loadUnaligned(fromByteOffset: Record.keyLength &- 8, as: UInt64.self))
-    var at = 0
-    while at &+ 8 < Record.keyLength {
-      let word = key.loadUnaligned(fromByteOffset: at, as: UInt64.self)
-      let product = (hash ^ word).multipliedFullWidth(by: 0x9E37_79B9_7F4A_7C15)
-      hash = product.high ^ product.low
-      at &+= 8
-    }
-    return hash
+  var key: Bytes { Bytes(start: start + Self.headerLength, count: Int(start.loadUnaligned(as: UInt32.self))) }
+  var keyDigest: UInt64 { Record.digest(key: start + Self.headerLength, key.count) }
+  var digest: UInt64 {
+    Record.digest(start + Self.headerLength + key.count, Int(start.loadUnaligned(fromByteOffset: 4, as: UInt32.self)))
   }
 }
 
 struct HashReader: EngineReader, EngineTransaction, ~Copyable {
   /// Raw pointers avoid reference counting during reads. The store outlives its readers.
   private let records: UnsafeRawPointer
+  private let offsets: UnsafePointer<Int>
   private let table: UnsafePointer<UInt64>
   private let mask: Int
   private let total: Int
@@ -95,6 +97,7 @@ struct HashReader: EngineReader, EngineTransaction, ~Copyable {
   fileprivate init(_ engine: HashEngine) {
     records = UnsafeRawPointer(engine.records)
     table = UnsafePointer(engine.table)
+    offsets = UnsafePointer(engine.offsets)
     mask = engine.mask
     total = engine.count
   }
@@ -105,50 +108,51 @@ struct HashReader: EngineReader, EngineTransaction, ~Copyable {
   mutating func transaction<R>(_ body: (borrowing HashReader) throws -> R) throws -> R { try body(self) }
 
   @inline(__always)
-  private func record(_ place: Int) -> UnsafeRawPointer { records + place &* Record.length }
+  private func record(_ place: Int) -> HashRecord { HashRecord(records + offsets[place]) }
 
   /// Probes from `slot` for the next record whose stored hash bits match.
   @inline(__always)
-  private func candidate(_ hash: UInt64, _ slot: inout Int) -> UnsafeRawPointer? {
+  private func candidate(_ hash: UInt64, _ slot: inout Int) -> HashRecord? {
     while true {
       let entry = table[slot]
       if entry == 0 { return nil }
       slot = (slot &+ 1) & mask
-      if (entry ^ hash) >> 40 == 0 { return record(Int(truncatingIfNeeded: entry & (1 << 40 - 1)) &- 1) }
+      if (entry ^ hash) >> 40 == 0 {
+        return HashRecord(records + (Int(truncatingIfNeeded: entry & (1 << 40 - 1)) &- 1))
+      }
     }
   }
 
   @inline(__always)
-  private func find(_ key: UnsafeRawPointer, _ hash: UInt64) -> UInt64? {
+  private func find(_ key: Bytes, _ hash: UInt64) -> UInt64? {
     var slot = Int(truncatingIfNeeded: hash) & mask
     while let record = candidate(hash, &slot) {
-      if memcmp(record, key, Record.keyLength) == 0 {
-        return Record.digest(record + Record.keyLength, Record.valueLength)
-      }
+      if record.key.compare(key) == 0 { return record.digest }
     }
     return nil
   }
 
   @inline(__always)
-  func get(_ key: UnsafeRawPointer) -> UInt64? { find(key, HashEngine.hash(key)) }
+  func get(_ key: Bytes) -> UInt64? { find(key, key.hash()) }
 
   /// Prefetches all table entries and then all records, so that the cache misses overlap.
-  func multiget(_ keys: UnsafeRawPointer, count: Int) -> (found: Int, sum: UInt64) {
+  func multiget(_ wanted: UnsafeBufferPointer<Bytes>) -> (found: Int, sum: UInt64) {
+    let count = wanted.count
     var found = 0
     var sum: UInt64 = 0
     withUnsafeTemporaryAllocation(of: UInt64.self, capacity: count) { hashes in
       for i in 0..<count {
-        hashes[i] = HashEngine.hash(keys + i &* Record.keyLength)
+        hashes[i] = wanted[i].hash()
         nt_prefetch(table + (Int(truncatingIfNeeded: hashes[i]) & mask))
       }
       for i in 0..<count {
         var slot = Int(truncatingIfNeeded: hashes[i]) & mask
         guard let record = candidate(hashes[i], &slot) else { continue }
-        nt_prefetch(record)
-        nt_prefetch(record + (Record.length &- 1))
+        nt_prefetch(record.start)
+        nt_prefetch(record.start + (HashRecord.headerLength &+ Record.length &- 1))
       }
       for i in 0..<count {
-        guard let digest = find(keys + i &* Record.keyLength, hashes[i]) else { continue }
+        guard let digest = find(wanted[i], hashes[i]) else { continue }
         found &+= 1
         sum &+= digest
       }
@@ -157,27 +161,15 @@ struct HashReader: EngineReader, EngineTransaction, ~Copyable {
   }
 
   /// The index of the first record at or after `key`.
-  private func place(of key: UnsafeRawPointer) -> Int {
-    var (low, high) = (0, total)
-    while low < high {
-      let middle = (low &+ high) / 2
-      if memcmp(record(middle), key, Record.keyLength) < 0 { low = middle &+ 1 } else { high = middle }
-    }
-    return low
-  }
+  private func place(of key: Bytes) -> Int { firstIndex(below: total) { record($0).key.compare(key) >= 0 } }
 
-  func scan(from key: UnsafeRawPointer, limit: Int) -> (records: Int, sum: UInt64) {
+  func scan(from key: Bytes, limit: Int) -> (records: Int, sum: UInt64) {
     let first = place(of: key)
     let end = first &+ min(limit, total &- first)
     var sum: UInt64 = 0
-    for i in first..<end {
-      let record = record(i)
-      sum &+=
-        Record.digest(record + Record.keyLength, Record.valueLength)
-        &+ Record.digest(key: record, Record.keyLength)
-    }
+    for i in first..<end { sum &+= record(i).digest &+ record(i).keyDigest }
     return (end &- first, sum)
   }
 
-  func count(from: UnsafeRawPointer, to: UnsafeRawPointer) -> UInt64 { UInt64(place(of: to) &- place(of: from)) }
+  func count(from: Bytes, to: Bytes) -> UInt64 { UInt64(place(of: to) &- place(of: from)) }
 }

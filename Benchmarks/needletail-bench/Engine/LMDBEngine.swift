@@ -74,9 +74,13 @@ class LMDBEngine: Engine {
 
   private func put(_ records: RecordBlock, _ transaction: OpaquePointer?, flags: UInt32) throws {
     for i in 0..<records.count {
-      var key = MDB_val(mv_size: Record.keyLength, mv_data: UnsafeMutableRawPointer(mutating: records.key(i)))
-      var value = MDB_val(mv_size: Record.valueLength, mv_data: UnsafeMutableRawPointer(mutating: records.value(i)))
+      var key = MDB_val(records.key(i))
+      var value = MDB_val(records.value(i))
       try check(mdb_put(transaction, database, &key, &value, flags), "mdb_put")
+    }
+    for i in records.deletions {
+      var key = MDB_val(records.key(i))
+      try check(mdb_del(transaction, database, &key, nil), "mdb_del")
     }
   }
 
@@ -142,8 +146,8 @@ struct LMDBReader: EngineReader, EngineTransaction, ~Copyable {
   }
 
   @inline(__always)
-  func get(_ key: UnsafeRawPointer) throws -> UInt64? {
-    var wanted = MDB_val(mv_size: Record.keyLength, mv_data: UnsafeMutableRawPointer(mutating: key))
+  func get(_ key: Bytes) throws -> UInt64? {
+    var wanted = MDB_val(key)
     var found = MDB_val()
     let code = mdb_get(handle, database, &wanted, &found)
     if code == MDB_NOTFOUND { return nil }
@@ -152,20 +156,20 @@ struct LMDBReader: EngineReader, EngineTransaction, ~Copyable {
   }
 
   /// LMDB has no batched lookup.
-  func multiget(_ keys: UnsafeRawPointer, count: Int) throws -> (found: Int, sum: UInt64) {
+  func multiget(_ wanted: UnsafeBufferPointer<Bytes>) throws -> (found: Int, sum: UInt64) {
     var found = 0
     var sum: UInt64 = 0
-    for i in 0..<count {
-      guard let digest = try get(keys + i &* Record.keyLength) else { continue }
+    for key in wanted {
+      guard let digest = try get(key) else { continue }
       found &+= 1
       sum &+= digest
     }
     return (found, sum)
   }
 
-  func scan(from key: UnsafeRawPointer, limit: Int) throws -> (records: Int, sum: UInt64) {
+  func scan(from key: Bytes, limit: Int) throws -> (records: Int, sum: UInt64) {
     try check(mdb_cursor_renew(handle, cursor), "mdb_cursor_renew")
-    var foundKey = MDB_val(mv_size: Record.keyLength, mv_data: UnsafeMutableRawPointer(mutating: key))
+    var foundKey = MDB_val(key)
     var value = MDB_val()
     var code = mdb_cursor_get(cursor, &foundKey, &value, MDB_SET_RANGE)
     var records = 0
@@ -181,14 +185,14 @@ struct LMDBReader: EngineReader, EngineTransaction, ~Copyable {
   }
 
   /// LMDB stores no counts in its branch pages, so this scans the range.
-  func count(from: UnsafeRawPointer, to: UnsafeRawPointer) throws -> UInt64 {
+  func count(from: Bytes, to: Bytes) throws -> UInt64 {
     try check(mdb_cursor_renew(handle, cursor), "mdb_cursor_renew")
-    var key = MDB_val(mv_size: Record.keyLength, mv_data: UnsafeMutableRawPointer(mutating: from))
+    var key = MDB_val(from)
     var value = MDB_val()
     var code = mdb_cursor_get(cursor, &key, &value, MDB_SET_RANGE)
     var total: UInt64 = 0
     while code == MDB_SUCCESS, let data = key.mv_data {
-      if memcmp(data, to, Record.keyLength) >= 0 { return total }
+      if Bytes(start: data, count: key.mv_size).compare(to) >= 0 { return total }
       total &+= 1
       code = mdb_cursor_get(cursor, &key, &value, MDB_NEXT)
     }
@@ -199,5 +203,11 @@ struct LMDBReader: EngineReader, EngineTransaction, ~Copyable {
   deinit {
     mdb_cursor_close(cursor)
     mdb_txn_abort(handle)
+  }
+}
+
+extension MDB_val {
+  @inline(__always) fileprivate init(_ bytes: Bytes) {
+    self.init(mv_size: bytes.count, mv_data: UnsafeMutableRawPointer(mutating: bytes.baseAddress))
   }
 }

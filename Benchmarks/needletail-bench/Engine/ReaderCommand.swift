@@ -15,14 +15,13 @@ struct ReaderCommand: ParsableCommand {
   func run() throws {
     let job = try JSONDecoder().decode(ReaderJob.self, from: Data(job.utf8))
     guard let sharing = job.engine.sharing else { throw BenchError("\(job.label) has no reader processes") }
-    Record.use(Dataset(count: job.n, shape: job.shape, keySize: job.keySize, valueSize: job.valueSize))
-    let slot = try Setup(job.label, job.engine, job.options).makeSlot(
-      n: job.n, directory: job.directory, keepsStores: true)
+    guard let test = ReadTest.all.first(where: { $0.name == job.test }) else { throw BenchError("unknown test") }
+    try Record.use(job.dataset)
+    let slot = try Setup(job.label, job.engine, job.options).makeSlot(directory: job.directory, keepsStores: true)
     try slot.reopen(adding: sharing.reader)
     defer { slot.close() }
-    let read = EngineRead(test: job.test, threads: 1, thin: job.thin, reopens: true)
-    let zipf = job.test == .zipf ? Zipf(count: job.n, theta: ReadTest.zipfTheta) : nil
-    let parts = try slot.read(read, seed: job.seed, zipf: zipf) {
+    let read = EngineRead(test: test, threads: 1, thin: job.thin, reopens: true)
+    let parts = try slot.read(read, seed: job.seed, zipf: test.keys.popularity(n: Record.count)) {
       try FileHandle.standardOutput.write(contentsOf: Self.signal)
       guard try FileHandle.standardInput.read(upToCount: 1) == Self.signal else { throw ExitCode.failure }
     }
@@ -36,11 +35,8 @@ struct ReaderJob: Codable {
   let engine: EngineName
   let options: [String]
   let directory: String
-  let n: UInt64
-  let shape: RecordShape
-  let keySize: Int?
-  let valueSize: Int?
-  let test: ReadTest
+  let dataset: Dataset
+  let test: String
   let thin: Int
   let seed: UInt64
 }

@@ -1,6 +1,6 @@
 // The RocksDB driver, through its C interface. It uses pinned gets (no copy), batched multigets, one iterator per
 // transaction, and SST ingestion for sorted loads. The block cache holds all data, and Bloom filters are on.
-// Compression is off, because the values are random.
+// Compression is off, as in the other engines.
 import CRocksDB
 import Glibc
 
@@ -71,9 +71,10 @@ final class RocksDBEngine: Engine {
     defer { rocksdb_writebatch_destroy(batch) }
     for i in 0..<records.count {
       rocksdb_writebatch_put(
-        batch, records.key(i).assumingMemoryBound(to: CChar.self), Record.keyLength,
-        records.value(i).assumingMemoryBound(to: CChar.self), Record.valueLength)
+        batch, records.key(i).characters, records.key(i).count,
+        records.value(i).characters, records.value(i).count)
     }
+    for i in records.deletions { rocksdb_writebatch_delete(batch, records.key(i).characters, records.key(i).count) }
     var error: UnsafeMutablePointer<CChar>?
     rocksdb_write(database, durable ? durableWrites : unsyncedWrites, batch, &error)
     try check(error, "write")
@@ -100,8 +101,8 @@ final class RocksDBEngine: Engine {
     var error: UnsafeMutablePointer<CChar>?
     for i in 0..<records.count {
       rocksdb_sstfilewriter_put(
-        sorted, records.key(i).assumingMemoryBound(to: CChar.self), Record.keyLength,
-        records.value(i).assumingMemoryBound(to: CChar.self), Record.valueLength, &error)
+        sorted, records.key(i).characters, records.key(i).count,
+        records.value(i).characters, records.value(i).count, &error)
       if error != nil { break }
     }
     try check(error, "sstfilewriter_put")
@@ -170,7 +171,7 @@ struct RocksDBReader: EngineReader, EngineTransaction, ~Copyable {
     values = .allocate(capacity: Self.batch)
     errors = .allocate(capacity: Self.batch)
     keys.initialize(repeating: nil, count: Self.batch)
-    sizes.initialize(repeating: Record.keyLength, count: Self.batch)
+    sizes.initialize(repeating: 0, count: Self.batch)
     values.initialize(repeating: nil, count: Self.batch)
     errors.initialize(repeating: nil, count: Self.batch)
   }
@@ -191,10 +192,10 @@ struct RocksDBReader: EngineReader, EngineTransaction, ~Copyable {
   }
 
   @inline(__always)
-  func get(_ key: UnsafeRawPointer) throws -> UInt64? {
+  func get(_ key: Bytes) throws -> UInt64? {
     var error: UnsafeMutablePointer<CChar>?
     let slice = rocksdb_get_pinned(
-      engine.database, options, key.assumingMemoryBound(to: CChar.self), Record.keyLength, &error)
+      engine.database, options, key.characters, key.count, &error)
     guard let slice else {
       try check(error, "get_pinned")
       return nil
@@ -210,9 +211,10 @@ struct RocksDBReader: EngineReader, EngineTransaction, ~Copyable {
     return iterator.pointee
   }
 
-  func multiget(_ packed: UnsafeRawPointer, count: Int) throws -> (found: Int, sum: UInt64) {
+  func multiget(_ wanted: UnsafeBufferPointer<Bytes>) throws -> (found: Int, sum: UInt64) {
+    let count = wanted.count
     precondition(count <= Self.batch)
-    for i in 0..<count { keys[i] = (packed + i &* Record.keyLength).assumingMemoryBound(to: CChar.self) }
+    for i in 0..<count { (keys[i], sizes[i]) = (wanted[i].characters, wanted[i].count) }
     rocksdb_batched_multi_get_cf(engine.database, options, engine.family, count, keys, sizes, values, errors, false)
     var found = 0
     var sum: UInt64 = 0
@@ -227,9 +229,9 @@ struct RocksDBReader: EngineReader, EngineTransaction, ~Copyable {
     return (found, sum)
   }
 
-  func scan(from key: UnsafeRawPointer, limit: Int) throws -> (records: Int, sum: UInt64) {
+  func scan(from key: Bytes, limit: Int) throws -> (records: Int, sum: UInt64) {
     let iterator = usedIterator()
-    rocksdb_iter_seek(iterator, key.assumingMemoryBound(to: CChar.self), Record.keyLength)
+    rocksdb_iter_seek(iterator, key.characters, key.count)
     var records = 0
     var sum: UInt64 = 0
     while records < limit, rocksdb_iter_valid(iterator) != 0 {
@@ -241,7 +243,7 @@ struct RocksDBReader: EngineReader, EngineTransaction, ~Copyable {
       }
       sum &+= Record.digest(value, length) &+ Record.digest(key: foundKey, keyLength)
       records &+= 1
-      rocksdb_iter_next(iterator)
+      if records < limit { rocksdb_iter_next(iterator) }
     }
     var error: UnsafeMutablePointer<CChar>?
     rocksdb_iter_get_error(iterator, &error)
@@ -250,13 +252,15 @@ struct RocksDBReader: EngineReader, EngineTransaction, ~Copyable {
   }
 
   /// RocksDB stores no exact counts, so this scans the range.
-  func count(from: UnsafeRawPointer, to: UnsafeRawPointer) throws -> UInt64 {
+  func count(from: Bytes, to: Bytes) throws -> UInt64 {
     let iterator = usedIterator()
-    rocksdb_iter_seek(iterator, from.assumingMemoryBound(to: CChar.self), Record.keyLength)
+    rocksdb_iter_seek(iterator, from.characters, from.count)
     var total: UInt64 = 0
     while rocksdb_iter_valid(iterator) != 0 {
       var length = 0
-      guard let key = rocksdb_iter_key(iterator, &length), memcmp(key, to, Record.keyLength) < 0 else { break }
+      guard let key = rocksdb_iter_key(iterator, &length), Bytes(start: key, count: length).compare(to) < 0 else {
+        break
+      }
       total &+= 1
       rocksdb_iter_next(iterator)
     }
@@ -273,5 +277,11 @@ struct RocksDBReader: EngineReader, EngineTransaction, ~Copyable {
     sizes.deallocate()
     values.deallocate()
     errors.deallocate()
+  }
+}
+
+extension Bytes {
+  @inline(__always) fileprivate var characters: UnsafePointer<CChar>? {
+    baseAddress?.assumingMemoryBound(to: CChar.self)
   }
 }

@@ -19,7 +19,7 @@ struct MVCCCommand: ParsableCommand {
     String?
   @Flag(help: "Write JSON lines to standard output. This is the default.") var json = false
   @Option(help: "Write the JSON lines to this file instead of standard output.") var out: String?
-  @Option(help: "Directory for the data. The default is a temporary directory.") var dir: String?
+  @Option(help: "Directory for the data. The default is $TMPDIR, or else /var/tmp.") var dir: String?
 
   func validate() throws {
     guard n >= 100, n <= 400_000_000 else { throw ValidationError("--n must be from 100 to 400000000") }

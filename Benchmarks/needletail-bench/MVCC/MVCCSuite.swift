@@ -1,4 +1,4 @@
-// The MVCC tests. Each writes a result line and a progress line.
+// The MVCC tests.
 import Foundation
 import NeedletailTransport
 
@@ -17,6 +17,9 @@ enum MVCCTest: String, CaseIterable {
   case memory
 
   static let names = allCases.map(\.rawValue).joined(separator: ",")
+
+  /// Whether it measures a time and leaves the store unchanged.
+  var isRepeatable: Bool { [.range100, .range10000, .limit1].contains(self) }
 }
 
 final class MVCCSuite {
@@ -26,13 +29,12 @@ final class MVCCSuite {
   private let folder: String
   private let program: String
   private let processors: String?
-  private let output: Output
   private var server: ServerProcess?
 
   /// `Record` must be set to the dataset.
-  init(_ serverUnderTest: ServerUnderTest, seconds: Double, folder: String, processors: String?, output: Output) {
+  init(_ serverUnderTest: ServerUnderTest, seconds: Double, folder: String, processors: String?) {
     (setup, program) = (serverUnderTest.setup, serverUnderTest.program)
-    (self.seconds, self.folder, self.processors, self.output) = (seconds, folder, processors, output)
+    (self.seconds, self.folder, self.processors) = (seconds, folder, processors)
   }
 
   /// Starts the server if it is not running.
@@ -43,16 +45,12 @@ final class MVCCSuite {
     return started
   }
 
-  private func progress(_ test: MVCCTest, _ repetition: Int, _ figures: String) {
-    output.progress("\(repetition) " + padded(test.rawValue, -15) + padded(setup.label + " ", -16) + figures)
-  }
-
   func stop() { server?.stop() }
 
   func load() throws {
-    output.progress("\(setup.label): \(readable(Double(records))) records to load")
+    printToStderr("\(setup.label): \(readable(Double(records))) records to load")
     let result = try drive(.put, .everyRecord, connections: 16, depth: 64, seed: 0)
-    output.progress("loaded, \(readable(Double(result.requests) * 1e9 / Double(result.nanoseconds))) puts/s")
+    printToStderr("loaded, \(readable(Double(result.requests) * 1e9 / Double(result.nanoseconds))) puts/s")
   }
 
   private func drive(
@@ -64,26 +62,38 @@ final class MVCCSuite {
     ).run(limit)
   }
 
-  func run(_ test: MVCCTest, _ repetition: Int) throws {
+  /// Adds the disturbance to a measurement, and the server's log to an error.
+  func observe(_ name: String, _ body: () throws -> Trial.Attempt) throws -> Trial.Attempt {
     do {
-      switch test {
-      case .range100: try ranges(test, 100, repetition)
-      case .range10000: try ranges(test, min(10_000, records / 2), repetition)
-      case .limit1: try limitOne(repetition)
-      case .past: try past(repetition)
-      case .compact: try compact(repetition)
-      case .restart: try restart(test, killed: false, repetition)
-      case .restartkilled: try restart(test, killed: true, repetition)
-      case .memory: try memory(repetition)
-      }
+      let process = try running()
+      let before = Usage(server: try process.cpuNanoseconds())
+      var attempt = try body()
+      guard process === server else { return attempt }
+      let usage = Usage(server: try process.cpuNanoseconds()).since(before)
+      attempt.fields?.add("foreign_cpu", figure: usage.foreign)
+      attempt.disturbance = usage.disturbance
+      return attempt
     } catch {
-      throw BenchError("\(test.rawValue): \(error)\n\(server?.logTail ?? "")")
+      throw BenchError("\(name): \(error)\n\(server?.logTail ?? "")")
+    }
+  }
+
+  func run(_ test: MVCCTest, _ repetition: Int) throws -> Trial.Attempt {
+    switch test {
+    case .range100: try ranges(100, repetition)
+    case .range10000: try ranges(min(10_000, records / 2), repetition)
+    case .limit1: try limitOne()
+    case .past: try past(repetition)
+    case .compact: try compact(repetition)
+    case .restart: try restart(killed: false)
+    case .restartkilled: try restart(killed: true)
+    case .memory: try memory()
     }
   }
 
   // MARK: The tests
 
-  private func ranges(_ test: MVCCTest, _ count: UInt64, _ repetition: Int) throws {
+  private func ranges(_ count: UInt64, _ repetition: Int) throws -> Trial.Attempt {
     let caller = try FrameCaller(port: try running().port)
     var rng = Rng(seed: UInt64(repetition))
     var bytes = 0
@@ -94,17 +104,17 @@ final class MVCCSuite {
       return try self.count(in: body) == count
     }
     let rate = Double(bytes) / latencies.seconds
-    try report(test, repetition, latencies) { $0.add("answer_bytes_per_s", figure: rate) }
+    return report(latencies) { $0.add("answer_bytes_per_s", figure: rate) }
   }
 
-  private func limitOne(_ repetition: Int) throws {
+  private func limitOne() throws -> Trial.Attempt {
     let caller = try FrameCaller(port: try running().port)
     let request = message(key: [0], end: [0]) + [0x18, 1]
     let latencies = try measure { try self.count(in: try caller.call(.range, request)) >= records }
-    try report(.limit1, repetition, latencies)
+    return report(latencies)
   }
 
-  private func past(_ repetition: Int) throws {
+  private func past(_ repetition: Int) throws -> Trial.Attempt {
     let caller = try FrameCaller(port: try running().port)
     let name = Array("/history/\(repetition)".utf8)
     let put = message(key: name, end: [UInt8](repeating: 7, count: Record.valueLength))
@@ -116,11 +126,11 @@ final class MVCCSuite {
       let body = try caller.call(.range, message(key: name, end: []) + [0x20] + varint(wanted))
       return try modRevision(in: body) == wanted
     }
-    try report(.past, repetition, latencies) { $0.add("versions", 10_001) }
+    return report(latencies) { $0.add("versions", 10_001) }
   }
 
   /// Compares the p99 latency of gets during a compaction with that before it.
-  private func compact(_ repetition: Int) throws {
+  private func compact(_ repetition: Int) throws -> Trial.Attempt {
     _ = try drive(.put, .everyRecord, connections: 16, depth: 64, seed: UInt64(repetition))
     let port = try running().port
     let caller = try FrameCaller(port: port)
@@ -149,20 +159,19 @@ final class MVCCSuite {
     // The last slice may have continued after the end of the compaction.
     if busy.count > 1 { busy.removeLast() }
     let took = Double(try removal.outcome?.get() ?? 0) / 1e9
-    var line = begin(.compact, repetition, rate: median(Array(rates.prefix(busy.count))))
+    var line = begin(rate: median(Array(rates.prefix(busy.count))))
     line.add("removal_s", figure: took)
     line.add("p99_us_without", figure: median(quiet))
     line.add("p99_us", figure: median(busy))
     line.add("p99_ratio", figure: median(busy) / median(quiet))
-    try output.result(line)
-    progress(
-      .compact, repetition,
-      "compacted in \(JSONLine.figure(took)) s; p99 of gets "
+    return Trial.Attempt(
+      fields: line,
+      text: "compacted in \(JSONLine.figure(took)) s; p99 of gets "
         + "\(duration(UInt64(median(quiet) * 1e3))) before, \(duration(UInt64(median(busy) * 1e3))) during the compaction"
     )
   }
 
-  private func restart(_ test: MVCCTest, killed: Bool, _ repetition: Int) throws {
+  private func restart(killed: Bool) throws -> Trial.Attempt {
     let old = try running()
     if killed { old.kill() } else { old.stop() }
     server = nil
@@ -171,18 +180,17 @@ final class MVCCSuite {
     let body = try caller.call(.range, message(key: key(records / 2), end: []))
     let took = Double(nanoseconds() &- started) / 1e6
     guard try count(in: body) == 1 else { throw BenchError("a record is missing after the restart") }
-    var line = begin(test, repetition)
+    var line = begin()
     line.add("first_answer_ms", figure: took)
-    try output.result(line)
-    progress(test, repetition, "first response after \(JSONLine.figure(took)) ms")
+    return Trial.Attempt(fields: line, text: "first response after \(JSONLine.figure(took)) ms")
   }
 
-  private func memory(_ repetition: Int) throws {
+  private func memory() throws -> Trial.Attempt {
     let memory = try running().footprint
-    var line = begin(.memory, repetition)
+    var line = begin()
     line.add(memory: memory)
-    try output.result(line)
-    progress(.memory, repetition, "\(memory.anonymous >> 20) MiB anonymous, \(memory.resident >> 20) MiB resident")
+    return Trial.Attempt(
+      fields: line, text: "\(memory.anonymous >> 20) MiB anonymous, \(memory.resident >> 20) MiB resident")
   }
 
   // MARK: Measuring
@@ -214,31 +222,23 @@ final class MVCCSuite {
   }
 
   /// `rate` is nil for tests that measure no throughput; their `ops_per_s` is null.
-  private func begin(_ test: MVCCTest, _ repetition: Int, rate: Double? = nil) -> JSONLine {
-    var line = JSONLine(suite: "mvcc", setup)
-    line.add("test", test.rawValue)
-    line.add("n", Int(records))
-    line.add("value_bytes", Record.valueLength)
-    line.add("rep", repetition)
+  private func begin(rate: Double? = nil) -> JSONLine {
+    var line = JSONLine()
     line.add("ops_per_s", figure: rate ?? .nan)
     line.add("errors", 0)
-    line.add("config", ServerName.needletail.configuration)
     return line
   }
 
-  private func report(
-    _ test: MVCCTest, _ repetition: Int, _ timed: Timed, _ more: (inout JSONLine) -> Void = { _ in }
-  ) throws {
+  private func report(_ timed: Timed, _ more: (inout JSONLine) -> Void = { _ in }) -> Trial.Attempt {
     let rate = Double(timed.requests) / timed.seconds
-    var line = begin(test, repetition, rate: rate)
+    var line = begin(rate: rate)
     line.add("requests", timed.requests)
     line.add("requests_per_s", figure: rate)
     line.add(timed.latencies, microseconds: true)
     more(&line)
-    try output.result(line)
-    progress(
-      test, repetition,
-      padded(readable(rate), 8) + " requests/s   "
+    return Trial.Attempt(
+      fields: line,
+      text: padded(readable(rate), 8) + " requests/s   "
         + timed.latencies.summary)
   }
 
@@ -246,7 +246,7 @@ final class MVCCSuite {
 
   private func key(_ id: UInt64) -> [UInt8] {
     var key = [UInt8](repeating: 0, count: Record.keyLength)
-    key.withUnsafeMutableBytes { if let start = $0.baseAddress { Record.writeKey(number: 2 * id, to: start) } }
+    key.withUnsafeMutableBytes { if let start = $0.baseAddress { Record.writeKey(id: id, to: start) } }
     return key
   }
 

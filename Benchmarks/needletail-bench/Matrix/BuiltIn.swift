@@ -5,7 +5,7 @@ enum BuiltIn {
     ("read-path", readPath), ("reactors", reactors), ("write-path", writePath), ("engine", engine), ("smoke", smoke),
     ("tls-cost", tlsCost), ("grpc", grpc), ("larger-than-memory", largerThanMemory), ("failover", failover),
     ("read-sweep", readSweep), ("range-sweep", rangeSweep), ("busy-poll", busyPoll), ("steady", steady),
-    ("replica", replica), ("local", local),
+    ("replica", replica), ("local", local), ("shapes", shapes),
   ]
 
   private static let readPath = """
@@ -86,6 +86,20 @@ enum BuiltIn {
       - {threads: [1, 2]}
     repetitions: 5
     budget: 15m
+
+    """
+
+  private static let shapes = """
+    name: shapes
+    question: How does the engine compare with LMDB on different kinds of keys?
+    records: {n: 200k, shape: [kubernetes, files, series, uuids, integers]}  # or --data-file
+    configurations:
+      lmdb:    {engine: lmdb}
+      backend: {engine: backend}
+      rocksdb: {engine: rocksdb}
+    tests: [load, queue, get, seek, scan100]
+    repetitions: 3
+    budget: 5m
 
     """
 

@@ -1,15 +1,14 @@
 // Plans and runs a matrix of engines.
 import Foundation
 
-struct EngineMatrix {
-  let matrix: Matrix
+struct EngineMatrix: Suite {
+  let name = "engine"
+  var matrix: Matrix
   let engines: [Setup<EngineName>]
-  /// A directory in which the loaded stores are kept.
-  var stores: String?
 
   private var reads: [EngineRead] {
     let reopens = matrix.loads.contains(where: \.inProcesses)
-    return ReadTest.allCases.filter { matrix.tests.contains($0.rawValue) }.flatMap { test in
+    return ReadTest.all.filter { matrix.tests.contains($0.name) }.flatMap { test in
       matrix.loads.flatMap { load in
         load.threads.flatMap { threads in
           load.isCold.map {
@@ -22,52 +21,39 @@ struct EngineMatrix {
     }
   }
 
-  private var writes: [WriteTest] { WriteTest.allCases.filter { matrix.tests.contains($0.rawValue) } }
+  private var writes: [WriteTest] { WriteTest.all.filter { matrix.tests.contains($0.name) } }
 
-  private var seconds: Double {
-    Double(matrix.repetitions)
-      * matrix.datasets.reduce(0) { $0 + EngineSuite.seconds(reads, writes, engines.count, n: $1.count) }
+  private func seconds(n: UInt64) -> Double {
+    Double(matrix.repetitions * engines.count)
+      * (reads.map { $0.seconds(n) } + writes.map { $0.duration(n) }).reduce(0, +)
   }
 
   var plan: MatrixPlan {
-    let configurations = engines.map(\.engineSummary)
-    var plan = MatrixPlan(seconds: seconds, configurations: configurations, datasets: matrix.datasets)
-    let count = matrix.repetitions * engines.count * matrix.datasets.count
-    for test in writes { plan.add(test.rawValue, measurements: count) }
-    for read in reads { plan.add(read.place("", 1).title, measurements: count) }
+    let seconds = matrix.datasets.reduce(0) { $0 + self.seconds(n: $1.count) }
+    var plan = MatrixPlan(seconds: seconds, configurations: engines.map(\.engineSummary), datasets: matrix.datasets)
+    for title in writes.map(\.name) + reads.map(\.title) {
+      plan.add(title, measurements: matrix.repetitions * engines.count * matrix.datasets.count)
+    }
     return plan
   }
 
-  func run(_ run: MatrixRun) throws {
-    let former = try run.former()
-    let folder = try stores == nil ? TemporaryDirectory(in: run.options.dir) : nil
-    defer { folder?.remove() }
-    let path = folder?.path ?? stores ?? "."
-    let output = try run.output(after: former)
-    if former == nil {
-      try output.result(run.head(matrix, suite: "engine", directory: path, programs: engines.programs))
-    }
-    let pace = RunEstimate(expected: seconds, budget: matrix.budget)
-    for dataset in matrix.datasets {
-      Record.use(dataset)
-      var suite = EngineSuite(
-        dataset: dataset, reads: reads, writes: writes, engines: engines, repetitions: matrix.repetitions,
-        directory: path, output: output, pace: pace)
-      (suite.repeatsDisturbed, suite.done) = (run.isMatrix, former?.done ?? [])
-      (suite.keepsStores, suite.details) = (stores != nil, dataset.details(among: matrix.datasets))
-      try suite.run()
-      if !run.isMatrix { suite.printTable() }
-      for setup in engines where stores == nil { try? FileManager.default.removeItem(atPath: path + "/" + setup.label) }
-    }
-    try output.finish(table: run.options.csv)
-    try run.printResults(output, folder: path)
+  func prepare(_ session: Session) throws { try session.writeHeader() }
+
+  func measure(_ dataset: Dataset, _ session: Session) throws {
+    try session.use(engines.limitingKeys(of: dataset))
+    // The plan cannot know the number of records in a file.
+    session.pace.expect(seconds(n: Record.count) - seconds(n: dataset.count))
+    let suite = try EngineSuite(engines, session, matrix.repetitions, details: dataset.details(among: matrix.datasets))
+    defer { suite.close() }
+    let (loads, overwrites) = (writes.filter { $0.store != .loaded }, writes.filter { $0.store == .loaded })
+    try session.run(loads.map(suite.step) + reads.map(suite.step) + overwrites.map(suite.step))
   }
 }
 
 extension Setup<EngineName> {
   var engineSummary: String {
     let limit = server.memory.map { ["in \(readable(bytes: $0))"] } ?? []
-    return ([label + ":", base.rawValue] + words + limit).joined(separator: " ")
+    return ([label + ":", base.rawValue] + words + limit + (directory.map { ["dir", $0] } ?? [])).joined(separator: " ")
   }
 
   /// One configuration for each memory limit.

@@ -19,6 +19,8 @@ extension Matrix {
     for load in loads { try check(load) }
   }
 
+  private var hasUniformRecords: Bool { datasets.allSatisfy { $0.source == .generated && $0.valueSizes.isConstant } }
+
   /// Drops the `floor` server if it cannot run the matrix. It is only a reference, and must not block the other
   /// servers.
   mutating func dropFloorIfUnsupported() {
@@ -27,10 +29,11 @@ extension Matrix {
       $0.events.isEmpty && !$0.isCold.contains(true) && !$0.restarts && !$0.withWriter
         && $0.background.allSatisfy { $0.test == .get }
     }
-    let isSuited = isPlain && records.source == .generated && workloads.allSatisfy { $0.test == .get }
+    let isSuited = isPlain && hasUniformRecords && workloads.allSatisfy { $0.test == .get }
     guard !isSuited, !others.isEmpty, others.count < servers.count else { return }
     subject = .servers(others)
-    warnings.append("floor is skipped: it runs only get, on generated records, without events, writer or cold cache")
+    warnings.append(
+      "floor is skipped: it runs only get, on generated records of one size, without events, writer or cold cache")
   }
 
   mutating func warnAboutPartialEffects(of flags: Settings) {
@@ -59,6 +62,7 @@ extension Matrix {
     let evicts = isLimited || loads.contains { $0.isCold.contains(true) }
     if loads.contains(where: \.inProcesses) {
       try require(!evicts && !hasYCSBWorkloads, "reader processes take no 'memory', 'cache: cold' or YCSB workload")
+      try require(records.source != .file("-"), "reader processes read the data file again, so it cannot be a pipe")
       for setup in engines {
         try require(
           setup.base.sharing != nil, "'\(setup.label)' has no reader processes: use backend, lmdb or lmdb-writemap")
@@ -70,13 +74,16 @@ extension Matrix {
       try require(
         !evicts && loads.count == 1 && loads[0].threads.count == 1 && !loads[0].withWriter && loads[0].thin == 1,
         "YCSB workloads on engines take one load with one value of 'threads', and no memory, cache, writer or thin")
+      try require(
+        records.source == .generated || !workloads.contains { $0.mix?.inserts == true },
+        "YCSB workloads that insert need generated records: with 'data-file', use a, b, c and f")
       return try require(
         datasets.count == 1, "YCSB workloads on engines take one value each of n, key-size and value-size")
     }
     try require(
       !evicts || !engines.contains { $0.base == .hash }, "hash has no files: it takes no 'memory' or 'cache: cold'")
     try require(
-      !isLimited || tests.allSatisfy { ReadTest(rawValue: $0) != nil },
+      !isLimited || tests.allSatisfy(EngineTests.isRead),
       "an engine's 'memory' supports only read tests: name them in 'tests'")
   }
 
@@ -99,11 +106,11 @@ extension Matrix {
       },
       "\(these) take no rates, client-threads, cache, interval or events, and no background loads")
     try require(
-      datasets.count == 1 && records.source == .generated && records.shape ?? .pods == .pods && distributions == nil,
+      datasets.count == 1 && hasUniformRecords && datasets[0].shape == .pods && distributions == nil,
       "\(these) take one value each of n, key-size and value-size, and no shape, data-file or distribution")
     try require(datasets[0].count >= 100 || tests == ["watch"], "the mvcc tests need an 'n' of 100 or more")
     try require(
-      datasets[0].valueSize ?? 16 >= 16 || !tests.contains("watch"), "watch needs a 'value-size' of 16 or more")
+      datasets[0].valueSizes.max >= 16 || !tests.contains("watch"), "watch needs a 'value-size' of 16 or more")
     try checkRecords()
   }
 
@@ -131,7 +138,7 @@ extension Matrix {
       try require(
         !workload.needsOrderedKeys || !setup.base.isRedis, "'\(setup.label)' has no key order, which \(name) needs")
       if setup.base == .floor {
-        try require(workload.test == .get && records.source == .generated, "floor runs only get, on generated records")
+        try require(workload.test == .get && hasUniformRecords, "floor runs only get, on generated records of one size")
       }
     }
     guard workload.mix?.inserts == true else { return }
@@ -139,6 +146,9 @@ extension Matrix {
     try require(
       records.source == .generated && !servers.contains(where: \.server.isTarget),
       "\(name) inserts records, which needs generated records and servers that the benchmark starts")
+    for dataset in datasets {
+      try require(dataset.hasComputedKeys, "\(name) inserts records, which the shape \(dataset.shape) does not support")
+    }
   }
 
   private func check(_ load: Load) throws {

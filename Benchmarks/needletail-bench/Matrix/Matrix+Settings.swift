@@ -9,34 +9,34 @@ extension Matrix {
   }
 
   /// The context for the error about an unsupported setting of `records`.
-  var recordsContext: String { servers.isEmpty ? "for engines" : "for records that are not generated" }
+  var recordsContext: String {
+    servers.isEmpty && records.source == .generated ? "for engines" : "for records that are not generated"
+  }
 
   mutating func readRecords(_ settings: Settings) throws {
     if !servers.isEmpty {
       records.prefix = try settings.value("prefix", "a key prefix") { $0 } ?? records.prefix
-      if try settings.boolean("existing") == true {
-        records.source = .existing
-      } else if let path = try settings.path("data-file") {
-        records.source = .file(path)
-      }
+    }
+    if !servers.isEmpty, try settings.boolean("existing") == true {
+      records.source = .existing
+    } else if let path = try settings.path("data-file") {
+      records.source = .file(path)
     }
     if case .file = records.source { return }
     records.counts = try settings.counts("n", 1...400_000_000)?.map(UInt64.init) ?? records.counts
     guard records.source == .generated else { return }
-    let shapes = RecordShape.allCases.map(\.rawValue).joined(separator: ", ")
-    records.shape = try settings.value("shape", "one of \(shapes)") { RecordShape(rawValue: $0) } ?? records.shape
-    func sizes(_ name: String, _ range: ClosedRange<Int>) throws -> [Int]? {
-      try settings.values(name, "a size from \(range.lowerBound) to \(readable(bytes: range.upperBound))") {
-        parseBytes($0).flatMap { range.contains($0) ? $0 : nil }
-      }
-    }
-    records.keySizes = try sizes("key-size", RecordShape.numberLength...64 << 10) ?? records.keySizes
-    records.valueSizes = try sizes("value-size", 1...Dataset.valueSizeMax) ?? records.valueSizes
+    records.shapes = try settings.choices("shape") ?? records.shapes
+    records.keySizes =
+      try settings.values("key-size", "a size from 8 to 64 KiB") {
+        parseBytes($0).flatMap { (RecordShape.numberLength...Dataset.keySizeMax).contains($0) ? $0 : nil }
+      } ?? records.keySizes
+    let sizes = "a size from 1 to 1 MiB, or sizes with weights such as 100:90/10k:10"
+    records.valueSizes = try settings.values("value-size", sizes, ValueSizes.init(parsing:)) ?? records.valueSizes
   }
 
   mutating func readWorkloads(_ settings: Settings) throws {
-    let engineTests = WriteTest.allCases.map(\.rawValue) + ReadTest.allCases.map(\.rawValue)
-    let known = servers.isEmpty ? engineTests + YCSBMatrix.testNames : ServerWorkload.names + ScenarioMatrix.testNames
+    let known =
+      servers.isEmpty ? EngineTests.names + YCSBMatrix.testNames : ServerWorkload.names + ScenarioMatrix.testNames
     let field = settings.has("tests") ? "tests" : "test"
     if let named = try settings.values(field, "a list of tests", { $0 }) {
       if let test = named.first(where: { !known.contains($0) }) {
@@ -54,9 +54,7 @@ extension Matrix {
       if !settings.has(field) { tests = [] }
     }
     guard !servers.isEmpty else {
-      if tests.isEmpty, workloadFile == nil {
-        tests = WriteTest.allCases.map(\.rawValue) + ReadTest.usual.map(\.rawValue)
-      }
+      if tests.isEmpty, workloadFile == nil { tests = EngineTests.usual(inMatrix: true) }
       if hasYCSBWorkloads {
         operations =
           try settings.value("operations", "a number from 1k to 100M") { parseCount($0, YCSBMatrix.counts) }
@@ -66,7 +64,7 @@ extension Matrix {
     }
     let isReadOnly = records.source == .existing || servers.contains { $0.base == .floor }
     if tests.isEmpty, workloadFile == nil { tests = isReadOnly ? ["get"] : ["get", "put"] }
-    if tests.contains("range") { limits = try settings.counts("limit", 1...1_000_000) ?? limits }
+    if workloads.contains(where: { $0.limit != nil }) { limits = try settings.counts("limit", 1...1_000_000) ?? limits }
     if !tests.contains("multiget") { distributions = try settings.choices("distribution") ?? distributions }
     guard let seconds = try Self.seconds(settings) else { return }
     self.seconds = seconds

@@ -39,9 +39,9 @@ struct Matrix {
   /// A nil field takes its value from the workload file or the default.
   struct Records {
     var counts: [UInt64]?
-    var shape: RecordShape?
+    var shapes: [RecordShape]?
     var keySizes: [Int]?
-    var valueSizes: [Int]?
+    var valueSizes: [ValueSizes]?
     var prefix: String?
     var source = Dataset.Source.generated
   }
@@ -95,16 +95,27 @@ struct Matrix {
 
   var datasets: [Dataset] {
     let prefix = servers.contains(where: \.server.isTarget) ? records.prefix ?? Dataset.targetPrefix : records.prefix
-    let shape = records.shape ?? (workloadFile != nil || servers.isEmpty && hasYCSBWorkloads ? .ycsb : .pods)
-    let keySizes: [Int?] = records.keySizes ?? [nil]
-    let valueSizes: [Int?] = records.valueSizes ?? [records.shape == nil ? workloadFile?.valueSize : nil]
-    return (records.counts ?? [workloadFile?.records ?? 100_000]).flatMap { count in
-      keySizes.flatMap { keySize in
-        valueSizes.map {
-          Dataset(count: count, shape: shape, keySize: keySize, valueSize: $0, prefix: prefix, source: records.source)
+    let shapes = records.shapes ?? [workloadFile != nil || servers.isEmpty && hasYCSBWorkloads ? .ycsb : .pods]
+    var all = [Dataset(prefix: prefix, source: records.source)]
+    func vary<Value>(_ path: WritableKeyPath<Dataset, Value>, _ values: [Value]) {
+      all = all.flatMap { dataset in
+        values.map { value in
+          var variant = dataset
+          variant[keyPath: path] = value
+          return variant
         }
       }
     }
+    // A data file replaces all generated records.
+    if case .file = records.source {
+      all[0].shape = shapes[0]
+      return all
+    }
+    vary(\.shape, shapes)
+    vary(\.count, records.counts ?? [workloadFile?.records ?? 100_000])
+    vary(\.keySize, records.keySizes ?? [nil])
+    vary(\.valueSize, records.valueSizes ?? [records.shapes == nil ? workloadFile?.valueSizes : nil])
+    return all
   }
 
   /// The workloads for servers. A YCSB workload keeps its own distribution unless the matrix names one.
@@ -112,7 +123,7 @@ struct Matrix {
     let named =
       tests.compactMap(ServerWorkload.init(name:)) + (workloadFile.map { [ServerWorkload($0.workload)] } ?? [])
     return named.flatMap { workload in
-      let limits: [Int?] = workload.test == .range ? limits ?? [100] : [nil]
+      let limits: [Int?] = workload.test?.row.limit.map { self.limits ?? [$0] } ?? [nil]
       return limits.flatMap { limit in
         (distributions ?? [workload.distribution]).map { distribution in
           var workload = workload

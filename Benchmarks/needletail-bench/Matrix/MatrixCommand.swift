@@ -57,10 +57,15 @@ struct MatrixCommand: ParsableCommand {
       throw BenchError("\(matrix ?? name): \(error)")
     }
     for warning in asked.warnings { printToStderr("warning: \(matrix ?? name): \(warning)") }
-    switch asked.subject {
-    case .servers(let setups): try run(asked, setups)
-    case .engines(let engines): try run(asked, engines)
+    let suite = try suite(asked)
+    if dryRun {
+      Swift.print(asked.question.isEmpty ? asked.name : "\(asked.name): \(asked.question)")
+      Swift.print(suite.plan.text)
     }
+    try suite.checkBudget()
+    if dryRun { return }
+    printToStderr("\(asked.name): about \(readable(seconds: suite.plan.seconds))")
+    try MatrixRun(options: options, resumes: resume, settings: settingsHash(suite)).run(suite)
   }
 
   /// The matrix's YAML, built in or from a file.
@@ -86,56 +91,42 @@ struct MatrixCommand: ParsableCommand {
     return matrix
   }
 
-  private func run(_ matrix: Matrix, _ setups: [Setup<ServerName>]) throws {
-    var servers = try ServerMatrix(matrix, setups, options.programs)
-    let others = servers.serversUnderTest
-    let plan = { (matrix: Matrix) in
-      matrix.hasScenarios
-        ? ScenarioMatrix(matrix: matrix, serversUnderTest: others).plan : ServerMatrix(matrix, others).plan
+  /// A comparison system that is not installed is left out, with a message.
+  private func suite(_ matrix: Matrix) throws -> any Suite {
+    guard case .engines(let all) = matrix.subject else {
+      let servers = try matrix.servers.flatMap { setup in
+        do { return try options.programs.serversUnderTest([setup]) } catch {
+          if setup.base.isNeedletailSystem || setup.program != nil { throw error }
+          printToStderr("\(setup.label) is skipped: \(error)")
+          return []
+        }
+      }
+      if servers.isEmpty { throw BenchError("none of the servers is installed") }
+      return matrix.hasScenarios
+        ? ScenarioMatrix(matrix: matrix, serversUnderTest: servers)
+        : ServerMatrix(matrix: matrix, serversUnderTest: servers)
     }
-    if try isOnlyPlanned(matrix, plan) { return }
-    let settings = others.map {
-      "\($0.setup.label) \($0.setup.summary) \(Machine.sha256($0.program) ?? "")"
-        + ($0.replicaProgram.flatMap { Machine.sha256($0) } ?? "")
-    }
-    if matrix.hasScenarios {
-      return try ScenarioMatrix(matrix: matrix, serversUnderTest: others).run(resumableRun(matrix, settings))
-    }
-    try servers.run(resumableRun(matrix, settings))
-  }
-
-  private func run(_ matrix: Matrix, _ all: [Setup<EngineName>]) throws {
     if options.against != nil {
       throw BenchError("--against supports only servers; for engines, use `compare` on two runs")
     }
     let engines = all.withoutMissingEngines()
     if engines.isEmpty { throw BenchError("none of the engines is installed") }
-    let plan = { (matrix: Matrix) in
-      matrix.hasYCSBWorkloads
-        ? YCSBMatrix(matrix: matrix, engines: engines).plan : EngineMatrix(matrix: matrix, engines: engines).plan
-    }
-    if try isOnlyPlanned(matrix, plan) { return }
-    let program = Binary.own.flatMap { Machine.sha256($0.path) } ?? ""
-    let run = resumableRun(matrix, engines.map { "\($0)" } + [program])
-    try matrix.hasYCSBWorkloads
-      ? YCSBMatrix(matrix: matrix, engines: engines).run(run) : EngineMatrix(matrix: matrix, engines: engines).run(run)
+    return matrix.hasYCSBWorkloads
+      ? YCSBMatrix(matrix: matrix, engines: engines) : EngineMatrix(matrix: matrix, engines: engines)
   }
 
-  private func isOnlyPlanned(_ matrix: Matrix, _ plan: (Matrix) -> MatrixPlan) throws -> Bool {
-    if dryRun {
-      Swift.print(matrix.question.isEmpty ? matrix.name : "\(matrix.name): \(matrix.question)")
-      Swift.print(plan(matrix).text)
+  /// The hash omits the repetitions and the budget, so that a run can be resumed with other values for them.
+  private func settingsHash(_ suite: some Suite) -> String {
+    let servers = suite.serversUnderTest.map {
+      "\($0.setup.label) \($0.setup.summary) \(Machine.sha256($0.program) ?? "")"
+        + ($0.replicaProgram.flatMap { Machine.sha256($0) } ?? "")
     }
-    try matrix.check(plan)
-    if !dryRun { printToStderr("\(matrix.name): about \(readable(seconds: plan(matrix).seconds))") }
-    return dryRun
-  }
-
-  /// The settings hash omits the repetitions and the budget, so that a run can be resumed with other values for them.
-  private func resumableRun(_ matrix: Matrix, _ programs: [String]) -> MatrixRun {
-    let workloads = matrix.tests + [matrix.workloadFile?.workload.summary ?? ""]
+    let programs =
+      servers.isEmpty
+      ? suite.engines.map(\.engineSummary) + [Binary.own.flatMap { Machine.sha256($0.path) } ?? ""] : servers
+    let matrix = suite.matrix
+    let workloads = matrix.tests + [matrix.workloadFile?.workload.mix ?? ""]
     let words = matrix.datasets.map(\.summary) + ["\(matrix.seconds)"] + workloads + programs
-    let settings = words.joined(separator: "\n").utf8.reduce(7) { mix64($0 ^ UInt64($1)) }
-    return MatrixRun(options: options, resumes: resume, settings: String(settings, radix: 36))
+    return String(stableHash(words.joined(separator: "\n")), radix: 36)
   }
 }

@@ -61,7 +61,7 @@ extension Matrix {
     var engines: [Setup<EngineName>] = []
     for (index, one) in configurations.enumerated() {
       let names =
-        ["server", "engine", "flags", "options", "program", "under", "target", "protocol"]
+        ["server", "engine", "flags", "options", "program", "under", "dir", "target", "protocol"]
         + Setup<ServerName>.accessNames + Setup<ServerName>.axisNames
       let settings = try top.nested(one.node, line: one.line, "a configuration", names)
       // The credentials for a --target are not sent to the file's targets.
@@ -96,10 +96,13 @@ extension Matrix {
       throw BenchError("line \(pair.line): '\(pair.name)' needs 'server', 'engine' or 'target'")
     }
     let words = try settings.values("flags", "a list of flags") { $0 } ?? settings.values("options", "a list") { $0 }
-    do { return try Setup(pair.name, base, (words ?? []).flatMap { $0.split(separator: " ").map(String.init) }) } catch
+    var setup: Setup<Base>
+    do { setup = try Setup(pair.name, base, (words ?? []).flatMap { $0.split(separator: " ").map(String.init) }) } catch
     {
       throw BenchError("line \(pair.line): \(error)")
     }
+    setup.directory = try settings.path("dir")
+    return setup
   }
 
   // MARK: Loads

@@ -2,6 +2,19 @@
 import ArgumentParser
 
 struct MatrixFlags: ParsableArguments {
+  static var shapeHelp: ArgumentHelp {
+    "Shapes of the records, comma-separated: \(RecordShape.names). The default is pods."
+  }
+  static var valueSizeHelp: ArgumentHelp {
+    "Value size in bytes, up to 1MiB, comma-separated. 100:90/10k:10 mixes two sizes with the weights 90 and 10."
+  }
+  static var dataFileHelp: ArgumentHelp {
+    """
+    Load these records instead of generated ones: a snapshot of etcd or Needletail, the output of mdb_dump, or JSON \
+    lines such as {"key": "k", "value": "v"}. - is standard input.
+    """
+  }
+
   @Option(help: "Tests, comma-separated: \(ServerWorkload.names.joined(separator: ", ")).") var tests: String?
   @Option(help: "A file of YCSB core properties, or workloada to workloadf.") var workloadFile: String?
   @Option(help: "Keys per range, from a random key towards the end of the prefix. The default is 100.") var limit:
@@ -26,11 +39,10 @@ struct MatrixFlags: ParsableArguments {
   var events: String?
 
   @Option(help: "Number of records, such as 250k or 1M. The default is 100k.") var n: String?
-  @Option(help: "Shape of the records: \(RecordShape.allCases.map(\.rawValue).joined(separator: ", ")).") var shape:
-    String?
+  @Option(help: shapeHelp) var shape: String?
   @Option(help: "Key size in bytes, at least 8.") var keySize: String?
-  @Option(help: "Value size in bytes, up to 1MiB.") var valueSize: String?
-  @Option(help: "Load these records, written by `needletailctl dump`, instead of generated ones.") var dataFile: String?
+  @Option(help: valueSizeHelp) var valueSize: String?
+  @Option(help: dataFileHelp) var dataFile: String?
   @Option(help: "The prefix of all keys. On a target the default is \(Dataset.targetPrefix).") var prefix: String?
   @Flag(help: "Read the first --n keys that the target has under --prefix, and write nothing.") var existing = false
 
@@ -98,7 +110,8 @@ extension Matrix {
     }
     try readRecords(settings)
     try readWorkloads(settings)
-    warnings += try settings.finish(servers.isEmpty ? "for engines" : "together with the other settings")
+    warnings += try settings.finish(
+      servers.isEmpty && records.source == .generated ? "for engines" : "together with the other settings")
     dropFloorIfUnsupported()
     warnAboutPartialEffects(of: settings)
     try checkCombinations()

@@ -30,20 +30,19 @@ struct MatrixPlan {
   }
 }
 
-extension Matrix {
+extension Suite {
   /// Rejects a matrix that exceeds its time budget, and suggests settings that fit.
-  func check(_ plan: (Matrix) throws -> MatrixPlan) throws {
-    guard let budget else { return }
-    let needed = try plan(self).seconds
-    if needed <= budget { return }
-    let fewer = try stride(from: repetitions - 1, to: 0, by: -1).first { count in
+  func checkBudget() throws {
+    let needed = plan.seconds
+    guard let budget = matrix.budget, needed > budget else { return }
+    let fewer = stride(from: matrix.repetitions - 1, to: 0, by: -1).first { count in
       var smaller = self
-      smaller.limit(repetitions: count)
-      return try plan(smaller).seconds <= budget
+      smaller.matrix.limit(repetitions: count)
+      return smaller.plan.seconds <= budget
     }
     let minutes = Int((needed / 60).rounded(.up))
     throw BenchError(
-      "\(name) takes about \(readable(seconds: needed)), but its budget is \(readable(seconds: budget)). "
+      "\(matrix.name) takes about \(readable(seconds: needed)), but its budget is \(readable(seconds: budget)). "
         + (fewer.map { "Use --reps \($0) or " } ?? "Not even one repetition fits. Use ")
         + "--budget \(minutes)m")
   }

@@ -1,7 +1,7 @@
 // Plans and runs a matrix of the watch and mvcc tests, which have their own clients.
 import Foundation
 
-struct ScenarioMatrix {
+struct ScenarioMatrix: Suite {
   static let testNames = ["watch"] + MVCCTest.allCases.map(\.rawValue)
 
   private enum Scenario {
@@ -14,18 +14,10 @@ struct ScenarioMatrix {
       case .watch(let fanout): "watch, \(fanout.name)"
       }
     }
-
-    func place(_ label: String, _ repetition: Int) -> MeasurementID {
-      let (test, shape): (String, [Int]) =
-        switch self {
-        case .mvcc(let test): (test.rawValue, [])
-        case .watch(let fanout): (fanout.layout.rawValue, [fanout.connections, fanout.window, fanout.watchers])
-        }
-      return MeasurementID(label: label, test: test, shape: shape, rate: 0, variant: "", repetition: repetition)
-    }
   }
 
-  let matrix: Matrix
+  var name: String { needsRecords ? "mvcc" : "watch" }
+  var matrix: Matrix
   let serversUnderTest: [ServerUnderTest]
 
   private var dataset: Dataset { matrix.datasets[0] }
@@ -50,45 +42,48 @@ struct ScenarioMatrix {
     return plan
   }
 
-  func run(_ run: MatrixRun) throws {
-    let former = try run.former()
-    let folder = try TemporaryDirectory(in: run.options.dir)
-    defer { folder.remove() }
-    let output = try run.output(after: former)
-    if former == nil {
-      let suite = needsRecords ? "mvcc" : "watch"
-      try output.result(run.head(matrix, suite: suite, directory: folder.path, programs: serversUnderTest.programs))
-    }
-    Record.use(dataset)
-    let pinning = run.options.noPin ? nil : Pinning()
-    try pinning?.pinClient()
-    let pace = RunEstimate(expected: plan.seconds, budget: matrix.budget)
-    let suites = serversUnderTest.enumerated().map {
-      MVCCSuite(
-        $1, seconds: matrix.seconds, folder: "\(folder.path)/\($0)", processors: pinning?.servers, output: output)
+  func prepare(_ session: Session) throws {
+    try session.writeHeader()
+    try session.prepareClient(threads: 1)
+  }
+
+  func measure(_ dataset: Dataset, _ session: Session) throws {
+    try session.use(dataset)
+    let suites = try serversUnderTest.enumerated().map {
+      let folder = try session.directory(in: $1.setup.directory) + "/\($0)"
+      return MVCCSuite($1, seconds: matrix.seconds, folder: folder, processors: session.pinning?.servers)
     }
     defer { for suite in suites { suite.stop() } }
+    for suite in suites { try suite.running().rejectForeignKeys(suite.setup) }
     for suite in suites where needsRecords { try suite.load() }
-    let watch = WatchSuite(seconds: matrix.seconds, pinned: pinning?.description ?? "not pinned", output: output)
-    for repetition in 1...matrix.repetitions {
-      guard repetition == 1 || pace.fitsBudget(for: Double(suites.count * scenarios.count) * secondsPerMeasurement)
-      else {
-        output.progress("time budget exhausted after \(repetition - 1) of \(matrix.repetitions) repetitions")
-        break
+    try session.run(
+      scenarios.map { scenario in
+        Step(
+          title: scenario.name, repetitions: matrix.repetitions,
+          trials: try suites.map { try trial(scenario, $0, session) })
+      })
+  }
+
+  private func trial(_ scenario: Scenario, _ suite: MVCCSuite, _ session: Session) throws -> Trial {
+    let (setup, conditions) = (suite.setup, ["seconds": JSONLine.figure(matrix.seconds)])
+    switch scenario {
+    case .mvcc(let test):
+      var fields = try session.fields(suite: "mvcc", setup, conditions: conditions)
+      fields.add("test", test.rawValue)
+      fields.addRecords()
+      fields.add("config", setup.base.configuration)
+      return Trial(label: setup.label, fields: fields, seconds: secondsPerMeasurement, isRepeatable: test.isRepeatable)
+      {
+        repetition in try suite.observe(scenario.name) { try suite.run(test, repetition) }
       }
-      var rng = Rng(seed: UInt64(repetition))
-      for scenario in scenarios {
-        for suite in suites.shuffled(using: &rng) {
-          if former?.done.contains(scenario.place(suite.setup.label, repetition)) == true { continue }
-          switch scenario {
-          case .mvcc(let test): try suite.run(test, repetition)
-          case .watch(let fanout): try watch.measure(suite.running(), suite.setup, fanout, repetition)
-          }
-        }
+    case .watch(let fanout):
+      var fields = try session.fields(suite: "watch", setup, conditions: conditions)
+      fanout.describe(&fields)
+      fields.add("config", setup.base.configuration + "; " + session.pinned)
+      return Trial(label: setup.label, fields: fields, seconds: secondsPerMeasurement) { _ in
+        try suite.observe(scenario.name) { try fanout.measure(suite.running(), seconds: matrix.seconds) }
       }
     }
-    try output.finish(table: run.options.csv)
-    try run.printResults(output, folder: folder.path)
   }
 }
 
@@ -98,7 +93,7 @@ extension Matrix {
 
   /// Runs the matrix that `mvcc` or `watch` has constructed.
   func runScenarios(_ options: RunOptions) throws {
-    try ScenarioMatrix(matrix: self, serversUnderTest: options.programs.serversUnderTest(servers)).run(
-      MatrixRun(options: options))
+    try MatrixRun(options: options).run(
+      ScenarioMatrix(matrix: self, serversUnderTest: options.programs.serversUnderTest(servers)))
   }
 }

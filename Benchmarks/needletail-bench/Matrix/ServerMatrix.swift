@@ -1,36 +1,20 @@
 // Plans and runs a matrix of servers. Datasets are measured one after another, each on newly started servers.
 import Foundation
 
-struct ServerMatrix {
-  let matrix: Matrix
-  private(set) var serversUnderTest: [ServerUnderTest]
+struct ServerMatrix: Suite {
+  let name = "server"
+  var matrix: Matrix
+  var serversUnderTest: [ServerUnderTest]
   /// The closed-loop throughput of each server, by workload and label. Nil before the probes have run.
   var probes: [String: [String: Double]]?
-
-  /// A comparison system that is not installed is left out, with a message.
-  init(_ matrix: Matrix, _ setups: [Setup<ServerName>], _ programs: ServerBinaries) throws {
-    self.matrix = matrix
-    serversUnderTest = try setups.flatMap { setup in
-      do { return try programs.serversUnderTest([setup]) } catch {
-        if setup.base.isNeedletailSystem || setup.program != nil { throw error }
-        printToStderr("\(setup.label) is skipped: \(error)")
-        return []
-      }
-    }
-    if serversUnderTest.isEmpty { throw BenchError("none of the servers is installed") }
-  }
-
-  init(_ matrix: Matrix, _ serversUnderTest: [ServerUnderTest]) {
-    (self.matrix, self.serversUnderTest) = (matrix, serversUnderTest)
-  }
 
   // MARK: Planning
 
   /// The loads of all measurements. Before the probes, automatic rates are `AutoRates.usual` placeholders of -1.
   private func loads(_ dataset: Dataset) -> [ServerLoad] {
-    var seen: Set<MeasurementID> = []
+    var seen: Set<String> = []
     var loads = matrix.workloads.flatMap { workload in matrix.loads.flatMap { self.loads(workload, $0) } }.filter {
-      $0.rate == -1 || seen.insert($0.place("", 0)).inserted
+      $0.rate == -1 || seen.insert("\($0.name) \($0.rate ?? 0)").inserted
     }
     for i in loads.indices { loads[i].dataset = dataset.details(among: matrix.datasets) }
     // To fit the budget, drop the lowest automatic rates, which are the least informative.
@@ -101,76 +85,49 @@ struct ServerMatrix {
 
   // MARK: Running
 
-  private struct Session {
-    let run: MatrixRun
-    let former: InterruptedRun?
-    let output: Output
-    let pace: RunEstimate
-    let pinning: Pinning?
-    let monitor: PauseMonitor?
-    let folder: String
-    var hasHeader: Bool
-  }
-
-  mutating func run(_ run: MatrixRun) throws {
+  mutating func askForPasswords() throws {
     for i in serversUnderTest.indices {
       serversUnderTest[i].setup.server.user = try serversUnderTest[i].setup.server.user?.completed()
     }
-    let former = try run.former()
-    let folder = try TemporaryDirectory(in: run.options.dir)
-    defer { folder.remove() }
-    let output = try run.output(after: former)
-    if let former { probes = former.probes }
-    let missing = matrix.datasets.filter { dataset in
-      !serversUnderTest.allSatisfy { former?.hasAll(loads(dataset), $0.setup.label) == true }
-    }
-    if missing.isEmpty { output.progress("all measurements are already complete") }
-    // A target on this machine is not pinned, so pinning would only take CPUs away from the client.
-    let isPinned = !run.options.noPin && !serversUnderTest.contains(where: \.setup.server.isTarget)
-    let threads = matrix.loads.map { ($0.clientThreads.max() ?? 1) + $0.backgrounds[0].count }.max() ?? 1
-    let (pinning, monitor) = (isPinned ? Pinning(clientThreads: threads) : nil, run.options.pauseMonitor)
-    try pinning?.pinClient()
-    var session = Session(
-      run: run, former: former, output: output, pace: RunEstimate(expected: seconds, budget: matrix.budget),
-      pinning: pinning,
-      monitor: monitor, folder: folder.path, hasHeader: former != nil)
-    for dataset in missing { try measure(dataset, &session) }
-    try output.finish(table: run.options.csv)
-    try run.printResults(output, folder: folder.path)
   }
 
-  private mutating func measure(_ dataset: Dataset, _ session: inout Session) throws {
-    let running = try serversUnderTest.filter(\.setup.server.isTarget).map { try RunningServer($0.setup) }
-    Record.use(dataset, table: try table(dataset, running.first))
+  mutating func prepare(_ session: Session) throws {
+    let before = seconds
+    probes = session.former?.probes
+    session.pace.expect(seconds - before)
+    let threads = matrix.loads.map { ($0.clientThreads.max() ?? 1) + $0.backgrounds[0].count }.max() ?? 1
+    // A target on this machine is not pinned, so pinning would only take CPUs away from the client.
+    try session.prepareClient(threads: serversUnderTest.contains(where: \.setup.server.isTarget) ? nil : threads)
+  }
+
+  mutating func measure(_ dataset: Dataset, _ session: Session) throws {
+    let setups = serversUnderTest.map(\.setup)
+    let running = try setups.filter(\.server.isTarget).map { try RunningServer($0) }
+    try session.use(dataset, existing: existingKeys(dataset, running.first))
+    let suite = ServerSuite(setups, session, asked: Metric(name: matrix.ask.latency))
+    if session.former != nil, session.runner.hasAll(try loads(dataset).map(suite.step)) {
+      return session.output.progress("all measurements are already complete for \(dataset.summary)")
+    }
     let targets =
       dataset.source == .existing ? [] : try running.map { try TargetRecords(on: $0, prefix: dataset.keyPrefix) }
     for server in running { session.output.progress("\(server.label) is an external target: its CPU time is unknown") }
-    let folder = session.folder + "/servers"
-    defer { try? FileManager.default.removeItem(atPath: folder) }
     let started = try serversUnderTest.filter { !$0.setup.server.isTarget }.enumerated().map {
-      try ServerCluster($1, folder: "\(folder)/\($0)", processors: session.pinning?.servers)
+      try ServerCluster($1, $0, session)
     }
     defer { for server in started { server.stop() } }
     for server in started { for line in server.flagWarnings { session.output.progress("\(server.label): \(line)") } }
-    let servers: [any MeasuredServer] = started + (targets.isEmpty ? running : targets.map(\.server))
-    var suite = ServerSuite(
-      dataset, pinned: session.pinning?.description ?? "not pinned", output: session.output, pace: session.pace,
-      monitor: session.monitor)
-    suite.percentiles += [Metric(name: matrix.ask.latency)].compactMap { $0 }
-    (suite.repeatsDisturbed, suite.done) = (session.run.isMatrix, session.former?.done ?? [])
-    try suite.visit(targets[...]) { suite in
+    suite.servers = started + (targets.isEmpty ? running : targets.map(\.server))
+    try suite.visit(targets[...]) {
       for server in started {
         try suite.load(server)
         try suite.replicate(server)
       }
-      if !session.hasHeader { try writeHeader(servers, suite.driver, &session) }
-      try suite.run(servers, loads(dataset))
+      if session.header != nil { try probe(suite.servers, suite.driver, session) }
+      try session.run(loads(dataset).map(suite.step))
     }
-    if !session.run.isMatrix { suite.printTable(loads(dataset), servers.map(\.label)) }
   }
 
-  private func table(_ dataset: Dataset, _ target: RunningServer?) throws -> RecordTable? {
-    if case .file(let path) = dataset.source { return try RecordTable(file: path, prefix: dataset.keyPrefix) }
+  private func existingKeys(_ dataset: Dataset, _ target: RunningServer?) throws -> RecordTable? {
     guard dataset.source == .existing, let target else { return nil }
     let keys = try target.keys(under: dataset.keyPrefix, limit: Int(dataset.count))
     guard !keys.isEmpty else { throw BenchError("\(target.label) has no keys under the prefix \(dataset.keyPrefix)") }
@@ -178,9 +135,7 @@ struct ServerMatrix {
   }
 
   /// The header line records the probes, so that a resumed run chooses the same rates.
-  private mutating func writeHeader(_ servers: [any MeasuredServer], _ driver: ServerDriver, _ session: inout Session)
-    throws
-  {
+  private mutating func probe(_ servers: [any MeasuredServer], _ driver: ServerDriver, _ session: Session) throws {
     let before = seconds
     var found: [String: [String: Double]] = [:]
     for workload in needsProbes ? matrix.workloads : [] {
@@ -196,9 +151,19 @@ struct ServerMatrix {
     }
     probes = found
     session.pace.expect(seconds - before)
-    let head = session.run.head(
-      matrix, suite: "server", directory: session.folder, programs: serversUnderTest.programs, probes)
-    try session.output.result(head)
-    session.hasHeader = true
+    var (tests, line) = (JSONLine(), JSONLine())
+    for (test, rates) in found.sorted(by: { $0.key < $1.key }) {
+      tests.add(test, rates.sorted(by: <).reduce(into: JSONLine()) { $0.add($1.key, Int($1.value)) })
+    }
+    if session.settings.isMatrix { line.add("probes", tests) }
+    try session.writeHeader(adding: line)
+  }
+}
+
+extension Matrix {
+  /// Runs the matrix that `server` or `ycsb` has constructed.
+  func runServers(_ options: RunOptions) throws {
+    try MatrixRun(options: options).run(
+      ServerMatrix(matrix: self, serversUnderTest: options.programs.serversUnderTest(servers)))
   }
 }

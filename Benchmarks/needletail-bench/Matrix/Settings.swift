@@ -19,7 +19,7 @@ final class Settings {
   private static let requirements = [
     "limit": "the test range", "rates": "an open loop", "distribution": "tests other than multiget",
     "n": "generated or existing records", "shape key-size value-size": "generated records",
-    "data-file": "servers, and no 'existing'", "cert key": "TLS",
+    "data-file": "no 'existing'", "dir": "an engine, or a server that the benchmark starts", "cert key": "TLS",
     "protocol cacert user insecure-skip-tls-verify max-write-bytes": "a target",
     "tls auth members replicas endpoint socket memory":
       "a server that the benchmark starts; a target has TLS with https://",

@@ -1,12 +1,15 @@
 // A matrix of YCSB workloads that run for a fixed number of operations, so that all systems read the same records.
 import Foundation
 
-struct YCSBMatrix {
+struct YCSBMatrix: Suite {
   static let testNames = YCSBWorkload.core.map { "ycsb-" + $0.name }
   /// The valid numbers of records and of operations.
   static let counts = 1_000...100_000_000
 
-  let matrix: Matrix
+  let name = "ycsb"
+  /// Later measurements read records that earlier ones inserted.
+  let canResume = false
+  var matrix: Matrix
   let engines: [Setup<EngineName>]
   var serversUnderTest: [ServerUnderTest] = []
   /// An engine syncs each write.
@@ -36,49 +39,45 @@ struct YCSBMatrix {
     guard most < 1 << 30 else { throw BenchError("too many inserts: lower --operations or --reps") }
   }
 
+  private var secondsPerMeasurement: Double { 0.3 + Double(operations) * 15e-6 }
+  private var loadingSeconds: Double { Double(engines.count) * Double(dataset.count) * 20e-6 }
+
   var plan: MatrixPlan {
-    let count = matrix.repetitions * engines.count
-    let seconds =
-      Double(count * workloads.count) * (0.3 + Double(operations) * 15e-6) + Double(engines.count)
-      * Double(dataset.count) * 20e-6
+    let count = matrix.repetitions * (engines.count + serversUnderTest.count)
+    let seconds = Double(count * workloads.count) * secondsPerMeasurement + loadingSeconds
     var plan = MatrixPlan(seconds: seconds, configurations: engines.map(\.engineSummary), datasets: [dataset])
     for workload in workloads { plan.add("\(workload.summary); \(operations) operations", measurements: count) }
     return plan
   }
 
-  /// An interrupted run restarts from the beginning, because later measurements read records that earlier ones
-  /// inserted.
-  func run(_ run: MatrixRun) throws {
+  func prepare(_ session: Session) throws {
     try check()
-    // YCSB's record IDs are scattered over the whole range, including future inserts.
-    var all = dataset
-    all.count = most
-    Record.use(all)
-    let folder = try TemporaryDirectory(in: run.options.dir)
-    defer { folder.remove() }
-    let output = try run.output(after: nil)
-    try output.result(
-      run.head(
-        matrix, suite: "ycsb", directory: folder.path, programs: serversUnderTest.programs(after: engines.programs)))
+    try session.writeHeader()
     // Engines use all CPUs, so the client is pinned only if all systems are servers.
-    let pinning = run.options.noPin || !engines.isEmpty ? nil : Pinning()
-    let monitor = run.options.pauseMonitor
-    try pinning?.pinClient()
-    var targets = try engines.map { setup in
-      try YCSBTarget.engine(setup, folder: folder.path + "/" + setup.label, most: most, durable: isDurable)
-    }
+    try session.prepareClient(threads: engines.isEmpty ? 1 : nil)
+  }
+
+  func measure(_ dataset: Dataset, _ session: Session) throws {
+    // YCSB's record IDs are scattered over the whole range, including future inserts.
+    var all = engines.limitingKeys(of: dataset)
+    all.count = most
+    try session.use(all)
+    let conditions = ["operations": "\(operations)"]
+    var targets: [YCSBTarget] = []
     defer { for target in targets { target.close() } }
-    for (number, serverUnderTest) in serversUnderTest.enumerated() {
-      let server = try ServerCluster(
-        serverUnderTest, folder: "\(folder.path)/servers/\(number)", processors: pinning?.servers)
-      targets.append(.server(server, pinned: pinning?.description ?? "not pinned", monitor: monitor))
+    for setup in engines {
+      let folder = try session.directory(in: setup.directory) + "/" + setup.label
+      targets.append(try .engine(setup, folder: folder, most: Record.count, durable: isDurable))
+      targets[targets.count - 1].fields = try session.fields(suite: name, setup, conditions: conditions)
     }
-    var suite = YCSBSuite(
-      records: YCSBRecords(count: dataset.count, most: most), operations: operations, clients: clients,
-      repetitions: matrix.repetitions, output: output)
-    try suite.run(targets, workloads)
-    if !run.isMatrix { suite.printTable(workloads, targets) }
-    try output.finish(table: run.options.csv)
-    try run.printResults(output, folder: folder.path)
+    for (number, one) in serversUnderTest.enumerated() {
+      targets.append(.server(try ServerCluster(one, number, session), pinned: session.pinned, monitor: session.monitor))
+      targets[targets.count - 1].fields = try session.fields(suite: name, one.setup, conditions: conditions)
+    }
+    let records = YCSBRecords(count: dataset.source == .generated ? dataset.count : Record.count, most: Record.count)
+    let suite = YCSBSuite(targets, records: records, operations: operations, clients: clients)
+    try suite.load(for: workloads)
+    session.pace.expect(-loadingSeconds)
+    try session.run(workloads.map { suite.step($0, repetitions: matrix.repetitions, seconds: secondsPerMeasurement) })
   }
 }

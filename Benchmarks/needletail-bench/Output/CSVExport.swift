@@ -18,7 +18,9 @@ enum CSVExport {
         continue
       }
       rows.append(fields.merging(head) { own, _ in own })
-      let new = fields.keys.filter { !$0.hasSuffix("_hdr") && !(fields[$0] is [Any]) && !columns.contains($0) }
+      let new = fields.keys.filter {
+        !$0.hasSuffix("_hdr") && $0 != "conditions" && !(fields[$0] is [Any]) && !columns.contains($0)
+      }
       // Restore the line's field order, which the JSON parser does not keep.
       let places = new.map { name in (line.range(of: JSONLine.quoted(name) + ":")?.lowerBound ?? line.endIndex, name) }
       columns += places.sorted { $0 < $1 }.map(\.1)

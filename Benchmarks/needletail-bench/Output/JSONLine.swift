@@ -1,4 +1,5 @@
 // Builds one line of JSON. Its fields keep the order in which they were added.
+import Foundation
 
 struct JSONLine {
   private(set) var text = ""
@@ -39,6 +40,16 @@ struct JSONLine {
     begin(name)
     text += fields.line
   }
+
+  mutating func add(_ name: String, texts: [String]) {
+    begin(name)
+    text += "[" + texts.map(Self.quoted).joined(separator: ",") + "]"
+  }
+
+  mutating func append(_ other: JSONLine) { text += (text.isEmpty || other.text.isEmpty ? "" : ",") + other.text }
+
+  /// The fields as a reader of the line gets them.
+  var parsed: [String: Any] { (try? JSONSerialization.jsonObject(with: Data(line.utf8))) as? [String: Any] ?? [:] }
 
   var line: String { "{" + text + "}" }
 

@@ -52,6 +52,8 @@ final class Output {
     }
   }
 
+  var hasResults: Bool { order > 1 }
+
   /// The final result file. Nil if the results go to standard output, a device or a pipe.
   var path: String? { target?.path }
 
@@ -68,7 +70,7 @@ final class Output {
     if descriptor != STDOUT_FILENO, descriptor >= 0 { close(descriptor) }
     guard let target, access(target.partial, F_OK) == 0 else { return }
     // A file with only the header line is not worth keeping.
-    if order > 1 { progress("the partial results are in \(target.partial)") } else { unlink(target.partial) }
+    if hasResults { progress("the partial results are in \(target.partial)") } else { unlink(target.partial) }
   }
 
   /// Call when the run has succeeded. With `table`, a CSV file is written next to the result file.
@@ -149,17 +151,6 @@ final class Output {
 func beside(_ results: String, _ ending: String) -> String {
   let name = (results as NSString).deletingPathExtension + ending
   return name == results ? results + ending : name
-}
-
-/// Aligns the cells in columns: the first column to the left, and the others to the right.
-func aligned(_ rows: [[String]]) -> [String] {
-  var widths = [Int](repeating: 0, count: rows.map(\.count).max() ?? 0)
-  for row in rows {
-    for (i, cell) in row.enumerated() { widths[i] = max(widths[i], cell.count) }
-  }
-  return rows.map { row in
-    row.enumerated().map { i, cell in i == 0 ? padded(cell, -widths[0]) : padded(cell, widths[i] + 3) }.joined()
-  }
 }
 
 /// Fixed-width text for the tables on standard error.

@@ -10,9 +10,9 @@ struct EnvironmentMarkup {
       let some = runs.map(property).filter { !$0.isEmpty && seen.insert($0).inserted }
       return some.prefix(20).joined(separator: "; ") + (some.count > 20 ? "; and \(some.count - 20) more" : "")
     }
-    let configured = Set(analysis.results.lines.map { $0.label + ": " + $0.fields.text("config") }).filter {
-      !$0.hasSuffix(": ")
-    }
+    let configured = Set(
+      analysis.resultsByLoad.flatMap(\.participants).map { $0.label + ": " + Self.settings($0.lines[0]) }
+    ).filter { !$0.hasSuffix(": ") }
     let facts = [
       ("Machine", all(\.machine)),
       (
@@ -53,6 +53,13 @@ struct EnvironmentMarkup {
       ("Likely", "a difference above 5 %, with p < 0.05 before the correction or with all repetitions in agreement"),
     ]
     return facts.filter { !$0.1.isEmpty }.map { "<dt>\($0.0)</dt><dd>\($0.1.sanitized.markup)</dd>" }.joined()
+  }
+
+  /// An engine's `config` includes its options.
+  private static func settings(_ line: ResultLine) -> String {
+    let flags = line.fields["server"] == nil ? "" : line.fields.text("flags")
+    let config = flags.isEmpty ? line.fields.text("config") : flags + ", otherwise " + line.fields.text("config")
+    return [config, line.fields.text("filesystem")].filter { !$0.isEmpty }.joined(separator: "; ")
   }
 
   private static func programs(_ run: Run) -> String {

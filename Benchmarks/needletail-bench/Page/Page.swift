@@ -99,7 +99,7 @@ struct Page {
     <p class="ask"><label>Load <select id="load" class="live"></select><b class="still">\(analysis.names[first.load].markup)</b></label>
     <label>Metric <select id="figure" class="live"></select><b class="still">\(first.figure.menuName)</b></label></p>
     <div class="first" id="first" aria-live="polite">\(RankingMarkup(analysis: analysis, looks: looks).text(first))</div></section>
-    \(sweep)\(charts)\(timeline)\(matrix)\(engine)
+    \(engine)\(sweep)\(charts)\(timeline)\(matrix)
     <section class="fig" aria-labelledby="h-w"><h2 id="h-w">Environment and method</h2><dl>\(EnvironmentMarkup(analysis: analysis).text)</dl></section>
     <section class="fig" aria-labelledby="h-t"><h2 id="h-t">All results</h2>
     <div class="tools live"><label class="versus">Compare <select id="by"></select></label><label class="versus">with <select id="base"></select></label>
@@ -177,8 +177,9 @@ struct Page {
   }
 
   private var engine: String {
-    let text = EngineMarkup(analysis: analysis, looks: looks).text
-    return text.isEmpty ? "" : "<section class=\"fig\" aria-labelledby=\"h-e\">\(text)</section>"
+    EngineMarkup(analysis: analysis, looks: looks).map {
+      "<section class=\"fig\" aria-labelledby=\"h-e\">\($0.text)</section>"
+    } ?? ""
   }
 
   private static let shapes = [

@@ -85,6 +85,7 @@ extension Metric {
     case .capacity: "Capacity"
     case .diskBytes: "Disk/write"
     case .memory: "Peak memory"
+    case .size: "Size"
     }
   }
 
@@ -98,7 +99,7 @@ extension Metric {
     case .cpu: "server CPU time"
     case .upstreamCPU: "upstream CPU time"
     case .replicaCPU: "replica CPU time"
-    case .capacity, .diskBytes, .memory: name
+    case .capacity, .diskBytes, .memory, .size: name
     }
   }
 }

@@ -6,8 +6,8 @@ struct ReportCommand: ParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "report", abstract: "Ranks the configurations in result files, as text or as an HTML report.",
     discussion: """
-      Reads the results of any subcommand and version. Several files are combined: runs of the same binaries add \
-      repetitions, and other binaries add configurations.
+      Reads the results of any subcommand and version. Several files are combined: runs with the same binaries, \
+      settings, file system and input files add repetitions. Other runs are shown side by side.
 
       A difference is marked 'sure' if it exceeds 5% and is statistically significant (p < 0.05) after correction \
       for all comparisons in its table. It is marked 'likely' if it is significant only without that correction, or \

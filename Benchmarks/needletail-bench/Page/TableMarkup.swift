@@ -162,7 +162,7 @@ extension Analysis {
       figures.filter { figure in rankings.contains { $0.figure == figure } }
     }
     return ifMeasured(.capacity) + [.rate] + shown + [.maximum, .cpu]
-      + ifMeasured(.upstreamCPU, .replicaCPU, .diskBytes, .memory)
+      + ifMeasured(.upstreamCPU, .replicaCPU, .diskBytes, .memory, .size)
   }
 }
 

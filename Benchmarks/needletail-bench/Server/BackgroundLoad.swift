@@ -40,7 +40,7 @@ extension BackgroundLoad {
   }
 
   private static func axis(_ test: ServerTest, limit: Int?, rates: [Double]) -> [BackgroundLoad] {
-    rates.map { BackgroundLoad(test: test, limit: test == .range ? limit ?? 100 : nil, rate: $0) }
+    rates.map { BackgroundLoad(test: test, limit: limit ?? test.row.limit, rate: $0) }
   }
 
   /// `put@1k`, `put@0/1k/5k` or `range:10k@5`.
@@ -48,7 +48,7 @@ extension BackgroundLoad {
     let parts = text.components(separatedBy: "@")
     let names = parts[0].components(separatedBy: ":")
     guard parts.count == 2, let test = ServerTest.allCases.first(where: { $0.rawValue == names[0] }) else { return nil }
-    let limit = names.count == 2 && test == .range ? parseCount(names[1], limits) : nil
+    let limit = names.count == 2 && test.row.limit != nil ? parseCount(names[1], limits) : nil
     let rates = parts[1].components(separatedBy: "/").map(rate)
     guard names.count == 1 || limit != nil, !rates.contains(nil) else { return nil }
     return axis(test, limit: limit, rates: rates.compactMap { $0 })
@@ -58,7 +58,8 @@ extension BackgroundLoad {
     _ = (try settings.required("test"), try settings.required("rate"))
     let tests = "one of " + ServerTest.allCases.map(\.rawValue).joined(separator: ", ")
     let test = try settings.value("test", tests) { name in ServerTest.allCases.first { $0.rawValue == name } } ?? .get
-    let limit = test == .range ? try settings.value("limit", "a number from 1 to 1M") { parseCount($0, limits) } : nil
+    let limit =
+      test.row.limit != nil ? try settings.value("limit", "a number from 1 to 1M") { parseCount($0, limits) } : nil
     let rates = try settings.values("rate", "a rate in requests/s, or a list of rates", rate) ?? []
     _ = try settings.finish("for this test")
     return axis(test, limit: limit, rates: rates)

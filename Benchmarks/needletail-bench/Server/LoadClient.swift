@@ -21,6 +21,7 @@ final class LoadClient<Wire: ServerWire> {
     var operation: ServerOperation
     /// When the request was sent, or was due.
     var since: UInt64
+    var isMiss = false
   }
 
   private final class Link {
@@ -48,6 +49,8 @@ final class LoadClient<Wire: ServerWire> {
   private let access: ServerAccess
   @exclusivity(unchecked) private var links: [Link] = []
   private let poll: Int32
+  /// epoll_pwait2 needs Linux 5.11, and older container runtimes deny it.
+  private var hasPreciseWait = true
   private let events: UnsafeMutableBufferPointer<epoll_event>
 
   /// `numbers` are the indexes of this thread's connections among all connections of the load.
@@ -110,6 +113,7 @@ final class LoadClient<Wire: ServerWire> {
     while inFlight > 0 {
       let isActive = try wait(nanoseconds: 10_000_000_000) { number, slot, isSuccess in
         result.record(slot.operation.step, since: slot.since, now: now, isSuccess: isSuccess)
+        if slot.isMiss { result.misses += 1 }
         inFlight -= 1
         issueNext(number, slot: slot.index)
       }
@@ -125,8 +129,9 @@ final class LoadClient<Wire: ServerWire> {
   @inline(__always)
   func admits(_ operation: ServerOperation) -> Bool {
     guard let gate else { return true }
-    let writes = operation.test == .put || operation.writesBack
-    return (!writes || gate.remainingPuts > reservedPuts) && gate.admits(isPut: writes)
+    guard operation.test == .put || operation.writesBack else { return !gate.isClosed }
+    return (reservedPuts == 0 || gate.remainingPuts > reservedPuts)
+      && gate.admitsPut(bytes: Record.length(of: operation.id))
   }
 
   /// Writes a request into a free slot of a connection. The next flush sends it.
@@ -159,12 +164,7 @@ final class LoadClient<Wire: ServerWire> {
   /// Waits for the sockets, and calls `done` with the connection's number for each finished request. False on timeout.
   @inline(__always)
   func wait(nanoseconds pause: UInt64, _ done: (Int, Slot, _ isSuccess: Bool) -> Void) throws -> Bool {
-    var timeout = timespec(tv_sec: Int(pause / 1_000_000_000), tv_nsec: Int(pause % 1_000_000_000))
-    // epoll_pwait2 needs Linux 5.11, so only fractions of a second use it.
-    let ready =
-      timeout.tv_nsec == 0
-      ? epoll_wait(poll, events.baseAddress, Int32(events.count), Int32(timeout.tv_sec * 1_000))
-      : epoll_pwait2(poll, events.baseAddress, Int32(events.count), &timeout, nil)
+    let ready = readyEvents(within: pause)
     if ready < 0, errno != EINTR { throw BenchError("epoll_wait: \(String(cString: strerror(errno)))") }
     for i in 0..<max(0, Int(ready)) {
       let number = Int(events[i].data.u64)
@@ -177,12 +177,29 @@ final class LoadClient<Wire: ServerWire> {
   }
 
   @inline(__always)
+  private func readyEvents(within pause: UInt64) -> Int32 {
+    var timeout = timespec(tv_sec: Int(pause / 1_000_000_000), tv_nsec: Int(pause % 1_000_000_000))
+    let count = Int32(events.count)
+    if timeout.tv_nsec == 0 { return epoll_wait(poll, events.baseAddress, count, Int32(timeout.tv_sec * 1_000)) }
+    if hasPreciseWait {
+      let ready = epoll_pwait2(poll, events.baseAddress, count, &timeout, nil)
+      guard ready < 0, errno == ENOSYS || errno == EPERM else { return ready }
+      hasPreciseWait = false
+    }
+    // One `fd_set` holds only 1,024 descriptors.
+    var sets = [fd_set](repeating: fd_set(), count: Int(poll) / 1024 + 1)
+    sets.withUnsafeMutableBytes { $0[Int(poll) / 8] = 1 << (poll % 8) }
+    let ready = pselect(poll + 1, &sets, nil, nil, &timeout, nil)
+    return ready > 0 ? epoll_wait(poll, events.baseAddress, count, 0) : ready
+  }
+
+  @inline(__always)
   private func receive(_ number: Int, _ done: (Int, Slot, Bool) -> Void) throws {
     let link = links[number]
     guard try link.connection.channel.receive() else { throw ConnectionError("the server closed a connection") }
     now = nanoseconds()
     while let response = try link.connection.nextResponse() {
-      guard response.slot < depth, let slot = link.slots[response.slot].take() else {
+      guard response.slot < depth, var slot = link.slots[response.slot].take() else {
         throw BenchError("a response without a request")
       }
       guard response.status == 0 else {
@@ -192,8 +209,10 @@ final class LoadClient<Wire: ServerWire> {
       }
       if let sum = checksum {
         checksum = sum &+ (try slot.operation.digest(response.body, isProtobuf: Wire.self != RedisWire.self))
-      } else {
+      } else if Record.isKnown {
         try Wire.check(response.body, slot.operation)
+      } else {
+        slot.isMiss = try slot.operation.isMiss(response.body, isProtobuf: Wire.self != RedisWire.self)
       }
       if slot.operation.writesBack {
         let put = ServerOperation(test: .put, id: slot.operation.id, step: slot.operation.step)

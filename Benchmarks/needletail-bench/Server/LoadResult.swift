@@ -13,6 +13,8 @@ struct LoadResult {
   /// Successful requests. Failed requests have no latency.
   var requests = 0
   var errors = 0
+  /// The successful requests that did not find a target's existing keys.
+  var misses = 0
   var nanoseconds: UInt64 = 0
   var latencies = makeLatencies()
   private(set) var intervals: [Interval] = []
@@ -66,6 +68,7 @@ struct LoadResult {
   mutating func add(_ other: LoadResult) {
     requests += other.requests
     errors += other.errors
+    misses += other.misses
     nanoseconds = max(nanoseconds, other.nanoseconds)
     latencies.add(other.latencies)
     reachedWriteLimit = reachedWriteLimit || other.reachedWriteLimit

@@ -17,7 +17,7 @@ final class LocalReader: LoadThread {
 
   func run(seconds: Double, interval: Double?, seed: UInt64) throws -> LoadResult {
     let (length, interval) = (UInt64(seconds * 1e9), interval.map { UInt64($0 * 1e9) })
-    let key = UnsafeMutableRawPointer.allocate(byteCount: Record.keyLength, alignment: 1)
+    let key = UnsafeMutableRawPointer.allocate(byteCount: Record.keyLengthMax, alignment: 1)
     defer { key.deallocate() }
     guard let rate else { return try closedLoop(length, interval: interval, key: key) }
     return try openLoop(Schedule(rate: rate, nanoseconds: length, seed: seed), interval: interval, key: key)
@@ -77,7 +77,7 @@ final class LocalReader: LoadThread {
 
   @inline(__always) private func nextKey(into key: UnsafeMutableRawPointer) -> UInt64 {
     let id = source.next().id
-    Record.writeKey(number: 2 * id, to: key)
+    Record.writeKey(id: id, to: key)
     return id
   }
 

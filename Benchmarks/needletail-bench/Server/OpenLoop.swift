@@ -206,6 +206,7 @@ struct OpenLoop<Wire: ServerWire> {
     let client = client
     return try client.wait(nanoseconds: pause(from: now)) { number, slot, isSuccess in
       result.record(slot.operation.step, since: slot.since, now: client.now, isSuccess: isSuccess)
+      if slot.isMiss { result.misses += 1 }
       if isSuccess { trend.record(due: slot.since &- schedule.start, latency: client.now &- slot.since) }
       if client.now > schedule.end { open.outstanding += 1 }
       free.append((number, slot.index))

@@ -14,7 +14,9 @@ final class ServerCluster: MeasuredServer {
   private let processors: String?
   private let device: Device?
 
-  init(_ one: ServerUnderTest, folder: String, processors: String?) throws {
+  init(_ one: ServerUnderTest, _ number: Int, _ session: Session) throws {
+    let folder = try session.directory(in: one.setup.directory) + "/servers/\(number)"
+    let processors = session.pinning?.servers
     (setup, replicaProgram, self.folder, self.processors) = (one.setup, one.replicaProgram, folder, processors)
     let count = setup.server.members
     let ports = try ServerProcess.reservePorts(2 * count)
@@ -25,8 +27,9 @@ final class ServerCluster: MeasuredServer {
         starting: member, program: one.program, folder: "\(folder)/\(number)", processors: processors,
         place: MemberPorts(port: ports[count + number], peerPorts: Array(ports[..<count]), number: number))
     }
-    device = Device(of: folder)
     for member in members { try member.waitUntilReady() }
+    device = Device(of: one.setup.ownDataDirectory ?? folder)
+    try members[0].rejectForeignKeys(setup)
     if setup.server.auth, name.isEtcdCompatible { try enableAuthentication() }
   }
 

@@ -70,7 +70,7 @@ struct ServerCommand: ParsableCommand {
     let workloads = list(flags.tests ?? "").compactMap(ServerWorkload.init(name:))
     return flags.members ?? "1" == "1" && flags.replicas ?? "0" == "0" && flags.events == nil
       && !workloads.contains(where: \.needsOrderedKeys)
-      && !["range", "count"].contains { flags.beside?.contains($0) == true }
+      && !BackgroundLoad.all(in: flags.beside ?? "").contains(where: \.workload.needsOrderedKeys)
   }
 
   private func matrix() throws -> Matrix {
@@ -96,7 +96,12 @@ struct ServerCommand: ParsableCommand {
     if hasDefaultServers, suitsRedis, !matrix.servers.contains(where: { $0.base == .redis }) {
       printToStderr("redis-server is not installed: skipped")
     }
-    var servers = ServerMatrix(matrix, try options.programs.serversUnderTest(matrix.servers))
-    try servers.run(MatrixRun(options: options))
+    if flags.target != nil, loads == nil {
+      let most = matrix.loads.map { $0.connections[0] * ($0.depth?[0] ?? 1) }.max() ?? 0
+      printToStderr(
+        "warning: the default loads keep up to \(grouped("\(most)")) requests in flight, which can overload the target; "
+          + "for a production cluster, start with --loads 1x1,8x1")
+    }
+    try matrix.runServers(options)
   }
 }

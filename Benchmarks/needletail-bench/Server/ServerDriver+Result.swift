@@ -10,8 +10,6 @@ extension ServerDriver {
     var upstream_ns: UInt64?
     /// A client thread, or the CPUs that the client threads share, were more than 90 % busy.
     var isClientBound = false
-    /// The number of attempts. A disturbed measurement is repeated.
-    var tries = 1
     /// The puts of the load's `writer`.
     var written: Int?
     /// The duration of the restart before the measurement.
@@ -39,7 +37,7 @@ extension ServerDriver.ServerMeasurement {
   /// The share of the machine that pauses and other processes took.
   var disturbance: Double {
     let paused = Double((pauses ?? []).reduce(0) { $0 + $1.length }) / Double(max(1, result.nanoseconds))
-    return paused + (usage.isDisturbed ? usage.foreign : 0)
+    return paused + (usage.disturbance ?? 0)
   }
 
   /// Whether pauses of the machine could explain one of these percentiles.

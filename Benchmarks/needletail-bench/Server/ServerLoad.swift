@@ -63,12 +63,6 @@ struct ServerLoad {
     return (dataset + workload.details + client + events.map(\.description) + beside + others).joined(separator: ", ")
   }
 
-  func place(_ label: String, _ repetition: Int) -> MeasurementID {
-    MeasurementID(
-      label: label, test: testName, shape: [shape.connections, shape.depth], rate: rate ?? 0, variant: variant,
-      repetition: repetition)
-  }
-
   var warmUpSeconds: Double { max(seconds / 10, rate == nil ? 0 : 0.2) }
 
   /// The estimated seconds, including the warm-up or restart and the connection setup.
@@ -76,17 +70,6 @@ struct ServerLoad {
     let one = 0.05 + seconds + (isCold || restarts ? 1 : 0) + (isCold ? 0 : warmUpSeconds)
     return isSearch ? CapacitySearch.typicalMeasurementCount * (one + 0.2) : one
   }
-}
-
-/// Identifies a measurement within a run. It can be reconstructed from the result line.
-struct MeasurementID: Hashable {
-  var label: String
-  var test: String
-  /// Connections and depth, or threads.
-  var shape: [Int]
-  var rate = 0.0
-  var variant = ""
-  var repetition: Int
 }
 
 extension ServerSuite {

@@ -118,6 +118,7 @@ extension Setup<ServerName> {
     ]
     if !words.isEmpty { parts.append(words.joined(separator: " ")) }
     if let program { parts.append("program \(program)") }
+    if let directory { parts.append("dir \(directory)") }
     if !wrapper.isEmpty { parts.append("under " + wrapper.joined(separator: " ")) }
     if server.members > 1 { parts.append("\(server.members) members, endpoint \(server.endpoint)") }
     if server.replicas > 0 { parts.append(counted("\(server.replicas)", "replica")) }

@@ -8,14 +8,19 @@ enum ServerTest: String, CaseIterable {
 
   static let allCases: [ServerTest] = [.get, .put, .range, .count, .multiget]
 
-  var rpc: RPC {
+  /// What matrices and flags need to know about a test. `limit` is the default number of keys, if the test takes one.
+  var row: (rpc: RPC, needsOrderedKeys: Bool, limit: Int?) {
     switch self {
-    case .get, .range, .count: .range
-    case .put: .put
-    case .multiget: .txn
-    case .remove: .deleteRange
+    case .get: (.range, false, nil)
+    case .put: (.put, false, nil)
+    case .range: (.range, true, 100)
+    case .count: (.range, true, nil)
+    case .multiget: (.txn, false, nil)
+    case .remove: (.deleteRange, false, nil)
     }
   }
+
+  var rpc: RPC { row.rpc }
 }
 
 struct ServerOperation {
@@ -41,10 +46,10 @@ struct ServerOperation {
   /// An upper bound of the encoded request, in any protocol.
   var capacity: Int {
     switch test {
-    case .get, .remove: 64 + Record.keyLength
-    case .put: 64 + Record.length
-    case .range, .count: 64 + Record.keyLength + Record.prefixEnd.count
-    case .multiget: Self.multigetKeys * (32 + Record.keyLength)
+    case .get, .remove: 64 + Record.keyLengthMax
+    case .put: 64 + Record.length(of: id)
+    case .range, .count: 64 + Record.keyLengthMax + Record.prefixEnd.count
+    case .multiget: Self.multigetKeys * (32 + Record.keyLengthMax)
     }
   }
 
@@ -93,7 +98,6 @@ struct ServerOperation {
     case .put, .remove: break
     case .get: try Record.check(try rangedValue(of: message), id: id)
     case .range, .count:
-      guard Record.isKnown else { return }
       // A workload with inserts may have added records.
       let expected = min(Record.count - min(id, Record.count), test == .range ? UInt64(limit) : .max)
       let found = test == .range ? try fields(2, of: message).count : try count(of: message)
@@ -109,15 +113,20 @@ struct ServerOperation {
     }
   }
 
+  /// Whether a response lacks one of the requested keys. An empty value is no miss.
+  func isMiss(_ body: UnsafeRawBufferPointer, isProtobuf: Bool) throws -> Bool {
+    guard test == .multiget else { return isProtobuf ? try count(of: body) == 0 : body.baseAddress == nil }
+    guard isProtobuf else { return try RedisWire.elements(body).contains { $0.baseAddress == nil } }
+    return try fields(3, of: body).flatMap { try fields(1, of: $0) }.contains { try count(of: $0) == 0 }
+  }
+
   /// The checksum that an engine's get or scan returns for the same records.
   func digest(_ body: UnsafeRawBufferPointer, isProtobuf: Bool) throws -> UInt64 {
     guard test == .get || test == .range else { return 0 }
     guard test == .range else {
       let value = isProtobuf ? try rangedValue(of: body) : body
-      guard value.count == Record.valueLength, let start = value.baseAddress else {
-        throw BenchError("a record is missing")
-      }
-      return Record.digest(start, value.count)
+      guard value.count == Record.valueLength(of: id) else { throw BenchError("a record is missing") }
+      return value.baseAddress.map { Record.digest($0, value.count) } ?? 0
     }
     var sum: UInt64 = 0
     try forEachPair(of: body) { key, value in
@@ -223,10 +232,7 @@ struct RequestWriter {
     append(UInt8(48 + number % 10))
   }
 
-  mutating func appendKey(_ id: UInt64) {
-    Record.writeKey(number: 2 * id, to: start + count)
-    count += Record.keyLength(of: id)
-  }
+  mutating func appendKey(_ id: UInt64) { count += Record.writeKey(id: id, to: start + count) }
 
   /// The key is field 1 of every request.
   mutating func appendKeyField(_ id: UInt64) {
@@ -235,8 +241,5 @@ struct RequestWriter {
     appendKey(id)
   }
 
-  mutating func appendValue(_ id: UInt64) {
-    Record.writeValue(id: id, to: start + count)
-    count += Record.valueLength(of: id)
-  }
+  mutating func appendValue(_ id: UInt64) { count += Record.writeValue(id: id, to: start + count) }
 }

@@ -21,6 +21,7 @@ final class ServerProcess {
   private let isReplica: Bool
   private let memory: MemoryGroup?
   private let folder: String
+  private let ownDataDirectory: String?
   /// Apart from `folder`, whose path may be too long for a Unix socket.
   private let socketDirectory: TemporaryDirectory?
   private var log: String { folder + "/log" }
@@ -44,7 +45,7 @@ final class ServerProcess {
     var setup = setup
     setup.server.tls = setup.server.tls || setup.hasCertificateFlags
     (name, label, flags, port, self.folder) = (setup.base, setup.label, setup.words, place.port, folder)
-    isReplica = place.isReplica
+    (isReplica, ownDataDirectory) = (place.isReplica, setup.ownDataDirectory)
     socketDirectory = setup.server.socket == .unix ? try TemporaryDirectory(in: nil) : nil
     let socket = socketDirectory.map { $0.path + "/socket" }
     clientAddress = try socket.map { try Address(path: $0) } ?? .loopback(port)
@@ -153,7 +154,7 @@ final class ServerProcess {
   }
 
   /// Call while the server is stopped.
-  func evictFiles() { syncFiles(below: folder, evicts: true) }
+  func evictFiles() { syncFiles(below: ownDataDirectory ?? folder, evicts: true) }
 
   /// Zero after the process has exited.
   var footprint: Footprint { Footprint(withHugePagesOf: process.processIdentifier) }

@@ -2,17 +2,6 @@
 import Histogram
 
 extension JSONLine {
-  /// The fields that name a server's configuration.
-  init(suite: String, _ setup: Setup<ServerName>) {
-    self.init()
-    add("suite", suite)
-    add("server", setup.base.rawValue)
-    add("label", setup.label)
-    add("flags", setup.words.joined(separator: " "))
-    add("face", setup.base == .needletailLocal ? "local" : setup.base.protocolName)
-    if let memory = setup.server.memory { add("memory", memory) }
-  }
-
   /// Adds the pauses of the machine and the server's resource usage.
   mutating func add(_ measurement: ServerDriver.ServerMeasurement, writes: Int) {
     add(measurement.pauses, start: measurement.result.start, length: measurement.result.nanoseconds)
@@ -25,26 +14,11 @@ extension JSONLine {
 }
 
 extension ServerSuite {
-  /// The result of a whole search.
-  func line(
-    _ load: ServerLoad, _ server: any MeasuredServer, _ repetition: Int, _ search: CapacitySearch, seconds: Double
-  ) -> JSONLine {
-    var line = line(load, server, repetition)
-    line.add("capacity_per_s", figure: search.capacity)
-    line.add("limited_by", search.limiter.rawValue)
-    line.add("search_seconds", figure: seconds)
-    line.add("errors", 0)
-    line.add("config", configuration(server))
-    return line
-  }
-
-  func line(
-    _ load: ServerLoad, _ server: any MeasuredServer, _ repetition: Int, _ measurement: ServerDriver.ServerMeasurement
-  )
+  /// The measured fields.
+  func fields(_ measurement: ServerDriver.ServerMeasurement, _ load: ServerLoad, _ server: any MeasuredServer)
     -> JSONLine
   {
-    var line = line(load, server, repetition)
-    line.add("tries", measurement.tries)
+    var line = JSONLine()
     describe(measurement.result, &line)
     if let series = measurement.result.series(load, resources: measurement.resources?.intervals ?? []) {
       line.add("intervals", series)
@@ -70,16 +44,19 @@ extension ServerSuite {
     return line
   }
 
-  private func line(_ load: ServerLoad, _ server: any MeasuredServer, _ repetition: Int) -> JSONLine {
-    var line = JSONLine(suite: "server", server.setup)
-    describe(server.setup, &line)
+  /// The fields that say what is measured. The steps of a search pass the `seconds` of the search.
+  func fields(_ load: ServerLoad, _ setup: Setup<ServerName>, seconds: Double? = nil) throws -> JSONLine {
+    let conditions = [
+      "seconds": JSONLine.figure(seconds ?? load.seconds), "interval": load.interval.map(JSONLine.figure),
+    ]
+    var line = try session.fields(suite: "server", setup, conditions: conditions)
+    describe(setup, &line)
     describe(load, &line)
-    line.add("rep", repetition)
     return line
   }
 
-  private func configuration(_ server: any MeasuredServer) -> String {
-    "\(server.configuration); \(server.setup.server.reads) reads; \(pinned)"
+  func configuration(_ server: any MeasuredServer) -> String {
+    "\(server.configuration); \(server.setup.server.reads) reads; \(session.pinned)"
   }
 
   private func describe(_ setup: Setup<ServerName>, _ line: inout JSONLine) {
@@ -99,13 +76,10 @@ extension ServerSuite {
 
   private func describe(_ load: ServerLoad, _ line: inout JSONLine) {
     line.add("test", load.testName)
-    line.add("data", dataset.sourceName)
-    line.add("shape", Record.shape.rawValue)
+    if let mix = load.workload.mix { line.add("mix", mix.mix) }
+    line.addRecords()
     line.add("connections", load.shape.connections)
     line.add("depth", load.shape.depth)
-    line.add("key_bytes", Record.table?.meanKeyLength ?? Record.keyLength)
-    line.add("value_bytes", figure: Record.isKnown ? Double(Record.table?.meanValueLength ?? Record.valueLength) : .nan)
-    line.add("n", Int(driver.records))
     if let limit = load.workload.limit { line.add("limit", limit) }
     line.add("distribution", load.workload.distribution.rawValue)
     line.add("client_threads", load.clientThreads)
@@ -137,6 +111,7 @@ extension ServerSuite {
     }
     line.add("requests", result.requests)
     line.add("errors", result.errors)
+    line.add("misses", min(result.misses, result.requests))
     line.add("requests_per_s", figure: result.rate)
     line.add("ops_per_s", figure: result.rate)
     line.add(result.latencies, microseconds: true)

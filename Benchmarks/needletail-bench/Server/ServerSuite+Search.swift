@@ -1,8 +1,8 @@
 // Runs one capacity search. Each step is written as an ordinary result, and a final result has the capacity.
 
 extension ServerSuite {
-  mutating func search(_ load: ServerLoad, _ limit: LatencyLimit, _ server: any MeasuredServer, _ repetition: Int)
-    throws
+  func search(_ load: ServerLoad, _ limit: LatencyLimit, _ server: any MeasuredServer, _ repetition: Int)
+    throws -> Trial.Attempt
   {
     let start = pace.elapsed
     // The deadline. With the default duration of a measurement, a search takes under a minute.
@@ -21,19 +21,25 @@ extension ServerSuite {
       }
       count += 1
       let measurement = try driver.measure(server, step, seed: UInt64(repetition) << 8 | UInt64(count))
-      try record(measurement, step, server, repetition)
+      let attempt = attempt(measurement, step, server)
+      if let measured = attempt.fields {
+        try output.result(fields(step, server.setup, seconds: load.seconds).result(measured, repetition: repetition))
+        output.progress(padded(pace.text, 10) + "      \(step.name)  \(server.label) " + attempt.text)
+      }
       if measurement.reachedWriteLimit {
         search.stop(.writeLimit)
       } else {
         search.record(measurement.outcome(step, limit))
       }
     }
-    pace.finish(load.expected, took: pace.elapsed - start)
-    try output.result(line(load, server, repetition, search, seconds: pace.elapsed - start))
+    var line = JSONLine()
+    line.add("capacity_per_s", figure: search.capacity)
+    line.add("limited_by", search.limiter.rawValue)
+    line.add("search_seconds", figure: pace.elapsed - start)
+    line.add("errors", 0)
+    line.add("config", configuration(server))
     let found = search.capacity > 0 ? padded(readable(search.capacity), 10) + " requests/s" : "no rate meets the limit"
-    output.progress(
-      heading(load, server, repetition) + found + (search.limiter == .server ? "" : "   (\(search.limiter.note))"))
-    table.add(capacity: search.capacity, load, server.label)
+    return Trial.Attempt(fields: line, text: found + (search.limiter == .server ? "" : "   (\(search.limiter.note))"))
   }
 }
 

@@ -1,30 +1,23 @@
-// Measures each load on each server, interleaved, and writes the results and a table.
+// The steps that measure servers on the current records.
 import Foundation
 import Histogram
 
-extension Rng: RandomNumberGenerator {}
-
-struct ServerSuite {
-  let dataset: Dataset
-  let pinned: String
-  let output: Output
-  let pace: RunEstimate
-  /// Repeats a measurement that other processes or pauses of the machine have disturbed.
-  var repeatsDisturbed = false
-  /// The percentiles for which pauses justify a repeat.
-  var percentiles: [Metric] = [.p50, .p99]
-  /// The measurements that an interrupted run has completed.
-  var done: Set<MeasurementID> = []
-
+final class ServerSuite {
+  let session: Session
   let driver: ServerDriver
-  var table = ServerTable()
+  /// They may start after the steps are made.
+  var servers: [any MeasuredServer] = []
+  private let setups: [Setup<ServerName>]
+  /// The percentiles for which pauses justify a repeat.
+  private let percentiles: [Metric]
   /// Measurements that a target's write limit shortened or prevented, by the target's label.
   private var limited: [String: Int] = [:]
+  var output: Output { session.output }
+  var pace: RunEstimate { session.pace }
 
-  /// `Record` must be set to the dataset.
-  init(_ dataset: Dataset, pinned: String, output: Output, pace: RunEstimate, monitor: PauseMonitor?) {
-    (self.dataset, self.pinned, self.output, self.pace) = (dataset, pinned, output, pace)
-    driver = ServerDriver(records: Record.count, monitor: monitor)
+  init(_ setups: [Setup<ServerName>], _ session: Session, asked: Metric?) {
+    (self.setups, self.session, percentiles) = (setups, session, [.p50, .p99, asked].compactMap { $0 })
+    driver = ServerDriver(records: Record.count, monitor: session.monitor)
   }
 
   /// Puts every record once.
@@ -46,8 +39,8 @@ struct ServerSuite {
   }
 
   /// Loads the targets' records, runs `body` and deletes them again.
-  mutating func visit(_ targets: ArraySlice<TargetRecords>, _ body: (inout ServerSuite) throws -> Void) throws {
-    guard let target = targets.first else { return try body(&self) }
+  func visit(_ targets: ArraySlice<TargetRecords>, _ body: () throws -> Void) throws {
+    guard let target = targets.first else { return try body() }
     let (label, limit) = (target.server.label, target.gate.limit)
     output.progress("\(label): the write limit is \(limit.source)")
     try target.removing {
@@ -56,109 +49,62 @@ struct ServerSuite {
     }
     guard let count = limited[label] else { return }
     let warning =
-      "\(label): the write limit of \(limit.puts) puts shortened or skipped \(count) of the measurements; "
+      "\(label): the write limit of \(target.gate.admittedPuts + target.gate.remainingPuts) puts shortened or skipped \(count) of the measurements; "
       + "lower --seconds, --reps or --rates, or \(limit.remedy)"
-    guard !table.isEmpty else { throw BenchError(warning) }
+    guard output.hasResults else { throw BenchError(warning) }
     output.progress(warning)
   }
 
-  /// Stops after a complete repetition if the next one would exceed the time budget.
-  mutating func run(_ servers: [any MeasuredServer], _ loads: [ServerLoad]) throws {
-    let last = loads.map(\.repetitions).max() ?? 0
-    pace.expect(-(1...max(1, last)).reduce(0) { $0 + seconds(loads, servers, $1) { $0 } })
-    for repetition in 1...max(1, last) {
-      let due = loads.filter { repetition <= $0.repetitions }
-      guard repetition == 1 || pace.fitsBudget(for: seconds(loads, servers, repetition) { !$0 }) else {
-        output.progress("time budget exhausted after \(repetition - 1) of \(last) repetitions")
-        break
-      }
-      // Shuffle the servers, so that none always runs after the same other server.
-      var rng = Rng(seed: UInt64(repetition))
-      for load in due {
-        for server in servers.shuffled(using: &rng) where !load.without.contains(server.label) {
-          if done.contains(load.place(server.label, repetition)) { continue }
-          try measure(load, server, repetition)
-        }
-      }
+  func step(_ load: ServerLoad) throws -> Step {
+    let trials = try setups.filter { !load.without.contains($0.label) }.map { setup in
+      Trial(
+        label: setup.label, fields: try fields(load, setup), seconds: load.expected,
+        isRepeatable: load.events.isEmpty && load.workload.mix?.inserts != true,
+        isPossible: { self.admits(load, self.server(setup)) },
+        attempt: { [self] repetition in
+          if let limit = load.latencyLimit { return try search(load, limit, server(setup), repetition) }
+          return attempt(try driver.measure(server(setup), load, seed: UInt64(repetition)), load, server(setup))
+        })
     }
+    return Step(title: load.name, repetitions: load.repetitions, trials: trials)
   }
 
-  /// The estimated seconds of a repetition. `counts` selects either the completed or the remaining measurements.
-  private func seconds(
-    _ loads: [ServerLoad], _ servers: [any MeasuredServer], _ repetition: Int, _ counts: (_ isDone: Bool) -> Bool
-  ) -> Double {
-    loads.filter { repetition <= $0.repetitions }.reduce(0) { sum, load in
-      let due = servers.count { server in
-        !load.without.contains(server.label) && counts(done.contains(load.place(server.label, repetition)))
-      }
-      return sum + load.expected * Double(due)
-    }
+  private func server(_ setup: Setup<ServerName>) -> any MeasuredServer {
+    servers.filter { $0.label == setup.label }[0]
   }
 
-  /// Returns the least disturbed of up to three attempts, regardless of their results.
-  private func measured(_ load: ServerLoad, _ server: any MeasuredServer, seed: UInt64) throws
-    -> ServerDriver.ServerMeasurement
+  private func admits(_ load: ServerLoad, _ server: any MeasuredServer) -> Bool {
+    guard load.workload.writes || load.writesInBackground, server.gate?.remainingPuts == 0 else { return true }
+    limited[server.label, default: 0] += 1
+    return false
+  }
+
+  func attempt(_ measurement: ServerDriver.ServerMeasurement, _ load: ServerLoad, _ server: any MeasuredServer)
+    -> Trial.Attempt
   {
-    var best = try driver.measure(server, load, seed: seed)
-    while repeatsDisturbed, load.events.isEmpty, best.usage.isDisturbed || best.isPaused(load, at: percentiles),
-      best.tries < 3, pace.fitsBudget(besides: load.expected)
-    {
-      var again = try driver.measure(server, load, seed: seed)
-      again.tries = best.tries + 1
-      if again.disturbance < best.disturbance { best = again } else { best.tries += 1 }
-    }
-    return best
-  }
-
-  private mutating func measure(_ load: ServerLoad, _ server: any MeasuredServer, _ repetition: Int) throws {
-    if load.workload.writes || load.writesInBackground, server.gate?.remainingPuts == 0 {
-      limited[server.label, default: 0] += 1
-      return pace.expect(-load.expected)
-    }
-    if let limit = load.latencyLimit { return try search(load, limit, server, repetition) }
-    let before = pace.elapsed
-    let measurement = try measured(load, server, seed: UInt64(repetition))
-    pace.finish(load.expected, took: (pace.elapsed - before) / Double(measurement.tries))
-    try record(measurement, load, server, repetition)
-  }
-
-  mutating func record(
-    _ measurement: ServerDriver.ServerMeasurement, _ load: ServerLoad, _ server: any MeasuredServer, _ repetition: Int
-  ) throws {
     let result = measurement.result
     if measurement.reachedWriteLimit {
       limited[server.label, default: 0] += 1
       // Drop an empty result, or one with a background writer: gets that continued after the writer stopped would look
       // too fast.
-      if load.writesInBackground || result.requests == 0 { return }
+      if load.writesInBackground || result.requests == 0 { return Trial.Attempt() }
     }
-    try output.result(line(load, server, repetition, measurement))
     let longestPause = measurement.isPaused(load, at: percentiles) ? measurement.pauses?.map(\.length).max() : nil
     let notes = [
       measurement.cost.isNaN ? nil : "server CPU \(JSONLine.figure(measurement.cost)) µs per request",
       measurement.upstreamCost.isNaN ? nil : "of which upstream \(JSONLine.figure(measurement.upstreamCost)) µs",
       result.errors > 0 ? "\(result.errors) errors" : nil,
+      result.misses > 0 ? "\(result.misses) misses" : nil,
       measurement.isClientBound ? "(client-bound: raise client-threads)" : nil,
       longestPause.map { "(the machine paused for up to \(duration($0)))" },
-      measurement.tries > 1 ? "(least disturbed of \(measurement.tries))" : nil,
       result.reachedWriteLimit ? "(stopped at the write limit)" : nil,
     ]
     let operations = measurement.operations(load).separate.map { "\($0.title): \($0.latencies.summary)" }
-    output.progress(
-      heading(load, server, repetition) + padded(readable(result.rate), 10) + " requests/s   "
-        + ([result.open?.isSaturated == true ? "saturated" : result.latencies.summary] + operations
-        + notes.compactMap { $0 })
-        .joined(separator: "   "))
-    if load.latencyLimit == nil { table.add(measurement, load, server.label) }
-  }
-
-  /// The start of a progress line.
-  func heading(_ load: ServerLoad, _ server: any MeasuredServer, _ repetition: Int) -> String {
-    padded(pace.text, 10) + padded("  \(repetition)/\(load.repetitions) \(load.name) ", -30)
-      + padded(server.label + " ", -16)
-  }
-
-  func printTable(_ loads: [ServerLoad], _ servers: [String]) {
-    for line in table.lines(loads, servers, records: driver.records) { output.progress(line) }
+    let latency = result.open?.isSaturated == true ? "saturated" : result.latencies.summary
+    let parts = [padded(readable(result.rate), 10) + " requests/s", latency] + operations + notes.compactMap { $0 }
+    let isDisturbed = longestPause != nil || measurement.usage.disturbance != nil
+    return Trial.Attempt(
+      fields: fields(measurement, load, server), text: parts.joined(separator: "   "),
+      disturbance: isDisturbed ? measurement.disturbance : nil)
   }
 }

@@ -49,8 +49,6 @@ struct ServerUnderTest {
 
 extension [ServerUnderTest] {
   /// The versions and hashes of the binaries, for the header line.
-  var programs: JSONLine { programs(after: JSONLine()) }
-
   func programs(after others: JSONLine) -> JSONLine {
     var programs = others
     for one in self where !one.setup.server.isTarget {

@@ -37,7 +37,7 @@ struct ServerWorkload {
   var mix: YCSBWorkload? { if case .mix(let mix) = kind { mix } else { nil } }
 
   var writes: Bool { test == .put || mix?.writes == true }
-  var needsOrderedKeys: Bool { test == .range || test == .count || mix?.scans == true }
+  var needsOrderedKeys: Bool { test?.row.needsOrderedKeys == true || mix?.scans == true }
 
   /// The settings that the name does not imply.
   var details: [String] {

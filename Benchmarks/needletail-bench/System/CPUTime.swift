@@ -88,8 +88,8 @@ struct Usage {
   var serverShare: Double { server.map { Double($0) / Double(max(1, time)) } ?? .nan }
   var clientShare: Double { Double(client) / Double(max(1, time)) }
 
-  /// Other processes used enough CPU time to affect the measurement.
-  var isDisturbed: Bool { foreign > 0.1 }
+  /// `foreign`, if that is enough to affect the measurement.
+  var disturbance: Double? { foreign > 0.1 ? foreign : nil }
 
   /// The fraction of all CPUs that other processes used.
   var foreign: Double {

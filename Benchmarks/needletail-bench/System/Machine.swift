@@ -14,7 +14,7 @@ enum Machine {
     line.add("cores", ProcessInfo.processInfo.activeProcessorCount)
     line.add("memory_bytes", Int(ProcessInfo.processInfo.physicalMemory))
     line.add("kernel", contents("/proc/sys/kernel/osrelease") ?? "unknown")
-    line.add("filesystem", filesystem(of: directory))
+    line.add("filesystem", Storage(of: directory).filesystem)
     line.add("huge_pages", contents("/sys/kernel/mm/transparent_hugepage/enabled") ?? "unknown")
     line.add("commit", buildCommit())
     line.add("program_sha256", Binary.own.flatMap { sha256($0.path) } ?? "unknown")
@@ -26,12 +26,6 @@ enum Machine {
     #endif
     line.add("load_average", contents("/proc/loadavg") ?? "unknown")
     return line
-  }
-
-  /// The file system's type, from the mount table if possible, because statfs does not distinguish ext2, ext3 and ext4.
-  private static func filesystem(of directory: String) -> String {
-    output("findmnt", ["-n", "-o", "FSTYPE", "-T", directory])?.split(separator: "\n").last.map(String.init)
-      ?? output("stat", ["-f", "-c", "%T", directory]) ?? "unknown"
   }
 
   /// The commit that a needletail binary prints with `--version`. Releases up to 0.2.0 print none.

@@ -6,7 +6,9 @@ final class TemporaryDirectory {
   let path: String
 
   init(in parent: String?) throws {
-    let base = parent ?? ProcessInfo.processInfo.environment["TMPDIR"] ?? "/tmp"
+    // /tmp is often a tmpfs, where a sync costs nothing.
+    let usual = access("/var/tmp", W_OK) == 0 ? "/var/tmp" : "/tmp"
+    let base = parent ?? ProcessInfo.processInfo.environment["TMPDIR"] ?? usual
     try FileManager.default.createDirectory(atPath: base, withIntermediateDirectories: true)
     // Absolute, because Redis changes its working directory.
     path = URL(fileURLWithPath: base).absoluteURL.path + "/needletail-bench-" + UUID().uuidString

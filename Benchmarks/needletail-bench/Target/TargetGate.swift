@@ -4,20 +4,26 @@ import Synchronization
 
 final class TargetGate: Sendable {
   let limit: WriteLimit
-  /// Puts that were requested, including those beyond the limit.
-  private let requestedPuts = Atomic(0)
+  /// No put is admitted after the first that exceeds the limit.
+  private let admitted = Mutex((puts: 0, bytes: 0, isFull: false))
   private let clients = Atomic(0)
   private let closed = Atomic(false)
 
   init(_ limit: WriteLimit) { self.limit = limit }
 
   var isClosed: Bool { closed.load(ordering: .sequentiallyConsistent) }
-  var admittedPuts: Int { min(limit.puts, requestedPuts.load(ordering: .sequentiallyConsistent)) }
-  var remainingPuts: Int { limit.puts - admittedPuts }
+  var admittedPuts: Int { admitted.withLock { $0.puts } }
+  /// For records of the mean length.
+  var remainingPuts: Int { admitted.withLock { $0.isFull ? 0 : limit.remainingPuts(after: $0.puts, bytes: $0.bytes) } }
 
-  func admits(isPut: Bool) -> Bool {
+  /// `bytes` is the length of the key and the value.
+  func admitsPut(bytes: Int) -> Bool {
     guard !isClosed else { return false }
-    return !isPut || requestedPuts.add(1, ordering: .sequentiallyConsistent).newValue <= limit.puts
+    return admitted.withLock { sum in
+      sum.isFull = sum.isFull || !limit.allows(puts: sum.puts + 1, bytes: sum.bytes + bytes)
+      if !sum.isFull { (sum.puts, sum.bytes) = (sum.puts + 1, sum.bytes + bytes) }
+      return !sum.isFull
+    }
   }
 
   /// Runs a client that waits for its responses before it returns. Throws if the gate was closed meanwhile.

@@ -28,7 +28,7 @@ struct WatchCommand: ParsableCommand {
     String?
   @Flag(help: "Write JSON lines to standard output. This is the default.") var json = false
   @Option(help: "Write the JSON lines to this file instead of standard output.") var out: String?
-  @Option(help: "Directory for the data. The default is a temporary directory.") var dir: String?
+  @Option(help: "Directory for the data. The default is $TMPDIR, or else /var/tmp.") var dir: String?
 
   func validate() throws {
     guard reps >= 1, seconds > 0, seconds <= 600 else {
@@ -54,7 +54,7 @@ struct WatchCommand: ParsableCommand {
   func run() throws {
     var matrix = Matrix(
       name: "watch", subject: .servers([Setup(.needletail)]), tests: ["watch"], repetitions: reps, seconds: seconds)
-    matrix.records.valueSizes = [valueBytes]
+    matrix.records.valueSizes = [ValueSizes(valueBytes)]
     matrix.loads = [
       Matrix.Load(connections: [connections], depth: [window], watchers: try counts(), layouts: try parsedLayouts())
     ]

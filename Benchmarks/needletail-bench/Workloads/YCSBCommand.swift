@@ -13,7 +13,7 @@ struct YCSBCommand: ParsableCommand {
       (YCSB's writeallfields).
 
       Engines: backend, lmdb, lmdb-writemap and rocksdb. Each operation is one transaction. Writes are synced only \
-      with --durable.
+      with --durable. --engines also takes --data-file, for the workloads that insert nothing.
 
       Servers: needletail, needletail-grpc, redis, valkey and etcd. A client is one connection with one request in \
       flight. All writes are durable. redis and valkey have no key order, so they skip workload e. etcd counts all \
@@ -22,7 +22,7 @@ struct YCSBCommand: ParsableCommand {
       Each workload runs for --operations. With --seconds, --rates, --target or any other flag of `server` except \
       --n, --reads and --workload-file, it runs for a fixed time and only on servers, like `server --tests ycsb-a`.
 
-      Results are written as JSON lines to standard output or --out. Progress and a table of ratios go to standard \
+      Results are written as JSON lines to standard output or --out. Progress and a summary go to standard \
       error. If a checksum differs between systems, the run exits with status 1.
       """)
 
@@ -58,7 +58,9 @@ struct YCSBCommand: ParsableCommand {
     } catch let error as BenchError { throw ValidationError("\(error)") }
   }
 
-  private var isTimed: Bool { flags.settings.names.contains { !["n", "reads", "workload-file"].contains($0) } }
+  private var isTimed: Bool { flags.settings.names.contains { !countedFlags.contains($0) } }
+
+  private var countedFlags: [String] { ["n", "reads", "workload-file"] + (engines == nil ? [] : ["data-file"]) }
 
   private func tests() throws -> [String] {
     guard let workloads else { return flags.workloadFile == nil ? YCSBMatrix.testNames : [] }
@@ -105,7 +107,7 @@ struct YCSBCommand: ParsableCommand {
     var matrix = Matrix(
       name: "ycsb", subject: .servers(try setups.flatMap { try $0.variants(settings) }), tests: try tests(),
       repetitions: reps, seconds: flags.within == nil ? 3 : 1)
-    if flags.workloadFile == nil { matrix.records.shape = .ycsb }
+    if flags.workloadFile == nil { matrix.records.shapes = [.ycsb] }
     matrix.loads = [Matrix.Load(isOpen: flags.isOpen, connections: [threads])]
     try matrix.apply(flags: settings)
     return matrix
@@ -116,7 +118,8 @@ struct YCSBCommand: ParsableCommand {
       name: "ycsb", subject: .engines(engines), tests: try tests(), loads: [Matrix.Load(threads: [threads])],
       repetitions: reps)
     matrix.operations = operations.map { Int(clamping: $0) }
-    try matrix.apply(flags: Settings(flags: ["n": flags.n, "workload-file": flags.workloadFile]))
+    try matrix.apply(
+      flags: Settings(flags: ["n": flags.n, "data-file": flags.dataFile, "workload-file": flags.workloadFile]))
     return YCSBMatrix(matrix: matrix, engines: engines, isDurable: durable)
   }
 
@@ -124,8 +127,7 @@ struct YCSBCommand: ParsableCommand {
     guard !isTimed else {
       let matrix = try timedMatrix()
       for warning in matrix.warnings { printToStderr("warning: " + warning) }
-      var servers = ServerMatrix(matrix, try options.programs.serversUnderTest(matrix.servers))
-      return try servers.run(MatrixRun(options: options))
+      return try matrix.runServers(options)
     }
     var counted = try countedMatrix(
       engines == nil && with.isEmpty ? parsedEngines().withoutMissingEngines() : parsedEngines())
@@ -135,6 +137,6 @@ struct YCSBCommand: ParsableCommand {
     guard !counted.serversUnderTest.contains(where: { $0.setup.base == .needletailLocal }) else {
       throw BenchError("needletail-local runs only the test get, and no YCSB workload")
     }
-    try counted.run(MatrixRun(options: options))
+    try MatrixRun(options: options).run(counted)
   }
 }

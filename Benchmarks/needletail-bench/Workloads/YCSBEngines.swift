@@ -27,7 +27,7 @@ extension YCSBTarget {
     let configuration =
       [Store.configuration] + setup.words + (durable ? ["durable writes"] : []) + [Store.handicap].compactMap { $0 }
     return YCSBTarget(
-      label: setup.label, kind: "engine", name: setup.base.rawValue,
+      label: setup.label,
       configuration: configuration.joined(separator: "; "),
       canScan: true,
       load: { records, numbers in
@@ -49,12 +49,10 @@ extension YCSBTarget {
 
   private static func load<Store: Engine>(_ store: Store, _ records: YCSBRecords, _ numbers: Range<UInt64>) throws {
     let batch = WriteTest.load.batch
-    let block = RecordBlock(capacity: batch)
-    for number in numbers {
-      block.append(id: records.id(number))
-      guard block.count == batch || number == numbers.upperBound - 1 else { continue }
+    let block = RecordBlock()
+    for first in stride(from: numbers.lowerBound, to: numbers.upperBound, by: batch) {
+      block.fill(min(batch, Int(numbers.upperBound - first))) { records.id(first + UInt64($0)) }
       try store.write(block, durable: false)
-      block.removeAll()
     }
     try store.sync()
   }
@@ -68,8 +66,9 @@ extension YCSBTarget {
   ) throws -> YCSBPart {
     var client = client
     var part = YCSBPart()
-    let keys = KeyBlock(capacity: block)
-    let records = (0..<block).map { _ in RecordBlock(capacity: 1) }
+    let keyBlock = KeyBlock(capacity: block)
+    defer { withExtendedLifetime(keyBlock) {} }
+    let records = (0..<block).map { _ in RecordBlock() }
     var reader: Store.Reader
     do { reader = try store.makeReader() } catch {
       line.wait()
@@ -79,22 +78,21 @@ extension YCSBTarget {
     var round = 0
     while part.operations < operations {
       let some = (0..<min(block, operations - part.operations)).map { _ in client.next() }
+      let keys = keyBlock.fill(some.count) { some[$0].id }
       for (i, operation) in some.enumerated() {
-        keys.set(i, number: 2 * operation.id)
-        records[i].removeAll()
-        if operation.step.writes { records[i].append(id: operation.id) }
+        if operation.step.writes { records[i].fill(1) { _ in operation.id } }
         part.counts[operation.step, default: 0] += 1
       }
       if round % samplePeriod == 1 {
         for (i, operation) in some.enumerated() {
           let before = nanoseconds()
-          part.checksum &+= try perform(operation, keys.key(i), records[i], &reader, writer)
+          part.checksum &+= try perform(operation, keys[i], records[i], &reader, writer)
           part.record(operation.step, nanoseconds() &- before)
         }
       } else {
         var sum: UInt64 = 0
         let before = nanoseconds()
-        for i in some.indices { sum &+= try perform(some[i], keys.key(i), records[i], &reader, writer) }
+        for i in some.indices { sum &+= try perform(some[i], keys[i], records[i], &reader, writer) }
         part.nanoseconds &+= nanoseconds() &- before
         part.timed += some.count
         part.checksum &+= sum
@@ -108,7 +106,7 @@ extension YCSBTarget {
   /// Returns the operation's contribution to the checksum.
   @inline(__always)
   private static func perform<Store: Engine>(
-    _ operation: YCSBOperation, _ key: UnsafeRawPointer, _ record: RecordBlock, _ reader: inout Store.Reader,
+    _ operation: YCSBOperation, _ key: Bytes, _ record: RecordBlock, _ reader: inout Store.Reader,
     _ writer: YCSBWriter<Store>
   ) throws -> UInt64 {
     switch operation.step {

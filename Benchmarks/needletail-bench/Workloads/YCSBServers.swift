@@ -5,7 +5,7 @@ extension YCSBTarget {
     let driver = ServerDriver(records: Record.count, monitor: monitor)
     let options = server.setup.server
     return YCSBTarget(
-      label: server.label, kind: "server", name: server.name.rawValue,
+      label: server.label,
       configuration: server.configuration + (options.tls || server.setup.hasCertificateFlags ? "; TLS; " : "; ")
         + pinned,
       canScan: !server.name.isRedis,

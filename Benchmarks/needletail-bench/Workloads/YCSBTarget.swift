@@ -3,9 +3,6 @@
 
 struct YCSBTarget {
   let label: String
-  /// "engine" or "server".
-  let kind: String
-  let name: String
   let configuration: String
   let canScan: Bool
   /// Inserts records, in the order of their numbers.
@@ -14,6 +11,8 @@ struct YCSBTarget {
   let close: () -> Void
   /// The server's read consistency, if it has a choice.
   var reads: String?
+  /// The fields of a result that name the configuration.
+  var fields = JSONLine()
 }
 
 struct YCSBRun {
@@ -33,7 +32,6 @@ struct YCSBResult {
   /// The count of each operation. The latencies of an engine cover only a sample.
   var counts: [YCSBStep: Int] = [:]
   var server: ServerDriver.ServerMeasurement?
-  var foreignCPU: Double?
 
   init() {}
 

@@ -36,7 +36,7 @@ struct YCSBWorkload {
   /// Shares that add up to 1, the largest first.
   fileprivate let steps: [(step: YCSBStep, share: Double)]
   var distribution: Distribution
-  var scanMax: UInt64 = 100
+  var scanLengths = YCSBLengths(1...100)
 
   init(name: String, _ weights: [YCSBStep: Double], _ distribution: Distribution = .zipfian) {
     (self.name, self.distribution) = (name, distribution)
@@ -50,10 +50,28 @@ struct YCSBWorkload {
   var scans: Bool { has(.scan) }
   var writes: Bool { inserts || has(.update) || has(.readModifyWrite) }
 
-  /// The row title in the table at the end of a run.
-  var summary: String {
-    "\(name): " + steps.map { "\(JSONLine.figure($0.share * 100)) % \($0.step.rawValue)" }.joined(separator: ", ")
+  private var shares: [String] { steps.map { "\(JSONLine.figure($0.share * 100)) % \($0.step.rawValue)" } }
+  var summary: String { "\(name): " + shares.joined(separator: ", ") }
+
+  /// Everything that defines the workload, which a file's name does not.
+  var mix: String {
+    (shares + [distribution.rawValue] + (scans ? ["scans of \(scanLengths.name)"] : [])).joined(separator: ", ")
   }
+}
+
+/// The lengths of scans or of fields.
+struct YCSBLengths {
+  private let range: ClosedRange<Int>
+  /// Nil for uniform lengths.
+  private let zipf: Zipf?
+
+  init(_ range: ClosedRange<Int>, isZipfian: Bool = false) {
+    (self.range, zipf) = (range, isZipfian ? Zipf(count: UInt64(range.count), theta: 0.99) : nil)
+  }
+
+  var name: String { (zipf == nil ? "" : "zipfian ") + "\(range.lowerBound) to \(range.upperBound)" }
+
+  func draw(_ rng: inout Rng) -> Int { range.lowerBound + Int(zipf?.rank(&rng) ?? rng.below(UInt64(range.count))) }
 }
 
 struct YCSBOperation {
@@ -116,14 +134,14 @@ struct YCSBClient {
   }
 
   mutating func next() -> YCSBOperation {
-    var draw = Double(rng.next() >> 11) * 0x1p-53
+    var draw = rng.fraction()
     let step =
       workload.steps.first {
         draw -= $0.share
         return draw < 0
       }?.step ?? workload.steps[0].step
     guard step == .insert else {
-      let length = step == .scan ? Int(1 + rng.below(workload.scanMax)) : 1
+      let length = step == .scan ? workload.scanLengths.draw(&rng) : 1
       return YCSBOperation(step: step, id: records.id(popular()), length: length)
     }
     inserted += 1

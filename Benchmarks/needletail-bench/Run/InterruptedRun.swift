@@ -8,7 +8,8 @@ struct InterruptedRun {
   /// The `order` of the next line.
   private(set) var order = 1
   private(set) var seconds = 0.0
-  private(set) var done: Set<MeasurementID> = []
+  private(set) var done: [MeasurementID: Int] = [:]
+  private(set) var dataHashes: Set<String> = []
 
   private let whole: Data
   private let target: (partial: String, path: String)
@@ -33,7 +34,8 @@ struct InterruptedRun {
     }
     (self.head, self.run) = (head, run)
     for line in lines.dropFirst() {
-      if let place = MeasurementID(line) { done.insert(place) }
+      done[MeasurementID(line, repetition: line["rep"] as? Int ?? 0), default: 0] += 1
+      if let hash = line["data_hash"] as? String { dataHashes.insert(hash) }
       order = max(order, ((line["order"] as? Int) ?? 0) + 1)
       seconds = max(seconds, (line["at_s"] as? Double) ?? 0)
     }
@@ -46,25 +48,6 @@ struct InterruptedRun {
     }
   }
 
-  /// Whether a configuration was measured under all of these loads.
-  func hasAll(_ loads: [ServerLoad], _ label: String) -> Bool {
-    loads.allSatisfy { load in
-      load.without.contains(label) || (1...load.repetitions).allSatisfy { done.contains(load.place(label, $0)) }
-    }
-  }
-
   /// The throughput of the run's probes, by test and label.
   var probes: [String: [String: Double]] { head["probes"] as? [String: [String: Double]] ?? [:] }
-}
-
-extension MeasurementID {
-  /// Parses a result line.
-  fileprivate init?(_ line: [String: Any]) {
-    guard let label = line["label"] as? String, let test = line["test"] as? String, let repetition = line["rep"] as? Int
-    else { return nil }
-    let shape = ["connections", "depth", "threads", "window", "watchers"].compactMap { line[$0] as? Int }
-    self.init(
-      label: label, test: test, shape: shape, rate: line["target_per_s"] as? Double ?? 0,
-      variant: line["variant"] as? String ?? "", repetition: repetition)
-  }
 }

@@ -1,4 +1,4 @@
-// The output of a matrix run: its result file, resuming, and the final report.
+// Runs any suite: its result file, resuming, its datasets, and the final summary.
 import ArgumentParser
 import Foundation
 
@@ -14,12 +14,9 @@ struct RunOptions: ParsableArguments {
   @Option(help: "Path of a second etcd binary, which runs as the server 'etcd2'.") var etcd2: String?
   @Flag(help: "Do not pin the servers and the client to CPUs.") var noPin = false
   @Flag(help: "Do not run the threads that detect pauses of the machine.") var noPauseDetection = false
-  @Option(help: "Directory for the data. The default is a temporary directory.") var dir: String?
+  @Option(help: "Directory for the data. The default is $TMPDIR, or else /var/tmp.") var dir: String?
 
   func validate() throws { if csv, out == nil { throw ValidationError("--csv requires --out FILE") } }
-
-  /// Call before the client is pinned.
-  var pauseMonitor: PauseMonitor? { noPauseDetection ? nil : PauseMonitor() }
 
   var programs: ServerBinaries { ServerBinaries(needletail: needletail, etcd: etcd, etcd2: etcd2, against: against) }
 }
@@ -41,7 +38,25 @@ struct MatrixRun {
   /// A hash of the settings, for `--resume`. Nil for a matrix that a command constructed, which cannot be resumed.
   var settings: String?
 
+  /// A directory in which the loaded stores of engines are kept.
+  var stores: String?
+
   var isMatrix: Bool { settings != nil }
+
+  func run(_ suite: some Suite) throws {
+    var suite = suite
+    try suite.askForPasswords()
+    let (session, datasets) = (try Session(suite, self), suite.matrix.datasets)
+    defer { session.removeDirectories() }
+    try suite.prepare(session)
+    for (index, dataset) in datasets.enumerated() {
+      session.isLastDataset = index == datasets.count - 1
+      try suite.measure(dataset, session)
+      session.removeDirectories()
+    }
+    try session.output.finish(table: options.csv)
+    try summarize(session.output)
+  }
 
   func output(after former: InterruptedRun?) throws -> Output {
     isMatrix ? try Output(path: options.out, after: former, advice: advice) : try Output(path: options.out)
@@ -67,15 +82,12 @@ struct MatrixRun {
     return { "To resume, run: \(text)" }
   }
 
-  /// Prints the summary and writes the HTML page. If there is no result file, a temporary one is written in `folder`.
-  func printResults(_ output: Output, folder: String) throws {
-    guard isMatrix else { return }
-    let path = output.path ?? folder + "/results"
-    if output.path == nil, !FileManager.default.createFile(atPath: path, contents: Data(output.copy.utf8)) {
-      throw BenchError("cannot write \(path)")
-    }
-    let lines = try Analysis(paths: [path]).terminal.split(separator: "\n", omittingEmptySubsequences: false)
-    output.progress("\n" + lines.joined(separator: "\n") + (output.path == nil ? "" : "\n" + Self.writePage(of: path)))
+  /// Only `matrix` also writes the page, because that replaces an existing file.
+  private func summarize(_ output: Output) throws {
+    guard output.hasResults else { return }
+    let analysis = Analysis(try output.path.map { try Results(paths: [$0]) } ?? Results(text: output.copy))
+    output.progress("\n" + analysis.summary(withRankings: isMatrix))
+    if isMatrix, let path = output.path { output.progress(Self.writePage(of: path)) }
   }
 
   /// Runs `report` in a child process, so that a failure there cannot fail the run or lose its results.
@@ -89,23 +101,14 @@ struct MatrixRun {
   }
 
   /// The header line of the results.
-  func head(
-    _ matrix: Matrix, suite: String, directory: String, programs: JSONLine? = nil,
-    _ probes: [String: [String: Double]]? = nil
-  ) -> JSONLine {
-    var line = Machine.describe(suite: suite, directory: directory)
-    if let programs { line.add("programs", programs) }
+  func header(_ suite: some Suite, directory: String) -> JSONLine {
+    var line = Machine.describe(suite: suite.name, directory: directory)
+    line.add("programs", suite.serversUnderTest.programs(after: suite.engines.programs))
+    line.add("labels", texts: suite.engines.map(\.label) + suite.serversUnderTest.map(\.setup.label))
+    line.add("marks_end", true)
     guard let settings else { return line }
-    matrix.describe(&line)
+    suite.matrix.describe(&line)
     line.add("settings", settings)
-    guard let probes else { return line }
-    var tests = JSONLine()
-    for (test, rates) in probes.sorted(by: { $0.key < $1.key }) {
-      var labels = JSONLine()
-      for (label, rate) in rates.sorted(by: { $0.key < $1.key }) { labels.add(label, Int(rate)) }
-      tests.add(test, labels)
-    }
-    line.add("probes", tests)
     return line
   }
 }

@@ -27,86 +27,39 @@ struct ReadPlan {
   static func seed(_ seed: UInt64, ofReader index: Int) -> UInt64 { seed &+ UInt64(index) &* 0x1_0000 }
 }
 
-enum ReadTest: String, CaseIterable, Codable {
-  case get, getfresh, getsame, multiget, zipf, miss, scan100, full, count
-
-  /// The default tests. The others run only if the user names them.
-  static let usual = allCases.filter { $0 != .getsame }
-
-  static let zipfTheta = 0.99
-  static let transactionLength = 1_000
-  static let group = 16
-  static let scanLength = 100
-  private static let samplePeriod = 16
-
-  /// The number of rounds per thread. A round is a block of gets or scans, a full scan, or a count.
-  func rounds(_ n: UInt64) -> Int {
-    switch self {
-    case .get, .getfresh, .multiget, .zipf, .miss: Int(min(max(n, 64_000), 1_000_000)) / Self.transactionLength
-    case .getsame: 5 * Self.get.rounds(n)
-    case .scan100: Int(min(max(n / 50, 640), 20_000)) / Self.transactionBlock
-    case .full: 3
-    case .count: 64
-    }
-  }
-
-  private static let transactionBlock = 10
-
-  var unit: String {
-    switch self {
-    case .get, .getfresh, .getsame, .multiget, .zipf, .miss: "keys"
-    case .scan100, .full: "records"
-    case .count: "counts"
-    }
-  }
-
+extension ReadTest {
   /// Runs the test on one reader. The keys depend only on the plan.
   func run<Reader: EngineReader & ~Copyable>(_ reader: inout Reader, _ plan: ReadPlan) throws -> Measurement {
-    let (n, rounds) = (plan.n, plan.rounds)
-    var rng = Rng(seed: plan.seed)
-    let scatter = Permutation(count: n)
-    let length = Self.transactionLength
-    switch self {
-    case .get:
-      return try Self.gets(&reader, rounds) { keys in
-        for i in 0..<length { keys.set(i, number: 2 * rng.below(n)) }
+    let (block, next) = (
+      KeyBlock(capacity: ReadLoop.transactionLength), keys.ids(n: plan.n, seed: plan.seed, plan.zipf)
+    )
+    defer { withExtendedLifetime(block) {} }
+    let prepare = { block.fill(ReadLoop.transactionLength, areMissing: keys == .missing) { _ in next() } }
+    return switch loop {
+    case .gets: try ReadLoop.gets(&reader, plan.rounds, finds: keys != .missing, prepare) { try $0.get($1) }
+    case .seeks:
+      try ReadLoop.gets(&reader, plan.rounds, finds: true, prepare) { transaction, key in
+        let (records, sum) = try transaction.scan(from: key, limit: 1)
+        return records > 0 ? sum : nil
       }
-    case .zipf:
-      guard let zipf = plan.zipf else { throw BenchError("zipf has no distribution") }
-      return try Self.gets(&reader, rounds) { keys in
-        for i in 0..<length { keys.set(i, number: 2 * scatter(zipf.rank(&rng))) }
-      }
-    case .miss:
-      return try Self.gets(&reader, rounds, finds: false) { keys in
-        for i in 0..<length { keys.set(i, number: 2 * rng.below(n) + 1) }
-      }
-    case .getfresh:
-      return try Self.freshGets(&reader, rounds) { keys in
-        for i in 0..<length { keys.set(i, number: 2 * rng.below(n)) }
-      }
-    case .getsame:
-      // This get has no cache misses, so memory latency does not hide the cost of the transaction.
-      return try Self.freshGets(&reader, rounds) { keys in
-        for i in 0..<length { keys.set(i, number: 2 * (n / 2)) }
-      }
-    case .multiget:
-      return try Self.groups(&reader, rounds) { keys in
-        for i in 0..<length { keys.set(i, number: 2 * rng.below(n)) }
-      }
-    case .scan100:
-      return try Self.scans(&reader, rounds) { keys in
-        var records = 0
-        for i in 0..<Self.transactionBlock {
-          let id = rng.below(n)
-          keys.set(i, number: 2 * id)
-          records += min(Self.scanLength, Int(n - id))
-        }
-        return records
-      }
-    case .full: return try Self.fullScans(&reader, rounds, n: n)
-    case .count: return try Self.counts(&reader, rounds, n: n, &rng)
+    case .freshGets: try ReadLoop.freshGets(&reader, plan.rounds, prepare)
+    case .multigets: try ReadLoop.multigets(&reader, plan.rounds, prepare)
+    case .scans: try ReadLoop.scans(&reader, plan, block, next)
+    case .fullScans: try ReadLoop.fullScans(&reader, plan, first: block.key(0))
+    case .counts: try ReadLoop.counts(&reader, plan, block)
     }
   }
+}
+
+/// An enumeration instead of closures, so that each loop is specialized for each engine.
+enum ReadLoop {
+  case gets, seeks, freshGets, multigets, scans, fullScans, counts
+
+  static let transactionLength = 1_000
+  private static let group = 16
+  private static let scanLength = 100
+  private static let scansPerTransaction = 10
+  private static let samplePeriod = 16
 
   /// Rejects a store with other records than expected: its results would be attributed to the wrong dataset.
   private static func expect(_ found: Int, _ wanted: Int, _ what: String) throws {
@@ -135,32 +88,27 @@ enum ReadTest: String, CaseIterable, Codable {
   }
 
   @inline(__always)
-  private static func gets<Reader: EngineReader & ~Copyable>(
-    _ reader: inout Reader, _ rounds: Int, finds: Bool = true, _ prepare: (KeyBlock) -> Void
+  fileprivate static func gets<Reader: EngineReader & ~Copyable>(
+    _ reader: inout Reader, _ rounds: Int, finds: Bool, _ prepare: () -> UnsafeBufferPointer<Bytes>,
+    _ find: (borrowing Reader.Transaction, Bytes) throws -> UInt64?
   ) throws -> Measurement {
-    let keys = KeyBlock(capacity: transactionLength)
     var result = Measurement()
     var total = Tally()
     for round in 0..<rounds {
-      prepare(keys)
+      let keys = prepare()
       if round % samplePeriod == 1 {
         try reader.transaction { transaction in
           for i in 0..<transactionLength {
             let before = nanoseconds()
-            total.add(try transaction.get(keys.key(i)))
+            total.add(try find(transaction, keys[i]))
             _ = result.latencies.record(nanoseconds() &- before)
           }
         }
       } else {
-        let bytes = keys.key(0)
         let before = nanoseconds()
         let tally = try reader.transaction { transaction in
           var tally = Tally()
-          var offset = 0
-          while offset < transactionLength &* Record.keyLength {
-            tally.add(try transaction.get(bytes + offset))
-            offset &+= Record.keyLength
-          }
+          for key in keys { tally.add(try find(transaction, key)) }
           return tally
         }
         result.nanoseconds &+= nanoseconds() &- before
@@ -174,29 +122,23 @@ enum ReadTest: String, CaseIterable, Codable {
   }
 
   @inline(__always)
-  private static func freshGets<Reader: EngineReader & ~Copyable>(
-    _ reader: inout Reader, _ rounds: Int, _ prepare: (KeyBlock) -> Void
+  fileprivate static func freshGets<Reader: EngineReader & ~Copyable>(
+    _ reader: inout Reader, _ rounds: Int, _ prepare: () -> UnsafeBufferPointer<Bytes>
   ) throws -> Measurement {
-    let keys = KeyBlock(capacity: transactionLength)
     var result = Measurement()
     var total = Tally()
     for round in 0..<rounds {
-      prepare(keys)
+      let keys = prepare()
       if round % samplePeriod == 1 {
         for i in 0..<transactionLength {
           let before = nanoseconds()
-          total.add(try reader.transaction { try $0.get(keys.key(i)) })
+          total.add(try reader.transaction { try $0.get(keys[i]) })
           _ = result.latencies.record(nanoseconds() &- before)
         }
       } else {
-        let bytes = keys.key(0)
         let before = nanoseconds()
         var tally = Tally()
-        var offset = 0
-        while offset < transactionLength &* Record.keyLength {
-          tally.add(try reader.transaction { try $0.get(bytes + offset) })
-          offset &+= Record.keyLength
-        }
+        for key in keys { tally.add(try reader.transaction { try $0.get(key) }) }
         result.nanoseconds &+= nanoseconds() &- before
         result.operations &+= UInt64(transactionLength)
         total.add((tally.found, tally.sum))
@@ -209,20 +151,19 @@ enum ReadTest: String, CaseIterable, Codable {
 
   /// Multigets of sixteen keys. Each latency covers a whole multiget.
   @inline(__always)
-  private static func groups<Reader: EngineReader & ~Copyable>(
-    _ reader: inout Reader, _ rounds: Int, _ prepare: (KeyBlock) -> Void
+  fileprivate static func multigets<Reader: EngineReader & ~Copyable>(
+    _ reader: inout Reader, _ rounds: Int, _ prepare: () -> UnsafeBufferPointer<Bytes>
   ) throws -> Measurement {
-    let keys = KeyBlock(capacity: transactionLength)
     let groupCount = transactionLength / group
     var result = Measurement()
     var total = Tally()
     for round in 0..<rounds {
-      prepare(keys)
+      let keys = prepare()
       if round % samplePeriod == 1 {
         try reader.transaction { transaction in
           for i in 0..<groupCount {
             let before = nanoseconds()
-            let found = try transaction.multiget(keys.key(i * group), count: group)
+            let found = try transaction.multiget(keys.extracting(i * group..<(i + 1) * group))
             _ = result.latencies.record(nanoseconds() &- before)
             total.add(found)
           }
@@ -231,7 +172,9 @@ enum ReadTest: String, CaseIterable, Codable {
         let before = nanoseconds()
         let tally = try reader.transaction { transaction in
           var tally = Tally()
-          for i in 0..<groupCount { tally.add(try transaction.multiget(keys.key(i &* group), count: group)) }
+          for i in 0..<groupCount {
+            tally.add(try transaction.multiget(keys.extracting(i &* group..<(i &+ 1) &* group)))
+          }
           return tally
         }
         result.nanoseconds &+= nanoseconds() &- before
@@ -244,21 +187,23 @@ enum ReadTest: String, CaseIterable, Codable {
     return result
   }
 
-  /// Ten scans per transaction. The rate counts records, and each latency covers a whole scan. `prepare` returns the
-  /// expected number of records.
+  /// Ten scans per transaction. The rate counts records, and each latency covers a whole scan.
   @inline(__always)
-  private static func scans<Reader: EngineReader & ~Copyable>(
-    _ reader: inout Reader, _ rounds: Int, _ prepare: (KeyBlock) -> Int
+  fileprivate static func scans<Reader: EngineReader & ~Copyable>(
+    _ reader: inout Reader, _ plan: ReadPlan, _ block: KeyBlock, _ next: () -> UInt64
   ) throws -> Measurement {
-    let keys = KeyBlock(capacity: transactionBlock)
     var result = Measurement()
     var wanted = 0
-    for _ in 0..<rounds {
-      wanted += prepare(keys)
+    for _ in 0..<plan.rounds {
+      let keys = block.fill(scansPerTransaction) { _ in
+        let id = next()
+        wanted += min(scanLength, Int(plan.n - id))
+        return id
+      }
       try reader.transaction { transaction in
-        for i in 0..<transactionBlock {
+        for key in keys {
           let before = nanoseconds()
-          let (records, sum) = try transaction.scan(from: keys.key(i), limit: scanLength)
+          let (records, sum) = try transaction.scan(from: key, limit: scanLength)
           let elapsed = nanoseconds() &- before
           _ = result.latencies.record(elapsed)
           result.nanoseconds &+= elapsed
@@ -272,17 +217,15 @@ enum ReadTest: String, CaseIterable, Codable {
   }
 
   @inline(__always)
-  private static func fullScans<Reader: EngineReader & ~Copyable>(
-    _ reader: inout Reader, _ rounds: Int, n: UInt64
+  fileprivate static func fullScans<Reader: EngineReader & ~Copyable>(
+    _ reader: inout Reader, _ plan: ReadPlan, first: Bytes
   ) throws -> Measurement {
-    let key = KeyBlock(capacity: 1)
-    key.set(0, number: 0)
     var result = Measurement()
-    for _ in 0..<rounds {
+    for _ in 0..<plan.rounds {
       let before = nanoseconds()
-      let (records, sum) = try reader.transaction { try $0.scan(from: key.key(0), limit: .max) }
+      let (records, sum) = try reader.transaction { try $0.scan(from: first, limit: .max) }
       let elapsed = nanoseconds() &- before
-      try expect(records, Int(n), "records")
+      try expect(records, Int(plan.n), "records")
       result.nanoseconds &+= elapsed
       result.operations &+= UInt64(records)
       result.checksum &+= sum
@@ -293,17 +236,16 @@ enum ReadTest: String, CaseIterable, Codable {
 
   /// Counts random ranges, each with a tenth of the records.
   @inline(__always)
-  private static func counts<Reader: EngineReader & ~Copyable>(
-    _ reader: inout Reader, _ rounds: Int, n: UInt64, _ rng: inout Rng
+  fileprivate static func counts<Reader: EngineReader & ~Copyable>(
+    _ reader: inout Reader, _ plan: ReadPlan, _ block: KeyBlock
   ) throws -> Measurement {
-    let keys = KeyBlock(capacity: 2)
-    var result = Measurement()
-    for _ in 0..<rounds {
+    let n = plan.n
+    var (result, rng) = (Measurement(), Rng(seed: plan.seed))
+    for _ in 0..<plan.rounds {
       let first = rng.below(max(n - n / 10, 1))
-      keys.set(0, number: 2 * first)
-      keys.set(1, number: 2 * (first + n / 10))
+      let keys = block.fill(2) { first + UInt64($0) * (n / 10) }
       let before = nanoseconds()
-      let count = try reader.transaction { try $0.count(from: keys.key(0), to: keys.key(1)) }
+      let count = try reader.transaction { try $0.count(from: keys[0], to: keys[1]) }
       let elapsed = nanoseconds() &- before
       try expect(Int(count), Int(n / 10), "keys")
       result.nanoseconds &+= elapsed

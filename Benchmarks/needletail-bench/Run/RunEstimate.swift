@@ -2,21 +2,23 @@
 import Foundation
 
 final class RunEstimate {
-  private let start = nanoseconds()
+  private let clock: () -> UInt64
+  private let start: UInt64
   /// The planned seconds of all unfinished parts.
   private var left: Double
   private var expected = 0.0
   private var taken = 0.0
+  private var excluded = 0.0
   /// The deadline of the last measurement, in seconds from the start. Nil without a time limit.
   private let budget: Double?
 
-  init(expected seconds: Double, budget: Double? = nil) {
-    left = seconds
+  init(expected seconds: Double, budget: Double? = nil, clock: @escaping () -> UInt64 = nanoseconds) {
+    (left, self.clock, start) = (seconds, clock, clock())
     // Leave 2 % of the budget for stopping the servers.
     self.budget = budget.map { $0 * 0.98 }
   }
 
-  var elapsed: Double { Double(nanoseconds() &- start) / 1e9 }
+  var elapsed: Double { Double(clock() &- start) / 1e9 }
 
   /// Adds planned time, or removes it if `seconds` is negative.
   func expect(_ seconds: Double) { left = max(0, left + seconds) }
@@ -25,7 +27,14 @@ final class RunEstimate {
   func finish(_ seconds: Double, took: Double) {
     left = max(0, left - seconds)
     expected += seconds
-    taken += took
+    taken += max(0, took - exchange(&excluded, with: 0))
+  }
+
+  /// Runs unplanned work within a part, whose duration says nothing about the other parts.
+  func excluding(_ body: () throws -> Void) rethrows {
+    let before = elapsed
+    try body()
+    excluded += elapsed - before
   }
 
   /// The ratio of actual to planned time. The added 10 s damp it while few parts have finished.

@@ -29,30 +29,19 @@ extension Matrix.Load {
   }
 }
 
-struct WatchSuite {
-  let seconds: Double
-  let pinned: String
-  let output: Output
-
-  func measure(_ server: ServerProcess, _ setup: Setup<ServerName>, _ fanout: Fanout, _ repetition: Int) throws {
-    let result: WatchResult
-    let used: UInt64
-    do {
-      let load = try WatchLoad(
-        port: server.port, layout: fanout.layout, watchers: fanout.watchers, connections: fanout.connections,
-        window: fanout.window, valueBytes: Record.valueLength)
-      _ = try load.run(nanoseconds: UInt64(seconds * 1e8))
-      let before = try server.cpuNanoseconds()
-      result = try load.run(nanoseconds: UInt64(seconds * 1e9))
-      used = try server.cpuNanoseconds() - before
-    } catch {
-      throw BenchError("watch, \(fanout.name): \(error)\n\(server.logTail)")
-    }
+extension Fanout {
+  func measure(_ server: ServerProcess, seconds: Double) throws -> Trial.Attempt {
+    let load = try WatchLoad(
+      port: server.port, layout: layout, watchers: watchers, connections: connections, window: window,
+      valueBytes: Record.valueLength)
+    _ = try load.run(nanoseconds: UInt64(seconds * 1e8))
+    let before = try server.cpuNanoseconds()
+    let result = try load.run(nanoseconds: UInt64(seconds * 1e9))
+    let used = try server.cpuNanoseconds() - before
     let rate = Double(result.events) * 1e9 / Double(result.nanoseconds)
     let cost = result.events == 0 ? 0 : Double(used) / 1e3 / Double(result.events)
     let putCost = Double(used) / 1e3 / Double(max(1, result.puts))
-    var line = describe(setup, fanout)
-    line.add("rep", repetition)
+    var line = JSONLine()
     line.add("puts", result.puts)
     line.add("events", result.events)
     line.add("events_per_s", figure: rate)
@@ -61,24 +50,21 @@ struct WatchSuite {
     line.add(result.latencies, microseconds: true)
     line.add("server_cpu_us_per_event", figure: cost)
     line.add("server_cpu_us_per_put", figure: putCost)
-    line.add("config", server.name.configuration + "; " + pinned)
-    try output.result(line)
-    output.progress(
-      padded("\(repetition) \(fanout.name) ", -20) + padded(setup.label, -16) + padded(readable(rate), 10)
+    return Trial.Attempt(
+      fields: line,
+      text: padded(readable(rate), 10)
         + " events/s   \(result.latencies.summary)   server CPU "
         + "\(JSONLine.figure((cost * 1000).rounded() / 1000)) µs per event, \(JSONLine.figure(putCost.rounded())) µs per put"
     )
   }
 
-  private func describe(_ setup: Setup<ServerName>, _ fanout: Fanout) -> JSONLine {
-    var line = JSONLine(suite: "watch", setup)
-    line.add("test", fanout.layout.rawValue)
+  func describe(_ line: inout JSONLine) {
+    line.add("test", layout.rawValue)
     // The number of keys that are written.
-    line.add("n", fanout.layout == .one ? 1 : max(1, fanout.watchers))
-    line.add("watchers", fanout.watchers)
-    line.add("connections", fanout.connections)
-    line.add("window", fanout.window)
+    line.add("n", layout == .one ? 1 : max(1, watchers))
+    line.add("watchers", watchers)
+    line.add("connections", connections)
+    line.add("window", window)
     line.add("value_bytes", Record.valueLength)
-    return line
   }
 }

@@ -1,0 +1,31 @@
+// The parameters of an engine's read measurement, and its estimated duration.
+
+struct EngineRead {
+  var test: ReadTest
+  var threads: Int
+  /// Another thread overwrites records during the test.
+  var withWriter = false
+  /// The store is reopened with its files evicted, and there is no warm-up.
+  var isCold = false
+  /// The test's operation count is divided by this.
+  var thin = 1
+  /// The readers are processes instead of threads.
+  var inProcesses = false
+  /// The writer's commits per second. Nil for full speed.
+  var commitRate: Int?
+  /// The store is reopened and the warm-up gets every key, so that threads start in the same state as reader processes.
+  var reopens = false
+
+  var testName: String { test.name + (inProcesses ? "+processes" : "") + (withWriter ? "+writer" : "") }
+
+  /// The settings that distinguish it from other reads with the same test and threads.
+  var details: [String] { [isCold ? "cold cache" : nil, commitRate.map { "\($0) commits/s" }].compactMap { $0 } }
+
+  var title: String { (["\(testName) × \(threads)"] + details).joined(separator: ", ") }
+
+  /// The estimated duration. `RunEstimate` corrects it during the run.
+  func seconds(_ n: UInt64) -> Double {
+    let warmUp = reopens ? Double(n) * 0.6e-6 : 0
+    return 0.1 + warmUp + Double(threads) * Double(min(n, 1_000_000)) * (isCold ? 100e-6 : 1.2e-6) / Double(thin)
+  }
+}

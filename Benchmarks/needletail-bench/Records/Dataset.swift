@@ -1,0 +1,83 @@
+// The records that a measurement reads and writes.
+import Foundation
+import NeedletailBackend
+
+struct Dataset: Codable {
+  enum Source: Equatable, Codable {
+    case generated
+    /// The keys that a target already has under the prefix. Nothing is written.
+    case existing
+    /// See `DataFile`.
+    case file(String)
+  }
+
+  static let keySizeMax = 64 << 10
+  static let targetPrefix = "/bench-records/"
+
+  /// For existing keys, the maximum number that is used.
+  var count: UInt64 = 100_000
+  var shape = RecordShape.pods
+  var keySize: Int?
+  var valueSize: ValueSizes?
+  /// Set if a server holds other data.
+  var prefix: String?
+  var source = Source.generated
+  /// A file's records with longer keys are skipped.
+  var keyLengthMax = Int.max
+
+  var valueSizes: ValueSizes { valueSize ?? ValueSizes(shape.row.valueLength) }
+
+  var keyPrefix: String {
+    if let prefix { return prefix }
+    let fits = keySize.map { $0 >= RecordShape.podPrefix.utf8.count + RecordShape.numberLength } ?? true
+    return source == .generated && shape.hasPodKeys && fits ? RecordShape.podPrefix : ""
+  }
+
+  /// Whether there is a key for every ID, also beyond `count`.
+  var hasComputedKeys: Bool {
+    if case .table = shape.row.keys, keySize == nil { false } else { source == .generated }
+  }
+
+  /// Nil if the keys are computed, or are those of a target.
+  func makeTable() throws -> RecordTable? {
+    if case .file(let path) = source { return try DataFile.read(path, prefix: keyPrefix, keyLengthMax: keyLengthMax) }
+    guard source == .generated, keySize == nil, case .table(let key) = shape.row.keys else { return nil }
+    let needed = Int(count) * (keyPrefix.utf8.count + key(0).count + 40)
+    guard needed < MemoryLimit.forAllocation else {
+      throw BenchError("the keys of the shape \(shape) need \(readable(bytes: needed)) of memory: lower 'n'")
+    }
+    let table = RecordTable(prefix: keyPrefix)
+    var progress = ProgressLine("generating the keys of the shape \(shape)")
+    for index in 0..<count {
+      table.add(key(index))
+      progress.show(percent(Double(index) / Double(count)))
+    }
+    table.finish()
+    return table
+  }
+
+  /// The result's field `data`.
+  var sourceName: String { source == .generated ? "generated" : source == .existing ? "existing" : "file" }
+
+  var summary: String {
+    let place = prefix.map { " under \($0)" } ?? ""
+    switch source {
+    case .existing: return "up to \(grouped("\(count)")) existing keys\(place)"
+    case .file(let path): return "the records of \(path)\(place)"
+    case .generated:
+      let keys = hasComputedKeys ? ", keys of \(KeyLayout(self).length) bytes" : ""
+      let values = readable(bytes: valueSizes.mean) + (valueSizes.isConstant ? "" : " on average (\(valueSizes.name))")
+      return "\(grouped("\(count)")) records\(place), shape \(shape)\(keys), values of \(values)"
+    }
+  }
+
+  /// The properties that distinguish it from the other datasets of its matrix.
+  func details(among all: [Dataset]) -> [String] {
+    [
+      all.contains { $0.shape != shape } ? shape.rawValue : nil,
+      all.contains { $0.count != count } ? "\(count) records" : nil,
+      all.contains { $0.keySize != keySize } ? keySize.map { "\($0)-byte keys" } : nil,
+      all.contains { $0.valueSize != valueSize } ? valueSize.map { "\($0.name)-byte values" } : nil,
+    ].compactMap { $0 }
+  }
+}

@@ -1,0 +1,49 @@
+// The sizes of generated values: one size, or several with weights.
+
+struct ValueSizes: Equatable, Codable {
+  static let range = 1...1 << 20
+
+  /// As in `100:90/10000:10`, with weights in percent.
+  let name: String
+  let mean: Int
+  let max: Int
+  private let sizes: [Int]
+  /// The share of the records that have each size or an earlier one.
+  private let shares: [Double]
+
+  init(_ size: Int) { self.init([size: 1]) }
+
+  /// The weights must be positive.
+  init(_ weights: [Int: Double], name: String? = nil) {
+    let sorted = weights.sorted { $0.key < $1.key }
+    let total = sorted.reduce(0) { $0 + $1.value }
+    sizes = sorted.map(\.key)
+    shares = sorted.reduce(into: []) { $0.append(($0.last ?? 0) + $1.value / total) }
+    (mean, max) = (Int(sorted.reduce(0) { $0 + Double($1.key) * $1.value / total }.rounded()), sizes[sizes.count - 1])
+    let parts = sorted.map { "\($0.key):\(JSONLine.figure(100 * $0.value / total))" }
+    self.name = sorted.count == 1 ? "\(max)" : name ?? parts.joined(separator: "/")
+  }
+
+  /// `4KiB` or `100:90/10k:10`.
+  init?(parsing text: String) {
+    let parts = text.components(separatedBy: "/").map { $0.components(separatedBy: ":") }
+    var weights: [Int: Double] = [:]
+    for part in parts {
+      let words = part.map { $0.trimmingCharacters(in: .whitespaces) } + (parts.count + part.count == 2 ? ["1"] : [])
+      guard words.count == 2, let size = parseBytes(words[0]), Self.range.contains(size),
+        let weight = Double(words[1]), (0...1e12).contains(weight)
+      else { return nil }
+      if weight > 0 { weights[size, default: 0] += weight }
+    }
+    if weights.isEmpty { return nil }
+    self.init(weights)
+  }
+
+  var isConstant: Bool { sizes.count == 1 }
+
+  /// Multiples of the golden ratio spread evenly, so even a few records have the right proportions.
+  func size(of id: UInt64) -> Int { size(at: Double((id &* 0x9E37_79B9_7F4A_7C15) >> 11) * 0x1p-53) }
+
+  /// The size that this fraction of the records does not exceed.
+  func size(at fraction: Double) -> Int { sizes[firstIndex(below: sizes.count - 1) { shares[$0] > fraction }] }
+}
