@@ -413,9 +413,11 @@ def verdicts(report, bench, folder, timed):
     arguments = ("--n", "3000", "--tests", "get", "--engines", "lmdb,rocksdb")
     if timed:
         done, _ = engine(bench, folder, *arguments, "--reps", "8", "--thin", "1")
-        report.check(re.search(rb"\nget \xc3\x97 1 .* 1\xc3\x97 .* 0\.\d+\xc3\x97\n", done.stderr), "engine: a factor of several is sure", done.stderr)
+        report.check(
+            re.search(rb"\n  lmdb .* 1\xc3\x97 .*\n  rocksdb .* 0\.\d+\xc3\x97 +slower, sure", done.stderr), "engine: a factor of several is sure", done.stderr)
     done, _ = engine(bench, folder, *arguments, "--reps", "2")
-    report.check(b"fewer than 3 repetitions" in done.stderr, "engine: of two repetitions nothing is sure", done.stderr)
+    report.check(
+        b"requires 3 repetitions" in done.stderr and b", sure" not in done.stderr, "engine: of two repetitions nothing is sure", done.stderr)
 
 
 def ycsb(report, bench, programs, folder, reps):

@@ -30,7 +30,7 @@ def unloadable(tmp_path: Path) -> str:
 
 
 def test_default_engines(bench: Bench) -> None:
-    assert [row["label"] for row in rows(bench.run(f"engine {QUICK}"))] == ["backend", "lmdb", "lmdb-writemap", "rocksdb"]
+    assert sorted(row["label"] for row in rows(bench.run(f"engine {QUICK}"))) == ["backend", "lmdb", "lmdb-writemap", "rocksdb"]
 
 
 def test_default_engines_skip_missing_libraries(bench: Bench, unloadable: str) -> None:
@@ -88,6 +88,8 @@ def test_reader_processes(bench: Bench) -> None:
     result = bench.run("engine --processes 2 --commit-rate 200 --tests get,getsame --n 500 --value-size 100 --thin 100 --reps 1")
     found = rows(result)
     arrangements = {"": (None, None), "+processes": (2, None), "+processes+writer": (2, 200)}
+    # The engines of each step run in random order.
+    found = [row for i in range(0, len(found), 2) for row in sorted(found[i:i + 2], key=lambda row: row["label"])]
     assert [(row["test"], row["label"], row.get("processes"), row.get("commit_rate")) for row in found] == [
         (test + name, label, *fields) for test in ("get", "getsame") for name, fields in arrangements.items() for label in ("backend", "lmdb")]
     # Threads and processes read the same values, and time the same number of gets.

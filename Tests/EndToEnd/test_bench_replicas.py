@@ -2,6 +2,7 @@
 
 import csv
 import json
+import re
 
 import pytest
 from benchrun import Bench
@@ -16,7 +17,9 @@ UPSTREAM, REPLICA, TOTAL = (f"{part}_cpu_us_per_request" for part in ("upstream"
 def test_etcd_alone_and_behind_a_replica(bench: Bench) -> None:
     run = bench.server(f"{ETCD} --replicas 0,1 --tests get,put --csv")
     assert run.values("label", "replicas") == [("etcd 1 replica", 1)] * 2 + [("etcd direct", 0)] * 2
-    assert len(bench.starts()) == 1 and "(upstream " in run.text
+    assert len(bench.starts()) == 1 and "server CPU  upstream CPU" in run.text
+    # p50, p99 and the two CPU times.
+    assert len(re.findall(r"\n  etcd 1 replica .*/s(?: +[\d.,]+ [nµm]?s){4} ", run.text)) == 2, run.text
     for row in run.rows:
         if row["replicas"]:
             assert row[UPSTREAM] > 0 and row[REPLICA] > 0 and row[UPSTREAM] + row[REPLICA] == pytest.approx(row[TOTAL], rel=0.01)
