@@ -145,7 +145,7 @@ soak-replica: ## Check a replica's long histories for linearizability, and compa
 	$(call against-etcd,differential) --requests 100000 --replica --peer pip
 
 soak-end-to-end: export PATH := $(PATH):$(KUBERNETES)/bin
-soak-end-to-end: deps-kubernetes build-bench ## Run the end-to-end tests that are long or measure time, one at a time, and kube-apiserver
+soak-end-to-end: deps-kubernetes build-bench lib ## Run the end-to-end tests that are long or measure time, one at a time, and kube-apiserver
 	$(call against-etcd,abuse) --seconds 10
 	for name in tls duties snapshot; do $(call script,$$name) || exit 1; done
 	for name in bench report; do $(call script,$$name) --bench $(PRODUCTS)/needletail-bench --full || exit 1; done

@@ -71,7 +71,7 @@ func readable(bytes: Int) -> String {
   for (shift, unit) in [(30, "GiB"), (20, "MiB"), (10, "KiB")] where bytes >= 1 << shift {
     return JSONLine.figure((Double(bytes) / Double(1 << shift) * 10).rounded() / 10) + " " + unit
   }
-  return "\(bytes) bytes"
+  return bytes == 1 ? "1 byte" : "\(bytes) bytes"
 }
 
 /// The command line without the password of `--user`.

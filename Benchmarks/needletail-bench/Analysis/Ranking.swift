@@ -175,7 +175,7 @@ extension Ranking {
     return switch place.verdict {
     case .sure, .likely, .noisy: side + ", " + (place.verdict?.rawValue ?? "")
     case .unclear: Verdict.unclear.rawValue
-    case nil: side
+    case nil: place.ratio == 1 ? "equal" : side
     }
   }
 }

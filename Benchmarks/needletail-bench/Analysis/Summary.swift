@@ -2,7 +2,7 @@
 // `report`.
 
 extension Analysis {
-  /// `withRankings` appends the text of `report`, which answers a matrix's question.
+  /// `withRankings` adds the ranking that answers a matrix's question, and those that the table does not judge.
   func summary(withRankings: Bool) -> String {
     let judged = resultsByLoad.filter { !$0.load.isSearchStep }.flatMap(judgedRankings)
     let blocks = judged.map { load, ranking in load.participants.map { row($0, load.load, ranking) } }
@@ -13,12 +13,16 @@ extension Analysis {
     for ((load, ranking), block) in zip(judged, blocks) {
       lines += [title(load, ranking)] + block.map { _ in rows.removeFirst() }
     }
+    if withRankings, first != nil {
+      return rankingsText(after: lines) { other in
+        !judged.contains { $0.load.load == other.load && $0.ranking?.figure == other.figure }
+      }
+    }
     var seen: Set<String> = []
     let all = (judged.compactMap(\.ranking).flatMap(ownWarnings).prefix(3) + warnings).filter {
       seen.insert($0).inserted
     }
-    let rest = withRankings ? terminal : all.map { "! " + $0 }.joined(separator: "\n")
-    return (lines + (rest.isEmpty ? [] : ["", rest])).joined(separator: "\n")
+    return (lines + (all.isEmpty ? [] : [""] + all.map { "! " + $0 })).joined(separator: "\n")
   }
 
   /// The rankings that decide a load. At a fixed rate the throughput is an input, so the latency decides.
@@ -54,17 +58,21 @@ extension Analysis {
       rows($0).first { $0.contains { $0.key == "configuration" && $0.shown == results.label } }
     }
     func shown(_ key: String) -> String { compared?.first { $0.key == key }?.shown ?? "" }
+    // The ratio is to the baseline, so the verdict must name the best configuration, to which it refers.
+    let verdict = shown("verdict").replacing(/^slower|^more/) { "\($0.0) than \(ranking?.places.first?.label ?? "")" }
     // Differences of this time show the cost of each kind of read transaction.
     let transaction =
       load["test"].hasPrefix("getsame") ? value(.rate).map { (load.number("threads") ?? 1) * 1e9 / $0 } : nil
-    let few = value(.p99) != nil && results.series(.p99) == nil ? ["p99 of \(JSONLine.figure(results.samples))"] : []
+    let few =
+      value(.p99) != nil && results.series(.p99) == nil
+      ? ["only " + counted(JSONLine.figure(results.samples), "sample")] : []
     return [
       .text("configuration", results.label), cell("capacity", .capacity), cell("rate", .rate), cell("p50", .p50),
       cell("p99", .p99), cell("server CPU", .cpu),
       .number("upstream CPU", results.lines[0].hasReplicas ? value(.upstreamCPU) : nil, Metric.cpu.text),
-      .number("ns per transaction", transaction, readable(_:)), cell("size", .size),
-      ResultTable.Cell(key: "ratio", shown: shown("ratio"), value: .number(nil)), .text("vs best", shown("verdict")),
-      .text("note", (results.caveats.filter { $0 != shown("verdict") } + few).joined(separator: ", ")),
+      .number("ns per transaction", transaction) { JSONLine.figure($0.rounded()) }, cell("size", .size),
+      ResultTable.Cell(key: "ratio", shown: shown("ratio"), value: .number(nil)), .text("verdict", verdict),
+      .text("note", (results.caveats.filter { $0 != verdict } + few).joined(separator: ", ")),
     ]
   }
 }

@@ -6,15 +6,18 @@ extension Analysis {
   private static let linesMax = 20
 
   /// Empty only if there are no rankings and no warnings, as for the restart tests.
-  var terminal: String {
+  var terminal: String { rankingsText(after: [heading]) { _ in true } }
+
+  /// `isListed` selects the rankings that get a line besides the main one.
+  func rankingsText(after start: [String], isListed: (Ranking) -> Bool) -> String {
     guard let first else { return warnings.map { "! " + $0 }.joined(separator: "\n") }
-    var lines = [heading]
+    var lines = start
     let tables = requested.isEmpty ? [] : rankings.filter { $0.figure.isLatency || $0.load.isSearch }
     for ranking in (tables.isEmpty ? [first] : tables) + upstreamRankings.prefix(Self.linesMax) {
       lines += ["", sentence(ranking)] + table(ranking).aligned.map { "  " + $0 }
     }
     let others = rankings.filter {
-      tables.isEmpty && $0.isInSummary && !($0.load == first.load && $0.figure == first.figure)
+      tables.isEmpty && $0.isInSummary && isListed($0) && !($0.load == first.load && $0.figure == first.figure)
     }
     if !others.isEmpty { lines.append("") }
     for ranking in others.prefix(Self.linesMax) { lines.append(sentence(ranking) + details(ranking)) }

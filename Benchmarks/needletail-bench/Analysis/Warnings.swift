@@ -72,7 +72,7 @@ extension Analysis {
   }
 
   private var missingPercentiles: [String] {
-    percentiles.filter { requested.contains($0) || $0 == asked }.compactMap { figure in
+    percentiles.filter { requested.contains($0) || $0 == asked && $0 != .p50 }.compactMap { figure in
       let count = resultsByLoad.count {
         $0.load["within"].isEmpty && ranking($0.load, figure) == nil && !$0.participants.allSatisfy(\.fellBehind)
       }

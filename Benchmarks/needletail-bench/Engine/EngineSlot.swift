@@ -102,7 +102,7 @@ final class Slot<Store: Engine>: EngineSlot {
   }
 
   /// The files of the write tests are a few times the size of their data.
-  private func warmMemory() { WarmMemory.touch(bytes: max(256 << 20, Int(n) * Record.length * 4)) }
+  private func warmMemory() { WarmMemory.touch(bytes: max(min(256 << 20, Int(n) << 14), Int(n) * Record.length * 4)) }
 
   func write(_ test: WriteTest) throws -> Measurement {
     switch test.store {
@@ -222,13 +222,13 @@ final class Slot<Store: Engine>: EngineSlot {
     return (try result.get(), work)
   }
 
-  /// The disk space that is allocated to the store's files.
+  /// The disk space that is allocated to the store's files, without what RocksDB reserves beyond their ends.
   var fileBytes: Int {
     guard let walk = FileManager.default.enumerator(atPath: folder + "/random") else { return 0 }
     var total = 0
     for case let name as String in walk {
       var status = stat()
-      if stat(folder + "/random/" + name, &status) == 0 { total += Int(status.st_blocks) * 512 }
+      if stat(folder + "/random/" + name, &status) == 0 { total += min(status.st_size, Int(status.st_blocks) * 512) }
     }
     return total
   }

@@ -31,10 +31,14 @@ final class EngineSuite {
 
   func close() { for store in stores { store.slot.close() } }
 
+  private func announceLoad(_ store: Store) {
+    session.output.progress("\(store.setup.label): \(readable(Double(n))) records to load   (\(session.pace.text))")
+  }
+
   /// Loads the stores that the test `load` has not.
   private func loadAll() throws {
     for store in stores where !store.slot.isOpen {
-      session.output.progress("\(store.setup.label): \(readable(Double(n))) records to load   (\(session.pace.text))")
+      announceLoad(store)
       try session.pace.excluding { _ = try store.slot.write(.load) }
     }
   }
@@ -54,6 +58,7 @@ final class EngineSuite {
 
   private func measure(_ test: WriteTest, _ store: Store) throws -> Trial.Attempt {
     if test.store == .loaded { try loadAll() }
+    if test.store == .new, !store.slot.isOpen { announceLoad(store) }
     try store.slot.restore()
     // Sync all stores first, so that the device's counter does not include the other engines' dirty pages.
     for directory in Set(stores.map(\.directory)) where test.countsDeviceBytes { syncFiles(below: directory) }

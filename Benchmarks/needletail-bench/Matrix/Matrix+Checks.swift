@@ -9,6 +9,9 @@ extension Matrix {
     try require(
       ask.limit == nil || loads.contains(where: \.hasAutoRates),
       "'within' searches for a rate, so it needs servers and an open loop without rates: remove --rates or 'rates'")
+    for dataset in datasets where dataset.keySize != nil {
+      try require(Dataset(shape: dataset.shape).hasComputedKeys, "the shape \(dataset.shape) takes no 'key-size'")
+    }
     if case .engines(let engines) = subject { return try check(engines) }
     if hasScenarios { return try checkScenarios() }
     try checkRecords()

@@ -108,7 +108,7 @@ struct Matrix {
     }
     // A data file replaces all generated records.
     if case .file = records.source {
-      all[0].shape = shapes[0]
+      all[0].shape = shapes.count == 1 ? shapes[0] : .pods
       return all
     }
     vary(\.shape, shapes)

@@ -18,7 +18,8 @@ final class Settings {
   /// What a setting needs in order to take effect.
   private static let requirements = [
     "limit": "the test range", "rates": "an open loop", "distribution": "tests other than multiget",
-    "n": "generated or existing records", "shape key-size value-size": "generated records",
+    "n": "generated or existing records, without 'data-file'",
+    "shape key-size value-size": "generated records, without 'data-file' or 'existing'",
     "data-file": "no 'existing'", "dir": "an engine, or a server that the benchmark starts", "cert key": "TLS",
     "protocol cacert user insecure-skip-tls-verify max-write-bytes": "a target",
     "tls auth members replicas endpoint socket memory":

@@ -61,10 +61,10 @@ struct EngineMarkup {
     let marks =
       rows.flatMap(\.bars).contains { $0.verdict == nil }
       ? "Too few repetitions for a significance test."
-      : "? marks a likely difference, and ~ one that is not significant."
+      : "A ratio with “?” is likely, and one with “~” is not significant."
     return """
       <h2 id="h-e">Storage engines, relative to \(base.markup)</h2>
-      <p class="sub">To the right of the line, an engine is faster than \(base.markup). A band is the range of a ratio. \(marks)</p>
+      <p class="sub">To the right of the line, an engine is faster or larger than \(base.markup). A band is the range of a ratio. \(marks)</p>
       <p class="means">\(means)</p><div class="ratios">\(panels.map(panel).joined())</div>
       """
   }

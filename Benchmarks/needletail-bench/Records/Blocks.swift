@@ -91,8 +91,8 @@ extension Bytes {
     let last =
       count >= 8 ? loadUnaligned(fromByteOffset: count &- 8, as: UInt64.self) : reduce(0) { $0 << 8 | UInt64($1) }
     var hash = mix64(last ^ seed) &+ UInt64(count)
-    for offset in stride(from: 0, to: count &- 8, by: 8) {
-      let word = loadUnaligned(fromByteOffset: offset, as: UInt64.self)
+    for index in 0..<(count &- 1) / 8 {
+      let word = loadUnaligned(fromByteOffset: 8 &* index, as: UInt64.self)
       let product = (hash ^ word).multipliedFullWidth(by: 0x9E37_79B9_7F4A_7C15)
       hash = product.high ^ product.low
     }

@@ -35,13 +35,13 @@ struct Dataset: Codable {
 
   /// Whether there is a key for every ID, also beyond `count`.
   var hasComputedKeys: Bool {
-    if case .table = shape.row.keys, keySize == nil { false } else { source == .generated }
+    if case .table = shape.row.keys { false } else { source == .generated }
   }
 
   /// Nil if the keys are computed, or are those of a target.
   func makeTable() throws -> RecordTable? {
     if case .file(let path) = source { return try DataFile.read(path, prefix: keyPrefix, keyLengthMax: keyLengthMax) }
-    guard source == .generated, keySize == nil, case .table(let key) = shape.row.keys else { return nil }
+    guard source == .generated, case .table(let key) = shape.row.keys else { return nil }
     let needed = Int(count) * (keyPrefix.utf8.count + key(0).count + 40)
     guard needed < MemoryLimit.forAllocation else {
       throw BenchError("the keys of the shape \(shape) need \(readable(bytes: needed)) of memory: lower 'n'")

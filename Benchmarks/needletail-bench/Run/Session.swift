@@ -69,7 +69,7 @@ final class Session {
       throw BenchError("\(path) has changed since the interrupted run: omit --resume to start again")
     }
     output.progress(
-      "\(path): \(counted("\(Record.count)", "record")), with keys of \(Record.keyLength) bytes and values of "
+      "the data file has \(counted("\(Record.count)", "record")), with keys of \(Record.keyLength) bytes and values of "
         + "\(readable(bytes: Record.valueLength)) on average")
     if table.skipped > 0 {
       output.progress("warning: " + Analysis.skipWarning("\(table.skipped)", "\(dataset.keyLengthMax)"))

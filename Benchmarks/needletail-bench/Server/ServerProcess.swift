@@ -42,6 +42,7 @@ final class ServerProcess {
   init(starting setup: Setup<ServerName>, program: String, folder: String, processors: String?, place: MemberPorts)
     throws
   {
+    try setup.rejectRedisSnapshot()
     var setup = setup
     setup.server.tls = setup.server.tls || setup.hasCertificateFlags
     (name, label, flags, port, self.folder) = (setup.base, setup.label, setup.words, place.port, folder)

@@ -5,7 +5,8 @@ extension ServerProcess {
   /// Throws if the server has a key that the benchmark does not generate. Call before the first write.
   func rejectForeignKeys(_ setup: Setup<ServerName>) throws {
     guard let place = setup.ownDataDirectory ?? setup.value(ofFlag: "config-file"), name != .floor else { return }
-    let directory = "\(label): the data directory (--\(name.isRedis ? "dir" : "data-dir")) of \(place)"
+    let directory =
+      "\(label): the data directory (--\(name.isRedis ? "dir" : "data-dir")) \(setup.ownDataDirectory ?? "in " + place)"
     var target = setup
     (target.server.target, target.server.user, target.server.skipsVerification) = ([address], access.user, true)
     let keys: [[UInt8]]
@@ -22,6 +23,19 @@ extension ServerProcess {
           + "or start the server yourself and use --target with --existing")
     }
     if let path, let table = Record.table { try own.list(adding: table).write(to: URL(fileURLWithPath: path)) }
+  }
+}
+
+extension Setup<ServerName> {
+  /// Call before the start. With an append-only file, Redis ignores its snapshot and so seems to have no keys.
+  func rejectRedisSnapshot() throws {
+    guard base.isRedis, let directory = ownDataDirectory else { return }
+    let names = (try? FileManager.default.contentsOfDirectory(atPath: directory)) ?? []
+    // A configuration with `--save` writes snapshots of its own, beside the append-only file.
+    if value(ofFlag: "save") != nil, names.contains("appendonlydir") { return }
+    guard let name = names.first(where: { $0.hasSuffix(".rdb") || $0 == value(ofFlag: "dbfilename") }) else { return }
+    throw BenchError(
+      "\(label): the data directory (--dir) \(directory) has your snapshot \(name); name a new directory")
   }
 }
 
