@@ -4,7 +4,7 @@ import NeedletailThreads
 
 /// An asynchronous mutex for each key. Tasks get it in the order of their calls. An unlocked key takes no memory.
 final class KeyedMutex: Sendable {
-  private typealias Waiter = CheckedContinuation<Bool, Never>
+  private typealias Waiter = AsyncStream<Never>.Continuation
 
   /// The waiters of one locked key, by ticket. A cancelled waiter leaves a gap.
   private struct Queue {
@@ -27,60 +27,38 @@ final class KeyedMutex: Sendable {
     }
   }
 
-  private struct State {
-    var queues: [[UInt8]: Queue] = [:]
-    /// The ticket of each waiting call, for its cancellation handler.
-    var tickets: [UInt64: UInt64] = [:]
-    var calls: UInt64 = 0
-  }
-
-  private let state = Guarded(State())
+  private let queues = Guarded([[UInt8]: Queue]())
 
   /// Waits for the mutex of `key`. Throws `cancelled`, and the task then does not hold the mutex.
   nonisolated(nonsending) func lock(_ key: [UInt8]) async throws(ClientError) {
-    let call = state.withLock { state in
-      state.calls += 1
-      return state.calls
-    }
-    let isLocked = await withTaskCancellationHandler {
-      await withCheckedContinuation { enqueue($0, call: call, key) }
-    } onCancel: {
-      cancel(call: call, key)
-    }
-    state.withLock { $0.tickets[call] = nil }
-    guard isLocked else { throw .cancelled }
+    guard !Task.isCancelled else { throw .cancelled }
+    // The ticket is taken before any `await`. A later call could overtake one that first moves to another executor.
+    let (turn, waiter) = AsyncStream<Never>.makeStream()
+    guard let ticket = enqueue(waiter, key) else { return }
+    for await _ in turn {}
+    guard Task.isCancelled else { return }
+    // A call that was served holds the mutex, so its queue still exists and its ticket is not reused.
+    let wasServed = queues.withLock { $0[key]?.waiters.removeValue(forKey: ticket) } == nil
+    if wasServed { unlock(key) }
+    throw .cancelled
   }
 
   /// Passes the mutex of `key` to the oldest waiter.
   func unlock(_ key: [UInt8]) {
-    let next = state.withLock { state -> Waiter? in
-      if let next = state.queues[key]?.next() { return next }
-      state.queues[key] = nil
+    let next = queues.withLock { queues -> Waiter? in
+      if let next = queues[key]?.next() { return next }
+      queues[key] = nil
       return nil
     }
-    next?.resume(returning: true)
+    next?.finish()
   }
 
-  private func enqueue(_ waiter: Waiter, call: UInt64, _ key: [UInt8]) {
-    let result = state.withLock { state -> Bool? in
-      // The handler of an earlier cancellation found no ticket.
-      if Task.isCancelled { return false }
-      guard let ticket = state.queues[key]?.add(waiter) else {
-        state.queues[key] = Queue()
-        return true
-      }
-      state.tickets[call] = ticket
+  /// Returns the waiter's ticket, or nil if the mutex was free and the caller now holds it.
+  private func enqueue(_ waiter: Waiter, _ key: [UInt8]) -> UInt64? {
+    queues.withLock { queues in
+      if let ticket = queues[key]?.add(waiter) { return ticket }
+      queues[key] = Queue()
       return nil
     }
-    if let result { waiter.resume(returning: result) }
-  }
-
-  private func cancel(call: UInt64, _ key: [UInt8]) {
-    let waiter = state.withLock { state -> Waiter? in
-      // A call that was already served holds the mutex, so its queue still exists and its ticket is not reused.
-      guard let ticket = state.tickets[call] else { return nil }
-      return state.queues[key]?.waiters.removeValue(forKey: ticket)
-    }
-    waiter?.resume(returning: false)
   }
 }
