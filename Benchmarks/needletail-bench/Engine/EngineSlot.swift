@@ -73,6 +73,8 @@ final class Slot<Store: Engine>: EngineSlot {
   private let keepsStores: Bool
   private var store: Store?
   private var isEvicted = false
+  /// No test has read the store since it was loaded.
+  private var isUnread = false
 
   init(folder: String, options: [String], keepsStores: Bool) {
     self.folder = folder
@@ -101,8 +103,11 @@ final class Slot<Store: Engine>: EngineSlot {
     return store
   }
 
-  /// The files of the write tests are a few times the size of their data.
-  private func warmMemory() { WarmMemory.touch(bytes: max(min(256 << 20, Int(n) << 14), Int(n) * Record.length * 4)) }
+  /// The files of the write tests are a few times the size of their data. The factor is lower for large ones.
+  private func warmMemory() {
+    let data = Int(n) * Record.length
+    WarmMemory.touch(bytes: max(min(256 << 20, Int(n) << 14), min(4 * data, 1 << 30), 2 * data))
+  }
 
   func write(_ test: WriteTest) throws -> Measurement {
     switch test.store {
@@ -114,6 +119,7 @@ final class Slot<Store: Engine>: EngineSlot {
 
   private func load(_ test: WriteTest) throws -> Measurement {
     close()
+    isUnread = true
     // The marker file is written after a complete load. It records the options, because some affect the store's layout.
     let (loaded, layoutOptions) = (folder + "/loaded", options.joined(separator: " "))
     if keepsStores, (try? String(contentsOfFile: loaded, encoding: .utf8)) == layoutOptions {
@@ -179,6 +185,11 @@ final class Slot<Store: Engine>: EngineSlot {
   {
     let store = try opened()
     let (n, test, threads) = (n, read.test, read.threads)
+    if isUnread, !isEvicted, !read.reopens {
+      var reader = try store.makeReader()
+      try Self.getEveryKey(&reader, n: n)
+      isUnread = false
+    }
     let line = StartBarrier(threads)
     return try onThreads(threads) { thread in
       var reader: Store.Reader
@@ -186,7 +197,7 @@ final class Slot<Store: Engine>: EngineSlot {
         line.wait()
         throw error
       }
-      // The warm-up does a twentieth of the work with another seed, which brings caches and tables to a steady state.
+      // The warm-up does a twentieth of the work with another seed, which fills the CPU's caches.
       let rounds = max(2, test.rounds(n) / read.thin)
       let warm = ReadPlan(n: n, rounds: max(1, rounds / 20), seed: ~seed, zipf: zipf)
       let warming = Result {

@@ -80,6 +80,11 @@ private struct HashRecord {
   }
 
   var key: Bytes { Bytes(start: start + Self.headerLength, count: Int(start.loadUnaligned(as: UInt32.self))) }
+  func has(_ wanted: Bytes) -> Bool {
+    key.count == wanted.count
+      && memcmp(start + Self.headerLength, wanted.baseAddress.unsafelyUnwrapped, wanted.count) == 0
+  }
+
   var keyDigest: UInt64 { Record.digest(key: start + Self.headerLength, key.count) }
   var digest: UInt64 {
     Record.digest(start + Self.headerLength + key.count, Int(start.loadUnaligned(fromByteOffset: 4, as: UInt32.self)))
@@ -93,6 +98,7 @@ struct HashReader: EngineReader, EngineTransaction, ~Copyable {
   private let table: UnsafePointer<UInt64>
   private let mask: Int
   private let total: Int
+  private let meanEnd = HashRecord.headerLength + Record.length - 1
 
   fileprivate init(_ engine: HashEngine) {
     records = UnsafeRawPointer(engine.records)
@@ -127,7 +133,9 @@ struct HashReader: EngineReader, EngineTransaction, ~Copyable {
   private func find(_ key: Bytes, _ hash: UInt64) -> UInt64? {
     var slot = Int(truncatingIfNeeded: hash) & mask
     while let record = candidate(hash, &slot) {
-      if record.key.compare(key) == 0 { return record.digest }
+      // Request the record's probable end at once, instead of after its lengths have arrived.
+      nt_prefetch(record.start + meanEnd)
+      if record.has(key) { return record.digest }
     }
     return nil
   }
@@ -149,7 +157,7 @@ struct HashReader: EngineReader, EngineTransaction, ~Copyable {
         var slot = Int(truncatingIfNeeded: hashes[i]) & mask
         guard let record = candidate(hashes[i], &slot) else { continue }
         nt_prefetch(record.start)
-        nt_prefetch(record.start + (HashRecord.headerLength &+ Record.length &- 1))
+        nt_prefetch(record.start + meanEnd)
       }
       for i in 0..<count {
         guard let digest = find(wanted[i], hashes[i]) else { continue }

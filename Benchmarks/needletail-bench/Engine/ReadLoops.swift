@@ -36,12 +36,8 @@ extension ReadTest {
     defer { withExtendedLifetime(block) {} }
     let prepare = { block.fill(ReadLoop.transactionLength, areMissing: keys == .missing) { _ in next() } }
     return switch loop {
-    case .gets: try ReadLoop.gets(&reader, plan.rounds, finds: keys != .missing, prepare) { try $0.get($1) }
-    case .seeks:
-      try ReadLoop.gets(&reader, plan.rounds, finds: true, prepare) { transaction, key in
-        let (records, sum) = try transaction.scan(from: key, limit: 1)
-        return records > 0 ? sum : nil
-      }
+    case .gets: try ReadLoop.gets(&reader, plan.rounds, finds: keys != .missing, seeks: false, prepare)
+    case .seeks: try ReadLoop.gets(&reader, plan.rounds, finds: true, seeks: true, prepare)
     case .freshGets: try ReadLoop.freshGets(&reader, plan.rounds, prepare)
     case .multigets: try ReadLoop.multigets(&reader, plan.rounds, prepare)
     case .scans: try ReadLoop.scans(&reader, plan, block, next)
@@ -89,8 +85,7 @@ enum ReadLoop {
 
   @inline(__always)
   fileprivate static func gets<Reader: EngineReader & ~Copyable>(
-    _ reader: inout Reader, _ rounds: Int, finds: Bool, _ prepare: () -> UnsafeBufferPointer<Bytes>,
-    _ find: (borrowing Reader.Transaction, Bytes) throws -> UInt64?
+    _ reader: inout Reader, _ rounds: Int, finds: Bool, seeks: Bool, _ prepare: () -> UnsafeBufferPointer<Bytes>
   ) throws -> Measurement {
     var result = Measurement()
     var total = Tally()
@@ -100,7 +95,7 @@ enum ReadLoop {
         try reader.transaction { transaction in
           for i in 0..<transactionLength {
             let before = nanoseconds()
-            total.add(try find(transaction, keys[i]))
+            total.add(try seeks ? transaction.seek(keys[i]) : transaction.get(keys[i]))
             _ = result.latencies.record(nanoseconds() &- before)
           }
         }
@@ -108,7 +103,7 @@ enum ReadLoop {
         let before = nanoseconds()
         let tally = try reader.transaction { transaction in
           var tally = Tally()
-          for key in keys { tally.add(try find(transaction, key)) }
+          for key in keys { tally.add(try seeks ? transaction.seek(key) : transaction.get(key)) }
           return tally
         }
         result.nanoseconds &+= nanoseconds() &- before
@@ -254,5 +249,13 @@ enum ReadLoop {
       _ = result.latencies.record(elapsed)
     }
     return result
+  }
+}
+
+extension EngineTransaction where Self: ~Copyable & ~Escapable {
+  @inline(__always)
+  fileprivate func seek(_ key: Bytes) throws -> UInt64? {
+    let (records, sum) = try scan(from: key, limit: 1)
+    return records > 0 ? sum : nil
   }
 }

@@ -4,11 +4,12 @@
 // milliseconds (8 ms measured, ten times the cost of writing it). That cost would fall on whichever engine touches the
 // block first. So as much memory as the test may need is touched and freed beforehand.
 import Foundation
+import NeedletailBackend
 
 enum WarmMemory {
-  /// Touches and frees `bytes` of memory, but at most half of the available memory.
+  /// Touches and frees `bytes` of memory, but at most half of the available memory and a quarter of a cgroup's limit.
   static func touch(bytes: Int) {
-    let length = min(bytes, available() / 2) & ~((2 << 20) - 1)
+    let length = min(bytes, available() / 2, Int(MemoryLimit.forAllocation / 4)) & ~((2 << 20) - 1)
     guard length > 0 else { return }
     let flags = MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE
     guard let memory = mmap(nil, length, PROT_READ | PROT_WRITE, flags, -1, 0), memory != MAP_FAILED else { return }
