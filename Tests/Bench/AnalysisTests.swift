@@ -51,6 +51,12 @@ struct ResultIdentityTests {
     #expect(found.configurations == ["a (ext4)", "a (tmpfs)"])
   }
 
+  @Test func anOldSizeOfRocksDBIsIgnored() {
+    #expect(Metric.size.value(["engine": "rocksdb", "file_bytes": 9.0]) == nil)
+    #expect(Metric.size.value(["engine": "rocksdb", "file_bytes": 9.0, "conditions": ["thin": "1"]]) == 9)
+    #expect(Metric.size.value(["engine": "lmdb", "file_bytes": 9.0]) == 9)
+  }
+
   @Test func loadsOfDifferentDurationsShareAConfiguration() throws {
     let found = try analysis(run(#""conditions": {"seconds": "1"}"#, #""test": "put", "conditions": {"seconds": "2"}"#))
     #expect(found.configurations == ["a"])

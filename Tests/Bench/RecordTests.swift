@@ -75,6 +75,12 @@ struct GeneratedRecordTests {
     #expect((19...21).contains((0..<200).count { sizes.size(of: UInt64($0)) == 10_000 }))
   }
 
-  @Test(arguments: ["", "100/200", "100:0", "100:-1/5:2", "0:1", "2MiB:1", "1:2:3", "100:nan", "100:1/"])
+  @Test func aSizeThatNoRecordGetsCausesAWarning() throws {
+    let sizes = try #require(ValueSizes(parsing: "10:9999/1MiB:1"))
+    #expect(sizes.distortion(count: 1000)?.contains("10 bytes instead of 115") == true)
+    #expect(sizes.distortion(count: 500_000) == nil)
+  }
+
+  @Test(arguments: ["", "100/200", "100:90", "100:0", "100:-1/5:2", "0:1", "2MiB:1", "1:2:3", "100:nan", "100:1/"])
   func aMalformedMixIsRejected(text: String) { #expect(ValueSizes(parsing: text) == nil) }
 }

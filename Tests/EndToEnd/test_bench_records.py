@@ -158,3 +158,10 @@ def test_shapes_page_shows_every_ratio_within_the_screen(bench: Bench, matrix: s
             assert browser.run("document.documentElement.scrollWidth") <= width
             assert not browser.run("/NaN|undefined|Infinity/.test(document.body.innerText)")
         assert not browser.complaints
+
+
+def test_results_do_not_replace_the_data_file(bench: Bench) -> None:
+    data = bench.directory / save(bench, {b"a": b"1"})
+    before = data.read_bytes()
+    assert "another --out" in bench.call(f"engine --engines backend --tests get --data-file {data.name} --out {data}", status=1)
+    assert data.read_bytes() == before

@@ -67,7 +67,8 @@ enum Metric: Hashable {
       case .capacity: line.number("capacity_per_s")
       case .diskBytes: line.number("disk_bytes_per_write")
       case .memory: line.number("rss_peak_bytes")
-      case .size: line.number("file_bytes")
+      // Before 0.5.0, which added `conditions`, RocksDB's size included the space that it reserves beyond its files.
+      case .size: line["conditions"] == nil && line.text("engine") == "rocksdb" ? nil : line.number("file_bytes")
       case .maximum, .percentile: line.number(key + "_ns") ?? line.number(key + "_us").map { $0 * 1e3 }
       }
     return found.flatMap { (1e-9...1e18).contains($0) ? $0 : nil }

@@ -144,7 +144,7 @@ extension Analysis {
         .text("load", names[ranking.load]), .text("metric", figure.key.lowercased()), .text("configuration", label),
         .number("value", place?.series.value, figure.text), .data("unit", figure.unit),
         .number("median_of_repetitions", place?.series.repetitionMedian, figure.text),
-        .number("max", place?.participant.series(.maximum)?.value, Metric.maximum.text),
+        .number("max", figure == .size ? nil : place?.participant.series(.maximum)?.value, Metric.maximum.text),
         .text("baseline", base?.label ?? ""), .number("ratio", ratio, times),
       ] + ResultTable.Cell.interval(interval) + [
         .text("verdict", verdict ?? ""), .text("reads", participant?.reads ?? ""),

@@ -37,7 +37,9 @@ struct Comparison {
     let shared = Set(old.participants.keys).intersection(new.participants.keys)
     let coverage = Coverage(old: old, new: new)
     let mismatch = Self.consistencyMismatch(old, new) ?? coverage.gap
-    if shared.isEmpty { throw BenchError(mismatch ?? "the files have no test in common") }
+    if shared.isEmpty {
+      throw BenchError(mismatch ?? (["the files have no test in common"] + coverage.warnings).joined(separator: "\n"))
+    }
     if old.hosts != new.hosts {
       throw BenchError("the files come from different machines: measure both runs on one machine")
     }

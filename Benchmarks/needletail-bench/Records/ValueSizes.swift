@@ -24,12 +24,12 @@ struct ValueSizes: Equatable, Codable {
     self.name = sorted.count == 1 ? "\(max)" : name ?? parts.joined(separator: "/")
   }
 
-  /// `4KiB` or `100:90/10k:10`.
+  /// `4KiB` or `100:90/10k:10`. A single size has no weight: `100:90,10k:10` would silently be two datasets.
   init?(parsing text: String) {
     let parts = text.components(separatedBy: "/").map { $0.components(separatedBy: ":") }
     var weights: [Int: Double] = [:]
     for part in parts {
-      let words = part.map { $0.trimmingCharacters(in: .whitespaces) } + (parts.count + part.count == 2 ? ["1"] : [])
+      let words = part.map { $0.trimmingCharacters(in: .whitespaces) } + (parts.count == 1 ? ["1"] : [])
       guard words.count == 2, let size = parseBytes(words[0]), Self.range.contains(size),
         let weight = Double(words[1]), (0...1e12).contains(weight)
       else { return nil }
@@ -40,6 +40,14 @@ struct ValueSizes: Equatable, Codable {
   }
 
   var isConstant: Bool { sizes.count == 1 }
+
+  /// A warning if `count` records are too few to have these proportions.
+  func distortion(count: UInt64) -> String? {
+    guard (1...1 << 20).contains(count) else { return nil }
+    let actual = (0..<count).reduce(0) { $0 + size(of: $1) } / Int(count)
+    guard abs(actual - mean) > 1 + mean / 10 else { return nil }
+    return "too few records for the value sizes \(name): their mean is \(actual) bytes instead of \(mean); raise 'n'"
+  }
 
   /// Multiples of the golden ratio spread evenly, so even a few records have the right proportions.
   func size(of id: UInt64) -> Int { size(at: Double((id &* 0x9E37_79B9_7F4A_7C15) >> 11) * 0x1p-53) }

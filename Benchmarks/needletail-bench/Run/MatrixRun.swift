@@ -27,6 +27,15 @@ extension RunOptions {
     (self.out, self.csv, self.dir, self.needletail, self.noPin) = (out, csv, dir, needletail, noPin)
     (against, etcd, etcd2, noPauseDetection) = (nil, nil, nil, false)
   }
+
+  /// Throws if the results would replace this input file. `-` is standard input.
+  func checkOutput(spares input: String) throws {
+    var (read, written) = (stat(), stat())
+    guard let out, stat(input == "-" ? "/dev/stdin" : input, &read) == 0, read.st_mode & S_IFMT == S_IFREG,
+      stat(out, &written) == 0, (read.st_dev, read.st_ino) == (written.st_dev, written.st_ino)
+    else { return }
+    throw BenchError("the results would replace the data file \(out): choose another --out")
+  }
 }
 
 /// Ignores errors: a target's cleanup must continue when the terminal is gone.
@@ -45,6 +54,7 @@ struct MatrixRun {
 
   func run(_ suite: some Suite) throws {
     var suite = suite
+    for case .file(let path) in suite.matrix.datasets.map(\.source) { try options.checkOutput(spares: path) }
     try suite.askForPasswords()
     let (session, datasets) = (try Session(suite, self), suite.matrix.datasets)
     defer { session.removeDirectories() }

@@ -64,6 +64,9 @@ final class Session {
 
   func use(_ dataset: Dataset, existing: RecordTable? = nil) throws {
     try Record.use(dataset, existing: existing)
+    if dataset.source == .generated, let warning = dataset.valueSize?.distortion(count: Record.count) {
+      output.progress("warning: " + warning)
+    }
     guard case .file(let path) = dataset.source, let table = Record.table else { return }
     guard former?.dataHashes.isSubset(of: [String(table.hash, radix: 16)]) != false else {
       throw BenchError("\(path) has changed since the interrupted run: omit --resume to start again")

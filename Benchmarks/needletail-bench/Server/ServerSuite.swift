@@ -24,6 +24,12 @@ final class ServerSuite {
   func load(_ server: any MeasuredServer) throws {
     guard server.name != .floor else { return }
     output.progress("\(server.label): \(readable(Double(driver.records))) records to load   (\(pace.text))")
+    // etcd's default, which Needletail shares.
+    if Record.valueLengthMax > 3 << 19 {
+      output.progress(
+        "warning: the largest value has \(readable(bytes: Record.valueLengthMax)). If \(server.label) rejects it, "
+          + "raise --max-request-bytes in its flags, or remove the record")
+    }
     let before = pace.elapsed
     let result = try driver.load(server)
     pace.finish(Self.loading(driver.records, server.name), took: pace.elapsed - before)
