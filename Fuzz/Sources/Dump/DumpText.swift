@@ -1,5 +1,6 @@
 // Generates the text of mdb_dump, and mutates it.
 
+@testable import NeedletailDumps
 @testable import needletail
 
 /// One database of a dump.
