@@ -67,10 +67,11 @@ def stores(report, bench, folder):
     report.check(sums[0] == sums[2] != sums[1], "stores: each shape has its own", sums)
     os.rename(os.path.join(kept, "backend", "pods-3000"), os.path.join(kept, "backend", "pods-4000"))
     for test in ("get", "getfresh", "multiget", "zipf", "scan100", "full", "count"):
-        done, lines = engine(bench, folder, "--engines", "backend", "--tests", test, "--n", "4000", "--stores", kept)
-        report.check(
-            done.returncode == 1 and not lines and b"the store contains other records" in done.stderr,
-            f"stores: {test} in a store of other records fails", done.stderr)
+        for cache in ("warm", "cold"):
+            done, lines = engine(bench, folder, "--engines", "backend", "--tests", test, "--n", "4000", "--stores", kept, "--cache", cache)
+            report.check(
+                done.returncode == 1 and not lines and b"the store contains other records" in done.stderr,
+                f"stores: {cache} {test} in a store of other records fails", done.stderr)
 
 
 def configurations(report, bench, folder, full):

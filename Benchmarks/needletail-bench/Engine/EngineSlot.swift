@@ -220,7 +220,7 @@ final class Slot<Store: Engine>: EngineSlot {
     defer { withExtendedLifetime(key) {} }
     for id in 0..<n {
       guard try reader.transaction({ try $0.get(key.key(id)) }) != nil else {
-        throw BenchError("record \(id) is missing")
+        throw BenchError("record \(id) is missing: the store contains other records")
       }
     }
   }
