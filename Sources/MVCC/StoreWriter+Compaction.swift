@@ -42,12 +42,14 @@ extension StoreWriter {
     if removal.target != target { removal = Removal(target: target) }
     guard !removal.isDone else { return nil }
     victims.removeAll()
-    let isLast = try collectRows(batch, rowsMax: rowsMax)
-    try removeRows(batch)
+    let rows = try removePrefix(batch, rowsMax: rowsMax)
+    let isLast = rows < rowsMax ? try collectRetainedRows(batch, rowsMax: rowsMax - rows) : false
+    try changeVictims(batch)
     removal.isDone = isLast
     let isNew = batch.word(StoreWord.removedRevision) < target
     if isLast, isNew { batch.setWord(StoreWord.removedRevision, target) }
-    return isLast && !isNew && victims.count == 0 ? nil : victims.count
+    let bytes = rows * LogKey.size + victims.count
+    return isLast && !isNew && bytes == 0 ? nil : bytes
   }
 
   /// Restarts the removal, because the last batch was not published or the trees were replaced.
@@ -65,31 +67,52 @@ extension StoreWriter {
   /// What to do with a row and its graveyard entry.
   private struct Fate: OptionSet {
     let rawValue: UInt8
-    static let removeRow = Fate(rawValue: 1 << 0)
-    static let stripReplaced = Fate(rawValue: 1 << 1)
-    static let isDeletion = Fate(rawValue: 1 << 2)
+    static let stripReplaced = Fate(rawValue: 1 << 0)
+    static let isDeletion = Fate(rawValue: 1 << 1)
   }
 
-  /// Copies the next rows to remove or strip into `victims`, each as {fate, 12-byte log key, user key length, user
-  /// key}. Returns true if these are the last.
-  private func collectRows(_ batch: WriteBatch, rowsMax: Int) throws(MVCCError) -> Bool {
+  /// Removes up to `rowsMax` rows below the compacted revision, and returns their number. One range deletion frees
+  /// whole leaves without copying them. The rows are still read, to add their deletions to `victims`.
+  private func removePrefix(_ batch: WriteBatch, rowsMax: Int) throws(MVCCError) -> Int {
     var cursor: Cursor
     do { cursor = try batch.cursor(store.log) } catch { throw .storage(error) }
     var isValid = try LogKey(Revision(main: 0, sub: 0)).withBytes { (name) throws(MVCCError) in
       try cursor.move(to: name)
     }
-    var rows = 0
-    while isValid, rows < rowsMax {
+    var (rows, end) = (0, Revision(main: removal.target, sub: 0))
+    while isValid {
       let revision = try LogKey.decode(try cursor.name)
-      guard revision.main < removal.target else { break }
+      guard revision.main < end.main else { break }
+      guard rows < rowsMax else {
+        end = revision
+        break
+      }
       let row = try LogRow(try cursor.record)
-      note(try cursor.name, row, row.kind == .delete ? [.removeRow, .isDeletion] : .removeRow)
+      if row.replaced == .record { removedVersions += 1 }
+      if row.kind == .delete {
+        removedVersions += 1
+        note(try cursor.name, row, .isDeletion)
+      }
       rows += 1
       isValid = try cursor.step()
     }
-    guard rows < rowsMax else { return false }
+    guard rows > 0 else { return 0 }
+    let removed = try LogKey(end).withBytes { (name) throws(MVCCError) -> UInt64 in
+      do throws(DatabaseError) { return try batch.delete(store.log, from: nil, to: name) } catch {
+        throw .storage(error)
+      }
+    }
+    guard removed == rows else { throw .corrupt("removed \(removed) log rows, expected \(rows)") }
+    return rows
+  }
+
+  /// Adds the next rows at the compacted revision to `victims`. Returns true if these are the last.
+  private func collectRetainedRows(_ batch: WriteBatch, rowsMax: Int) throws(MVCCError) -> Bool {
+    var cursor: Cursor
+    do { cursor = try batch.cursor(store.log) } catch { throw .storage(error) }
     let first = Revision(main: removal.target, sub: removal.nextSub)
-    isValid = try LogKey(first).withBytes { (name) throws(MVCCError) in try cursor.move(to: name) }
+    var rows = 0
+    var isValid = try LogKey(first).withBytes { (name) throws(MVCCError) in try cursor.move(to: name) }
     while isValid, rows < rowsMax {
       let revision = try LogKey.decode(try cursor.name)
       guard revision.main == removal.target else { return true }
@@ -113,9 +136,9 @@ extension StoreWriter {
     return fate
   }
 
+  /// Appends {fate, 12-byte log key, user key length, user key} to `victims`.
   private func note(_ name: UnsafeRawBufferPointer, _ row: LogRow, _ fate: Fate) {
-    if row.replaced == .record, !fate.isDisjoint(with: [.removeRow, .stripReplaced]) { removedVersions += 1 }
-    if fate.isSuperset(of: [.removeRow, .isDeletion]) { removedVersions += 1 }
+    if row.replaced == .record, fate.contains(.stripReplaced) { removedVersions += 1 }
     victims.append(byte: fate.rawValue)
     victims.append(name)
     victims.reserve(4).storeBytes(of: UInt32(row.key.count), as: UInt32.self)
@@ -123,7 +146,7 @@ extension StoreWriter {
     victims.append(row.key)
   }
 
-  private func removeRows(_ batch: WriteBatch) throws(MVCCError) {
+  private func changeVictims(_ batch: WriteBatch) throws(MVCCError) {
     let bytes = victims.bytes
     var at = 0
     while at < bytes.count {
@@ -133,9 +156,11 @@ extension StoreWriter {
       let keyCount = Int(bytes.loadUnaligned(fromByteOffset: keyStart - 4, as: UInt32.self))
       let key = UnsafeRawBufferPointer(rebasing: bytes[keyStart..<(keyStart + keyCount)])
       if fate.contains(.isDeletion) { try bury(batch, key) }
-      // A stripped row is deleted and reinserted, because only deletion merges underfull pages.
-      if !fate.isDisjoint(with: [.removeRow, .stripReplaced]) { try remove(batch, store.log, name) }
-      if fate.contains(.stripReplaced) { try putBareRow(batch, name, fate.contains(.isDeletion) ? .delete : .put, key) }
+      if fate.contains(.stripReplaced) {
+        // The row is deleted and reinserted, because only deletion merges underfull pages.
+        try remove(batch, store.log, name)
+        try putBareRow(batch, name, fate.contains(.isDeletion) ? .delete : .put, key)
+      }
       at = keyStart + keyCount
     }
   }

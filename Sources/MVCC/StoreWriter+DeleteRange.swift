@@ -65,6 +65,7 @@ extension StoreWriter {
   private func append(
     _ batch: WriteBatch, _ row: UnsafeRawBufferPointer, _ revision: Revision
   ) throws(MVCCError) {
+    addedRows &+= 1
     try LogKey(revision).withBytes { (name) throws(MVCCError) in
       do throws(DatabaseError) { try batch.append(store.log, name, row) } catch { throw .storage(error) }
     }

@@ -76,6 +76,8 @@ package final class StoreWriter {
   @exclusivity(unchecked) package internal(set) var v2Events: [V2Event] = []
   /// The batch's operations.
   @exclusivity(unchecked) package internal(set) var counts = OperationCounts()
+  /// The rows that the batch has added to the `log` tree.
+  @exclusivity(unchecked) package internal(set) var addedRows = 0
   /// Versions of keys that the last call of `removeCompacted` removed. A deletion is a version too.
   @exclusivity(unchecked) package internal(set) var removedVersions: UInt64 = 0
 
@@ -103,6 +105,7 @@ package final class StoreWriter {
     sub = 0
     if hasV2Events { v2Events.removeAll(keepingCapacity: true) }
     counts = OperationCounts()
+    addedRows = 0
     // One deletion may have grown the buffer a thousand times larger than other commands need.
     if previous.capacity > StoreWriter.keptBytes { previous.free() }
     try loadAlarms(batch)
@@ -376,6 +379,7 @@ package final class StoreWriter {
 
   /// Appends `row` to the `log` tree at (main, sub).
   private func appendRow(_ batch: WriteBatch, _ main: UInt64) throws(MVCCError) {
+    addedRows &+= 1
     try LogKey(Revision(main: main, sub: sub)).withBytes { (name) throws(MVCCError) in
       do throws(DatabaseError) { try batch.putLast(store.log, name, row.bytes) } catch { throw .storage(error) }
     }

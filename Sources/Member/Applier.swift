@@ -451,6 +451,9 @@ package final class Applier {
     }
   }
 
+  /// The rows of history that the last commit added.
+  package var addedRows: Int { writer.addedRows }
+
   /// The number of key versions that the last call of `removeCompacted` removed.
   package var removedVersions: UInt64 { writer.removedVersions }
 

@@ -145,12 +145,14 @@ final class ApplyThread: Service, @unchecked Sendable {
       while !rest.isEmpty {
         var part = nextPart()
         guard apply(&part) else { return abandon(part) }
-        if !part.isEmpty { finish(&part) }
+        guard !part.isEmpty else { continue }
+        finish(&part)
+        guard keepUpWithCommit() else { return abandon(part) }
       }
       if list.isEmpty, let path = monitor.locked({ inbox.isEmpty ? installPath.take() : nil }), !runInstall(path) {
         return
       }
-      guard removeCompacted() else { return }
+      if isRemoving, monotonicNanoseconds() >= removal.due_ns, !removeCompacted() { return }
     }
   }
 
@@ -201,10 +203,18 @@ final class ApplyThread: Service, @unchecked Sendable {
     }
   }
 
-  /// Removes some compacted revisions if a step is due. Writes wait for at most one step. False if the store failed.
+  /// Removes more compacted rows than the last commit added, if any are left. False if the store failed.
+  private func keepUpWithCommit() -> Bool {
+    if isRemoving { removal.noteCommit(addedRows: applier.addedRows) }
+    while isRemoving, removal.isBehind {
+      guard removeCompacted() else { return false }
+    }
+    return true
+  }
+
+  /// Takes one step of removal. False if the store failed.
   private func removeCompacted() -> Bool {
     let begun = monotonicNanoseconds()
-    guard isRemoving, begun >= removal.due_ns else { return true }
     if let removalFailure {
       abandonRemoval(removalFailure)
       return true
@@ -215,20 +225,23 @@ final class ApplyThread: Service, @unchecked Sendable {
       recordRemoval(begun_ns: begun)
       quota.settle(0, used: applier.bytesInUse)
       checkpoints.applied(entries: 0, bytes: applier.takeAppliedBytes())
-      if !isRemoving { freeRemovedSpace() }
-      removal.notePart(begun_ns: begun, ended_ns: monotonicNanoseconds())
+      removal.noteStep(begun_ns: begun, ended_ns: monotonicNanoseconds())
+      if !isRemoving { endRemoval() }
       return true
     } catch .storage(.noSpace) {
       // Removal must allocate pages before it frees any.
-      removal.postpone(until_ns: begun + UInt64(ApplyThread.stall_ms) * 1_000_000)
+      removal.rest(until_ns: begun + UInt64(ApplyThread.stall_ms) * 1_000_000)
       return true
     } catch {
       return survivesRemoval(error)
     }
   }
 
-  /// The space becomes free only after a checkpoint.
-  private func freeRemovedSpace() { if exchange(&hasRemoved, with: false) { checkpoints.ask() } }
+  private func endRemoval() {
+    removal.rest(until_ns: 0)
+    // The space becomes free only after a checkpoint.
+    if exchange(&hasRemoved, with: false) { checkpoints.ask() }
+  }
 
   /// Handles a failed step of removal, whose batch was discarded. False if the server stops.
   private func survivesRemoval(_ error: MVCCError) -> Bool {
@@ -248,7 +261,7 @@ final class ApplyThread: Service, @unchecked Sendable {
     (removalFailure, compactionBegun_ns) = (error, nil)
     isRemoving = false
     physicalCompactions.rejectAll(error, sink)
-    freeRemovedSpace()
+    endRemoval()
   }
 
   /// Every start and install also runs a removal. Only a removal that follows a compaction is timed.
@@ -314,7 +327,6 @@ final class ApplyThread: Service, @unchecked Sendable {
     }
     let took_ns = monotonicNanoseconds() - begun
     applier.recordCommit(took_ns: took_ns, in: status)
-    removal.noteCommit(took_ns: took_ns)
     let took_ms = took_ns / 1_000_000
     if took_ms > options.slow_ms {
       status.slowApplies.wrappingAdd(1, ordering: .relaxed)

@@ -47,18 +47,37 @@ struct PacingTests {
     #expect(pause_ms(after: 1, at: 3) == 0)
   }
 
-  /// A row takes 5 µs.
-  @Test func partsOfARemovalAreShortUnlessWritesAreHeavy() {
+  /// A row takes 5 µs. Returns the rows removed.
+  private func step(_ pace: inout RemovalPace) -> Int {
+    let rows = pace.rows
+    pace.noteStep(begun_ns: 0, ended_ns: UInt64(rows) * 5_000)
+    return rows
+  }
+
+  @Test func removalTakesShortStepsBesideFewWrites() {
     var pace = RemovalPace(rowsMax: 1000)
-    func settle(commit_ns: UInt64) {
-      for _ in 0..<10 {
-        pace.noteCommit(took_ns: commit_ns)
-        pace.notePart(begun_ns: 0, ended_ns: UInt64(pace.rows) * 5_000)
-      }
+    for _ in 0..<10 {
+      pace.noteCommit(addedRows: 3)
+      #expect(!pace.isBehind)
+      _ = step(&pace)
     }
-    settle(commit_ns: 20_000)
     #expect(pace.rows == 30 && pace.due_ns == 300_000)
-    settle(commit_ns: 5_000_000)
-    #expect(pace.rows == 200 && pace.due_ns == 2_000_000)
+  }
+
+  @Test(arguments: [1, 450, 100_000], [1, 1000]) func removalOutpacesCommitsOfAnySize(added: Int, rowsMax: Int) {
+    var (pace, removed) = (RemovalPace(rowsMax: rowsMax), 0)
+    for commits in 1...40 {
+      pace.noteCommit(addedRows: added)
+      while pace.isBehind { removed += step(&pace) }
+      #expect((0..<30).contains(2 * commits * added - removed))
+    }
+  }
+
+  @Test func aFailedStepCancelsTheDebt() {
+    var pace = RemovalPace(rowsMax: 1000)
+    pace.noteCommit(addedRows: 100_000)
+    #expect(pace.isBehind && pace.rows == 1000)
+    pace.rest(until_ns: second)
+    #expect(!pace.isBehind && pace.due_ns == second)
   }
 }
