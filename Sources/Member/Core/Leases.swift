@@ -41,6 +41,9 @@ struct Leases {
   private var checkpointDue_ns: UInt64
   /// Leases that the checkpoint in progress has not reached.
   private var uncheckpointed: [Int64] = []
+  /// The checkpoint's next part is proposed when the previous one has been applied, so that writes never queue behind
+  /// many. In case that part is lost, the next is also due at this time.
+  private var nextPart_ns: UInt64 = 0
 
   init(_ table: LeaseTable, _ options: ConsensusOptions, now_ns: UInt64) {
     (self.table, self.options) = (table, options)
@@ -65,7 +68,7 @@ struct Leases {
       case .idle(let until_ns): max(until_ns, first_ns)
       case .confirming(_, let since_ns): since_ns + options.requestTimeout_ns
       }
-    return earlier(requests_ns, min(expiry_ns, uncheckpointed.isEmpty ? checkpointDue_ns : 0))
+    return earlier(requests_ns, min(expiry_ns, uncheckpointed.isEmpty ? checkpointDue_ns : nextPart_ns))
   }
 
   // MARK: The log
@@ -88,7 +91,9 @@ struct Leases {
       switch event.kind {
       case .granted: table.grant(event.id, ttl: event.number, now_ns: now_ns)
       case .revoked: table.revoked(event.id)
-      case .checkpointed: table.checkpointed(event.id, remaining: event.number)
+      case .checkpointed:
+        table.checkpointed(event.id, remaining: event.number)
+        if event.number > 0 { nextPart_ns = 0 }
       }
       if event.number == 0 { endUndoing(event.id) }
     }
@@ -221,8 +226,9 @@ struct Leases {
     if uncheckpointed.isEmpty {
       guard now_ns >= checkpointDue_ns else { return nil }
       checkpointDue_ns = now_ns + options.leases.checkpoint_ms * 1_000_000
-      uncheckpointed = table.ids
+      (uncheckpointed, nextPart_ns) = (table.ids, 0)
     }
+    guard now_ns >= nextPart_ns else { return nil }
     let longerThan = Int64(clamping: options.leases.checkpoint_ms / 1_000)
     var checkpoints: [LeaseCheckpoint] = []
     for _ in 0..<Self.checkpointsMax {
@@ -232,7 +238,9 @@ struct Leases {
       table.checkpointed(id, remaining: remaining)
       checkpoints.append(LeaseCheckpoint(id: id, remainingTTL: remaining))
     }
-    return checkpoints.isEmpty ? nil : LeaseCheckpointRequest(checkpoints)
+    guard !checkpoints.isEmpty else { return nil }
+    nextPart_ns = now_ns + options.requestTimeout_ns
+    return LeaseCheckpointRequest(checkpoints)
   }
 
   func checkInvariants() {
