@@ -98,7 +98,7 @@ extension DatabaseOptions {
     }
     if handle.pointee.isClosed.exchange(true, ordering: .relaxed) { throw Failure(.closed) }
     let error = handle.pointee.database.closeReturningError()
-    ReaderPool.close(handle)
+    if handle.pointee.readers.close() { handle.destroy() }
     if let error { throw Failure(error) }
     return NT_OK
   }

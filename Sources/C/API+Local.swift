@@ -35,14 +35,13 @@ import Synchronization
     txn.pointee = nil
     let handle = try DatabasePointer(checking: db)
     guard let source = handle.pointee.local else { throw .invalid("the database is not from nt_local_open") }
-    let transaction = try handle.pointee.readers.take(for: handle)
+    let transaction = try handle.takeReadTransaction()
     // Every transaction of the pool has a reader.
     let reader = transaction.pointee.reader.unsafelyUnwrapped
-    transaction.pointee.phase.store(.reading, ordering: .relaxed)
     do throws(LocalStoreError) {
       try source.pointee.pin(reader, minRevision: min_revision, &transaction.pointee.local)
     } catch {
-      ReaderPool.end(transaction, reader)
+      transaction.endRead()
       throw Failure(local: error)
     }
     transaction.pointee.id = transaction.pointee.local?.transaction ?? 0

@@ -21,19 +21,18 @@ import Synchronization
 }
 
 @inline(__always) private func beginRead(_ handle: DatabasePointer) throws(Failure) -> TransactionPointer {
-  let transaction = try handle.pointee.readers.take(for: handle)
+  let transaction = try handle.takeReadTransaction()
   // Every transaction of the pool has a reader.
   let snapshot = transaction.pointee.reader.unsafelyUnwrapped.pin()
   transaction.pointee.snapshot = snapshot
   transaction.pointee.id = snapshot.transaction
-  transaction.pointee.phase.store(.reading, ordering: .relaxed)
   if _slowPath(transaction.pointee.id == 0) { try abandonRead(transaction) }
   return transaction
 }
 
 @inline(never) private func abandonRead(_ transaction: TransactionPointer) throws(Failure) {
   do throws(DatabaseError) { try transaction.pointee.snapshot?.checkOpen() } catch {
-    endRead(transaction)
+    transaction.endRead()
     throw Failure(error)
   }
 }
@@ -66,19 +65,14 @@ private func beginWrite(_ handle: DatabasePointer, _ flags: Flags) throws(Failur
   status { () throws(Failure) in
     guard let transaction = TransactionPointer(txn) else { throw .null }
     guard transaction.pointee.home.isHere else { throw .forked }
-    if transaction.isReading { endRead(transaction) } else { try endWrite(transaction, commits: true) }
+    if transaction.isReading { transaction.endRead() } else { try endWrite(transaction, commits: true) }
     return NT_OK
   }
 }
 
 @c @implementation public func nt_abort(_ txn: OpaquePointer?) {
   guard let transaction = TransactionPointer(txn), transaction.pointee.home.isHere else { return }
-  if transaction.isReading { endRead(transaction) } else { try? endWrite(transaction, commits: false) }
-}
-
-@inline(__always) private func endRead(_ transaction: TransactionPointer) {
-  transaction.releaseResults()
-  ReaderPool.end(transaction, transaction.pointee.reader.unsafelyUnwrapped)
+  if transaction.isReading { transaction.endRead() } else { try? endWrite(transaction, commits: false) }
 }
 
 @inline(never) private func endWrite(_ transaction: TransactionPointer, commits: Bool) throws(Failure) {

@@ -15,7 +15,7 @@ struct DatabaseHandle: ~Copyable {
   /// Set by `nt_local_open`, and owned by this handle.
   let local: UnsafeMutablePointer<LocalSource>?
   let trees: TreeRegistry
-  let readers = ReaderPool()
+  let readers = ReaderPool { $0.assumingMemoryBound(to: Transaction.self).destroy() }
   /// Held from the start of a write transaction until its sync has ended. The next transaction therefore sees no
   /// durable commit that a crash could still undo.
   let writeTurn = Lock()
@@ -46,6 +46,23 @@ extension DatabasePointer {
     self.init(db)
     guard pointee.home.isHere else { throw .forked }
     if pointee.isClosed.load(ordering: .relaxed) { throw Failure(.closed) }
+  }
+
+  /// A read transaction that has not pinned a snapshot yet.
+  @inline(__always) func takeReadTransaction() throws(Failure) -> TransactionPointer {
+    let state = if let reserved = pointee.readers.takeReserved() { reserved } else { try takeOtherReader() }
+    let transaction = state.assumingMemoryBound(to: Transaction.self)
+    transaction.pointee.isReading = true
+    return transaction
+  }
+
+  @inline(never) private func takeOtherReader() throws(Failure) -> UnsafeMutableRawPointer {
+    try engine { () throws(DatabaseError) in
+      try pointee.readers.takeOther(of: pointee.database) {
+        UnsafeMutableRawPointer(
+          TransactionPointer.make(owner: self, home: pointee.home, defaultTree: pointee.trees.defaultTree, reader: $0))
+      }
+    }
   }
 
   func checkWritable() throws(Failure) {

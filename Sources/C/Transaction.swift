@@ -3,17 +3,12 @@
 import CNeedletailAPI
 import NeedletailBackend
 import NeedletailLocal
-import Synchronization
 
 typealias TransactionPointer = UnsafeMutablePointer<Transaction>
 
 struct Transaction: ~Copyable {
-  enum Phase: UInt8, AtomicRepresentable {
-    /// For `ending`, see `ReaderPool`. The write transaction stays `idle`.
-    case idle, reading, ending
-  }
-
-  let phase = Atomic(Phase.idle)
+  /// A read transaction is open.
+  var isReading = false
   let home: HomeProcess.Mark
   let owner: DatabasePointer
   let defaultTree: TreePointer
@@ -27,9 +22,9 @@ struct Transaction: ~Copyable {
   var names: UnsafeMutableRawPointer?
 
   // Read transactions.
+  let pooled: PooledReader?
   let reader: ReaderHandle?
   var snapshot: SnapshotView?
-  var isReserved = false
 
   // The write transaction.
   var write: OpenWrite?
@@ -45,19 +40,15 @@ struct Transaction: ~Copyable {
 
 extension TransactionPointer {
   static func make(
-    owner: DatabasePointer, home: HomeProcess.Mark, defaultTree: TreePointer, reader: ReaderHandle?
+    owner: DatabasePointer, home: HomeProcess.Mark, defaultTree: TreePointer, reader: PooledReader?
   ) -> TransactionPointer {
-    // Whole pairs of cache lines, so that the transactions of different threads share none.
-    let bytes = (MemoryLayout<Transaction>.size + 127) & ~127
-    let transaction = UnsafeMutableRawPointer.allocate(byteCount: bytes, alignment: 128)
-      .bindMemory(to: Transaction.self, capacity: 1)
+    let transaction = allocateCacheLines()
     transaction.initialize(
-      to: Transaction(home: home, owner: owner, defaultTree: defaultTree, reader: reader))
+      to: Transaction(home: home, owner: owner, defaultTree: defaultTree, pooled: reader, reader: reader?.handle))
     return transaction
   }
 
   func destroy() {
-    pointee.reader?.free()
     pointee.trees.free()
     pointee.spareCursor?.destroy()
     deinitialize(count: 1).deallocate()
@@ -70,7 +61,14 @@ extension TransactionPointer {
     if _slowPath(!isReading) { try resumeWrite() }
   }
 
-  @inline(__always) var isReading: Bool { pointee.phase.load(ordering: .relaxed) == .reading }
+  @inline(__always) var isReading: Bool { pointee.isReading }
+
+  /// Ends a read transaction, and frees the database if it is closed and this was its last one.
+  @inline(__always) func endRead() {
+    releaseResults()
+    pointee.isReading = false
+    if _slowPath(pointee.pooled.unsafelyUnwrapped.end()) { pointee.owner.destroy() }
+  }
 
   @inline(never) private func resumeWrite() throws(Failure) {
     guard let write = pointee.write else { throw .ended }

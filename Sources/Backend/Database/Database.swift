@@ -21,6 +21,8 @@ public final class Database: @unchecked Sendable {
   let geometry: PageGeometry
   let store: any PageStore
   let readers: ReaderTable
+  /// For `read`.
+  let readerPool = ReaderPool { $0.assumingMemoryBound(to: ReaderState.self).deinitialize(count: 1).deallocate() }
   /// Nil unless writers take turns.
   let turns: WriterTurns?
   let storeID: UInt64

@@ -2,14 +2,15 @@
 
 /// A handle for read transactions, which owns one slot in the reader table.
 ///
-/// Create one per thread and reuse it. Only one thread may use a reader at a time.
+/// Create one per thread and reuse it. Only one thread may use a reader at a time. Tasks and request handlers can
+/// call `Database.read(_:)` instead.
 public struct Reader: ~Copyable {
   private let place: UnsafeMutablePointer<ReaderState>
 
   init(database: Database) throws(DatabaseError) {
     let handle = try database.makeReader()
     place = .allocate(capacity: 1)
-    place.initialize(to: ReaderState(handle: handle, home: database.home, database: database))
+    place.initialize(to: ReaderState(handle: handle, home: database.home, database: database, retained: database))
   }
 
   deinit {
@@ -41,17 +42,20 @@ public struct Reader: ~Copyable {
 
 /// The state that a reader's transactions need. Its address is stable, so a transaction is only two words. It is not a
 /// class, because the compiler could release an object after the reader's last use, while a transaction still exists.
-private struct ReaderState {
+struct ReaderState {
   let handle: ReaderHandle
   let home: HomeProcess.Mark
-  let database: Database
+  unowned(unsafe) let database: Database
+  /// A `Reader` keeps its database alive. A pooled reader must not, because the database owns it.
+  var retained: Database?
+  var pooled: PooledReader?
   /// The most recently requested tree.
   var known = CachedTreeView()
 }
 
 /// Caches a tree's view by name and snapshot. Programs request the same few trees in consecutive short transactions,
 /// and finding a tree costs as much as a lookup.
-private struct CachedTreeView {
+struct CachedTreeView {
   private var snapshot: SnapshotPointer?
   private var transaction: UInt64 = 0
   /// Retained, so that no other string can reuse the address of its storage and match its bit pattern.
@@ -292,4 +296,23 @@ public struct TreeEntry: ~Escapable {
 extension Database {
   /// Creates a reader for the calling thread. Throws `readersFull` or `closed`.
   public func reader() throws(DatabaseError) -> Reader { try Reader(database: self) }
+
+  /// Runs `body` in a read transaction on the newest published state and returns its result.
+  ///
+  /// Any number of threads and tasks may call this at once, and calls may nest. The database keeps a reader for each
+  /// calling thread, so further calls take no lock and allocate nothing. Throws `readersFull`, `closed`, or `inUse` in a
+  /// forked child, and rethrows errors from `body`.
+  public func read<Answer>(_ body: (borrowing ReadTransaction) throws -> Answer) throws -> Answer {
+    let place = try (readerPool.takeReserved() ?? takeOtherReader()).assumingMemoryBound(to: ReaderState.self)
+    defer { withExtendedLifetime(self) { _ = place.pointee.pooled?.end() } }
+    return try body(ReadTransaction(place))
+  }
+
+  private func takeOtherReader() throws(DatabaseError) -> UnsafeMutableRawPointer {
+    try readerPool.takeOther(of: self) {
+      let place = UnsafeMutablePointer<ReaderState>.allocateCacheLines()
+      place.initialize(to: ReaderState(handle: $0.handle, home: home, database: self, pooled: $0))
+      return UnsafeMutableRawPointer(place)
+    }
+  }
 }

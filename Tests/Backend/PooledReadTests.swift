@@ -1,0 +1,74 @@
+// `Database.read`, which lends readers to any thread.
+
+import NeedletailBackend
+import NeedletailThreads
+import Testing
+
+struct PooledReadTests {
+  private struct Failed: Error {}
+
+  private let directory: TemporaryDirectory
+
+  init() throws { directory = try TemporaryDirectory() }
+
+  private func open(readersMax: Int = 1_000) throws -> Database {
+    var options = DatabaseOptions()
+    options.readersMax = readersMax
+    let database = try Database.open(directory.path + "/db", options)
+    try add("first", to: database)
+    return database
+  }
+
+  private func add(_ key: String, to database: Database) throws {
+    try database.update(.published) { update in
+      for name in ["a", "b"] { try update.put(key, "", in: update.tree(name)) }
+    }
+  }
+
+  @Test func tasksReadConsistentSnapshotsBesideAWriter() async throws {
+    let database = try open()
+    try await withThrowingTaskGroup(of: Void.self) { group in
+      for _ in 0..<32 {
+        group.addTask {
+          for _ in 0..<200 {
+            let (a, b) = try database.read { (try $0.tree("a").count, try $0.tree("b").count) }
+            #expect(a == b)
+            await Task.yield()
+          }
+        }
+      }
+      for i in 0..<200 { try add("\(i)", to: database) }
+      try await group.waitForAll()
+    }
+    #expect(database.statistics.readers == 0)
+  }
+
+  @Test func aNestedReadLeavesTheOuterSnapshotPinned() throws {
+    let database = try open()
+    try database.read { outer in
+      try add("second", to: database)
+      let counts = [try database.read { try $0.tree("a").count }, try outer.tree("a").count]
+      #expect(counts == [2, 1] && database.statistics.readers == 1)
+    }
+  }
+
+  @Test func oneReaderServesOtherThreadsAfterAnError() throws {
+    let database = try open(readersMax: 1)
+    #expect(throws: Failed.self) { try database.read { _ in throw Failed() } }
+    let count = Guarded<UInt64?>(nil)
+    try Thread("reader") { count.withLock { $0 = try? database.read { try $0.tree("a").count } } }.join()
+    #expect(count.withLock { $0 } == 1)
+  }
+
+  @Test func pooledReadersKeepNeitherTheDatabaseNorItsFileOpen() throws {
+    try open().read { _ in }
+    let database = try open()
+    let count = try database.read { transaction in
+      database.close()
+      return try transaction.tree("a").count
+    }
+    #expect(count == 1)
+    #expect(throws: DatabaseError.closed) { try database.read { try $0.tree("a").count } }
+    try open().close()
+  }
+}
