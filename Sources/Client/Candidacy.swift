@@ -111,9 +111,17 @@ struct Candidacy: Sendable {
       try await session.client.waitForEvent(watch)
     }
     // If the session expired during the wait, its key is gone.
-    guard try await session.client.range(RangeRequest(.key(key))).kvs.first?.createRevision == revision else {
-      throw .server(StatusError(.failedPrecondition, "mutex: session is expired"))
-    }
+    try await checkKey()
+  }
+
+  static let expired = ClientError.server(StatusError(.failedPrecondition, "mutex: session is expired"))
+
+  /// Returns a current revision at which the key exists, or throws `expired`.
+  @discardableResult
+  func checkKey() async throws(ClientError) -> Int64 {
+    let response = try await session.client.range(RangeRequest(.key(key)))
+    guard response.kvs.first?.createRevision == revision else { throw Self.expired }
+    return response.header.revision
   }
 
   /// Deletes the key if it still has this candidacy's create revision.

@@ -167,17 +167,29 @@ public final class Client: Sendable {
     return try decode(body) { bytes throws(ProtoError) in try StatusResponse(bytes) }
   }
 
-  // MARK: Convenience methods for string keys
+  // MARK: Convenience methods for single keys
 
   /// Returns the key-value pair for `key`, or nil if the key does not exist.
   public func get(_ key: String) async throws(ClientError) -> KeyValue? {
     var key = key
-    let request = key.withUTF8 { key in
-      var view = RangeRequestView()
-      view.key = UnsafeRawBufferPointer(key)
-      return view.encoded()
-    }
-    return try await perform(Operation(.range, body: request, kind: .read, endpoint: nil, deadline: .now + timeout)) {
+    return try await get(encoded: key.withUTF8 { Self.getRequest(UnsafeRawBufferPointer($0)) })
+  }
+
+  /// Returns the key-value pair for the bytes of `key`, or nil if the key does not exist.
+  @_disfavoredOverload
+  public func get(_ key: [UInt8]) async throws(ClientError) -> KeyValue? {
+    try await get(encoded: key.withUnsafeBytes(Self.getRequest))
+  }
+
+  private static func getRequest(_ key: UnsafeRawBufferPointer) -> [UInt8] {
+    var view = RangeRequestView()
+    view.key = key
+    return view.encoded()
+  }
+
+  @inline(__always)
+  private func get(encoded request: [UInt8]) async throws(ClientError) -> KeyValue? {
+    try await perform(Operation(.range, body: request, kind: .read, endpoint: nil, deadline: .now + timeout)) {
       .get($0)
     }
   }
@@ -185,13 +197,25 @@ public final class Client: Sendable {
   /// Sets `key` to `value` and returns the revision of the write.
   @discardableResult
   public func put(_ key: String, _ value: String) async throws(ClientError) -> Int64 {
-    try await put(PutRequest(key: [UInt8](key.utf8), value: [UInt8](value.utf8))).header.revision
+    try await put([UInt8](key.utf8), [UInt8](value.utf8))
+  }
+
+  /// Sets the bytes of `key` to `value` and returns the revision of the write.
+  @discardableResult @_disfavoredOverload
+  public func put(_ key: [UInt8], _ value: [UInt8]) async throws(ClientError) -> Int64 {
+    try await put(PutRequest(key: key, value: value)).header.revision
   }
 
   /// Deletes `key` and returns whether it existed.
   @discardableResult
   public func delete(_ key: String) async throws(ClientError) -> Bool {
-    try await deleteRange(DeleteRangeRequest(.key([UInt8](key.utf8)))).deleted > 0
+    try await delete([UInt8](key.utf8))
+  }
+
+  /// Deletes the key with these bytes and returns whether it existed.
+  @discardableResult @_disfavoredOverload
+  public func delete(_ key: [UInt8]) async throws(ClientError) -> Bool {
+    try await deleteRange(DeleteRangeRequest(.key(key))).deleted > 0
   }
 
   func call(

@@ -48,6 +48,21 @@ public struct Lock: Sendable {
     return value
   }
 
+  /// Like `withLock(_:_:_:)`. If `cancelOnLoss` is true, `body` is cancelled when the session ends or the lock's key is
+  /// deleted.
+  ///
+  /// The call then waits for `body` and throws `ClientError.server` with the code `failedPrecondition`. It returns a
+  /// value only if the lock was still held after `body` had returned. A loss is noticed after a delay, so `body` must
+  /// still guard its writes with `key` and `revision`.
+  nonisolated(nonsending) public static func withLock<Value: Sendable>(
+    _ name: String, _ session: Session, cancelOnLoss: Bool, _ body: @escaping @Sendable (Lock) async throws -> Value
+  ) async throws -> Value {
+    try await withLock(name, session) { lock in
+      guard cancelOnLoss else { return try await body(lock) }
+      return try await lock.candidacy.whileHeld { try await body(lock) }
+    }
+  }
+
   /// Releases the lock. Throws if no server can be reached; the lock is then released when its session ends.
   public func release() async throws(ClientError) { try await candidacy.leave() }
 }

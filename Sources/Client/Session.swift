@@ -25,21 +25,26 @@ public final class Session: Sendable {
       kept.keeper = loop.leases
       kept.lease = loop.leases.keep(granted.id, ttl: granted.ttl) { _ in
       } ended: { _ in
-        kept.finish()
+        kept.over.open()
       }
     }
-    if !isTaken { kept.finish() }
+    if !isTaken { kept.over.open() }
   }
 
-  /// Waits until the session ends. Another session may then hold its locks. Only one task may wait at a time.
-  public func waitUntilOver() async { for await _ in kept.over {} }
+  /// Waits until the session ends or the calling task is cancelled. After its end, another session may hold its locks.
+  /// Any number of tasks may wait, and cancelling one does not affect the others.
+  public func waitUntilOver() async {
+    await kept.over.wait()
+    // Releasing the session would stop the renewals without ending the wait.
+    withExtendedLifetime(self) {}
+  }
 
   /// Revokes the lease and deletes its keys.
   public func close() async throws(ClientError) {
     let kept = kept
     _ = client.driver.run { _ in
       if let lease = kept.lease { kept.keeper?.drop(lease) }
-      kept.finish()
+      kept.over.open()
     }
     try await client.revokeLease(lease)
   }
@@ -55,10 +60,5 @@ public final class Session: Sendable {
 private final class SessionLease: @unchecked Sendable {
   var lease: LeaseKeeper.RenewedLease?
   weak var keeper: LeaseKeeper?
-  let over: AsyncStream<Never>
-  private let end: AsyncStream<Never>.Continuation
-
-  init() { (over, end) = AsyncStream.makeStream() }
-
-  func finish() { end.finish() }
+  let over = AsyncLatch()
 }

@@ -68,6 +68,67 @@ import Testing
     }
   }
 
+  @Test func cancellingOneWaiterOfASessionLeavesTheOthersWaiting() async throws {
+    try await withSessions { client, session, _ in
+      func waiter() -> Task<Bool, any Error> {
+        Task {
+          await session.waitUntilOver()
+          return try await client.get("closing") != nil
+        }
+      }
+      let (early, cancelled) = (waiter(), waiter())
+      try await Task.sleep(for: .milliseconds(50))
+      cancelled.cancel()
+      _ = await cancelled.result
+      let late = waiter()
+      try await Task.sleep(for: .milliseconds(50))
+      try await client.put("closing", "")
+      try await session.close()
+      for task in [early, late, waiter()] { #expect(try await task.value) }
+    }
+  }
+
+  @Test(arguments: ["revoke", "delete", "disconnect"]) func losingALockCancelsItsBodyAndThrows(cause: String)
+    async throws
+  {
+    try await withSessions { client, session, _ in
+      let error = await #expect(throws: ClientError.self) {
+        try await Lock.withLock("n", session, cancelOnLoss: true) { lock in
+          switch cause {
+          case "revoke": try await client.revokeLease(session.lease)
+          case "delete": try await client.delete(lock.key)
+          default: client.close()
+          }
+          try await Task.sleep(for: .seconds(600))
+        }
+      }
+      #expect(error?.description == "mutex: session is expired")
+    }
+  }
+
+  @Test func cancelOnLossReturnsOnlyIfTheLockWasHeldThroughout() async throws {
+    try await withSessions { client, session, _ in
+      let value = try await Lock.withLock("n", session, cancelOnLoss: true) { _ -> Int? in nil }
+      #expect(value == nil)
+      await #expect(throws: Failed.self) {
+        try await Lock.withLock("n", session, cancelOnLoss: true) { _ in throw Failed() }
+      }
+      await #expect(throws: ClientError.self) {
+        try await Lock.withLock("n", session, cancelOnLoss: true) { _ = try? await client.delete($0.key) }
+      }
+      #expect(try await keys(client).isEmpty)
+    }
+  }
+
+  @Test func shortFormsTakeKeysThatAreNotText() async throws {
+    try await withSessions { client, _, _ in
+      try await client.put([0xff, 0], [0xfe])
+      #expect(try await client.get([0xff, 0])?.value == [0xfe])
+      #expect(try await client.delete([0xff, 0]))
+      #expect(try await client.get([0xff, 0]) == nil)
+    }
+  }
+
   @Test func withLockReleasesAfterAnErrorAndAfterCancellation() async throws {
     try await withSessions { client, session, _ in
       await #expect(throws: Failed.self) { try await Lock.withLock("n", session) { _ in throw Failed() } }
