@@ -17,6 +17,12 @@ protocol Frontend {
     _ calls: inout Calls, _ connection: ConnectionPointer, _ call: WaitingCall, of batch: WaitingBatch,
     _ failure: StatusError?)
 
+  /// Arranges to send a large range that has waited for its slot and is now open.
+  mutating func resume(_ range: ChunkedRange)
+
+  /// Ends a large range, whether it waits or runs, and frees its buffers.
+  mutating func abort(_ calls: inout Calls, _ range: ChunkedRange, _ error: StatusError)
+
   /// Delivers a deferred response to a connection that still exists.
   mutating func complete(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ reply: UnsafeMutablePointer<Mail>)

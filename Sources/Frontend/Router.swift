@@ -8,10 +8,10 @@ import NeedletailServices
 import NeedletailTransport
 
 package struct Router: Handler {
-  private var calls: Calls
-  private var native: NativeFrontend
-  private var http: HTTPFrontend
-  private var grpc: GRPCFrontend
+  var calls: Calls
+  var native: NativeFrontend
+  var http: HTTPFrontend
+  var grpc: GRPCFrontend
   private var tunnels = HTTPTunnels()
   private var deliveries = DeliveryQueue()
 
@@ -61,101 +61,24 @@ package struct Router: Handler {
 
   package var wakeBy_ns: UInt64 {
     mutating get {
-      guard deliveries.isEmpty, calls.changed.isEmpty, grpc.dueForHTTP.isEmpty else { return 0 }
+      guard deliveries.isEmpty, grpc.dueForHTTP.isEmpty else { return 0 }
       return min(
-        calls.deadlines.lookBy_ns, http.wakeBy_ns, calls.disk.waiting.wakeBy_ns(calls.now_ns),
+        min(calls.deadlines.lookBy_ns, calls.ranges.wakeBy_ns), http.wakeBy_ns,
+        calls.disk.waiting.wakeBy_ns(calls.now_ns),
         min(calls.waiting.wakeBy_ns(calls.now_ns), calls.pacing.wakeBy_ns))
     }
   }
 
   package mutating func turn(_ table: inout ConnectionTable) {
     if !deliveries.isEmpty { deliver(&table) }
-    if !calls.changed.isEmpty { calls.touchScheduled(&table) }
     if _slowPath(!calls.waiting.isEmpty) { resumeReads(&table) }
     calls.disk.turn(now_ns: calls.now_ns, connections: table.count)
     if _slowPath(!calls.disk.waiting.isEmpty) { resumeFetched(&table) }
+    if _slowPath(calls.now_ns >= calls.ranges.wakeBy_ns) { resumeRanges(&table) }
     native.turn(&calls, &table)
     http.turn(&calls, &table)
     grpc.turn(&calls, &table)
     if _slowPath(!grpc.dueForHTTP.isEmpty) { tunnels.turn(&calls, &http, &grpc, &table) }
-  }
-
-  @inline(never)
-  private mutating func resumeReads(_ table: inout ConnectionTable) {
-    let reads = calls.server.status.reads
-    var granted: UInt64
-    repeat {
-      granted = reads.grantedTicket
-      while let batch = calls.waiting.take(granted: granted) {
-        calls.beginConfirmedReads()
-        resume(batch, nil, &table)
-        calls.endConfirmedReads()
-        calls.waiting.giveBack(batch)
-      }
-    } while calls.waiting.hasTickets && reads.waitOn(Int(calls.reactor), seen: granted)
-    calls.pacing.served(through: granted)
-    for var batch in calls.waiting.takePostponed() {
-      calls.beginConfirmedReads()
-      resume(batch, nil, &table)
-      calls.endConfirmedReads()
-      batch.free()
-    }
-    let isLeaderless = calls.server.isLeaderless
-    reject(
-      calls.waiting.takeExpired(calls.now_ns, isLeaderless: isLeaderless, isDenied: calls.state == .denied), &table)
-  }
-
-  private mutating func reject(_ expired: [(WaitingBatch, StatusError)], _ table: inout ConnectionTable) {
-    for (var batch, failure) in expired {
-      resume(batch, failure, &table)
-      batch.free()
-    }
-  }
-
-  /// Serves gets whose pages have been fetched. They need no further ReadIndex round, and never wait for the disk
-  /// twice.
-  @inline(never)
-  private mutating func resumeFetched(_ table: inout ConnectionTable) {
-    let (isOn, readsWait) = (calls.disk.isOn, calls.readsWait)
-    (calls.disk.isOn, calls.readsWait) = (false, false)
-    while let batch = calls.disk.waiting.take(granted: calls.disk.fetchedTicket) {
-      resume(batch, nil, &table)
-      calls.disk.waiting.giveBack(batch)
-    }
-    (calls.disk.isOn, calls.readsWait) = (isOn, readsWait)
-    reject(calls.disk.waiting.takeExpired(calls.now_ns, isLeaderless: false), &table)
-  }
-
-  /// Serves calls whose wait has ended, or fails them with `failure`.
-  private mutating func resume(_ batch: WaitingBatch, _ failure: StatusError?, _ table: inout ConnectionTable) {
-    var last: ConnectionPointer?
-    for (i, call) in batch.calls.enumerated() {
-      if failure == nil, i % getGroupLimit == 0 { grpc.gets.find(&calls, batch, from: i, &table) }
-      guard let connection = table.find(slot: call.slot, generation: call.generation) else { continue }
-      if connection != last {
-        if let last { settle(last, &table) }
-        table.prepareOutput(connection)
-      }
-      last = connection
-      connection.pointee.deferredResponses -= 1
-      table.touch(connection)
-      switch connection.pointee.payload {
-      case .native: native.resume(&calls, connection, call, of: batch, failure)
-      case .http: http.resume(&calls, connection, call, of: batch, failure)
-      case .grpc: grpc.resume(&calls, connection, call, of: batch, failure)
-      case .undecided: break
-      }
-    }
-    grpc.gets.removeAll()
-    if let last { settle(last, &table) }
-  }
-
-  private mutating func settle(_ connection: ConnectionPointer, _ table: inout ConnectionTable) {
-    if case .grpc(let session) = connection.pointee.payload { grpc.settle(&calls, session) }
-    // Have the reactor continue a chunked response once the output drains. Only after `receive` does the reactor check
-    // for one by itself.
-    if connection.pointee.isProducing { connection.pointee.pauseUntilDrained() }
-    table.sendIfLarge(connection)
   }
 
   // MARK: - Protocol dispatch
@@ -250,7 +173,7 @@ package struct Router: Handler {
     guard let connection else {
       // The connection has closed. Its streams were recorded as finished at that time.
       if !address.isStreamed {
-        calls.finished(address, status: reply.pointee.status, responseBytes: reply.body.count, nil)
+        calls.finish(address, status: reply.pointee.status, responseBytes: reply.body.count, nil)
       }
       return
     }
@@ -322,6 +245,7 @@ package struct Router: Handler {
   /// Parked calls have been failed already: see `Node.endWaitingCalls`.
   package mutating func stopping(_ connection: ConnectionPointer) -> Bool {
     calls.waiting.hurry(by: calls.now_ns + 200_000_000)
+    for range in calls.ranges.waiting(on: connection) { abort(range, .stopped) }
     return switch connection.pointee.payload {
     case .native: native.stopping(&calls, connection)
     case .http: http.stopping(&calls, connection)

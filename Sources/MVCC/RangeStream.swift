@@ -12,7 +12,8 @@ package final class RangeStream {
   package enum Form: Sendable {
     /// One RangeResponse, split between key-value pairs. Call `measure`, then `write`.
     case measured
-    /// Each chunk is a RangeResponse, and merging them gives the full response. The last has header, more and count.
+    /// Each chunk is a RangeResponse, and merging them gives the full response. The chunk with the last pair also has
+    /// header, more and count, because Kubernetes reads no further once its page is full.
     case pieces
   }
 
@@ -36,6 +37,10 @@ package final class RangeStream {
   private var head = OutBuffer()
   private var tail: OutBuffer?
   private var isBegun = false
+  /// The pair that the next chunk begins with. It is valid until the scan moves.
+  private var ahead: ScanEntry?
+  /// An encoded pair that may be the last. The budget ran out before its successor or the count was known.
+  private var withheld = OutBuffer()
   /// The size of the whole response, valid after `measure` has finished.
   package private(set) var size = 0
 
@@ -79,6 +84,7 @@ package final class RangeStream {
     range.store.openStreams.subtract(1, ordering: .relaxed)
     head.free()
     tail?.free()
+    withheld.free()
     keys.deallocate()
     budget.free()
     reader.unpin()
@@ -174,29 +180,42 @@ package final class RangeStream {
     let mark = out.count
     if !isBegun, form == .measured { out.append(head.bytes) }
     isBegun = true
+    var lastPair = out.count
+    out.append(withheld.bytes)
+    withheld.free()
     // A filter may skip any number of entries, so the scan needs its own limit.
-    return try step(recordsMax: max(1, bytesMax / 8)) { () throws(MVCCError) in
-      if let sorted {
-        if ended == nil, form == .pieces { try measure(sorted) }
-        while out.count - mark < bytesMax, let entry = sorted.next() {
-          try range.appendEntry(entry.key, entry.fields, keysOnly: query.keysOnly, to: &out)
-          cuts?.pointee.cut(&out)
+    let isLast = try step(recordsMax: max(1, bytesMax / 8)) { () throws(MVCCError) in
+      if let sorted, ended == nil, form == .pieces { try measure(sorted) }
+      var entry = ahead ?? ScanEntry()
+      var hasEntry = ahead.take() != nil ? true : try nextInOrder(&entry)
+      while hasEntry {
+        guard out.count - mark < bytesMax else {
+          ahead = entry
+          return false
         }
-      } else {
-        var entry = ScanEntry()
-        while out.count - mark < bytesMax, try next(&entry) {
-          try range.appendEntry(entry.key, entry.fields, keysOnly: query.keysOnly, to: &out)
-          cuts?.pointee.cut(&out)
-        }
+        lastPair = out.count
+        try range.appendEntry(entry.key, entry.fields, keysOnly: query.keysOnly, to: &out)
+        cuts?.pointee.cut(&out)
+        hasEntry = try nextInOrder(&entry)
       }
-      guard out.count - mark < bytesMax else { return false }
-      // With `.pieces`, the final fields are a separate chunk.
-      if form == .pieces, out.count > mark { return false }
       _ = try finish()
       if form == .pieces { out.append(head.bytes) }
       if let tail { out.append(tail.bytes) }
       return true
     }
+    if form == .pieces, !isLast, ahead == nil, !out.isRejected {
+      withheld.append(UnsafeRawBufferPointer(rebasing: out.bytes[lastPair...]))
+      out.truncate(to: lastPair)
+    }
+    return isLast
+  }
+
+  @inline(__always)
+  private func nextInOrder(_ entry: inout ScanEntry) throws(MVCCError) -> Bool {
+    guard let sorted else { return try next(&entry) }
+    guard let found = sorted.next() else { return false }
+    (entry.key, entry.fields) = (found.key, found.fields)
+    return true
   }
 }
 

@@ -19,10 +19,10 @@ extension Store {
         let state = state(view, budget)
         var query = query
         // A stream of separate messages, which the gateway uses, can only be in key order.
-        query.prefersStream =
-          query.prefersStream && query.rangeEnd.count > 0 && query.target == .key
-          && openStreams.load(ordering: .relaxed) < Store.optionalStreamsMax
-        if query.prefersStream, state.current.isLargerThanMemory { budget.refill(records, yieldsToDisk: true) }
+        query.prefersStream = query.prefersStream && query.rangeEnd.count > 0 && query.target == .key
+        if query.prefersStream, hasFewStreams, state.current.isLargerThanMemory {
+          budget.refill(records, yieldsToDisk: true)
+        }
         try generalRange(state, query, min(inlineLimit, query.atOnce), into: &out)
       }
     } catch {
@@ -31,9 +31,8 @@ extension Store {
     }
   }
 
-  /// A frontend rejects streams beyond its limit, so a range that could be served inline is streamed only while few
-  /// streams are open.
-  private static var optionalStreamsMax: Int { 8 }
+  /// A stream may have to wait for others, so a range that could be served inline is streamed only while few are open.
+  fileprivate var hasFewStreams: Bool { openStreams.load(ordering: .relaxed) < 8 }
 
   /// Like `range`, but without the inline limits. For threads that may block.
   package func wholeRange(
@@ -166,7 +165,7 @@ struct RangeReader {
       emitted += 1
       if let cuts = query.cuts, out.count > cuts.pointee.next { cuts.pointee.cut(&out) }
       if out.count - mark > checkAt {
-        try checkSize(out.count - mark, of: emitted, limit: limit)
+        try checkSize(out.count - mark, of: emitted, limit: limit, query)
         checkAt = bound
       }
     }
@@ -176,10 +175,29 @@ struct RangeReader {
   /// Throws if the response is too large, or will be if the remaining pairs are like those so far. Building it up to the bound only to
   /// drop it would double its cost. The keys of the latest revision stand in for those of a past one.
   @inline(never)
-  private func checkSize(_ bytes: Int, of emitted: UInt64, limit: UInt64) throws(MVCCError) {
+  private func checkSize(_ bytes: Int, of emitted: UInt64, limit: UInt64, _ query: RangeQuery) throws(MVCCError) {
     guard bytes <= bound else { throw .responseTooLarge(limit: bound) }
     let fitting = UInt64(bound / (bytes / Int(emitted)))
-    if limit > fitting, try entries(of: state.current) > fitting { throw .responseTooLarge(limit: bound) }
+    guard limit > fitting, try entries(of: state.current) > fitting else { return }
+    // Among many streams, a wrong estimate would make a small range wait.
+    if !store.hasFewStreams, try !exceedsBound(query, limit: limit) { return }
+    throw .responseTooLarge(limit: bound)
+  }
+
+  /// Adds up the sizes of the pairs without copying them. The query must have no filters.
+  private func exceedsBound(_ query: RangeQuery, limit: UInt64) throws(MVCCError) -> Bool {
+    try ReadBudget.with(store.reads.inlineRecords) { (budget) throws(MVCCError) in
+      var state = state
+      state.budget = budget
+      let reader = RangeReader(store: store, state: state, range: range, revision: revision, bound: bound)
+      var scan = AnyScan(reader, descends: query.order == .descend)
+      var (entry, bytes, left) = (ScanEntry(), 0, limit)
+      while bytes <= bound, left > 0, try scan.next(&entry) {
+        bytes += try Self.size(of: entry, keysOnly: query.keysOnly)
+        left -= 1
+      }
+      return bytes > bound
+    }
   }
 
   /// Bytes that `appendEntry` appends.

@@ -23,6 +23,8 @@ package struct ReplyAddress: Sendable {
   package var ticket: UInt32 = 0
   /// Bytes of the request message, for the logs.
   package var requestBytes: UInt32
+  /// The client's timeout, for the metrics; 0 for none.
+  package var timeout_ms: UInt32 = 0
   /// When the request was decoded (monotonic nanoseconds).
   package var startedAt_ns: UInt64
 

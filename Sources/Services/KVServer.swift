@@ -151,14 +151,17 @@ package final class KVServer: Service {
     }
   }
 
-  /// Opens a range that is sent in chunks from its own snapshot. Without `maySort`, only key order is accepted, as in
-  /// etcd's RangeStream.
-  package func rangeStream(
-    _ body: UnsafeRawBufferPointer, _ form: RangeStream.Form, maySort: Bool
-  ) throws(StatusError) -> RangeStream {
+  /// Throws unless the range is in key order, which etcd's RangeStream requires.
+  package func checkKeyOrder(_ body: UnsafeRawBufferPointer) throws(StatusError) {
+    let request = try rangeRequest(body)
+    guard RangeQuery(request)?.target == .key else { throw invalid(request) }
+  }
+
+  /// Opens a range that is sent in chunks from its own snapshot.
+  package func rangeStream(_ body: UnsafeRawBufferPointer, _ form: RangeStream.Form) throws(StatusError) -> RangeStream
+  {
     let request = try rangeRequest(body)
     guard var query = RangeQuery(request) else { throw invalid(request) }
-    guard query.target == .key || maySort else { throw StatusError.invalidSortOption }
     query.term = status.term.load(ordering: .relaxed)
     let reader: ReaderHandle
     do { reader = try store.database.makeReader() } catch { throw StatusError.tooManyLargeRanges }

@@ -91,6 +91,15 @@ import Testing
     #expect(throws: MVCCError.responseTooLarge(limit: 64 << 10)) {
       try range(store, fixture, spec, prefersStream: true)
     }
+    // Among many streams it might have to wait, so its exact size decides.
+    let streams = try (0..<8).map { _ in
+      let reader = try fixture.database.makeReader()
+      return try withBytes(spec.key, spec.end) { (key, end) throws(MVCCError) in
+        try RangeStream(store, reader, RangeQuery(key: key, rangeEnd: end), .measured)
+      }
+    }
+    #expect(try range(store, fixture, spec, prefersStream: true).kvs.count == 200)
+    withExtendedLifetime(streams) {}
     spec.limit = 50
     #expect(try range(store, fixture, spec, prefersStream: true).kvs.count == 50)
   }

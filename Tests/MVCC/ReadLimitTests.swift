@@ -54,7 +54,10 @@ import Testing
     var out = OutBuffer()
     defer { out.free() }
     if form == .measured { while try !stream.measure(entriesMax: step) {} }
-    while try !stream.write(into: &out, bytesMax: step) {}
+    var lastChunk = 0
+    while try !stream.write(into: &out, bytesMax: step) { lastChunk = out.count }
+    // 0x12 begins a pair.
+    if form == .pieces, lastChunk > 0 { #expect(out.bytes[lastChunk] == 0x12, "the last chunk has the last pair") }
     if form == .measured { #expect(out.count == stream.size) }
     return Bytes(out.bytes)
   }

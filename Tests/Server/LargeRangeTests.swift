@@ -145,7 +145,7 @@ import Testing
         let piece = try body.withUnsafeBytes { try RangeResponse(UnsafeRawBufferPointer(rebasing: $0[5...])) }
         merged.kvs += piece.kvs
         if isOver {
-          #expect(piece.kvs.isEmpty)
+          #expect(piece.kvs.last == merged.kvs.last)
           (merged.header, merged.more, merged.count) = (piece.header, piece.more, piece.count)
         }
       }
@@ -301,7 +301,7 @@ import Testing
     // 1.8 GB of answers, of which sockets hold a part and the server two pieces each, a pair of 1 MB in either.
     #expect(grown < 160 << 20, "\(grown >> 20) MiB")
     // One over the limit has the place of somebody who takes nothing.
-    let more = try (0..<19).map { _ in
+    let more = try (0..<35).map { _ in
       let socket = try greeted(server)
       try socket.send(frame(.range, RangeRequest(.all).encoded(), stream: 1))
       return socket

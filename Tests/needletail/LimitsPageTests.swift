@@ -139,9 +139,10 @@ private func count(_ number: some BinaryInteger) -> String {
       "Native requests in flight per connection": count(FrameLimits.streams),
       "Unread responses per connection": size(reactor.outputBacklog),
       "Incomplete requests and unread responses of all clients": sixteenth(Configuration.clientBufferBytesMax),
-      "Concurrent native or gRPC ranges over \(size(node.inlineResponseLimit)) per reactor": count(
-        LargeRanges.slotsMax),
-      "Concurrent HTTP ranges of that size per reactor": count(LargeRanges.gatewaySlotsMax),
+      "Running ranges over \(size(node.inlineResponseLimit)) per reactor": count(RangeLimits.slots),
+      "Running large ranges per gRPC connection": count(RangeLimits.slotsPerConnection),
+      "Waiting large ranges per reactor": count(RangeLimits.places),
+      "Waiting large ranges per connection": count(RangeLimits.placesPerConnection),
     ]
   }
 
@@ -151,6 +152,8 @@ private func count(_ number: some BinaryInteger) -> String {
 
   private func times() -> [String: String] {
     [
+      "Wait of a large range": time(RangeLimits.wait_ms),
+      "Unread large range while others wait": time(RangeLimits.unread_ms),
       "First bytes of a connection": time(reactor.greeting_ms),
       "Incomplete request or unread response without progress": "\(reactor.stall_ms / 1_000) s",
       "Request, until `request timed out`": time(standard.requestTimeout_ms),

@@ -48,7 +48,7 @@ extension Calls {
     guard !isMemoryShort || frames.count < 1 << 10 else { throw .tooManyRequests }
     let patience = wait_ms == 0 ? patience_ns : min(patience_ns, UInt64(wait_ms) * 1_000_000)
     if try waiting.add(
-      connection.name, frames, token: token(of: connection), until_ns: now_ns + patience,
+      connection.name, frames, token: token(of: connection), since_ns: now_ns, until_ns: now_ns + patience,
       ticket: joinedTicket(reads: count))
     {
       connection.pointee.deferResponse()
@@ -69,8 +69,8 @@ extension Calls {
   }
 
   /// Requeues frames that could not be served yet.
-  mutating func postpone(_ connection: ConnectionPointer, _ frames: UnsafeRawBufferPointer) {
-    waiting.postpone(connection.name, frames, token: token(of: connection))
+  mutating func postpone(_ connection: ConnectionPointer, _ frames: UnsafeRawBufferPointer, since_ns: UInt64) {
+    waiting.postpone(connection.name, frames, token: token(of: connection), since_ns: since_ns)
     connection.pointee.deferResponse()
   }
 

@@ -29,8 +29,6 @@ struct Calls {
   /// When this batch began.
   private(set) var now_ns: UInt64 = 0
   var deadlines = CallDeadlines()
-  /// Connections to touch in the next turn: see `scheduleTouch`.
-  var changed: [ReplyAddress] = []
 
   /// Other members may be ahead of this one, so linearizable reads need ReadIndex.
   private(set) var needsReadIndex = false
@@ -41,6 +39,7 @@ struct Calls {
   var ticket: UInt64 = 0
   var pacing = ReadPacing()
   var disk = DiskWaits()
+  var ranges = LargeRanges()
   let references = OutputReferences()
   /// The consensus thread is woken once, at the end of the batch.
   var mustWake = false
@@ -50,7 +49,7 @@ struct Calls {
   var callers = Callers()
 
   private let reader: ReaderHandle
-  private let memory: MemoryBudget
+  let memory: MemoryBudget
   private var pinned: SnapshotView?
 
   /// Call on the reactor's thread. `free` releases the reader slot.
@@ -151,13 +150,7 @@ struct Calls {
 
   /// The most response bytes to build in one piece. The store may have a lower limit.
   @inline(__always)
-  private var atOnce: Int { isMemoryShort ? MemoryBudget.allowance : .max }
-
-  /// Logs a response that was aborted partway. Aborts that clients cause are logged only at debug level.
-  func logAbortedResponse(_ error: StatusError) {
-    let isTheirs = error.code == .cancelled || error.code == .resourceExhausted
-    context.logger.log(level: isTheirs ? .debug : .error, "a range response was aborted", metadata: ["why": "\(error)"])
-  }
+  var atOnce: Int { isMemoryShort ? MemoryBudget.allowance : .max }
 
   /// The memory budget is exhausted, so each connection is limited to its allowance.
   @inline(__always)
@@ -185,6 +178,7 @@ struct Calls {
   private mutating func dispatchOther(
     _ rpc: RPC, _ body: UnsafeRawBufferPointer, _ connection: ConnectionPointer, _ reply: ReplyAddress
   ) throws(StatusError) -> CallOutcome {
+    if rpc == .rangeStream { return try respondInOneMessage(body, connection, stream: reply.stream) }
     // These may read. Pin first, so that the data is not newer than the permissions that are checked.
     if rpc == .txn || rpc == .leader || rpc == .alarm { _ = view() }
     let caller = _slowPath(isAuthEnabled) ? try authorize(rpc, body, connection, stream: reply.stream) : nil
@@ -266,35 +260,5 @@ struct Calls {
       connection.pointee.endParkedCall()
       throw error
     }
-  }
-
-  /// Completes a call whose deferred response has arrived.
-  mutating func finished(
-    _ address: ReplyAddress, status: UInt32, responseBytes: Int, _ connection: ConnectionPointer?
-  ) {
-    guard let rpc = RPC(method: address.method) else { return }
-    let call = Call(rpc, requestBytes: Int(address.requestBytes), startedAt_ns: address.startedAt_ns)
-    chain.finished(
-      call, Outcome(code: StatusCode(rawValue: status) ?? .unknown, responseBytes: responseBytes), connection)
-  }
-
-  // MARK: - Streamed responses
-
-  /// Opens a chunked range response. Each holds a reader; the frontend has `open` of them and allows `openMax`. `id`
-  /// identifies the call on its connection.
-  mutating func rangeStream(
-    _ body: UnsafeRawBufferPointer, _ form: RangeStream.Form, _ connection: ConnectionPointer, _ id: UInt32, open: Int,
-    openMax: Int
-  ) throws(StatusError) -> RangeStream {
-    if isAuthEnabled { _ = try authorize(.rangeStream, body, connection, stream: id) }
-    // The gateway has no RangeStream method. It uses `.pieces` for Range.
-    let isGateway = if case .http = connection.pointee.payload { true } else { false }
-    let stream = try server.rangeStream(body, form, maySort: form == .measured || isGateway)
-    // Authorize again: the stream pins its own snapshot, which may be newer than the batch's.
-    if server.status.users.isEnabled.load(ordering: .acquiring) {
-      _ = try authorize(.rangeStream, body, connection, stream: id)
-    }
-    guard open < openMax else { throw StatusError.tooManyLargeRanges }
-    return stream
   }
 }

@@ -3,37 +3,75 @@
 import NeedletailMVCC
 import NeedletailTransport
 
-/// Holds a reader until it is deallocated. Only the reactor's thread accesses it.
+/// Once it is open, it holds a reader until it is deallocated. Only the reactor's thread accesses it.
 final class ChunkedRange {
   /// The size of a chunk in protobuf.
   static var chunkBytes: Int { 256 << 10 }
-  /// The backlog at which `produce` pauses.
+  /// The size of a chunk once half of the memory budget is used. Also as JSON, two fit in a connection's allowance.
+  private static var smallChunkBytes: Int { 16 << 10 }
+  /// The backlog at which production pauses.
   private static var backlogMax: Int { 512 << 10 }
 
   /// The size is 0 if the scan used up its slice without output. The caller must then yield to other work.
   typealias Chunk = (size: Int, isLast: Bool)
 
-  private let stream: RangeStream
+  /// Nil while the range waits for a slot.
+  var stream: RangeStream?
+  /// While the range waits: its request, and the token that a native connection had when it arrived.
+  var request = OutBuffer()
+  var token: [UInt8] = []
   let form: RangeStream.Form
   /// Has no body, because the request's bytes do not outlive their batch.
-  private let call: Call
+  let call: Call
+  /// Identifies the call on its connection.
+  let id: UInt32
+  let client: RangeClient
   /// Valid for the lifetime of the response.
   let connection: ConnectionPointer
   /// The size of a `.measured` response, once it is known. The frontend writes it at once, so from then on only the
   /// rest of the message may follow, and an error cannot be reported.
   private(set) var size: Int?
-  /// When the response last had a chance to advance.
-  private(set) var advanced_ns: UInt64
+  private(set) var progress = ReadProgress()
+  /// Set by `prepareChunk`.
+  private(set) var nextChunkBytes = ChunkedRange.chunkBytes
   /// The bytes that `produce` has appended, now and at the last call of `hasStalled`.
   private(set) var bytesSent = 0
   private var bytesSeen = 0
 
-  init(_ stream: RangeStream, _ form: RangeStream.Form, _ call: Call, _ connection: ConnectionPointer) {
-    self.stream = stream
-    self.form = form
-    self.call = Call(call.rpc, requestBytes: call.requestBytes, startedAt_ns: call.startedAt_ns)
-    self.connection = connection
-    advanced_ns = call.startedAt_ns
+  init(_ call: Call, _ form: RangeStream.Form, _ connection: ConnectionPointer, id: UInt32) {
+    self.call = Call(
+      call.rpc, requestBytes: call.requestBytes, startedAt_ns: call.startedAt_ns, timeout_ms: call.timeout_ms)
+    (self.form, self.connection, self.id, client) = (form, connection, id, RangeClient(connection))
+  }
+
+  deinit { request.free() }
+
+  var isWaiting: Bool { stream == nil }
+
+  /// Why the range must wait no longer.
+  func expiry(now_ns: UInt64) -> StatusError? {
+    if call.hasExpired(now_ns: now_ns) { return .deadlineExceeded }
+    return now_ns >= call.startedAt_ns + RangeLimits.wait_ms * 1_000_000 ? .tooManyLargeRanges : nil
+  }
+
+  func recordProgress() {
+    let (written, acknowledged) = connection.pointee.delivery
+    var sample = ReadProgress.Sample(
+      isOffering: connection.pointee.backlog > 0, written: written, acknowledged: acknowledged)
+    if case .grpc(let session) = connection.pointee.payload, let stream = session.stream(id) {
+      if stream.pointee.heldBytes > 0 { sample.isOffering = true }
+      if session.isBlocked(stream) { sample.blockedSince_ms = stream.pointee.active_ms }
+    }
+    progress.record(sample)
+  }
+
+  /// Whether the connection can take another chunk. If not, the frontend is called again when it can.
+  func prepareChunk(_ memory: MemoryBudget) -> Bool {
+    let isTight = memory.isHalfUsed
+    nextChunkBytes = isTight ? Self.smallChunkBytes : Self.chunkBytes
+    if connection.pointee.backlog < (isTight ? Self.smallChunkBytes : Self.backlogMax) { return true }
+    connection.pointee.pauseUntilSent()
+    return false
   }
 
   var needsMeasuring: Bool { form == .measured && size == nil }
@@ -41,7 +79,7 @@ final class ChunkedRange {
   /// Measures the response for one slice. Returns its size, or nil if more slices are needed.
   func measure(_ calls: inout Calls) throws(StatusError) -> Int? {
     assert(needsMeasuring)
-    advanced_ns = calls.now_ns
+    guard let stream else { return nil }
     do throws(MVCCError) {
       guard try stream.measure(entriesMax: calls.server.store.reads.sliceRecords) else { return nil }
       guard stream.size <= Int(UInt32.max) else { throw .responseTooLarge(limit: Int(UInt32.max)) }
@@ -54,9 +92,8 @@ final class ChunkedRange {
 
   /// Calls `appendChunk` until the connection's backlog is large or the scan must yield. True after the last chunk.
   /// gRPC does not use this, because HTTP/2 flow control paces each stream separately.
-  func produce(now_ns: UInt64, _ appendChunk: () throws(StatusError) -> Chunk) throws(StatusError) -> Bool {
-    advanced_ns = now_ns
-    while connection.pointee.backlog < Self.backlogMax {
+  func produce(_ memory: MemoryBudget, _ appendChunk: () throws(StatusError) -> Chunk) throws(StatusError) -> Bool {
+    while prepareChunk(memory) {
       let chunk = try appendChunk()
       bytesSent += chunk.size
       if chunk.isLast || chunk.size == 0 { return chunk.isLast }
@@ -67,25 +104,19 @@ final class ChunkedRange {
   /// Appends the next chunk, and returns true if it is the last. The caller must check `out.isRejected`.
   func write(into out: inout OutBuffer, cuts: UnsafeMutablePointer<FrameCuts>? = nil) throws(StatusError) -> Bool {
     assert(!needsMeasuring)
-    do { return try stream.write(into: &out, bytesMax: Self.chunkBytes, cuts: cuts) } catch { throw StatusError(error) }
+    guard let stream else { return false }
+    do { return try stream.write(into: &out, bytesMax: nextChunkBytes, cuts: cuts) } catch { throw StatusError(error) }
   }
 
-  /// Appends the next chunk as a RangeStreamResponse, whose field 1 is the RangeResponse. The caller must truncate
+  /// Appends the next chunk as a RangeStreamResponse. The caller must truncate
   /// `out` after an error, a failed allocation or a size of 0.
   func writeMessage(into out: inout OutBuffer) throws(StatusError) -> Chunk {
-    // The field's length is a varint padded to four bytes, because it is known only afterwards.
-    let field = out.count
-    _ = out.reserve(5)
-    out.advance(5)
+    let field = out.openRangeField()
+    let start = out.count
     let isLast = try write(into: &out)
-    let length = out.count - field - 5
-    guard !out.isRejected, length > 0 || isLast, let start = out.start else { return (0, isLast) }
-    start.storeBytes(of: 1 << 3 | 2, toByteOffset: field, as: UInt8.self)
-    for i in 0..<4 {
-      let bits = UInt8(truncatingIfNeeded: length >> (7 * i)) & 0x7f
-      start.storeBytes(of: i < 3 ? bits | 0x80 : bits, toByteOffset: field + 1 + i, as: UInt8.self)
-    }
-    return (length + 5, isLast)
+    guard !out.isRejected, out.count > start else { return (0, isLast) }
+    out.closeRangeField(at: field)
+    return (out.count - field, isLast)
   }
 
   /// Whether nothing was produced since the last call. A client that has half-closed is then presumed gone.
@@ -94,8 +125,29 @@ final class ChunkedRange {
     return bytesSeen == bytesSent
   }
 
-  /// Records the call as handled.
+  /// Frees the range's slot or its place in the queue, and records the call as handled.
   func finished(_ calls: inout Calls, _ code: StatusCode, responseBytes: Int) {
-    calls.chain.finished(call, Outcome(code: code, responseBytes: responseBytes), connection)
+    calls.ranges.remove(self)
+    calls.finish(call, code, responseBytes: responseBytes, connection)
+  }
+}
+
+extension OutBuffer {
+  /// Begins field 1 of a RangeStreamResponse, which is a RangeResponse. Returns its offset.
+  mutating func openRangeField() -> Int {
+    let field = count
+    _ = reserve(5)
+    advance(5)
+    return field
+  }
+
+  /// The field's length is a varint padded to four bytes, because it is known only now.
+  mutating func closeRangeField(at field: Int) {
+    guard !isRejected, let start else { return }
+    start.storeBytes(of: 1 << 3 | 2, toByteOffset: field, as: UInt8.self)
+    for i in 0..<4 {
+      let bits = UInt8(truncatingIfNeeded: (count - field - 5) >> (7 * i)) & 0x7f
+      start.storeBytes(of: i < 3 ? bits | 0x80 : bits, toByteOffset: field + 1 + i, as: UInt8.self)
+    }
   }
 }

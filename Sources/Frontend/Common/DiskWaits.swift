@@ -64,11 +64,13 @@ extension Calls {
   /// True if the native frame `bytes`, a range with this body, now waits for the disk.
   @inline(never)
   mutating func waitsForDisk(
-    _ body: UnsafeRawBufferPointer, _ connection: ConnectionPointer, frame bytes: UnsafeRawBufferPointer
+    _ body: UnsafeRawBufferPointer, _ connection: ConnectionPointer, frame bytes: UnsafeRawBufferPointer,
+    since_ns: UInt64
   ) -> Bool {
     guard fetchIfCold(body),
       let isNew = try? disk.waiting.add(
-        connection.name, bytes, token: token(of: connection), until_ns: now_ns + patience_ns, ticket: disk.ticket)
+        connection.name, bytes, token: token(of: connection), since_ns: since_ns, until_ns: now_ns + patience_ns,
+        ticket: disk.ticket)
     else { return false }
     if isNew { connection.pointee.deferResponse() }
     return true

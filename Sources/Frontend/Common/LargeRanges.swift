@@ -1,38 +1,98 @@
-// Eviction of large range responses. A reactor has a fixed number of slots for each protocol. When all are in use, a
-// client that has stopped reading loses its slot.
+// A reactor's large ranges on all frontends: how they join the `RangeQueue`, open their snapshots and end. `Router`
+// drives the queue.
+import NeedletailMVCC
+import NeedletailServices
 import NeedletailTransport
 
-enum LargeRanges {
-  /// The slots of the native protocol and of gRPC, and those of the JSON gateway. Each response holds a reader.
-  static var slotsMax: Int { 48 }
-  static var gatewaySlotsMax: Int { 16 }
-  /// A response that has made no progress for this long may be evicted.
-  private static var patience_ns: UInt64 { 300_000_000 }
+struct LargeRanges {
+  var queue = RangeQueue<ChunkedRange>() {
+    didSet { schedule() }
+  }
+  private var nextCheck_ns: UInt64 = 0
+  /// When the queue next needs a turn. It is stored, because the reactor reads it in every batch.
+  private(set) var wakeBy_ns = UInt64.max
 
-  /// The response that has been stalled longest, if that exceeds `patience_ns`.
-  static func victim<Response>(
-    among responses: some Sequence<Response>, now_ns: UInt64, advanced_ns: (Response) -> UInt64
-  ) -> Response? {
-    guard let oldest = responses.min(by: { advanced_ns($0) < advanced_ns($1) }) else { return nil }
-    return now_ns > advanced_ns(oldest) + patience_ns ? oldest : nil
+  private mutating func schedule() { wakeBy_ns = queue.isEmpty ? .max : queue.hasNext ? 0 : nextCheck_ns }
+
+  /// Whether the periodic check is due.
+  mutating func beginCheck(now_ns: UInt64) -> Bool {
+    guard now_ns >= nextCheck_ns else { return false }
+    nextCheck_ns = now_ns + RangeLimits.check_ms * 1_000_000
+    schedule()
+    return true
+  }
+
+  func waiting(on connection: ConnectionPointer) -> [ChunkedRange] { queue.waiting(of: RangeClient(connection)) }
+
+  mutating func remove(_ range: ChunkedRange) { queue.remove(range, of: range.client) }
+}
+
+extension RangeClient {
+  init(_ connection: ConnectionPointer) {
+    let isGRPC = if case .grpc = connection.pointee.payload { true } else { false }
+    self.init(id: connection.pointee.slot, isMultiplexed: isGRPC)
   }
 }
 
 extension Calls {
-  /// Closes the connection in the middle of a response that its client does not read.
-  mutating func cutOff(_ connection: ConnectionPointer) {
-    connection.pointee.breakOff()
-    scheduleTouch(connection)
+  /// Opens the chunked response of an admitted call, or queues it. `id` identifies the call on its connection. The
+  /// frontend must remove the result from `ranges` before the connection is freed.
+  mutating func beginRange(
+    _ call: Call, _ form: RangeStream.Form, _ connection: ConnectionPointer, id: UInt32
+  ) throws(StatusError) -> ChunkedRange {
+    let range = ChunkedRange(call, form, connection, id: id)
+    if ranges.queue.hasSlot(for: range.client) {
+      try open(range, call.body)
+      ranges.queue.run(range, of: range.client)
+    } else {
+      range.request.append(call.body)
+      range.token = NativeStreams.of(connection)?.token ?? []
+      try ranges.queue.add(range, of: range.client, bytes: call.body.count + range.token.count)
+    }
+    if range.isWaiting || memory.isHalfUsed { connection.pointee.trimOutput() }
+    return range
   }
 
-  /// Has the connection flushed in the next turn (`ConnectionTable.touch`). Use it after changing a connection while
-  /// serving another.
-  mutating func scheduleTouch(_ connection: ConnectionPointer) { changed.append(address(of: connection)) }
+  /// Opens a range whose turn has come. The member's state and the caller's permissions may have changed meanwhile. The
+  /// read is still linearizable, because its snapshot is pinned after its ReadIndex round.
+  mutating func openAfterWait(_ range: ChunkedRange) throws(StatusError) {
+    if let error = range.expiry(now_ns: now_ns) { throw error }
+    defer { range.request.free() }
+    var call = range.call
+    call.body = range.request.bytes
+    try admit(call)
+    try NativeStreams.using(range.token, on: range.connection) { () throws(StatusError) in try open(range, call.body) }
+  }
 
-  mutating func touchScheduled(_ table: inout ConnectionTable) {
-    for address in changed {
-      if let connection = table.find(slot: address.slot, generation: address.generation) { table.touch(connection) }
+  private mutating func open(_ range: ChunkedRange, _ body: UnsafeRawBufferPointer) throws(StatusError) {
+    let stream = try server.rangeStream(body, range.form)
+    // Authorize again: the stream pins its own snapshot, which may be newer than the permissions checked at arrival.
+    if server.status.users.isEnabled.load(ordering: .acquiring) {
+      _ = try authorize(.rangeStream, body, range.connection, stream: range.id)
     }
-    changed.removeAll()
+    range.stream = stream
+  }
+
+  /// Serves a small RangeStream like a Range, so that it needs no slot. If it would have to wait for one, its message
+  /// may be as large as gRPC clients accept by default.
+  mutating func respondInOneMessage(
+    _ body: UnsafeRawBufferPointer, _ connection: ConnectionPointer, stream: UInt32
+  ) throws(StatusError) -> CallOutcome {
+    let view = view()
+    if isAuthEnabled { _ = try authorize(.rangeStream, body, connection, stream: stream) }
+    try server.checkKeyOrder(body)
+    let limit = min(atOnce, ranges.queue.hasSlot(for: RangeClient(connection)) ? ChunkedRange.chunkBytes : 4 << 20)
+    let field = connection.pointee.output.openRangeField()
+    guard try server.range(view, body, atOnce: limit, into: &connection.pointee.output) == .appended,
+      connection.pointee.output.count - field <= limit
+    else { return .tooLarge }
+    connection.pointee.output.closeRangeField(at: field)
+    return .responded
+  }
+
+  /// Logs a response that was aborted partway. Aborts that clients cause are logged only at debug level.
+  func logAbortedResponse(_ error: StatusError) {
+    let isTheirs = error.code == .cancelled || error.code == .resourceExhausted
+    context.logger.log(level: isTheirs ? .debug : .error, "a range response was aborted", metadata: ["why": "\(error)"])
   }
 }

@@ -7,6 +7,8 @@ import NeedletailTransport
 struct StreamState {
   let rpc: RPC
   private let startedAt_ns: UInt64
+  /// The client's deadline; 0 for none.
+  var deadline_ns: UInt64 = 0
   /// For a watch or an observer: the stream on which the service sends.
   let responses: ResponseStream?
   /// Bytes from `responses` that are still in the connection's buffers.
@@ -90,7 +92,7 @@ struct StreamState {
 
   /// Records the call as handled.
   func finished(_ calls: inout Calls, _ code: StatusCode, _ connection: ConnectionPointer?) {
-    let call = Call(rpc, requestBytes: 0, startedAt_ns: startedAt_ns)
-    calls.chain.finished(call, Outcome(code: code, responseBytes: 0), connection)
+    let timeout_ms = Call.timeout_ms(from: startedAt_ns, to: deadline_ns)
+    calls.finish(Call(rpc, requestBytes: 0, startedAt_ns: startedAt_ns, timeout_ms: timeout_ms), code, connection)
   }
 }

@@ -7,47 +7,27 @@ import NeedletailTransport
 extension GRPCFrontend {
   @inline(never)
   mutating func beginRange(
-    _ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ call: Call, _ form: RangeStream.Form
+    _ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ call: Call
   ) throws(StatusError) {
-    if openRanges >= LargeRanges.slotsMax { makeRoom(&calls) }
-    let range = try calls.rangeStream(
-      call.body, form, session.connection, stream.pointee.id, open: openRanges,
-      openMax: LargeRanges.slotsMax)
-    openRanges += 1
+    let range = try calls.beginRange(
+      call, call.rpc == .rangeStream ? .pieces : .measured, session.connection, id: stream.pointee.id)
     let entry = GRPCStream(call.rpc, startedAt_ns: call.startedAt_ns, responses: nil)
-    entry.chunks = .range(ChunkedRange(range, form, call, session.connection))
+    entry.chunks = .range(range)
     entry.own(stream)
     session.producing += 1
     advance(&calls, session, stream, entry)
   }
 
-  private func rangeStreams() -> [(session: HTTP2Session, stream: HTTP2StreamPointer)] {
-    var found: [(session: HTTP2Session, stream: HTTP2StreamPointer)] = []
-    var sessions = HTTP2Pool.firstSession(http2)
-    while let session = sessions {
-      sessions = session.following
-      var streams = session.producing > 0 ? session.firstOpen : nil
-      while let stream = streams {
-        streams = session.open(after: stream)
-        if case .range? = GRPCStream.of(stream)?.chunks { found.append((session, stream)) }
-      }
-    }
-    return found
-  }
+  mutating func resume(_ range: ChunkedRange) { range.connection.pointee.scheduleWork() }
 
-  private mutating func makeRoom(_ calls: inout Calls) {
-    // Use the stream's `active_ms`, not the range's `advanced_ns`. Only `active_ms` also advances while a chunk that
-    // flow control held back is being sent.
-    let victim = LargeRanges.victim(among: rangeStreams(), now_ns: calls.now_ns) {
-      $0.stream.pointee.active_ms * 1_000_000
-    }
-    guard let (session, stream) = victim, let entry = GRPCStream.of(stream) else { return }
-    breakOff(&calls, session, stream, entry, .responseNotRead)
-    // Release the slot now, because the stream's trailers may be blocked just as its data was.
-    entry.chunks = nil
-    session.producing -= 1
-    openRanges -= 1
-    calls.scheduleTouch(session.connection)
+  mutating func abort(_ calls: inout Calls, _ range: ChunkedRange, _ error: StatusError) {
+    guard let session = session(range.connection), let stream = session.stream(range.id),
+      let entry = GRPCStream.of(stream)
+    else { return }
+    breakOff(&calls, session, stream, entry, error)
+    // Trailers may be blocked just as the data was.
+    session.reset(stream, .internalError)
+    forgetClosed(&calls, session)
   }
 
   @inline(never)
@@ -77,11 +57,13 @@ extension GRPCFrontend {
   private mutating func advance(
     _ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ entry: GRPCStream
   ) {
+    if case .range(let range) = entry.chunks, range.isWaiting { return }
     while !entry.isFinished, stream.pointee.heldBytes == 0, stream.pointee.flags.isDisjoint(with: [.closed, .ending]) {
       guard session.connection.pointee.hasRoom else { return session.connection.pointee.pauseUntilDrained() }
       switch entry.chunks {
       case .none: return
       case .range(let range):
+        guard range.prepareChunk(calls.memory) else { return }
         guard advance(&calls, session, stream, entry, range) else {
           // The scan used up its slice without output. Yield to other work, and keep reading from the client.
           return session.connection.pointee.scheduleWork()
@@ -133,7 +115,7 @@ extension GRPCFrontend {
     session.pump()
     let held = stream.pointee.heldBytes
     let size: Int?
-    if form == .measured, session.windowsAdmit(ChunkedRange.chunkBytes, on: stream) {
+    if form == .measured, session.windowsAdmit(range.nextChunkBytes, on: stream) {
       size = session.sendPart(stream, write)
     } else {
       size = session.hold(stream, begins: form == .pieces, { write(&$0, nil) }) ? stream.pointee.heldBytes - held : nil

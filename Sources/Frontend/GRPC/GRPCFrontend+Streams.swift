@@ -10,7 +10,10 @@ extension GRPCFrontend {
   mutating func serveStream(_ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ rpc: RPC) {
     let connection = session.connection
     do throws(StatusError) {
-      if stream.pointee.owner == nil, try waitsToOpen(&calls, session, stream) { return }
+      if stream.pointee.owner == nil {
+        start(&calls, stream, rpc)
+        if try waitsToOpen(&calls, session, stream) { return }
+      }
       let entry: GRPCStream
       if let open = GRPCStream.of(stream) { entry = open } else { entry = try openStream(&calls, session, stream, rpc) }
       while case .message(let packed, let isCompressed) = session.message(stream) {
@@ -50,11 +53,11 @@ extension GRPCFrontend {
   private mutating func openStream(
     _ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ rpc: RPC
   ) throws(StatusError) -> GRPCStream {
-    let call = Call(rpc, requestBytes: 0, startedAt_ns: calls.now_ns)
+    let call = takeCall(stream, rpc)
     let responses = rpc.hasSender ? ResponseStream(address(&calls, session, stream, call)) : nil
-    let entry = GRPCStream(rpc, startedAt_ns: calls.now_ns, responses: responses)
+    let entry = GRPCStream(rpc, startedAt_ns: call.startedAt_ns, responses: responses)
     entry.own(stream)
-    try calls.chain.admit(call)
+    try calls.admit(call)
     if stream.pointee.flags.contains(.requiresLeader), calls.server.isLeaderless { throw StatusError.noLeader }
     return entry
   }

@@ -8,8 +8,6 @@ import NeedletailTransport
 struct GRPCFrontend: Frontend {
   /// What the HTTP/2 sessions of this reactor share.
   let http2: HTTP2PoolPointer
-  /// The number of ranges that are being sent in chunks.
-  var openRanges = 0
   /// The most recently decompressed request.
   private var decompressedMessage = OutBuffer.fallible
   var gets = ExpectedGets()
@@ -103,10 +101,10 @@ struct GRPCFrontend: Frontend {
   /// limits.
   mutating func settle(_ calls: inout Calls, _ session: HTTP2Session) {
     defer { session.connection.pointee.heldBytes = session.bytesInMemory }
-    while let stream = session.nextClosed() { forget(&calls, session, stream) }
+    forgetClosed(&calls, session)
     if _slowPath(session.producing > 0) {
       advanceAll(&calls, session)
-      while let stream = session.nextClosed() { forget(&calls, session, stream) }
+      forgetClosed(&calls, session)
     }
     if _slowPath(session.hasLargeMessagesWaiting) { session.admitLargeMessages() }
     if _slowPath(session.hasHTTPStreams) { markDueForHTTP(session) }
@@ -119,9 +117,15 @@ struct GRPCFrontend: Frontend {
     if _slowPath(session.isOver) { session.connection.pointee.finish() }
   }
 
+  @inline(__always)
+  mutating func forgetClosed(_ calls: inout Calls, _ session: HTTP2Session) {
+    while let stream = session.nextClosed() { forget(&calls, session, stream) }
+  }
+
   /// Releases a closed stream, whichever side closed it.
   private mutating func forget(_ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer) {
     if _slowPath(stream.pointee.owner != nil) { disown(&calls, session, stream) }
+    if _slowPath(stream.pointee.pendingSince_ns != 0) { finishPending(&calls, session, stream) }
     if _slowPath(stream.pointee.isAwaitingResponse) { stopReading(&calls, session, stream) }
     if _slowPath(stream.pointee.flags.contains(.isHTTP)) { markDueForHTTP(session) }
     session.release(stream)
@@ -139,7 +143,7 @@ struct GRPCFrontend: Frontend {
 
   // MARK: - Calls
 
-  private mutating func serve(_ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer) {
+  mutating func serve(_ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer) {
     let found = gets.take(stream)
     let flags = stream.pointee.flags
     if _slowPath(!flags.isDisjoint(with: [.responded, .ending, .isHTTP])) { return }
@@ -154,56 +158,16 @@ struct GRPCFrontend: Frontend {
         throw session.hasRest(stream) ? GRPCFailure.cut : GRPCFailure.empty
       }
       let body = try unpacked(stream, packed, isCompressed)
-      var call = Call(rpc, requestBytes: body.count, startedAt_ns: calls.now_ns)
-      call.body = body
+      start(&calls, stream, rpc)
       stream.pointee.flags.insert(.served)
       if _slowPath(calls.readsWait || calls.disk.isOn), try waits(&calls, session, stream, rpc, body) { return }
+      var call = takeCall(stream, rpc, requestBytes: body.count)
+      call.body = body
       respond(&calls, session, stream, call, found)
       session.discardInput(stream)
     } catch {
       session.end(stream, error.code.rawValue, error.message)
     }
-  }
-
-  @inline(never)
-  private func waits(
-    _ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ rpc: RPC,
-    _ body: UnsafeRawBufferPointer
-  ) throws(StatusError) -> Bool {
-    guard !stream.pointee.flags.contains(.hasWaited) else { return false }
-    if calls.readsWait, try needsReadIndex(&calls, session, stream, rpc, body) { return true }
-    return calls.disk.isOn && rpc == .range && calls.waitsForDisk(body, session.connection, stream: stream.pointee.id)
-  }
-
-  /// Queues the call for ReadIndex if it needs that, and returns whether it did.
-  private func needsReadIndex(
-    _ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ rpc: RPC,
-    _ body: UnsafeRawBufferPointer
-  ) throws(StatusError) -> Bool {
-    let requiresLeader = stream.pointee.flags.contains(.requiresLeader)
-    if requiresLeader, calls.server.isLeaderless { throw StatusError.noLeader }
-    let id = stream.pointee.id
-    guard calls.mustWait(rpc, body, session.connection, stream: id) else { return false }
-    let memory = CallMemory(state: stream, request: body.baseAddress)
-    try calls.wait(session.connection, stream: id, requiresLeader: requiresLeader || rpc == .health, memory)
-    return true
-  }
-
-  /// The router calls `settle` after it has resumed the session's calls.
-  mutating func resume(
-    _ calls: inout Calls, _ connection: ConnectionPointer, _ call: WaitingCall, of batch: WaitingBatch,
-    _ failure: StatusError?
-  ) {
-    guard let session = session(connection), let stream = session.stream(call.stream) else { return }
-    if let failure { return session.end(stream, failure.code.rawValue, failure.message) }
-    stream.pointee.flags.remove(.served)
-    if connection.pointee.hasRoom, session.mayServe { return serve(&calls, session, stream) }
-    // Too many responses are unread, so requeue the call. That limit could not stop it earlier, because waiting calls
-    // produce no output. `.hasWaited` keeps it from waiting again.
-    _ = gets.take(stream)
-    stream.pointee.flags.insert(.hasWaited)
-    session.putBack(stream)
-    if !connection.pointee.hasRoom { connection.pointee.pauseUntilDrained() }
   }
 
   /// The message, decompressed if necessary. Valid until the next message is decompressed.
@@ -212,7 +176,8 @@ struct GRPCFrontend: Frontend {
     _ stream: HTTP2StreamPointer, _ message: UnsafeRawBufferPointer, _ isCompressed: Bool
   ) throws(StatusError) -> UnsafeRawBufferPointer {
     let message = isCompressed ? try unpack(stream, message) : message
-    http2.pointee.receivedBytes &+= message.count
+    // A request that has waited was counted when it arrived.
+    if stream.pointee.pendingSince_ns == 0 { http2.pointee.receivedBytes &+= message.count }
     return message
   }
 
@@ -240,7 +205,8 @@ struct GRPCFrontend: Frontend {
   private mutating func disown(_ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer) {
     guard let entry = GRPCStream.removed(from: stream) else { return }
     if entry.chunks != nil { session.producing -= 1 }
-    if case .range = entry.chunks { openRanges -= 1 }
+    // The slot is kept until now, because it also bounds the last chunk, which may wait for a window.
+    if case .range(let range) = entry.chunks { calls.ranges.remove(range) }
     finish(&calls, entry, .cancelled, session.connection)
   }
 
@@ -251,18 +217,17 @@ struct GRPCFrontend: Frontend {
     let connection = session.connection
     var at: Int?
     do throws(StatusError) {
-      try calls.chain.admit(call)
+      try calls.admit(call)
       if _slowPath(stream.pointee.deadline_ns != 0 && stream.pointee.deadline_ns <= nt_nanoseconds()) {
         throw StatusError.deadlineExceeded
       }
-      if _slowPath(call.rpc == .rangeStream) { return try beginRange(&calls, session, stream, call, .pieces) }
       if _slowPath(call.rpc == .snapshot) { return beginSnapshot(&calls, session, stream, call) }
       let start = session.openMessage(stream)
       at = start
       if _slowPath(call.rpc == .health) {
         try checkHealth(&calls, call.body, into: &connection.pointee.output)
         guard session.closeMessage(stream, start, isLast: true) else { throw StatusError.outOfMemory }
-        return calls.chain.finished(call, Outcome(code: .ok, responseBytes: 2), connection)
+        return calls.finish(call, .ok, responseBytes: 2, connection)
       }
       var found = found
       if found == nil, call.rpc == .range {
@@ -280,14 +245,14 @@ struct GRPCFrontend: Frontend {
       case .responded:
         let size = connection.pointee.output.count - start
         guard session.closeMessage(stream, start, isLast: true) else { throw StatusError.outOfMemory }
-        calls.chain.finished(call, Outcome(code: .ok, responseBytes: size), connection)
+        calls.finish(call, .ok, responseBytes: size, connection)
       case .deferred:
         session.dropMessage(start)
         if _slowPath(call.rpc.isPatient) { GRPCStream(parked: reply, call).own(stream) }
       case .tooLarge:
         session.dropMessage(start)
         at = nil
-        try beginRange(&calls, session, stream, call, .measured)
+        try beginRange(&calls, session, stream, call)
       }
     } catch {
       if let at { session.dropMessage(at) }
@@ -310,7 +275,7 @@ struct GRPCFrontend: Frontend {
       connection.pointee.output.append(Store.getEnd)
       guard session.closeMessage(stream, start, isLast: true) else { throw StatusError.outOfMemory }
     }
-    calls.chain.finished(call, Outcome(code: .ok, responseBytes: size), connection)
+    calls.finish(call, .ok, responseBytes: size, connection)
   }
 
   @inline(never)
@@ -318,7 +283,7 @@ struct GRPCFrontend: Frontend {
     _ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ call: Call, _ error: StatusError
   ) {
     session.end(stream, error.code.rawValue, error.message)
-    calls.chain.finished(call, Outcome(code: error.code, responseBytes: error.message.utf8.count), session.connection)
+    calls.finish(call, error.code, responseBytes: error.message.utf8.count, session.connection)
   }
 
   /// Rejects an invalid or unroutable request, which never reaches the interceptors.
@@ -336,9 +301,11 @@ struct GRPCFrontend: Frontend {
   func address(_ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ call: Call)
     -> ReplyAddress
   {
-    calls.address(
+    var reply = calls.address(
       session.connection, method: call.rpc.methodNumber, stream: stream.pointee.id,
       requestBytes: UInt32(clamping: call.requestBytes), startedAt_ns: call.startedAt_ns)
+    reply.timeout_ms = call.timeout_ms
+    return reply
   }
 
   // MARK: - Deferred responses
@@ -363,20 +330,22 @@ struct GRPCFrontend: Frontend {
         session.end(stream, status, String(decoding: reply.body, as: UTF8.self))
       }
     }
-    calls.finished(address, status: status, responseBytes: reply.body.count, connection)
+    calls.finish(address, status: status, responseBytes: reply.body.count, connection)
     settle(&calls, session)
   }
 
-  /// Detaches the session for a move to another reactor. False if it has an HTTP request, or a call that streams, is
-  /// chunked or is parked.
+  /// Detaches the session for a move to another reactor. False if it has an HTTP request, or a call that waits,
+  /// streams, is chunked or is parked.
   mutating func detach(_ calls: inout Calls, _ session: HTTP2Session) -> Bool {
     guard !session.hasHTTPStreams else { return false }
     var next = session.firstOpen
     while let stream = next {
-      guard stream.pointee.owner == nil, GRPCRoutes.rpc(stream.pointee.route)?.isStream != true else { return false }
+      guard stream.pointee.owner == nil, stream.pointee.pendingSince_ns == 0,
+        GRPCRoutes.rpc(stream.pointee.route)?.isStream != true
+      else { return false }
       next = session.open(after: stream)
     }
-    while let stream = session.nextClosed() { forget(&calls, session, stream) }
+    forgetClosed(&calls, session)
     session.detach()
     return true
   }
@@ -396,8 +365,9 @@ struct GRPCFrontend: Frontend {
     while let stream = next {
       next = session.open(after: stream)
       if stream.pointee.owner != nil { disown(&calls, session, stream) }
+      if stream.pointee.pendingSince_ns != 0 { finishPending(&calls, session, stream) }
     }
-    while let stream = session.nextClosed() { forget(&calls, session, stream) }
+    forgetClosed(&calls, session)
     session.close()
   }
 }

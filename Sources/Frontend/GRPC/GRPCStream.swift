@@ -33,7 +33,10 @@ final class GRPCStream {
     stream.pointee.owner.map { Unmanaged<GRPCStream>.fromOpaque($0).takeUnretainedValue() }
   }
 
-  func own(_ stream: HTTP2StreamPointer) { stream.pointee.owner = Unmanaged.passRetained(self).toOpaque() }
+  func own(_ stream: HTTP2StreamPointer) {
+    stream.pointee.owner = Unmanaged.passRetained(self).toOpaque()
+    state.deadline_ns = stream.pointee.deadline_ns
+  }
 
   static func removed(from stream: HTTP2StreamPointer) -> GRPCStream? {
     guard let owner = stream.pointee.owner else { return nil }

@@ -41,6 +41,8 @@ struct GatewayQueue {
 extension HTTPFrontend {
   /// Starts a call once enough of its request has arrived, or queues it for a permit.
   mutating func begin(_ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange) {
+    calls.start(exchange.rpc)
+    exchange.isPending = true
     guard let places = calls.context.http.places else { return serve(&calls, connection, exchange) }
     if queue.calls.isEmpty, let place = places.take() {
       exchange.place = place

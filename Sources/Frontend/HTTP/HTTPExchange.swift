@@ -74,7 +74,7 @@ final class HTTPExchange {
     case waiting
     /// A streaming call is open.
     case streaming
-    /// A large range is sent in chunks.
+    /// A large range waits for its slot, or is sent in chunks.
     case chunks(ChunkedRange)
   }
 
@@ -91,6 +91,8 @@ final class HTTPExchange {
   var responseOptions: HTTPResponseOptions
   var startedAt_ns: UInt64
   var phase = Phase.body
+  /// The call has started but has not reached its handler, so the end of the exchange finishes it.
+  var isPending = false
   var reader: HTTPBodyReader
   /// Body bytes that have been received but not parsed.
   var text = OutBuffer.fallible
@@ -126,6 +128,17 @@ final class HTTPExchange {
   }
 
   deinit { text.free() }
+
+  var timeout_ms: UInt32 {
+    if case .at(let deadline_ns, _) = deadline { Call.timeout_ms(from: startedAt_ns, to: deadline_ns) } else { 0 }
+  }
+
+  /// The pending call. From here on, the caller must finish it.
+  func takeCall(requestBytes: Int = 0) -> Call {
+    assert(isPending)
+    isPending = false
+    return Call(rpc, requestBytes: requestBytes, startedAt_ns: startedAt_ns, timeout_ms: timeout_ms)
+  }
 
   /// No more requests will be added to `text`.
   var isBodyComplete: Bool { responseOptions.socket?.isRequestComplete ?? reader.isComplete }

@@ -5,24 +5,31 @@ import NeedletailTransport
 
 extension HTTPFrontend {
   mutating func beginRange(
-    _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange, _ message: UnsafeRawBufferPointer
+    _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange, _ call: Call
   ) throws(StatusError) {
-    if openRanges.count >= LargeRanges.gatewaySlotsMax { makeRoom(&calls) }
-    let stream = try calls.rangeStream(
-      message, .pieces, connection, exchange.number, open: openRanges.count, openMax: LargeRanges.gatewaySlotsMax)
-    let call = Call(exchange.rpc, requestBytes: message.count, startedAt_ns: exchange.startedAt_ns)
-    let range = ChunkedRange(stream, .pieces, call, connection)
-    openRanges[connection.pointee.slot] = range
+    let range = try calls.beginRange(call, .pieces, connection, id: exchange.number)
     exchange.phase = .chunks(range)
-    connection.pointee.beginStreaming()
+    guard !range.isWaiting else { return connection.pointee.deferResponse() }
+    beginStreaming(connection)
     advance(&calls, connection, exchange, range)
   }
 
-  private mutating func makeRoom(_ calls: inout Calls) {
-    let victim = LargeRanges.victim(among: openRanges.values, now_ns: calls.now_ns) { $0.advanced_ns }
-    guard let range = victim, let exchange = HTTPConnection.of(range.connection)?.exchange else { return }
-    breakOff(&calls, range.connection, exchange, range, .responseNotRead)
-    calls.cutOff(range.connection)
+  mutating func resume(_ range: ChunkedRange) {
+    range.connection.pointee.deferredResponses -= 1
+    beginStreaming(range.connection)
+    range.connection.pointee.pauseUntilDrained()
+  }
+
+  private func beginStreaming(_ connection: ConnectionPointer) {
+    // A pipelined request may have put the connection on hold during a wait, which would block the chunks too.
+    connection.pointee.release()
+    connection.pointee.beginStreaming()
+  }
+
+  mutating func abort(_ calls: inout Calls, _ range: ChunkedRange, _ error: StatusError) {
+    guard let exchange = HTTPConnection.of(range.connection)?.exchange else { return }
+    breakOff(&calls, range.connection, exchange, range, error)
+    if exchange.hasBegun { range.connection.pointee.breakOff() }
   }
 
   /// Produces more chunks. Called again whenever the output has drained.
@@ -36,7 +43,7 @@ extension HTTPFrontend {
       text.free()
     }
     do throws(StatusError) {
-      let isComplete = try range.produce(now_ns: calls.now_ns) { () throws(StatusError) in
+      let isComplete = try range.produce(calls.memory) { () throws(StatusError) in
         message.removeAll()
         text.removeAll()
         let isLast = try range.write(into: &message)
@@ -64,7 +71,7 @@ extension HTTPFrontend {
     guard let exchange = HTTPConnection.of(connection)?.exchange else { return }
     if case .queued = exchange.phase {
       leaveQueue(connection, exchange)
-      return fail(connection, exchange, .cancelled, closing: true)
+      return fail(&calls, connection, exchange, .cancelled, closing: true)
     }
     guard case .chunks(let range) = exchange.phase, range.hasStalled() else { return }
     breakOff(&calls, connection, exchange, range, .cancelled)
@@ -89,8 +96,7 @@ extension HTTPFrontend {
     _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange, _ range: ChunkedRange,
     _ code: StatusCode
   ) {
-    openRanges[connection.pointee.slot] = nil
-    connection.pointee.endStreaming()
+    if range.isWaiting { connection.pointee.deferredResponses -= 1 } else { connection.pointee.endStreaming() }
     release(connection, exchange)
     if code == .ok { endChunks(connection, exchange.responseOptions) }
     range.finished(&calls, code, responseBytes: range.bytesSent)

@@ -57,6 +57,6 @@ extension HTTPFrontend {
       let call = calls.address(of: connection, stream: exchange.number)
       if exchange.rpc.isPatient { calls.server.cancel(call) } else { calls.server.stopReading(for: call) }
     }
-    fail(connection, exchange, error, closing: !exchange.reader.isComplete)
+    fail(&calls, connection, exchange, error, closing: !exchange.reader.isComplete)
   }
 }

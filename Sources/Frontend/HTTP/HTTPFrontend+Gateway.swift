@@ -47,7 +47,7 @@ extension HTTPFrontend {
   mutating func takeBody(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange, _ bytes: UnsafeRawBufferPointer
   ) -> Int {
-    guard let taken = read(connection, exchange, bytes, limit: textMax) else { return bytes.count }
+    guard let taken = read(&calls, connection, exchange, bytes, limit: textMax) else { return bytes.count }
     if exchange.reader.isComplete {
       connection.pointee.isUnfinished = false
       begin(&calls, connection, exchange)
@@ -58,20 +58,21 @@ extension HTTPFrontend {
   /// Appends body bytes to the exchange's text. Fails the exchange and returns nil if the body is malformed or too
   /// large.
   mutating func read(
-    _ connection: ConnectionPointer, _ exchange: HTTPExchange, _ bytes: UnsafeRawBufferPointer, limit: Int
+    _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange, _ bytes: UnsafeRawBufferPointer,
+    limit: Int
   ) -> Int? {
     do throws(HTTPBodyReader.Failure) {
       let taken = try exchange.reader.take(bytes, limit: limit, into: &exchange.text)
       if exchange.text.isRejected {
-        fail(connection, exchange, StatusError.outOfMemory, closing: true)
+        fail(&calls, connection, exchange, StatusError.outOfMemory, closing: true)
       } else if exchange.text.count > limit {
-        fail(connection, exchange, StatusError.requestTooLarge, closing: true)
+        fail(&calls, connection, exchange, StatusError.requestTooLarge, closing: true)
       } else {
         return taken
       }
     } catch {
       let what = error == .malformed ? "malformed chunked encoding" : "chunk extensions or trailers are too large"
-      fail(connection, exchange, StatusError(.invalidArgument, what), closing: true)
+      fail(&calls, connection, exchange, StatusError(.invalidArgument, what), closing: true)
     }
     return nil
   }
@@ -81,7 +82,7 @@ extension HTTPFrontend {
   mutating func serve(_ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange) {
     let lacksLeader = exchange.requiresLeader && calls.server.isLeaderless
     if let failure = deadlineFailure(exchange) ?? (lacksLeader ? .noLeader : nil) {
-      return fail(connection, exchange, failure, closing: !exchange.reader.isComplete)
+      return fail(&calls, connection, exchange, failure, closing: !exchange.reader.isComplete)
     }
     if exchange.route.style == .stream {
       let isEarly = calls.hasUnknownToken(connection, stream: exchange.number)
@@ -93,33 +94,35 @@ extension HTTPFrontend {
       message.free()
       reply.free()
     }
-    do { try decode(exchange, into: &message) } catch { return fail(connection, exchange, error, closing: false) }
+    do { try decode(exchange, into: &message) } catch {
+      return fail(&calls, connection, exchange, error, closing: false)
+    }
     if _slowPath(calls.readsWait), calls.mustWait(exchange.rpc, message.bytes, connection, stream: exchange.number) {
       return wait(&calls, connection, exchange)
     }
     exchange.text.free()
-    var call = Call(exchange.rpc, requestBytes: message.count, startedAt_ns: exchange.startedAt_ns)
+    var call = exchange.takeCall(requestBytes: message.count)
     call.body = message.bytes
     let mark = connection.pointee.output.count
     do throws(StatusError) {
-      try calls.chain.admit(call)
+      try calls.admit(call)
       let address = address(&calls, connection, exchange, requestBytes: message.count)
       exchange.phase = .waiting
       switch try calls.respond(exchange.rpc, message.bytes, connection, address) {
       case .responded:
         let size = connection.pointee.output.count - mark
         try takeOutput(connection, from: mark, into: &reply)
-        end(connection, exchange, reply.bytes)
-        calls.chain.finished(call, Outcome(code: .ok, responseBytes: size), connection)
+        end(&calls, connection, exchange, reply.bytes)
+        calls.finish(call, .ok, responseBytes: size, connection)
       case .deferred: break
       case .tooLarge:
         connection.pointee.output.truncate(to: mark)
-        try beginRange(&calls, connection, exchange, message.bytes)
+        try beginRange(&calls, connection, exchange, call)
       }
     } catch {
       connection.pointee.output.truncate(to: mark)
-      fail(connection, exchange, error, closing: false)
-      calls.chain.finished(call, Outcome(code: error.code, responseBytes: error.message.utf8.count), connection)
+      fail(&calls, connection, exchange, error, closing: false)
+      calls.finish(call, error.code, responseBytes: error.message.utf8.count, connection)
     }
   }
 
@@ -129,7 +132,7 @@ extension HTTPFrontend {
     do throws(StatusError) {
       try calls.wait(connection, stream: exchange.number, requiresLeader: exchange.requiresLeader)
     } catch {
-      fail(connection, exchange, error, closing: !exchange.reader.isComplete)
+      fail(&calls, connection, exchange, error, closing: !exchange.reader.isComplete)
     }
   }
 
@@ -159,7 +162,7 @@ extension HTTPFrontend {
       return resume(&calls, connection, exchange, failure)
     }
     guard let exchange = HTTPConnection.of(connection)?.exchange, exchange.number == number else { return }
-    if let failure { return fail(connection, exchange, failure, closing: !exchange.reader.isComplete) }
+    if let failure { return fail(&calls, connection, exchange, failure, closing: !exchange.reader.isComplete) }
     // Resume reading, because the rest of the stream's body may have been held back during the wait.
     if exchange.route.style == .stream { connection.pointee.release() }
     serve(&calls, connection, exchange)
@@ -178,9 +181,11 @@ extension HTTPFrontend {
   func address(_ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange, requestBytes: Int)
     -> ReplyAddress
   {
-    calls.address(
+    var reply = calls.address(
       connection, method: exchange.rpc.methodNumber, stream: exchange.number,
       requestBytes: UInt32(clamping: requestBytes), startedAt_ns: exchange.startedAt_ns)
+    reply.timeout_ms = exchange.timeout_ms
+    return reply
   }
 
   /// Ends the exchange, and resumes the requests that were held back.
@@ -194,16 +199,16 @@ extension HTTPFrontend {
 
   /// Responds with a protobuf message, converted to JSON.
   private mutating func end(
-    _ connection: ConnectionPointer, _ exchange: HTTPExchange, _ message: UnsafeRawBufferPointer
+    _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange, _ message: UnsafeRawBufferPointer
   ) {
     var text = OutBuffer.fallible
     defer { text.free() }
     do {
       try ProtoToJSON.convert(message, exchange.route.response, into: &text)
     } catch {
-      return fail(connection, exchange, StatusError(.internal, "needletail: \(error)"), closing: false)
+      return fail(&calls, connection, exchange, StatusError(.internal, "needletail: \(error)"), closing: false)
     }
-    if text.isRejected { return fail(connection, exchange, .outOfMemory, closing: false) }
+    if text.isRejected { return fail(&calls, connection, exchange, .outOfMemory, closing: false) }
     let mark = connection.pointee.output.count
     if let socket = exchange.responseOptions.socket {
       socket.send(.text, text.bytes, on: connection)
@@ -214,7 +219,7 @@ extension HTTPFrontend {
     }
     guard !connection.pointee.output.isRejected else {
       connection.pointee.output.truncate(to: mark)
-      return fail(connection, exchange, .outOfMemory, closing: false)
+      return fail(&calls, connection, exchange, .outOfMemory, closing: false)
     }
     exchange.responseOptions.socket?.close(connection, .normal)
     release(connection, exchange)
@@ -224,8 +229,9 @@ extension HTTPFrontend {
 
   /// Ends the exchange with an error response.
   mutating func fail(
-    _ connection: ConnectionPointer, _ exchange: HTTPExchange, _ error: StatusError, closing: Bool
+    _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange, _ error: StatusError, closing: Bool
   ) {
+    if exchange.isPending { calls.finish(exchange.takeCall(), error.code, connection) }
     var responseOptions = exchange.responseOptions
     if closing { responseOptions.keepsAlive = false }
     release(connection, exchange)
@@ -260,17 +266,17 @@ extension HTTPFrontend {
       // The exchange has already ended. Record a unary call as finished now, so that a canceled write stops counting as
       // in flight. A stream was recorded when it ended.
       if address.isStreamed { return }
-      return calls.finished(address, status: mail.pointee.status, responseBytes: mail.body.count, connection)
+      return calls.finish(address, status: mail.pointee.status, responseBytes: mail.body.count, connection)
     }
     let code = StatusCode(rawValue: mail.pointee.status) ?? .unknown
     if address.isStreamed { return completeStreamed(&calls, connection, exchange, code, mail.body) }
     if code == .ok {
-      end(connection, exchange, mail.body)
+      end(&calls, connection, exchange, mail.body)
     } else {
       let error = StatusError(code, String(decoding: mail.body, as: UTF8.self))
-      fail(connection, exchange, error, closing: error == .stopped)
+      fail(&calls, connection, exchange, error, closing: error == .stopped)
     }
-    calls.finished(address, status: mail.pointee.status, responseBytes: mail.body.count, connection)
+    calls.finish(address, status: mail.pointee.status, responseBytes: mail.body.count, connection)
   }
 }
 

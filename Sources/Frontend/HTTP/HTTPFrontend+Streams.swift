@@ -10,17 +10,17 @@ extension HTTPFrontend {
   static var messageTextMax: Int { 64 << 10 }
 
   mutating func openStream(_ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange) {
-    let call = Call(exchange.rpc, requestBytes: 0, startedAt_ns: exchange.startedAt_ns)
+    let call = exchange.takeCall()
     do throws(StatusError) {
-      try calls.chain.admit(call)
+      try calls.admit(call)
       if exchange.isPacked {
         let plain = try exchange.unpacked(limit: HTTPFrontend.messageTextMax)
         exchange.text.free()
         (exchange.text, exchange.isPacked) = (plain, false)
       }
     } catch {
-      fail(connection, exchange, error, closing: true)
-      return calls.chain.finished(call, Outcome(code: error.code, responseBytes: 0), connection)
+      fail(&calls, connection, exchange, error, closing: true)
+      return calls.finish(call, error.code, responseBytes: 0, connection)
     }
     exchange.phase = .streaming
     if exchange.requiresLeader {

@@ -4,8 +4,6 @@ import NeedletailMVCC
 import NeedletailTransport
 
 struct HTTPFrontend: Frontend {
-  /// Ranges that are being sent in chunks, by the slots of their connections.
-  var openRanges: [UInt32: ChunkedRange] = [:]
   var queue = GatewayQueue()
   /// Separate from `Calls.deadlines`, whose tickets end with one response: these cover every phase of an exchange.
   var deadlines = CallDeadlines()
@@ -49,13 +47,13 @@ struct HTTPFrontend: Frontend {
     _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange, _ rest: UnsafeRawBufferPointer
   ) -> Int? {
     switch (exchange.phase, exchange.responseOptions.socket) {
-    case (.chunks(let range), _):
+    case (.chunks(let range), _) where !range.isWaiting:
       advance(&calls, connection, exchange, range)
       return connection.pointee.isProducing ? nil : 0
     case (_, let socket?): return takeFrames(&calls, connection, exchange, socket, rest)
     case (.body, nil): return rest.isEmpty ? nil : takeBody(&calls, connection, exchange, rest)
     case (.streaming, nil): return takeStreamed(&calls, connection, exchange, rest)
-    case (.queued, nil), (.waiting, nil):
+    case (.queued, nil), (.waiting, nil), (.chunks, nil):
       // Consume empty lines after the request. Holding them would stop reading, and a disconnect would go unnoticed.
       if exchange.reader.isComplete, case let skipped = HTTPSyntax.emptyLineBytes(rest), skipped > 0 { return skipped }
       // A pipelined request, or more of a stream's body, stays in the input buffer, and reading stops.
@@ -172,10 +170,10 @@ struct HTTPFrontend: Frontend {
     guard let exchange = HTTPConnection.of(connection)?.exchange else { return false }
     exchange.responseOptions.keepsAlive = false
     switch exchange.phase {
-    case .body: fail(connection, exchange, .stopped, closing: true)
+    case .body: fail(&calls, connection, exchange, .stopped, closing: true)
     case .queued:
       leaveQueue(connection, exchange)
-      fail(connection, exchange, .stopped, closing: true)
+      fail(&calls, connection, exchange, .stopped, closing: true)
     case .streaming where exchange.rpc == .snapshot: return true
     case .streaming: failStream(&calls, connection, exchange, .stopped)
     case .waiting, .chunks: break
@@ -190,7 +188,7 @@ struct HTTPFrontend: Frontend {
     }
     guard let exchange = HTTPConnection.of(connection)?.exchange else { return }
     switch exchange.phase {
-    case .waiting: fail(connection, exchange, .stopped, closing: true)
+    case .waiting: fail(&calls, connection, exchange, .stopped, closing: true)
     case .streaming: failStream(&calls, connection, exchange, .stopped)
     case .body, .queued, .chunks: break
     }
@@ -200,6 +198,7 @@ struct HTTPFrontend: Frontend {
     let state = HTTPConnection.removed(from: connection)
     if let exchange = state?.v2 { closed(&calls, exchange) }
     guard let exchange = state?.exchange else { return }
+    if exchange.isPending { calls.finish(exchange.takeCall(), .cancelled, connection) }
     exchange.text.free()
     clearDeadline(exchange)
     switch exchange.phase {
@@ -207,7 +206,6 @@ struct HTTPFrontend: Frontend {
       endResponseStream(&calls, exchange)
       exchange.stream.finished(&calls, .cancelled, connection)
     case .chunks(let range):
-      openRanges[connection.pointee.slot] = nil
       range.finished(&calls, .cancelled, responseBytes: range.bytesSent)
     case .body, .queued, .waiting: break
     }
@@ -225,7 +223,7 @@ struct HTTPFrontend: Frontend {
     // An error can be sent only while the body is being read; later, a response may have begun.
     guard case .body = exchange.phase else { return connection.pointee.finish() }
     switch reason {
-    case .truncated: fail(connection, exchange, StatusError(.invalidArgument, "unexpected EOF"), closing: true)
+    case .truncated: fail(&calls, connection, exchange, StatusError(.invalidArgument, "unexpected EOF"), closing: true)
     case .stalled, .greetingTimeout, .left: reject(connection, 408, "the request was not finished\n")
     }
   }

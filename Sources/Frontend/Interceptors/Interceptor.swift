@@ -1,5 +1,5 @@
-// Hooks that run for every request on every frontend: each `admit` in chain order, then the handler, then each
-// `finished` in the same order.
+// Hooks that run for every request on every frontend: each `started` when it arrives, each `admit` when its
+// waits have ended, then the handler, and each `finished`.
 import NeedletailTransport
 
 /// A request in flight. A trivial type.
@@ -11,11 +11,29 @@ package struct Call {
   package let startedAt_ns: UInt64
   /// The request message. Empty when a deferred response arrives, because the request's bytes are gone by then.
   package var body = UnsafeRawBufferPointer(start: nil, count: 0)
+  /// The client's timeout; 0 for none.
+  package var timeout_ms: UInt32
 
-  package init(_ rpc: RPC, requestBytes: Int, startedAt_ns: UInt64) {
+  package init(_ rpc: RPC, requestBytes: Int, startedAt_ns: UInt64, timeout_ms: UInt32 = 0) {
     self.rpc = rpc
     self.requestBytes = requestBytes
     self.startedAt_ns = startedAt_ns
+    self.timeout_ms = timeout_ms
+  }
+
+  /// The timeout of a call that has a deadline, which is 0 for none.
+  @inline(__always)
+  static func timeout_ms(from start_ns: UInt64, to deadline_ns: UInt64) -> UInt32 {
+    deadline_ns == 0 ? 0 : max(1, UInt32(clamping: (max(deadline_ns, start_ns) &- start_ns) / 1_000_000))
+  }
+
+  func hasExpired(now_ns: UInt64) -> Bool { timeout_ms != 0 && now_ns >= startedAt_ns + UInt64(timeout_ms) * 1_000_000 }
+
+  /// The status under which the call is counted. A client cancels a call at its deadline, and its timer started before
+  /// the server's. A cancellation shortly before the deadline is therefore a timeout too.
+  func countedCode(_ code: StatusCode, now_ns: UInt64) -> StatusCode {
+    let margin_ms = code == .cancelled ? min(timeout_ms / 5, 100) : 0
+    return hasExpired(now_ns: now_ns + UInt64(margin_ms) * 1_000_000) ? .deadlineExceeded : code
   }
 }
 
@@ -26,8 +44,14 @@ package struct Outcome {
 }
 
 package protocol Interceptor {
+  mutating func started(_ rpc: RPC)
   /// Throws to reject the request before it reaches its handler.
   mutating func admit(_ call: Call) throws(StatusError)
-  /// Called when a request has completed or was rejected. `connection` is nil if it closed before the response.
+  /// Called once for each request that has started. `connection` is nil if it closed before the response.
   mutating func finished(_ call: Call, _ outcome: Outcome, _ connection: ConnectionPointer?)
+}
+
+extension Interceptor {
+  @inline(__always) package mutating func started(_ rpc: RPC) {}
+  @inline(__always) package mutating func admit(_ call: Call) throws(StatusError) {}
 }

@@ -7,6 +7,13 @@ package struct InterceptorChain {
   package var limits: LimitsInterceptor
 
   @inline(__always)
+  package mutating func started(_ rpc: RPC) {
+    metrics.started(rpc)
+    slowRequests.started(rpc)
+    limits.started(rpc)
+  }
+
+  @inline(__always)
   package mutating func admit(_ call: Call) throws(StatusError) {
     try metrics.admit(call)
     try slowRequests.admit(call)

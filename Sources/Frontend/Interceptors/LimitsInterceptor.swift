@@ -14,10 +14,11 @@ package struct LimitsInterceptor: Interceptor {
   package init(writesMax: Int) { self.writesMax = writesMax }
 
   @inline(__always)
+  package mutating func started(_ rpc: RPC) { if rpc.isWrite { writesInFlight &+= 1 } }
+
+  @inline(__always)
   package mutating func admit(_ call: Call) throws(StatusError) {
-    // Count first, because `finished` is called for a rejected write too.
-    if call.rpc.isWrite { writesInFlight &+= 1 }
-    if _slowPath(writesInFlight > writesMax) { throw StatusError.tooManyRequests }
+    if _slowPath(writesInFlight > writesMax), call.rpc.isWrite { throw StatusError.tooManyRequests }
     if _slowPath(state != .voter) { try admitRestricted(call) }
   }
 

@@ -1,6 +1,6 @@
 // Counts started and handled requests by method and status code, and records their latency.
 //
-// Reads are served within their batch, and all responses of a batch are sent together. The batch's duration is
+// Most reads are served within their batch, and all responses of a batch are sent together. The batch's duration is
 // therefore the handling time of each, and two clock readings suffice for all of them.
 import CNeedletail
 import NeedletailMember
@@ -37,7 +37,7 @@ package struct MetricsInterceptor: Interceptor {
   }
 
   @inline(__always)
-  package mutating func admit(_ call: Call) throws(StatusError) { metrics.countStarted(call.rpc) }
+  package mutating func started(_ rpc: RPC) { metrics.countStarted(rpc) }
 
   @inline(__always)
   package mutating func finished(_ call: Call, _ outcome: Outcome, _ connection: ConnectionPointer?) {

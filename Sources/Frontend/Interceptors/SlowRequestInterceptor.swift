@@ -9,7 +9,6 @@ import NeedletailTransport
 package struct SlowRequestInterceptor: Interceptor {
   private let threshold_ms: UInt64
   private let log: SlowRequestLog
-  private var admitted_ms: UInt64 = 0
 
   package init(threshold_ms: UInt64, log: SlowRequestLog) {
     self.threshold_ms = threshold_ms
@@ -17,17 +16,13 @@ package struct SlowRequestInterceptor: Interceptor {
   }
 
   @inline(__always)
-  package mutating func admit(_ call: Call) throws(StatusError) { admitted_ms = nt_coarse_milliseconds() }
-
-  @inline(__always)
   package mutating func finished(_ call: Call, _ outcome: Outcome, _ connection: ConnectionPointer?) {
     // Never log streams or parked calls, because their duration depends on clients and not on the server.
     if _slowPath(call.rpc.isStream || call.rpc.isPatient) { return }
-    // A deferred response has no request bytes. Its start time comes from its reply address.
     let isDeferred = call.body.baseAddress == nil && call.rpc.isDeferred
-    let took_ms =
-      isDeferred
-      ? (nt_nanoseconds() &- call.startedAt_ns) / 1_000_000 : nt_coarse_milliseconds() &- admitted_ms
+    let now_ms = isDeferred ? nt_nanoseconds() / 1_000_000 : nt_coarse_milliseconds()
+    // The coarse clock may still be behind the call's start.
+    let took_ms = now_ms &- min(now_ms, call.startedAt_ns / 1_000_000)
     if _slowPath(took_ms >= threshold_ms) { log.write(call, outcome, took_ms: took_ms, connection) }
   }
 }

@@ -6,15 +6,13 @@ import NeedletailTransport
 /// The state of a chunked response between calls from the reactor.
 final class ChunkedResponse {
   let range: ChunkedRange
-  let request: FrameHeader
   /// Other frames, which wait because they cannot be interleaved with this response. They are bounded by the
   /// connection's limit on deferred responses and by the budgets of its streams.
   var held = OutBuffer.fallible
 
-  init(_ range: ChunkedRange, _ request: FrameHeader) {
-    self.range = range
-    self.request = request
-  }
+  init(_ range: ChunkedRange) { self.range = range }
+
+  fileprivate var rawMethod: UInt16 { range.call.rpc.methodNumber }
 
   /// The frame's header has been written, so only the rest of the frame may follow.
   var isBegun: Bool { range.size != nil }
@@ -47,7 +45,7 @@ final class ChunkedResponse {
       out.truncate(to: at)
     } else {
       let flags = chunk.isLast ? FrameFlags.response | FrameFlags.endOfStream : FrameFlags.response
-      out.closeFrame(at: at, rawMethod: request.rawMethod, flags: flags, stream: request.stream, status: 0)
+      out.closeFrame(at: at, rawMethod: rawMethod, flags: flags, stream: range.id, status: 0)
     }
     return chunk
   }
@@ -56,18 +54,26 @@ final class ChunkedResponse {
 extension NativeFrontend {
   @inline(never)
   mutating func beginChunks(
-    _ calls: inout Calls, _ form: RangeStream.Form, _ connection: ConnectionPointer, _ frame: Frame
+    _ calls: inout Calls, _ call: Call, _ connection: ConnectionPointer, stream: UInt32
   ) throws(StatusError) {
-    if chunkedResponses.count >= LargeRanges.slotsMax { makeRoom(&calls) }
-    let stream = try calls.rangeStream(
-      frame.body, form, connection, frame.header.stream, open: chunkedResponses.count,
-      openMax: LargeRanges.slotsMax)
-    guard let rpc = RPC(method: frame.header.rawMethod) else { return }
-    let call = Call(rpc, requestBytes: frame.body.count, startedAt_ns: calls.now_ns)
-    let response = ChunkedResponse(ChunkedRange(stream, form, call, connection), frame.header)
-    chunkedResponses[connection.pointee.slot] = response
-    connection.pointee.beginStreaming()
-    advance(&calls, response, connection)
+    let range = try calls.beginRange(call, call.rpc == .rangeStream ? .pieces : .measured, connection, id: stream)
+    // The connection's later requests are served while the range waits.
+    guard !range.isWaiting else { return connection.pointee.deferResponse() }
+    advance(&calls, beginResponse(range), connection)
+  }
+
+  @discardableResult
+  private mutating func beginResponse(_ range: ChunkedRange) -> ChunkedResponse {
+    let response = ChunkedResponse(range)
+    chunkedResponses[range.connection.pointee.slot] = response
+    range.connection.pointee.beginStreaming()
+    return response
+  }
+
+  mutating func resume(_ range: ChunkedRange) {
+    range.connection.pointee.deferredResponses -= 1
+    beginResponse(range)
+    range.connection.pointee.pauseUntilDrained()
   }
 
   /// Called again whenever the output has drained. Later requests are decoded once the response is complete.
@@ -85,12 +91,16 @@ extension NativeFrontend {
     return connection.pointee.isFinishing ? bytes.count : receive(&calls, connection, bytes)
   }
 
-  private mutating func makeRoom(_ calls: inout Calls) {
-    let victim = LargeRanges.victim(among: chunkedResponses.values, now_ns: calls.now_ns) { $0.range.advanced_ns }
-    guard let response = victim else { return }
-    let connection = response.range.connection
-    fail(&calls, response, connection, .responseNotRead)
-    if response.isBegun { calls.cutOff(connection) } else { calls.scheduleTouch(connection) }
+  mutating func abort(_ calls: inout Calls, _ range: ChunkedRange, _ error: StatusError) {
+    let connection = range.connection
+    if range.isWaiting {
+      connection.pointee.deferredResponses -= 1
+      sendError(error, connection, range.call.rpc.methodNumber, stream: range.id)
+      range.finished(&calls, error.code, responseBytes: 0)
+    } else if let response = chunkedResponses[connection.pointee.slot] {
+      fail(&calls, response, connection, error)
+      if response.isBegun { connection.pointee.breakOff() }
+    }
   }
 
   /// Whether the client has sent a Cancel for the response. It can take effect only between frames. Input is not
@@ -99,7 +109,7 @@ extension NativeFrontend {
     _ response: ChunkedResponse, _ connection: ConnectionPointer, _ waiting: UnsafeRawBufferPointer
   ) -> Bool {
     var parser = FrameParser(waiting, side: .server, bodyLimit: FrameLimits.requestBodyBytes)
-    if parser.hasCancel(of: response.request.stream) { return true }
+    if parser.hasCancel(of: response.range.id) { return true }
     // Skip the rest of a partly buffered frame.
     let cut = waiting.count == parser.consumed ? 0 : parser.wanted - (waiting.count - parser.consumed)
     return withUnsafeTemporaryAllocation(byteCount: 4 << 10, alignment: 16) { room in
@@ -107,14 +117,16 @@ extension NativeFrontend {
       guard count > cut else { return false }
       let news = UnsafeRawBufferPointer(rebasing: UnsafeRawBufferPointer(room)[cut..<count])
       var parser = FrameParser(news, side: .server, bodyLimit: FrameLimits.requestBodyBytes)
-      return parser.hasCancel(of: response.request.stream)
+      return parser.hasCancel(of: response.range.id)
     }
   }
 
-  /// The client has half-closed and may be gone. Cancels a response that has produced nothing since the last check.
+  /// The client has half-closed and may be gone. Cancels its ranges, unless one has advanced since the last check.
   mutating func leave(_ calls: inout Calls, _ connection: ConnectionPointer) {
-    guard let response = chunkedResponses[connection.pointee.slot], response.range.hasStalled() else { return }
-    fail(&calls, response, connection, .cancelled)
+    let response = chunkedResponses[connection.pointee.slot]
+    guard response?.range.hasStalled() != false else { return }
+    for range in calls.ranges.waiting(on: connection) { abort(&calls, range, .cancelled) }
+    if let response { fail(&calls, response, connection, .cancelled) }
   }
 
   private mutating func advance(_ calls: inout Calls, _ response: ChunkedResponse, _ connection: ConnectionPointer) {
@@ -124,7 +136,7 @@ extension NativeFrontend {
         guard let size = try range.measure(&calls) else { return }
         open(response, size: size, connection)
       }
-      let isComplete = try range.produce(now_ns: calls.now_ns) { () throws(StatusError) in
+      let isComplete = try range.produce(calls.memory) { () throws(StatusError) in
         try range.form == .pieces
           ? response.appendFrame(to: &connection.pointee.output)
           : response.continueFrame(in: &connection.pointee.output)
@@ -137,8 +149,8 @@ extension NativeFrontend {
 
   private func open(_ response: ChunkedResponse, size: Int, _ connection: ConnectionPointer) {
     let header = FrameHeader(
-      length: UInt32(size), rawMethod: response.request.rawMethod,
-      flags: FrameFlags.response | FrameFlags.endOfStream, stream: response.request.stream, status: 0)
+      length: UInt32(size), rawMethod: response.rawMethod,
+      flags: FrameFlags.response | FrameFlags.endOfStream, stream: response.range.id, status: 0)
     header.store(to: connection.pointee.output.reserve(FrameHeader.byteCount))
     connection.pointee.output.advance(FrameHeader.byteCount)
   }
@@ -150,9 +162,11 @@ extension NativeFrontend {
       // The frame's length has been written, so the only way to report an error is to close the connection.
       calls.logAbortedResponse(error)
       connection.pointee.finish()
+      // Their responses would be read as the rest of this frame.
+      for range in calls.ranges.waiting(on: connection) { abort(&calls, range, error) }
     } else {
       connection.pointee.output.appendErrorFrame(
-        rawMethod: response.request.rawMethod, stream: response.request.stream, code: error.code, message: error.message
+        rawMethod: response.rawMethod, stream: response.range.id, code: error.code, message: error.message
       )
     }
     end(&calls, response, connection, error.code, error.message.utf8.count)

@@ -17,6 +17,7 @@ extension NativeFrontend {
       return true
     }
     if rpc == .leaseKeepAlive, frame.header.isEndOfStream { return false }
+    calls.start(rpc)
     let call = Call(rpc, requestBytes: frame.body.count, startedAt_ns: calls.now_ns)
     let streams = NativeStreams.made(for: connection)
     let responses = rpc != .leaseKeepAlive ? ResponseStream(address(&calls, connection, frame.header)) : nil
@@ -24,7 +25,7 @@ extension NativeFrontend {
     entry.isOneFrame = responses != nil && frame.header.isEndOfStream && !frame.body.isEmpty
     streams.entries[id] = entry
     do throws(StatusError) {
-      try calls.chain.admit(call)
+      try calls.admit(call)
       guard streams.entries.count <= Int(FrameLimits.streams) else { throw StatusError.tooManyRequests }
     } catch {
       failStream(&calls, connection, id, entry, error)

@@ -12,7 +12,9 @@ struct NativeFrontend: Frontend {
   private var gets = GetGroup<GetFrame>()
   /// Gets of several connections that were looked up ahead of their turn.
   private var expected = GetGroup<GetFrame>()
-  private let bodyLimit: Int
+  let bodyLimit: Int
+  /// While frames that have waited are served: when their calls started. Otherwise 0.
+  var resumedSince_ns: UInt64 = 0
 
   init(_ context: FrontendContext) {
     bodyLimit = max(FrameLimits.requestBodyBytes, context.requestBytesMax + 512 << 10)
@@ -70,6 +72,7 @@ struct NativeFrontend: Frontend {
     {
       range.finished(&calls, .cancelled, responseBytes: range.bytesSent)
     }
+    for range in calls.ranges.waiting(on: connection) { range.finished(&calls, .cancelled, responseBytes: 0) }
     closeStreams(&calls, connection)
   }
 
@@ -105,11 +108,13 @@ struct NativeFrontend: Frontend {
         if _slowPath(calls.readsWait), mustWait(&calls, connection, frame) {
           let count = calls.isMemoryShort ? 1 : 1 + skipGets(like: frame, &parser)
           let frames = UnsafeRawBufferPointer(rebasing: bytes[start..<parser.consumed])
-          wait(&calls, connection, frames, count: count, wait_ms: frame.header.status)
+          wait(&calls, connection, frames, count: count, frame.header)
         } else if _slowPath(calls.disk.isOn), frame.header.rawMethod == Method.range.rawValue,
-          calls.waitsForDisk(frame.body, connection, frame: .init(rebasing: bytes[start..<parser.consumed]))
+          calls.waitsForDisk(
+            frame.body, connection, frame: .init(rebasing: bytes[start..<parser.consumed]), since_ns: arrival_ns(&calls)
+          )
         {
-          continue
+          if resumedSince_ns == 0 { calls.start(.range) }
         } else if parser.hasMore, gets.gather(frame, at: start, &parser, calls.readyGets) {
           serveGets(&calls, connection, &parser)
         } else {
@@ -137,12 +142,13 @@ struct NativeFrontend: Frontend {
     _ calls: inout Calls, _ connection: ConnectionPointer, _ frame: Frame, _ found: FoundGet? = nil
   ) {
     guard let rpc = RPC(method: frame.header.rawMethod) else { return serveControlFrame(&calls, connection, frame) }
-    if _slowPath(rpc.isStream), serveStream(&calls, connection, frame, rpc) { return }
-    var call = Call(rpc, requestBytes: frame.body.count, startedAt_ns: calls.now_ns)
-    call.body = frame.body
+    // Only unary calls wait, so a resumed frame belongs to no stream.
+    if _slowPath(rpc.isStream), resumedSince_ns == 0, serveStream(&calls, connection, frame, rpc) { return }
+    if _fastPath(resumedSince_ns == 0) { calls.start(rpc) }
+    let call = Call(rpc, frame, startedAt_ns: arrival_ns(&calls))
     let mark = connection.pointee.output.count
     do throws(StatusError) {
-      try calls.chain.admit(call)
+      try calls.admit(call)
       var found = found
       if found == nil, rpc == .range { found = calls.find(frame.body) }
       if let found, _slowPath(found.largeRecord != nil), try sendByReference(&calls, connection, frame, call, found) {
@@ -153,9 +159,9 @@ struct NativeFrontend: Frontend {
       switch outcome {
       case .responded:
         let size = connection.pointee.output.count &- mark
-        calls.chain.finished(call, Outcome(code: .ok, responseBytes: size), connection)
+        calls.finish(call, .ok, responseBytes: size, connection)
       case .deferred: break
-      case .tooLarge: try beginChunks(&calls, .measured, connection, frame)
+      case .tooLarge: try beginChunks(&calls, call, connection, stream: frame.header.stream)
       }
     } catch {
       connection.pointee.output.truncate(to: mark)
@@ -163,6 +169,9 @@ struct NativeFrontend: Frontend {
       fail(&calls, connection, call, frame.header, error)
     }
   }
+
+  @inline(__always)
+  private func arrival_ns(_ calls: inout Calls) -> UInt64 { resumedSince_ns == 0 ? calls.now_ns : resumedSince_ns }
 
   /// False if the value has to be copied; nothing has been appended then.
   @inline(never)
@@ -180,72 +189,8 @@ struct NativeFrontend: Frontend {
     ).store(to: start + at)
     calls.references.refer(to: fields, on: connection)
     connection.pointee.output.append(Store.getEnd)
-    calls.chain.finished(call, Outcome(code: .ok, responseBytes: size), connection)
+    calls.finish(call, .ok, responseBytes: size, connection)
     return true
-  }
-
-  private func mustWait(_ calls: inout Calls, _ connection: ConnectionPointer, _ frame: Frame) -> Bool {
-    if frame.header.rawMethod == Method.range.rawValue, let get = PlainGet(frame.body), !calls.keepsTokens {
-      return !get.isSerializable && calls.state == .voter
-    }
-    guard let rpc = RPC(method: frame.header.rawMethod) else { return false }
-    // A stream's frames never wait individually, so that they stay in order.
-    if rpc.isStream, rpc != .leaseKeepAlive || !frame.header.isEndOfStream { return false }
-    return calls.mustWait(rpc, frame.body, connection, stream: frame.header.stream)
-  }
-
-  /// Skips the linearizable gets that follow a waiting frame and have the same timeout. Returns their number.
-  private func skipGets(like first: Frame, _ parser: inout FrameParser) -> Int {
-    var count = 0
-    while parser.hasMore, count < 4 * getGroupLimit {
-      let start = parser.consumed
-      guard let frame = try? parser.next(), frame.header.rawMethod == Method.range.rawValue,
-        frame.header.status == first.header.status, PlainGet(frame.body)?.isSerializable == false
-      else {
-        parser.rewind(to: start)
-        break
-      }
-      count += 1
-    }
-    return count
-  }
-
-  private func wait(
-    _ calls: inout Calls, _ connection: ConnectionPointer, _ frames: UnsafeRawBufferPointer, count: Int, wait_ms: UInt32
-  ) {
-    do throws(StatusError) { try calls.wait(connection, frames, count: count, wait_ms: wait_ms) } catch {
-      reject(connection, frames, error)
-    }
-  }
-
-  private func reject(_ connection: ConnectionPointer, _ frames: UnsafeRawBufferPointer, _ error: StatusError) {
-    var parser = FrameParser(frames, side: .server, bodyLimit: bodyLimit)
-    while let frame = try? parser.next() { reject(connection, frame.header, error) }
-  }
-
-  private func reject(_ connection: ConnectionPointer, _ header: FrameHeader, _ error: StatusError) {
-    let flags = FrameFlags.response | FrameFlags.endOfStream
-    sendFrame(connection, header.rawMethod, flags, header.stream, status: error.code.rawValue) {
-      $0.append(error.message)
-    }
-  }
-
-  /// Serves frames whose wait has ended, or fails them.
-  mutating func resume(
-    _ calls: inout Calls, _ connection: ConnectionPointer, _ call: WaitingCall, of batch: WaitingBatch,
-    _ failure: StatusError?
-  ) {
-    guard call.stream != Self.credentialWait else { return connection.pointee.release() }
-    let frames = batch.frames(of: call)
-    if let failure { return reject(connection, frames, failure) }
-    let streams = call.token == nil ? nil : NativeStreams.of(connection)
-    let latest = streams?.token
-    if let token = call.token { streams?.token = token }
-    defer { if let latest { streams?.token = latest } }
-    // Postpone the frames while a chunked response is being sent, because their responses cannot interrupt it.
-    let served = connection.pointee.isProducing ? 0 : receive(&calls, connection, frames)
-    guard served < frames.count, !connection.pointee.isFinishing || connection.pointee.isProducing else { return }
-    calls.postpone(connection, UnsafeRawBufferPointer(rebasing: frames[served...]))
   }
 
   /// Serves a frame whose method is not in the RPC table.
@@ -256,6 +201,9 @@ struct NativeFrontend: Frontend {
     let header = frame.header
     if header.method == .credential { return present(&calls, connection, frame) }
     if header.method == .cancel {
+      if let range = calls.ranges.waiting(on: connection).first(where: { $0.id == header.stream }) {
+        return abort(&calls, range, .cancelled)
+      }
       if !cancelStream(&calls, connection, header.stream) { calls.server.cancel(address(&calls, connection, header)) }
       return
     }
@@ -266,7 +214,7 @@ struct NativeFrontend: Frontend {
 
   /// The stream number of a waiting call that has no frames, and holds back its whole connection after a Credential
   /// frame.
-  private static var credentialWait: UInt32 { 1 }
+  static var credentialWait: UInt32 { 1 }
 
   /// Handles a Credential frame. Its token authenticates all later calls on the connection.
   private func present(_ calls: inout Calls, _ connection: ConnectionPointer, _ frame: Frame) {
@@ -295,8 +243,7 @@ struct NativeFrontend: Frontend {
   ) {
     connection.pointee.output.appendErrorFrame(
       rawMethod: header.rawMethod, stream: header.stream, code: error.code, message: error.message)
-    let outcome = Outcome(code: error.code, responseBytes: error.message.utf8.count + FrameHeader.byteCount)
-    calls.chain.finished(call, outcome, connection)
+    calls.finish(call, error.code, responseBytes: error.message.utf8.count + FrameHeader.byteCount, connection)
   }
 
   /// Appends the response frame, unless the response is deferred or chunked.
@@ -304,10 +251,6 @@ struct NativeFrontend: Frontend {
   private mutating func handle(
     _ calls: inout Calls, _ rpc: RPC, _ connection: ConnectionPointer, _ frame: Frame, _ found: FoundGet?
   ) throws(StatusError) -> CallOutcome {
-    if rpc == .rangeStream {
-      try beginChunks(&calls, .pieces, connection, frame)
-      return .deferred
-    }
     let at = connection.pointee.output.openFrame()
     let outcome: CallOutcome
     if let found {
@@ -336,9 +279,10 @@ struct NativeFrontend: Frontend {
 
   @inline(__always)
   func address(_ calls: inout Calls, _ connection: ConnectionPointer, _ header: FrameHeader) -> ReplyAddress {
-    calls.address(
-      connection, method: header.rawMethod, stream: header.stream, requestBytes: header.length,
-      startedAt_ns: calls.now_ns)
+    let arrival_ns = arrival_ns(&calls)
+    return calls.address(
+      connection, method: header.rawMethod, stream: header.stream, requestBytes: header.length, startedAt_ns: arrival_ns
+    )
   }
 
   // MARK: - Deferred responses
@@ -351,7 +295,8 @@ struct NativeFrontend: Frontend {
     var reply = address(&calls, connection, header)
     reply.isPatient = isPatient
     guard header.status != 0 else { return reply }
-    openTicket = calls.deadlines.begin(reply, at_ns: calls.now_ns &+ UInt64(header.status) &* 1_000_000)
+    reply.timeout_ms = header.status
+    openTicket = calls.deadlines.begin(reply, at_ns: reply.startedAt_ns &+ UInt64(header.status) &* 1_000_000)
     reply.ticket = openTicket
     return reply
   }
@@ -388,13 +333,8 @@ struct NativeFrontend: Frontend {
     if address.isStreamed { return completeStreamed(&calls, connection, address, status: status, body) }
     let flags = FrameFlags.response | FrameFlags.endOfStream
     let isSent = sendFrame(connection, address.method, flags, address.stream, status: status) { $0.append(body) }
-    if !isSent {
-      let error = StatusError.outOfMemory
-      sendFrame(connection, address.method, flags, address.stream, status: error.code.rawValue) {
-        $0.append(error.message)
-      }
-    }
-    calls.finished(address, status: status, responseBytes: body.count + FrameHeader.byteCount, connection)
+    if !isSent { sendError(.outOfMemory, connection, address.method, stream: address.stream) }
+    calls.finish(address, status: status, responseBytes: body.count + FrameHeader.byteCount, connection)
   }
 
   mutating func turn(_ calls: inout Calls, _ table: inout ConnectionTable) {
@@ -408,7 +348,7 @@ struct NativeFrontend: Frontend {
     for address in calls.deadlines.takeExpired(now_ns: calls.now_ns) {
       if address.isPatient { calls.server.cancel(address) } else { calls.server.stopReading(for: address) }
       guard let connection = table.find(slot: address.slot, generation: address.generation) else {
-        calls.finished(address, status: error.code.rawValue, responseBytes: 0, nil)
+        calls.finish(address, status: error.code.rawValue, responseBytes: 0, nil)
         continue
       }
       table.touch(connection)
@@ -417,6 +357,14 @@ struct NativeFrontend: Frontend {
         complete(&calls, connection, address, status: error.code.rawValue, UnsafeRawBufferPointer($0))
       }
     }
+  }
+}
+
+extension Call {
+  @inline(__always)
+  init(_ rpc: RPC, _ frame: Frame, startedAt_ns: UInt64) {
+    self.init(rpc, requestBytes: frame.body.count, startedAt_ns: startedAt_ns, timeout_ms: frame.header.status)
+    body = frame.body
   }
 }
 

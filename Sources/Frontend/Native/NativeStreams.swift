@@ -35,6 +35,18 @@ final class NativeStreams {
     return made
   }
 
+  /// Runs `body` with the token that a waiting call arrived with. Nil means the latest token.
+  @inline(__always)
+  static func using<Failure>(_ token: [UInt8]?, on connection: ConnectionPointer, _ body: () throws(Failure) -> Void)
+    throws(Failure)
+  {
+    let streams = token == nil ? nil : of(connection)
+    let latest = streams?.token
+    if let token { streams?.token = token }
+    defer { if let latest { streams?.token = latest } }
+    try body()
+  }
+
   /// Detaches the streams from the connection and returns them.
   static func removed(from connection: ConnectionPointer) -> NativeStreams? {
     guard case .native(let kept?) = connection.pointee.payload else { return nil }

@@ -20,6 +20,8 @@ package struct WaitingCall {
   var start: Int
   var end: Int
   package var memory = CallMemory()
+  /// When the frames arrived.
+  package var since_ns: UInt64 = 0
   /// The token that the connection had when the frames arrived, if it matters. A later Credential frame must not apply to them.
   package var token: [UInt8]?
 }
@@ -70,7 +72,7 @@ package struct WaitingCalls {
   private static let callsMax = 65_536
   /// The interval between scans for expired calls.
   private static let look_ns: UInt64 = 50_000_000
-  /// Frames wait as one call, with the earlier deadline, only if their deadlines are this close.
+  /// Frames wait as one call, with the earlier deadline, only if their arrivals and deadlines are this close.
   private static let merge_ns: UInt64 = 1_000_000
 
   /// The batch of the most recently joined ticket.
@@ -110,7 +112,8 @@ package struct WaitingCalls {
 
   /// Returns false if the frame was merged into the previous call.
   package mutating func add(
-    _ connection: Connection, _ frame: UnsafeRawBufferPointer, token: [UInt8]?, until_ns: UInt64, ticket: UInt64
+    _ connection: Connection, _ frame: UnsafeRawBufferPointer, token: [UInt8]?, since_ns: UInt64, until_ns: UInt64,
+    ticket: UInt64
   ) throws(StatusError) -> Bool {
     try begin(ticket, until_ns)
     let start = open.bytes.count
@@ -121,6 +124,7 @@ package struct WaitingCalls {
     if last >= 0, open.calls[last].slot == connection.slot,
       open.calls[last].generation == connection.generation, open.calls[last].stream == 0,
       open.calls[last].end == start, open.calls[last].token == token,
+      since_ns &- open.calls[last].since_ns <= WaitingCalls.merge_ns,
       max(open.calls[last].until_ns, until_ns) - min(open.calls[last].until_ns, until_ns) <= WaitingCalls.merge_ns
     {
       open.calls[last].end = open.bytes.count
@@ -129,6 +133,7 @@ package struct WaitingCalls {
     }
     append(connection, stream: 0, requiresLeader: false, until_ns: until_ns, end: start)
     open.calls[last + 1].end = open.bytes.count
+    open.calls[last + 1].since_ns = since_ns
     open.calls[last + 1].token = token
     return true
   }
@@ -157,13 +162,15 @@ package struct WaitingCalls {
   }
 
   /// Queues granted frames that cannot be served yet.
-  package mutating func postpone(_ connection: Connection, _ frames: UnsafeRawBufferPointer, token: [UInt8]?) {
+  package mutating func postpone(
+    _ connection: Connection, _ frames: UnsafeRawBufferPointer, token: [UInt8]?, since_ns: UInt64
+  ) {
     var batch = WaitingBatch()
     batch.bytes.append(frames)
     batch.calls = [
       WaitingCall(
         slot: connection.slot, generation: connection.generation, stream: 0, requiresLeader: false,
-        until_ns: .max, start: 0, end: frames.count, token: token)
+        until_ns: .max, start: 0, end: frames.count, since_ns: since_ns, token: token)
     ]
     postponed.append(batch)
     count += 1
@@ -266,6 +273,6 @@ extension WaitingCall {
   fileprivate var moved: WaitingCall {
     WaitingCall(
       slot: slot, generation: generation, stream: stream, requiresLeader: requiresLeader, until_ns: until_ns, start: 0,
-      end: end - start)
+      end: end - start, since_ns: since_ns)
   }
 }

@@ -13,6 +13,11 @@ extension HTTP2Session {
     state.pointee.initialSendWindow &+ stream.pointee.credit
   }
 
+  /// Whether response bytes wait for the stream's own window.
+  package func isBlocked(_ stream: HTTP2StreamPointer) -> Bool {
+    stream.pointee.heldBytes > 0 && sendWindow(stream) <= 0
+  }
+
   func useWindows(_ stream: HTTP2StreamPointer, _ count: Int) {
     state.pointee.sendWindow &-= count
     stream.pointee.credit &-= count

@@ -64,6 +64,8 @@ package struct HTTP2Stream {
   /// The call's deadline and the time of the last activity, on the reactor's clock.
   package var deadline_ns: UInt64 = 0
   package var active_ms: UInt64 = 0
+  /// For the frontend: the arrival of a call that has started but has not reached its handler. Otherwise 0.
+  package var pendingSince_ns: UInt64 = 0
   /// The frontend's state for a long-lived stream.
   package var owner: UnsafeMutableRawPointer?
 
@@ -94,7 +96,8 @@ package struct HTTP2Stream {
   var heldStart = 0
   /// The stream's send window minus the initial window.
   var credit = 0
-  var code: UInt32 = 0
+  /// The status for the trailers.
+  package internal(set) var code: UInt32 = 0
   /// The error message, encoded for the `grpc-message` field.
   var text = OutBuffer()
 

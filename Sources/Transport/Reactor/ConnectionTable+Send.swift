@@ -20,7 +20,7 @@ extension ConnectionTable {
     connection.pointee.flags.remove(.borrows)
     // Lend only if all earlier output was sent. A client that does not read must not hold a large buffer for small
     // responses.
-    if connection.pointee.backlog == 0 { buffers.lend(to: &connection.pointee.output) }
+    if connection.pointee.backlog == 0, !group.memory.isHalfUsed { buffers.lend(to: &connection.pointee.output) }
   }
 
   /// Call after appending complete responses. The connection must be touched, so that the transport sends the bytes
@@ -61,6 +61,7 @@ extension ConnectionTable {
     if sent < 0, sent != -Int(EAGAIN) { return kill(connection) }
     sent = max(0, sent)
     counters.add(.sentBytes, sent)
+    connection.pointee.sentTotal &+= sent
     if sent < pieces.reduce(0, { $0 + $1.iov_len }), connection.pointee.sending.capacity < BufferPool.bytesMin {
       connection.pointee.sending.free()
       buffers.lend(to: &connection.pointee.sending)
@@ -93,6 +94,7 @@ extension ConnectionTable {
   mutating func noteSent(_ connection: ConnectionPointer, _ count: Int) -> Bool {
     counters.add(.sentBytes, count)
     connection.pointee.sent &+= count
+    connection.pointee.sentTotal &+= count
     if _slowPath(connection.pointee.sent < connection.pointee.sending.count) { return false }
     connection.pointee.sent = 0
     clear(&connection.pointee.sending)
@@ -103,7 +105,8 @@ extension ConnectionTable {
   @inline(__always)
   mutating func clear(_ buffer: inout OutBuffer) {
     buffer.removeAll()
-    if _slowPath(buffer.capacity > 256 << 10) { recycle(&buffer) }
+    guard _slowPath(buffer.capacity >= MemoryBudget.allowance) else { return }
+    if buffer.capacity > 256 << 10 || group.memory.isHalfUsed { recycle(&buffer) }
   }
 
   @inline(never)

@@ -168,7 +168,7 @@ package struct ConnectionTable {
 
   /// Schedules the connection for the transport's flush at the end of the batch.
   @inline(__always)
-  package mutating func touch(_ connection: ConnectionPointer) { lists.addTouched(connection) }
+  @usableFromInline package mutating func touch(_ connection: ConnectionPointer) { lists.addTouched(connection) }
 
   mutating func takeTouched() -> ConnectionPointer? {
     while let connection = lists.takeTouched(slots) {
@@ -333,13 +333,15 @@ package struct ConnectionTable {
   private mutating func resumeIfDrained(_ connection: ConnectionPointer) {
     // A streamed response continues while the connection is closing, as fast as the output drains.
     let isEnding = connection.pointee.isFinishing && !connection.pointee.isProducing
-    guard
-      isEnding
-        || (!connection.pointee.flags.contains(.held)
-          && connection.pointee.backlog <= connection.pointee.backlogLimitOfConnection / 2
-          && connection.pointee.deferredResponses <= limits.deferredResponses / 2)
-    else { return }
-    connection.pointee.flags.remove(.paused)
+    let flags = connection.pointee.flags
+    let backlogMax = flags.contains(.drainsFully) ? 0 : connection.pointee.backlogLimitOfConnection / 2
+    // Deferred responses may be waiting for a streamed one, so they must not block it.
+    let hasFewDeferred =
+      flags.contains(.producing) || connection.pointee.deferredResponses <= limits.deferredResponses / 2
+    guard isEnding || (!flags.contains(.held) && connection.pointee.backlog <= backlogMax && hasFewDeferred) else {
+      return
+    }
+    connection.pointee.flags.remove([.paused, .drainsFully])
     if !isEnding { resume(connection) }
   }
 

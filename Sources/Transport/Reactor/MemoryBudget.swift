@@ -35,6 +35,8 @@ package struct MemoryBudget: @unchecked Sendable {
 
   /// The bytes used by connections that exceed their allowance.
   package var held: Int { words.pointee.held.load(ordering: .relaxed) }
+  /// From here on, memory that only adds speed is not used, so that large responses do not exhaust the budget.
+  package var isHalfUsed: Bool { held > bytesMax / 2 }
   /// How many times the budget has been exhausted.
   package var timesExhausted: UInt64 { words.pointee.timesExhausted.load(ordering: .relaxed) }
 

@@ -31,7 +31,7 @@ package enum Reactor {
       }
       while let (connection, reason) = transport.nextExpired() {
         handler.abandoned(connection, reason)
-        if reason != .left { transport.abandon(connection) }
+        if reason == .left { transport.table.touch(connection) } else { transport.abandon(connection) }
       }
       if transport.table.takeGracePeriodExpired() { gracePeriodExpired(&transport, &handler) }
       handler.endBatch()
@@ -44,6 +44,8 @@ package enum Reactor {
       while let connection = transport.takeDead() {
         handler.closed(connection)
         transport.release(connection)
+        // Other requests may have waited for what the connection held.
+        transport.table.wakeBy_ns = handler.wakeBy_ns
       }
       if let notice = transport.takeNotice() { handler.notice(notice) }
     }

@@ -62,6 +62,8 @@ package struct ConnectionFlags: OptionSet, Sendable {
   static var moving: Self { Self(rawValue: 1 << 25) }
   /// The connection has no socket: see `ConnectionTable+Inner`.
   static var inner: Self { Self(rawValue: 1 << 26) }
+  /// The pause lasts until the socket has accepted the whole backlog.
+  static var drainsFully: Self { Self(rawValue: 1 << 27) }
 }
 
 @usableFromInline
@@ -90,6 +92,8 @@ package struct ReactorConnection {
   var sending = OutBuffer.fallible
   @usableFromInline
   var sent = 0
+  /// All bytes that the socket has accepted.
+  var sentTotal = 0
   /// The size of the values that `output` refers to without a copy. Nonzero only while the handler serves the
   /// connection.
   @usableFromInline package internal(set) var referencedBytes = 0
@@ -197,7 +201,7 @@ package struct ReactorConnection {
   package mutating func endStreaming() {
     guard isProducing else { return invalidTransition("to the end of no streaming answer") }
     flags.remove(.producing)
-    backlogLimit = backlogLimitOfConnection
+    if !flags.contains(.held) { backlogLimit = backlogLimitOfConnection }
     deferredResponses &-= 1
   }
 
@@ -216,7 +220,7 @@ package struct ReactorConnection {
 
   package mutating func release() {
     flags.remove(.held)
-    backlogLimit = backlogLimitOfConnection
+    if !isProducing { backlogLimit = backlogLimitOfConnection }
   }
 
   /// Changes the backlog limit. A connection that is blocked by a limit of 0 stays blocked.
@@ -231,6 +235,23 @@ package struct ReactorConnection {
   /// Stops reading until the output has mostly drained, and then calls the handler's `receive`, even without new input.
   /// For a handler that has more to send than the output may hold.
   package mutating func pauseUntilDrained() { flags.insert(.paused) }
+
+  /// Like `pauseUntilDrained`, but waits for the whole output.
+  package mutating func pauseUntilSent() { flags.formUnion([.paused, .drainsFully]) }
+
+  /// Frees the memory that a discarded response has left in the output.
+  package mutating func trimOutput() {
+    guard output.capacity > max(4 * output.count, 4 << 10), referencedBytes == 0, !output.isRejected else { return }
+    var trimmed = OutBuffer.fallible
+    trimmed.append(output.bytes)
+    output.free()
+    output = trimmed
+  }
+
+  /// All bytes that were written for the peer, and those that its host has acknowledged. Makes a system call.
+  package var delivery: (written: Int, acknowledged: Int) {
+    outer?.pointee.delivery ?? (sentTotal + backlog, sentTotal - Int(nt_unacknowledged_bytes(descriptor)))
+  }
 
   /// Schedules a call of the handler's `receive` in the next turn, even without new input. For a handler that has used
   /// up its time for this turn and has nothing to send yet.

@@ -11,6 +11,7 @@
 #include <string.h>
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
@@ -145,6 +146,12 @@ static inline int nt_peer_state(int fd) {
   struct pollfd news = {fd, EPOLLRDHUP, 0};  // poll.h has POLLRDHUP only with _GNU_SOURCE.
   if (poll(&news, 1, 0) <= 0) return 0;
   return news.revents & (POLLERR | POLLHUP) ? 2 : 1;
+}
+
+/// The bytes in the socket's send buffer that the peer has not acknowledged; 0 on an error.
+static inline int nt_unacknowledged_bytes(int fd) {
+  int count = 0;
+  return ioctl(fd, TIOCOUTQ, &count) == 0 ? count : 0;
 }
 
 /// Bytes sent or -errno; never blocks, never raises SIGPIPE.

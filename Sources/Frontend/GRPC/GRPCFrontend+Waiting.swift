@@ -1,0 +1,71 @@
+// gRPC calls between their arrival and their handler. They may wait for ReadIndex or the disk, with the request in
+// their stream. Whatever ends such a call closes its stream, and the call is finished then.
+import NeedletailMember
+import NeedletailTransport
+
+extension GRPCFrontend {
+  /// Starts the stream's call, unless it started before a wait.
+  @inline(__always)
+  func start(_ calls: inout Calls, _ stream: HTTP2StreamPointer, _ rpc: RPC) {
+    guard stream.pointee.pendingSince_ns == 0 else { return }
+    stream.pointee.pendingSince_ns = calls.now_ns
+    calls.start(rpc)
+  }
+
+  /// The stream's pending call. From here on, the caller must finish it.
+  @inline(__always)
+  func takeCall(_ stream: HTTP2StreamPointer, _ rpc: RPC, requestBytes: Int = 0) -> Call {
+    let since_ns = exchange(&stream.pointee.pendingSince_ns, with: 0)
+    let timeout_ms = Call.timeout_ms(from: since_ns, to: stream.pointee.deadline_ns)
+    return Call(rpc, requestBytes: requestBytes, startedAt_ns: since_ns, timeout_ms: timeout_ms)
+  }
+
+  /// Finishes the pending call of a stream that has closed.
+  @inline(never)
+  func finishPending(_ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer) {
+    guard let rpc = GRPCRoutes.rpc(stream.pointee.route) else { return }
+    let sent = stream.pointee.flags.contains(.ending) ? StatusCode(rawValue: stream.pointee.code) : nil
+    calls.finish(takeCall(stream, rpc), sent ?? .cancelled, session.connection)
+  }
+
+  @inline(never)
+  func waits(
+    _ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ rpc: RPC,
+    _ body: UnsafeRawBufferPointer
+  ) throws(StatusError) -> Bool {
+    guard !stream.pointee.flags.contains(.hasWaited) else { return false }
+    if calls.readsWait, try needsReadIndex(&calls, session, stream, rpc, body) { return true }
+    return calls.disk.isOn && rpc == .range && calls.waitsForDisk(body, session.connection, stream: stream.pointee.id)
+  }
+
+  /// Queues the call for ReadIndex if it needs that, and returns whether it did.
+  private func needsReadIndex(
+    _ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ rpc: RPC,
+    _ body: UnsafeRawBufferPointer
+  ) throws(StatusError) -> Bool {
+    let requiresLeader = stream.pointee.flags.contains(.requiresLeader)
+    if requiresLeader, calls.server.isLeaderless { throw StatusError.noLeader }
+    let id = stream.pointee.id
+    guard calls.mustWait(rpc, body, session.connection, stream: id) else { return false }
+    let memory = CallMemory(state: stream, request: body.baseAddress)
+    try calls.wait(session.connection, stream: id, requiresLeader: requiresLeader || rpc == .health, memory)
+    return true
+  }
+
+  /// The router calls `settle` after it has resumed the session's calls.
+  mutating func resume(
+    _ calls: inout Calls, _ connection: ConnectionPointer, _ call: WaitingCall, of batch: WaitingBatch,
+    _ failure: StatusError?
+  ) {
+    guard let session = session(connection), let stream = session.stream(call.stream) else { return }
+    if let failure { return session.end(stream, failure.code.rawValue, failure.message) }
+    stream.pointee.flags.remove(.served)
+    if connection.pointee.hasRoom, session.mayServe { return serve(&calls, session, stream) }
+    // Too many responses are unread, so requeue the call. That limit could not stop it earlier, because waiting calls
+    // produce no output. `.hasWaited` keeps it from waiting again.
+    _ = gets.take(stream)
+    stream.pointee.flags.insert(.hasWaited)
+    session.putBack(stream)
+    if !connection.pointee.hasRoom { connection.pointee.pauseUntilDrained() }
+  }
+}

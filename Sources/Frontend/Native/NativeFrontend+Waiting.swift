@@ -1,0 +1,88 @@
+// Native frames that wait for ReadIndex or the disk. They are copied, and decoded again when the wait has ended.
+import NeedletailMVCC
+import NeedletailMember
+import NeedletailTransport
+
+extension NativeFrontend {
+  func mustWait(_ calls: inout Calls, _ connection: ConnectionPointer, _ frame: Frame) -> Bool {
+    if frame.header.rawMethod == Method.range.rawValue, let get = PlainGet(frame.body), !calls.keepsTokens {
+      return !get.isSerializable && calls.state == .voter
+    }
+    guard let rpc = RPC(method: frame.header.rawMethod) else { return false }
+    // A stream's frames never wait individually, so that they stay in order.
+    if rpc.isStream {
+      let isOpen = NativeStreams.of(connection)?.entries[frame.header.stream] != nil
+      guard rpc == .leaseKeepAlive, frame.header.isEndOfStream, !isOpen else { return false }
+    }
+    return calls.mustWait(rpc, frame.body, connection, stream: frame.header.stream)
+  }
+
+  /// Skips the linearizable gets that follow a waiting frame and have the same timeout. Returns their number.
+  func skipGets(like first: Frame, _ parser: inout FrameParser) -> Int {
+    var count = 0
+    while parser.hasMore, count < 4 * getGroupLimit {
+      let start = parser.consumed
+      guard let frame = try? parser.next(), frame.header.rawMethod == Method.range.rawValue,
+        frame.header.status == first.header.status, PlainGet(frame.body)?.isSerializable == false
+      else {
+        parser.rewind(to: start)
+        break
+      }
+      count += 1
+    }
+    return count
+  }
+
+  /// Queues the frame that has `header`, and the `count - 1` gets after it, for ReadIndex.
+  func wait(
+    _ calls: inout Calls, _ connection: ConnectionPointer, _ frames: UnsafeRawBufferPointer, count: Int,
+    _ header: FrameHeader
+  ) {
+    assert(resumedSince_ns == 0)
+    if let rpc = RPC(method: header.rawMethod) { calls.start(rpc) }
+    for _ in 1..<count { calls.start(.range) }
+    do throws(StatusError) { try calls.wait(connection, frames, count: count, wait_ms: header.status) } catch {
+      fail(&calls, frames, since_ns: calls.now_ns, error, connection)
+    }
+  }
+
+  /// Finishes waiting calls with an error. Without a connection, no responses are sent.
+  func fail(
+    _ calls: inout Calls, _ frames: UnsafeRawBufferPointer, since_ns: UInt64, _ error: StatusError,
+    _ connection: ConnectionPointer?
+  ) {
+    var parser = FrameParser(frames, side: .server, bodyLimit: bodyLimit)
+    while let frame = try? parser.next(), let rpc = RPC(method: frame.header.rawMethod) {
+      if let connection { sendError(error, connection, frame.header.rawMethod, stream: frame.header.stream) }
+      calls.finish(Call(rpc, frame, startedAt_ns: since_ns), error.code, connection)
+    }
+  }
+
+  func sendError(_ error: StatusError, _ connection: ConnectionPointer, _ rawMethod: UInt16, stream: UInt32) {
+    let flags = FrameFlags.response | FrameFlags.endOfStream
+    sendFrame(connection, rawMethod, flags, stream, status: error.code.rawValue) { $0.append(error.message) }
+  }
+
+  /// Serves frames whose wait has ended, or fails them.
+  mutating func resume(
+    _ calls: inout Calls, _ connection: ConnectionPointer, _ call: WaitingCall, of batch: WaitingBatch,
+    _ failure: StatusError?
+  ) {
+    guard call.stream != Self.credentialWait else { return connection.pointee.release() }
+    let frames = batch.frames(of: call)
+    if let failure { return fail(&calls, frames, since_ns: call.since_ns, failure, connection) }
+    resumedSince_ns = call.since_ns
+    defer { resumedSince_ns = 0 }
+    NativeStreams.using(call.token, on: connection) {
+      // Postpone the frames while a chunked response is being sent, because their responses cannot interrupt it.
+      let served = connection.pointee.isProducing ? 0 : receive(&calls, connection, frames)
+      guard served < frames.count else { return }
+      let rest = UnsafeRawBufferPointer(rebasing: frames[served...])
+      if connection.pointee.isFinishing, !connection.pointee.isProducing {
+        fail(&calls, rest, since_ns: call.since_ns, .cancelled, nil)
+      } else {
+        calls.postpone(connection, rest, since_ns: call.since_ns)
+      }
+    }
+  }
+}

@@ -1,0 +1,142 @@
+// Continues the calls that have waited for ReadIndex, for the disk or for the slot of a large range.
+import NeedletailMember
+import NeedletailServices
+import NeedletailTransport
+
+extension Router {
+  @inline(never)
+  mutating func resumeReads(_ table: inout ConnectionTable) {
+    let reads = calls.server.status.reads
+    var granted: UInt64
+    repeat {
+      granted = reads.grantedTicket
+      while let batch = calls.waiting.take(granted: granted) {
+        calls.beginConfirmedReads()
+        resume(batch, nil, &table)
+        calls.endConfirmedReads()
+        calls.waiting.giveBack(batch)
+      }
+    } while calls.waiting.hasTickets && reads.waitOn(Int(calls.reactor), seen: granted)
+    calls.pacing.served(through: granted)
+    for var batch in calls.waiting.takePostponed() {
+      calls.beginConfirmedReads()
+      resume(batch, nil, &table)
+      calls.endConfirmedReads()
+      batch.free()
+    }
+    let isLeaderless = calls.server.isLeaderless
+    reject(
+      calls.waiting.takeExpired(calls.now_ns, isLeaderless: isLeaderless, isDenied: calls.state == .denied), &table)
+  }
+
+  private mutating func reject(_ expired: [(WaitingBatch, StatusError)], _ table: inout ConnectionTable) {
+    for (var batch, failure) in expired {
+      resume(batch, failure, &table)
+      batch.free()
+    }
+  }
+
+  /// Serves gets whose pages have been fetched. They need no further ReadIndex round, and never wait for the disk
+  /// twice.
+  @inline(never)
+  mutating func resumeFetched(_ table: inout ConnectionTable) {
+    let (isOn, readsWait) = (calls.disk.isOn, calls.readsWait)
+    (calls.disk.isOn, calls.readsWait) = (false, false)
+    while let batch = calls.disk.waiting.take(granted: calls.disk.fetchedTicket) {
+      resume(batch, nil, &table)
+      calls.disk.waiting.giveBack(batch)
+    }
+    (calls.disk.isOn, calls.readsWait) = (isOn, readsWait)
+    reject(calls.disk.waiting.takeExpired(calls.now_ns, isLeaderless: false), &table)
+  }
+
+  /// Serves calls whose wait has ended, or fails them with `failure`.
+  private mutating func resume(_ batch: WaitingBatch, _ failure: StatusError?, _ table: inout ConnectionTable) {
+    var last: ConnectionPointer?
+    for (i, call) in batch.calls.enumerated() {
+      if failure == nil, i % getGroupLimit == 0 { grpc.gets.find(&calls, batch, from: i, &table) }
+      guard let connection = table.find(slot: call.slot, generation: call.generation) else {
+        // The other frontends finished their calls when the connection closed.
+        native.fail(&calls, batch.frames(of: call), since_ns: call.since_ns, .cancelled, nil)
+        continue
+      }
+      if connection != last {
+        if let last { settle(last, &table) }
+        table.prepareOutput(connection)
+      }
+      last = connection
+      connection.pointee.deferredResponses -= 1
+      table.touch(connection)
+      switch connection.pointee.payload {
+      case .native: native.resume(&calls, connection, call, of: batch, failure)
+      case .http: http.resume(&calls, connection, call, of: batch, failure)
+      case .grpc: grpc.resume(&calls, connection, call, of: batch, failure)
+      case .undecided: break
+      }
+    }
+    grpc.gets.removeAll()
+    if let last { settle(last, &table) }
+  }
+
+  private mutating func settle(_ connection: ConnectionPointer, _ table: inout ConnectionTable) {
+    if case .grpc(let session) = connection.pointee.payload { grpc.settle(&calls, session) }
+    // Have the reactor continue a chunked response once the output drains. Only after `receive` does the reactor check
+    // for one by itself.
+    if connection.pointee.isProducing { connection.pointee.pauseUntilDrained() }
+    table.sendIfLarge(connection)
+  }
+
+  // MARK: - Large ranges
+
+  @inline(never)
+  mutating func resumeRanges(_ table: inout ConnectionTable) {
+    fillSlots(&table)
+    guard calls.ranges.beginCheck(now_ns: calls.now_ns) else { return }
+    for range in calls.ranges.queue.waiting {
+      if let error = range.expiry(now_ns: calls.now_ns) { abort(range, error, &table) }
+    }
+    for range in calls.ranges.queue.running { range.recordProgress() }
+    while let range = longestUnreadRange() {
+      abort(range, .responseNotRead, &table)
+      fillSlots(&table)
+    }
+  }
+
+  /// Among the unread responses whose slot another request waits for.
+  private func longestUnreadRange() -> ChunkedRange? {
+    calls.ranges.queue.running.filter { $0.progress.hasStopped && calls.ranges.queue.wantsSlot(of: $0.client) }
+      .max { $0.progress.idleChecks < $1.progress.idleChecks }
+  }
+
+  private mutating func fillSlots(_ table: inout ConnectionTable) {
+    while let range = calls.ranges.queue.next() {
+      do { try calls.openAfterWait(range) } catch {
+        abort(range, error, &table)
+        continue
+      }
+      switch range.connection.pointee.payload {
+      case .native: native.resume(range)
+      case .http: http.resume(range)
+      case .grpc: grpc.resume(range)
+      case .undecided: break
+      }
+      table.touch(range.connection)
+    }
+  }
+
+  private mutating func abort(_ range: ChunkedRange, _ error: StatusError, _ table: inout ConnectionTable) {
+    abort(range, error)
+    table.touch(range.connection)
+  }
+
+  /// The connection must be touched afterwards.
+  mutating func abort(_ range: ChunkedRange, _ error: StatusError) {
+    calls.ranges.remove(range)
+    switch range.connection.pointee.payload {
+    case .native: native.abort(&calls, range, error)
+    case .http: http.abort(&calls, range, error)
+    case .grpc: grpc.abort(&calls, range, error)
+    case .undecided: break
+    }
+  }
+}
