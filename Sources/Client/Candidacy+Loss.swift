@@ -19,7 +19,7 @@ extension Candidacy {
       }
       while let result = try await group.next() {
         if let result { return result }
-        // The caller's cancellation also ends both waits. The outcome is then that of `body`.
+        // The caller's cancellation also ends both waits, and is no loss.
         guard Task.isCancelled else { break }
       }
       throw Self.expired

@@ -3,7 +3,7 @@
 import NeedletailMessages
 import NeedletailThreads
 
-/// The key-value pairs of a range, in chunks of about 256 KiB, all at one revision and in key order or its reverse.
+/// The key-value pairs of a range, in chunks of typically 256 KiB, at one revision and in key order or its reverse.
 ///
 /// The client buffers about 1 MiB ahead of the consumer, in addition to the socket buffers. Leaving the loop or
 /// cancelling its task cancels the read.

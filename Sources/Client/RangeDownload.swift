@@ -56,6 +56,8 @@ struct RangeDownload {
     switch error {
     case .disconnected, .unreachable, .outcomeUnknown: true
     case .server(.notForLearners): true
+    // The consumer paused while other ranges waited.
+    case .server(.responseNotRead): true
     // This member lags behind the one on which the download began.
     case .server(.futureRevision): total != nil
     case .server(let status):

@@ -184,7 +184,7 @@ final class RunningNode {
         adjust(&request)
         try request.encoded().withUnsafeBytes { body in
           guard try node.server.range(view, body, into: &out) == .tooLarge else { return }
-          let stream = try node.server.rangeStream(body, .measured, maySort: true)
+          let stream = try node.server.rangeStream(body, .measured)
           while try !stream.measure(entriesMax: 100) {}
           while try !stream.write(into: &out, bytesMax: 1000) {}
           #expect(out.count == stream.size)

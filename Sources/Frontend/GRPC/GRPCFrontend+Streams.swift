@@ -95,6 +95,9 @@ extension GRPCFrontend {
     entry.isFinished = true
     // Cancelling makes the service respond, and the call is recorded when that response arrives.
     if let parked = entry.parked { return calls.server.cancel(parked) }
+    if case .range(let range) = entry.chunks {
+      return calls.finish(range.call, code, responseBytes: range.size ?? 0, connection)
+    }
     entry.state.stopService(&calls)
     if entry.chunks != nil { letGo(&calls, entry) }
     entry.state.finished(&calls, code, connection)
