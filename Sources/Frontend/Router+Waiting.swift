@@ -25,8 +25,11 @@ extension Router {
       batch.free()
     }
     let isLeaderless = calls.server.isLeaderless
-    reject(
-      calls.waiting.takeExpired(calls.now_ns, isLeaderless: isLeaderless, isDenied: calls.state == .denied), &table)
+    let expired = calls.waiting.takeExpired(calls.now_ns, isLeaderless: isLeaderless, isDenied: calls.state == .denied)
+    {
+      table.find(slot: $0.slot, generation: $0.generation) == nil
+    }
+    reject(expired, &table)
   }
 
   private mutating func reject(_ expired: [(WaitingBatch, StatusError)], _ table: inout ConnectionTable) {

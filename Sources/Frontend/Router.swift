@@ -275,6 +275,7 @@ package struct Router: Handler {
   package mutating func closed(_ connection: ConnectionPointer) {
     if connection.pointee.parkedCalls > 0 { calls.server.connectionClosed(calls.address(of: connection)) }
     if connection.pointee.deferredResponses > 0 {
+      calls.waiting.connectionClosed(now_ns: calls.now_ns)
       calls.server.stopReading(forConnectionOf: calls.address(of: connection))
     }
     switch connection.pointee.payload {

@@ -75,7 +75,6 @@ def test_call_abandoned_at_its_deadline_is_deadline_exceeded(cluster: Testbed, f
         assert handled_since(follower, before) == {(method, "DeadlineExceeded"): 2 * len(FRONTENDS) for method in ("Range", "Txn", "Put")}
 
 
-@pytest.mark.xfail(strict=True, reason="a native read whose connection is reset is counted only when its wait for ReadIndex ends")
 def test_call_abandoned_early_is_canceled(cluster: Testbed, follower: Node) -> None:
     # The deadline precedes the server's own timeout, and the member has no quorum until then.
     timeout_ms = 5_000

@@ -190,6 +190,9 @@ package struct WaitingCalls {
     lookBy_ns = min(lookBy_ns, end_ns)
   }
 
+  /// Has `takeExpired` find the calls of a closed connection soon. Many closes share one scan.
+  package mutating func connectionClosed(now_ns: UInt64) { lookBy_ns = min(lookBy_ns, now_ns + WaitingCalls.look_ns) }
+
   // MARK: Taking
 
   /// The oldest batch, if its ticket is granted.
@@ -228,11 +231,11 @@ package struct WaitingCalls {
     return all
   }
 
-  /// Removes the calls that have timed out or that require a missing leader. Returns each in its own batch, with its
-  /// error.
-  package mutating func takeExpired(_ now_ns: UInt64, isLeaderless: Bool, isDenied: Bool = false) -> [(
-    WaitingBatch, StatusError
-  )] {
+  /// Removes the calls that have timed out, require a missing leader or have lost their connection. Returns each in its
+  /// own batch, with its error.
+  package mutating func takeExpired(
+    _ now_ns: UInt64, isLeaderless: Bool, isDenied: Bool = false, isClosed: (Connection) -> Bool = { _ in false }
+  ) -> [(WaitingBatch, StatusError)] {
     guard now_ns >= lookBy_ns, hasTickets else { return [] }
     lookBy_ns = now_ns + WaitingCalls.look_ns
     var expired: [(WaitingBatch, StatusError)] = []
@@ -241,7 +244,9 @@ package struct WaitingCalls {
       let bytes = batch.bytes.bytes
       batch.calls.removeAll { call in
         let lacksLeader = call.requiresLeader && isLeaderless
-        guard isDenied || lacksLeader || call.until_ns <= now_ns else { return false }
+        guard isDenied || lacksLeader || call.until_ns <= now_ns || isClosed((call.slot, call.generation)) else {
+          return false
+        }
         var one = WaitingBatch()
         one.bytes.append(UnsafeRawBufferPointer(rebasing: bytes[call.start..<call.end]))
         one.calls = [call.moved]
