@@ -49,7 +49,7 @@ package final class SlowRequestLog {
       "request_bytes": "\(call.requestBytes)", "answer_bytes": "\(outcome.responseBytes)",
     ]
     metadata["from"] = "\(connection?.pointee.peerName ?? "gone")"
-    if call.rpc == .range, let request = try? RangeRequestView(call.body) {
+    if call.rpc == .range, !call.body.isEmpty, let request = try? RangeRequestView(call.body) {
       metadata["key"] = "\(SlowRequestLog.text(request.key))"
       metadata["range_end"] = "\(SlowRequestLog.text(request.rangeEnd))"
       metadata["limit"] = "\(request.limit)"
