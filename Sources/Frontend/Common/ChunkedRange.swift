@@ -7,7 +7,7 @@ import NeedletailTransport
 final class ChunkedRange {
   /// The size of a chunk in protobuf.
   static var chunkBytes: Int { 256 << 10 }
-  /// The size of a chunk once half of the memory budget is used. Also as JSON, two fit in a connection's allowance.
+  /// The size of a chunk when memory or the turn's time is short. Also as JSON, two fit in a connection's allowance.
   private static var smallChunkBytes: Int { 16 << 10 }
   /// The backlog at which production pauses.
   private static var backlogMax: Int { 512 << 10 }
@@ -66,12 +66,15 @@ final class ChunkedRange {
   }
 
   /// Whether the connection can take another chunk. If not, the frontend is called again when it can.
-  func prepareChunk(_ memory: MemoryBudget) -> Bool {
-    let isTight = memory.isHalfUsed
-    nextChunkBytes = isTight ? Self.smallChunkBytes : Self.chunkBytes
-    if connection.pointee.backlog < (isTight ? Self.smallChunkBytes : Self.backlogMax) { return true }
-    connection.pointee.pauseUntilSent()
-    return false
+  func prepareChunk(_ calls: inout Calls) -> Bool {
+    let isFull = !calls.memory.isHalfUsed && calls.ranges.allowsFullChunk(now_ns: calls.now_ns)
+    guard connection.pointee.backlog < (isFull ? Self.backlogMax : Self.smallChunkBytes) else {
+      connection.pointee.pauseUntilSent()
+      return false
+    }
+    if isFull { calls.ranges.countFullChunk(now_ns: calls.now_ns) }
+    nextChunkBytes = isFull ? Self.chunkBytes : Self.smallChunkBytes
+    return true
   }
 
   var needsMeasuring: Bool { form == .measured && size == nil }
@@ -92,8 +95,8 @@ final class ChunkedRange {
 
   /// Calls `appendChunk` until the connection's backlog is large or the scan must yield. True after the last chunk.
   /// gRPC does not use this, because HTTP/2 flow control paces each stream separately.
-  func produce(_ memory: MemoryBudget, _ appendChunk: () throws(StatusError) -> Chunk) throws(StatusError) -> Bool {
-    while prepareChunk(memory) {
+  func produce(_ calls: inout Calls, _ appendChunk: () throws(StatusError) -> Chunk) throws(StatusError) -> Bool {
+    while prepareChunk(&calls) {
       let chunk = try appendChunk()
       bytesSent += chunk.size
       if chunk.isLast || chunk.size == 0 { return chunk.isLast }

@@ -11,6 +11,15 @@ struct LargeRanges {
   private var nextCheck_ns: UInt64 = 0
   /// When the queue next needs a turn. It is stored, because the reactor reads it in every batch.
   private(set) var wakeBy_ns = UInt64.max
+  private var fullChunks: (turn_ns: UInt64, count: Int) = (0, 0)
+
+  /// Whether this turn may still produce a chunk of full size. The limit keeps the turn short. It also bounds the
+  /// memory that is taken before the connections are next charged to the budget.
+  func allowsFullChunk(now_ns: UInt64) -> Bool { fullChunks.turn_ns != now_ns || fullChunks.count < 16 }
+
+  mutating func countFullChunk(now_ns: UInt64) {
+    fullChunks = (now_ns, fullChunks.turn_ns == now_ns ? fullChunks.count + 1 : 1)
+  }
 
   private mutating func schedule() { wakeBy_ns = queue.isEmpty ? .max : queue.hasNext ? 0 : nextCheck_ns }
 

@@ -63,7 +63,7 @@ extension GRPCFrontend {
       switch entry.chunks {
       case .none: return
       case .range(let range):
-        guard range.prepareChunk(calls.memory) else { return }
+        guard range.prepareChunk(&calls) else { return }
         guard advance(&calls, session, stream, entry, range) else {
           // The scan used up its slice without output. Yield to other work, and keep reading from the client.
           return session.connection.pointee.scheduleWork()

@@ -43,7 +43,7 @@ extension HTTPFrontend {
       text.free()
     }
     do throws(StatusError) {
-      let isComplete = try range.produce(calls.memory) { () throws(StatusError) in
+      let isComplete = try range.produce(&calls) { () throws(StatusError) in
         message.removeAll()
         text.removeAll()
         let isLast = try range.write(into: &message)

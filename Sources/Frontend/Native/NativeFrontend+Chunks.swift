@@ -136,7 +136,7 @@ extension NativeFrontend {
         guard let size = try range.measure(&calls) else { return }
         open(response, size: size, connection)
       }
-      let isComplete = try range.produce(calls.memory) { () throws(StatusError) in
+      let isComplete = try range.produce(&calls) { () throws(StatusError) in
         try range.form == .pieces
           ? response.appendFrame(to: &connection.pointee.output)
           : response.continueFrame(in: &connection.pointee.output)
