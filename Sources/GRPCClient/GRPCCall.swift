@@ -33,6 +33,11 @@ final class GRPCCall {
   private var isUnary: Bool { isHalfClosed && rpc.row.form != .serverStream }
   /// The call lasts until the client ends it, as a watch does.
   var isLongLived: Bool { rpc.isStream && !isUnary }
+  /// The call is a single renewal. Its request ends only after the response, because etcd's gRPC proxy cancels a
+  /// keep-alive stream whose requests have ended.
+  private var endsAfterResponse: Bool { isHalfClosed && rpc == .leaseKeepAlive }
+  /// The response is complete, although the stream is still open.
+  var hasEarlyResponse: Bool { endsAfterResponse && (try? endOfMessage(at: 0)) != nil }
 
   // MARK: Requests
 
@@ -47,7 +52,7 @@ final class GRPCCall {
     let count = min(room.count, unsent.count)
     room.copyBytes(from: unsent.prefix(count))
     unsent = count == unsent.count ? [] : unsent.dropFirst(count)
-    return (count, isHalfClosed && unsent.isEmpty)
+    return (count, isHalfClosed && !endsAfterResponse && unsent.isEmpty)
   }
 
   // MARK: Responses

@@ -32,13 +32,17 @@ extension GRPCTranslator {
       return 0
     }
     nghttp2_session_callbacks_set_on_stream_close_callback(callbacks) { _, id, code, owner in
-      GRPCTranslator.of(owner)?.ended(id, code: code)
+      GRPCTranslator.of(owner)?.closed(id, code: code)
       return 0
     }
   }
 
   static let readRequest: nghttp2_data_source_read_callback = { _, id, room, size, flags, _, owner in
-    // A call that has ended sends nothing more, and its reset is already queued.
+    if GRPCTranslator.of(owner)?.closing.contains(id) == true {
+      flags?.pointee |= NGHTTP2_DATA_FLAG_EOF.rawValue
+      return 0
+    }
+    // Any other call that has ended sends nothing more, and its reset is already queued.
     guard let call = GRPCTranslator.of(owner)?.calls[id] else { return Int(NGHTTP2_ERR_DEFERRED.rawValue) }
     let (count, isLast) = call.fill(UnsafeMutableRawBufferPointer(start: room, count: size))
     if isLast { flags?.pointee |= NGHTTP2_DATA_FLAG_EOF.rawValue }

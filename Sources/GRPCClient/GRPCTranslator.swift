@@ -7,12 +7,16 @@ import NeedletailMessages
 package final class GRPCTranslator: FrameTranslator {
   /// The window only has to fill the link. The client reads its socket no faster than it consumes responses.
   private static let windowBytes: Int32 = 16 << 20
+  private static let closingMax = 1024
 
   private let endpoint: Endpoint
   private var session: OpaquePointer?
   /// The open calls by HTTP/2 stream, and their HTTP/2 streams by native stream.
   private(set) var calls: [Int32: GRPCCall] = [:]
   private var streamIDs: [UInt32: Int32] = [:]
+  /// The streams whose calls have ended with an early response. They are half-closed and not reset, because servers
+  /// limit the rate of resets and count them as errors.
+  private(set) var closing: Set<Int32> = []
   /// Native stream numbers increase, so a frame with a higher number opens a call.
   private var lastStream: UInt32 = 0
   private var token = ""
@@ -187,10 +191,20 @@ package final class GRPCTranslator: FrameTranslator {
 
   func received(_ data: UnsafeRawBufferPointer, on id: Int32) {
     do { try calls[id]?.receive(data, &responses) } catch { cancel(id, error) }
+    guard calls[id]?.hasEarlyResponse == true else { return }
+    guard closing.count < Self.closingMax else { return cancel(id, nil) }
+    finish(id, nil)
+    closing.insert(id)
+    nghttp2_session_resume_data(session, id)
+  }
+
+  func closed(_ id: Int32, code: UInt32) {
+    closing.remove(id)
+    ended(id, code: code)
   }
 
   /// The response is complete, or the stream was reset.
-  func ended(_ id: Int32, code: UInt32) {
+  private func ended(_ id: Int32, code: UInt32) {
     if code == NGHTTP2_REFUSED_STREAM.rawValue { refused(id) }
     guard let call = calls[id] else { return }
     var error = call.status.error(reset: String(cString: nghttp2_http2_strerror(code)))
@@ -208,7 +222,7 @@ package final class GRPCTranslator: FrameTranslator {
     if nghttp2_session_get_stream_local_close(session, id) == 0 { cancel(id, .cancelled) }
   }
 
-  private func cancel(_ id: Int32, _ error: StatusError) {
+  private func cancel(_ id: Int32, _ error: StatusError?) {
     finish(id, error)
     nghttp2_submit_rst_stream(session, 0, id, NGHTTP2_CANCEL.rawValue)
   }

@@ -152,7 +152,7 @@ final class Loader {
 
   private func submit(_ line: UnsafeRawBufferPointer, _ reader: inout PairLineReader) throws(Failure) {
     do { try reader.read(line) } catch { throw .message("\(file.name), line \(file.lineCount): \(error)") }
-    if connection.isTranslated { try waitForEarlierPut(of: reader.key) }
+    try waitForEarlierPut(of: reader.key)
     if connection.isDraining { try reconnect() }
     var request = PutRequestView()
     request.key = reader.key
@@ -164,7 +164,7 @@ final class Loader {
     lineNumber += 1
   }
 
-  /// etcd applies concurrent requests in any order, but the last line with a key must win.
+  /// etcd and replicas apply concurrent requests in any order, but the last line with a key must win.
   private func waitForEarlierPut(of key: UnsafeRawBufferPointer) throws(Failure) {
     var hasher = Hasher()
     hasher.combine(bytes: key)
