@@ -41,7 +41,7 @@ package final class ClientConnection {
   package private(set) var hello: Hello?
   /// Whether the connection accepts requests: it is open, its protocol is known, and no login is in progress.
   package var isReady: Bool { if case .open = state { !login.isUnderWay && !isDetecting } else { false } }
-  /// Whether the server speaks gRPC. It then executes concurrent requests in any order.
+  /// Whether the server speaks gRPC.
   package var isTranslated: Bool { translator != nil }
   /// The server finishes the requests that it has accepted. Further ones need a new connection.
   package var isDraining: Bool { translator?.isDraining ?? false }
@@ -83,10 +83,11 @@ package final class ClientConnection {
   @exclusivity(unchecked) private var openStreams: Set<UInt32> = []
   var login = LoginState()
 
-  /// Starts to connect without waiting. `state` reports the result.
-  package init(to endpoint: Endpoint) throws(ClientError) {
+  /// Starts to connect without waiting. `state` reports the result. With an `address`, the endpoint's name is not
+  /// resolved, but TLS still verifies it.
+  package init(to endpoint: Endpoint, at address: SocketAddress? = nil) throws(ClientError) {
     self.endpoint = endpoint
-    addresses = try SocketAddress.resolve(endpoint)
+    addresses = if let address { [address] } else { try SocketAddress.resolve(endpoint) }
     if let security = endpoint.security {
       secure = SecureSocket(security, endpoint)
       guard secure != nil else { throw .unreachable("\(endpoint): out of memory for TLS") }
@@ -100,8 +101,10 @@ package final class ClientConnection {
   }
 
   /// Connects, logs in if the endpoint has credentials, and waits until the connection is ready.
-  package static func connect(to endpoint: Endpoint, deadline: Instant) throws(ClientError) -> ClientConnection {
-    let connection = try ClientConnection(to: endpoint)
+  package static func connect(
+    to endpoint: Endpoint, at address: SocketAddress? = nil, deadline: Instant
+  ) throws(ClientError) -> ClientConnection {
+    let connection = try ClientConnection(to: endpoint, at: address)
     while !connection.isReady {
       guard try connection.wait(until: deadline) else {
         connection.close(.deadlineExceeded("connecting to \(endpoint)"))

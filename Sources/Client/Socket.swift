@@ -4,13 +4,21 @@ import CNeedletail
 import Glibc
 
 /// A resolved address.
-struct SocketAddress {
+package struct SocketAddress {
   private var storage: sockaddr_storage
   private var length: socklen_t
   let family: Int32
 
+  /// The IP address as text. Empty for a Unix socket.
+  package var host: String {
+    guard family != AF_UNIX else { return "" }
+    var text = [CChar](repeating: 0, count: Int(NI_MAXHOST))
+    _ = withSystemAddress { getnameinfo($0, $1, &text, socklen_t(NI_MAXHOST), nil, 0, NI_NUMERICHOST) }
+    return String(decoding: text.prefix { $0 != 0 }.map(UInt8.init(bitPattern:)), as: UTF8.self)
+  }
+
   /// All addresses of an endpoint, in the resolver's order. Waits for the resolver if the host is a name.
-  static func resolve(_ endpoint: Endpoint) throws(ClientError) -> [SocketAddress] {
+  package static func resolve(_ endpoint: Endpoint) throws(ClientError) -> [SocketAddress] {
     switch endpoint.address {
     case .unix(let path): return [SocketAddress(unixPath: path)]
     case .network(let host, let port): return try resolve(host, port, endpoint)

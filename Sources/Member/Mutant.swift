@@ -43,6 +43,18 @@ enum Mutant: String, CaseIterable, Sendable {
   case replicaRespondsAtOnce
   case replicaResendsWrite
   case replicaTrustsAnyCluster
+  case replicaTrustsBeforeComparison
+  case replicaTrustsWithoutWatch
+  case replicaComparesOneRevision
+  case replicaExpectsCompactedEvents
+  case replicaAwaitsCompacted
+  case replicaForgetsRestore
+  case replicaReordersRenewals
+  case replicaNeverFailsOver
+  case replicaObeysSecondDenial
+  case replicaClosesAtGoAway
+  case replicaAwaitsSuccessor
+  case replicaServesOldCopy
 }
 
 #if Mutants

@@ -21,7 +21,8 @@ extension ApplyThread {
         removalFailure = nil
         try publisher.publishInstall()
         feed.permissionsChanged()
-        feed.skipped(through: applier.revisions.through)
+        let revision = applier.revisions.through
+        if isReplica { feed.installedBaseCopy(at: revision) } else { feed.skipped(through: revision) }
         v2?.skipped()
         guard try makeDurable() else { return false }
       }

@@ -21,6 +21,8 @@ extension Node {
     let access = options.replica?.localAccess
     // Readers of an earlier start may still have the file open, and would exclude a writer that does not share it.
     options.database.shared = access != nil || FileLock.isShared(directory.databasePath)
+    let files = ReplicaFiles(directory, user: options.replica?.options.login?.name)
+    if access != nil { options.database.keepsSharedStatus = try files.isAccepted() }
     var database: Database?
     do throws(RecoveryError) {
       let opened = try openDatabase(directory, options)

@@ -107,9 +107,10 @@ extension KVServer {
     status.reads.holdsLease(applied: status.applied.load(ordering: .acquiring), boot_ns: bootNanoseconds())
   }
 
-  /// Whether no leader is known.
+  /// Whether no leader is known. A replica that has just started waits for its first probe instead.
   package var isLeaderless: Bool {
     !status.reads.isOpen.load(ordering: .relaxed) && status.leader.load(ordering: .relaxed) == 0
+      && (!isReplica || status.isLeaderless.load(ordering: .relaxed))
   }
 
   /// Calls `body` with nil once this member has applied all writes acknowledged before the call, or with an error if

@@ -13,7 +13,8 @@ import Testing
     let expected = [
       "crash", "partition", "compaction", "revocation", "token expiry", "restore", "gap", "pause", "write",
       "linearizable read", "watcher canceled as compacted", "installed a base copy", "the upstream denies access",
-      "the upstream was restored from a backup",
+      "the upstream was restored from a backup", "restore that has caught up", "frozen member", "lagging member",
+      "election", "restart of a member", "GOAWAY", "the upstream is slow", "renewal",
     ]
     #expect(expected.filter { counts[$0] == nil } == [])
   }

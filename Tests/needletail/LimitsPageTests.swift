@@ -188,6 +188,8 @@ private func count(_ number: some BinaryInteger) -> String {
       "Events received but not yet applied": size(ReplicaOptions(endpoints: []).unpublishedBytesMax),
       "Silence of the upstream while a response or event is due": time(ReplicaTime.silence / 1_000_000),
       "Pause between connection attempts": time(ReplicaTime.backoffMax / 1_000_000),
+      "Connections that stay open for their calls after a GOAWAY or a failover": count(ReplicaCore.retiredMax),
+      "Time for those calls": time(ReplicaTime.retirement / 1_000_000),
       "Forwarded compaction, until `request timed out`": time(ForwardedCalls.compaction_ns / 1_000_000),
       "Maximum staleness of [local reads](../develop/local-reads.md)":
         "at least " + time(LocalSource.stalenessLimitMin_ns / 1_000_000),

@@ -25,6 +25,8 @@ public struct DatabaseOptions: Sendable {
   public var shared = false
   /// A reader that cannot use the `-shm` file fails, instead of opening the file unshared and excluding writers.
   package var mustParticipate = false
+  /// A writer keeps the last writer's `SharedStatus`, unless it rolls back the snapshot that readers see.
+  package var keepsSharedStatus = false
   /// Whether other opens of the file, in any process on this host, may also write. Implies `shared`.
   ///
   /// An update waits while another process has an update open. Updates that are not durable are synced in the

@@ -12,7 +12,9 @@ extension Database {
     let exporter = Exporter(participant, follower: readers.follower)
     memory.writerProcess.recordThisProcess()
     memory[.releasesFlock].relaxed = writer.sharedFormat.heldForEarlierReleases == nil ? 0 : 1
-    SharedStatus(memory: memory).clear()
+    if !options.keepsSharedStatus || memory.exported.transaction != writer.checkpoints.recovered {
+      SharedStatus(memory: memory).clear()
+    }
     exporter.export(Export(readers.current, version: writer.version, &space))
     participant.isExporting.store(true, ordering: .releasing)
     exporter.sweep()

@@ -84,7 +84,13 @@ extension Calls {
     return (try? pass(token, connection)) != nil
   }
 
-  /// Whether a stream has to wait for a ReadIndex round before it opens: another member may have issued its token a moment ago.
+  /// Whether a stream has to wait for a ReadIndex round before it opens. A starting replica is about to find its leader.
+  mutating func streamMustWait(_ connection: ConnectionPointer, stream: UInt32, requiresLeader: Bool) -> Bool {
+    (requiresLeader && readsWait && state == .joining && server.isReplica)
+      || hasUnknownToken(connection, stream: stream)
+  }
+
+  /// Whether the token has to wait for a ReadIndex round: another member may have issued it a moment ago.
   mutating func hasUnknownToken(_ connection: ConnectionPointer, stream: UInt32) -> Bool {
     guard readsWait, isAuthEnabled, state == .voter, !server.isReplica else { return false }
     _ = view()

@@ -44,8 +44,11 @@ extension GRPCFrontend {
   ) throws(StatusError) -> Bool {
     let (flags, id) = (stream.pointee.flags, stream.pointee.id)
     if flags.contains(.served) { return true }
-    guard !flags.contains(.hasWaited), calls.hasUnknownToken(session.connection, stream: id) else { return false }
-    try calls.wait(session.connection, stream: id, requiresLeader: flags.contains(.requiresLeader))
+    let requiresLeader = flags.contains(.requiresLeader)
+    guard !flags.contains(.hasWaited),
+      calls.streamMustWait(session.connection, stream: id, requiresLeader: requiresLeader)
+    else { return false }
+    try calls.wait(session.connection, stream: id, requiresLeader: requiresLeader)
     stream.pointee.flags.insert(.served)
     return true
   }

@@ -85,7 +85,7 @@ extension HTTPFrontend {
       return fail(&calls, connection, exchange, failure, closing: !exchange.reader.isComplete)
     }
     if exchange.route.style == .stream {
-      let isEarly = calls.hasUnknownToken(connection, stream: exchange.number)
+      let isEarly = calls.streamMustWait(connection, stream: exchange.number, requiresLeader: exchange.requiresLeader)
       return isEarly ? wait(&calls, connection, exchange) : openStream(&calls, connection, exchange)
     }
     var message = OutBuffer.fallible

@@ -100,7 +100,7 @@ extension StoreWriter {
 }
 
 extension RecordFields {
-  fileprivate func equals(_ other: RecordFields) -> Bool {
+  func equals(_ other: RecordFields) -> Bool {
     (createRevision, modRevision, version, lease) == (
       other.createRevision, other.modRevision, other.version, other.lease
     )

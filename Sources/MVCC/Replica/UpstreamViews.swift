@@ -27,7 +27,7 @@ package struct UpstreamPair {
 
 /// etcd's Event.
 package struct UpstreamEvent {
-  private(set) var isDelete = false
+  package private(set) var isDelete = false
   private(set) var pair = UpstreamPair()
   package var revision: UInt64 { pair.fields.modRevision }
 
@@ -40,6 +40,12 @@ package struct UpstreamEvent {
       default: try reader.skip(tag)
       }
     }
+  }
+
+  /// Servers may encode the same event differently.
+  package func isSame(as other: UpstreamEvent) -> Bool {
+    isDelete == other.isDelete && pair.key.elementsEqual(other.pair.key)
+      && (isDelete || pair.fields.equals(other.pair.fields))
   }
 
   /// Appends an event's message to a list, in the encoding of a WatchResponse.

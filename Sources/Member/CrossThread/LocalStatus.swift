@@ -6,13 +6,19 @@ import NeedletailThreads
 package final class LocalStatus {
   private let database: Database
   private var clock = BootTimeConverter(.now)
-  private var confirmedAt_ns: UInt64 = 0
+  private let keepsLastStatus: Bool
+  /// Nil until a probe is published.
+  private var confirmedAt_ns: UInt64?
 
-  package init(_ database: Database) { self.database = database }
+  /// `keepsLastStatus` is that of the database's options.
+  package init(_ database: Database, keepsLastStatus: Bool) {
+    (self.database, self.keepsLastStatus) = (database, keepsLastStatus)
+  }
 
   /// The apply thread has exported the revision of the view's probe.
   func publish(_ view: ReplicaView) {
-    if view.isConfirmed { confirmedAt_ns = max(confirmedAt_ns, clock.convert(view.confirmed_ns, now: .now)) }
+    if keepsLastStatus, view.state == .joining { return }
+    if view.isConfirmed { confirmedAt_ns = max(confirmedAt_ns ?? 0, clock.convert(view.confirmed_ns, now: .now)) }
     database.setSharedStatus(isAvailable: view.state == .voter, confirmedAt_ns: confirmedAt_ns)
   }
 }

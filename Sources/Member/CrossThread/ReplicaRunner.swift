@@ -24,6 +24,7 @@ package final class ReplicaRunner {
   private let users: UserTable
   private let local: LocalStatus?
   private var isDenied = false
+  private var checkpointed: UInt64 = 0
 
   /// `user` is nil for an anonymous replica. `local` is nil without local reads.
   package init(
@@ -53,6 +54,7 @@ package final class ReplicaRunner {
     let ticket = status.reads.isWanted ? status.reads.close() : nil
     let now_ns = clock()
     for event in (status.replica?.takeEvents() ?? []) + upstreamEvents { step(event, now_ns) }
+    stepCheckpoint(now_ns)
     for proposal in proposals { take(proposal, now_ns) }
     status.addPending(count: -proposals.count, bytes: -proposals.byteCount)
     proposals.freeAll()
@@ -69,6 +71,11 @@ package final class ReplicaRunner {
   private func step(_ event: ReplicaEvent, _ now_ns: UInt64) {
     if case .request(let request) = event { status.addPending(count: 1, bytes: request.body.count) }
     core.step(event, now_ns: now_ns)
+  }
+
+  private func stepCheckpoint(_ now_ns: UInt64) {
+    let revision = status.checkpointed.load(ordering: .acquiring)
+    if exchange(&checkpointed, with: revision) != revision { step(.checkpointed(revision: revision), now_ns) }
   }
 
   private func take(_ proposal: UnsafeMutablePointer<Proposal>, _ now_ns: UInt64) {
@@ -149,7 +156,7 @@ package final class ReplicaRunner {
     local?.publish(view)
     status.publish(
       MemberView(
-        state: view.state, term: view.term, leader: view.leader, isLeaderless: view.leader == 0, isLearner: false,
+        state: view.state, term: view.term, leader: view.leader, isLeaderless: view.isLeaderless, isLearner: false,
         isSoleVoter: false, isLogFull: false, logStall_ns: 0, leaseEnd_ns: 0, leaseCommitted: 0))
     status.replica?.isConnected.store(view.isConnected, ordering: .relaxed)
     status.replica?.copies.store(view.copies, ordering: .relaxed)

@@ -1,7 +1,7 @@
 // A replica's data directory. Both files of its `ReplicaRecord` hold one line of text:
 //
 //   D/member/access     "anonymous", or "user " and the name: the identity that the upstream accepted last
-//   D/member/restored   in decimal, the revision that a restored upstream must exceed
+//   D/member/restored   in decimal, the revision that a restored upstream must reach
 import Glibc
 import NeedletailMVCC
 import NeedletailMessages
@@ -19,7 +19,7 @@ package struct ReplicaFiles: Sendable {
 
   package func load() throws(RecoveryError) -> ReplicaRecord {
     var record = ReplicaRecord()
-    record.isAccepted = try read("access") == identity
+    record.isAccepted = try isAccepted()
     guard let text = try read("restored") else { return record }
     guard let revision = UInt64(String(decoding: text.dropLast(), as: UTF8.self)), revision <= StoreCheck.numberMax
     else {
@@ -28,6 +28,9 @@ package struct ReplicaFiles: Sendable {
     record.restoredBelow = revision
     return record
   }
+
+  /// Whether the upstream has accepted this identity last.
+  package func isAccepted() throws(RecoveryError) -> Bool { try read("access") == identity }
 
   /// The record is durable on return.
   package func save(_ record: ReplicaRecord) throws(RecoveryError) {
@@ -70,13 +73,14 @@ package struct OpenedReplica: OpenedStore {
   package let store: Store
   package let applier: Applier
   package let position: ReplicaPosition
+  package let history: RecentHistory
 
   /// The member list has only the replica itself, so that clients that synchronize their endpoints stay with it.
   package init(_ store: Store) throws(MVCCError) {
     var own = Member()
     own.id = store.identity.memberID
     (self.store, applier) = (store, Applier(store, MemberTable(initialMembers: [MemberRecord(own)])))
-    position = try applier.replicaPosition()
+    (position, history) = (try applier.replicaPosition(), try RecentHistory(of: store))
   }
 
   package var applied: UInt64 { position.applied }

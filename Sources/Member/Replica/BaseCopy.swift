@@ -2,9 +2,13 @@
 import NeedletailMVCC
 
 struct BaseCopy {
-  let revision: UInt64
+  private(set) var revision: UInt64
+  /// The probe's revision, if the copy is older and may still move forward to the upstream's compacted revision.
+  private var latest: UInt64?
+  /// The upstream has compacted `revision`. A watch from there is canceled with the compacted revision.
+  private(set) var isLocating = false
   private let pageBytes: Int
-  /// The request of the page that is being read or stored.
+  /// The request of the page that is being read or stored, or that watch.
   private(set) var call: UpstreamCall?
   private(set) var isStoring = false
   private(set) var isComplete = false
@@ -13,17 +17,42 @@ struct BaseCopy {
   private(set) var keys: UInt64 = 0
   private var reported_ns: UInt64
 
-  init(revision: UInt64, pageBytes: Int, now_ns: UInt64) {
-    (self.revision, self.pageBytes, reported_ns) = (revision, pageBytes, now_ns)
+  /// The copy is up to `history` revisions older than `probed`.
+  init(probed: UInt64, history: UInt64, pageBytes: Int, now_ns: UInt64) {
+    revision = probed - min(history, probed - Store.firstRevision)
+    (latest, self.pageBytes, reported_ns) = (revision < probed ? probed : nil, pageBytes, now_ns)
   }
 
-  mutating func requestPage(_ effects: inout ReplicaEffects) {
+  /// The call whose response is due.
+  var awaited: UpstreamCall? { isStoring ? nil : call }
+
+  mutating func request(on connection: UpstreamConnectionID, _ effects: inout ReplicaEffects) {
     guard call == nil else { return }
-    call = effects.send(.page, .range, UpstreamRequest.range(from: nextKey, limit: limit, revision: revision))
+    call =
+      isLocating
+      ? effects.send(.watch, .watch, UpstreamRequest.watch(from: revision, allKeys: false), on: connection)
+      : effects.send(
+        .page, .range, UpstreamRequest.range(from: nextKey, limit: limit, revision: revision), on: connection)
+  }
+
+  /// Call if a page was rejected as compacted. False if the copy cannot continue at a later revision.
+  mutating func locateCompaction() -> Bool {
+    guard latest != nil, keys == 0 else { return false }
+    (call, isLocating) = (nil, true)
+    return true
+  }
+
+  private mutating func receive(located body: [UInt8], _ call: UpstreamCall, _ effects: inout ReplicaEffects) throws {
+    let outcome = try WatchOutcome(body)
+    guard outcome.isCanceled || outcome.hasEvents, let latest = latest.take() else { return }
+    effects.append(.cancel(call))
+    revision = outcome.compactRevision > revision ? min(outcome.compactRevision, latest) : latest
+    (self.call, isLocating) = (nil, false)
   }
 
   mutating func receive(_ body: [UInt8], now_ns: UInt64, _ effects: inout ReplicaEffects) throws {
-    guard let call, !isStoring else { return }
+    guard let call = awaited else { return }
+    if isLocating { return try receive(located: body, call, &effects) }
     let page = try PageSummary(body)
     guard !page.hasMore || (page.pairs > 0 && !page.lastKey.lexicographicallyPrecedes(nextKey)) else {
       throw Divergence("a page of the base copy makes no progress")
@@ -40,7 +69,7 @@ struct BaseCopy {
 
   mutating func pageStored() { (call, isStoring) = (nil, false) }
 
-  mutating func repeatPage() { call = nil }
+  mutating func repeatRequest() { call = nil }
 
   /// Repeats the page with fewer keys. False if it has only one.
   mutating func shrinkPage() -> Bool {

@@ -11,7 +11,9 @@ struct CompactionFollower {
   private var handed: UInt64
   /// The upstream's compacted revision, as far as it is known.
   private var wanted: UInt64
-  private var call: UpstreamCall?
+  private(set) var call: UpstreamCall?
+  /// A read has found a compaction, and the watch is not sent yet.
+  private var needsWatch = false
   private(set) var due_ns: UInt64
 
   init(compacted: UInt64, now_ns: UInt64) {
@@ -25,12 +27,14 @@ struct CompactionFollower {
   mutating func published(_ compacted: UInt64) { applied = compacted }
 
   /// Starts the next check, and abandons one that is still running.
-  mutating func checkIfDue(now_ns: UInt64, _ effects: inout ReplicaEffects) {
+  mutating func checkIfDue(on connection: UpstreamConnectionID, now_ns: UInt64, _ effects: inout ReplicaEffects) {
     guard due_ns <= now_ns else { return }
     stopCheck(&effects)
-    (call, due_ns) = (
-      effects.send(.compactionRead, .range, UpstreamRequest.read(at: oldest)), now_ns + Self.interval_ns
-    )
+    call =
+      needsWatch
+      ? effects.send(.compactionWatch, .watch, UpstreamRequest.watch(from: oldest, allKeys: false), on: connection)
+      : effects.send(.compactionRead, .range, UpstreamRequest.read(at: oldest), on: connection)
+    (needsWatch, due_ns) = (false, now_ns + Self.interval_ns)
   }
 
   mutating func stopCheck(_ effects: inout ReplicaEffects) {
@@ -41,8 +45,8 @@ struct CompactionFollower {
   mutating func receive(_ call: UpstreamCall, _ result: Result<[UInt8], StatusError>, _ effects: inout ReplicaEffects) {
     guard call == self.call else { return }
     switch (call.kind, result) {
-    case (.compactionRead, .failure(.compacted)):
-      self.call = effects.send(.compactionWatch, .watch, UpstreamRequest.watch(from: oldest, allKeys: false))
+    case (.compactionRead, .failure(.compacted)): (self.call, needsWatch, due_ns) = (nil, true, 0)
+    case (_, .failure(.notProcessed)): (self.call, needsWatch, due_ns) = (nil, call.kind == .compactionWatch, 0)
     case (.compactionWatch, .success(let body)):
       let outcome = try? WatchOutcome(body)
       want(outcome?.compactRevision ?? 0)

@@ -4,7 +4,6 @@
 //
 // A revision is handed to the apply thread only after a probe has returned it or a later one. etcd authorizes a watch
 // only when it is created, so the watch alone would deliver data after a revocation.
-import NeedletailMVCC
 
 struct EventBacklog {
   private(set) var applied: UInt64
@@ -14,42 +13,22 @@ struct EventBacklog {
   /// The index and the cost of each list that is handed and not yet applied.
   private var applying: [(index: UInt64, cost: Int)] = []
   private(set) var unpublishedBytes = 0
-  /// The watch begins with a revision that the store has already, because etcd before 3.4.36 and 3.5.18 silently omits
-  /// deletions from a watch that starts at the compacted revision.
-  private var expectsRepetition = false
+  /// Ends at `handed`, unless it is empty.
+  private(set) var history: RecentHistory
 
-  init(applied: UInt64) { (self.applied, handed) = (applied, applied) }
+  init(applied: UInt64, _ history: RecentHistory = RecentHistory()) {
+    (self.applied, handed, self.history) = (applied, applied, history)
+  }
 
   var received: UInt64 { waiting.last?.index ?? handed }
-
-  /// Call when a watch begins at `handed`, or else after it.
-  mutating func beginWatch(repeating: Bool) {
-    dropWaiting()
-    expectsRepetition = repeating
-  }
 
   mutating func dropWaiting() {
     unpublishedBytes -= waiting.reduce(0) { $0 + $1.cost }
     waiting = []
   }
 
-  /// Takes the events of a watch response, which holds whole revisions. If this throws, none was taken.
-  mutating func receive(_ response: [UInt8]) throws {
-    var (entries, last, mayRepeat) = ([ReplicaEntry](), received, expectsRepetition)
-    try response.withUnsafeBytes { response in
-      try UpstreamEvent.forEach(in: response) { event, message in
-        if event.revision != entries.last?.index {
-          let isRepeated = mayRepeat && event.revision == last
-          guard isRepeated || event.revision == last + 1 else {
-            throw Divergence("the watch sent revision \(event.revision) after \(last)")
-          }
-          entries.append(ReplicaEntry(isRepeated ? .comparison : .revision, index: event.revision))
-          (last, mayRepeat) = (event.revision, false)
-        }
-        entries[entries.count - 1].append(event: message)
-      }
-    }
-    expectsRepetition = mayRepeat
+  /// Takes what a `HistoryCheck` has let through.
+  mutating func receive(_ entries: [ReplicaEntry]) {
     unpublishedBytes += entries.reduce(0) { $0 + $1.cost }
     waiting += entries
   }
@@ -59,6 +38,7 @@ struct EventBacklog {
     guard let last = entries.last else { return }
     waiting.removeFirst(entries.count)
     applying.append((last.index, entries.reduce(0) { $0 + $1.cost }))
+    history.append(entries.drop { $0.index <= handed })
     handed = last.index
     effects.append(.apply(entries))
   }
@@ -69,7 +49,7 @@ struct EventBacklog {
   }
 
   func checkInvariants() {
-    precondition(applied <= handed && handed <= received)
+    precondition(applied <= handed && handed <= received && history.entries.last?.index ?? handed == handed)
     precondition(unpublishedBytes == waiting.reduce(0) { $0 + $1.cost } + applying.reduce(0) { $0 + $1.cost })
   }
 }

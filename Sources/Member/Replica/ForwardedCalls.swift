@@ -27,8 +27,9 @@ struct ForwardedCalls {
   private var abandoned = AbandonedCalls()
   private var expiry = ExpiryScan()
 
-  var isAnyInFlight: Bool { !sent.isEmpty }
   var nextDeadline_ns: UInt64? { expiry.due_ns }
+
+  func uses(_ connection: UpstreamConnectionID) -> Bool { sent.keys.contains { $0.connection == connection } }
 
   mutating func add(_ request: ForwardedRequest, _ effects: inout ReplicaEffects) {
     guard unsentWrites.count + unsentOthers.count < Self.unsentMax else {
@@ -67,15 +68,17 @@ struct ForwardedCalls {
     unsentOthers.removeAll(where: isRejected)
   }
 
-  mutating func send(writes mayWrite: Bool, now_ns: UInt64, _ effects: inout ReplicaEffects) {
+  mutating func send(
+    on connection: UpstreamConnectionID, writes mayWrite: Bool, now_ns: UInt64, _ effects: inout ReplicaEffects
+  ) {
     while sent.count - sentWrites < Self.inFlightMax, let request = unsentOthers.popFirst() {
-      sent[effects.send(.forwarded, request.rpc, request.body)] = request
+      sent[effects.send(.forwarded, request.rpc, request.body, on: connection)] = request
     }
     while mayWrite, sentWrites + held.count < Self.inFlightMax, heldBytes < Self.heldBytesMax,
       var request = unsentWrites.popFirst()
     {
       if request.rpc == .compact { request.deadline_ns = now_ns + Self.compaction_ns }
-      sent[effects.send(.forwarded, request.rpc, request.body)] = request
+      sent[effects.send(.forwarded, request.rpc, request.body, on: connection)] = request
       sentWrites += 1
     }
     // A slice keeps the elements that it has dropped.
@@ -115,9 +118,16 @@ struct ForwardedCalls {
     }
   }
 
-  /// Requests that change nothing, or only renew a lease, can be sent again.
-  mutating func disconnected(_ effects: inout ReplicaEffects) {
-    for case let request? in sentInOrder.map({ take($0) }) {
+  /// Takes back the sent requests that change nothing, or only renew a lease, to send them again.
+  mutating func recallAllButWrites(_ effects: inout ReplicaEffects) {
+    for call in sentInOrder where sent[call]?.rpc.isWrite == false {
+      effects.append(.cancel(call))
+      if let request = take(call) { add(request, &effects) }
+    }
+  }
+
+  mutating func lost(_ connection: UpstreamConnectionID, _ effects: inout ReplicaEffects) {
+    for case let request? in sentInOrder.filter({ $0.connection == connection }).map({ take($0) }) {
       if !request.rpc.isWrite || mutant(.replicaResendsWrite) {
         add(request, &effects)
       } else {

@@ -33,11 +33,17 @@ struct Probes {
   private var failingSince_ns: UInt64?
   /// Until then, probes are `UpstreamRequest.costlyProbe`, one at a time.
   private var costlyUntil_ns: UInt64 = 0
+  /// The duration of the last successful probe.
+  private(set) var roundTrip_ns: UInt64 = 0
 
   init(confirmed: UInt64) { self.confirmed = confirmed }
 
   var isAnyInFlight: Bool { !inFlight.isEmpty }
-  var overdue_ns: UInt64? { inFlight.first.map { $0.sent_ns + Self.timeout_ns } }
+  var timeout_ns: UInt64? { inFlight.first.map { $0.sent_ns + Self.timeout_ns } }
+  /// Since when a successful response has been due.
+  var waitingSince_ns: UInt64? { earlier(inFlight.first?.sent_ns, failingSince_ns) }
+
+  func uses(_ connection: UpstreamConnectionID) -> Bool { inFlight.contains { $0.call.connection == connection } }
 
   mutating func want() { isWanted = true }
 
@@ -51,18 +57,23 @@ struct Probes {
     return inFlight.isEmpty ? lastSent_ns + ReplicaTime.second : nil
   }
 
-  mutating func send(now_ns: UInt64, _ effects: inout ReplicaEffects) {
+  mutating func send(on connection: UpstreamConnectionID, now_ns: UInt64, _ effects: inout ReplicaEffects) {
+    inFlight.append(sendUntracked(on: connection, now_ns: now_ns, &effects))
+    (isWanted, lastSent_ns) = (false, now_ns)
+  }
+
+  /// The caller awaits the response, which serves no read.
+  func sendUntracked(on connection: UpstreamConnectionID, now_ns: UInt64, _ effects: inout ReplicaEffects) -> Probe {
     let (rpc, request) =
       now_ns < costlyUntil_ns ? (RPC.range, UpstreamRequest.costlyProbe) : (.txn, UpstreamRequest.probe)
-    let call = effects.send(.probe, rpc, request)
-    inFlight.append(Probe(call: call, sent_ns: now_ns, ticket: ticket, floor: confirmed))
-    (isWanted, lastSent_ns) = (false, now_ns)
+    let call = effects.send(.probe, rpc, request, on: connection)
+    return Probe(call: call, sent_ns: now_ns, ticket: ticket, floor: confirmed)
   }
 
   mutating func take(_ call: UpstreamCall) -> Probe? { inFlight.remove { $0.call == call }.first }
 
-  mutating func succeeded(_ probe: Probe) {
-    (confirmed, failingSince_ns) = (max(confirmed, probe.revision), nil)
+  mutating func succeeded(_ probe: Probe, now_ns: UInt64) {
+    (confirmed, failingSince_ns, roundTrip_ns) = (max(confirmed, probe.revision), nil, now_ns - probe.sent_ns)
     // During a long base copy, a later probe stands in for an earlier one.
     if unpublished.count >= 1024, let last = unpublished.last {
       guard last.call.number < probe.call.number else { return }
@@ -85,7 +96,14 @@ struct Probes {
     return true
   }
 
-  mutating func disconnected() { (inFlight, isWanted, pausedUntil_ns, failingSince_ns) = ([], true, 0, nil) }
+  mutating func lost(_ connection: UpstreamConnectionID) {
+    if !inFlight.remove(where: { $0.call.connection == connection }).isEmpty { isWanted = true }
+  }
+
+  /// Also forgets the results that no read has used, because their endpoint may not have passed its `HistoryCheck`.
+  mutating func disconnected() {
+    (inFlight, unpublished, isWanted, pausedUntil_ns, failingSince_ns) = ([], [], true, 0, nil)
+  }
 
   /// Forgets the results above `revision`, which belong to a history that a restore has ended.
   mutating func rewind(to revision: UInt64) { (confirmed, unpublished) = (revision, []) }

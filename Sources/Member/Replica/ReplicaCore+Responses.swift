@@ -1,67 +1,71 @@
-// Routes the upstream's responses to the parts of the replica's core, and handles denials, restores and lost connections.
+// Routes the upstream's responses to the parts of the replica's core, and handles denials and restores.
 import NeedletailMVCC
 import NeedletailMessages
 
 extension ReplicaCore {
   mutating func receive(_ call: UpstreamCall, _ result: Result<[UInt8], StatusError>) {
+    var header = ResponseHeader()
+    if case .success(let body) = result {
+      do { header = try self.header(of: body, call.kind) } catch { return lose(call.connection, why: error.message) }
+    }
+    if failover.owns(call.connection) { return receiveForFailover(call, result, revision: UInt64(header.revision)) }
+    switch result {
+    case .success: link?.served(call)
+    case .failure(let error): if error == .notProcessed { drain(call.connection) }
+    }
+    switch (call.kind, result) {
+    case (.login, _): do { try link?.loggedIn(call, result, &effects) } catch { giveUp(error) }
+    case (.probe, .success): if let probe = probes.take(call) { probed(probe, header) }
+    case (.probe, .failure(let error)): if probes.take(call) != nil { probeFailed(call, error) }
+    case (.version, _): if let body = try? result.get() { checkVersion(body) }
+    case (.forwarded, .success(let body)): if let request = forwarded.take(call) { executed(request, body, header) }
+    case (.forwarded, .failure(let error)): if let request = forwarded.take(call) { rejected(request, call, error) }
+    case (.watch, _), (.page, _): if replication.awaited == call { replicate(call, result, header) }
+    case (.compactionRead, _), (.compactionWatch, _): compaction.receive(call, result, &effects)
+    }
+    if call.kind == .login { probes.want() }
+  }
+
+  private func header(of body: [UInt8], _ kind: UpstreamCall.Kind) throws(StatusError) -> ResponseHeader {
+    guard let header = body.withUnsafeBytes({ try? HeaderResponse($0) })?.header,
+      UInt64(bitPattern: header.revision) <= StoreCheck.numberMax
+    else { throw .malformedResponse }
+    guard header.clusterID == clusterID || mutant(.replicaTrustsAnyCluster) else {
+      throw StatusError(
+        .failedPrecondition,
+        "cluster ID mismatch: this replica follows cluster \(hex(clusterID)), and the endpoint belongs to "
+          + "\(hex(header.clusterID)). To follow that cluster, delete the replica's data directory")
+    }
+    guard kind != .probe || header.revision > 0 else { throw StatusError(.internal, "malformed response: revision 0") }
+    return header
+  }
+
+  private mutating func checkVersion(_ status: [UInt8]) {
+    guard let version = versionThatOmitsDeletions(status) else { return }
+    effects.log(
+      .warning, "this release of etcd can omit deletions from a slow watch: upgrade to 3.4.36, 3.5.18 or later",
+      ["endpoint": endpoints.name(of: endpoints.current), "version": version])
+  }
+
+  private mutating func replicate(
+    _ call: UpstreamCall, _ result: Result<[UInt8], StatusError>, _ header: ResponseHeader
+  ) {
     switch result {
     case .success(let body):
-      guard let header = body.withUnsafeBytes({ try? HeaderResponse($0) })?.header,
-        UInt64(bitPattern: header.revision) <= StoreCheck.numberMax
-      else { return disconnect("malformed response") }
-      guard header.clusterID == clusterID || mutant(.replicaTrustsAnyCluster) else {
-        return disconnect(
-          "cluster ID mismatch: this replica follows cluster \(hex(clusterID)), and the endpoint belongs to "
-            + "\(hex(header.clusterID)). To follow that cluster, delete the replica's data directory")
+      switch replication.receive(body, revision: UInt64(header.revision), now_ns: now_ns, &effects) {
+      case .continues: return
+      case .needsProbe: break
+      case .mismatch(let mismatch):
+        report("\(mismatch). The replica copies it again", at: endpoints.current, .error, Self.restoreMessage)
+        noteRestore()
       }
-      receive(call, body, header)
-    case .failure(let error): failed(call, error)
-    }
-  }
-
-  private mutating func receive(_ call: UpstreamCall, _ body: [UInt8], _ header: ResponseHeader) {
-    switch call.kind {
-    case .login:
-      guard link.phase == .loggingIn(call) else { return }
-      guard let response = body.withUnsafeBytes({ try? AuthenticateResponse($0) }) else {
-        return disconnect("malformed response")
-      }
-      loggedIn(token: response.token)
-    case .probe: if let probe = probes.take(call) { probed(probe, header) }
-    case .version:
-      guard let version = versionThatOmitsDeletions(body) else { return }
-      effects.log(
-        .warning, "this release of etcd can omit deletions from a slow watch: upgrade to 3.4.36, 3.5.18 or later",
-        ["endpoint": link.url, "version": version])
-    case .forwarded: if let request = forwarded.take(call) { executed(request, body, header) }
-    case .watch, .page:
-      if replication.awaits(call), replication.receive(body, now_ns: now_ns, &effects) { probes.want() }
-    case .compactionRead, .compactionWatch: compaction.receive(call, .success(body), &effects)
-    }
-  }
-
-  private mutating func failed(_ call: UpstreamCall, _ error: StatusError) {
-    switch call.kind {
-    case .login:
-      guard link.phase == .loggingIn(call) else { return }
-      if error == .authenticationNotEnabled { loggedIn(token: "") } else { giveUp(error) }
-    case .probe: if probes.take(call) != nil { probeFailed(call, error) }
-    case .version: break
-    case .forwarded: if let request = forwarded.take(call) { rejected(request, call, error) }
-    case .watch, .page:
-      guard replication.awaits(call) else { return }
+    case .failure(let error):
       // An anonymous replica would repeat the request at once.
-      guard link.canLogIn || !error.isAboutToken, replication.failed(error, &effects) else {
+      guard login != nil || !error.isAboutToken, replication.failed(error, &effects) else {
         return disconnect(error.message)
       }
-      if error.isAboutToken { link.renewToken(after: call, &effects) }
-      probes.want()
-    case .compactionRead, .compactionWatch: compaction.receive(call, .failure(error), &effects)
+      if error.isAboutToken { link?.renewToken(after: call) }
     }
-  }
-
-  private mutating func loggedIn(token: String) {
-    link.loggedIn(token: token, &effects)
     probes.want()
   }
 
@@ -70,55 +74,64 @@ extension ReplicaCore {
   private mutating func probed(_ probe: Probes.Probe, _ header: ResponseHeader) {
     var probe = probe
     probe.revision = UInt64(header.revision)
-    guard probe.revision >= Store.firstRevision else { return disconnect("malformed response: revision 0") }
     if probe.revision < probe.floor, !mutant(.replicaIgnoresRestore) { noteRestore() }
-    if let floor = record.restoredBelow, probe.revision <= floor || probe.revision < probe.floor {
-      return disconnect(
-        "its revision went back. The replica copies it again once its revision exceeds \(floor). If all writers use this "
-          + "replica, that never happens: stop the replica and delete its data directory",
-        .error, "the upstream was restored from a backup")
+    if let floor = record.restoredBelow, probe.revision < max(floor, probe.floor) {
+      return disconnect(remedyForRestore, .error, Self.restoreMessage)
     }
-    if link.phase == .verifying, link.hasCurrentToken(probe.call) { verified(header) }
-    probes.succeeded(probe)
+    if link?.passed(probe.call) == true { announceLink(header) }
+    probes.succeeded(probe, now_ns: now_ns)
     (probed_ns, isDenied) = (now_ns, false)
     (view.term, view.leader) = (header.raftTerm, header.memberID)
-    update { $0.isAccepted = true }
-    guard link.phase == .open else { return }
+    if !record.isAccepted { acceptance = (acceptance?.revision ?? probe.revision, false) }
+    guard let events = link?.openConnection(.events) else { return }
     replication.probed(
-      probe, confirmed: probes.confirmed, isRestored: record.restoredBelow != nil, now_ns: now_ns, &effects)
+      probe, confirmed: probes.confirmed, compacted: compaction.applied, on: events, now_ns: now_ns, &effects)
   }
 
-  private mutating func verified(_ header: ResponseHeader) {
-    guard link.verified() else { return }
-    effects.log(.info, "connected to the upstream", ["endpoint": link.url, "revision": "\(header.revision)"])
-    _ = effects.send(.version, .status, [])
-  }
-
-  private mutating func noteRestore() {
-    let floor = max(replication.highestRevision, record.restoredBelow ?? 0)
-    update { $0.restoredBelow = floor }
-    probes.rewind(to: floor)
-    forwarded.rejectHeld(&effects)
+  private mutating func announceLink(_ header: ResponseHeader) {
+    endpoints.forgetProblems()
+    let name = endpoints.name(of: endpoints.current)
+    effects.log(.info, "connected to the upstream", ["endpoint": name, "revision": "\(header.revision)"])
+    if let calls = link?.openConnection(.calls) { _ = effects.send(.version, .status, [], on: calls) }
   }
 
   private mutating func probeFailed(_ call: UpstreamCall, _ error: StatusError) {
-    if error == .notProcessed { return link.drain(now_ns: now_ns) }
+    if error == .notProcessed { return probes.want() }
     if error == .noSpace, probes.exceededQuota(now_ns: now_ns) { return }
-    let isExpired = error.isAboutToken && link.canLogIn
+    let isExpired = error.isAboutToken && login != nil
     if error.isDenial, !isExpired { return giveUp(error) }
     // Another endpoint is tried at once if this one fails its first probe.
-    let isFirst = link.phase == .verifying && link.hasCurrentToken(call)
+    let isFirst = link?.phase == .verifying && link?.hasCurrentToken(call) == true
     guard !isFirst, probes.failed(now_ns: now_ns) else { return disconnect(error.message) }
-    if isExpired { link.renewToken(after: call, &effects) }
+    if isExpired { link?.renewToken(after: call) }
   }
 
-  /// Ends the connection after a failed login or probe.
-  private mutating func giveUp(_ error: StatusError) {
+  /// Ends the link after a failed login or probe.
+  mutating func giveUp(_ error: StatusError) {
     guard error.isDenial else { return disconnect(error.message) }
-    isDenied = true
+    (isDenied, acceptance) = (true, nil)
     update { $0.isAccepted = false }
     disconnect(
-      "\(error.message). \(ReplicaOptions.remedy(hasUser: link.canLogIn))", .error, "the upstream denies access")
+      "\(error.message). \(ReplicaOptions.remedy(hasUser: login != nil))", .error, "the upstream denies access")
+  }
+
+  // MARK: Restores
+
+  static let restoreMessage = "the upstream was restored from a backup"
+
+  var remedyForRestore: String {
+    "its revision went back. The replica copies it again once it has reached revision \(record.restoredBelow ?? 0). If "
+      + "all writers use this replica, that may never happen: stop the replica and delete its data directory"
+  }
+
+  /// Another endpoint is no way out: it may belong to the restored cluster, and have caught up.
+  mutating func noteRestore() {
+    let floor = max(replication.highestRevision, record.restoredBelow ?? 0)
+    update { $0.restoredBelow = floor }
+    acceptance = nil
+    probes.rewind(to: floor)
+    replication.requireCopy(&effects)
+    forwarded.rejectHeld(&effects)
   }
 
   // MARK: Forwarded requests
@@ -136,32 +149,12 @@ extension ReplicaCore {
 
   private mutating func rejected(_ request: ForwardedRequest, _ call: UpstreamCall, _ error: StatusError) {
     var request = request
-    if error == .notProcessed {
-      link.drain(now_ns: now_ns)
-    } else if error.isAboutToken, link.canLogIn, !request.hasRetried {
-      link.renewToken(after: call, &effects)
+    if error.isAboutToken, login != nil, !request.hasRetried {
+      link?.renewToken(after: call)
       request.hasRetried = true
-    } else {
+    } else if error != .notProcessed {
       return effects.append(.respond(request, .failure(error)))
     }
     forwarded.add(request, &effects)
-  }
-
-  // MARK: Connections
-
-  mutating func disconnect(
-    _ why: String, _ level: LogRecord.Level = .warning, _ message: String = "the upstream is unavailable"
-  ) {
-    guard link.isDialed else { return }
-    if link.shouldLog(why, now_ns: now_ns) { effects.log(level, message, ["endpoint": link.url, "why": why]) }
-    closeLink()
-  }
-
-  mutating func closeLink() {
-    compaction.stopCheck(&effects)
-    link.close(now_ns: now_ns, &effects)
-    probes.disconnected()
-    replication.disconnected()
-    forwarded.disconnected(&effects)
   }
 }

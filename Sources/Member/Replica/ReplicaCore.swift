@@ -7,18 +7,31 @@
 //   4. The response to a forwarded write waits until its revision is published. A write that may have been executed is
 //      never sent again (`ForwardedCalls`).
 //   5. A watcher receives every event, or is canceled as compacted (`Store.oldestEvents`).
-//   6. After a login, only probes are sent until one has succeeded. Every response's cluster ID is checked.
+//   6. After a login or a GOAWAY, only probes are sent until one has succeeded. Every response's cluster ID is checked.
+//   7. Reads are granted and writes are forwarded only while a watch is open whose first revisions equal the store's last
+//      (`HistoryCheck`).
+//   8. A replica begins to serve only at a probe's revision or a later one, also after a restart (`acceptIfDurable`).
 import NeedletailMessages
 
 package struct ReplicaCore {
   let clusterID: UInt64
-  var link: UpstreamLink
+  let login: ReplicaOptions.Login?
+  var endpoints: EndpointRotation
+  /// Nil during the pause between two attempts.
+  var link: UpstreamLink?
+  var failover = Failover()
+  /// The connections that get no new calls, oldest first. Each is closed after its last call, or at its deadline.
+  var retired: [(id: UpstreamConnectionID, until_ns: UInt64)] = []
   var probes: Probes
   var replication: Replication
   var compaction: CompactionFollower
   var forwarded = ForwardedCalls()
+  private var renewals = RenewalOrder()
   var effects = ReplicaEffects()
   var record: ReplicaRecord
+  /// The revision of the probe that has accepted the replica, until the record says so.
+  var acceptance: (revision: UInt64, hasRequestedCheckpoint: Bool)?
+  private var checkpointed: UInt64
   var view = ReplicaView()
   /// When the last probe succeeded, or when the replica started.
   var probed_ns: UInt64
@@ -31,22 +44,30 @@ package struct ReplicaCore {
 
   /// `seed` is random.
   package init(
-    _ options: ReplicaOptions, clusterID: UInt64, _ position: ReplicaPosition, _ record: ReplicaRecord, seed: UInt64,
-    now_ns: UInt64
+    _ options: ReplicaOptions, clusterID: UInt64, _ position: ReplicaPosition, _ history: RecentHistory,
+    _ record: ReplicaRecord, seed: UInt64, now_ns: UInt64
   ) {
     (self.clusterID, self.record, self.now_ns, probed_ns) = (clusterID, record, now_ns, now_ns)
-    link = UpstreamLink(options, seed: seed)
+    (login, checkpointed) = (options.login, position.applied)
+    endpoints = EndpointRotation(options.endpoints, seed: seed)
     probes = Probes(confirmed: position.applied)
-    replication = Replication(options, applied: position.applied)
+    // A crash can come between the base copy that follows a restore and the update of the record. An equal revision
+    // proves nothing, because it may be the old history's.
+    let proof = position.applied + (mutant(.replicaForgetsRestore) ? 1 : 0)
+    let isRestored = record.restoredBelow.map { proof <= $0 } == true && position.applied > 0
+    replication = Replication(options, applied: position.applied, history, isRestored: isRestored)
     compaction = CompactionFollower(compacted: position.compacted, now_ns: now_ns)
     view.confirmed_ns = now_ns
-    // A crash can come between the base copy that follows a restore and the update of the record.
-    if let floor = record.restoredBelow, position.applied > floor { update { $0.restoredBelow = nil } }
+    update {
+      if !isRestored { $0.restoredBelow = nil }
+      // The database was lost.
+      if position.applied == 0 { $0.isAccepted = false }
+    }
   }
 
   package mutating func takeEffects() -> [ReplicaEffect] {
     defer { effects.list = [] }
-    return effects.list
+    return renewals.order(effects.list)
   }
 
   package mutating func step(_ event: ReplicaEvent, now_ns: UInt64) {
@@ -56,16 +77,23 @@ package struct ReplicaCore {
       return
     }
     switch event {
-    case .connected: if link.phase == .connecting { link.logIn(&effects) }
-    case .closed(let why): disconnect(why)
-    case .heard(let line): link.heard(line, now_ns: now_ns)
-    case .response(let call, let result): if link.isDialed { receive(call, result) }
-    case .request(let request): forwarded.add(request, &effects)
+    case .resolved(let url, let addresses): endpoints.resolved(url: url, addresses)
+    case .connected(let id): connected(id)
+    case .closed(let id, let why): lose(id, why: why)
+    case .draining(let id): drain(id)
+    case .heard(let id):
+      link?.heard(id, now_ns: now_ns)
+      failover.heard(id, now_ns: now_ns)
+    case .response(let call, let result): if knows(call.connection) { receive(call, result) }
+    case .request(var request):
+      renewals.admit(&request)
+      forwarded.add(request, &effects)
     case .abandoned(let notice): forwarded.abandon(notice)
     case .readsWanted(let ticket): probes.want(forReads: ticket)
     case .applied(let position):
       replication.published(position.applied)
       compaction.published(position.compacted)
+    case .checkpointed(let revision): checkpointed = max(checkpointed, revision)
     case .diverged(let why):
       replication.diverged(why: why, &effects)
       probes.want()
@@ -81,12 +109,15 @@ package struct ReplicaCore {
     guard let position else { return }
     compaction.stopCheck(&effects)
     compaction = CompactionFollower(compacted: position.compacted, now_ns: now_ns)
-    if let floor = record.restoredBelow, position.applied > floor { update { $0.restoredBelow = nil } }
+    checkpointed = position.applied
+    if !replication.needsCopy { update { $0.restoredBelow = nil } }
     probes.want()
   }
 
   private mutating func stop() {
-    if link.isDialed { closeLink() }
+    failover.stop(&effects)
+    retireLink(isFailover: false)
+    for (id, _) in retired { close(id) }
     forwarded.rejectUnsent(.stopped, &effects)
     forwarded.rejectHeld(&effects)
     isStopped = true
@@ -101,79 +132,105 @@ package struct ReplicaCore {
 
   // MARK: The end of a turn
 
-  /// Whether the store is known to equal the upstream's at the store's revision, and to have a continuation.
-  private var isCurrentHistory: Bool { !replication.needsCopy && record.restoredBelow == nil }
   private var eventsWait: Bool { replication.backlog.received > probes.confirmed }
-  private var isWaitingToServe: Bool { !hasBegunServing && record.isAccepted && replication.backlog.applied > 0 }
+  private var isWaitingToServe: Bool { !hasBegunServing && record.isAccepted }
+  /// The connection for calls, if the upstream has the store's history.
+  private var trustedConnection: UpstreamConnectionID? { replication.isCompared ? link?.openConnection(.calls) : nil }
 
   private mutating func flush() {
-    checkLink()
     forwarded.expire(now_ns: now_ns, &effects)
+    maintainConnections()
     if isDenied { forwarded.rejectUnsent(.permissionDenied, &effects) }
     if replication.isCopying { forwarded.rejectUnsent(.copyingUpstream, &effects) { $0.rpc.isWrite } }
-    let isOpen = link.phase == .open
-    replication.flush(confirmed: probes.confirmed, isOpen: isOpen, &effects)
-    if isCurrentHistory { compaction.flush(index: replication.backlog.handed, &effects) }
+    replication.flush(confirmed: probes.confirmed, on: link?.openConnection(.events), &effects)
+    link?.expect(.events, within: replication.silenceLimit_ns(confirmed: probes.confirmed), now_ns: now_ns)
+    if !replication.needsCopy { compaction.flush(index: replication.backlog.handed, &effects) }
+    acceptIfDurable()
     publish()
-    if link.acceptsProbes, let due_ns = probes.due_ns(eventsWait: eventsWait), due_ns <= now_ns {
-      probes.send(now_ns: now_ns, &effects)
-    }
-    if isOpen { forwarded.send(writes: isCurrentHistory, now_ns: now_ns, &effects) }
-    if isOpen, isCurrentHistory { compaction.checkIfDue(now_ns: now_ns, &effects) }
-    let isCallDue = link.isDialed && (!link.acceptsProbes || probes.isAnyInFlight)
-    link.expect(.calls, within: isCallDue ? ReplicaTime.silence : nil, now_ns: now_ns)
-    link.expect(.events, within: replication.silenceLimit_ns(confirmed: probes.confirmed), now_ns: now_ns)
+    let isOverdue = overdue_ns.map { $0 <= now_ns } ?? false
+    flushFailover(isOverdue: isOverdue)
+    sendCalls(isOverdue: isOverdue)
   }
 
-  private mutating func checkLink() {
-    if let (line, why) = link.timeout(now_ns: now_ns) {
-      if line == .events { replication.stalled(&effects) }
-      return disconnect(why)
+  private mutating func sendCalls(isOverdue: Bool) {
+    guard let current = link else { return }
+    if current.acceptsProbes, let due_ns = probes.due_ns(eventsWait: eventsWait), due_ns <= now_ns {
+      sendProbes(on: current)
     }
-    if let overdue_ns = probes.overdue_ns, overdue_ns <= now_ns { return disconnect("a probe got no response") }
-    if case .draining(let until_ns) = link.phase, until_ns <= now_ns || !forwarded.isAnyInFlight {
-      return disconnect("the endpoint is closing the connection")
+    if let calls = current.openConnection(.calls) {
+      // A write that is sent to a frozen member is lost to its client. One that waits can take the next link.
+      forwarded.send(on: calls, writes: replication.isCompared && !isOverdue, now_ns: now_ns, &effects)
     }
-    link.dialIfDue(now_ns: now_ns, &effects)
+    if let trustedConnection { compaction.checkIfDue(on: trustedConnection, now_ns: now_ns, &effects) }
+    let isCallDue = !current.acceptsProbes || probes.isAnyInFlight
+    link?.expect(.calls, within: isCallDue ? ReplicaTime.silence : nil, now_ns: now_ns)
+  }
+
+  /// A successor for events gets its own probe. A successor for calls may wait for one too, so another follows.
+  private mutating func sendProbes(on link: UpstreamLink) {
+    if let events = link.unprobedEvents, !probes.uses(events) {
+      probes.send(on: events, now_ns: now_ns, &effects)
+      probes.want()
+    } else {
+      probes.send(on: link.connection(.calls), now_ns: now_ns, &effects)
+    }
+  }
+
+  /// The record lets a restarted replica serve its checkpoint without a probe. The first base copy is older than its
+  /// probe, so the record waits for a checkpoint at the probe's revision.
+  private mutating func acceptIfDurable() {
+    guard let (revision, hasRequestedCheckpoint) = acceptance else { return }
+    if checkpointed >= revision || (mutant(.replicaServesOldCopy) && checkpointed > 0) {
+      acceptance = nil
+      update { $0.isAccepted = true }
+    } else if replication.backlog.applied >= revision, !hasRequestedCheckpoint {
+      acceptance = (revision, true)
+      effects.append(.checkpoint)
+    }
   }
 
   /// The view comes first, because the reads that a grant resumes must find the replica serving.
   private mutating func publish() {
     var position = ReplicaPosition(applied: replication.backlog.applied, compacted: compaction.applied)
     let through = mutant(.replicaGrantsAtProbe) ? .max : position.applied
-    let probe = isCurrentHistory ? probes.takePublished(through: through) : nil
+    let mayGrant = replication.isCompared && (hasBegunServing || record.isAccepted)
+    let probe = mayGrant ? probes.takePublished(through: through) : nil
     if probe != nil || (isWaitingToServe && now_ns >= probed_ns + ReplicaTime.startup) { hasBegunServing = true }
     view.confirmed_ns = max(view.confirmed_ns, probe?.sent_ns ?? 0)
     if probe != nil { view.isConfirmed = true }
     view.state = isDenied ? .denied : hasBegunServing ? .voter : .joining
-    if isDenied || now_ns >= probed_ns + ReplicaTime.leaderless { view.leader = 0 }
-    (view.isConnected, view.copies) = (link.phase == .open, replication.copies)
+    view.isLeaderless = isDenied || now_ns >= probed_ns + ReplicaTime.leaderless
+    if view.isLeaderless { view.leader = 0 }
+    (view.isConnected, view.copies) = (link?.phase == .open, replication.copies)
     if view != published { effects.append(.publish(view)) }
     published = view
     if let ticket = probe?.ticket { effects.append(.grantReads(ticket: ticket)) }
     if mutant(.replicaRespondsAtOnce) { position.applied = .max }
-    if isCurrentHistory { forwarded.release(at: position, &effects) }
+    if !replication.needsCopy { forwarded.release(at: position, &effects) }
   }
 
   /// When the next turn is due without an event. Call after `flush`.
   package var nextDeadline_ns: UInt64? {
-    let isOpen = link.phase == .open
     let deadlines = [
-      link.nextDeadline_ns, forwarded.nextDeadline_ns, probes.overdue_ns,
-      link.acceptsProbes ? probes.due_ns(eventsWait: eventsWait) : nil,
-      isOpen && isCurrentHistory ? compaction.due_ns : nil,
-      view.leader != 0 ? probed_ns + ReplicaTime.leaderless : nil,
+      link == nil ? endpoints.due_ns : link?.nextDeadline_ns, forwarded.nextDeadline_ns, probes.timeout_ns,
+      retired.first?.until_ns,
+      overdue_ns.map { $0 > now_ns ? $0 : failover.deadline_ns(patience_ns: patience_ns) },
+      link?.acceptsProbes == true ? probes.due_ns(eventsWait: eventsWait) : nil,
+      trustedConnection == nil ? nil : compaction.due_ns,
+      view.isLeaderless ? nil : probed_ns + ReplicaTime.leaderless,
       isWaitingToServe ? probed_ns + ReplicaTime.startup : nil,
     ]
     return deadlines.reduce(nil, earlier)
   }
 
   package func checkInvariants() {
-    link.checkInvariants()
+    endpoints.checkInvariants()
     probes.checkInvariants()
     replication.checkInvariants()
     compaction.checkInvariants()
     forwarded.checkInvariants()
     precondition(!isDenied || !record.isAccepted)
+    precondition(record.restoredBelow == nil || replication.needsCopy)
+    precondition(retired.count <= Self.retiredMax && (link != nil || failover.link == nil))
   }
 }

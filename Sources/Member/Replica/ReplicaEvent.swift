@@ -6,6 +6,19 @@ package enum UpstreamLine: Int, CaseIterable, Sendable {
   case calls, events
 }
 
+/// One address of one of the upstream's URLs.
+package struct UpstreamEndpoint: Hashable, Sendable {
+  package internal(set) var url = 0
+  /// An index in the URL's last `resolved` event.
+  package internal(set) var address = 0
+}
+
+/// Names a connection to the upstream. No name is used twice.
+package struct UpstreamConnectionID: Hashable, Sendable {
+  package let line: UpstreamLine
+  let number: UInt64
+}
+
 /// Names a call to the upstream. Numbers increase in the order of sending.
 package struct UpstreamCall: Hashable, Sendable {
   package enum Kind: Sendable {
@@ -14,8 +27,7 @@ package struct UpstreamCall: Hashable, Sendable {
 
   package let kind: Kind
   let number: UInt64
-
-  package var line: UpstreamLine { kind == .watch || kind == .page ? .events : .calls }
+  package let connection: UpstreamConnectionID
 }
 
 /// A client's request that the upstream executes.
@@ -27,6 +39,8 @@ package struct ForwardedRequest: Sendable {
   var deadline_ns: UInt64
   /// The upstream has rejected the request's token once.
   var hasRetried = false
+  /// A renewal's place in its client's stream. See `RenewalOrder`.
+  var place: UInt64?
 
   package init(_ rpc: RPC, _ body: [UInt8], reply: ReplyAddress?, deadline_ns: UInt64) {
     (self.rpc, self.body, self.reply, self.deadline_ns) = (rpc, body, reply, deadline_ns)
@@ -41,12 +55,14 @@ package struct ReplicaPosition: Equatable, Sendable {
 }
 
 package enum ReplicaEvent: Sendable {
-  /// Both connections are open.
-  case connected
-  /// A connection has failed.
-  case closed(why: String)
+  /// The present addresses of a URL. One that was there before keeps its place among the others.
+  case resolved(url: Int, addresses: [String])
+  case connected(UpstreamConnectionID)
+  case closed(UpstreamConnectionID, why: String)
+  /// A GOAWAY has arrived. The calls that the upstream has accepted continue.
+  case draining(UpstreamConnectionID)
   /// Bytes have arrived.
-  case heard(UpstreamLine)
+  case heard(UpstreamConnectionID)
   /// The response to a call, or the next one of a stream. A stream ends with an error.
   case response(UpstreamCall, Result<[UInt8], StatusError>)
 
@@ -56,6 +72,7 @@ package enum ReplicaEvent: Sendable {
   case readsWanted(ticket: UInt64)
 
   case applied(ReplicaPosition)
+  case checkpointed(revision: UInt64)
   /// The store has rejected an entry, and rejects all later ones.
   case diverged(why: String)
   case pageStored(UpstreamCall, failure: String?)
@@ -68,21 +85,21 @@ package enum ReplicaEvent: Sendable {
 }
 
 package enum ReplicaEffect {
-  /// Opens both connections. Calls have no token at first.
-  case connect(endpoint: Int)
-  /// Closes both connections. None of their events may follow in a later turn.
-  case disconnect
-  case useToken(String)
+  /// Calls have no token at first.
+  case connect(UpstreamConnectionID, UpstreamEndpoint)
+  case close(UpstreamConnectionID)
+  case useToken(UpstreamConnectionID, String)
   case send(UpstreamCall, RPC, [UInt8])
   case cancel(UpstreamCall)
-  /// Whether to stop reading the connection for events.
-  case pauseEvents(Bool)
+  /// Whether to stop reading the connection.
+  case pause(UpstreamConnectionID, Bool)
 
   case apply([ReplicaEntry])
   /// Appends a RangeResponse to the file of the base copy. The first page of a copy begins a new file.
   case storePage(UpstreamCall, [UInt8], beginsCopyAt: UInt64?)
   /// Installs that file after all earlier entries.
   case install
+  case checkpoint
   /// The record must be durable before any later effect starts.
   case save(ReplicaRecord)
 
@@ -95,9 +112,10 @@ package enum ReplicaEffect {
 
 /// What a replica stores about its upstream, besides the data.
 package struct ReplicaRecord: Equatable, Sendable {
-  /// The upstream has accepted the replica's present identity, and has not denied it since.
+  /// The upstream has accepted the replica's present identity, and has not denied it since. A checkpoint contains the
+  /// revision of the probe that showed it.
   package var isAccepted = false
-  /// The upstream was restored. It is unusable until its revision exceeds this one, and a base copy must follow.
+  /// The upstream was restored. It is unusable until it has reached this revision, and a base copy must follow.
   package var restoredBelow: UInt64?
 
   package init() {}
@@ -109,6 +127,8 @@ package struct ReplicaView: Equatable, Sendable {
   var term: UInt64 = 1
   /// The probed member, or 0 if no probe has succeeded lately.
   var leader: UInt64 = 0
+  /// False while a replica that has just started waits for its first probe.
+  var isLeaderless = false
   var isConnected = false
   var copies: UInt64 = 0
   /// When the last fully published probe was sent, or when the replica started.
@@ -117,16 +137,26 @@ package struct ReplicaView: Equatable, Sendable {
   var isConfirmed = false
 }
 
-/// Collects the effects of a turn, and numbers the calls.
+/// Collects the effects of a turn, and numbers the calls and the connections.
 struct ReplicaEffects {
   var list: [ReplicaEffect] = []
   private(set) var lastCall: UInt64 = 0
+  private var lastConnection: UInt64 = 0
 
   mutating func append(_ effect: ReplicaEffect) { list.append(effect) }
 
-  mutating func send(_ kind: UpstreamCall.Kind, _ rpc: RPC, _ body: [UInt8]) -> UpstreamCall {
+  mutating func connect(_ line: UpstreamLine, to endpoint: UpstreamEndpoint) -> UpstreamConnectionID {
+    lastConnection += 1
+    let id = UpstreamConnectionID(line: line, number: lastConnection)
+    list.append(.connect(id, endpoint))
+    return id
+  }
+
+  mutating func send(
+    _ kind: UpstreamCall.Kind, _ rpc: RPC, _ body: [UInt8], on connection: UpstreamConnectionID
+  ) -> UpstreamCall {
     lastCall += 1
-    let call = UpstreamCall(kind: kind, number: lastCall)
+    let call = UpstreamCall(kind: kind, number: lastCall, connection: connection)
     list.append(.send(call, rpc, body))
     return call
   }

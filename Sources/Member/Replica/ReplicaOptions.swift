@@ -17,6 +17,8 @@ package struct ReplicaOptions: Sendable {
   /// A replica that reconnects further behind takes a base copy, because etcd rereads the whole backlog for every 1,000
   /// revisions that it sends.
   package var backlogMax: UInt64 = 100_000
+  /// The first base copy is this many revisions old, so that clients can watch from revisions that they have seen.
+  package var firstHistory: UInt64 = 1_000
   /// etcd counts all remaining keys for each page of a base copy, so pages grow to this size.
   package var pageBytes = 16 << 20
   /// A larger response fails its call.
@@ -41,7 +43,14 @@ enum ReplicaTime {
   /// etcd may take long to read a page of a large store, and sends nothing meanwhile.
   static let pageSilence = 60 * second
   /// Without a successful probe for this long, the replica reports no leader.
-  static let leaderless = 3 * second
+  static let leaderless = 5 * second
+  /// The next endpoint is dialed too after a response is overdue for this long. A slow link gets longer, but never so
+  /// long that the replica would report no leader first.
+  static let patience = second...3 * second
+  /// After a GOAWAY, the next connection must pass a probe within this time. A restore could fall into a longer gap.
+  static let succession = second
+  /// How long the calls on a replaced connection may take to finish.
+  static let retirement = 30 * second
   /// Without a successful probe for this long, a restarted replica serves the data that it has.
   static let startup = 5 * second
   /// The longest pause between connection attempts.

@@ -3,18 +3,37 @@ import NeedletailMVCC
 import NeedletailMessages
 
 struct Replication {
+  /// What the core must do after a response.
+  enum Outcome {
+    case continues
+    case needsProbe
+    case mismatch(HistoryMismatch)
+  }
+
+  private struct Watch {
+    let call: UpstreamCall
+    var check: HistoryCheck
+    /// The revision of the member that serves the watch. Nil until it has responded.
+    var memberRevision: UInt64?
+  }
+
   private enum Phase {
     /// A watch begins after the next probe.
     case idle
-    case watching(UpstreamCall, hasResponded: Bool)
+    case watching(Watch)
     /// The upstream has no events before `handed` + 1. The next probe shows whether it is a replica with a base copy at
     /// `handed`, which has no later revision yet. A new base copy would then change nothing.
     case atUpstreamBase
     /// A base copy begins after the next probe.
     case stale(why: String)
     case copying(BaseCopy)
-    case installing(BaseCopy)
+    /// `isObsolete`: a restore was noticed after the copy had been read.
+    case installing(BaseCopy, isObsolete: Bool)
   }
+
+  private static let restored = Phase.stale(why: "the upstream was restored")
+  /// etcd sends this many revisions in one response. It is silent for longer while it reads a longer backlog.
+  private static let promptBacklog: UInt64 = 1_000
 
   private let options: ReplicaOptions
   private var phase: Phase
@@ -23,16 +42,19 @@ struct Replication {
   private var resumption: (afterCall: UInt64, at_ns: UInt64) = (0, 0)
   /// Each attempt makes the upstream read all its data, so attempts in quick succession back off.
   private var lastCopy: (begun_ns: UInt64, pause_ns: UInt64)?
-  private var isPaused = false
-  /// The revision at which the last watch fell silent.
+  private var paused: UpstreamConnectionID?
+  /// The revisions at which the last watch fell silent, and at which the last failover happened.
   private var stalledAt: UInt64?
+  private var failedOverAt: UInt64?
   private var hasReconnected = true
+  /// The upstream's compacted revision, if a watch on the present link was canceled with it.
+  private var upstreamCompacted: UInt64 = 0
   /// The number of base copies that this process has installed.
   private(set) var copies: UInt64 = 0
 
-  init(_ options: ReplicaOptions, applied: UInt64) {
-    (self.options, backlog) = (options, EventBacklog(applied: applied))
-    phase = applied == 0 ? .stale(why: "the replica has no data") : .idle
+  init(_ options: ReplicaOptions, applied: UInt64, _ history: RecentHistory, isRestored: Bool) {
+    (self.options, backlog) = (options, EventBacklog(applied: applied, history))
+    phase = applied == 0 ? .stale(why: "the replica has no data") : isRestored ? Self.restored : .idle
   }
 
   /// Whether the store may differ from the upstream's, or cannot be continued.
@@ -45,71 +67,132 @@ struct Replication {
     }
   }
 
-  /// The highest revision that readers can see without a further decision of the core.
-  var highestRevision: UInt64 { if case .installing(let copy) = phase { copy.revision } else { backlog.handed } }
+  /// Whether a watch is open that has shown that the upstream has the store's history.
+  var isCompared: Bool {
+    guard case .watching(let watch) = phase else { return mutant(.replicaTrustsWithoutWatch) && !needsCopy }
+    return watch.check.hasPassed || mutant(.replicaTrustsBeforeComparison)
+  }
 
-  /// How long the line for events may be silent. Nil if nothing is due.
-  func silenceLimit_ns(confirmed: UInt64) -> UInt64? {
+  /// The highest revision that readers can see without a further decision of the core.
+  var highestRevision: UInt64 { if case .installing(let copy, _) = phase { copy.revision } else { backlog.handed } }
+
+  /// The watch, or the base copy's request.
+  var awaited: UpstreamCall? {
     switch phase {
-    case .watching(_, let hasResponded):
-      !isPaused && (!hasResponded || confirmed > backlog.received) ? ReplicaTime.silence : nil
-    case .copying(let copy): copy.call != nil && !copy.isStoring ? ReplicaTime.pageSilence : nil
+    case .watching(let watch): watch.call
+    case .copying(let copy): copy.awaited
     default: nil
     }
   }
 
+  /// How long the line for events may be silent. Nil if nothing is due.
+  func silenceLimit_ns(confirmed: UInt64) -> UInt64? {
+    switch phase {
+    case .watching(let watch):
+      let isDue = watch.memberRevision == nil || !watch.check.hasPassed || confirmed > backlog.received
+      return isDue && paused == nil ? ReplicaTime.silence : nil
+    case .copying(let copy) where copy.awaited != nil:
+      return copy.isLocating ? ReplicaTime.silence : ReplicaTime.pageSilence
+    default: return nil
+    }
+  }
+
+  /// Whether a silent watch suggests a frozen member. If a failover at this revision has not helped, it does not.
+  func expectsPromptEvents(confirmed: UInt64) -> Bool {
+    guard case .watching = phase else { return false }
+    return confirmed <= backlog.received + Self.promptBacklog && failedOverAt != backlog.handed
+  }
+
+  /// The comparison for a new watch. Nil if the store cannot be continued.
+  func makeCheck(compacted: UInt64) -> HistoryCheck? {
+    guard !needsCopy, compacted <= backlog.handed else { return nil }
+    return HistoryCheck(backlog.history, last: backlog.handed, compacted: compacted)
+  }
+
   // MARK: Starting
 
-  /// Call for each successful probe. `isRestored`: the store belongs to a history that a restore has ended.
+  /// Call for each successful probe while `connection` is open for events. `compacted` is the store's.
   mutating func probed(
-    _ probe: Probes.Probe, confirmed: UInt64, isRestored: Bool, now_ns: UInt64, _ effects: inout ReplicaEffects
+    _ probe: Probes.Probe, confirmed: UInt64, compacted: UInt64, on connection: UpstreamConnectionID, now_ns: UInt64,
+    _ effects: inout ReplicaEffects
   ) {
     guard probe.call.number > resumption.afterCall, now_ns >= resumption.at_ns else { return }
     let behind = confirmed - min(confirmed, backlog.handed)
     let why: String
     switch phase {
-    case .idle where isRestored, .atUpstreamBase where isRestored: why = "the upstream was restored"
     case .idle where hasReconnected && behind > options.backlogMax: why = "the replica is \(behind) revisions behind"
-    case .idle: return watch(repeating: true, &effects)
-    case .atUpstreamBase where behind == 0: return watch(repeating: false, &effects)
+    case .idle:
+      let check = HistoryCheck(backlog.history, last: backlog.handed, compacted: max(compacted, upstreamCompacted))
+      return watch(check, on: connection, &effects)
+    case .atUpstreamBase where behind == 0: return watch(HistoryCheck(after: backlog.handed), on: connection, &effects)
     case .atUpstreamBase: why = "the upstream has compacted revision \(backlog.handed)"
     case .stale(let reason): why = reason
     case .watching, .copying, .installing: return
     }
     phase = .stale(why: why)
     if let lastCopy, now_ns < lastCopy.begun_ns + lastCopy.pause_ns { return }
+    beginCopy(probed: confirmed, why: why, now_ns: now_ns, &effects)
+  }
+
+  /// Only the first attempt at the first copy is older than its probe. A later copy must not continue watches whose
+  /// history has ended, and a retry must not lose another race with a compaction.
+  private mutating func beginCopy(probed: UInt64, why: String, now_ns: UInt64, _ effects: inout ReplicaEffects) {
+    let history = backlog.applied == 0 && lastCopy == nil ? options.firstHistory : 0
     let isRepeated = lastCopy.map { now_ns < $0.begun_ns + 60 * ReplicaTime.second } ?? false
     lastCopy = (
       now_ns, isRepeated ? min(2 * (lastCopy?.pause_ns ?? 0), 16 * ReplicaTime.second) : ReplicaTime.second / 4
     )
-    phase = .copying(BaseCopy(revision: confirmed, pageBytes: options.pageBytes, now_ns: now_ns))
-    effects.log(.notice, "taking a base copy of the upstream", ["revision": "\(confirmed)", "why": why])
+    let copy = BaseCopy(probed: probed, history: history, pageBytes: options.pageBytes, now_ns: now_ns)
+    phase = .copying(copy)
+    effects.log(.notice, "taking a base copy of the upstream", ["revision": "\(copy.revision)", "why": why])
   }
 
-  private mutating func watch(repeating: Bool, _ effects: inout ReplicaEffects) {
-    backlog.beginWatch(repeating: repeating)
-    let request = UpstreamRequest.watch(from: backlog.handed + (repeating ? 0 : 1), allKeys: true)
-    (phase, hasReconnected) = (.watching(effects.send(.watch, .watch, request), hasResponded: false), false)
+  private mutating func watch(
+    _ check: HistoryCheck, on connection: UpstreamConnectionID, _ effects: inout ReplicaEffects
+  ) {
+    let call = effects.send(.watch, .watch, check.request, on: connection)
+    (phase, hasReconnected) = (.watching(Watch(call: call, check: check)), false)
   }
+
+  // MARK: Stopping
 
   /// Ends the watch or the download, and waits for a new probe.
   private mutating func restart(_ next: Phase, at_ns: UInt64 = 0, _ effects: inout ReplicaEffects) {
-    if case .watching(let call, _) = phase { effects.append(.cancel(call)) }
-    if case .copying(let copy) = phase, let call = copy.call { effects.append(.cancel(call)) }
+    if let awaited { effects.append(.cancel(awaited)) }
     backlog.dropWaiting()
     (phase, resumption) = (next, (effects.lastCall, at_ns))
   }
 
-  /// etcd reads the whole backlog before it sends any of it. If that takes too long, another watch would not help.
+  /// Call when the upstream has shown another history.
+  mutating func requireCopy(_ effects: inout ReplicaEffects) {
+    guard case .installing(let copy, _) = phase else { return restart(Self.restored, &effects) }
+    phase = .installing(copy, isObsolete: true)
+  }
+
+  /// etcd reads the whole backlog before it sends any of it. If that takes too long, another watch would not help. It
+  /// would if the member only lags.
   mutating func stalled(_ effects: inout ReplicaEffects) {
-    guard case .watching(_, hasResponded: true) = phase else { return }
+    guard case .watching(let watch) = phase,
+      watch.memberRevision ?? 0 >= backlog.received + (watch.check.hasPassed ? 1 : 0)
+    else { return }
     if stalledAt == backlog.received { restart(.stale(why: "the watch makes no progress"), &effects) }
     stalledAt = backlog.received
   }
 
-  mutating func disconnected() {
+  /// The connection for events gets a successor. A page in flight may finish, but a watch would never.
+  mutating func drain(_ effects: inout ReplicaEffects) { if case .watching = phase { restart(.idle, &effects) } }
+
+  /// Call when a replaced connection has closed.
+  mutating func lost(_ connection: UpstreamConnectionID) {
+    guard case .copying(var copy) = phase, copy.awaited?.connection == connection else { return }
+    copy.repeatRequest()
+    phase = .copying(copy)
+  }
+
+  mutating func disconnected(isFailover: Bool) {
     backlog.dropWaiting()
-    (isPaused, hasReconnected) = (false, true)
+    (paused, hasReconnected, upstreamCompacted) = (nil, true, 0)
+    if isFailover { failedOverAt = backlog.handed }
     switch phase {
     case .watching, .atUpstreamBase: phase = .idle
     case .copying: phase = .stale(why: "the last base copy was interrupted")
@@ -119,46 +202,54 @@ struct Replication {
 
   // MARK: Responses
 
-  func awaits(_ call: UpstreamCall) -> Bool {
-    switch phase {
-    case .watching(let own, _): own == call
-    case .copying(let copy): copy.call == call
-    default: false
-    }
-  }
-
-  /// Takes a response to the awaited call. Returns true if the phase has changed to one that waits for a probe.
-  mutating func receive(_ body: [UInt8], now_ns: UInt64, _ effects: inout ReplicaEffects) -> Bool {
+  /// Takes a response to the awaited call. `revision` is that of its header.
+  mutating func receive(_ body: [UInt8], revision: UInt64, now_ns: UInt64, _ effects: inout ReplicaEffects) -> Outcome {
     do {
-      if case .watching(let call, _) = phase { return try receive(watched: body, call, now_ns: now_ns, &effects) }
-      guard case .copying(var copy) = phase else { return false }
+      if case .watching(var watch) = phase {
+        watch.memberRevision = revision
+        return try receive(watched: body, watch, now_ns: now_ns, &effects)
+      }
+      guard case .copying(var copy) = phase else { return .continues }
       try copy.receive(body, now_ns: now_ns, &effects)
       phase = .copying(copy)
-      return false
+      return .continues
+    } catch let mismatch as HistoryMismatch {
+      return .mismatch(mismatch)
     } catch {
       restart(.stale(why: error is Divergence ? "\(error)" : "malformed response: \(error)"), &effects)
-      return true
+      return .needsProbe
     }
   }
 
   private mutating func receive(
-    watched body: [UInt8], _ call: UpstreamCall, now_ns: UInt64, _ effects: inout ReplicaEffects
-  ) throws -> Bool {
+    watched body: [UInt8], _ watch: Watch, now_ns: UInt64, _ effects: inout ReplicaEffects
+  ) throws -> Outcome {
     let outcome = try WatchOutcome(body)
-    if outcome.compactRevision == backlog.handed + 1 {
-      restart(.atUpstreamBase, &effects)
-    } else if outcome.compactRevision != 0 {
-      restart(.stale(why: "the upstream has compacted its history up to revision \(outcome.compactRevision)"), &effects)
+    if outcome.compactRevision != 0 {
+      restart(phase(afterCompactionAt: outcome.compactRevision, next: watch.check.next), &effects)
     } else if outcome.isCanceled {
       effects.log(.warning, "the upstream has canceled the watch", ["why": outcome.reason])
       restart(.idle, at_ns: now_ns + 200 * ReplicaTime.millisecond, &effects)
     } else {
       guard !outcome.isFragment else { throw Divergence("the watch sent a part of a revision") }
-      try backlog.receive(body)
-      phase = .watching(call, hasResponded: true)
-      return false
+      var watch = watch
+      backlog.receive(try watch.check.take(body))
+      phase = .watching(watch)
+      return .continues
     }
-    return true
+    return .needsProbe
+  }
+
+  /// The watch was canceled as compacted while it awaited revision `next`.
+  private mutating func phase(afterCompactionAt compacted: UInt64, next: UInt64) -> Phase {
+    // No compaction explains this. A replica cancels all watches after a base copy, even at an equal revision.
+    guard compacted > next else { return .stale(why: "the upstream has replaced its history") }
+    if compacted == backlog.handed + 1 { return .atUpstreamBase }
+    guard compacted <= backlog.handed else {
+      return .stale(why: "the upstream has compacted its history up to revision \(compacted)")
+    }
+    upstreamCompacted = compacted
+    return .idle
   }
 
   /// Takes the error of the awaited call. Returns false if the connections must be replaced.
@@ -169,10 +260,15 @@ struct Replication {
       return true
     }
     if error == .compacted {
-      restart(.stale(why: "the upstream compacted revision \(copy.revision) during the last base copy"), &effects)
-      return true
+      guard copy.locateCompaction() else {
+        restart(.stale(why: "the upstream compacted revision \(copy.revision) during the last base copy"), &effects)
+        return true
+      }
+    } else if error.isAboutToken || error == .notProcessed {
+      copy.repeatRequest()
+    } else if !error.isOversized || !copy.shrinkPage() {
+      return false
     }
-    if error.isAboutToken { copy.repeatPage() } else if !error.isOversized || !copy.shrinkPage() { return false }
     phase = .copying(copy)
     return true
   }
@@ -193,29 +289,35 @@ struct Replication {
       return restart(.stale(why: "the last base copy could not be saved"), &effects)
     }
     copy.pageStored()
-    phase = copy.isComplete ? .installing(copy) : .copying(copy)
+    phase = copy.isComplete ? .installing(copy, isObsolete: false) : .copying(copy)
     if copy.isComplete { effects.append(.install) }
   }
 
   mutating func installed(succeeded: Bool, _ effects: inout ReplicaEffects) {
-    guard case .installing(let copy) = phase else { return assertionFailure("no install was begun") }
+    guard case .installing(let copy, let isObsolete) = phase else { return assertionFailure("no install was begun") }
     guard succeeded else { return restart(.stale(why: "the last base copy could not be installed"), &effects) }
     // The revisions since the copy began are no reason for another one.
     (backlog, copies, hasReconnected) = (EventBacklog(applied: copy.revision), copies + 1, false)
+    (upstreamCompacted, stalledAt) = (0, nil)
     effects.log(.notice, "installed a base copy", ["revision": "\(copy.revision)", "keys": "\(copy.keys)"])
-    restart(.idle, &effects)
+    restart(isObsolete ? Self.restored : .idle, &effects)
   }
 
-  mutating func flush(confirmed: UInt64, isOpen: Bool, _ effects: inout ReplicaEffects) {
+  /// `connection` is nil unless the line for events is open.
+  mutating func flush(confirmed: UInt64, on connection: UpstreamConnectionID?, _ effects: inout ReplicaEffects) {
     backlog.hand(through: mutant(.replicaPublishesUnprobed) ? .max : confirmed, &effects)
-    if isOpen, case .copying(var copy) = phase {
-      copy.requestPage(&effects)
+    if let connection, case .copying(var copy) = phase {
+      copy.request(on: connection, &effects)
       phase = .copying(copy)
     }
-    var mustPause = false
-    if case .watching = phase { mustPause = backlog.unpublishedBytes >= options.unpublishedBytesMax }
-    if mustPause != isPaused { effects.append(.pauseEvents(mustPause)) }
-    isPaused = mustPause
+    var mustPause: UpstreamConnectionID?
+    if case .watching(let watch) = phase, backlog.unpublishedBytes >= options.unpublishedBytesMax {
+      mustPause = watch.call.connection
+    }
+    guard mustPause != paused else { return }
+    if let paused { effects.append(.pause(paused, false)) }
+    if let mustPause { effects.append(.pause(mustPause, true)) }
+    paused = mustPause
   }
 
   func checkInvariants() {

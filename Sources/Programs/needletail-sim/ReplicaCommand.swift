@@ -9,7 +9,7 @@ struct ReplicaCommand: ParsableCommand {
     abstract: "Simulate a read replica with faults per seed, and report the seeds that fail.",
     discussion: """
       The replica's own core, applier and store follow a model of an etcd cluster through crashes, partitions, \
-      compactions, restores and revocations. Exit status: 1 if a seed fails, and otherwise 0. \
+      frozen members, compactions, restores and revocations. Exit status: 1 if a seed fails, and otherwise 0. \
       See docs/internals/simulator.md.
       """)
 

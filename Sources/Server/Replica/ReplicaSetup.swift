@@ -30,7 +30,7 @@ package struct ReplicaSetup: Sendable {
   private var hasTLSFiles: Bool { tls.authorities != nil || tls.certificate != nil }
 
   /// Loads the TLS files each time, so that a new connection uses renewed certificates.
-  func endpoint(_ index: Int) throws(JoinError) -> Endpoint {
+  private func endpoint(_ index: Int) throws(JoinError) -> Endpoint {
     let settings = UpstreamSettings(responseBytesMax: ReplicaOptions.responseBytesMax)
     let endpoint = endpoints[index].asUpstream(GRPCTranslator.self, settings)
     guard hasTLSFiles else { return endpoint }
@@ -38,12 +38,27 @@ package struct ReplicaSetup: Sendable {
     do { return endpoint.secured(by: try ClientSecurity(tls, flags: flags)) } catch { throw JoinError("\(error)") }
   }
 
-  /// Logs in at one endpoint and probes it. Blocks for at most 5 s, besides name resolution.
-  package func fetchClusterID(from index: Int) throws(JoinError) -> UInt64 {
+  /// Blocks if the URL has a name.
+  func resolve(_ index: Int) throws(JoinError) -> UpstreamResolver.Found {
     let endpoint = try endpoint(index)
+    do { return (endpoint, try SocketAddress.resolve(endpoint)) } catch { throw JoinError("\(error)") }
+  }
+
+  /// Tries the addresses of one URL in turn, each for at most 5 s.
+  package func fetchClusterID(from index: Int) throws(JoinError) -> UInt64 {
+    let (endpoint, addresses) = try resolve(index)
+    var failures: [JoinError] = []
+    for address in addresses {
+      do { return try fetchClusterID(from: endpoint, at: address) } catch { failures.append(error) }
+    }
+    throw JoinError(failures.map { "\($0)" }.joined(separator: "; "))
+  }
+
+  /// Logs in and probes.
+  private func fetchClusterID(from endpoint: Endpoint, at address: SocketAddress) throws(JoinError) -> UInt64 {
     do {
       let deadline = NeedletailClient.Instant.now + .seconds(5)
-      let connection = try ClientConnection.connect(to: endpoint, deadline: deadline)
+      let connection = try ClientConnection.connect(to: endpoint, at: address, deadline: deadline)
       func call(_ method: Method, _ request: [UInt8]) throws -> UnsafeRawBufferPointer {
         _ = request.withUnsafeBytes { connection.submit(method, encoded: $0) }
         let response = try connection.receive(deadline: deadline)

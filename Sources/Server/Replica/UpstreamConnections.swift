@@ -1,4 +1,4 @@
-// A replica's two gRPC connections to its upstream. They turn effects into calls, and responses into events.
+// A replica's gRPC connections to its upstream. They turn effects into calls, and responses into events.
 import Glibc
 import NeedletailClient
 import NeedletailMember
@@ -7,106 +7,87 @@ import NeedletailThreads
 
 /// Used only by the upstream thread.
 final class UpstreamConnections {
-  private let setup: ReplicaSetup
   private let signal: Signal
-  /// In the order of `UpstreamLine`. Empty while disconnected.
-  private var lines: [UpstreamConnection] = []
-  /// By endpoint. A dial that outlasts its attempt serves the next one, so that a slow resolver cannot prevent all.
-  private var dials: [Int: UpstreamDial] = [:]
-  private var awaitedDial: Int?
-  private var hasReportedOpen = false
+  private var resolver: UpstreamResolver
+  private var open: [UpstreamConnection] = []
+  /// The connections that wait for their URL's addresses.
+  private var unresolved: [(id: UpstreamConnectionID, endpoint: UpstreamEndpoint)] = []
   private var events: [ReplicaEvent] = []
-  var areEventsPaused = false
 
-  init(_ setup: ReplicaSetup, _ signal: Signal) { (self.setup, self.signal) = (setup, signal) }
+  init(_ setup: ReplicaSetup, _ signal: Signal) { (self.signal, resolver) = (signal, UpstreamResolver(setup, signal)) }
 
-  func connect(endpoint index: Int) {
-    awaitedDial = index
-    if dials[index] == nil { dials[index] = UpstreamDial(setup, endpoint: index, signal) }
+  /// Nil if the connection has failed. The core learns that in its next turn.
+  subscript(id: UpstreamConnectionID) -> UpstreamConnection? { open.first { $0.id == id } }
+
+  func connect(_ id: UpstreamConnectionID, to endpoint: UpstreamEndpoint) {
+    unresolved.append((id, endpoint))
+    resolver.begin(url: endpoint.url)
   }
 
-  func disconnect() { (lines, awaitedDial, hasReportedOpen, events, areEventsPaused) = ([], nil, false, [], false) }
-
-  private func takeDialed() {
-    guard let index = awaitedDial, let result = dials[index]?.take() else { return }
-    (dials[index], awaitedDial) = (nil, nil)
-    do { lines = try result.get().map(UpstreamConnection.init) } catch { events.append(.closed(why: "\(error)")) }
+  func close(_ id: UpstreamConnectionID) {
+    open.removeAll { $0.id == id }
+    unresolved.removeAll { $0.id == id }
   }
 
-  func useToken(_ token: String) {
-    for line in lines { _ = line.connection.submit(.credential, CredentialRequest(token)) }
+  private func dialResolved() {
+    for url in Set(unresolved.map(\.endpoint.url)) {
+      guard let result = resolver.take(url: url) else { continue }
+      if let found = try? result.get() { events.append(.resolved(url: url, addresses: found.addresses.map(\.host))) }
+      for (id, endpoint) in unresolved where endpoint.url == url {
+        do {
+          let (target, addresses) = try result.get()
+          let connection = try ClientConnection(to: target, at: addresses[endpoint.address % addresses.count])
+          open.append(UpstreamConnection(id, connection))
+        } catch {
+          events.append(.closed(id, why: "\(error)"))
+        }
+      }
+      unresolved.removeAll { $0.endpoint.url == url }
+    }
   }
-
-  func send(_ call: UpstreamCall, _ rpc: RPC, _ body: [UInt8]) { line(of: call)?.send(call, rpc, body) }
-
-  func cancel(_ call: UpstreamCall) { line(of: call)?.cancel(call) }
-
-  private func line(of call: UpstreamCall) -> UpstreamConnection? { lines.isEmpty ? nil : lines[call.line.rawValue] }
 
   /// Sends what is queued, and waits for a connection, for the signal or for the timeout. Returns the events.
   func exchange(timeout_ms: Int32) -> [ReplicaEvent] {
-    takeDialed()
+    if !unresolved.isEmpty { dialResolved() }
     // Sending first saves a call of `poll`, because the socket nearly always has room.
-    for line in UpstreamLine.allCases where hasReportedOpen && isPolled(line) { advance(line, 0) }
+    for each in open where each.hasReportedOpen && !each.isPaused { advance(each, 0) }
+    let watched = open
     var polled = [pollfd(fd: signal.descriptor, events: Int16(POLLIN), revents: 0)]
-    for line in UpstreamLine.allCases {
-      let connection = isPolled(line) ? lines[line.rawValue].connection : nil
-      polled.append(pollfd(fd: connection?.descriptor ?? -1, events: connection?.pollEvents ?? 0, revents: 0))
+    for each in watched {
+      polled.append(
+        pollfd(fd: each.isPaused ? -1 : each.connection.descriptor, events: each.connection.pollEvents, revents: 0))
     }
     _ = poll(&polled, nfds_t(polled.count), events.isEmpty ? timeout_ms : 0)
     if polled[0].revents != 0 { signal.clear() }
-    for (line, entry) in zip(UpstreamLine.allCases, polled.dropFirst()) where entry.revents != 0 && isPolled(line) {
-      if entry.revents & Int16(POLLIN) != 0 { events.append(.heard(line)) }
-      advance(line, entry.revents)
-    }
-    if !hasReportedOpen, !lines.isEmpty, lines.allSatisfy(\.connection.isReady) {
-      hasReportedOpen = true
-      events.append(.connected)
+    for (each, entry) in zip(watched, polled.dropFirst()) where entry.revents != 0 {
+      if entry.revents & Int16(POLLIN) != 0 { events.append(.heard(each.id)) }
+      advance(each, entry.revents)
     }
     defer { events = [] }
     return events
   }
 
-  private func isPolled(_ line: UpstreamLine) -> Bool { !lines.isEmpty && !(line == .events && areEventsPaused) }
-
-  private func advance(_ line: UpstreamLine, _ pollEvents: Int16) {
-    do { try lines[line.rawValue].advance(pollEvents, into: &events) } catch {
-      events.append(.closed(why: "\(error)"))
-      lines = []
+  private func advance(_ connection: UpstreamConnection, _ pollEvents: Int16) {
+    do { try connection.advance(pollEvents, into: &events) } catch {
+      events.append(.closed(connection.id, why: "\(error)"))
+      close(connection.id)
     }
   }
-}
-
-/// Opens both connections on a thread of its own, because name resolution blocks. Sendable: the lock hands them over.
-private final class UpstreamDial: @unchecked Sendable {
-  private let monitor = Monitor()
-  private var result: Result<[ClientConnection], any Error>?
-
-  init(_ setup: ReplicaSetup, endpoint index: Int, _ signal: Signal) {
-    do {
-      try Thread("upstream-dial") {
-        let result = Result {
-          let endpoint = try setup.endpoint(index)
-          return try UpstreamLine.allCases.map { _ in try ClientConnection(to: endpoint) }
-        }
-        self.monitor.locked { self.result = result }
-        signal.send()
-      }.detach()
-    } catch {
-      result = .failure(error)
-    }
-  }
-
-  func take() -> Result<[ClientConnection], any Error>? { monitor.locked { result.take() } }
 }
 
 /// One connection, and the streams of its calls.
-private final class UpstreamConnection {
-  let connection: ClientConnection
+final class UpstreamConnection {
+  fileprivate let id: UpstreamConnectionID
+  fileprivate let connection: ClientConnection
+  var isPaused = false
+  fileprivate private(set) var hasReportedOpen = false
+  private var hasReportedDraining = false
   private var calls: [UInt32: UpstreamCall] = [:]
   private var streams: [UpstreamCall: (number: UInt32, method: Method)] = [:]
 
-  init(_ connection: ClientConnection) { self.connection = connection }
+  init(_ id: UpstreamConnectionID, _ connection: ClientConnection) { (self.id, self.connection) = (id, connection) }
+
+  func useToken(_ token: String) { _ = connection.submit(.credential, CredentialRequest(token)) }
 
   func send(_ call: UpstreamCall, _ rpc: RPC, _ body: [UInt8]) {
     guard let method = Method(rawValue: rpc.methodNumber) else { preconditionFailure("\(rpc) has no frame") }
@@ -122,7 +103,7 @@ private final class UpstreamConnection {
     connection.endStream(number, method)
   }
 
-  func advance(_ pollEvents: Int16, into events: inout [ReplicaEvent]) throws(ClientError) {
+  fileprivate func advance(_ pollEvents: Int16, into events: inout [ReplicaEvent]) throws(ClientError) {
     var failure: ClientError?
     do { try connection.advance(pollEvents) } catch { failure = error }
     // Responses that arrived before a failure are valid.
@@ -135,6 +116,8 @@ private final class UpstreamConnection {
       }
       events.append(.response(call, error.map { .failure($0) } ?? .success([UInt8](frame.body))))
     }
+    if connection.isReady, !exchange(&hasReportedOpen, with: true) { events.append(.connected(id)) }
+    if connection.isDraining, !exchange(&hasReportedDraining, with: true) { events.append(.draining(id)) }
     if let failure { throw failure }
   }
 }

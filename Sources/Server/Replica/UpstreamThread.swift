@@ -33,9 +33,10 @@ final class UpstreamThread: NodeDriver, ReplicaHost, @unchecked Sendable {
     (self.context, applyThread, self.reactors) = (context, apply, reactors)
     let user = setup.options.login?.name
     (files, copyPath) = (ReplicaFiles(directory, user: user), SnapshotInstall(directory).downloadPath)
-    let local = setup.localAccess == nil ? nil : LocalStatus(opened.store.database)
+    let record = try files.load()
+    let local = setup.localAccess == nil ? nil : LocalStatus(opened.store.database, keepsLastStatus: record.isAccepted)
     let core = ReplicaCore(
-      setup.options, clusterID: directory.identity.clusterID, opened.position, try files.load(),
+      setup.options, clusterID: directory.identity.clusterID, opened.position, opened.history, record,
       seed: .random(in: 0 ... .max), now_ns: monotonicNanoseconds())
     runner = ReplicaRunner(
       core, user: user.map { ($0, setup.passwordHash) }, context.inbox, sink: context.sink, local: local)
@@ -74,15 +75,16 @@ final class UpstreamThread: NodeDriver, ReplicaHost, @unchecked Sendable {
 
   func perform(_ effect: ReplicaEffect) {
     switch effect {
-    case .connect(let endpoint): connections.connect(endpoint: endpoint)
-    case .disconnect: connections.disconnect()
-    case .useToken(let token): connections.useToken(token)
-    case .send(let call, let rpc, let body): connections.send(call, rpc, body)
-    case .cancel(let call): connections.cancel(call)
-    case .pauseEvents(let isPaused): connections.areEventsPaused = isPaused
+    case .connect(let id, let endpoint): connections.connect(id, to: endpoint)
+    case .close(let id): connections.close(id)
+    case .useToken(let id, let token): connections[id]?.useToken(token)
+    case .send(let call, let rpc, let body): connections[call.connection]?.send(call, rpc, body)
+    case .cancel(let call): connections[call.connection]?.cancel(call)
+    case .pause(let id, let isPaused): connections[id]?.isPaused = isPaused
     case .storePage(let call, let bytes, let revision):
       copyWriter.post(Page(call: call, bytes: bytes, beginsCopyAt: revision))
     case .install: applyThread.install(copyPath)
+    case .checkpoint: applyThread.checkpoints.ask()
     case .save(let record): do { try files.save(record) } catch { context.latch.fail("\(error)") }
     case .log(let record): context.logger.log(record)
     case .exit: hasExited = true

@@ -13,6 +13,8 @@ enum FeedItem: Sendable {
   case block(EventBlock)
   /// Revisions up to this one may have changes that no block contains.
   case gap(through: UInt64)
+  /// A replica has installed a base copy at this revision.
+  case baseCopy(at: UInt64)
   /// Permissions have changed. Later items may go only to watchers that the new permissions allow.
   case rights
 }
@@ -75,6 +77,9 @@ package final class EventFeed: Sendable {
     atomicMemoryFence(ordering: .sequentiallyConsistent)
     if isOn.load(ordering: .relaxed) { post(.gap(through: revision)) }
   }
+
+  /// Reports a replica's base copy. It ends all watches, because it may replace their history at an equal revision.
+  package func installedBaseCopy(at revision: UInt64) { post(.baseCopy(at: revision)) }
 
   /// Reports that a commit changed permissions. Call before `published`.
   package func permissionsChanged() { post(.rights) }

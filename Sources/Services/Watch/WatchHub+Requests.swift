@@ -147,6 +147,14 @@ extension WatchHub {
     send(response, on: stream)
   }
 
+  func endAll(afterBaseCopyAt revision: UInt64) {
+    for watcher in streams.open.values.flatMap(\.watchers.values).inStableOrder() {
+      endCompacted(watcher, at: revision + 1)
+    }
+    skip(to: revision)
+    deactivateIfIdle()
+  }
+
   /// Cancels the watcher with `reason`.
   func end(_ watcher: Watcher, _ reason: String) {
     let stream = watcher.stream

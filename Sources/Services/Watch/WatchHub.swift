@@ -148,6 +148,7 @@ package final class WatchHub: WorkerService, @unchecked Sendable {
       feed.taken(block)
       if isActive { take(block) }
     case .feed(.gap(let revision)): if isActive { skip(to: revision) }
+    case .feed(.baseCopy(let revision)): if isActive { endAll(afterBaseCopyAt: revision) }
     case .feed(.rights): reauthorizeAll()
     case .create(let responses, let request, let revision): create(request, on: requested(responses), seen: revision)
     case .cancel(let responses, let watchID): cancel(watchID, on: requested(responses))

@@ -11,11 +11,11 @@ import Synchronization
 final class ReplicaProcess {
   /// Collects the responses to clients.
   final class Responses: ResponseSink {
-    let list = Guarded<[(number: UInt32, status: UInt32, body: [UInt8])]>([])
+    let list = Guarded<[(address: ReplyAddress, status: UInt32, body: [UInt8])]>([])
 
     func reply(to address: ReplyAddress, status: UInt32, body: UnsafeRawBufferPointer) {
       let body = [UInt8](body)
-      list.withLock { $0.append((address.stream, status, body)) }
+      list.withLock { $0.append((address, status, body)) }
     }
   }
 
@@ -52,7 +52,8 @@ final class ReplicaProcess {
     inbox = MemberInbox(opened, status, ConsensusOptions(), clock: { clock.now_ns.load(ordering: .relaxed) }, wake: {})
     publisher = CommitPublisher(opened.applier, inbox, Quota(QuotaOptions(), used: 0)) { _ in }
     let core = ReplicaCore(
-      options, clusterID: clusterID, opened.position, record, seed: seed, now_ns: clock.now_ns.load(ordering: .relaxed))
+      options, clusterID: clusterID, opened.position, opened.history, record, seed: seed,
+      now_ns: clock.now_ns.load(ordering: .relaxed))
     runner = ReplicaRunner(core, user: options.login.map { ($0.name, "hash") }, inbox, sink: responses)
   }
 
@@ -81,9 +82,14 @@ final class ReplicaProcess {
     if succeeds {
       try publisher.applier.install(baseCopyAt: copy.revision) { pages.popFirst() }
       try publisher.publishInstall()
-      try publisher.applier.checkpoint()
+      try checkpoint()
     }
     try publisher.finishInstall(succeeded: succeeds)
+  }
+
+  func checkpoint() throws {
+    try publisher.applier.checkpoint()
+    status.checkpointed.store(try publisher.applier.replicaPosition().applied, ordering: .releasing)
   }
 
   /// All keys at the published revision.

@@ -7,7 +7,7 @@ struct ReplicaClients {
     let begun_ns: Int64
     /// The upstream's history and revision when the call began.
     let history: Int
-    let revision: UInt64
+    var revision: UInt64
   }
 
   var reads: [(ticket: UInt64, call: Call)] = []
@@ -22,8 +22,16 @@ struct ReplicaClients {
   /// When the latest successful read and write began.
   var read_ns: Int64 = 0
   var written_ns: Int64 = 0
+  /// When each outstanding renewal began. All share one stream.
+  var renewals: [Int64] = []
+  /// The replica has recorded a restore, and has installed no base copy since.
+  var awaitsCopy = false
+  /// The puts that a member did not execute at once. They alone may fail in a routine run.
+  var delayed = Set<[UInt8]>()
+  /// A failed check of an effect, which could not throw.
+  var violation: String?
 
-  mutating func crashed() { (reads, writes, watcher, seen) = ([], [:], nil, 0) }
+  mutating func crashed() { (reads, writes, renewals, watcher, seen) = ([], [:], [], nil, 0) }
 
   func hasSettled(since_ns: Int64) -> Bool {
     read_ns > since_ns && written_ns > since_ns && writes.values.allSatisfy { $0.call.begun_ns > since_ns }
@@ -33,7 +41,7 @@ struct ReplicaClients {
 extension ReplicaSimulation {
   func request() throws {
     guard let process else { return }
-    let call = ReplicaClients.Call(
+    var call = ReplicaClients.Call(
       begun_ns: queue.now_ns, history: upstream.histories.count, revision: upstream.current.revision)
     defer { wake() }
     guard random.chance(perMille: 400), process.status.state == .voter else {
@@ -42,6 +50,7 @@ extension ReplicaSimulation {
       return clients.reads.append((ticket, call))
     }
     let value = random.chance(perMille: 30) ? nil : upstream.newValue()
+    if value == nil, isRoutine { call.revision = process.status.applied.load(ordering: .relaxed) }
     let key = randomKey()
     let body =
       value.map { value in
@@ -56,8 +65,22 @@ extension ReplicaSimulation {
     clients.writes[clients.lastNumber] = (value, call)
   }
 
+  /// Sends a few renewals at once on stream 0.
+  func renew() throws {
+    guard let process, process.status.state == .voter else { return }
+    for _ in 0...random.below(3) {
+      let begun_ns = max(queue.now_ns, (clients.renewals.last ?? 0) + 1)
+      let reply = ReplyAddress(reactor: 0, method: 0, slot: 0, generation: 0, stream: 0, startedAt_ns: UInt64(begun_ns))
+      try process.inbox.submit(.leaseKeepAlive, LeaseRequest(1).encoded(), reply: reply, by: .server)
+      clients.renewals.append(begun_ns)
+    }
+    wake()
+  }
+
   /// Call after each turn.
   func checkResponses(_ process: ReplicaProcess) throws {
+    try check(clients.violation == nil, clients.violation ?? "")
+    if isRoutine { try checkRoutine(process) }
     let granted = process.status.reads.grantedTicket
     for (ticket, call) in clients.reads where ticket <= granted { try checkRead(call, process) }
     clients.reads.removeAll { $0.ticket <= granted }
@@ -65,13 +88,49 @@ extension ReplicaSimulation {
       defer { list = [] }
       return list
     }
-    for (number, status, body) in responses {
-      let write = clients.writes.removeValue(forKey: number)
+    for (address, status, body) in responses {
+      guard address.stream != 0 else {
+        try checkRenewal(address, status)
+        continue
+      }
+      let write = clients.writes.removeValue(forKey: address.stream)
       try check(write != nil, "a request got two responses")
       if let write, status == 0 { try checkWrite(write.value, write.call, body, process) } else { note("failed write") }
+      guard isRoutine, !network.isBalanced, status != 0, let value = write?.value else { continue }
+      try check(clients.delayed.contains(value), "a write failed although its member was healthy")
     }
     let oldest_ns = clients.writes.values.filter { $0.value != nil }.map(\.call.begun_ns).min() ?? queue.now_ns
     try check(queue.now_ns < oldest_ns + 7_100 * Self.millisecond, "a write has outlived the request timeout")
+  }
+
+  /// Behind a load balancer, each new connection may lead to the faulty member again, so no time is guaranteed.
+  private func checkRoutine(_ process: ReplicaProcess) throws {
+    try check(counts["taking a base copy of the upstream", default: 0] <= 1, "a routine fault caused a base copy")
+    guard !network.isBalanced else { return }
+    try check(process.status.state != .denied, "a second URL's denial has reached the clients")
+    try check(!process.status.isLeaderless.load(ordering: .relaxed), "watches have ended for lack of a leader")
+    let oldest_ns = min(clients.reads.first?.call.begun_ns ?? .max, clients.renewals.first ?? .max, queue.now_ns)
+    try check(queue.now_ns < oldest_ns + 3_000 * Self.millisecond, "a read or a renewal has taken 3 s")
+  }
+
+  /// Call before the record is replaced.
+  func checkChange(to new: ReplicaRecord, _ process: ReplicaProcess) {
+    let durable = process.status.checkpointed.load(ordering: .relaxed)
+    if new.restoredBelow != nil, upstream.histories.count == 1 {
+      clients.violation = "the replica has recorded a restore that did not happen"
+    } else if new.restoredBelow == nil, clients.awaitsCopy {
+      clients.violation = "the replica has forgotten a restore without a base copy"
+    } else if new.isAccepted, !record.isAccepted, durable < upstream.lowestProbed {
+      clients.violation = "a restart would serve revision \(durable), which is older than every probe"
+    }
+    if new.restoredBelow != record.restoredBelow { clients.awaitsCopy = new.restoredBelow != nil }
+  }
+
+  private func checkRenewal(_ address: ReplyAddress, _ status: UInt32) throws {
+    counts["renewal", default: 0] += 1
+    try check(clients.renewals.first == Int64(address.startedAt_ns), "a stream's renewals were answered out of order")
+    try check(status == 0 || !isRoutine || network.isBalanced, "a renewal failed")
+    clients.renewals.removeFirst()
   }
 
   private func checkRead(_ call: ReplicaClients.Call, _ process: ReplicaProcess) throws {
@@ -83,6 +142,7 @@ extension ReplicaSimulation {
     try check(
       revision >= call.revision && upstream.current.pairs(at: revision) == response.kvs,
       "a linearizable read that began at revision \(call.revision) saw stale data at \(revision)")
+    upstream.isRestoreUnchecked = false
   }
 
   private func checkWrite(_ value: [UInt8]?, _ call: ReplicaClients.Call, _ body: [UInt8], _ process: ReplicaProcess)

@@ -1,26 +1,63 @@
-// The upstream of a simulated replica: its responses, the network between the two, and the faults of both.
+// The upstream of a simulated replica: its members and their responses.
 import NeedletailMember
 import NeedletailMessages
 import NeedletailSimulator
 
 struct SimulatedUpstream {
+  enum Member: Equatable {
+    case healthy
+    /// Its kernel accepts connections and requests, and nothing more happens.
+    case frozen
+    /// It serves watches up to this revision, and linearizable requests wait.
+    case lagging(at: UInt64)
+  }
+
   /// Each restore begins a history. The last is the current one.
   var histories = [UpstreamHistory(clusterID: ReplicaSimulation.clusterID)]
   /// Another cluster, to which an endpoint may lead.
   var foreign = UpstreamHistory(clusterID: 8)
+  var members = [Member](repeating: .healthy, count: 3)
+  /// The members that reject new connections.
+  var unlistening = Set<Int>()
+  /// While this is positive, a proxy delays new connections.
+  var pausedHandshakes = 0
+  var hasLeader = true
+  /// Members report any term up to this one, as etcd's do after a snapshot.
+  var term: UInt64 = 2
   var isRevoked = false
   var token = 1
   var isReachable = true
-  /// A restore is invisible to a replica if the revision recovers before its next probe. The manual states that limit,
-  /// so writers wait here.
+  /// Writers wait for the replica's next probe, because the restore may be one that only a low revision reveals.
   var isRestoreUnnoticed = false
-  /// The highest revision that a successful probe has returned.
+  /// The restored cluster has caught up, and no compaction may remove the evidence before the replica has compared it.
+  var isRestoreUnchecked = false
+  /// The replica may lack the events up to this revision, which was compacted or copied.
+  var horizon: UInt64 = 1
+  /// The highest and the lowest revision that a successful probe has returned.
   var probed: UInt64 = 0
+  var lowestProbed = UInt64.max
   var values = 0
 
   var current: UpstreamHistory {
     get { histories[histories.count - 1] }
     _modify { yield &histories[histories.count - 1] }
+  }
+
+  func isReady(_ member: Int, needsQuorum: Bool) -> Bool {
+    switch members[member] {
+    case .healthy: hasLeader || !needsQuorum
+    case .lagging: !needsQuorum
+    case .frozen: false
+    }
+  }
+
+  func revision(of member: Int) -> UInt64 {
+    if case .lagging(let revision) = members[member] { min(revision, current.revision) } else { current.revision }
+  }
+
+  mutating func compact(to revision: UInt64) {
+    current.compact(to: revision)
+    horizon = max(horizon, current.compacted)
   }
 
   /// A value that no other write has.
@@ -35,7 +72,7 @@ extension ReplicaSimulation {
 
   /// A client of a member changes up to three keys, and possibly one of them twice. etcd rejects a second put of a key.
   func writeDirectly() {
-    guard !upstream.isRestoreUnnoticed else { return }
+    guard !upstream.isRestoreUnnoticed, upstream.hasLeader else { return }
     let changes = (0...random.below(3)).map { _ in
       (randomKey(), random.chance(perMille: 300) ? nil : upstream.newValue())
     }
@@ -45,158 +82,118 @@ extension ReplicaSimulation {
     sendEvents()
   }
 
-  // MARK: The network
-
-  func connect(isForeign: Bool) {
-    let new = Link(isForeign: isForeign)
-    (link, new.isCut) = (new, !upstream.isReachable)
-    transmit(on: new, .calls, isRequest: false) { $0.deliver(.connected) }
-  }
-
-  /// A request that is on its way is still executed after the replica has closed the connection.
-  private func transmit(
-    on link: Link, _ line: UpstreamLine, isRequest: Bool, _ arrive: @escaping (ReplicaSimulation) throws -> Void
-  ) {
-    var arrival_ns = link.lines[line.rawValue].arrival_ns
-    let at_ns = max(queue.now_ns + delay_ns(), isRequest ? arrival_ns.up : arrival_ns.down)
-    if isRequest { arrival_ns.up = at_ns } else { arrival_ns.down = at_ns }
-    link.lines[line.rawValue].arrival_ns = arrival_ns
-    let history = upstream.histories.count
-    after(at_ns - queue.now_ns) { simulation in
-      guard !link.isCut, history == simulation.upstream.histories.count, isRequest || simulation.link === link else {
-        return
-      }
-      if !isRequest { simulation.deliver(.heard(line)) }
-      try arrive(simulation)
-    }
-  }
-
   func send(_ call: UpstreamCall, _ rpc: RPC, _ body: [UInt8]) {
-    guard let link else { return }
-    let token = link.token
-    transmit(on: link, call.line, isRequest: true) { simulation in
-      try simulation.check(
-        !link.isForeign || call.kind == .login || call.kind == .probe, "another cluster got a call of kind \(call.kind)"
-      )
-      let result = try body.withUnsafeBytes { try simulation.execute(call, rpc, $0, token: token, on: link) }
-      // The upstream executes calls concurrently, so their responses overtake each other.
-      simulation.after(rpc == .watch ? 0 : simulation.delay_ns()) {
-        [history = simulation.upstream.histories.count] simulation in
-        guard history == simulation.upstream.histories.count else { return }
-        simulation.transmit(on: link, call.line, isRequest: false) { $0.deliver(.response(call, result)) }
-        simulation.sendEvents()
+    guard let connection = network.connections[call.connection] else { return }
+    let token = connection.token
+    transmit(on: connection) { simulation in
+      guard try simulation.admit(call, rpc, body, on: connection) else { return }
+      simulation.whenReady(connection, needsQuorum: rpc != .watch) { simulation in
+        let result = try body.withUnsafeBytes { try simulation.execute(call, rpc, $0, token: token, on: connection) }
+        guard rpc != .watch else { return simulation.finish(call, result, on: connection) }
+        // The upstream executes calls concurrently, so their responses overtake each other.
+        simulation.after(simulation.delay_ns()) { $0.finish(call, result, on: connection) }
       }
     }
+  }
+
+  /// False if the call comes after a GOAWAY.
+  private func admit(_ call: UpstreamCall, _ rpc: RPC, _ body: [UInt8], on connection: Connection) throws -> Bool {
+    guard let member = connection.member else {
+      try check(call.kind == .login || call.kind == .probe, "another cluster got a call of kind \(call.kind)")
+      return true
+    }
+    guard !connection.isDraining else {
+      respond(on: connection, .response(call, .failure(.notProcessed)))
+      return false
+    }
+    if rpc == .put, !upstream.isReady(member, needsQuorum: true) {
+      clients.delayed.insert(try body.withUnsafeBytes { [UInt8](try PutRequestView($0).value) })
+    }
+    connection.calls += 1
+    if connection.calls >= network.callsMax { sendGoAway(on: connection) }
+    return true
+  }
+
+  private func finish(_ call: UpstreamCall, _ result: Result<[UInt8], StatusError>, on connection: Connection) {
+    respond(on: connection, .response(call, result))
+    sendEvents()
   }
 
   func sendEvents() {
-    guard let link else { return }
-    for index in link.watches.indices.reversed() where !link.isPaused || link.watches[index].call.line == .calls {
-      let (call, start, _) = link.watches[index]
-      if isHostile, link.watches[index].next < upstream.current.revision, random.chance(perMille: 30) {
-        note("gap")
-        link.watches[index].next += 1
-      }
-      while let response = upstream.current.watch(
-        from: &link.watches[index].next, start: start, count: 1 + random.next() % 5)
-      {
-        transmit(on: link, call.line, isRequest: false) { $0.deliver(.response(call, .success(response.encoded()))) }
-        guard response.canceled else { continue }
-        link.watches.remove(at: index)
-        break
+    for connection in network.ordered where !connection.isPaused && !connection.isCut {
+      guard let member = connection.member, upstream.isReady(member, needsQuorum: false) else { continue }
+      connection.watches = connection.watches.compactMap { watch in
+        var watch = watch
+        if isHostile, watch.next > watch.start, watch.next < upstream.current.revision, random.chance(perMille: 30) {
+          note("gap")
+          watch.next += 1
+        }
+        while let response = upstream.current.watch(
+          from: &watch.next, start: watch.start,
+          through: min(watch.next + random.next() % 5, upstream.revision(of: member)))
+        {
+          respond(on: connection, .response(watch.call, .success(response.encoded())))
+          if response.canceled { return nil }
+        }
+        return watch
       }
     }
   }
 
-  // MARK: Calls
-
-  private func execute(_ call: UpstreamCall, _ rpc: RPC, _ body: UnsafeRawBufferPointer, token: String, on link: Link)
-    throws
-    -> Result<[UInt8], StatusError>
-  {
+  private func execute(
+    _ call: UpstreamCall, _ rpc: RPC, _ body: UnsafeRawBufferPointer, token: String, on connection: Connection
+  ) throws -> Result<[UInt8], StatusError> {
+    if connection.address == .foreign(denies: true) { return .failure(.permissionDenied) }
+    var header = (connection.member == nil ? upstream.foreign : upstream.current).header
     if rpc == .authenticate {
       var response = AuthenticateResponse()
-      (response.header, response.token) = (
-        (link.isForeign ? upstream.foreign : upstream.current).header, "\(upstream.token)"
-      )
+      (response.header, response.token) = (header, "\(upstream.token)")
       return .success(response.encoded())
     }
-    if link.isForeign { return .success(HeaderResponse(upstream.foreign.header).encoded()) }
+    guard let member = connection.member else { return .success(HeaderResponse(header).encoded()) }
     if options.login != nil, token != "\(upstream.token)" { return .failure(.invalidAuthToken) }
     if upstream.isRevoked { return .failure(.permissionDenied) }
     if isHostile, random.chance(perMille: 10) { return .failure(random.pick([.noLeader, .notProcessed])) }
+    if rpc == .range { return range(call, try RangeRequestView(body)) }
+    if let error = try change(call, rpc, body, on: connection) { return .failure(error) }
+    (header.revision, header.raftTerm) = (Int64(upstream.revision(of: member)), 1 + random.next() % upstream.term)
+    return .success(HeaderResponse(header).encoded())
+  }
+
+  private func range(_ call: UpstreamCall, _ request: RangeRequestView) -> Result<[UInt8], StatusError> {
+    let result = upstream.current.range(request)
+    guard call.kind == .page, let page = try? result.get().withUnsafeBytes({ try RangeResponse($0) }) else {
+      return result
+    }
+    if page.more { interruptCopy() } else { upstream.horizon = max(upstream.horizon, UInt64(request.revision)) }
+    return result
+  }
+
+  private func change(_ call: UpstreamCall, _ rpc: RPC, _ body: UnsafeRawBufferPointer, on connection: Connection)
+    throws -> StatusError?
+  {
     switch rpc {
-    case .txn: upstream.probed = max(upstream.probed, upstream.current.revision)
-    case .range: return upstream.current.range(try RangeRequestView(body))
+    case .txn:
+      upstream.probed = max(upstream.probed, upstream.current.revision)
+      upstream.lowestProbed = min(upstream.lowestProbed, upstream.current.revision)
     case .watch:
       guard case .create(let request) = try WatchRequestView(body) else { break }
-      link.watches.append((call, UInt64(request.startRevision), UInt64(request.startRevision)))
+      connection.watches.append((call, UInt64(request.startRevision), UInt64(request.startRevision)))
     case .put:
       let request = try PutRequestView(body)
       try check(clients.executed.insert([UInt8](request.value)).inserted, "a write was executed twice")
+      if upstream.isRestoreUnchecked, let store = try process?.read() {
+        let pairs = upstream.current.pairs(at: UInt64(store.header.revision))
+        try check(pairs == store.kvs, "a write was forwarded to a cluster with another history")
+      }
       upstream.current.commit([([UInt8](request.key), [UInt8](request.value))])
     case .compact:
       let revision = UInt64(try CompactionRequest(body).revision)
-      guard revision <= upstream.current.revision else { return .failure(.futureRevision) }
-      guard revision > upstream.current.compacted else { return .failure(.compacted) }
-      upstream.current.compact(to: revision)
+      guard revision <= upstream.current.revision else { return .futureRevision }
+      guard revision > upstream.current.compacted else { return .compacted }
+      upstream.compact(to: revision)
     default: break
     }
-    return .success(HeaderResponse(upstream.current.header).encoded())
-  }
-
-  // MARK: Faults
-
-  func injectFault() throws {
-    switch random.below(8) {
-    case 0: try crash()
-    case 1:
-      note("partition")
-      upstream.isReachable = false
-      link?.isCut = true
-      after(random.between(0...12_000 * Self.millisecond)) { $0.upstream.isReachable = true }
-    case 2: resetConnections()
-    case 3, 4:
-      note("compaction")
-      upstream.current.compact(to: upstream.current.revision - min(upstream.current.revision, random.next() % 4))
-    case 5:
-      note("revocation")
-      upstream.isRevoked = true
-      after(random.between(0...4_000 * Self.millisecond)) { $0.upstream.isRevoked = false }
-    case 6:
-      note("token expiry")
-      upstream.token += 1
-    default:
-      guard random.chance(perMille: 500) else { return }
-      note("restore")
-      let backup = upstream.current.revision - min(upstream.current.revision - 1, random.next() % 15)
-      upstream.histories.append(upstream.current.restored(to: backup))
-      // Responses that have arrived already are from before the restore.
-      pending.removeAll { if case .response = $0 { true } else { false } }
-      upstream.isRestoreUnnoticed = true
-      resetConnections()
-    }
-  }
-
-  private func resetConnections() {
-    guard let link else { return }
-    note("reset")
-    link.isCut = true
-    deliver(.closed(why: "connection reset"))
-  }
-
-  private func crash() throws {
-    guard process != nil else { return }
-    note("crash")
-    let survival = random.pick(SimulatedPageStore.Survival.allCases)
-    pages = pages.powerCut(survival, using: &random)
-    (process, link, pending) = (nil, nil, [])
-    clients.crashed()
-    after(random.between(0...3_000 * Self.millisecond)) { try $0.start() }
-  }
-
-  func heal() {
-    note("healing")
-    (isHostile, upstream.isReachable, upstream.isRevoked) = (false, true, false)
+    return nil
   }
 }

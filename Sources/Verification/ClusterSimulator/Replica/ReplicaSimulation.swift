@@ -2,6 +2,9 @@
 //
 // The upstream's revisions order all operations, so linearizability needs no search: a read must show the upstream's
 // keys at a revision between those of its start and its end, and a write must be executed once, within its call.
+//
+// A hostile run has overlapping faults of all kinds. A routine run has one fault at a time, of the kinds that a cluster
+// hides from its clients, and the replica must hide them too.
 import NeedletailMVCC
 import NeedletailMember
 import NeedletailMessages
@@ -12,59 +15,53 @@ package final class ReplicaSimulation {
     package let description: String
   }
 
-  /// One connection. Bytes arrive in order, or never.
-  struct Line {
-    var arrival_ns: (up: Int64, down: Int64) = (0, 0)
-  }
-
-  /// Both connections to one endpoint.
-  final class Link {
-    let isForeign: Bool
-    var lines = [Line(), Line()]
-    /// Packets are dropped silently.
-    var isCut = false
-    var token = ""
-    var isPaused = false
-    var watches: [(call: UpstreamCall, start: UInt64, next: UInt64)] = []
-
-    init(isForeign: Bool) { self.isForeign = isForeign }
-  }
-
   static let clusterID: UInt64 = 7
   static let millisecond: Int64 = 1_000_000
 
   var random: SimulatedRandom
   var queue = EventQueue<() throws -> Void>()
   let clock = ReplicaProcess.Clock()
-  var options = ReplicaOptions(endpoints: ["first", "second"])
+  var options = ReplicaOptions(endpoints: [])
   var pages = SimulatedPageStore(capacity: 4 << 20)
   var record = ReplicaRecord()
   var process: ReplicaProcess?
-  var link: Link?
+  var network = UpstreamNetwork()
   var pending: [ReplicaEvent] = []
   var upstream = SimulatedUpstream()
   var clients = ReplicaClients()
-  var isHostile = true
+  let isRoutine: Bool
+  /// Small faults occur at random. They end with the healing.
+  var isHostile: Bool
   /// How often each fault and each kind of result has occurred.
   package internal(set) var counts: [String: Int] = [:]
   private let trace: ((String) -> Void)?
 
   package init(seed: UInt64, trace: ((String) -> Void)? = nil) {
     (random, self.trace) = (SimulatedRandom(seed), trace)
+    isRoutine = random.chance(perMille: 350)
+    isHostile = !isRoutine
     if random.chance(perMille: 500) { options.login = ReplicaOptions.Login(name: "user", password: "password") }
-    if random.chance(perMille: 300) { options.endpoints.append("foreign") }
+    network = UpstreamNetwork(isRoutine: isRoutine, using: &random)
+    options.endpoints = network.urls.map { "\($0)" }
     options.unpublishedBytesMax = random.pick([600, 64 << 20])
-    options.backlogMax = random.pick([20, 100_000])
+    options.backlogMax = isRoutine ? 100_000 : random.pick([20, 100_000])
+    options.firstHistory = random.pick([0, 5, 1_000])
   }
 
   /// Runs with faults for 40 virtual seconds. The replica must then catch up, and respond to every request.
   package func run() throws {
     for _ in 0..<random.below(20) { writeDirectly() }
+    upstream.compact(to: random.next() % 20)
     try start()
-    repeatedly(every_ms: 200) { $0.writeDirectly() }
+    repeatedly(every_ms: random.pick([200, 200, 3_000])) { $0.writeDirectly() }
     repeatedly(every_ms: 150) { try $0.request() }
-    repeatedly(every_ms: 4_000) { if $0.isHostile { try $0.injectFault() } }
-    repeatedly(every_ms: 5_000) { try $0.process?.publisher.applier.checkpoint() }
+    repeatedly(every_ms: 500) { try $0.renew() }
+    repeatedly(every_ms: 5_000) { try $0.checkpoint() }
+    if isRoutine {
+      for at_s: Int64 in [4, 12, 20, 28, 36] { after(at_s * 1_000 * Self.millisecond) { $0.injectRoutineFault() } }
+    } else {
+      repeatedly(every_ms: 3_000) { if $0.isHostile { try $0.injectFault() } }
+    }
     try advance(until: { $0.queue.now_ns > 40_000 * Self.millisecond })
     heal()
     let healed_ns = queue.now_ns
@@ -94,7 +91,9 @@ package final class ReplicaSimulation {
   }
 
   /// Mostly short, and sometimes long enough to reorder much.
-  func delay_ns() -> Int64 { random.between(0...(random.chance(perMille: 50) ? 300 : 5) * Self.millisecond) }
+  func delay_ns() -> Int64 {
+    random.between(0...(random.chance(perMille: 50) ? isRoutine ? 30 : 300 : 5) * Self.millisecond)
+  }
 
   func check(_ holds: Bool, _ failure: @autoclosure () -> String) throws {
     guard holds else { throw Failure(description: "at \(queue.now_ns / Self.millisecond) ms: \(failure())") }
@@ -109,6 +108,11 @@ package final class ReplicaSimulation {
 
   func start() throws {
     process = try ReplicaProcess(pages, options, record, clusterID: Self.clusterID, seed: random.next(), clock: clock)
+    wake()
+  }
+
+  private func checkpoint() throws {
+    try process?.checkpoint()
     wake()
   }
 
@@ -129,14 +133,25 @@ package final class ReplicaSimulation {
   private func turn(_ process: ReplicaProcess) throws {
     let events = pending
     (pending, process.turn_ns) = ([], nil)
-    for case .response(let call, .success) in events where call.kind == .probe && link?.isForeign == false {
-      upstream.isRestoreUnnoticed = false
-    }
+    if isProbedFirst(in: events) { upstream.isRestoreUnnoticed = false }
     let due_ns = process.runner.turn(events, on: self) { UInt64(queue.now_ns) }
     process.runner.checkInvariants()
     try check(due_ns != nil, "the core has no deadline")
     wake(at_ns: due_ns)
     try checkResponses(process)
+  }
+
+  /// Whether the core gets a probe's result before any event that could make it give up the probe.
+  private func isProbedFirst(in events: [ReplicaEvent]) -> Bool {
+    for event in events {
+      switch event {
+      case .heard: continue
+      case .response(let call, .success):
+        return call.kind == .probe && network.connections[call.connection]?.member != nil
+      default: return false
+      }
+    }
+    return false
   }
 
   private func scheduleApply(_ process: ReplicaProcess) {
@@ -148,7 +163,9 @@ package final class ReplicaSimulation {
   private func runApplyThread(_ process: ReplicaProcess) throws {
     process.isApplyScheduled = false
     if process.unapplied.isEmpty {
-      try process.install(succeeds: !isHostile || !random.chance(perMille: 100))
+      let succeeds = !isHostile || !random.chance(perMille: 100)
+      try process.install(succeeds: succeeds)
+      if succeeds { (clients.watcher, clients.awaitsCopy) = (nil, false) }
     } else {
       try process.apply(count: 1 + random.below(20))
     }
@@ -172,14 +189,14 @@ extension ReplicaSimulation: ReplicaHost {
   package func perform(_ effect: ReplicaEffect) {
     guard let process else { return }
     switch effect {
-    case .connect(let endpoint): connect(isForeign: options.endpoints[endpoint] == "foreign")
-    case .disconnect: (link, pending) = (nil, [])
-    case .useToken(let token): link?.token = token
+    case .connect(let id, let endpoint): connect(id, to: endpoint)
+    case .close(let id): close(id)
+    case .useToken(let id, let token): network.connections[id]?.token = token
     case .send(let call, let rpc, let body): send(call, rpc, body)
-    case .cancel(let call): link?.watches.removeAll { $0.call == call }
-    case .pauseEvents(let isPaused):
+    case .cancel(let call): network.connections[call.connection]?.watches.removeAll { $0.call == call }
+    case .pause(let id, let isPaused):
       if isPaused { note("pause") }
-      link?.isPaused = isPaused
+      network.connections[id]?.isPaused = isPaused
       sendEvents()
     case .storePage(let call, let page, let revision):
       if let revision { process.copy = (revision, []) }
@@ -192,7 +209,10 @@ extension ReplicaSimulation: ReplicaHost {
     case .install:
       process.mustInstall = true
       scheduleApply(process)
-    case .save(let record): self.record = record
+    case .checkpoint: after(delay_ns()) { try $0.checkpoint() }
+    case .save(let record):
+      checkChange(to: record, process)
+      self.record = record
     case .log(let record): note(record.message, record.fields.map { "\($0)=\($1)" }.joined(separator: " "))
     case .apply, .respond, .grantReads, .publish, .exit: preconditionFailure("unexpected effect")
     }

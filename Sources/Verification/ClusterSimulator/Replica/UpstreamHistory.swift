@@ -66,18 +66,21 @@ struct UpstreamHistory {
     return .success(response.encoded())
   }
 
-  /// The next response of a watch that began at `start`, with at most `count` revisions. Nil if it has nothing to send.
-  func watch(from next: inout UInt64, start: UInt64, count: UInt64) -> WatchResponse? {
+  /// The next response of a watch that began at `start`, with no revision after `end`. Nil if it has nothing to send.
+  func watch(from next: inout UInt64, start: UInt64, through end: UInt64) -> WatchResponse? {
     var response = WatchResponse()
     response.header = header
     guard next >= compacted else {
       (response.canceled, response.compactRevision) = (true, Int64(compacted))
       return response
     }
-    guard next <= revision else { return nil }
-    for at in next..<min(next + count, revision + 1) {
-      // etcd before 3.4.36 omits the deletions of the compacted revision. A replica avoids that only for the first.
-      response.events += events[Int(at)].filter { at != start || at != compacted || $0.kind != .delete }
+    guard next <= min(end, revision) else { return nil }
+    for at in next...min(end, revision) {
+      // Of the compacted revision, etcd before 3.4.36 has only the puts that remain. A replica allows for that only in the
+      // first revision.
+      response.events += events[Int(at)].filter {
+        at != start || at != compacted || states[Int(at)][$0.kv.key] == $0.kv
+      }
       next += 1
     }
     return response
