@@ -56,6 +56,7 @@ class MockUpstream:
         # One event for each revision from 2 on.
         self.events: list[Message] = []
         self.watches: list[Call] = []
+        self.term = 2
         # Each applies to the next response of its kind: Txn, Range, Put, or a Watch response with events.
         self.faults: dict[str, Fault] = {}
         self._peers: set[socket.socket] = set()
@@ -92,7 +93,7 @@ class MockUpstream:
             self._silenced |= self._peers
 
     def _respond(self, call: Call, kind: str, **fields: object) -> None:
-        response = {"header": {"cluster_id": CLUSTER_ID, "member_id": 1, "revision": self.revision, "raft_term": 2}} | fields
+        response = {"header": {"cluster_id": CLUSTER_ID, "member_id": 1, "revision": self.revision, "raft_term": self.term}} | fields
         fault = None if "created" in fields else self.faults.pop(kind, None)
         data = fault(response) if fault else encode(kind, response)
         if data and call.peer not in self._silenced:

@@ -11,7 +11,7 @@ from harness.grpc import Connection
 from harness.testbed import wait_for
 
 from replica.mock import CLUSTER_ID, DELETE, Fault, MockUpstream, encode, framed
-from replica.testbed import ALL, KEY, Replica, ReplicaTestbed
+from replica.testbed import ALL, FIRST_COPY_DISTANCE, KEY, Replica, ReplicaTestbed
 
 COPYING, UNAVAILABLE = "taking a base copy of the upstream", "the upstream is unavailable"
 # A length prefix just above the replica's limit, and the beginning of such a message.
@@ -91,7 +91,8 @@ def test_stored_revision_differs_after_a_reconnection(mock: MockUpstream, replic
     mock.events[-1]["kv"]["value"] = b"rewritten"
     mock.put(b"last", b"1")
     replica.reconnect()
-    replica.wait_for_log(COPYING, "differs")
+    replica.wait_for_log("the upstream was restored from a backup", "revision 3 differs")
+    replica.wait_for_log(COPYING, "was restored")
     assert_recovers(replica, mock)
 
 
@@ -111,6 +112,9 @@ PAGE_FAULTS: dict[str, tuple[Fault, str]] = {
 
 @pytest.mark.parametrize("name", PAGE_FAULTS)
 def test_page_of_the_base_copy(testbed: ReplicaTestbed, mock: MockUpstream, name: str) -> None:
+    # The first base copy then has both keys of the fixture.
+    for _ in range(FIRST_COPY_DISTANCE):
+        mock.put(b"later", b"1")
     mock.faults["Range"], logged = PAGE_FAULTS[name]
     replica = testbed.plan_replica(mock.port)
     replica.start()
@@ -143,7 +147,7 @@ def test_silent_watch_makes_no_read_stale(mock: MockUpstream, replica: Replica) 
     mock.faults["Watch"] = lambda _: b""
     mock.put(KEY, b"new")
     assert replica.read(KEY) == b"new"
-    replica.wait_for_log(UNAVAILABLE, "no response for 5 s")
+    replica.wait_for_log("the upstream is slow")
     assert replica.copies() == 1
 
 
@@ -169,7 +173,8 @@ def test_write_without_a_response_is_not_sent_again(mock: MockUpstream, replica:
 
     mock.faults["Put"] = fall_silent
     assert replica.put(KEY, b"once", timeout=60).status == 503
-    replica.wait_for_log(UNAVAILABLE, "no response for 5 s")
+    # An overdue probe causes new connections, even to the only URL.
+    replica.wait_for_log("the upstream is slow")
     replica.write(b"last")
     assert_recovers(replica, mock)
     assert [event["kv"]["value"] for event in mock.events].count(b"once") == 1

@@ -108,7 +108,7 @@ def test_without_the_upstream(testbed: ReplicaTestbed, etcd: Node) -> None:
     assert replica.read_local(KEY, timeout=60).value == b"old"
     assert wait_for("the restarted replica to serve", lambda: restarted.read_local(KEY)).value == b"old"
     wait_for("no leader", lambda: replica.metric("etcd_server_has_leader") == 0)
-    lag = wait_for("a lag", lambda: (seconds := replica.metric("needletail_replica_lag_seconds") or 0) >= 3 and seconds)
+    lag = wait_for("a lag", lambda: (seconds := replica.metric("needletail_replica_lag_seconds") or 0) >= 5 and seconds)
     pages = {"/livez": 200, "/health?serializable=true": 200, "/readyz": 503, "/health": 503}
     with ThreadPoolExecutor(len(pages)) as pool:
         assert dict(zip(pages, pool.map(lambda path: replica.get(path)[0], pages))) == pages
@@ -229,6 +229,8 @@ def test_restored_upstream(testbed: ReplicaTestbed, etcd: Node) -> None:
     copy_directory(Path(etcd.directory), backup)
     etcd.start()
     etcd.write(KEY, b"lost")
+    # The replica's history then begins after the difference.
+    compact(etcd, revision(etcd.write(b"same")))
     replica = testbed.replica(etcd.port)
     last = revision(replica.write(b"same"))
     etcd.kill()
@@ -239,25 +241,30 @@ def test_restored_upstream(testbed: ReplicaTestbed, etcd: Node) -> None:
     assert not replica.call("kv/range", {"key": KEY}, timeout=BRIEFLY)
     assert replica.read_local(KEY, timeout=60).value == b"lost"
     assert replica.stop() == 0
-    # Revision and last event now equal the replica's, so only its saved state shows the restore.
+    # The revision and all events that the replica can compare now equal its own, so only its saved state shows the restore.
     etcd.write(KEY, b"rewritten")
+    etcd.write(b"same")
     assert revision(etcd.write(b"same")) == last
+    # A start that takes no copy must keep that state, although the revisions are equal.
+    replica.relay.cut(True)
+    assert replica.start().wait_until_started()
+    replica.kill()
+    replica.reconnect()
     replica.start()
-    replica.wait_for_log("the upstream was restored from a backup")
-    assert not replica.call("kv/range", {"key": KEY}, timeout=BRIEFLY)
-    assert replica.copies() == 0
-    etcd.write(b"higher")
+    assert (replica.read(KEY), replica.copies()) == (b"rewritten", 1)
     assert_same_keys(replica, etcd)
     assert replica.stop() == 0
     replica.start()
+    etcd.write(b"higher")
     assert_same_keys(replica, etcd)
     assert replica.copies() == 0
 
 
 def test_cascade(testbed: ReplicaTestbed, etcd: Node) -> None:
+    base = current_revision(etcd)
+    compact(etcd, base)
     first = testbed.replica(etcd.port)
     second = testbed.replica(first.port)
-    base = current_revision(etcd)
     # Both are at their base copy, for whose revision the first has no events. That must not make the second copy again.
     for _ in during(1):
         assert second.read(KEY) == b"old"

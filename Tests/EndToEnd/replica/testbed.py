@@ -1,24 +1,31 @@
 """Replicas and their upstreams, and ways to compare them."""
 
 import itertools
+import shutil
+import signal
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import Any
 
 import launcher
 from dropin.calls import SCHEMA, Message
-from harness import prefix_end
+from harness import Client, prefix_end
 from harness.grpc import Connection
 from harness.ports import Ports
-from harness.testbed import HOST, PASSWORD, TIMEOUT, Node, Response, Testbed, wait_for
+from harness.testbed import HOST, PASSWORD, TIMEOUT, Node, Response, Testbed, copy_directory, wait_for
+
+from replica.proxy import WithholdingProxy
 
 KEY = b"key"
 ALL: Message = {"key": b"\0", "range_end": b"\0"}
 # How long a request that must not succeed is given. A slow machine weakens the check but cannot fail it.
 BRIEFLY = 0.5
+# A replica takes its first base copy this many revisions back.
+FIRST_COPY_DISTANCE = 1000
+REQUIRES_LEADER = ("hasleader", "true")
 
 
 def prefix(start: bytes) -> Message:
@@ -50,6 +57,13 @@ def fill(node: Node, start: bytes, count: int, value: bytes = b"1") -> None:
     # etcd accepts 128 operations in a transaction.
     for first in range(0, count, 100):
         commit(node, *(put(b"%s%05d" % (start, number), value) for number in range(first, min(first + 100, count))))
+
+
+def advance(member: Node, revisions: int) -> int:
+    """Adds this many revisions to a Needletail member, and returns the last."""
+    with Client(member.port) as client:
+        client.put_all({b"/advance/%05d" % number: b"1" for number in range(revisions)})
+    return current_revision(member)
 
 
 def compact(node: Node, at: int) -> None:
@@ -102,6 +116,36 @@ def writing(node: Node) -> Iterator[None]:
         writer.result()
 
 
+@contextmanager
+def frozen(node: Node) -> Iterator[None]:
+    """The kernel still accepts connections to the stopped process."""
+    node.send_signal(signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        node.send_signal(signal.SIGCONT)
+
+
+def back_up(member: Node) -> Path:
+    """Restarts the member, and returns a copy of its data directory."""
+    backup = member.folder / f"{member.name}.backup"
+    member.kill()
+    copy_directory(member.data, backup)
+    member.start()
+    member.read(KEY)
+    return backup
+
+
+def restore(member: Node, backup: Path) -> None:
+    """Starts the member from a copy of a data directory, which keeps the cluster ID."""
+    if member.was_started:
+        member.kill()
+        shutil.rmtree(member.data)
+    copy_directory(backup, member.data)
+    member.start()
+    member.read(KEY)
+
+
 def comparable(response: Response) -> Message:
     """A response without the member ID and the term, which are a replica's own."""
     header = response.body.get("header", {})
@@ -112,6 +156,11 @@ def comparable(response: Response) -> Message:
 
 def assert_same_keys(replica: Node, upstream: Node) -> None:
     assert comparable(replica.read_all()) == comparable(upstream.read_all())
+
+
+def wait_until_accepted(replica: Node) -> None:
+    """A new replica writes this file after a checkpoint, and may serve before that."""
+    wait_for("the accepted identity", (replica.data / "member/access").exists, pause=0.002)
 
 
 class Replica(Node):
@@ -132,14 +181,13 @@ class Replica(Node):
 class Watch:
     """One watch over gRPC. Its responses are read only when a test waits for them."""
 
-    def __init__(self, connection: Connection, request: Message, token: str) -> None:
+    def __init__(self, connection: Connection, request: Message, headers: Sequence[tuple[str, str]]) -> None:
         self.connection = connection
         self.responses: list[Message] = []
         self.events: list[Message] = []
         self.is_over = False
         self.stream = connection.start(
-            SCHEMA.methods["Watch.Watch"][0], SCHEMA.encode("WatchRequest", {"create_request": request}), end=False,
-            headers=[("token", token)] if token else ())
+            SCHEMA.methods["Watch.Watch"][0], SCHEMA.encode("WatchRequest", {"create_request": request}), end=False, headers=headers)
         self._read()
 
     def _read(self) -> None:
@@ -174,13 +222,21 @@ class ReplicaTestbed(Testbed):
 
     def upstream(self, kind: str, *flags: str) -> Node:
         """Starts a single member of `etcd` or `needletail`, in which KEY has the value `old`."""
-        [node] = self.plan(1, Path(launcher.etcd()) if kind == "etcd" else None)
-        if kind == "etcd":
-            node.flags.remove("--reactors=1")
+        [node] = self.plan_upstream(kind, 1)
         node.flags += flags
         node.start()
         node.write(KEY, b"old")
         return node
+
+    def plan_upstream(self, kind: str, count: int) -> list[Node]:
+        """The members of a new cluster of `etcd` or `needletail`, not started."""
+        nodes = self.plan(count, Path(launcher.etcd()) if kind == "etcd" else None)
+        for node in nodes if kind == "etcd" else ():
+            node.flags.remove("--reactors=1")
+        return nodes
+
+    def proxy(self, upstream: Node) -> WithholdingProxy:
+        return self.cleanup.enter_context(closing(WithholdingProxy(upstream.port)))
 
     def plan_replica(self, upstream_port: int, user: str = "") -> Replica:
         """A replica that is not started."""
@@ -193,15 +249,24 @@ class ReplicaTestbed(Testbed):
         return node
 
     def replica(self, upstream_port: int, user: str = "") -> Replica:
-        """Starts a replica and waits until it has its base copy."""
+        """Starts a replica and waits until it serves, and would also do so after a restart without its upstream."""
         node = self.plan_replica(upstream_port, user)
         node.start()
         node.read(KEY, node.login(user) if user else "")
+        wait_until_accepted(node)
         return node
 
-    def watch(self, node: Node, keys: Message = ALL, token: str = "", **options: Any) -> Watch:
+    def replica_of(self, *urls: str) -> Replica:
+        """Like `replica`, but without the relay."""
+        node = self.plan_replica(0).replicate(*urls).start()
+        node.read(KEY)
+        wait_until_accepted(node)
+        return node
+
+    def watch(self, node: Node, keys: Message = ALL, token: str = "", requires_leader: bool = False, **options: Any) -> Watch:
         """Returns after the first response."""
-        return Watch(self.cleanup.enter_context(Connection(node.port)), keys | options, token)
+        headers = ([("token", token)] if token else []) + ([REQUIRES_LEADER] if requires_leader else [])
+        return Watch(self.cleanup.enter_context(Connection(node.port)), keys | options, headers)
 
     def assert_same_events(self, replica: Node, upstream: Node, first: int) -> None:
         """Compares all events from that revision on, with their previous values."""
