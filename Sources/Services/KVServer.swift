@@ -82,8 +82,10 @@ package final class KVServer: Service {
   package enum RangeOutcome: Sendable {
     /// The output holds the response message.
     case appended
-    /// The response is too large or too expensive to build at once. Discard the output and use `rangeStream`.
+    /// The response is too large to build at once. Discard the output and use `rangeStream`.
     case tooLarge
+    /// The same for a scan that is too long. Its response may be small.
+    case tooLong
   }
 
   /// Serves a RangeRequest from the view and appends the response message. On a single member, linearizable and
@@ -146,7 +148,7 @@ package final class KVServer: Service {
   private func outcome(of error: MVCCError) throws(StatusError) -> RangeOutcome {
     switch error {
     case .responseTooLarge(let limit) where limit < store.responseLimit: return .tooLarge
-    case .scanLimitExceeded: return .tooLarge
+    case .scanLimitExceeded: return .tooLong
     default: throw StatusError(error)
     }
   }

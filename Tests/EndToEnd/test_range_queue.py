@@ -187,6 +187,17 @@ def test_small_range_is_served_while_all_slots_are_held(node: Node, connect: Con
         assert len(client.call(RANGE, LIST | {"keys_only": True}).pairs()) == LIST_KEYS
 
 
+def test_long_scan_with_a_small_response_is_served_while_all_slots_are_held(node: Node, stack: ExitStack) -> None:
+    keys = 40_000
+    with Native(node) as writer:
+        writer.put_all(random_values(b"scan/", keys, 1))
+    with holding_slots(node):
+        for connect in FRONTENDS:
+            # The filter rejects every key.
+            call = stack.enter_context(connect(node)).call(RANGE, prefix(b"scan/") | {"max_mod_revision": 1})
+            assert (call.code, call.pairs()) == (OK, [])
+
+
 @each_binary_frontend
 @pytest.mark.parametrize("method", [RANGE, RANGE_STREAM])
 def test_small_range_overtakes_a_waiting_one_on_its_connection(node: Node, connect: Connect, method: str) -> None:

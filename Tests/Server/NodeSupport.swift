@@ -183,7 +183,7 @@ final class RunningNode {
         request.rangeEnd = end
         adjust(&request)
         try request.encoded().withUnsafeBytes { body in
-          guard try node.server.range(view, body, into: &out) == .tooLarge else { return }
+          guard try node.server.range(view, body, into: &out) != .appended else { return }
           let stream = try node.server.rangeStream(body, .measured)
           while try !stream.measure(entriesMax: 100) {}
           while try !stream.write(into: &out, bytesMax: 1000) {}

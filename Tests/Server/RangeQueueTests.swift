@@ -40,6 +40,18 @@ struct RangeQueueTests {
     }
   }
 
+  @Test mutating func longScansPassTheQueueWithoutDelayingIt() {
+    fillSlots()
+    submit(Request(1))
+    let scans = (0..<RangeLimits.scanSlots).map { Request(2 + $0) }
+    for scan in scans { queue.run(scan, of: scan.client, .scan) }
+    #expect(!queue.hasSlot(for: Request(100).client, .scan))
+    remove(scans[0])
+    #expect(queue.hasSlot(for: Request(100).client, .scan) && !queue.hasNext)
+    remove(queue.running[0])
+    #expect(queue.hasNext)
+  }
+
   @Test(arguments: [false, true]) mutating func oneConnectionLeavesSlotsForOthers(isMultiplexed: Bool) {
     for _ in 0..<100 { submit(Request(1, isMultiplexed: isMultiplexed)) }
     #expect(queue.running.count == (isMultiplexed ? RangeLimits.slotsPerConnection : 1))

@@ -140,6 +140,7 @@ private func count(_ number: some BinaryInteger) -> String {
       "Unread responses per connection": size(reactor.outputBacklog),
       "Incomplete requests and unread responses of all clients": sixteenth(Configuration.clientBufferBytesMax),
       "Running ranges over \(size(node.inlineResponseLimit)) per reactor": count(RangeLimits.slots),
+      "Running long scans per reactor, in addition": count(RangeLimits.scanSlots),
       "Running large ranges per gRPC connection": count(RangeLimits.slotsPerConnection),
       "Waiting large ranges per reactor": count(RangeLimits.places),
       "Waiting large ranges per connection": count(RangeLimits.placesPerConnection),

@@ -12,13 +12,13 @@ import NeedletailServices
 import NeedletailTransport
 
 /// The result of dispatching a call.
-enum CallOutcome {
+enum CallOutcome: Equatable {
   /// The response message is in the connection's output.
   case responded
   /// Another thread will respond to the reply address.
   case deferred
-  /// The range response is too large to build in one piece. The frontend sends it in chunks.
-  case tooLarge
+  /// The range response cannot be built in one piece. The frontend sends it in chunks.
+  case chunked(RangeKind)
 }
 
 struct Calls {
@@ -156,7 +156,7 @@ struct Calls {
   @inline(__always)
   var isMemoryShort: Bool { memory.isExhausted }
 
-  /// Dispatches a unary call. After an error or `tooLarge`, the caller must truncate the output. `cuts` gives the frame
+  /// Dispatches a unary call. After an error or `chunked`, the caller must truncate the output. `cuts` gives the frame
   /// boundaries, for a frontend that has a range response written in place.
   @inline(__always)
   mutating func respond(
@@ -169,8 +169,9 @@ struct Calls {
     let (before, atOnce) = (connection.pointee.output.count, atOnce)
     switch try server.range(view, body, cuts: cuts, atOnce: atOnce, into: &connection.pointee.output) {
     // Even a single key-value pair can exceed the limit.
-    case .appended: return connection.pointee.output.count &- before <= atOnce ? .responded : .tooLarge
-    case .tooLarge: return .tooLarge
+    case .appended: return connection.pointee.output.count &- before <= atOnce ? .responded : .chunked(.large)
+    case .tooLarge: return .chunked(.large)
+    case .tooLong: return .chunked(.scan)
     }
   }
 

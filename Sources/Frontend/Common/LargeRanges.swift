@@ -47,12 +47,12 @@ extension Calls {
   /// Opens the chunked response of an admitted call, or queues it. `id` identifies the call on its connection. The
   /// frontend must remove the result from `ranges` before the connection is freed.
   mutating func beginRange(
-    _ call: Call, _ form: RangeStream.Form, _ connection: ConnectionPointer, id: UInt32
+    _ call: Call, _ kind: RangeKind, _ form: RangeStream.Form, _ connection: ConnectionPointer, id: UInt32
   ) throws(StatusError) -> ChunkedRange {
     let range = ChunkedRange(call, form, connection, id: id)
-    if ranges.queue.hasSlot(for: range.client) {
+    if ranges.queue.hasSlot(for: range.client, kind) {
       try open(range, call.body)
-      ranges.queue.run(range, of: range.client)
+      ranges.queue.run(range, of: range.client, kind)
     } else {
       range.request.append(call.body)
       range.token = NativeStreams.of(connection)?.token ?? []
@@ -92,9 +92,10 @@ extension Calls {
     try server.checkKeyOrder(body)
     let limit = min(atOnce, ranges.queue.hasSlot(for: RangeClient(connection)) ? ChunkedRange.chunkBytes : 4 << 20)
     let field = connection.pointee.output.openRangeField()
-    guard try server.range(view, body, atOnce: limit, into: &connection.pointee.output) == .appended,
-      connection.pointee.output.count - field <= limit
-    else { return .tooLarge }
+    let outcome = try server.range(view, body, atOnce: limit, into: &connection.pointee.output)
+    guard outcome == .appended, connection.pointee.output.count - field <= limit else {
+      return .chunked(outcome == .tooLong ? .scan : .large)
+    }
     connection.pointee.output.closeRangeField(at: field)
     return .responded
   }

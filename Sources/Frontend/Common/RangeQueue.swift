@@ -5,6 +5,8 @@ import NeedletailMessages
 enum RangeLimits {
   /// A running range holds a slot, and with it a snapshot and some chunks.
   static var slots: Int { 64 }
+  /// In addition, for long scans whose responses may be small.
+  static var scanSlots: Int { 32 }
   /// One slow connection must leave slots for others.
   static var slotsPerConnection: Int { 48 }
   /// A waiting request takes one place, and another for each KiB that it holds.
@@ -15,6 +17,13 @@ enum RangeLimits {
   static var unread_ms: UInt64 { 2_000 }
   /// The interval between checks for expired requests and unread responses.
   static var check_ms: UInt64 { 200 }
+}
+
+/// Why a range is not served at once.
+enum RangeKind {
+  case large
+  /// It scans many records, as a count or a page at a past revision may.
+  case scan
 }
 
 /// The connection of a request.
@@ -39,16 +48,24 @@ struct RangeQueue<Request: AnyObject> {
   private var turns: [RangeClient] = []
   private var places = 0
   private(set) var running: [Request] = []
+  /// The running requests that hold a scan slot.
+  private var scans: Set<ObjectIdentifier> = []
 
   var isEmpty: Bool { lines.isEmpty }
-  var hasNext: Bool { !turns.isEmpty && running.count < RangeLimits.slots }
+  var hasNext: Bool { !turns.isEmpty && running.count - scans.count < RangeLimits.slots }
   var waiting: [Request] { lines.keys.flatMap(waiting(of:)) }
 
   func waiting(of client: RangeClient) -> [Request] { lines[client]?.waiting.map(\.request) ?? [] }
 
   /// Whether a new request may run without waiting.
-  func hasSlot(for client: RangeClient) -> Bool {
-    turns.isEmpty && running.count < RangeLimits.slots && lines[client]?.slots ?? 0 < client.slotsMax
+  func hasSlot(for client: RangeClient, _ kind: RangeKind = .large) -> Bool {
+    if kind == .scan, hasScanSlot(for: client) { return true }
+    return turns.isEmpty && running.count - scans.count < RangeLimits.slots
+      && lines[client]?.slots ?? 0 < client.slotsMax
+  }
+
+  private func hasScanSlot(for client: RangeClient) -> Bool {
+    scans.count < RangeLimits.scanSlots && (client.isMultiplexed || lines[client]?.slots ?? 0 == 0)
   }
 
   /// Whether a waiting request would run if the client lost a slot. A connection that is not multiplexed is closed
@@ -57,8 +74,9 @@ struct RangeQueue<Request: AnyObject> {
     !turns.isEmpty || (client.isMultiplexed && lines[client]?.waiting.isEmpty == false)
   }
 
-  mutating func run(_ request: Request, of client: RangeClient) {
-    assert(hasSlot(for: client))
+  mutating func run(_ request: Request, of client: RangeClient, _ kind: RangeKind = .large) {
+    assert(hasSlot(for: client, kind))
+    if kind == .scan, hasScanSlot(for: client) { scans.insert(ObjectIdentifier(request)) }
     running.append(request)
     change(client) { $0.slots += 1 }
   }
@@ -90,6 +108,7 @@ struct RangeQueue<Request: AnyObject> {
   mutating func remove(_ request: Request, of client: RangeClient) {
     if let at = running.firstIndex(where: { $0 === request }) {
       running.remove(at: at)
+      scans.remove(ObjectIdentifier(request))
       change(client) { $0.slots -= 1 }
     } else if let at = lines[client]?.waiting.firstIndex(where: { $0.request === request }) {
       change(client) { $0.places -= $0.waiting.remove(at: at).places }

@@ -7,10 +7,10 @@ import NeedletailTransport
 extension GRPCFrontend {
   @inline(never)
   mutating func beginRange(
-    _ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ call: Call
+    _ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ call: Call, _ kind: RangeKind
   ) throws(StatusError) {
     let range = try calls.beginRange(
-      call, call.rpc == .rangeStream ? .pieces : .measured, session.connection, id: stream.pointee.id)
+      call, kind, call.rpc == .rangeStream ? .pieces : .measured, session.connection, id: stream.pointee.id)
     let entry = GRPCStream(call.rpc, startedAt_ns: call.startedAt_ns, responses: nil)
     entry.chunks = .range(range)
     entry.own(stream)

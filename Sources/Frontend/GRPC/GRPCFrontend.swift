@@ -249,10 +249,10 @@ struct GRPCFrontend: Frontend {
       case .deferred:
         session.dropMessage(start)
         if _slowPath(call.rpc.isPatient) { GRPCStream(parked: reply, call).own(stream) }
-      case .tooLarge:
+      case .chunked(let kind):
         session.dropMessage(start)
         at = nil
-        try beginRange(&calls, session, stream, call)
+        try beginRange(&calls, session, stream, call, kind)
       }
     } catch {
       if let at { session.dropMessage(at) }

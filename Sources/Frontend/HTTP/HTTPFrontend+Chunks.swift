@@ -5,9 +5,9 @@ import NeedletailTransport
 
 extension HTTPFrontend {
   mutating func beginRange(
-    _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange, _ call: Call
+    _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange, _ call: Call, _ kind: RangeKind
   ) throws(StatusError) {
-    let range = try calls.beginRange(call, .pieces, connection, id: exchange.number)
+    let range = try calls.beginRange(call, kind, .pieces, connection, id: exchange.number)
     exchange.phase = .chunks(range)
     guard !range.isWaiting else { return connection.pointee.deferResponse() }
     beginStreaming(connection)

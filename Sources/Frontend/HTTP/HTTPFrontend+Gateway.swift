@@ -115,9 +115,9 @@ extension HTTPFrontend {
         end(&calls, connection, exchange, reply.bytes)
         calls.finish(call, .ok, responseBytes: size, connection)
       case .deferred: break
-      case .tooLarge:
+      case .chunked(let kind):
         connection.pointee.output.truncate(to: mark)
-        try beginRange(&calls, connection, exchange, call)
+        try beginRange(&calls, connection, exchange, call, kind)
       }
     } catch {
       connection.pointee.output.truncate(to: mark)

@@ -54,9 +54,10 @@ final class ChunkedResponse {
 extension NativeFrontend {
   @inline(never)
   mutating func beginChunks(
-    _ calls: inout Calls, _ call: Call, _ connection: ConnectionPointer, stream: UInt32
+    _ calls: inout Calls, _ call: Call, _ kind: RangeKind, _ connection: ConnectionPointer, stream: UInt32
   ) throws(StatusError) {
-    let range = try calls.beginRange(call, call.rpc == .rangeStream ? .pieces : .measured, connection, id: stream)
+    let form: RangeStream.Form = call.rpc == .rangeStream ? .pieces : .measured
+    let range = try calls.beginRange(call, kind, form, connection, id: stream)
     // The connection's later requests are served while the range waits.
     guard !range.isWaiting else { return connection.pointee.deferResponse() }
     advance(&calls, beginResponse(range), connection)

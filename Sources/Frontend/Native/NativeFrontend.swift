@@ -161,7 +161,7 @@ struct NativeFrontend: Frontend {
         let size = connection.pointee.output.count &- mark
         calls.finish(call, .ok, responseBytes: size, connection)
       case .deferred: break
-      case .tooLarge: try beginChunks(&calls, call, connection, stream: frame.header.stream)
+      case .chunked(let kind): try beginChunks(&calls, call, kind, connection, stream: frame.header.stream)
       }
     } catch {
       connection.pointee.output.truncate(to: mark)
