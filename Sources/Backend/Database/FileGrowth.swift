@@ -39,7 +39,8 @@ final class FileGrowth: @unchecked Sendable {
     let step: UInt64 = 2 << 20
     let size = store.size
     let wanted = UInt64(count) << geometry.shift
-    let generous = max(wanted, min(size / 32, 8 << 20))
+    // Clearing 8 MiB takes milliseconds, during which a reader on the same CPU waits too.
+    let generous = store.growsInMemory ? wanted : max(wanted, min(size / 32, 8 << 20))
     // Each new group takes two of the new pages for its bitmaps.
     let needed = size + generous + UInt64(4 * geometry.pageSize)
     let unit = min(step, max(store.initialSize, 1 << (UInt64.bitWidth - (needed - 1).leadingZeroBitCount)))

@@ -433,6 +433,8 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     guard fsync(descriptor) == 0 else { throw .io(operation: "fsync", errno: errno, offset: 0) }
   }
 
+  var growsInMemory: Bool { fileSystem == .tmpfs }
+
   func grow(to newSize: UInt64) throws(DatabaseError) {
     guard newSize > size else { return }
     guard newSize <= capacity else { throw .noSpace(bytes: newSize - size) }

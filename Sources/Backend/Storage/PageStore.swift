@@ -29,6 +29,8 @@ package protocol PageStore: AnyObject, Sendable {
   /// The size of a new store: a power of two, at most 2 MiB. A store below 2 MiB grows to powers of two, of at least
   /// this size.
   var initialSize: UInt64 { get }
+  /// Whether growing allocates and clears memory, so that its time depends on the size.
+  var growsInMemory: Bool { get }
   /// Whether an overwrite has failed for lack of space, as it can when blocks are shared or copied on write.
   var rejectsOverwrites: Bool { get }
   /// Whether a background thread may call `publish`, provided that the writer does not write or resize meanwhile.
@@ -64,6 +66,7 @@ package protocol PageStore: AnyObject, Sendable {
 
 extension PageStore {
   package var initialSize: UInt64 { 2 << 20 }
+  package var growsInMemory: Bool { false }
   package var hasOldMappings: Bool { false }
   package func unmapOldMappings() {}
   package func startReading(offset: Int, count: Int) {}
