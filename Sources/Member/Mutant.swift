@@ -45,6 +45,7 @@ enum Mutant: String, CaseIterable, Sendable {
   case replicaTrustsAnyCluster
   case replicaTrustsBeforeComparison
   case replicaTrustsWithoutWatch
+  case replicaTrustsWatchAfterOutage
   case replicaComparesOneRevision
   case replicaExpectsCompactedEvents
   case replicaAwaitsCompacted

@@ -14,7 +14,7 @@ import Testing
       "crash", "partition", "compaction", "revocation", "token expiry", "restore", "gap", "pause", "write",
       "linearizable read", "watcher canceled as compacted", "installed a base copy", "the upstream denies access",
       "the upstream was restored from a backup", "restore that has caught up", "frozen member", "lagging member",
-      "election", "restart of a member", "GOAWAY", "the upstream is slow", "renewal",
+      "election", "restart of a member", "GOAWAY", "the upstream is slow", "renewal", "restore behind a proxy",
     ]
     #expect(expected.filter { counts[$0] == nil } == [])
   }

@@ -30,6 +30,7 @@ from harness.servers import ROOT
 from harness.users import Caller, enable_users
 from harness.web import metric
 from launcher import FAST_ELECTIONS, etcd
+from replica.testbed import wait_until_accepted
 
 SITE = os.environ.get("NEEDLETAIL_SITE") or os.path.join(ROOT, ".build-test/python/site")
 LIBRARY = os.environ.get("NEEDLETAIL_LIB") or os.path.join(ROOT, ".build-lib")
@@ -58,7 +59,9 @@ def replica_of(launcher, port):
 
 @pytest.fixture
 def replica(launcher, upstream):
-    return replica_of(launcher, upstream.port).start(SHARED).ready()
+    node = replica_of(launcher, upstream.port).start(SHARED).ready()
+    wait_until_accepted(node)
+    return node
 
 
 def put(node, key, value, **more):
@@ -258,10 +261,57 @@ def test_a_stopped_and_restarted_replica(needletail, upstream, replica):
     pytest.raises(needletail.UnavailableError, needletail.LocalStore, replica.data)
 
 
+def test_reads_continue_across_a_clean_restart(needletail, upstream, replica):
+    put(replica, b"k", b"second")
+    done = threading.Event()
+    with needletail.LocalStore(replica.data, 3600) as strict, needletail.LocalStore(replica.data, None) as lenient:
+        def outcomes():
+            seen = set()
+            while not done.wait(0.0005):
+                seen |= {outcome(strict), outcome(lenient)}
+            return seen
+
+        with ThreadPoolExecutor() as pool:
+            reader = pool.submit(outcomes)
+            try:
+                replica.stop()
+                replica.start(SHARED).ready()
+                replica.stop()
+                upstream.kill()
+                assert replica.start(SHARED).wait_until_started()
+                assert outcome(strict) == outcome(lenient) == b"second"
+            finally:
+                done.set()
+            assert reader.result() == {b"second"}
+
+
+def test_a_restart_does_not_renew_the_confirmation(needletail, upstream, replica):
+    with needletail.LocalStore(replica.data, 1) as strict, needletail.LocalStore(replica.data, None) as lenient:
+        replica.stop()
+        upstream.kill()
+        assert becomes(strict, "StaleError")
+        assert replica.start(SHARED).wait_until_started()
+        assert (outcome(strict), outcome(lenient)) == ("StaleError", b"v")
+
+
+def test_a_start_with_another_identity_ends_the_reads(needletail, upstream, replica, tmp_path):
+    (tmp_path / "password").write_text("secret")
+    with needletail.LocalStore(replica.data, None) as store:
+        replica.stop()
+        upstream.kill()
+        assert outcome(store) == b"v"
+        assert replica.start(SHARED, "--replica-user=other", f"--replica-password-file={tmp_path}/password").wait_until_started()
+        assert outcome(store) == "UnavailableError"
+
+
 def test_a_restart_without_the_upstream_is_stale(needletail, upstream, replica):
+    """The start without --local-reads ends the reads, and discards the confirmation that a restart would keep."""
     with needletail.LocalStore(replica.data, 3600) as strict, needletail.LocalStore(replica.data, None) as lenient:
         replica.stop()
         upstream.kill()
+        assert replica.start().wait_until_started()
+        assert outcome(strict) == outcome(lenient) == "UnavailableError"
+        replica.stop()
         replica.start(SHARED)
         assert becomes(strict, "StaleError") and outcome(lenient) == b"v"
 

@@ -2,13 +2,19 @@
 import NeedletailMVCC
 
 struct BaseCopy {
+  enum Step: Equatable {
+    /// A copy that is older than its probe first reads the revision before its own. That shows whether a watch can start
+    /// at the copy's revision, which is not so at an upstream replica's base copy.
+    case checking(probed: UInt64)
+    /// That revision is compacted. A watch from there is canceled with the oldest revision that has events.
+    case locating(probed: UInt64)
+    case paging
+  }
+
   private(set) var revision: UInt64
-  /// The probe's revision, if the copy is older and may still move forward to the upstream's compacted revision.
-  private var latest: UInt64?
-  /// The upstream has compacted `revision`. A watch from there is canceled with the compacted revision.
-  private(set) var isLocating = false
+  private(set) var step: Step
   private let pageBytes: Int
-  /// The request of the page that is being read or stored, or that watch.
+  /// The step's request. That of a page stays until the page is stored.
   private(set) var call: UpstreamCall?
   private(set) var isStoring = false
   private(set) var isComplete = false
@@ -20,7 +26,8 @@ struct BaseCopy {
   /// The copy is up to `history` revisions older than `probed`.
   init(probed: UInt64, history: UInt64, pageBytes: Int, now_ns: UInt64) {
     revision = probed - min(history, probed - Store.firstRevision)
-    (latest, self.pageBytes, reported_ns) = (revision < probed ? probed : nil, pageBytes, now_ns)
+    step = revision < probed ? .checking(probed: probed) : .paging
+    (self.pageBytes, reported_ns) = (pageBytes, now_ns)
   }
 
   /// The call whose response is due.
@@ -28,31 +35,41 @@ struct BaseCopy {
 
   mutating func request(on connection: UpstreamConnectionID, _ effects: inout ReplicaEffects) {
     guard call == nil else { return }
+    let before = max(revision - 1, Store.firstRevision)
     call =
-      isLocating
-      ? effects.send(.watch, .watch, UpstreamRequest.watch(from: revision, allKeys: false), on: connection)
-      : effects.send(
-        .page, .range, UpstreamRequest.range(from: nextKey, limit: limit, revision: revision), on: connection)
+      switch step {
+      case .checking: effects.send(.page, .range, UpstreamRequest.read(at: before), on: connection)
+      case .locating: effects.send(.watch, .watch, UpstreamRequest.watch(from: before, allKeys: false), on: connection)
+      case .paging:
+        effects.send(
+          .page, .range, UpstreamRequest.range(from: nextKey, limit: limit, revision: revision), on: connection)
+      }
   }
 
-  /// Call if a page was rejected as compacted. False if the copy cannot continue at a later revision.
+  /// Call if the request was rejected as compacted. False if the copy cannot continue at a later revision.
   mutating func locateCompaction() -> Bool {
-    guard latest != nil, keys == 0 else { return false }
-    (call, isLocating) = (nil, true)
+    guard case .checking(let probed) = step else { return false }
+    (call, step) = (nil, .locating(probed: probed))
     return true
-  }
-
-  private mutating func receive(located body: [UInt8], _ call: UpstreamCall, _ effects: inout ReplicaEffects) throws {
-    let outcome = try WatchOutcome(body)
-    guard outcome.isCanceled || outcome.hasEvents, let latest = latest.take() else { return }
-    effects.append(.cancel(call))
-    revision = outcome.compactRevision > revision ? min(outcome.compactRevision, latest) : latest
-    (self.call, isLocating) = (nil, false)
   }
 
   mutating func receive(_ body: [UInt8], now_ns: UInt64, _ effects: inout ReplicaEffects) throws {
     guard let call = awaited else { return }
-    if isLocating { return try receive(located: body, call, &effects) }
+    switch step {
+    case .paging: return try receive(page: body, call, now_ns: now_ns, &effects)
+    case .checking: break
+    case .locating(let probed):
+      let outcome = try WatchOutcome(body)
+      guard outcome.isCanceled || outcome.hasEvents else { return }
+      effects.append(.cancel(call))
+      revision = outcome.compactRevision >= revision ? min(outcome.compactRevision, probed) : probed
+    }
+    (self.call, step) = (nil, .paging)
+  }
+
+  private mutating func receive(
+    page body: [UInt8], _ call: UpstreamCall, now_ns: UInt64, _ effects: inout ReplicaEffects
+  ) throws {
     let page = try PageSummary(body)
     guard !page.hasMore || (page.pairs > 0 && !page.lastKey.lexicographicallyPrecedes(nextKey)) else {
       throw Divergence("a page of the base copy makes no progress")

@@ -33,8 +33,9 @@ struct Probes {
   private var failingSince_ns: UInt64?
   /// Until then, probes are `UpstreamRequest.costlyProbe`, one at a time.
   private var costlyUntil_ns: UInt64 = 0
-  /// The duration of the last successful probe.
+  /// The duration and the end of the last successful probe.
   private(set) var roundTrip_ns: UInt64 = 0
+  private(set) var succeeded_ns: UInt64 = 0
 
   init(confirmed: UInt64) { self.confirmed = confirmed }
 
@@ -46,6 +47,8 @@ struct Probes {
   func uses(_ connection: UpstreamConnectionID) -> Bool { inFlight.contains { $0.call.connection == connection } }
 
   mutating func want() { isWanted = true }
+
+  mutating func want(at_ns: UInt64) { (isWanted, pausedUntil_ns) = (true, max(pausedUntil_ns, at_ns)) }
 
   mutating func want(forReads ticket: UInt64) { (self.ticket, isWanted) = (ticket, true) }
 
@@ -74,6 +77,7 @@ struct Probes {
 
   mutating func succeeded(_ probe: Probe, now_ns: UInt64) {
     (confirmed, failingSince_ns, roundTrip_ns) = (max(confirmed, probe.revision), nil, now_ns - probe.sent_ns)
+    succeeded_ns = now_ns
     // During a long base copy, a later probe stands in for an earlier one.
     if unpublished.count >= 1024, let last = unpublished.last {
       guard last.call.number < probe.call.number else { return }
@@ -107,6 +111,8 @@ struct Probes {
 
   /// Forgets the results above `revision`, which belong to a history that a restore has ended.
   mutating func rewind(to revision: UInt64) { (confirmed, unpublished) = (revision, []) }
+
+  func hasResult(through revision: UInt64) -> Bool { unpublished.contains { $0.revision <= revision } }
 
   /// Removes the probes whose revisions are published. Returns when the last of them was sent, and its ticket if that is
   /// not granted yet.

@@ -82,7 +82,7 @@ extension ReplicaCore {
   mutating func maintainConnections() {
     if let (id, why) = link?.timeout(now_ns: now_ns) {
       // If probes have stopped too, the member is at fault, and not the backlog.
-      let isStall = replication.awaited?.connection == id && now_ns < probed_ns + 2 * ReplicaTime.second
+      let isStall = replication.awaited?.connection == id && now_ns < probes.succeeded_ns + 2 * ReplicaTime.second
       if isStall { replication.stalled(&effects) }
       lose(id, why: why)
     }
@@ -128,6 +128,7 @@ extension ReplicaCore {
   mutating func receiveForFailover(_ call: UpstreamCall, _ result: Result<[UInt8], StatusError>, revision: UInt64) {
     if mutant(.replicaObeysSecondDenial), case .failure(let error) = result, error.isDenial { return giveUp(error) }
     let check = { [replication, compaction] in replication.makeCheck(compacted: max($0, compaction.applied)) }
+    if call.kind == .probe, revision >= probes.confirmed, revision > 0 { probed_ns = now_ns }
     switch failover.receive(call, result, revision: revision, check: check, &effects) {
     case .pending: break
     case .failed(let why): abandonFailover(why)

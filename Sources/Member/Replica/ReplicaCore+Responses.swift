@@ -10,7 +10,7 @@ extension ReplicaCore {
     }
     if failover.owns(call.connection) { return receiveForFailover(call, result, revision: UInt64(header.revision)) }
     switch result {
-    case .success: link?.served(call)
+    case .success: link?.served(call, isCopying: replication.isCopying)
     case .failure(let error): if error == .notProcessed { drain(call.connection) }
     }
     switch (call.kind, result) {
@@ -30,6 +30,9 @@ extension ReplicaCore {
     guard let header = body.withUnsafeBytes({ try? HeaderResponse($0) })?.header,
       UInt64(bitPattern: header.revision) <= StoreCheck.numberMax
     else { throw .malformedResponse }
+    // etcd's gRPC proxy creates some watches itself, and responds without an ID.
+    let isWatch = kind == .watch || kind == .compactionWatch
+    if header.clusterID == 0, isWatch, (try? WatchOutcome(body))?.hasEvents == false { return header }
     guard header.clusterID == clusterID || mutant(.replicaTrustsAnyCluster) else {
       throw StatusError(
         .failedPrecondition,
@@ -54,7 +57,7 @@ extension ReplicaCore {
     case .success(let body):
       switch replication.receive(body, revision: UInt64(header.revision), now_ns: now_ns, &effects) {
       case .continues: return
-      case .needsProbe: break
+      case .needsProbe: return probes.want(at_ns: replication.resumption_ns)
       case .mismatch(let mismatch):
         report("\(mismatch). The replica copies it again", at: endpoints.current, .error, Self.restoreMessage)
         noteRestore()
@@ -79,6 +82,7 @@ extension ReplicaCore {
       return disconnect(remedyForRestore, .error, Self.restoreMessage)
     }
     if link?.passed(probe.call) == true { announceLink(header) }
+    if followsOutage(header), replication.compareAgain(&effects) { probes.want() }
     probes.succeeded(probe, now_ns: now_ns)
     (probed_ns, isDenied) = (now_ns, false)
     (view.term, view.leader) = (header.raftTerm, header.memberID)
@@ -86,6 +90,12 @@ extension ReplicaCore {
     guard let events = link?.openConnection(.events) else { return }
     replication.probed(
       probe, confirmed: probes.confirmed, compacted: compaction.applied, on: events, now_ns: now_ns, &effects)
+  }
+
+  /// Whether a restore could lie between this probe and the last. A lower term suggests one, but proves nothing.
+  private func followsOutage(_ header: ResponseHeader) -> Bool {
+    now_ns > probes.succeeded_ns + ReplicaTime.outage + probes.roundTrip_ns
+      || (header.memberID == view.leader && header.raftTerm < view.term)
   }
 
   private mutating func announceLink(_ header: ResponseHeader) {

@@ -33,7 +33,7 @@ package struct ReplicaCore {
   var acceptance: (revision: UInt64, hasRequestedCheckpoint: Bool)?
   private var checkpointed: UInt64
   var view = ReplicaView()
-  /// When the last probe succeeded, or when the replica started.
+  /// When the last probe succeeded on any link, or when the replica started.
   var probed_ns: UInt64
   var isDenied = false
   /// The replica has caught up since its start, or has given up waiting for that.
@@ -137,6 +137,14 @@ package struct ReplicaCore {
   /// The connection for calls, if the upstream has the store's history.
   private var trustedConnection: UpstreamConnectionID? { replication.isCompared ? link?.openConnection(.calls) : nil }
 
+  /// A new connection gets one probe at first. More could cause a GOAWAY before it has served any.
+  private var probeDue_ns: UInt64? {
+    guard let link, link.acceptsProbes, link.hasServed(.calls) || !probes.uses(link.connection(.calls)) else {
+      return nil
+    }
+    return probes.due_ns(eventsWait: eventsWait)
+  }
+
   private mutating func flush() {
     forwarded.expire(now_ns: now_ns, &effects)
     maintainConnections()
@@ -154,9 +162,7 @@ package struct ReplicaCore {
 
   private mutating func sendCalls(isOverdue: Bool) {
     guard let current = link else { return }
-    if current.acceptsProbes, let due_ns = probes.due_ns(eventsWait: eventsWait), due_ns <= now_ns {
-      sendProbes(on: current)
-    }
+    if let probeDue_ns, probeDue_ns <= now_ns { sendProbes(on: current) }
     if let calls = current.openConnection(.calls) {
       // A write that is sent to a frozen member is lost to its client. One that waits can take the next link.
       forwarded.send(on: calls, writes: replication.isCompared && !isOverdue, now_ns: now_ns, &effects)
@@ -193,9 +199,12 @@ package struct ReplicaCore {
   private mutating func publish() {
     var position = ReplicaPosition(applied: replication.backlog.applied, compacted: compaction.applied)
     let through = mutant(.replicaGrantsAtProbe) ? .max : position.applied
-    let mayGrant = replication.isCompared && (hasBegunServing || record.isAccepted)
-    let probe = mayGrant ? probes.takePublished(through: through) : nil
-    if probe != nil || (isWaitingToServe && now_ns >= probed_ns + ReplicaTime.startup) { hasBegunServing = true }
+    if isWaitingToServe {
+      // Renewals and serializable reads need not wait for the comparison.
+      let hasCaughtUp = !replication.needsCopy && probes.hasResult(through: through)
+      hasBegunServing = hasCaughtUp || now_ns >= probed_ns + ReplicaTime.startup
+    }
+    let probe = hasBegunServing && replication.isCompared ? probes.takePublished(through: through) : nil
     view.confirmed_ns = max(view.confirmed_ns, probe?.sent_ns ?? 0)
     if probe != nil { view.isConfirmed = true }
     view.state = isDenied ? .denied : hasBegunServing ? .voter : .joining
@@ -215,7 +224,7 @@ package struct ReplicaCore {
       link == nil ? endpoints.due_ns : link?.nextDeadline_ns, forwarded.nextDeadline_ns, probes.timeout_ns,
       retired.first?.until_ns,
       overdue_ns.map { $0 > now_ns ? $0 : failover.deadline_ns(patience_ns: patience_ns) },
-      link?.acceptsProbes == true ? probes.due_ns(eventsWait: eventsWait) : nil,
+      probeDue_ns,
       trustedConnection == nil ? nil : compaction.due_ns,
       view.isLeaderless ? nil : probed_ns + ReplicaTime.leaderless,
       isWaitingToServe ? probed_ns + ReplicaTime.startup : nil,

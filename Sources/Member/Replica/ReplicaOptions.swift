@@ -44,11 +44,14 @@ enum ReplicaTime {
   static let pageSilence = 60 * second
   /// Without a successful probe for this long, the replica reports no leader.
   static let leaderless = 5 * second
-  /// The next endpoint is dialed too after a response is overdue for this long. A slow link gets longer, but never so
-  /// long that the replica would report no leader first.
+  /// The next endpoint is dialed too after a response is overdue for this long. A slow link gets longer, within a
+  /// bound that leaves time before the replica reports no leader.
   static let patience = second...3 * second
   /// After a GOAWAY, the next connection must pass a probe within this time. A restore could fall into a longer gap.
   static let succession = second
+  /// After this long between two successful probes, besides a round trip, the history is compared again. etcd's gRPC
+  /// proxy keeps a watch open through a restore.
+  static let outage = 3 * second / 2
   /// How long the calls on a replaced connection may take to finish.
   static let retirement = 30 * second
   /// Without a successful probe for this long, a restarted replica serves the data that it has.

@@ -21,8 +21,8 @@ struct Replication {
     /// A watch begins after the next probe.
     case idle
     case watching(Watch)
-    /// The upstream has no events before `handed` + 1. The next probe shows whether it is a replica with a base copy at
-    /// `handed`, which has no later revision yet. A new base copy would then change nothing.
+    /// Neither side has events before `handed` + 1. The next probe shows whether the upstream is a replica with a base
+    /// copy at `handed`, which has no later revision yet. A new base copy would then change nothing.
     case atUpstreamBase
     /// A base copy begins after the next probe.
     case stale(why: String)
@@ -73,6 +73,8 @@ struct Replication {
     return watch.check.hasPassed || mutant(.replicaTrustsBeforeComparison)
   }
 
+  var resumption_ns: UInt64 { resumption.at_ns }
+
   /// The highest revision that readers can see without a further decision of the core.
   var highestRevision: UInt64 { if case .installing(let copy, _) = phase { copy.revision } else { backlog.handed } }
 
@@ -92,7 +94,7 @@ struct Replication {
       let isDue = watch.memberRevision == nil || !watch.check.hasPassed || confirmed > backlog.received
       return isDue && paused == nil ? ReplicaTime.silence : nil
     case .copying(let copy) where copy.awaited != nil:
-      return copy.isLocating ? ReplicaTime.silence : ReplicaTime.pageSilence
+      return copy.step == .paging ? ReplicaTime.pageSilence : ReplicaTime.silence
     default: return nil
     }
   }
@@ -182,6 +184,16 @@ struct Replication {
   /// The connection for events gets a successor. A page in flight may finish, but a watch would never.
   mutating func drain(_ effects: inout ReplicaEffects) { if case .watching = phase { restart(.idle, &effects) } }
 
+  /// Call after an outage that the watch has survived. Returns true if the watch will start again. One that has sent
+  /// nothing stays, because reading its backlog may have caused the outage.
+  mutating func compareAgain(_ effects: inout ReplicaEffects) -> Bool {
+    guard case .watching(let watch) = phase, watch.check.hasPassed, watch.check.next > watch.check.start,
+      !mutant(.replicaTrustsWatchAfterOutage)
+    else { return false }
+    restart(.idle, &effects)
+    return true
+  }
+
   /// Call when a replaced connection has closed.
   mutating func lost(_ connection: UpstreamConnectionID) {
     guard case .copying(var copy) = phase, copy.awaited?.connection == connection else { return }
@@ -244,7 +256,8 @@ struct Replication {
   private mutating func phase(afterCompactionAt compacted: UInt64, next: UInt64) -> Phase {
     // No compaction explains this. A replica cancels all watches after a base copy, even at an equal revision.
     guard compacted > next else { return .stale(why: "the upstream has replaced its history") }
-    if compacted == backlog.handed + 1 { return .atUpstreamBase }
+    // If only the store has events, the upstream has taken a new base copy, which may follow a restore.
+    if compacted == backlog.handed + 1, backlog.history.entries.isEmpty { return .atUpstreamBase }
     guard compacted <= backlog.handed else {
       return .stale(why: "the upstream has compacted its history up to revision \(compacted)")
     }

@@ -114,11 +114,13 @@ struct UpstreamLink {
 
   // MARK: GOAWAY
 
-  /// A successor's own probe does not count on the line for events. Its watch could otherwise be replaced without end.
-  mutating func served(_ call: UpstreamCall) {
-    guard owns(call.connection), call.kind != .probe || call.connection.line == .calls else { return }
+  /// A successor's own probe does not count before a watch, which could otherwise be replaced without end.
+  mutating func served(_ call: UpstreamCall, isCopying: Bool) {
+    guard owns(call.connection), call.kind != .probe || call.connection.line == .calls || isCopying else { return }
     self[call.connection.line].hasServed = true
   }
+
+  func hasServed(_ line: UpstreamLine) -> Bool { self[line].hasServed }
 
   /// Dials a successor. False if the connection has been of no use, so that another attempt needs a pause.
   mutating func replace(_ id: UpstreamConnectionID, now_ns: UInt64, _ effects: inout ReplicaEffects) -> Bool {

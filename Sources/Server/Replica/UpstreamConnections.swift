@@ -7,11 +7,13 @@ import NeedletailThreads
 
 /// Used only by the upstream thread.
 final class UpstreamConnections {
+  private static let lookup_ms: Int32 = 200
+
   private let signal: Signal
   private var resolver: UpstreamResolver
   private var open: [UpstreamConnection] = []
   /// The connections that wait for their URL's addresses.
-  private var unresolved: [(id: UpstreamConnectionID, endpoint: UpstreamEndpoint)] = []
+  private var unresolved: [(id: UpstreamConnectionID, endpoint: UpstreamEndpoint, since_ns: UInt64)] = []
   private var events: [ReplicaEvent] = []
 
   init(_ setup: ReplicaSetup, _ signal: Signal) { (self.signal, resolver) = (signal, UpstreamResolver(setup, signal)) }
@@ -20,7 +22,7 @@ final class UpstreamConnections {
   subscript(id: UpstreamConnectionID) -> UpstreamConnection? { open.first { $0.id == id } }
 
   func connect(_ id: UpstreamConnectionID, to endpoint: UpstreamEndpoint) {
-    unresolved.append((id, endpoint))
+    unresolved.append((id, endpoint, monotonicNanoseconds()))
     resolver.begin(url: endpoint.url)
   }
 
@@ -29,15 +31,26 @@ final class UpstreamConnections {
     unresolved.removeAll { $0.id == id }
   }
 
+  /// A URL with an open connection keeps its addresses if the lookup is slow or fails. A GOAWAY must not make the replica
+  /// depend on DNS, which may itself depend on the replica.
+  private func addresses(of url: Int) -> Result<UpstreamResolver.Found, any Error>? {
+    let result = resolver.take(url: url)
+    let due_ns = (unresolved.first { $0.endpoint.url == url }?.since_ns ?? 0) + UInt64(Self.lookup_ms) * 1_000_000
+    guard result != nil || monotonicNanoseconds() >= due_ns, open.contains(where: { $0.url == url }) else {
+      return result
+    }
+    return resolver.known[url].map { .success($0) } ?? result
+  }
+
   private func dialResolved() {
     for url in Set(unresolved.map(\.endpoint.url)) {
-      guard let result = resolver.take(url: url) else { continue }
+      guard let result = addresses(of: url) else { continue }
       if let found = try? result.get() { events.append(.resolved(url: url, addresses: found.addresses.map(\.host))) }
-      for (id, endpoint) in unresolved where endpoint.url == url {
+      for (id, endpoint, _) in unresolved where endpoint.url == url {
         do {
           let (target, addresses) = try result.get()
           let connection = try ClientConnection(to: target, at: addresses[endpoint.address % addresses.count])
-          open.append(UpstreamConnection(id, connection))
+          open.append(UpstreamConnection(id, url: url, connection))
         } catch {
           events.append(.closed(id, why: "\(error)"))
         }
@@ -57,6 +70,7 @@ final class UpstreamConnections {
       polled.append(
         pollfd(fd: each.isPaused ? -1 : each.connection.descriptor, events: each.connection.pollEvents, revents: 0))
     }
+    let timeout_ms = unresolved.isEmpty ? timeout_ms : min(timeout_ms < 0 ? .max : timeout_ms, Self.lookup_ms)
     _ = poll(&polled, nfds_t(polled.count), events.isEmpty ? timeout_ms : 0)
     if polled[0].revents != 0 { signal.clear() }
     for (each, entry) in zip(watched, polled.dropFirst()) where entry.revents != 0 {
@@ -78,6 +92,7 @@ final class UpstreamConnections {
 /// One connection, and the streams of its calls.
 final class UpstreamConnection {
   fileprivate let id: UpstreamConnectionID
+  fileprivate let url: Int
   fileprivate let connection: ClientConnection
   var isPaused = false
   fileprivate private(set) var hasReportedOpen = false
@@ -85,7 +100,9 @@ final class UpstreamConnection {
   private var calls: [UInt32: UpstreamCall] = [:]
   private var streams: [UpstreamCall: (number: UInt32, method: Method)] = [:]
 
-  init(_ id: UpstreamConnectionID, _ connection: ClientConnection) { (self.id, self.connection) = (id, connection) }
+  init(_ id: UpstreamConnectionID, url: Int, _ connection: ClientConnection) {
+    (self.id, self.url, self.connection) = (id, url, connection)
+  }
 
   func useToken(_ token: String) { _ = connection.submit(.credential, CredentialRequest(token)) }
 

@@ -12,7 +12,8 @@ struct UpstreamResolver {
   private let signal: Signal
   /// By URL. A lookup that outlasts its attempt serves the next one, so that a slow resolver cannot prevent all.
   private var lookups: [Int: Lookup] = [:]
-  private var knownHosts: [Int: [String]] = [:]
+  /// The last successful lookup of each URL.
+  private(set) var known: [Int: Found] = [:]
 
   /// `signal` is raised when a lookup ends.
   init(_ setup: ReplicaSetup, _ signal: Signal) { (self.setup, self.signal) = (setup, signal) }
@@ -25,9 +26,9 @@ struct UpstreamResolver {
     guard let result = lookups[url]?.take() else { return nil }
     lookups[url] = nil
     return result.map { endpoint, addresses in
-      let known = knownHosts[url] ?? []
-      let ordered = addresses.sorted { known.firstIndex(of: $0.host) ?? .max < known.firstIndex(of: $1.host) ?? .max }
-      knownHosts[url] = ordered.map(\.host)
+      let hosts = known[url]?.addresses.map(\.host) ?? []
+      let ordered = addresses.sorted { hosts.firstIndex(of: $0.host) ?? .max < hosts.firstIndex(of: $1.host) ?? .max }
+      known[url] = (endpoint, ordered)
       return (endpoint, ordered)
     }
   }

@@ -112,11 +112,12 @@ def test_goaway_for_calls_opens_no_watch_and_fails_no_request(testbed: ReplicaTe
     assert len(watch.through(first + 100)) == 100
 
 
-def test_base_copy_continues_after_goaway(testbed: ReplicaTestbed, needletail: Node) -> None:
-    """The copy has four pages and a connection serves three calls, so a copy that started over would never end."""
+@pytest.mark.parametrize("calls", [2, 3])
+def test_base_copy_continues_after_goaway(testbed: ReplicaTestbed, needletail: Node, calls: int) -> None:
+    """The copy has more pages than a connection serves calls, so a copy that started over would never end."""
     fill(needletail, b"/seed/", 3000)
     compact(needletail, current_revision(needletail))
-    replica = testbed.replica_of(testbed.cleanup.enter_context(closing(GoAwayProxy(needletail.port, limit=3))).url)
+    replica = testbed.replica_of(testbed.cleanup.enter_context(closing(GoAwayProxy(needletail.port, limit=calls))).url)
     assert_same_keys(replica, needletail)
     replica.write(KEY, b"new")
     assert (replica.read(KEY), replica.copies()) == (b"new", 1)

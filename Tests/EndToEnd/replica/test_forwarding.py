@@ -5,12 +5,11 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import launcher
 import pytest
 from dropin.calls import SCHEMA, Message
-from harness import OK, Client, Process
+from harness import OK, Client
 from harness.grpc import Connection
-from harness.testbed import HOST, TIMEOUT, Node, wait_for
+from harness.testbed import TIMEOUT, Node, wait_for
 from harness.web import exchange
 
 from replica.testbed import ReplicaTestbed, current_revision, grant, prefix
@@ -21,11 +20,7 @@ NATIVE_KEEP_ALIVE, END_OF_STREAM = 10, 2
 
 def test_renewals_pass_etcds_grpc_proxy(testbed: ReplicaTestbed, needletail: Node) -> None:
     """That proxy cancels a keep-alive stream as soon as its client has ended the requests."""
-    address, proxy = f"{HOST}:{testbed.ports.reserve()}", Process(str(testbed.folder / "proxy.log"))
-    proxy.launch([launcher.etcd(), "grpc-proxy", "start", f"--endpoints={needletail.url}", f"--listen-addr={address}",
-                  f"--advertise-client-url={address}"], cwd=testbed.folder)
-    testbed.cleanup.callback(proxy.kill)
-    replica, lease = testbed.replica_of(f"http://{address}"), grant(needletail)
+    replica, lease = testbed.replica_of(testbed.etcd_proxy(needletail)), grant(needletail)
     responses = [replica.call("lease/keepalive", {"ID": lease}, timeout=60) for _ in range(3)]
     assert [response.body.get("TTL", response.error) for response in responses] == ["3600"] * 3
 

@@ -138,6 +138,33 @@ def test_copy_at_an_equal_revision_reaches_a_cascaded_replica(testbed: ReplicaTe
     assert (first.copies(), second.copies()) == (2, 2)
 
 
+def test_copy_at_an_equal_revision_reaches_a_cascaded_replica_that_was_disconnected(testbed: ReplicaTestbed, needletail: Node) -> None:
+    backup = back_up(needletail)
+    older, rewritten = clone(testbed, backup), clone(testbed, backup)
+    first = testbed.replica(needletail.port)
+    second = testbed.replica(first.port)
+    assert revision(second.write(KEY, b"lost")) == revision(rewritten.write(KEY, b"new"))
+    second.disconnect()
+    redirect(first, older)
+    first.wait_for_log(RESTORED)
+    redirect(first, rewritten)
+    assert first.read(KEY) == b"new"
+    second.reconnect()
+    assert second.read(KEY) == b"new"
+
+
+def test_restore_behind_a_proxy_that_keeps_the_watch_open_is_detected(testbed: ReplicaTestbed, needletail: Node) -> None:
+    """etcd's gRPC proxy resumes the watch at the restored member, which has caught up before it listens again."""
+    rewritten = clone(testbed, back_up(needletail))
+    replica = testbed.replica_of(testbed.etcd_proxy(needletail))
+    assert revision(replica.write(KEY, b"lost")) == revision(rewritten.write(KEY, b"new"))
+    needletail.kill()
+    for _ in during(2):
+        assert replica.read_local(KEY).value == b"lost"
+    restore(needletail, back_up(rewritten))
+    assert replica.read(KEY) == b"new"
+
+
 @pytest.mark.parametrize("kind", ["etcd", "needletail"])
 def test_compaction_is_not_taken_for_a_restore(testbed: ReplicaTestbed, kind: str) -> None:
     upstream = testbed.upstream(kind)

@@ -6,8 +6,8 @@ from safety.conftest import released_server, versions_since
 
 from replica.proxy import watch_events
 from replica.testbed import (
-    BRIEFLY, FIRST_COPY_DISTANCE, KEY, ReplicaTestbed, advance, assert_same_keys, change, compact, current_revision, revision,
-    wait_until_accepted)
+    BRIEFLY, FIRST_COPY_DISTANCE, KEY, ReplicaTestbed, advance, assert_same_keys, change, compact, current_revision, grant,
+    revision, wait_until_accepted)
 
 # A restarted replica that has no probe for this long serves the data that it has.
 STARTUP_SECONDS = 5
@@ -44,6 +44,24 @@ def test_first_copy_is_at_the_compacted_revision(testbed: ReplicaTestbed, kind: 
     assert_same_keys(replica, upstream)
     assert_history_begins_after(testbed, replica, upstream, base)
     assert replica.copies() == 1
+
+
+def test_new_cascaded_replica_has_history_too(testbed: ReplicaTestbed, needletail: Node) -> None:
+    """Both would choose the same revision, for which the first has no events."""
+    last = advance(needletail, FIRST_COPY_DISTANCE + 10)
+    second = testbed.replica(testbed.replica(needletail.port).port)
+    assert_history_begins_after(testbed, second, needletail, last - FIRST_COPY_DISTANCE + 1)
+    assert second.copies() == 1
+
+
+def test_restarted_replica_renews_leases_before_the_comparison(testbed: ReplicaTestbed, needletail: Node) -> None:
+    proxy, lease = testbed.proxy(needletail), grant(needletail)
+    replica = testbed.replica(proxy.port)
+    replica.kill()
+    proxy.withhold(watch_events)
+    replica.start()
+    wait_for("a renewal", lambda: replica.call("lease/keepalive", {"ID": lease}).body.get("TTL"))
+    assert replica.copies() == 0
 
 
 def test_later_copy_is_at_the_probes_revision(testbed: ReplicaTestbed, needletail: Node) -> None:

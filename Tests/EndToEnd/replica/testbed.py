@@ -12,7 +12,7 @@ from typing import Any
 
 import launcher
 from dropin.calls import SCHEMA, Message
-from harness import Client, prefix_end
+from harness import Client, Process, prefix_end
 from harness.grpc import Connection
 from harness.ports import Ports
 from harness.testbed import HOST, PASSWORD, TIMEOUT, Node, Response, Testbed, copy_directory, wait_for
@@ -237,6 +237,14 @@ class ReplicaTestbed(Testbed):
 
     def proxy(self, upstream: Node) -> WithholdingProxy:
         return self.cleanup.enter_context(closing(WithholdingProxy(upstream.port)))
+
+    def etcd_proxy(self, upstream: Node) -> str:
+        """Starts etcd's gRPC proxy, and returns its URL."""
+        address, proxy = f"{HOST}:{self.ports.reserve()}", Process(str(self.folder / "proxy.log"))
+        proxy.launch([launcher.etcd(), "grpc-proxy", "start", f"--endpoints={upstream.url}", f"--listen-addr={address}",
+                      f"--advertise-client-url={address}"], cwd=self.folder)
+        self.cleanup.callback(proxy.kill)
+        return f"http://{address}"
 
     def plan_replica(self, upstream_port: int, user: str = "") -> Replica:
         """A replica that is not started."""

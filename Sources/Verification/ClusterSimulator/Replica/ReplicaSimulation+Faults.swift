@@ -36,8 +36,8 @@ extension ReplicaSimulation {
 
   private func holdElection() {
     note("election")
-    (upstream.hasLeader, upstream.term) = (false, upstream.term + 1)
-    later(100...2_000) { $0.upstream.hasLeader = true }
+    (upstream.outages, upstream.term) = (upstream.outages + 1, upstream.term + 1)
+    later(100...2_000) { $0.upstream.outages -= 1 }
   }
 
   /// The member stops listening, sends GOAWAY, finishes its calls and exits.
@@ -59,7 +59,7 @@ extension ReplicaSimulation {
   // MARK: Hostile faults
 
   func injectFault() throws {
-    switch random.below(12) {
+    switch random.below(13) {
     case 0: try crash()
     case 1:
       note("partition")
@@ -78,7 +78,8 @@ extension ReplicaSimulation {
       note("token expiry")
       upstream.token += 1
     case 7: if random.chance(perMille: 500) { restoreBelowProbe() }
-    case 8: if restoreAndCatchUp() { for connection in network.ordered { reset(connection) } }
+    case 8: if restoreAndCatchUp() { cutConnections(resetting: true) }
+    case 9: restoreBehindProxy()
     default: injectRoutineFault()
     }
   }
@@ -93,16 +94,32 @@ extension ReplicaSimulation {
     later(1_700...1_700) { simulation in
       simulation.upstream.pausedHandshakes -= 1
       let waiting = simulation.network.ordered.filter { !$0.isConnected && !$0.isCut }
-      if simulation.restoreAndCatchUp() { for connection in waiting { connection.isCut = false } }
+      guard simulation.restoreAndCatchUp() else { return }
+      simulation.cutConnections(resetting: false)
+      for connection in waiting { connection.isCut = false }
+    }
+  }
+
+  /// etcd's gRPC proxy keeps its connections and its watches through an outage. A base copy would not notice.
+  private func restoreBehindProxy() {
+    upstream.outages += 1
+    later(4_000...4_400) { simulation in
+      simulation.upstream.outages -= 1
+      guard !simulation.upstream.isCopyOpen, simulation.restoreAndCatchUp() else { return }
+      simulation.note("restore behind a proxy")
     }
   }
 
   private func restore(to backup: UInt64) {
     upstream.histories.append(upstream.current.restored(to: backup))
     upstream.horizon = max(upstream.horizon, upstream.current.compacted)
+  }
+
+  private func cutConnections(resetting: Bool) {
     // Responses that have arrived already are from before the restore.
     pending.removeAll { if case .response = $0 { true } else { false } }
     for connection in network.all { connection.isCut = true }
+    if resetting { for connection in network.ordered { reset(connection) } }
   }
 
   private func restoreBelowProbe() {
@@ -110,7 +127,7 @@ extension ReplicaSimulation {
     note("restore")
     restore(to: upstream.current.revision - min(upstream.current.revision - 1, random.next() % 15))
     upstream.isRestoreUnnoticed = true
-    for connection in network.ordered { reset(connection) }
+    cutConnections(resetting: true)
   }
 
   /// The manual promises detection only if the histories differ at a revision whose events both sides have.

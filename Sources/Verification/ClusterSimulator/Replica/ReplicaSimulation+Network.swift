@@ -62,7 +62,7 @@ struct UpstreamNetwork {
       // A routine run must not reach that URL in the ordinary rotation, in which its denial would count.
       if isRoutine { return }
     }
-    if random.chance(perMille: 400) { callsMax = 5 + random.below(50) }
+    if random.chance(perMille: 400) { callsMax = (isRoutine ? 5 : 2) + random.below(50) }
   }
 
   var isBalanced: Bool { urls[0] == [.anyMember] }

@@ -21,8 +21,9 @@ struct SimulatedUpstream {
   var unlistening = Set<Int>()
   /// While this is positive, a proxy delays new connections.
   var pausedHandshakes = 0
-  var hasLeader = true
-  /// Members report any term up to this one, as etcd's do after a snapshot.
+  /// Elections and restores in progress.
+  var outages = 0
+  /// A member sometimes reports an earlier term, as etcd's do after a snapshot.
   var term: UInt64 = 2
   var isRevoked = false
   var token = 1
@@ -33,10 +34,14 @@ struct SimulatedUpstream {
   var isRestoreUnchecked = false
   /// The replica may lack the events up to this revision, which was compacted or copied.
   var horizon: UInt64 = 1
+  /// The last page of a base copy was not its end.
+  var isCopyOpen = false
   /// The highest and the lowest revision that a successful probe has returned.
   var probed: UInt64 = 0
   var lowestProbed = UInt64.max
   var values = 0
+
+  var hasLeader: Bool { outages == 0 }
 
   var current: UpstreamHistory {
     get { histories[histories.count - 1] }
@@ -156,15 +161,19 @@ extension ReplicaSimulation {
     if isHostile, random.chance(perMille: 10) { return .failure(random.pick([.noLeader, .notProcessed])) }
     if rpc == .range { return range(call, try RangeRequestView(body)) }
     if let error = try change(call, rpc, body, on: connection) { return .failure(error) }
-    (header.revision, header.raftTerm) = (Int64(upstream.revision(of: member)), 1 + random.next() % upstream.term)
+    header.revision = Int64(upstream.revision(of: member))
+    header.raftTerm = upstream.term - (random.chance(perMille: 10) ? 1 : 0)
     return .success(HeaderResponse(header).encoded())
   }
 
   private func range(_ call: UpstreamCall, _ request: RangeRequestView) -> Result<[UInt8], StatusError> {
     let result = upstream.current.range(request)
-    guard call.kind == .page, let page = try? result.get().withUnsafeBytes({ try RangeResponse($0) }) else {
+    guard call.kind == .page, !request.countOnly,
+      let page = try? result.get().withUnsafeBytes({ try RangeResponse($0) })
+    else {
       return result
     }
+    upstream.isCopyOpen = page.more
     if page.more { interruptCopy() } else { upstream.horizon = max(upstream.horizon, UInt64(request.revision)) }
     return result
   }
@@ -182,13 +191,16 @@ extension ReplicaSimulation {
     case .put:
       let request = try PutRequestView(body)
       try check(clients.executed.insert([UInt8](request.value)).inserted, "a write was executed twice")
-      if upstream.isRestoreUnchecked, let store = try process?.read() {
+      // A put that has waited at a proxy was sent before the restore.
+      if upstream.isRestoreUnchecked, !clients.delayed.contains([UInt8](request.value)), let store = try process?.read()
+      {
         let pairs = upstream.current.pairs(at: UInt64(store.header.revision))
         try check(pairs == store.kvs, "a write was forwarded to a cluster with another history")
       }
       upstream.current.commit([([UInt8](request.key), [UInt8](request.value))])
     case .compact:
       let revision = UInt64(try CompactionRequest(body).revision)
+      guard !upstream.isRestoreUnchecked else { return .noLeader }
       guard revision <= upstream.current.revision else { return .futureRevision }
       guard revision > upstream.current.compacted else { return .compacted }
       upstream.compact(to: revision)
