@@ -1,4 +1,4 @@
-# One command per purpose; `make` alone lists them.
+# One command per purpose; `make` alone lists the common ones, and `make help-all` every one with a ## comment.
 SWIFT    ?= swift
 SWIFT_BUILD = $(SWIFT) build $$(.ci/requirements --flags)
 # Tests/Released/makers stays as it was.
@@ -42,13 +42,22 @@ ifeq ($(shell env --default-signal=INT,QUIT echo supported 2>/dev/null),supporte
 SHELL := /usr/bin/env --default-signal=INT,QUIT /bin/sh
 endif
 
-.PHONY: help deps deps-python deps-basic deps-test deps-kubernetes build build-bench static install deb image lib install-lib wheel \
-        install-test-wheel serve cluster quick test test-full build-tests build-test-lib build-released test-unit test-lib test-python \
+.PHONY: help help-all deps deps-python deps-basic deps-test deps-kubernetes build build-bench static install deb image lib install-lib \
+        wheel install-test-wheel serve cluster quick test test-full build-tests build-test-lib build-released test-unit test-lib test-python \
         test-smoke test-released test-released-data test-interfaces test-swift-api test-fuzzers test-shipped-lib test-end-to-end \
         test-mixed-python list-end-to-end test-speed .build-toolchain bench figures check lint docs messages server-flags
 
-help: ## Show this list
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+# $(call describe,HEADING,REGEX) prints the matching targets with their comments, in the order of their definitions.
+describe = awk -F ':.*\#\# ' 'BEGIN { print "$(1)" } /^($(2)):.*\#\# / { printf "  make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+
+help: ## List the common targets
+	@$(call describe,Build and run,deps|build|serve|cluster|bench)
+	@$(call describe,\nTest,quick|test|test-full|check)
+	@$(call describe,\nInstall and package,static|install|lib|install-lib|deb|image|wheel)
+	@$(call describe,\nMore,help-all)
+
+help-all: ## List all targets, including single test stages, release checks and code generators
+	@$(call describe,All targets,[a-z-]+)
 
 deps: ## Install the missing Debian packages that the build needs, and check their versions
 	@bash .ci/dependencies build
