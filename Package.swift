@@ -1,15 +1,42 @@
 // swift-tools-version: 6.3
 import PackageDescription
 
-/// Borrowed views (`RawSpan`, `ReadTransaction`) that the compiler won't let escape need lifetime annotations.
+/// Non-escapable views, such as `RawSpan` and `ReadTransaction`, need lifetime annotations.
 let settings: [SwiftSetting] = [.enableExperimentalFeature("Lifetimes")]
 
-/// What the programs need and the libraries don't: with `traits: []` nobody fetches these packages.
-func program(_ name: String, _ package: String) -> Target.Dependency {
+/// A Swift module in `directory`. Its own directory has its name, without the prefix "Needletail".
+func module(
+  _ name: String, in directory: String = "Sources", dependencies: [Target.Dependency] = [],
+  plugins: [Target.PluginUsage]? = nil
+) -> Target {
+  let prefix = "Needletail"
+  let path = "\(directory)/\(name.dropFirst(name.hasPrefix(prefix) ? prefix.count : 0))"
+  return .target(name: name, dependencies: dependencies, path: path, swiftSettings: settings, plugins: plugins)
+}
+
+/// A binary in `directory`. Its own directory has its name.
+func executable(
+  _ name: String, in directory: String = "Sources/Programs", dependencies: [Target.Dependency],
+  resources: [Resource]? = nil, extraSettings: [SwiftSetting] = []
+) -> Target {
+  .executableTarget(
+    name: name, dependencies: dependencies, path: "\(directory)/\(name)", resources: resources,
+    swiftSettings: settings + extraSettings)
+}
+
+/// The test target `<subject>Tests`, in `Tests/<subject>`.
+func tests(_ subject: String, dependencies: [Target.Dependency], exclude: [String] = []) -> Target {
+  .testTarget(
+    name: "\(subject)Tests", dependencies: dependencies, path: "Tests/\(subject)", exclude: exclude,
+    swiftSettings: settings)
+}
+
+/// A dependency of the binaries, which the libraries do not need. With `traits: []`, SwiftPM does not fetch it.
+func external(_ name: String, _ package: String) -> Target.Dependency {
   .product(name: name, package: package, condition: .when(traits: ["Programs"]))
 }
 
-/// Imports go downwards only; docs/internals/architecture.md draws the picture.
+/// Imports go downwards only. docs/internals/architecture.md lists the modules in that order.
 let package = Package(
   name: "needletail",
   products: [
@@ -39,13 +66,13 @@ let package = Package(
   targets: [
     // C shims, mostly headers.
     .target(name: "CNeedletail", path: "Sources/Shims/CNeedletail"),
-    // What a process believes of its processor, to measure what that is worth.
+    // Overrides the detected CPU features, to measure their effect.
     .target(name: "CProcessor", path: "Sources/Shims/CProcessor"),
-    // What main gets.
+    // The process's command-line arguments.
     .target(name: "CArguments", path: "Sources/Shims/CArguments"),
-    // What the domain name system says besides addresses.
+    // DNS queries that getaddrinfo does not offer.
     .target(name: "CNames", path: "Sources/Shims/CNames"),
-    // Without pkg-config, which would warn of those that are missing whoever uses but one library: `make deps` installs them.
+    // `make deps` installs these. With `pkgConfig`, a user of one library would be warned about the others' packages.
     .systemLibrary(name: "CUring", path: "Sources/Shims/CUring"),
     .systemLibrary(name: "CYAML", path: "Sources/Shims/CYAML"),
     .systemLibrary(name: "CZstd", path: "Sources/Shims/CZstd"),
@@ -55,276 +82,218 @@ let package = Package(
     .systemLibrary(name: "CTLS", path: "Sources/Shims/CTLS"),
     .systemLibrary(name: "CXCrypt", path: "Sources/Shims/CXCrypt"),
 
-    // Threads, locks, the clock, and the way of messages from any thread to one.
-    .target(name: "NeedletailThreads", dependencies: ["CNeedletail"], path: "Sources/Threads", swiftSettings: settings),
+    // Threads, locks, clocks, and multi-producer, single-consumer queues.
+    module("NeedletailThreads", dependencies: ["CNeedletail"]),
 
-    // The buffer that answers are written into: storage fills it, the wire sends it.
-    .target(name: "NeedletailBytes", path: "Sources/Bytes", swiftSettings: settings),
+    // The output buffer for responses. Storage fills it, and the transport sends it.
+    module("NeedletailBytes"),
 
-    // TLS between bytes in memory, for the server's transport and for clients.
-    .target(
-      name: "NeedletailTLS", dependencies: ["CTLS", "NeedletailBytes", "NeedletailThreads"], path: "Sources/TLS",
-      swiftSettings: settings),
+    // TLS over memory buffers, for the server's transport and for clients.
+    module("NeedletailTLS", dependencies: ["CTLS", "NeedletailBytes", "NeedletailThreads"]),
 
-    // YAML as plain values: the server's configuration file, and what a benchmark compares.
-    .target(name: "NeedletailYAML", dependencies: ["CYAML"], path: "Sources/YAML", swiftSettings: settings),
+    // YAML parsing, for the server's configuration file and the benchmark's matrix files.
+    module("NeedletailYAML", dependencies: ["CYAML"]),
 
-    // The engine and the log know nothing of each other.
-    .target(
-      name: "NeedletailBackend", dependencies: ["CNeedletail", "NeedletailThreads"], path: "Sources/Backend",
-      swiftSettings: settings),
-    .target(
-      name: "NeedletailWAL", dependencies: ["CNeedletail", "CUring", "NeedletailThreads"], path: "Sources/WAL",
-      swiftSettings: settings),
+    // The storage engine and the WAL do not depend on each other.
+    module("NeedletailBackend", dependencies: ["CNeedletail", "NeedletailThreads"]),
+    module("NeedletailWAL", dependencies: ["CNeedletail", "CUring", "NeedletailThreads"]),
 
-    // Reading a replica's store from other processes.
-    .target(
-      name: "NeedletailLocal", dependencies: ["NeedletailBackend", "NeedletailThreads"], path: "Sources/Local",
-      swiftSettings: settings),
+    // Local reads: other processes read a replica's store.
+    module("NeedletailLocal", dependencies: ["NeedletailBackend", "NeedletailThreads"]),
 
     // The C API: include/needletail.h as a module, and its implementation. packaging/lib links the shared library.
     .systemLibrary(name: "CNeedletailAPI", path: "Sources/Shims/CNeedletailAPI"),
-    .target(
-      name: "NeedletailC",
-      dependencies: ["CNeedletailAPI", "NeedletailBackend", "NeedletailLocal", "NeedletailThreads"],
-      path: "Sources/C", swiftSettings: settings),
+    module(
+      "NeedletailC", dependencies: ["CNeedletailAPI", "NeedletailBackend", "NeedletailLocal", "NeedletailThreads"]),
 
-    // Copies of whole databases. Apart, so that embedding the engine needs neither zstd nor OpenSSL.
-    .target(
-      name: "NeedletailSnapshot", dependencies: ["CNeedletail", "COpenSSL", "CZstd", "NeedletailBackend"],
-      path: "Sources/Snapshot", swiftSettings: settings),
+    // Snapshot files. The module is separate so that embedding the engine needs neither zstd nor OpenSSL.
+    module("NeedletailSnapshot", dependencies: ["CNeedletail", "COpenSSL", "CZstd", "NeedletailBackend"]),
 
     // Name resolution: SRV records, addresses and reverse names.
-    .target(name: "NeedletailNames", dependencies: ["CNames"], path: "Sources/Names", swiftSettings: settings),
+    module("NeedletailNames", dependencies: ["CNames"]),
 
-    // Files of bbolt, which etcd keeps its data in.
-    .target(name: "NeedletailBolt", path: "Sources/Bolt", swiftSettings: settings),
+    // Reads and writes etcd's bbolt files.
+    module("NeedletailBolt"),
 
     // Key-value pairs as text: LMDB's dumps and JSON lines.
-    .target(
-      name: "NeedletailDumps", dependencies: ["NeedletailMessages"], path: "Sources/Dumps", swiftSettings: settings),
+    module("NeedletailDumps", dependencies: ["NeedletailMessages"]),
 
-    // Simulated hardware: for tests only.
-    .target(
-      name: "NeedletailSimulator", dependencies: ["NeedletailBackend", "NeedletailThreads", "NeedletailWAL"],
-      path: "Sources/Verification/Simulator",
-      swiftSettings: settings),
+    // Simulated hardware, for tests only.
+    module(
+      "NeedletailSimulator", in: "Sources/Verification",
+      dependencies: ["NeedletailBackend", "NeedletailThreads", "NeedletailWAL"]),
 
-    // Consensus: a state machine that imports nothing, and the rig that replays published scripts against it.
-    .target(name: "NeedletailRaft", path: "Sources/Raft", swiftSettings: settings),
-    .target(
-      name: "NeedletailRaftScript", dependencies: ["NeedletailRaft"], path: "Sources/Verification/RaftScript",
-      swiftSettings: settings),
-    // Linearizability of recorded histories.
-    .target(name: "NeedletailChecker", path: "Sources/Verification/Checker", swiftSettings: settings),
+    // Consensus: a state machine without dependencies, and the runner of etcd-raft's test scripts.
+    module("NeedletailRaft"),
+    module("NeedletailRaftScript", in: "Sources/Verification", dependencies: ["NeedletailRaft"]),
+    // Checks recorded histories for linearizability.
+    module("NeedletailChecker", in: "Sources/Verification"),
 
-    // Whole clusters of the real parts on simulated disks, network and time.
-    .target(
-      name: "NeedletailClusterSimulator",
+    // Runs clusters of the production code with simulated disks, network and clocks.
+    module(
+      "NeedletailClusterSimulator", in: "Sources/Verification",
       dependencies: [
         "NeedletailBackend", "NeedletailBytes", "NeedletailChecker", "NeedletailClient", "NeedletailMVCC",
         "NeedletailMessages", "NeedletailRaft", "NeedletailMember", "NeedletailServices", "NeedletailSimulator",
-        "NeedletailThreads", "NeedletailWAL", program("Logging", "swift-log"),
-      ], path: "Sources/Verification/ClusterSimulator", swiftSettings: settings),
+        "NeedletailThreads", "NeedletailWAL", external("Logging", "swift-log"),
+      ]),
 
-    .executableTarget(
-      name: "needletail-sim",
+    executable(
+      "needletail-sim",
       dependencies: [
         "NeedletailChecker", "NeedletailClusterSimulator", "NeedletailRaftScript", "NeedletailSimulator",
-        program("ArgumentParser", "swift-argument-parser"),
-      ],
-      path: "Sources/Programs/needletail-sim", swiftSettings: settings),
+        external("ArgumentParser", "swift-argument-parser"),
+      ]),
 
-    // Thin layers on top.
-    .target(
-      name: "NeedletailMVCC",
-      dependencies: ["CNeedletail", "NeedletailBackend", "NeedletailBytes", "NeedletailMessages"],
-      path: "Sources/MVCC", swiftSettings: settings),
-    // What client and server say to each other.
-    .target(
-      name: "NeedletailMessages", dependencies: ["NeedletailBytes"], path: "Sources/Messages", swiftSettings: settings),
-    .target(
-      name: "NeedletailTransport",
+    // Revisions, history, ranges and transactions.
+    module(
+      "NeedletailMVCC", dependencies: ["CNeedletail", "NeedletailBackend", "NeedletailBytes", "NeedletailMessages"]),
+    // The messages, frames and status codes that clients and servers share.
+    module("NeedletailMessages", dependencies: ["NeedletailBytes"]),
+    // Reactors, connections and HTTP.
+    module(
+      "NeedletailTransport",
       dependencies: [
         "CNeedletail", "CNghttp2", "COpenSSL", "CUring", "CZlib", "NeedletailBytes", "NeedletailMessages",
         "NeedletailTLS", "NeedletailThreads",
-      ],
-      path: "Sources/Transport", swiftSettings: settings),
+      ]),
     // One member's policy, state machine and data directory. The server's threads drive it, and so does the simulator.
-    .target(
-      name: "NeedletailMember",
+    module(
+      "NeedletailMember",
       dependencies: [
         "CNeedletail", "COpenSSL", "NeedletailBackend", "NeedletailBolt", "NeedletailBytes", "NeedletailMVCC",
         "NeedletailMessages", "NeedletailRaft", "NeedletailSnapshot", "NeedletailThreads", "NeedletailWAL",
-      ], path: "Sources/Member", swiftSettings: settings),
-    // What answers, whoever asks: no sockets, and no protocol.
-    .target(
-      name: "NeedletailServices",
+      ]),
+    // Request handlers, independent of sockets and protocols.
+    module(
+      "NeedletailServices",
       dependencies: [
-        "COpenSSL", "CXCrypt", "NeedletailBackend", "NeedletailBytes", "NeedletailMVCC",
-        "NeedletailMessages", "NeedletailMember", "NeedletailSnapshot", "NeedletailThreads",
-        program("Logging", "swift-log"),
-      ], path: "Sources/Services", swiftSettings: settings),
-    // The protocols that clients speak.
-    .target(
-      name: "NeedletailFrontend",
+        "COpenSSL", "CXCrypt", "NeedletailBackend", "NeedletailBytes", "NeedletailMVCC", "NeedletailMessages",
+        "NeedletailMember", "NeedletailSnapshot", "NeedletailThreads", external("Logging", "swift-log"),
+      ]),
+    // The client protocols.
+    module(
+      "NeedletailFrontend",
       dependencies: [
         "CNeedletail", "NeedletailBackend", "NeedletailMVCC", "NeedletailMessages", "NeedletailMember",
-        "NeedletailServices", "NeedletailThreads", "NeedletailTransport", program("Logging", "swift-log"),
-      ], path: "Sources/Frontend", swiftSettings: settings),
-    // Puts a server together.
-    .target(
-      name: "NeedletailServer",
+        "NeedletailServices", "NeedletailThreads", "NeedletailTransport", external("Logging", "swift-log"),
+      ]),
+    // Assembles a member or a replica.
+    module(
+      "NeedletailServer",
       dependencies: [
         "CNeedletail", "NeedletailBackend", "NeedletailClient", "NeedletailFrontend", "NeedletailGRPCClient",
-        "NeedletailMVCC", "NeedletailMessages",
-        "NeedletailMember", "NeedletailNames", "NeedletailRaft", "NeedletailServices", "NeedletailSnapshot",
-        "NeedletailTLS", "NeedletailThreads", "NeedletailTransport", "NeedletailWAL", program("Logging", "swift-log"),
-      ], path: "Sources/Server", swiftSettings: settings),
-    .target(
-      name: "NeedletailClient",
-      dependencies: ["CNeedletail", "NeedletailMessages", "NeedletailTLS", "NeedletailThreads"], path: "Sources/Client",
-      swiftSettings: settings),
+        "NeedletailMVCC", "NeedletailMessages", "NeedletailMember", "NeedletailNames", "NeedletailRaft",
+        "NeedletailServices", "NeedletailSnapshot", "NeedletailTLS", "NeedletailThreads", "NeedletailTransport",
+        "NeedletailWAL", external("Logging", "swift-log"),
+      ]),
+    // The Swift client.
+    module(
+      "NeedletailClient", dependencies: ["CNeedletail", "NeedletailMessages", "NeedletailTLS", "NeedletailThreads"]),
     // gRPC for needletailctl and replicas. It is separate so that the client library does not need nghttp2.
-    .target(
-      name: "NeedletailGRPCClient", dependencies: ["CNghttp2", "NeedletailClient", "NeedletailMessages"],
-      path: "Sources/GRPCClient", swiftSettings: settings),
+    module("NeedletailGRPCClient", dependencies: ["CNghttp2", "NeedletailClient", "NeedletailMessages"]),
 
     // The commit of the build. A module of its own, so that a new commit recompiles nothing else.
     .plugin(name: "EmbedCommit", capability: .buildTool(), path: "Plugins/EmbedCommit", exclude: ["generate"]),
-    .target(name: "NeedletailCommit", path: "Sources/Commit", swiftSettings: settings, plugins: ["EmbedCommit"]),
+    module("NeedletailCommit", plugins: ["EmbedCommit"]),
 
-    // The programs.
-    .executableTarget(
-      name: "needletail",
+    // The binaries.
+    executable(
+      "needletail",
       dependencies: [
         "CArguments", "CNeedletail", "CProcessor", "NeedletailBackend", "NeedletailCommit", "NeedletailDumps",
-        "NeedletailFrontend", "NeedletailMessages", "NeedletailNames",
-        "NeedletailMember", "NeedletailServer", "NeedletailServices", "NeedletailSnapshot", "NeedletailTLS",
-        "NeedletailThreads", "NeedletailTransport", "NeedletailWAL", "NeedletailYAML", program("Logging", "swift-log"),
-      ], path: "Sources/Programs/needletail", swiftSettings: settings),
-    .executableTarget(
-      name: "needletailctl",
+        "NeedletailFrontend", "NeedletailMessages", "NeedletailNames", "NeedletailMember", "NeedletailServer",
+        "NeedletailServices", "NeedletailSnapshot", "NeedletailTLS", "NeedletailThreads", "NeedletailTransport",
+        "NeedletailWAL", "NeedletailYAML", external("Logging", "swift-log"),
+      ]),
+    executable(
+      "needletailctl",
       dependencies: [
         "CArguments", "NeedletailClient", "NeedletailDumps", "NeedletailGRPCClient", "NeedletailMessages",
-        "NeedletailNames",
-        "NeedletailMember", "NeedletailSnapshot", "NeedletailTLS", "NeedletailThreads",
-      ],
-      path: "Sources/Programs/needletailctl", swiftSettings: settings),
+        "NeedletailNames", "NeedletailMember", "NeedletailSnapshot", "NeedletailTLS", "NeedletailThreads",
+      ]),
 
     // The benchmarks. They load LMDB and RocksDB at run time, so the build needs neither.
     .target(name: "CLMDB", path: "Benchmarks/CLMDB"),
     .target(name: "CRocksDB", path: "Benchmarks/CRocksDB"),
-    .executableTarget(
-      name: "needletail-bench",
+    executable(
+      "needletail-bench", in: "Benchmarks",
       dependencies: [
         "CLMDB", "CRocksDB", "CNeedletail", "CNeedletailAPI", "CNghttp2", "CProcessor", "CZlib", "NeedletailBackend",
         "NeedletailBytes", "NeedletailDumps", "NeedletailLocal", "NeedletailMVCC", "NeedletailMember",
-        "NeedletailSnapshot",
-        "NeedletailCommit", "NeedletailTLS", "NeedletailThreads", "NeedletailTransport", "NeedletailYAML",
-        program("ArgumentParser", "swift-argument-parser"),
-        program("Histogram", "hdrhistogram-swift"),
-      ], path: "Benchmarks/needletail-bench",
-      // In the program itself, so that it works wherever it is copied.
+        "NeedletailSnapshot", "NeedletailCommit", "NeedletailTLS", "NeedletailThreads", "NeedletailTransport",
+        "NeedletailYAML", external("ArgumentParser", "swift-argument-parser"),
+        external("Histogram", "hdrhistogram-swift"),
+      ],
+      // Embedded, so that a copy of the binary needs no other files.
       resources: [.embedInCode("Page/Resources/page.css"), .embedInCode("Page/Resources/page.js")],
-      // The engines' transactions can't be copied, nor escape.
-      swiftSettings: settings + [.enableExperimentalFeature("SuppressedAssociatedTypes")]),
+      // The engines' transaction types are noncopyable and non-escapable.
+      extraSettings: [.enableExperimentalFeature("SuppressedAssociatedTypes")]),
 
-    .executableTarget(
-      name: "swift-client-bench", dependencies: ["NeedletailClient"], path: "Benchmarks/swift-client-bench",
-      swiftSettings: settings),
+    executable("swift-client-bench", in: "Benchmarks", dependencies: ["NeedletailClient"]),
 
-    // One folder of tests per module, and what they share.
+    // One directory of tests per module, and their shared helpers.
     .target(
       name: "TestSupport", dependencies: ["CUring"], path: "Tests/Support", exclude: ["certificates.sh"],
       swiftSettings: settings),
-    .testTarget(
-      name: "ThreadsTests", dependencies: ["CNeedletail", "NeedletailThreads"], path: "Tests/Threads",
-      swiftSettings: settings),
-    .testTarget(
-      name: "BackendTests",
-      dependencies: ["CNeedletail", "NeedletailBackend", "NeedletailSimulator", "NeedletailThreads", "TestSupport"],
-      path: "Tests/Backend",
-      swiftSettings: settings),
-    .testTarget(
-      name: "SnapshotTests", dependencies: ["NeedletailSnapshot", "NeedletailBackend", "TestSupport"],
-      path: "Tests/Snapshot", swiftSettings: settings),
-    .testTarget(
-      name: "BoltTests", dependencies: ["NeedletailBolt", "TestSupport"], path: "Tests/Bolt", swiftSettings: settings),
-    .testTarget(
-      name: "RaftTests", dependencies: ["NeedletailRaft", "TestSupport"], path: "Tests/Raft", swiftSettings: settings),
-    .testTarget(
-      name: "ConformanceTests", dependencies: ["NeedletailRaftScript", "TestSupport"], path: "Tests/Conformance",
-      exclude: ["vectors"], swiftSettings: settings),
-    .testTarget(
-      name: "WALTests", dependencies: ["NeedletailWAL", "NeedletailSimulator", "TestSupport"], path: "Tests/WAL",
-      swiftSettings: settings),
-    .testTarget(
-      name: "MVCCTests",
-      dependencies: ["NeedletailMVCC", "NeedletailBackend", "NeedletailBytes", "NeedletailMessages", "TestSupport"],
-      path: "Tests/MVCC", swiftSettings: settings),
-    .testTarget(
-      name: "LocalTests",
+    tests("Threads", dependencies: ["CNeedletail", "NeedletailThreads"]),
+    tests(
+      "Backend",
+      dependencies: ["CNeedletail", "NeedletailBackend", "NeedletailSimulator", "NeedletailThreads", "TestSupport"]),
+    tests("Snapshot", dependencies: ["NeedletailSnapshot", "NeedletailBackend", "TestSupport"]),
+    tests("Bolt", dependencies: ["NeedletailBolt", "TestSupport"]),
+    tests("Raft", dependencies: ["NeedletailRaft", "TestSupport"]),
+    tests("Conformance", dependencies: ["NeedletailRaftScript", "TestSupport"], exclude: ["vectors"]),
+    tests("WAL", dependencies: ["NeedletailWAL", "NeedletailSimulator", "TestSupport"]),
+    tests(
+      "MVCC",
+      dependencies: ["NeedletailMVCC", "NeedletailBackend", "NeedletailBytes", "NeedletailMessages", "TestSupport"]),
+    tests(
+      "Local",
       dependencies: [
         "NeedletailBackend", "NeedletailBytes", "NeedletailLocal", "NeedletailMVCC", "NeedletailMember",
         "NeedletailThreads", "TestSupport",
-      ], path: "Tests/Local", swiftSettings: settings),
-    .testTarget(
-      name: "TLSTests", dependencies: ["NeedletailBytes", "NeedletailTLS", "TestSupport"], path: "Tests/TLS",
-      swiftSettings: settings),
-    .testTarget(
-      name: "TransportTests",
+      ]),
+    tests("TLS", dependencies: ["NeedletailBytes", "NeedletailTLS", "TestSupport"]),
+    tests(
+      "Transport",
       dependencies: [
         "CNeedletail", "CNghttp2", "NeedletailBytes", "NeedletailTLS", "NeedletailTransport", "TestSupport",
-      ],
-      path: "Tests/Transport",
-      swiftSettings: settings),
-    .testTarget(
-      name: "ClientTests",
+      ]),
+    tests(
+      "Client",
       dependencies: [
         "NeedletailClient", "NeedletailMessages", "NeedletailTLS", "NeedletailTransport", "FakeServer", "TestSupport",
-      ],
-      path: "Tests/Client", swiftSettings: settings),
-    .testTarget(
-      name: "needletailctlTests",
+      ]),
+    tests(
+      "needletailctl",
       dependencies: [
         "needletailctl", "NeedletailClient", "NeedletailDumps", "NeedletailNames", "NeedletailThreads",
-        "NeedletailTransport",
-        "NeedletailSnapshot",
-        "FakeServer",
-        "TestSupport",
-      ],
-      path: "Tests/needletailctl", swiftSettings: settings),
-    .testTarget(name: "BenchTests", dependencies: ["needletail-bench"], path: "Tests/Bench", swiftSettings: settings),
-    .testTarget(
-      name: "needletailTests",
+        "NeedletailTransport", "NeedletailSnapshot", "FakeServer", "TestSupport",
+      ]),
+    tests("Bench", dependencies: ["needletail-bench"]),
+    tests(
+      "needletail",
       dependencies: [
         "needletail", "NeedletailBackend", "NeedletailDumps", "NeedletailFrontend", "NeedletailLocal", "NeedletailMVCC",
         "NeedletailMember", "NeedletailServer", "NeedletailServices", "NeedletailTransport",
-      ],
-      path: "Tests/needletail",
-      swiftSettings: settings),
-    .target(
-      name: "FakeServer", dependencies: ["NeedletailClient", "NeedletailTransport"], path: "Tests/FakeServer",
-      swiftSettings: settings),
-    .testTarget(
-      name: "ClusterSimulatorTests",
+      ]),
+    module("FakeServer", in: "Tests", dependencies: ["NeedletailClient", "NeedletailTransport"]),
+    tests(
+      "ClusterSimulator",
       dependencies: [
         "NeedletailClusterSimulator", "NeedletailMVCC", "NeedletailMessages", "NeedletailRaft", "NeedletailMember",
         "NeedletailSimulator", "NeedletailWAL", "TestSupport",
-      ],
-      path: "Tests/ClusterSimulator", swiftSettings: settings),
-    .testTarget(
-      name: "CheckerTests", dependencies: ["NeedletailChecker", "TestSupport"], path: "Tests/Checker",
-      swiftSettings: settings),
-    .testTarget(
-      name: "ServerTests",
+      ]),
+    tests("Checker", dependencies: ["NeedletailChecker", "TestSupport"]),
+    tests(
+      "Server",
       dependencies: [
         "CNeedletail", "CNghttp2", "NeedletailBackend", "NeedletailBytes", "NeedletailClient", "NeedletailFrontend",
         "NeedletailMVCC", "NeedletailMessages", "NeedletailRaft", "NeedletailMember", "NeedletailServer",
         "NeedletailServices", "NeedletailSnapshot", "NeedletailTLS", "NeedletailThreads", "NeedletailTransport",
-        "NeedletailWAL", "TestSupport", program("Logging", "swift-log"),
-      ], path: "Tests/Server", swiftSettings: settings),
+        "NeedletailWAL", "TestSupport", external("Logging", "swift-log"),
+      ]),
   ],
   swiftLanguageModes: [.v6]
 )
