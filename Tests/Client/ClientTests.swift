@@ -1,11 +1,11 @@
-// The async client: calls from many tasks, cancellation, the end.
+// The async client: concurrent calls, cancellation and closing.
 
 import FakeServer
 import NeedletailClient
 import Testing
 
 @Suite struct ClientTests {
-  @Test func shortForms() async throws {
+  @Test func convenienceMethodsPutGetAndDeleteStringKeys() async throws {
     let server = try FakeServer()
     defer { server.stop() }
     let client = try Client(endpoints: [server.endpoint])
@@ -21,7 +21,7 @@ import Testing
     }
   }
 
-  @Test func manyTasks() async throws {
+  @Test func putsFromManyConcurrentTasksAllSucceed() async throws {
     let servers = try (0..<2).map { _ in try FakeServer() }
     defer { for server in servers { server.stop() } }
     let client = try Client(endpoints: servers.map(\.endpoint))
@@ -32,7 +32,7 @@ import Testing
     #expect(servers.reduce(0) { $0 + $1.contents.count } == 500)
   }
 
-  @Test func cancellation() async throws {
+  @Test func cancellingATaskCancelsItsCall() async throws {
     let server = try FakeServer()
     defer { server.stop() }
     server.onRequest { _ in .ignore }
@@ -43,7 +43,7 @@ import Testing
     while server.received.isEmpty { try await Task.sleep(for: .milliseconds(1)) }
     task.cancel()
     #expect(await task.value == .cancelled)
-    // Cancelled before it began.
+    // This task is cancelled before its call begins.
     let second = Task { () -> ClientError? in
       while !Task.isCancelled { await Task.yield() }
       return await failure { () async throws(ClientError) in _ = try await client.get("a") }
@@ -82,7 +82,7 @@ import Testing
   }
 
   /// Without the pause, the call may be written to the closed socket before the client's thread has seen it close.
-  @Test(arguments: [false, true]) func callAfterTheIdleConnectionWasClosed(pauses: Bool) async throws {
+  @Test(arguments: [false, true]) func aCallReconnectsAfterTheIdleConnectionWasClosed(pauses: Bool) async throws {
     let server = try FakeServer()
     defer { server.stop() }
     let client = try await idleClient(of: server, timeout: .seconds(30))
@@ -92,7 +92,7 @@ import Testing
     #expect(server.connectionCount == 2)
   }
 
-  @Test func closing() async throws {
+  @Test func closingTheClientFailsPendingAndLaterReads() async throws {
     let server = try FakeServer()
     defer { server.stop() }
     server.onRequest { _ in .ignore }
@@ -120,7 +120,7 @@ import Testing
     await #expect(throws: ClientError.closed) { try await client.put("a", "2") }
   }
 
-  @Test func noEndpoints() {
+  @Test func aClientWithoutEndpointsIsRejected() {
     #expect(throws: ClientError.unreachable("no endpoints are given")) { try Client(endpoints: []) }
   }
 }

@@ -1,4 +1,4 @@
-// The low-level connection: batches, odd orders, full sockets, broken peers.
+// The low-level connection: batches, reordered responses, full sockets and faulty servers.
 
 import FakeServer
 import Foundation
@@ -17,7 +17,7 @@ private func submitPut(_ connection: ClientConnection, _ key: String, _ value: [
 private var soon: Instant { Instant.now + .seconds(20) }
 
 @Suite struct ConnectionTests {
-  @Test func manyRequestsAtOnce() throws {
+  @Test func pipelinedRequestsEachGetOneResponse() throws {
     let server = try FakeServer()
     defer { server.stop() }
     let connection = try ClientConnection.connect(to: server.endpoint, deadline: soon)
@@ -53,19 +53,20 @@ private var soon: Instant { Instant.now + .seconds(20) }
     #expect(streams == [UInt32.max, finished, 4])
   }
 
-  @Test func answersInOddOrder() throws {
+  @Test func responsesAreDeliveredInArrivalOrder() throws {
     let server = try FakeServer()
     defer { server.stop() }
     server.onRequest { _ in .reverse(count: 100) }
     let connection = try ClientConnection.connect(to: server.endpoint, deadline: soon)
     let streams = (0..<100).map { submitPut(connection, "key\($0)", []) }
-    // `receive` sends what is submitted by itself.
+    // `receive` also sends the submitted requests.
     let answered = try (0..<100).map { _ in try connection.receive(deadline: soon).stream }
     #expect(answered == streams.reversed())
   }
 
-  /// Both sides send more than the sockets hold before either reads: `flush` must take answers in meanwhile.
-  @Test func fullSocketsOnBothSides() throws {
+  /// Both sides send more than the socket buffers hold before either reads, so `flush` must receive responses
+  /// meanwhile.
+  @Test func flushDoesNotDeadlockWhenBothSocketBuffersAreFull() throws {
     let server = try FakeServer()
     defer { server.stop() }
     let connection = try ClientConnection.connect(to: server.endpoint, deadline: soon)
@@ -88,7 +89,7 @@ private var soon: Instant { Instant.now + .seconds(20) }
     #expect(bytes == 24 << 20)
   }
 
-  @Test func overAUnixSocket() throws {
+  @Test func aConnectionWorksOverAUnixSocket() throws {
     let server = try FakeServer(unixPath: "/tmp/needletail-client-test-\(UUID().uuidString).sock")
     defer { server.stop() }
     let connection = try ClientConnection.connect(to: server.endpoint, deadline: soon)
@@ -108,7 +109,7 @@ private var soon: Instant { Instant.now + .seconds(20) }
     #expect(try connection.receive(deadline: soon).code == .ok)
   }
 
-  @Test func nobodyListens() throws {
+  @Test func aClosedPortIsReportedAsUnreachable() throws {
     let server = try FakeServer()
     server.stop()
     do {
@@ -119,7 +120,7 @@ private var soon: Instant { Instant.now + .seconds(20) }
     }
   }
 
-  @Test func silentServer() throws {
+  @Test func receiveTimesOutOnASilentServer() throws {
     let server = try FakeServer()
     defer { server.stop() }
     server.onRequest { _ in .ignore }
@@ -133,8 +134,8 @@ private var soon: Instant { Instant.now + .seconds(20) }
     }
   }
 
-  /// The server's last words before it closes reach the caller.
-  @Test func errorOnStreamZero() throws {
+  /// The error that the server sends before it closes reaches the caller.
+  @Test func aConnectionErrorOnStreamZeroReachesTheCaller() throws {
     let server = try FakeServer()
     defer { server.stop() }
     let connection = try ClientConnection.connect(to: server.endpoint, deadline: soon)
@@ -143,12 +144,13 @@ private var soon: Instant { Instant.now + .seconds(20) }
     do {
       while true { _ = try connection.receive(deadline: soon) }
     } catch {
-      // The words were sent before any reset: whatever call notices the end first, they are read before it is told.
+      // The error was sent before any reset. Whichever call detects the close reads the error before it reports the
+      // close.
       #expect(error.description.contains("over the limit"), "\(error)")
     }
   }
 
-  @Test(arguments: seeds(2)) func garbageInsteadOfAnswers(seed: UInt64) throws {
+  @Test(arguments: seeds(2)) func randomResponseBytesGiveAProtocolErrorOrDisconnect(seed: UInt64) throws {
     var state = seed
     for _ in 0..<60 {
       let bytes = (0..<Int(state % 97)).map { _ -> UInt8 in

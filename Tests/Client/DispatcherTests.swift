@@ -1,4 +1,4 @@
-// Failover and retry, by the rules: reads go again, writes only when they were surely not executed.
+// Failover and retry. Reads are always retried, and writes only if they were certainly not executed.
 
 import FakeServer
 import NeedletailClient
@@ -10,7 +10,7 @@ private func makeClient(_ servers: [FakeServer], timeout: Duration = .seconds(20
   options.dialTimeout = .seconds(2)
   options.patience = .milliseconds(50)
   options.startIndex = 0
-  // These servers fail every request: a check of their health would keep the calls away that are to meet the failure.
+  // These servers fail every request. A health check would divert the calls that must meet the failure.
   options.checkInterval = nil
   return BlockingClient(servers.map(\.endpoint), timeout: timeout, options: options)
 }
@@ -20,7 +20,7 @@ private func get(_ key: String) -> RangeRequest { RangeRequest(.key(bytes(key)))
 private func put(_ key: String, _ value: String) -> PutRequest { PutRequest(key: bytes(key), value: bytes(value)) }
 
 @Suite struct DispatcherTests {
-  @Test func callsAndTheirAnswers() throws {
+  @Test func keyValueCallsReturnTheirResultsAndCarryADeadline() throws {
     let server = try FakeServer()
     defer { server.stop() }
     let client = makeClient([server])
@@ -37,7 +37,7 @@ private func put(_ key: String, _ value: String) -> PutRequest { PutRequest(key:
     #expect(server.received.allSatisfy { $0.deadlineMS > 0 && $0.deadlineMS <= 20_000 })
   }
 
-  @Test func serversErrorsComeThrough() throws {
+  @Test func serverErrorsReachTheCallerWithoutARetry() throws {
     let server = try FakeServer()
     defer { server.stop() }
     let client = makeClient([server])
@@ -45,12 +45,12 @@ private func put(_ key: String, _ value: String) -> PutRequest { PutRequest(key:
     var request = get("a")
     request.revision = 99
     #expect(throws: ClientError.server(.futureRevision)) { try client.range(request) }
-    // Refused is refused: neither was sent twice.
+    // A rejection is final, so neither request was sent twice.
     #expect(server.received.count == 2)
   }
 
-  /// What ends before the wait of a step must not be waited for.
-  @Test func callsThatEndBeforeTheyAreSent() throws {
+  /// A step must not wait for a call that has already ended.
+  @Test func oversizedOrExpiredCallsFailWithoutWaiting() throws {
     let server = try FakeServer()
     defer { server.stop() }
     let client = makeClient([server])
@@ -65,7 +65,7 @@ private func put(_ key: String, _ value: String) -> PutRequest { PutRequest(key:
     }
   }
 
-  @Test func deadServerIsPassedOver() throws {
+  @Test func anUnreachableServerIsSkipped() throws {
     let (dead, alive) = (try FakeServer(), try FakeServer())
     defer { alive.stop() }
     dead.stop()
@@ -74,7 +74,7 @@ private func put(_ key: String, _ value: String) -> PutRequest { PutRequest(key:
     #expect(alive.contents.count == 10)
   }
 
-  @Test func requestsGoRound() throws {
+  @Test func requestsAreSpreadOverAllEndpoints() throws {
     let servers = try (0..<3).map { _ in try FakeServer() }
     defer { for server in servers { server.stop() } }
     let client = makeClient(servers)
@@ -82,7 +82,7 @@ private func put(_ key: String, _ value: String) -> PutRequest { PutRequest(key:
     for server in servers { #expect(server.received.count > 20) }
   }
 
-  @Test func readGoesAgainWhenTheConnectionBreaks() throws {
+  @Test func aReadIsRetriedWhenTheConnectionBreaks() throws {
     let (breaking, alive) = (try FakeServer(), try FakeServer())
     defer {
       breaking.stop()
@@ -115,18 +115,18 @@ private func put(_ key: String, _ value: String) -> PutRequest { PutRequest(key:
     let delete = DeleteRangeRequest(.all)
     var unknown = 0
     for _ in 0..<4 { do { _ = try client.deleteRange(delete) } catch ClientError.outcomeUnknown { unknown += 1 } }
-    // Each went to one of the two, and once.
+    // Each deletion went to exactly one server, once.
     #expect(breaking.received.count == 1 + unknown && alive.received.count == 4 - unknown)
   }
 
-  /// The first server accepts, but never reads: the request is larger than the sockets hold, so that its end has not
-  /// left when the connection goes. It can't have been executed, and goes to the other server.
-  @Test func writeThatWasNotSentGoesAgain() throws {
+  /// The first server accepts but never reads. The request exceeds the socket buffers, so its end is unsent when the
+  /// connection closes. It cannot have been executed, and is retried on the other server.
+  @Test func aWriteThatWasNotFullySentIsRetried() throws {
     let (deaf, alive) = (try FakeServer(reads: false), try FakeServer())
     defer { alive.stop() }
     let value = [UInt8](repeating: 1, count: 3 << 19)
     let requests = (0..<8).map { PutRequest(key: bytes("k\($0)"), value: value) }
-    // Frames beyond what the sockets hold; all in one batch on the first connection.
+    // The frames exceed the socket buffers, and form one batch on the first connection.
     var results: [Result<[UInt8], ClientError>] = []
     var options = DispatcherOptions()
     options.startIndex = 0
@@ -134,7 +134,7 @@ private func put(_ key: String, _ value: String) -> PutRequest { PutRequest(key:
     options.checkInterval = nil
     let dispatcher = Dispatcher([deaf.endpoint, alive.endpoint], options)
     let deadline = Instant.now + .seconds(20)
-    // Connect to the deaf one first, so that all go there.
+    // Connects first to the server that does not read, so that all requests go there.
     while deaf.connectionCount == 0 {
       if dispatcher.pendingCount == 0 {
         dispatcher.submit(
@@ -166,7 +166,7 @@ private func put(_ key: String, _ value: String) -> PutRequest { PutRequest(key:
     #expect(alive.contents.count == done)
   }
 
-  @Test func unavailableServer() throws {
+  @Test func anUnavailableErrorRetriesReadsButNotWrites() throws {
     let (busy, alive) = (try FakeServer(), try FakeServer())
     defer {
       busy.stop()
@@ -182,7 +182,7 @@ private func put(_ key: String, _ value: String) -> PutRequest { PutRequest(key:
     #expect(throws: ClientError.deadlineExceeded("etcdserver: no leader")) { try alone.range(get("a")) }
   }
 
-  @Test func timeRunsOut() throws {
+  @Test func callsToASilentServerTimeOut() throws {
     let server = try FakeServer()
     defer { server.stop() }
     server.onRequest { _ in .ignore }
@@ -191,13 +191,13 @@ private func put(_ key: String, _ value: String) -> PutRequest { PutRequest(key:
     #expect(throws: ClientError.deadlineExceeded("")) { try client.range(get("a")) }
     #expect(throws: ClientError.deadlineExceeded("")) { try client.put(put("a", "v")) }
     #expect(Instant.now - start < .seconds(10))
-    // A late answer to a call that is over disturbs no other.
+    // A late response to an expired call does not affect other calls.
     server.onRequest { _ in .serve }
     client.timeout = .seconds(20)
     #expect(try client.range(get("a")).count == 0)
   }
 
-  @Test func nobodyCanBeReached() throws {
+  @Test func theUnreachableErrorNamesEveryEndpoint() throws {
     let servers = try (0..<2).map { _ in try FakeServer() }
     for server in servers { server.stop() }
     let client = makeClient(servers)
@@ -214,7 +214,7 @@ private func put(_ key: String, _ value: String) -> PutRequest { PutRequest(key:
   }
 
   /// A server that starts late is found.
-  @Test func serverComesBack() throws {
+  @Test func theClientReconnectsToARestartedServer() throws {
     let first = try FakeServer()
     let port = try #require(UInt16(first.endpoint.text.split(separator: ":").last ?? ""))
     let client = makeClient([first])
@@ -226,8 +226,8 @@ private func put(_ key: String, _ value: String) -> PutRequest { PutRequest(key:
     #expect(second.received.count == 1)
   }
 
-  /// What speaks another protocol has executed nothing: a write goes on to the next.
-  @Test func strangersArePassedOver() throws {
+  /// A server of another protocol has executed nothing, so a write is retried on the next endpoint.
+  @Test func aServerOfAnotherProtocolIsSkipped() throws {
     let (stranger, alive) = (try FakeServer(greeting: bytes("HTTP/1.1 400 Bad Request\r\n\r\n")), try FakeServer())
     defer {
       stranger.stop()
@@ -248,7 +248,7 @@ private func put(_ key: String, _ value: String) -> PutRequest { PutRequest(key:
     }
   }
 
-  @Test func askAllEndpoints() throws {
+  @Test func callAllReturnsAResultForEachEndpoint() throws {
     let (alive, dead) = (try FakeServer(), try FakeServer())
     defer { alive.stop() }
     dead.stop()

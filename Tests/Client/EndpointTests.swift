@@ -1,11 +1,11 @@
-// Endpoints as people write them, and the small arithmetic of time and ranges.
+// Endpoint parsing, and the arithmetic of deadlines and key ranges.
 
 import Testing
 
 @testable import NeedletailClient
 
 @Suite struct EndpointTests {
-  @Test func spellings() throws {
+  @Test func everyEndpointSyntaxIsParsed() throws {
     #expect(try Endpoint("127.0.0.1:2379").address == .network(host: "127.0.0.1", port: 2379))
     #expect(try Endpoint("http://db.example:80/").address == .network(host: "db.example", port: 80))
     #expect(try Endpoint("localhost").address == .network(host: "localhost", port: 2379))
@@ -27,7 +27,7 @@ import Testing
     "a/b",
     "http://", "unix:", "unix:" + String(repeating: "x", count: 108), "a\0b:1", "a:１",
   ])
-  func refused(_ text: String) {
+  func invalidEndpointsAreRejected(_ text: String) {
     do {
       _ = try Endpoint(text)
       Issue.record("\(text) was taken")
@@ -49,11 +49,11 @@ import Testing
     #expect(try Endpoint.list("a:1, unix:/run/a@1").last?.address == .unix(path: "/run/a@1"))
   }
 
-  @Test func listsNameAServer() {
+  @Test func anEmptyEndpointListIsRejected() {
     for text in ["", ",", " , "] { #expect(throws: ClientError.self) { try Endpoint.list(text) } }
   }
 
-  @Test func prefixEnds() {
+  @Test func keyRangesEncodeTheirBoundsAsEtcdDoes() {
     #expect(KeyRange.prefix([1, 2]).bounds == ([1, 2], [1, 3]))
     #expect(KeyRange.prefix([1, 0xFF]).bounds == ([1, 0xFF], [2]))
     #expect(KeyRange.prefix([0xFF, 0xFF]).bounds == ([0xFF, 0xFF], [0]))
@@ -63,7 +63,7 @@ import Testing
     #expect(KeyRange.key([5]).bounds == ([5], []))
   }
 
-  @Test func instants() {
+  @Test func deadlineArithmeticRoundsUpAndSaturates() {
     let start = Instant(nanoseconds: 1_000)
     #expect(start + .seconds(1) == Instant(nanoseconds: 1_000_001_000))
     #expect(start + .seconds(Int64.max) == .never)

@@ -1,4 +1,4 @@
-// Who calls: logins, tokens that connections share, and new ones where a server does not take the old.
+// Client authentication: logins, tokens shared between connections, and renewal of rejected tokens.
 
 import FakeServer
 import NeedletailClient
@@ -25,7 +25,7 @@ private func withServer(_ body: (FakeServer) throws -> Void) throws {
 private let put = PutRequest(key: [1], value: [2])
 
 @Suite struct LoginTests {
-  @Test func loginComesFirst() throws {
+  @Test func theClientLogsInOnceBeforeItsFirstCall() throws {
     try withServer { server in
       let client = makeClient([server])
       for _ in 0..<3 { _ = try client.put(put) }
@@ -34,18 +34,18 @@ private let put = PutRequest(key: [1], value: [2])
     }
   }
 
-  @Test func nobodyAsks() throws {
+  @Test func theClientLogsInAgainOnceAuthenticationIsEnabled() throws {
     let server = try FakeServer()
     defer { server.stop() }
     let client = makeClient([server])
     _ = try client.put(put)
-    // From here on somebody does.
+    // Enables authentication.
     server.withUsers { $0.ask(for: ["ann": "secret"]) }
     _ = try client.put(put)
     #expect(server.received.map(\.method) == [.authenticate, .put, .put, .authenticate, .credential, .put])
   }
 
-  @Test(arguments: [1, 2]) func wrongPassword(servers count: Int) throws {
+  @Test(arguments: [1, 2]) func aWrongPasswordFailsWithoutWaitingForTheDialTimeout(servers count: Int) throws {
     let servers = try (0..<count).map { _ in try FakeServer() }
     defer { for server in servers { server.stop() } }
     for server in servers { server.withUsers { $0.ask(for: ["ann": "secret"]) } }
@@ -59,8 +59,8 @@ private let put = PutRequest(key: [1], value: [2])
     #expect(servers.allSatisfy { $0.contents.isEmpty })
   }
 
-  /// All that was refused for the old token is made again, after one login.
-  @Test func tokenThatIsOver() throws {
+  /// Every call that was rejected for the old token is retried after a single login.
+  @Test func callsWithAnExpiredTokenAreRetriedAfterOneLogin() throws {
     try withServer { server in
       let client = makeClient([server])
       _ = try client.put(put)
@@ -76,13 +76,13 @@ private let put = PutRequest(key: [1], value: [2])
       while client.dispatcher.pendingCount > 0 { client.dispatcher.step(until: .never) }
       #expect(done == 50 && server.contents.count == 51)
       #expect(server.withUsers(\.logins) == 2)
-      // The new password is not known.
+      // The client does not know the new password.
       server.withUsers { $0.change("other", of: "ann") }
       #expect(throws: ClientError.server(.authenticationFailed)) { try client.put(put) }
     }
   }
 
-  @Test func tokenThatIsNeverTaken() throws {
+  @Test func aRejectedTokenIsRenewedAtMostOncePerCall() throws {
     try withServer { server in
       server.onRequest { $0.method == .put ? .fail(.unauthenticated, StatusError.invalidAuthToken.message) : .serve }
       #expect(throws: ClientError.server(.invalidAuthToken)) { try makeClient([server]).put(put) }
@@ -110,7 +110,7 @@ private let put = PutRequest(key: [1], value: [2])
     }
   }
 
-  @Test func busyServer() throws {
+  @Test func aLoginIsRetriedWhileTheServerIsUnavailable() throws {
     try withServer { server in
       server.onRequest { [logins = Counter()] request in
         request.method == .authenticate && logins.next() < 3 ? .fail(.unavailable, "etcdserver: no leader") : .serve
@@ -120,8 +120,8 @@ private let put = PutRequest(key: [1], value: [2])
     }
   }
 
-  /// Whoever else listens there learns no password.
-  @Test func strangersAreToldNothing() throws {
+  /// Another service that listens on the port must not receive the password.
+  @Test func noCredentialsAreSentToAServerOfAnotherProtocol() throws {
     let server = try FakeServer(greeting: Array("SSH-2.0-OpenSSH_9.2\r\n".utf8))
     defer { server.stop() }
     let client = makeClient([server])
@@ -130,7 +130,7 @@ private let put = PutRequest(key: [1], value: [2])
     #expect(server.received.isEmpty)
   }
 
-  @Test func watchThatIsRefusedForItsToken() throws {
+  @Test func aWatchRejectedForItsTokenIsRetriedAfterALogin() throws {
     try withServer { server in
       let reason = "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token"
       server.onRequest { [watches = Counter()] request in
@@ -160,7 +160,7 @@ private let put = PutRequest(key: [1], value: [2])
     }
   }
 
-  @Test func asyncClient() async throws {
+  @Test func theAsyncClientLogsInWithItsCredentials() async throws {
     let server = try FakeServer()
     defer { server.stop() }
     server.withUsers { $0.ask(for: ["ann": "secret"]) }
@@ -170,7 +170,7 @@ private let put = PutRequest(key: [1], value: [2])
     await #expect(throws: ClientError.server(.authenticationFailed)) { try await other.put("a", "b") }
   }
 
-  @Test func secretsAreNotShown() {
+  @Test func descriptionsOfCredentialsOmitSecrets() {
     for credentials in [Credentials(user: "ann", password: "secret"), Credentials(token: "secret")] {
       var text = "\(credentials) \(String(reflecting: credentials))"
       dump(credentials, to: &text)

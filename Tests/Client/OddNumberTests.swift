@@ -1,4 +1,4 @@
-// Servers whose numbers lie at the ends of what a field can hold: whoever uses the library lives on.
+// A server sends extreme values in numeric fields. The client library must not trap.
 
 import FakeServer
 import NeedletailClient
@@ -27,7 +27,7 @@ private func pair(_ key: String, revision: Int64) -> KeyValue {
 }
 
 @Suite struct OddNumberTests {
-  @Test(arguments: edges) func watching(_ revision: Int64) async throws {
+  @Test(arguments: edges) func aWatchAcceptsExtremeRevisions(_ revision: Int64) async throws {
     let server = try FakeServer()
     defer { server.stop() }
     server.onRequest { request in
@@ -54,8 +54,8 @@ private func pair(_ key: String, revision: Int64) -> KeyValue {
     #expect(seen.map(\.header.revision) == [revision, .max, .max])
   }
 
-  /// The queue of a lock, entered and left, whatever revisions it is said to stand at.
-  @Test(arguments: edges) func locking(_ revision: Int64) async throws {
+  /// Acquires and releases a lock, whatever revision the server reports.
+  @Test(arguments: edges) func aLockAcceptsExtremeRevisions(_ revision: Int64) async throws {
     let server = try FakeServer()
     defer { server.stop() }
     server.onRequest { request in
@@ -84,7 +84,7 @@ private func pair(_ key: String, revision: Int64) -> KeyValue {
     try await session.close()
   }
 
-  @Test func transacting() async throws {
+  @Test func aTransactionAcceptsTheMaximumRevision() async throws {
     let server = try FakeServer()
     defer { server.stop() }
     server.onRequest { request in
@@ -101,7 +101,7 @@ private func pair(_ key: String, revision: Int64) -> KeyValue {
     #expect(found == nil)
   }
 
-  @Test func readingASnapshot() throws {
+  @Test func aSnapshotResponseWithAnExtremeOffsetIsRejected() throws {
     let server = try FakeServer()
     defer { server.stop() }
     server.onRequest { request in
@@ -120,8 +120,8 @@ private func pair(_ key: String, revision: Int64) -> KeyValue {
     }
   }
 
-  /// Too large a request costs nobody else anything.
-  @Test func whatNoServerTakesIsNotSent() async throws {
+  /// An oversized request does not affect other calls.
+  @Test func anOversizedRequestFailsWithoutClosingTheConnection() async throws {
     let server = try FakeServer()
     defer { server.stop() }
     let client = try Client(endpoints: [server.endpoint])

@@ -1,4 +1,4 @@
-// Which member gets a request: by its health, by preference, and as the membership changes.
+// How the client chooses a member: by health, by preference, and after membership changes.
 
 import FakeServer
 import Glibc
@@ -28,7 +28,7 @@ extension FakeServer {
   init() throws {
     servers = try (0..<3).map { _ in try FakeServer() }
     options.startIndex = 0
-    // However slow the machine, the first endpoint is heard before the next is tried.
+    // Even on a slow machine, the first endpoint responds before the next is tried.
     options.patience = .seconds(20)
     options.checkInterval = .seconds(60)
   }
@@ -39,7 +39,7 @@ extension FakeServer {
     BlockingClient(servers.prefix(count).map(\.endpoint), timeout: .seconds(20), options: options)
   }
 
-  /// Whether six calls come to be spread over the servers as `wanted` says.
+  /// Whether six calls are eventually distributed over the servers as in `wanted`.
   private func settles(on wanted: [Int], _ method: NeedletailMessages.Method, _ call: () throws -> Void) throws -> Bool
   {
     try eventually {
@@ -49,13 +49,13 @@ extension FakeServer {
     }
   }
 
-  @Test func survivorsShareEvenly() throws {
+  @Test func requestsAreSpreadEvenlyOverLiveMembers() throws {
     servers[1].stop()
     let client = makeClient()
     #expect(try settles(on: [3, 0, 3], .put) { _ = try client.put(put) })
   }
 
-  @Test func learnersAndTheLeaderlessComeLast() throws {
+  @Test func learnersAndLeaderlessMembersAreTriedLast() throws {
     servers[0].onStatus { $0.isLearner = true }
     servers[1].onStatus { $0.leader = 0 }
     let client = makeClient()
@@ -82,7 +82,7 @@ extension FakeServer {
     #expect(try settles(on: [2, 2, 2], .put) { _ = try client.put(put) })
   }
 
-  @Test func whatALearnerRefusesGoesElsewhere() throws {
+  @Test func aRequestRejectedByALearnerIsRetriedOnAnotherMember() throws {
     let refusal = StatusError.notForLearners
     for server in servers[..<2] {
       server.onRequest { $0.method == .status ? .serve : .fail(refusal.code, refusal.message) }
@@ -105,7 +105,7 @@ extension FakeServer {
     #expect(servers.map { $0.count(.put) } == [1, 4, 0])
   }
 
-  @Test(arguments: [true, false]) func readsAndStreamsLeaveAMemberThatIsCutOff(isSilent: Bool) throws {
+  @Test(arguments: [true, false]) func readsAndStreamsLeaveAPartitionedMember(isSilent: Bool) throws {
     options.checkInterval = .milliseconds(20)
     options.takesTurns = false
     for server in servers { server.onRequest { $0.method == .status ? .serve : .ignore } }
@@ -126,7 +126,7 @@ extension FakeServer {
     #expect(other.count(.put) == 0 && dispatcher.pendingCount == 2)
   }
 
-  @Test func preferences() throws {
+  @Test func routingPrefersTheLeaderAndForSerializableReadsTheNearest() throws {
     options.routing = Routing(preferLeader: true, nearest: true)
     options.checkInterval = .milliseconds(100)
     for server in servers[..<2] {
@@ -147,7 +147,7 @@ extension FakeServer {
     #expect(try settles(on: [0, 0, 6], .range) { _ = try client.range(serializable) })
   }
 
-  @Test func membersAreFollowed() throws {
+  @Test func endpointSyncFollowsTheMemberList() throws {
     options.routing.syncEvery = .zero
     options.checkInterval = .milliseconds(20)
     let client = makeClient(of: 1)
@@ -173,7 +173,7 @@ extension FakeServer {
     #expect(Set(servers[1].received.map(\.method)) == [.status])
   }
 
-  @Test func clientThatKeepsToOneEndpoint() throws {
+  @Test func withoutRoundRobinTheClientKeepsOneEndpointUntilItFails() throws {
     options.takesTurns = false
     options.startIndex = 4
     let client = makeClient()

@@ -1,4 +1,4 @@
-// Simulated clusters, a seed each. `needletail-sim shrink SEED` tells the story of one that fails.
+// One simulated cluster per seed. `needletail-sim shrink SEED` prints the trace of a failure.
 import Foundation
 import NeedletailRaft
 import NeedletailSimulator
@@ -8,7 +8,7 @@ import Testing
 @testable import NeedletailClusterSimulator
 
 @Suite struct ClusterTests {
-  /// 320 are more than a million steps.
+  /// 320 seeds run more than a million steps.
   private static let all = seeds(320)
 
   @Test func seedsHold() {
@@ -34,7 +34,7 @@ import Testing
   }
 
   /// For `make test`, which leaves `seedsHold` to `make test-full`.
-  @Test func fiftySeedsHold() {
+  @Test func fiftySimulatedClustersKeepAllInvariants() {
     for seed in 1...50 as ClosedRange<UInt64> {
       #expect(SimulationReport.run(seed: seed).failure == nil, "needletail-sim shrink \(seed)")
     }
@@ -52,7 +52,7 @@ import Testing
     #expect(SimulationReport.run(seed: seed).failure == nil)
   }
 
-  @Test func aSeedDecidesEverything() {
+  @Test func aSimulationIsDeterministicForItsSeed() {
     var hashes: Set<UInt64> = []
     var settings = ClusterSettings()
     settings.seconds = 1
@@ -65,8 +65,8 @@ import Testing
     #expect(hashes.count == 10)
   }
 
-  /// Clocks that differ by more than leases allow make stale reads, and those are noticed; what is left of such a run
-  /// after shrinking still fails.
+  /// Clock drift beyond the bound of leader leases causes stale reads, which the checker detects. The shrunk run still
+  /// fails.
   @Test func staleReadsAreNoticedAndMadeSmall() throws {
     var settings = ClusterSettings()
     settings.clocks = .unbounded

@@ -13,7 +13,7 @@ private final class InitialMember {
   let machine = SimulatedMember(1)
   let (peer, survivor) = (SimulatedMember(2), SimulatedMember(3))
   var options = ConsensusOptions()
-  /// The frames that the current process has sent, and why it has exited.
+  /// The frames that the current process has sent, and the reason for its exit.
   private(set) var sent: [PeerMessage] = []
   private(set) var error: String?
   let directory: SimulatedDirectory
@@ -136,7 +136,7 @@ private final class InitialMember {
     }
   }
 
-  @Test func theExitIsNotPermanent() throws {
+  @Test func aRejectedMemberCanJoinAfterARestart() throws {
     let member = try InitialMember()
     member.rejected(.wiped)
     try member.restart()

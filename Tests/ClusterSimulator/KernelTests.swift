@@ -5,7 +5,7 @@ import Testing
 @testable import NeedletailSimulator
 
 @Suite struct KernelTests {
-  @Test func eventsComeByTimeThenInOrder() {
+  @Test func eventsAreOrderedByTimeThenByInsertion() {
     for seed in 1...50 as ClosedRange<UInt64> {
       var random = SimulatedRandom(seed)
       var queue = EventQueue<Int>()
@@ -28,7 +28,7 @@ import Testing
     }
   }
 
-  @Test func networkFaults() {
+  @Test func networkFaultsAffectOnlyTheirLinksAndDirections() {
     var network = SimulatedNetwork(random: SimulatedRandom(1))
     let (out, back) = (SimulatedNetwork.Link(from: 1, to: 2), SimulatedNetwork.Link(from: 2, to: 1))
     func state(at now_ns: Int64 = 0) -> [Bool] {
@@ -52,7 +52,7 @@ import Testing
     #expect(network.delay_ns() > 1_000_000_000 && network.bytesPerSecond(out) == nil)
   }
 
-  @Test func hashesTellOrder() {
+  @Test func theTraceHashDependsOnOrder() {
     var one = TraceHash()
     var other = TraceHash()
     one.add(1)

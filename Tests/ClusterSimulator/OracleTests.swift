@@ -1,4 +1,4 @@
-// The simulator's own judges: what they let pass, and what they do not.
+// The simulator's oracles: the behaviour that they accept and reject.
 import NeedletailMVCC
 import NeedletailMember
 import NeedletailMessages
@@ -17,7 +17,7 @@ import Testing
     } catch { return true }
   }
 
-  @Test func leadersVotesAndEntries() throws {
+  @Test func conflictingLeadersVotesAndEntriesViolateInvariants() throws {
     var invariants = ClusterInvariants(ConfigState(voters: [1, 2, 3]))
     try invariants.check(leader: 1, term: 2)
     try invariants.check(leader: 1, term: 2)
@@ -76,7 +76,7 @@ import Testing
     #expect(auth.mayHavePermitted(user, since: 30))
   }
 
-  @Test func membershipsKeepTheirBytes() {
+  @Test func aConfigStateRoundTripsAndRejectsInvalidLengths() {
     let states = [
       ConfigState(), ConfigState(voters: [1, .max]),
       ConfigState(voters: [4], votersOutgoing: [1, 2, 3], learners: [5, 6], learnersNext: [1], autoLeave: true),
@@ -100,13 +100,13 @@ import Testing
 
   private func refusal(_ error: MVCCError) -> Result<[UInt8], StatusError> { .failure(StatusError(error)) }
 
-  @Test func storesAnswersAreForetold() throws {
+  @Test func theStoreOracleAcceptsOnlyThePredictedResponses() throws {
     var oracle = StoreOracle()
     func put(_ key: UInt8, lease: Int64 = 0) -> ClusterCommand {
       ClusterCommand(id: 1, key: [key], kind: .put(value: [9], lease: lease))
     }
     try oracle.apply(put(1), at: 2, response: answer(2))
-    // An entry goes in once.
+    // A second application of the same index is ignored.
     try oracle.apply(put(1), at: 2, response: answer(9))
     #expect(fails { try oracle.apply(put(1), at: 3, response: answer(2)) })
     #expect(fails { try oracle.apply(put(2, lease: 5), at: 4, response: answer(4)) })
@@ -123,8 +123,8 @@ import Testing
     try oracle.apply(ClusterCommand(id: 1, kind: .compact(7)), at: 12, response: refusal(.futureRevision))
     try oracle.apply(ClusterCommand(id: 1, key: [1], kind: .delete(end: [])), at: 13, response: answer(6))
   }
-  /// An alarm refuses what needs space, until nobody has raised it any more.
-  @Test func alarmsRefuse() throws {
+  /// An alarm rejects requests that need space, until every member's alarm is disarmed.
+  @Test func theStoreOracleExpectsPutsToFailUnderNoSpace() throws {
     var oracle = StoreOracle()
     let put = ClusterCommand(id: 1, key: [1], kind: .put(value: [9]))
     try oracle.apply(ClusterCommand(id: 1, kind: .raiseNoSpace(member: 2)), at: 2, response: refusal(.noSpace))

@@ -1,4 +1,4 @@
-// The replica over a log on a simulated disk.
+// A Raft node with its WAL on a simulated disk.
 import Glibc
 import NeedletailMVCC
 import NeedletailRaft
@@ -33,7 +33,7 @@ import Testing
     return try RaftNode(RaftOptions(id: 1, storage: opened.entries), opened)
   }
 
-  /// What it sends when all that the message leads to is durable.
+  /// Returns the messages that the node sends once all effects of `message` are durable.
   @discardableResult
   private func answers(_ replica: RaftNode, to message: Message) throws -> [Message] {
     replica.output = RaftNodeOutput()
@@ -46,7 +46,7 @@ import Testing
     return replica.output.messages
   }
 
-  /// The first entries, of term 5, one by one, from member 2.
+  /// Appends the first entries, of term 5, one at a time from member 2.
   private func follow(_ replica: RaftNode, term: UInt64, count: UInt64 = 10) throws {
     for index in 1...count {
       let entry = Entry(term: 5, index: index, data: [1])
@@ -62,7 +62,7 @@ import Testing
       .contains { $0.type == .voteResponse && !$0.reject }
   }
 
-  /// A crash right after the acknowledgement must not take the change back.
+  /// A crash right after the acknowledgement must not revert the change.
   @Test(arguments: [CommandTag.alarm, .noSpace, .configChange])
   func aChangeOfMembersOrAlarmsIsAppliedOnlyWhenItsCommitIsDurable(tag: CommandTag) throws {
     let disk = SimulatedLogDevice()
@@ -96,7 +96,7 @@ import Testing
     #expect(node.firstIndex <= 2)
   }
 
-  /// A member that has acknowledged ten entries and voted in term 7, and whose log is then damaged at that place and given up.
+  /// A member acknowledges ten entries and votes in term 7. Its WAL is then corrupted at `offset` and discarded.
   private func afterDamage(at offset: Int) throws -> SimulatedLogDevice {
     let disk = SimulatedLogDevice()
     let replica = try start(disk)
@@ -113,7 +113,7 @@ import Testing
     return disk.crashImage { _ in false }
   }
 
-  @Test func oneAcknowledgementIsForAllBeforeItButRefusals() throws {
+  @Test func acknowledgementsAreCoalescedButRejectionsAreNot() throws {
     let replica = try start(SimulatedLogDevice())
     try follow(replica, term: 5)
     func append(after index: UInt64) -> Message {
@@ -124,7 +124,7 @@ import Testing
     #expect(sent.map(\.index) == [20, 13] && sent.map(\.reject) == [true, false])
   }
 
-  @Test func aSnapshotIsAcknowledgedWhenTheLogKnowsOfIt() throws {
+  @Test func aSnapshotIsAcknowledgedOnlyAfterTheWALRecordsIt() throws {
     let disk = SimulatedLogDevice()
     let replica = try start(disk)
     try answers(replica, to: Message(.heartbeat, to: 1, from: 2, term: 5))
@@ -135,7 +135,7 @@ import Testing
     #expect(throws: RecoveryError.logGap(applied: 0, found: 10)) { try open(disk.crashImage { _ in false }) }
   }
 
-  @Test func aLostLogKeepsItsPromises() throws {
+  @Test func aMemberThatLostItsLogVotesAsIfItStillHadIt() throws {
     let disk = try afterDamage(at: 4096 + 9)
     let replica = try start(disk)
     #expect(replica.standing.lastIndex == 0 && !replica.raft.isPromotable)
@@ -149,13 +149,13 @@ import Testing
     #expect(try open(disk.crashImage { _ in false }).termFile.promised == nil)
   }
 
-  @Test func aLogWhoseEndIsUnknownMayHaveHadAllOfItsTerm() throws {
+  @Test func aLostLogOfUnknownLengthDeniesVotesToLogsOfItsTerm() throws {
     let replica = try start(try afterDamage(at: 9))
     #expect(try !votes(replica, for: 2, term: 9, last: EntryID(term: 7, index: 1_000)))
     #expect(try votes(replica, for: 2, term: 10, last: EntryID(term: 9, index: 11)))
   }
 
-  @Test func aLogWithoutItsNewestSegmentIsNoticed() throws {
+  @Test func aMissingNewestSegmentIsDetected() throws {
     let disk = SimulatedLogDevice()
     let replica = try start(disk)
     try follow(replica, term: 5, count: 200)
@@ -167,7 +167,7 @@ import Testing
     #expect(try open(disk).termFile.promised == LogMark(index: .max, term: 5))
   }
 
-  @Test func noTermIsWrittenToADiskThatDoesNotAnswer() throws {
+  @Test func noNewTermIsWrittenWhileTheDiskIsStalled() throws {
     let disk = SimulatedLogDevice()
     let replica = try start(disk)
     disk.isEager = { false }
@@ -180,7 +180,7 @@ import Testing
     #expect(replica.termFile.term == 6)
   }
 
-  @Test func theTermFileOutlivesEitherCopy() throws {
+  @Test func theTermFileSurvivesCorruptionOfEitherCopy() throws {
     let disk = try afterDamage(at: 9)
     let (sound, bytes) = (try TermFile(disk), try #require(disk.contents("term")))
     for places in [[17], [4096 + 17], [17, 4096 + 17]] {
@@ -191,7 +191,6 @@ import Testing
     }
   }
 
-  /// Its leader may lose it again: a new member's first entries are no exception, though it never had to store a vote.
   @Test func theOnlyVoterConfirmsReadsOnceItProposesAMembershipChange() throws {
     var table = MemberTable()
     table.config = ConfigState(voters: [1])
@@ -202,7 +201,8 @@ import Testing
     #expect(!lifecycle.isSoleVoter && lifecycle.awaitsApply)
   }
 
-  @Test func whatAFollowerHasIsNotCommitted() throws {
+  /// The leader may still lose the entry. That includes the first entries of a new member, which never stored a vote.
+  @Test func aFollowersAppendedEntriesStayUncommittedAfterARestart() throws {
     let disk = SimulatedLogDevice()
     let append = Message(.append, to: 1, from: 2, term: 5, entries: [Entry(term: 5, index: 1, data: [1])])
     #expect(try answers(try start(disk), to: append).map(\.type) == [.appendResponse])
@@ -212,7 +212,7 @@ import Testing
     #expect(again.entries.hardState.term == 5 && again.entries.hardState.commit == 0)
   }
 
-  /// Its sender proposes it again when it hears of a later term, so it must not reach that term's log by another way.
+  /// The sender proposes again when it learns of a later term, so the original must not reach that term's log too.
   @Test func aProposalOfAnotherTermIsDropped() throws {
     let node = try start(SimulatedLogDevice())
     try follow(node, term: 5)
@@ -220,8 +220,8 @@ import Testing
     #expect(throws: RaftError.proposalDropped) { try node.step(proposal) }
   }
 
-  /// What was to happen in the name of a leader does not happen in the name of the next: a lease may have been renewed there.
-  @Test func formerLeadersEndNoLeases() throws {
+  /// A revocation that one leader decided must not run under the next, which may have renewed the lease.
+  @Test func aLeaseRevocationFromAnEarlierTermIsDropped() throws {
     let node = try start(SimulatedLogDevice())
     try follow(node, term: 5)
     var (proposals, effects) = (Proposals(incarnation: 1, timeout_ns: 1_000), Effects())

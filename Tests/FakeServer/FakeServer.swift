@@ -1,28 +1,28 @@
-// A server for tests of the client: speaks the frames over a real socket, keeps pairs in a dictionary, and does on
-// request what a server in trouble does (drops connections, stays silent, answers late or in odd order).
+// A server for client tests. It speaks the native protocol over a real socket and stores key-value pairs in a
+// dictionary. On request it drops connections, stays silent, or delays or reorders responses.
 //
-// One thread accepts, one serves each connection. Slow and simple; nothing here is used outside tests.
+// One thread accepts, and one serves each connection. It is slow and simple, and only tests use it.
 
 import Glibc
 import NeedletailClient
 import NeedletailTransport
 
-/// What the server does with one request.
+/// The server's reaction to one request.
 package enum Reaction {
-  /// What a healthy server does.
+  /// Responds as a healthy server does.
   case serve
   case fail(StatusCode, String)
-  /// No answer at all.
+  /// Sends no response.
   case ignore
-  /// The connection is closed without an answer.
+  /// Closes the connection without a response.
   case hangUp
-  /// The answer waits until `count` of them have gathered, and they go out last first.
+  /// Holds responses until there are `count`, then sends them in reverse order.
   case reverse(count: Int)
-  /// These bytes, whatever they are.
+  /// Sends these bytes unchanged.
   case raw([UInt8])
 }
 
-/// Unchecked: what changes is touched only under `mutex`.
+/// Unchecked: `mutex` guards all mutable state.
 package final class FakeServer: @unchecked Sendable {
   package struct Request: Sendable {
     package let method: Method?
@@ -48,7 +48,7 @@ package final class FakeServer: @unchecked Sendable {
   private var react: @Sendable (Request) -> Reaction = { _ in .serve }
   /// Whether connections are read at all.
   private let reads: Bool
-  /// What the server says instead of a Hello.
+  /// The bytes that the server sends instead of a Hello.
   private let greeting: [UInt8]?
 
   /// Listens on a free port of the loopback, on `port`, or on a unix socket.
@@ -86,16 +86,16 @@ package final class FakeServer: @unchecked Sendable {
   package var connectionCount: Int { locked { connections.count } }
   package var contents: [[UInt8]: KeyValue] { locked { pairs } }
 
-  /// Where the one member that has started says that it is: for whoever is to go there.
+  /// Sets the client URL that the started member advertises, for clients that follow the member list.
   package func advertise(_ url: String) { locked { clientURL = url } }
 
-  /// The members that it names from now on.
+  /// Sets the member list.
   package func list(_ members: [Member]) { locked { listed = members } }
 
-  /// Changes what it says of itself, which is otherwise what a leader says.
+  /// Edits the status response, which by default is that of a leader.
   package func onStatus(_ edit: @escaping @Sendable (inout StatusResponse) -> Void) { locked { editStatus = edit } }
 
-  /// Who may call, and with which tokens. As it starts, anybody.
+  /// Accesses the users and tokens. Authentication is initially disabled.
   @discardableResult
   package func withUsers<R>(_ body: (inout FakeUsers) -> R) -> R { locked { body(&users) } }
 
@@ -197,7 +197,7 @@ package final class FakeServer: @unchecked Sendable {
     }
   }
 
-  /// Answers the whole frames in `received` and takes them out; false when the connection shall end.
+  /// Responds to the complete frames in `received` and removes them. Returns false if the connection must close.
   private func answerAll(
     _ received: inout [UInt8], _ held: inout [[UInt8]], _ token: inout String, _ connection: Int32
   ) -> Bool {
@@ -250,7 +250,7 @@ package final class FakeServer: @unchecked Sendable {
     return goesOn
   }
 
-  /// Why who has this token, or none, gets nothing.
+  /// The error for a request with this token, which may be empty. Nil if the request is accepted.
   private func refusal(_ request: Frame, _ token: String) -> StatusError? {
     locked {
       do throws(StatusError) {
@@ -277,7 +277,7 @@ package final class FakeServer: @unchecked Sendable {
     return react(request)
   }
 
-  /// Pieces of two pairs each, then header, more and count.
+  /// Messages of two key-value pairs each, then one with the header, `more` and `count`.
   private func pieces(_ request: Frame) -> [UInt8] {
     frame { out in
       func append(_ piece: RangeResponse, isLast: Bool) {

@@ -1,4 +1,4 @@
-// Users, roles and tokens of a server for tests: what clients can see of them, and etcd's errors.
+// The users, roles and tokens of the fake server, as far as clients can observe them, with etcd's errors.
 
 import NeedletailClient
 import NeedletailTransport
@@ -14,19 +14,19 @@ package struct FakeUsers {
   package private(set) var logins = 0
   private var users: [String: User] = [:]
   private var roles: [String: [Permission]] = [:]
-  /// Whose each token is.
+  /// Maps each token to its user.
   private var tokens: [String: String] = [:]
   private var revision: UInt64 = 1
 
   package init() {}
 
-  /// Has the server ask for users from now on: these, with their passwords.
+  /// Adds these users with their passwords, and enables authentication.
   package mutating func ask(for passwords: [String: String]) {
     for (name, password) in passwords { users[name] = User(password: password) }
     areAskedFor = true
   }
 
-  /// As after the server's restart, or after a while.
+  /// Invalidates all tokens, as a restart or their expiry would.
   package mutating func forgetTokens() { tokens = [:] }
 
   package mutating func change(_ password: String, of name: String) {
@@ -34,14 +34,14 @@ package struct FakeUsers {
     forgetTokens()
   }
 
-  /// Throws where a request with this token, or with none, is refused. What it may do is not asked.
+  /// Throws if a request with this token, which may be empty, is rejected. Permissions are not checked.
   func check(_ token: String, for method: Method?) throws(StatusError) {
     guard areAskedFor, method != .authenticate, method != .health else { return }
     if token.isEmpty, method != .credential { throw .emptyUserName }
     if !token.isEmpty, tokens[token] == nil { throw .invalidAuthToken }
   }
 
-  /// False where the request is not about users.
+  /// Returns false if the request is not an auth request.
   mutating func answer(
     _ request: Frame, _ header: ResponseHeader, _ out: inout OutBuffer
   ) throws(any Error) -> Bool {

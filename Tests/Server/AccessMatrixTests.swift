@@ -1,4 +1,4 @@
-// Every call × what it may touch × who makes it × how it comes in × each alarm. A call without a sample doesn't compile.
+// Tests every combination of call, key range, user, protocol and alarm. A call without a sample does not compile.
 import Foundation
 import NeedletailFrontend
 import NeedletailMVCC
@@ -17,7 +17,7 @@ private enum RaisedAlarm: Int, CaseIterable {
   case none, noSpace, corrupt
 }
 
-/// Who may make a call.
+/// The sets of users that may make a call.
 private let anybody = Set(Who.allCases)
 private let users = anybody.subtracting([.nobody])
 private let readers: Set<Who> = [.reader, .both, .root]
@@ -28,7 +28,7 @@ private let roots: Set<Who> = [.root]
 private struct Sample {
   var body: [UInt8]
   var allowed: Set<Who>
-  /// What it does would spoil what follows.
+  /// Root does not send this request, because its effect would break the later samples.
   var skipsRoot = false
 
   init(_ body: [UInt8], _ allowed: Set<Who>, skipsRoot: Bool = false) {
@@ -40,12 +40,12 @@ private func field(_ number: UInt8, _ body: [UInt8]) -> [UInt8] { [number << 3 |
 private func field(_ number: UInt8, _ text: String) -> [UInt8] { field(number, Array(text.utf8)) }
 private func flag(_ number: UInt8) -> [UInt8] { [number << 3, 1] }
 
-/// Users may read or write [m, n); x is nobody's but root's. Of the leases one has keys of the former, the other of the latter.
+/// Users may read or write [m, n), and only root may access x. `ownLease` has keys in [m, n), and `otherLease` under x.
 private let ownLease: Int64 = 77
 private let otherLease: Int64 = 78
 private let noLease: Int64 = 79
 
-/// A transaction with one operation in it, as deep as that and in either branch.
+/// A transaction with one operation, nested `depth` levels deep in the given branch.
 private func nested(_ operation: [UInt8], _ depth: Int, branch: UInt8) -> [UInt8] {
   depth == 0 ? field(branch, operation) : field(branch, field(4, nested(operation, depth - 1, branch: 5 - branch)))
 }
@@ -77,12 +77,12 @@ private func ranges() -> [Sample] {
     Sample(field(1, "m/1"), readers), Sample(field(1, "m") + field(2, "n"), readers), Sample(field(1, "x"), roots),
     Sample(field(1, "l"), roots), Sample(field(1, "n"), roots), Sample(field(1, "m") + field(2, "n\0"), roots),
     Sample(field(1, "m") + field(2, "\0"), roots), Sample(field(1, "\0") + field(2, "\0"), roots),
-    // That a revision is yet to come is told only to who may read.
+    // Only a user with read permission learns that a revision is in the future.
     Sample(field(1, "x") + [32, 0xff, 0xff, 0x7f], roots),
   ]
 }
 
-/// Whose keys a queue of that name has, and whose lease.
+/// Samples for a lock or election: one with permitted keys and lease, and one with those that only root may use.
 private func queue(_ own: [UInt8], _ other: [UInt8], _ allowed: Set<Who>) -> [Sample] {
   [Sample(own, allowed), Sample(other, roots)]
 }
@@ -159,7 +159,7 @@ private func isRefused(_ text: String) -> Bool {
   text.contains("permission denied") || text.contains("user name is empty") || text.contains("invalid auth token")
 }
 
-/// A server with users, and a token of each.
+/// A server with authentication enabled, and a token for each user.
 private final class GuardedServer {
   let server: RunningServer
   private(set) var tokens: [Who: String] = [:]
@@ -192,7 +192,7 @@ private final class GuardedServer {
     #expect(try first.ask(.alarm, request).status == 0)
   }
 
-  /// What the caller is told, as text.
+  /// Returns the response as text.
   func native(_ rpc: RPC, _ body: [UInt8], _ who: Who) throws -> String? {
     guard let method = NeedletailTransport.Method(rawValue: rpc.methodNumber), rpc.methodNumber != 0 else { return nil }
     let session = try UserSession(server)
@@ -222,7 +222,7 @@ private final class GuardedServer {
     let head =
       "POST /v3/\(path) HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\(token)Content-Length: \(text.count)\r\n\r\n"
     try socket.send(Array(head.utf8) + Array(text.bytes))
-    // These last: their first line tells.
+    // These streams stay open, so their first line decides.
     return rpc == .watch || rpc == .observe ? try socket.text(upTo: "}\n\r\n") : try socket.text()
   }
 }
@@ -238,7 +238,7 @@ private final class GuardedServer {
           for (way, ask) in [("native", guarded.native), ("gRPC", guarded.grpc), ("JSON", guarded.json)] {
             guard let text = try ask(rpc, sample.body, who) else { continue }
             count += 1
-            // An alarm refuses some before the log has judged them.
+            // An alarm rejects some writes before they are authorized at apply.
             let isAlarm = alarm != .none && text.contains(alarm == .noSpace ? "space exceeded" : "corrupt cluster")
             let isDone = !isRefused(text) && !(isAlarm && !sample.allowed.contains(who))
             #expect(isDone == sample.allowed.contains(who), "\(rpc) \(number) of \(who) by \(way): \(text.prefix(200))")

@@ -1,4 +1,4 @@
-// What one address may cost before it has said who it is, by a clock that the tests set.
+// Limits on the cost of an unauthenticated address. The tests set the clock.
 import Testing
 
 @testable import NeedletailFrontend
@@ -7,12 +7,12 @@ import Testing
 private let second: UInt64 = 1_000_000_000
 
 extension PasswordQueue<Int> {
-  /// Returns those that there was no room for.
+  /// Returns the jobs that the queue dropped for lack of capacity.
   fileprivate mutating func add(all jobs: Range<Int>, from source: UInt64?, at now_ns: UInt64 = 0) -> [Int] {
     jobs.compactMap { add($0, from: source, now_ns: now_ns) }
   }
 
-  /// Runs all that may run at that time.
+  /// Runs every job that may run at `now_ns`.
   fileprivate mutating func run(at now_ns: UInt64 = 0, failing: Bool) -> (done: [Int], dropped: [Int]) {
     var (done, dropped): ([Int], [Int]) = ([], [])
     while let (job, source) = take(now_ns: now_ns) {
@@ -24,7 +24,7 @@ extension PasswordQueue<Int> {
 }
 
 @Suite struct PasswordQueueTests {
-  @Test func addressesTakeTurnsAndTheLongestMakesRoom() {
+  @Test func addressesAreServedRoundRobinAndAFullQueueDropsFromTheLongest() {
     var queue = PasswordQueue<Int>()
     #expect(queue.add(all: 0..<257, from: 1) == [256])
     #expect(queue.add(all: 900..<902, from: 2) == [255, 254])
@@ -32,7 +32,7 @@ extension PasswordQueue<Int> {
     #expect(done.starts(with: [0, 900, 1, 901, 2, 3]) && done.count == 256 && queue.isEmpty)
   }
 
-  @Test func tenFailuresSlowTheirAddressAlone() {
+  @Test func tenFailedLoginsThrottleOnlyTheirAddress() {
     var queue = PasswordQueue<Int>()
     #expect(queue.add(all: 0..<30, from: 1) == [])
     let (done, dropped) = queue.run(failing: true)
@@ -42,17 +42,17 @@ extension PasswordQueue<Int> {
     #expect(queue.add(all: 50..<51, from: nil) == [])
     #expect(queue.run(at: second - 1, failing: false).done == [40, 50])
     #expect(queue.run(at: second, failing: true).done == [10])
-    // Right passwords cost no pause, but forgive nothing either.
+    // A correct password causes no delay, but does not reset the failure count either.
     #expect(queue.run(at: 2 * second, failing: false).done == Array(11..<26))
     #expect(queue.add(all: 0..<5, from: 1, at: 2 * second) == [])
     #expect(queue.run(at: 2 * second, failing: true).done == [0])
-    // Several threads give it no more tries than one.
+    // An address gets no more attempts from several threads than from one.
     let taken = (0..<2).map { _ in queue.take(now_ns: 3 * second)?.job }
     #expect(taken == [1, nil])
     #expect(queue.removeAll() == [2, 3, 4])
   }
 
-  @Test func failuresAreForgottenInAMinute() {
+  @Test func failedLoginsAreForgottenAfterAMinute() {
     var queue = PasswordQueue<Int>()
     for source in 1...20 as ClosedRange<UInt64> { #expect(queue.add(all: 0..<10, from: source) == []) }
     #expect(queue.run(failing: true).done.count == 200)
@@ -63,7 +63,7 @@ extension PasswordQueue<Int> {
 }
 
 @Suite struct WrongTokenTests {
-  @Test func eachAddressHasItsOwnAllowance() {
+  @Test func invalidTokensAreLimitedPerAddress() {
     var tokens = InvalidTokenLimiter()
     func lookedAt(_ source: UInt64, at now_ns: UInt64 = 0) -> Int {
       var count = 0

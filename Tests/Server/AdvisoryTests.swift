@@ -1,4 +1,4 @@
-// The class of etcd's advisories that no client can reach; Tests/EndToEnd/advisories.py has the others.
+// Covers etcd's advisories that no client can trigger. Tests/EndToEnd/advisories.py covers the others.
 import NeedletailMVCC
 import NeedletailMessages
 import Testing
@@ -7,7 +7,7 @@ import Testing
 
 @Suite struct AdvisoryTests {
   @Test("CVE-2020-15106, CVE-2020-15112: lengths in a command's caller and in rows of users are bounded")
-  func lengthsAreBounded() {
+  func lengthsInCallersAndAuthRecordsAreBoundsChecked() {
     let proposer = Proposer.user(Caller(.token, Array("anna".utf8), revision: 3))
     func read(_ bytes: [UInt8]) -> Proposer? { bytes.withUnsafeBytes { Proposer.read($0)?.0 } }
     var whole = proposer.signed(.put, UnsafeRawBufferPointer(start: nil, count: 0))

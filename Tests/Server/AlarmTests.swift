@@ -1,4 +1,5 @@
-// The quota and the alarms over a node: raised through the log, refusing what etcd refuses, kept over crashes.
+// The quota and alarms of a node. Alarms are raised through the log, reject the same requests as in etcd, and survive
+// crashes.
 import Foundation
 import NeedletailBackend
 import NeedletailBytes
@@ -11,7 +12,7 @@ import Testing
 @testable import NeedletailServices
 
 extension RunningNode {
-  /// The answer, however it comes.
+  /// Returns the response, whether it is immediate or comes through the log.
   func alarm(_ action: AlarmRequest.Action, _ member: AlarmMember = AlarmMember()) throws -> NodeAnswer {
     try alarm(AlarmRequest(action, member).encoded())
   }
@@ -40,7 +41,7 @@ extension RunningNode {
     return try answer.body.withUnsafeBytes { try AlarmResponse($0) }.alarms
   }
 
-  /// A put's answer, refusals of both kinds included.
+  /// Returns a put's response, including a rejection before or after the proposal.
   func tryPut(_ key: Bytes, _ value: Bytes) throws -> NodeAnswer {
     do {
       return try #require(sink.wait(for: try propose(put: key, value)))
@@ -66,8 +67,8 @@ extension RunningNode {
 }
 
 @Suite struct AlarmTests {
-  /// Others have no end, and every change looks at what is raised.
-  @Test func onlyMembersRaiseAlarms() throws {
+  /// Other member IDs are unbounded in number, and every write checks the active alarms.
+  @Test func anAlarmForANonMemberIsRejected() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path)
     defer { running.node.stop() }
@@ -80,8 +81,8 @@ extension RunningNode {
     #expect(try running.alarms().isEmpty)
   }
 
-  /// Entries of the first release may raise them for anybody: they are raised, and can be taken back.
-  @Test func whatOthersOnceRaisedCanBeTakenBack() throws {
+  /// Log entries of the first release may raise an alarm for any ID. Such an alarm takes effect and can be disarmed.
+  @Test func aLoggedAlarmOfANonMemberCanBeDisarmed() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path)
     defer { running.node.stop() }
@@ -103,7 +104,7 @@ extension RunningNode {
     AlarmMember(memberID: running.node.store.identity.memberID, alarm: alarm)
   }
 
-  @Test func requestsAndRefusals() throws {
+  @Test func alarmsAreActivatedListedAndDisarmedAndInvalidRequestsRejected() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path)
     let mine = member(running, 1)
@@ -124,14 +125,14 @@ extension RunningNode {
     #expect(try answer(.deactivate, AlarmMember(memberID: 6, alarm: 2)).alarms.isEmpty)
     #expect(try answer(.deactivate, corrupt).alarms.count == 1)
     #expect(running.node.status.alarms.kinds == .noSpace && running.node.status.alarms.list.count == 1)
-    // What etcd leaves undefined.
+    // etcd leaves these requests undefined.
     #expect(try running.alarm([8, 3]).status == 3 && running.alarm([24, 9]).status == 3)
     #expect(try running.alarm([0xff]).status == 3)
     running.node.stop()
   }
 
-  /// etcd's recipe: too much is put, the alarm is raised, deletes and a compaction make room, the alarm is disarmed.
-  @Test func theQuotaRaisesTheAlarmAndRoomComesBack() throws {
+  /// Follows etcd's recovery procedure: exceed the quota, free space by deleting and compacting, then disarm the alarm.
+  @Test func exceedingTheQuotaRaisesNoSpaceUntilItIsDisarmed() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path) { $0.quota.configuredBytes = 4 << 20 }
     var count = 0
@@ -142,7 +143,7 @@ extension RunningNode {
     }
     #expect(refusal == AlarmTests.noSpace && count > 100 && count < 210)
     #expect(try running.alarms() == [member(running, 1)], "raised before the refusal was answered")
-    // Small ones too from now on; what gives room, or needs none, goes on.
+    // Small puts now fail too. Requests that free space, or need none, still succeed.
     #expect(try running.tryPut([1], []) == AlarmTests.noSpace)
     #expect(try running.grant(10) == AlarmTests.noSpace)
     let put = TxnRequest(then: [.put(PutRequest(key: [1], value: []))])
@@ -156,7 +157,7 @@ extension RunningNode {
     #expect(try running.alarms().count == 1, "nothing but a hand takes it back")
     #expect(try running.tryPut([1], []) == AlarmTests.noSpace)
     #expect(try running.alarm(.deactivate, member(running, 1)).status == 0)
-    // Nothing of what was deleted takes room, not even at the compacted revision.
+    // The deleted data takes no space, not even at the compacted revision.
     for i in 0..<count - 2 {
       try #require(try running.tryPut(Bytes("\(i)".utf8), Bytes(repeating: 7, count: 20_000)).status == 0)
     }
@@ -165,9 +166,9 @@ extension RunningNode {
     #expect(running.sink.duplicateCount == 0)
   }
 
-  /// The same, disarmed first: neither the deletion, which needs some room itself, nor a put while the room is being made
-  /// brings the alarm back.
-  @Test func disarmingFirstIsAsGood() throws {
+  /// The same procedure with the alarm disarmed first. Neither the deletion, which needs some space itself, nor a put
+  /// during the removal raises the alarm again.
+  @Test func noSpaceMayBeDisarmedBeforeDeletingAndCompacting() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path) {
       $0.quota.configuredBytes = 4 << 20
@@ -184,8 +185,8 @@ extension RunningNode {
     running.node.stop()
   }
 
-  /// Disarmed without room: deletes go on in peace, the next put raises it again.
-  @Test func disarmingWithoutRoomHelpsDeletesAlone() throws {
+  /// After a disarm without free space, deletes succeed and the next put raises the alarm again.
+  @Test func disarmingOverQuotaAllowsDeletesButAPutRaisesTheAlarmAgain() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path) { $0.quota.configuredBytes = 2 << 20 }
     var count = 0
@@ -198,12 +199,12 @@ extension RunningNode {
     running.node.stop()
   }
 
-  /// Many at a time, each of which would fit by itself: what is on its way counts.
-  @Test func whatGoesBeyondTogetherRaisesItToo() throws {
+  /// Each put would fit by itself, so the quota must count the puts in flight.
+  @Test func putsInFlightThatTogetherExceedTheQuotaRaiseTheAlarm() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path) { $0.quota.configuredBytes = 2 << 20 }
     defer { #expect(running.node.database.sizes.liveBytes < 2 << 20) }
-    // While a start still looks for what to remove, a full quota is refused without an alarm.
+    // While a starting node still looks for revisions to remove, it rejects puts over the quota without an alarm.
     while running.node.status.isRemoving.load(ordering: .relaxed) { usleep(1_000) }
     var last: ReplyAddress?
     for i in 0..<400 {
@@ -216,15 +217,15 @@ extension RunningNode {
     running.node.stop()
   }
 
-  @Test func noQuotaBelowZeroAndEtcdsDefault() {
+  @Test func theQuotaDefaultsToTwoGiBAndANegativeValueDisablesIt() {
     var options = QuotaOptions()
     #expect(options.bytes == 2 << 30)
     options.configuredBytes = -1
     #expect(options.bytes == nil && Quota(options, used: .max).claim(.max))
   }
 
-  /// What is on its way counts until its commit tells what it has cost, or until nothing comes of it.
-  @Test func claimsCountUntilTheyAreSettled() {
+  /// A write in flight counts until its commit reports the real cost, or until the write is dropped.
+  @Test func quotaClaimsCountUntilSettledOrReleased() {
     var options = QuotaOptions()
     options.configuredBytes = 1000
     let quota = Quota(options, used: 900)
@@ -240,7 +241,7 @@ extension RunningNode {
     #expect(quota.claim(989) && !quota.claim(1))
   }
 
-  @Test func corruptRefusesEveryChangeAndServesReads() throws {
+  @Test func theCorruptAlarmRejectsWritesAndAllowsReads() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path)
     _ = try running.put([1], [1])
@@ -260,8 +261,8 @@ extension RunningNode {
     running.node.stop()
   }
 
-  /// The files as a killed process leaves them: what was raised and not taken back is raised, whether a checkpoint or the
-  /// log alone has it.
+  /// Copies the files as a killed process leaves them. An alarm that was not disarmed stays active, whether a
+  /// checkpoint or only the WAL has it.
   @Test(arguments: seeds(2)) func alarmsSurviveACrash(seed: UInt64) throws {
     var generator = SeededGenerator(seed)
     let directory = try TemporaryDirectory()
@@ -286,7 +287,7 @@ extension RunningNode {
           wanted.remove(alarm.description)
         }
       }
-      // Every other round ends with none.
+      // Every third round ends without an alarm.
       if round % 3 == 0 {
         for alarm in try running.alarms() { #expect(try running.alarm(.deactivate, alarm).status == 0) }
         wanted = []
@@ -298,8 +299,8 @@ extension RunningNode {
     }
   }
 
-  /// Status, health and metrics, as etcd shows them.
-  @Test func alarmsAreShown() throws {
+  /// Status, health and metrics report an alarm in etcd's format.
+  @Test func anAlarmAppearsInStatusHealthAndMetrics() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     let client = BlockingClient([try Endpoint("127.0.0.1:\(server.port)")], timeout: .seconds(20))

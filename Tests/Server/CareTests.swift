@@ -1,4 +1,4 @@
-// The scrub as the server runs it, and the watch for readers that stay behind.
+// The server's scrub, and its monitor of long-lived readers.
 import Foundation
 import Glibc
 import Logging
@@ -10,7 +10,7 @@ import Testing
 @testable import NeedletailServices
 
 @Suite(.serialized) struct CareTests {
-  @Test func writtenBytesAreCounted() throws {
+  @Test func bytesWrittenToTheWALAndDatabaseAreCounted() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     let client = BlockingClient([try Endpoint("127.0.0.1:\(server.port)")], timeout: .seconds(20))
@@ -24,7 +24,7 @@ import Testing
     #expect(database.dirtiedBytes - before.database >= 3_000_000 - (2 << 20))
   }
 
-  @Test func damageMakesTheServerUnhealthy() throws {
+  @Test func corruptionFoundByTheScrubMakesTheServerUnhealthy() throws {
     let server = try RunningServer(.auto) {
       $0.scrub.delay_ms = 0
       $0.scrub.interval_ms = 50
@@ -46,7 +46,7 @@ import Testing
     #expect(scrub.pages.load(ordering: .relaxed) > 50 && scrub.bytes.load(ordering: .relaxed) > 200_000)
     #expect(throws: Never.self) { try client.callAll(.health)[0].result.get() }
 
-    // Some page of the file that holds the keys.
+    // Corrupts the pages of the file that hold keys.
     let path = server.path + "/member/db"
     let file = open(path, O_RDWR)
     defer { close(file) }
@@ -79,7 +79,7 @@ import Testing
     #expect(metrics.contains("\nneedletail_scrub_damaged_pages \(scrub.damagedPages.load(ordering: .relaxed))\n"))
   }
 
-  @Test func oldReaders() throws {
+  @Test func aLongLivedReaderIsCountedAndLoggedPeriodically() throws {
     let directory = try TemporaryDirectory()
     let database = try Database.open(directory.path + "/db")
     defer { database.close() }
@@ -112,7 +112,7 @@ import Testing
   }
 
   /// Both readers have slot 0, each in its own table.
-  @Test func oldReadersInOtherProcesses() throws {
+  @Test func aLongLivedReaderOfASharedFileIsLoggedWithItsPID() throws {
     let directory = try TemporaryDirectory()
     var options = DatabaseOptions()
     options.shared = true
@@ -133,7 +133,7 @@ import Testing
   }
 }
 
-/// Counts what is logged. Sendable: used by one thread.
+/// Counts log lines. Sendable: used by one thread.
 private final class LogLines: LogHandler, @unchecked Sendable {
   var count = 0
   var lastFields: Logger.Metadata?

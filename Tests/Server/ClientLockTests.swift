@@ -48,7 +48,7 @@ import Testing
     }
   }
 
-  @Test func waitersRunInOrderAndCancelledOnesDoNot() async throws {
+  @Test func lockWaitersRunInOrderAndCancelledOnesDoNot() async throws {
     try await withSessions { client, session, _ in
       var tasks: [Task<Void, any Error>] = []
       try await Lock.withLock("n", session) { lock in
@@ -120,7 +120,7 @@ import Testing
     }
   }
 
-  @Test func shortFormsTakeKeysThatAreNotText() async throws {
+  @Test func convenienceMethodsAcceptBinaryKeys() async throws {
     try await withSessions { client, _, _ in
       try await client.put([0xff, 0], [0xfe])
       #expect(try await client.get([0xff, 0])?.value == [0xfe])
@@ -167,7 +167,7 @@ import Testing
     }
   }
 
-  @Test func aCancelledTaskLeavesTheLeaderAlone() async throws {
+  @Test func aCancelledCampaignLeavesItsSessionsLeaderKeyUnchanged() async throws {
     try await withSessions { client, session, _ in
       _ = try await Election.campaign("n", value: [1], session)
       let before = try await keys(client)

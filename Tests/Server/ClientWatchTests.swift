@@ -20,7 +20,7 @@ import Testing
     return events
   }
 
-  @Test func eventsComeInOrder() async throws {
+  @Test func aWatchDeliversEventsInOrderAndEndsWithItsLoop() async throws {
     let server = try RunningServer(.auto)
     let client = try client(server)
     for i in 2...5 { try await client.put("k", "\(i)") }
@@ -29,7 +29,7 @@ import Testing
     request.prevKV = true
     let seen = try await events(client.watch(request), 3)
     #expect(seen.map(\.kv.modRevision) == [3, 4, 5] && seen[0].prevKV?.value == bytes("2"))
-    // Leaving the loop has cancelled the watch, and the stream went with the last one.
+    // Leaving the loop cancelled the watch, and the stream closed with its last watch.
     let figures = server.node.watch.figures
     for _ in 0..<10_000 where figures.streams.load(ordering: .relaxed) > 0 { usleep(2_000) }
     #expect(figures.watchers.load(ordering: .relaxed) == 0 && figures.streams.load(ordering: .relaxed) == 0)
@@ -37,7 +37,7 @@ import Testing
     server.stop()
   }
 
-  @Test func endsHaveTheirReasons() async throws {
+  @Test func aWatchReportsCompactionAnEmptyRangeOrAClosedClient() async throws {
     let server = try RunningServer(.auto)
     let client = try client(server)
     for i in 2...9 { try await client.put("k", "\(i)") }
@@ -53,12 +53,12 @@ import Testing
     server.stop()
   }
 
-  /// Whoever does not read is not sent everything: the watch stops at about a mebibyte, and later goes on without gap.
-  @Test func aReaderWhoWaitsCostsLittle() async throws {
+  /// An unread watch is suspended after about 1 MiB, and later resumes without a gap.
+  @Test func anUnreadWatchIsSuspendedAndResumesWithoutAGap() async throws {
     let server = try RunningServer(.auto)
     let client = try client(server)
     let watch = client.watch(WatchRequest(.prefix(bytes("k"))))
-    // The other one reads along, over the same connection.
+    // A second watch on the same connection is read continuously.
     let along = Task { [self] in try await events(client.watch(WatchRequest(.prefix(bytes("k")))), 600) }
     let figures = server.node.watch.figures
     for _ in 0..<10_000 where figures.watchers.load(ordering: .relaxed) < 2 { usleep(2_000) }
@@ -70,7 +70,7 @@ import Testing
     #expect(figures.watchers.load(ordering: .relaxed) == 0, "the one that is not read still runs")
     let seen = try await events(watch, count)
     #expect(seen.map(\.kv.modRevision) == (2...Int64(count + 1)).map { $0 })
-    // One that waited until its history was gone is told so.
+    // A watch whose revision was compacted while it was suspended gets an error.
     let late = client.watch(WatchRequest(.prefix(bytes("k"))))
     for _ in 0..<10_000 where figures.watchers.load(ordering: .relaxed) < 1 { usleep(2_000) }
     for i in 0..<count { _ = try await client.put(PutRequest(key: bytes("k\(i % 9)"), value: value)) }
@@ -81,8 +81,9 @@ import Testing
     server.stop()
   }
 
-  /// A range in pieces, read slowly, over a connection that is lost in between: every pair once, all of one revision.
-  @Test func aLargeRangeIsReadInPieces() async throws {
+  /// The connection is lost while a range stream is read slowly. Each key-value pair arrives once, and all have one
+  /// revision.
+  @Test func aRangeStreamResumesAtItsRevisionAfterAServerRestart() async throws {
     let directory = try TemporaryDirectory()
     var server = try RunningServer(.auto, directory: directory.path)
     let port = server.port
@@ -101,7 +102,7 @@ import Testing
         keys += pairs.map(\.key)
         #expect(pairs.allSatisfy { $0.value == value })
         guard pieces == 3 else { continue }
-        // Not of this revision.
+        // These writes are later than the stream's revision.
         try await client.put("k0", "later")
         try await client.delete("k1")
         server.stop()
@@ -112,7 +113,7 @@ import Testing
       let wanted = order == .descend ? Array(all.reversed()) : limit > 0 ? Array(all[..<limit]) : all
       #expect(keys.filter { $0 != bytes("k0") } == wanted && pieces > 10)
     }
-    // Whoever leaves early leaves nothing behind.
+    // Leaving the loop early releases the server's reader.
     for try await _ in client.rangeStream(RangeRequest(.all)) { break }
     #expect(server.hasReaders(0))
     var sorted = RangeRequest(.all)
@@ -124,7 +125,7 @@ import Testing
     server.stop()
   }
 
-  @Test func progressIsToldToEveryWatch() async throws {
+  @Test func aProgressRequestNotifiesEveryWatch() async throws {
     let server = try RunningServer(.auto)
     let client = try client(server)
     let watches = ["a", "b"].map { client.watch(WatchRequest(.key(bytes($0)))) }
@@ -146,8 +147,8 @@ import Testing
     server.stop()
   }
 
-  /// The server goes away and comes back, while others write; the watch goes on where it was.
-  @Test func aWatchOutlivesItsServer() async throws {
+  /// The server restarts between writes, and the watch resumes where it stopped.
+  @Test func aWatchResumesAfterServerRestartsWithoutAGap() async throws {
     let directory = try TemporaryDirectory()
     var server = try RunningServer(.auto, directory: directory.path)
     let port = server.port
@@ -156,7 +157,7 @@ import Testing
     let perRound = 300
     let watch = client.watch(WatchRequest(.prefix(bytes("k"))))
     let seen = Task { try await events(watch, rounds * perRound) }
-    // The first must not be missed because the watch was not there yet.
+    // Waits for the watch, which would otherwise miss the first put.
     for _ in 0..<10_000 where server.node.watch.figures.watchers.load(ordering: .relaxed) == 0 { usleep(2_000) }
     for round in 0..<rounds {
       for i in 0..<perRound { try await client.put("k\(i % 10)", "\(round * perRound + i)") }
@@ -170,7 +171,7 @@ import Testing
     server.stop()
   }
 
-  @Test func locksExclude() async throws {
+  @Test func aLockExcludesOtherSessions() async throws {
     let server = try RunningServer(.auto)
     let client = try client(server)
     try await withThrowingTaskGroup(of: Void.self) { group in
@@ -179,7 +180,7 @@ import Testing
           let session = try await Session(client, ttl: 30)
           for _ in 0..<5 {
             let lock = try await Lock.acquire("counter", session)
-            // Without the lock, many would read the same.
+            // Without the lock, several tasks would read the same value.
             let value = try await client.get("n").flatMap { Int(String(decoding: $0.value, as: UTF8.self)) } ?? 0
             try await client.put("n", "\(value + 1)")
             try await lock.release()
@@ -195,8 +196,8 @@ import Testing
     server.stop()
   }
 
-  /// Whoever waits for a lock that is never released gets it when the holder's lease ends; one that is cancelled leaves.
-  @Test func aLockEndsWithItsSession() async throws {
+  /// A waiter gets an unreleased lock when the holder's lease ends. A cancelled waiter leaves the queue.
+  @Test func closingTheHoldersSessionPassesTheLockToAWaiter() async throws {
     let server = try RunningServer(.auto)
     let client = try client(server)
     let holder = try await Session(client, ttl: 30)
@@ -221,7 +222,7 @@ import Testing
     server.stop()
   }
 
-  @Test func electionsHaveOneLeader() async throws {
+  @Test func anElectionPassesToTheNextCandidateWhenTheLeaderResigns() async throws {
     let server = try RunningServer(.auto)
     let client = try client(server)
     let first = try await Session(client, ttl: 30)
@@ -247,7 +248,7 @@ import Testing
     server.stop()
   }
 
-  /// Money moves between accounts by many at once, and none is made or lost.
+  /// Concurrent transfers between accounts preserve the total.
   @Test func transactionsAreSerializable() async throws {
     let server = try RunningServer(.auto)
     let client = try client(server)

@@ -1,4 +1,4 @@
-// Entries of the log, applied without a node: by the rules that they were written under, all of a change or nothing of it.
+// Applies log entries without a node. Each entry is applied atomically, by the rules of the version that wrote it.
 import Foundation
 import NeedletailBackend
 import NeedletailClient
@@ -8,7 +8,7 @@ import NeedletailTransport
 import TestSupport
 import Testing
 
-/// A store that entries are applied to as a replay does it.
+/// A store that applies entries as a replay does.
 private final class Replay {
   let database: Database
   let store: Store
@@ -27,7 +27,7 @@ private final class Replay {
 
   deinit { database.close() }
 
-  /// One commit of entries as they lie in the log.
+  /// Applies entries, in their log encoding, in one commit.
   func apply(_ entries: [Bytes]) throws {
     var list = ProposalList()
     defer { list.freeAll() }
@@ -60,15 +60,15 @@ private final class Replay {
 @Suite struct CommandTests {
   private static func put(_ key: Bytes, _ value: Bytes = [1]) -> Bytes { PutRequest(key: key, value: value).encoded() }
 
-  /// Deletes everything and asks for what it was.
+  /// Deletes all keys and requests their previous values.
   private static var deletion: DeleteRangeRequest {
     var request = DeleteRangeRequest(.all)
     request.prevKV = true
     return request
   }
 
-  /// More deleted pairs than an answer holds: version 1 deleted them, and told nobody what they were; since version 2 it is
-  /// refused.
+  /// The deleted key-value pairs exceed the response limit. Version 1 deleted them without returning them. Since
+  /// version 2 the request is rejected.
   @Test func entriesAreAppliedByTheRulesThatTheyWereWrittenUnder() throws {
     for (rules, revision, keys) in [(UInt8(1), UInt64(12), UInt64(0)), (2, 11, 10)] {
       let replay = try Replay(responseLimit: 5_000)
@@ -81,8 +81,8 @@ private final class Replay {
     }
   }
 
-  /// The same inside a transaction, whose other changes then don't happen either.
-  @Test func aTransactionThatWouldLosePairsIsRefused() throws {
+  /// The same limit inside a transaction. A rejection also discards the transaction's other changes.
+  @Test func aTransactionWithOversizedPrevKVsIsRejectedSinceVersionTwo() throws {
     let request = TxnRequest(then: [.put(PutRequest(key: [99], value: [1])), .deleteRange(CommandTests.deletion)])
     for (rules, keys) in [(UInt8(1), UInt64(0)), (2, 10)] {
       let replay = try Replay(responseLimit: 5_000)
@@ -92,7 +92,7 @@ private final class Replay {
     }
   }
 
-  @Test func whatALaterReleaseWroteIsNamed() throws {
+  @Test func anUnknownCommandVersionOrKindIsNamedInTheError() throws {
     let replay = try Replay()
     try replay.apply(2, .put, CommandTests.put([1]))
     let next = CommandRules.newest.rawValue + 1
@@ -107,8 +107,8 @@ private final class Replay {
     #expect(try replay.look().revision == 2)
   }
 
-  /// Answers are held until their commit is published: it takes no more commands when they are many bytes.
-  @Test func aCommitEndsWhereItsAnswersAreLarge() throws {
+  /// Responses are held until their commit is published, so a commit accepts no more commands once they are large.
+  @Test func aCommitEndsWhenItsResponsesExceedTheByteLimit() throws {
     let replay = try Replay()
     try replay.apply(3, .put, CommandTests.put([1], Bytes(repeating: 7, count: 1_000)))
     let request = TxnRequest(then: [.put(PutRequest(key: [2], value: [1])), .range(RangeRequest(.key([1])))]).encoded()
@@ -133,7 +133,7 @@ private final class Replay {
     #expect(try list.isEmpty && replay.look().revision == 9)
   }
 
-  /// An entry without bytes only takes a place in the log.
+  /// An empty entry only occupies an index in the log.
   @Test func emptyEntriesAreApplied() throws {
     let replay = try Replay()
     try replay.apply([[], [2, CommandTag.put.rawValue] + CommandTests.put([1]), []])
@@ -141,8 +141,8 @@ private final class Replay {
     #expect(try replay.appliedIndex == 3)
   }
 
-  /// Nobody gets the answer of a replayed entry: what it would read is left alone, here a pair that can't be read.
-  @Test func aReplayReadsNothingForAnswers() throws {
+  /// A replayed entry has no client, so its reads are skipped. Here they would reach an undecodable record.
+  @Test func replaySkipsTheReadsOfATransaction() throws {
     let replay = try Replay()
     for key in UInt8(1)...3 { try replay.apply(2, .put, CommandTests.put([key])) }
     try replay.database.write { batch in
@@ -155,8 +155,9 @@ private final class Replay {
     #expect(try replay.database.write { $0.word(StoreWord.revision) } == 5)
   }
 
-  /// Requests with bytes changed, cut off or added, whatever their rules: an answer, a refusal or a typed error.
-  @Test(arguments: seeds(2)) func damagedCommandsNeverTrap(seed: UInt64) throws {
+  /// Changes, removes or adds bytes in commands of each version. The result is a response, a rejection or a typed
+  /// error.
+  @Test(arguments: seeds(2)) func corruptCommandsNeverTrap(seed: UInt64) throws {
     var generator = SeededGenerator(seed)
     let checkpoints = LeaseCheckpointRequest([
       LeaseCheckpoint(id: 5, remainingTTL: 3), LeaseCheckpoint(id: 6, remainingTTL: .max),
@@ -176,7 +177,7 @@ private final class Replay {
     var replay = try Replay()
     var failed = 0
     for round in 0..<4_000 {
-      // An alarm that was raised by chance refuses what comes after it.
+      // An alarm that was raised by chance would reject all later commands.
       if round % 250 == 0 {
         #expect(replay.database.storeProblem() == nil)
         replay = try Replay()
@@ -196,8 +197,8 @@ private final class Replay {
     #expect(failed > 100, "the damage was harmless")
   }
 
-  /// Members may have files with pages of different sizes, and must agree on what is put.
-  @Test func keysAreTakenWhateverThePages() throws {
+  /// Members may use different page sizes, and must agree on which puts succeed.
+  @Test func aLongKeyIsAcceptedWithAnyPageSize() throws {
     let key = Bytes(repeating: 5, count: 40_000)
     let transaction = TxnRequest(then: [.put(PutRequest(key: key, value: [1]))]).encoded()
     for pageSize in [512, 4096, 65536] {

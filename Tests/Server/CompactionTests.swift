@@ -1,4 +1,4 @@
-// Compaction over a node: removal in the background, waiting for it, over restarts, and by itself.
+// Compaction on a node: background removal, physical compaction, restarts and auto-compaction.
 import Foundation
 import NeedletailBackend
 import NeedletailBytes
@@ -26,7 +26,7 @@ extension RunningNode {
     return try read(view)
   }
 
-  /// Whether the background has caught up within the time.
+  /// Whether the background removal finishes within `seconds`.
   func waitForRemoval(seconds: Double = 20) throws -> Bool {
     let deadline = Date().addingTimeInterval(seconds)
     while try word({ $0.word(StoreWord.removedRevision) != $0.word(StoreWord.compactedRevision) }) {
@@ -38,7 +38,7 @@ extension RunningNode {
 }
 
 @Suite struct CompactionTests {
-  @Test func compactionAnswersAndRemovesInTheBackground() throws {
+  @Test func compactionRemovesInTheBackgroundAndAPhysicalOneWaitsForIt() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path)
     for i in 0..<3000 { _ = try running.propose(put: [UInt8(i % 7)], [UInt8(truncatingIfNeeded: i)]) }
@@ -53,7 +53,7 @@ extension RunningNode {
           status: 11, body: Bytes("etcdserver: mvcc: required revision has been compacted".utf8)))
     #expect(try running.waitForRemoval())
     #expect(try running.entries(running.node.store.log) == 3)
-    // Physical: answered when a durable checkpoint has it.
+    // A physical compaction responds once a durable checkpoint contains it.
     let physical = try running.compact(3002, physical: true)
     #expect(physical.status == 0)
     #expect(running.node.database.durableWords[StoreWord.removedRevision] == 3002)
@@ -63,7 +63,7 @@ extension RunningNode {
     #expect(running.sink.duplicateCount == 0)
   }
 
-  @Test func removalGoesOnAfterARestart() throws {
+  @Test func removalOfCompactedRevisionsResumesAfterARestart() throws {
     let directory = try TemporaryDirectory()
     var running = try RunningNode(directory.path)
     for i in 0..<20_000 {
@@ -72,7 +72,7 @@ extension RunningNode {
     }
     _ = try running.put([1], [1])
     _ = try running.compact(20_002)
-    // Stopped with most of it still there.
+    // The node stops before most of the revisions are removed.
     running.node.stop()
     running = try RunningNode(directory.path)
     #expect(try running.word { $0.word(StoreWord.compactedRevision) } == 20_002)
@@ -82,7 +82,7 @@ extension RunningNode {
     running.node.stop()
   }
 
-  @Test func revisionModeCompactsByItself() throws {
+  @Test func revisionModeCompactsAutomatically() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path) {
       $0.autoCompaction.mode = .revision(10)
@@ -95,8 +95,8 @@ extension RunningNode {
     running.node.stop()
   }
 
-  /// etcd's periods: a compaction an hour at most apart, to what was current a period before.
-  @Test func periodicSchedule() {
+  /// As in etcd, compactions are at most an hour apart, and each keeps one period of history.
+  @Test func periodicCompactionRunsEveryPeriodAndAtLeastHourly() {
     var options = AutoCompactionOptions()
     options.mode = .periodic(600_000)
     var schedule = CompactionSchedule(options, now_ms: 0)
@@ -119,7 +119,7 @@ extension RunningNode {
       if schedule.next(now_ms: step * 360_000, revision: Int64(step) + 1) != nil { hours.append(step / 10) }
     }
     #expect(hours == [3, 4, 5, 6])
-    // Nothing new, nothing to do.
+    // Without a new revision there is no compaction.
     options.mode = .revision(5)
     schedule = CompactionSchedule(options, now_ms: 0)
     #expect(schedule.next(now_ms: 1, revision: 5) == nil && schedule.next(now_ms: 2, revision: 9) == 4)

@@ -1,5 +1,5 @@
-// Many clients that leave unfinished what they begin and untaken what they asked for: what all of them hold has a bound, and who
-// asks for little is served as ever.
+// Many clients leave requests incomplete and responses unread. Their total memory is bounded, and small requests are
+// still served.
 import Foundation
 import Glibc
 import NeedletailClient
@@ -27,20 +27,22 @@ import Testing
     #expect(try GRPCSocket(server).call(GRPCPath.range, rangeBody("k")).status == 0, sourceLocation: location)
   }
 
-  @Test(arguments: NativeFrontendTests.kinds) func unfinishedRequests(_ kind: ReactorKind) throws {
+  @Test(arguments: NativeFrontendTests.kinds) func incompleteRequestsStayWithinTheMemoryBudget(_ kind: ReactorKind)
+    throws
+  {
     let server = try RunningServer(kind, reactors: 1, heldBytesMax: Self.budget)
     defer { server.stop() }
     let request = frame(.put, putBody("k", [UInt8](repeating: 7, count: Self.mebibyte)), stream: 1)
     var greedy: [PlainSocket] = []
     for _ in 0..<30 {
       let socket = try greeted(server)
-      // As much as the sockets take.
+      // Sends as much as the socket accepts.
       _ = request.withUnsafeBytes { Glibc.send(socket.descriptor, $0.baseAddress, $0.count - 9, Int32(MSG_DONTWAIT)) }
       greedy.append(socket)
     }
     #expect(eventually { server.group.memory.timesExhausted > 0 })
     usleep(100_000)
-    // A receive more for each than it may have.
+    // Each connection may exceed the budget by one receive.
     #expect(server.group.memory.held <= Self.budget + 30 * (256 << 10), "\(server.group.memory.held)")
     try expectService(server)
     greedy = []
@@ -50,22 +52,23 @@ import Testing
     #expect(try socket.frame().header.status == 0)
   }
 
-  /// Once there is room again, what waited is read and answered.
-  @Test(arguments: NativeFrontendTests.kinds) func stoppedRequestsGoOn(_ kind: ReactorKind) throws {
+  /// Once memory is free again, the paused requests are read and served.
+  @Test(arguments: NativeFrontendTests.kinds) func requestsPausedByTheMemoryBudgetResume(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind, reactors: 1, heldBytesMax: Self.mebibyte)
     defer { server.stop() }
     let request = frame(.put, putBody("k", [UInt8](repeating: 7, count: Self.mebibyte)), stream: 1)
     let sockets = try (0..<4).map { _ in try greeted(server) }
     let senders = sockets.map { socket in Thread { try? socket.send(request) } }
     for sender in senders { sender.start() }
-    // One of them at least is held up by the others; all come to their end as those before are done.
+    // The other requests pause at least one. Each completes when the earlier ones have.
     for socket in sockets { #expect(try socket.frame().header.status == 0) }
     #expect(server.group.memory.timesExhausted > 0)
     #expect(eventually { server.group.memory.held == 0 })
   }
 
-  /// Pipelined ranges of which each is made at once, and single pairs that are large.
-  @Test(arguments: NativeFrontendTests.kinds) func untakenAnswers(_ kind: ReactorKind) throws {
+  /// Pipelines ranges whose responses are built inline, and gets of single large values.
+  @Test(arguments: NativeFrontendTests.kinds) func unreadResponsesStayWithinTheMemoryBudget(_ kind: ReactorKind) throws
+  {
     let server = try RunningServer(kind, reactors: 1, heldBytesMax: Self.budget)
     defer { server.stop() }
     let client = BlockingClient([try Endpoint("127.0.0.1:\(server.port)")], timeout: .seconds(20))
@@ -80,10 +83,10 @@ import Testing
     }
     #expect(eventually { server.group.memory.timesExhausted > 0 })
     usleep(100_000)
-    // Those in pieces hold two, each a pair of half a megabyte, in buffers that double.
+    // A chunked response holds two chunks, each with a value of 500 kB, in buffers that grow by doubling.
     #expect(server.group.memory.held <= Self.budget + 40 * 2 * Self.mebibyte, "\(server.group.memory.held)")
     try expectService(server)
-    // Who reads after all gets everything.
+    // A client that starts reading late receives every response.
     for stream in 1...8 {
       let (header, body) = try greedy[0].frame()
       #expect(header.stream == stream && header.status == 0 && body.count > 3_500_000)
@@ -92,8 +95,8 @@ import Testing
     #expect(eventually { server.group.memory.held == 0 })
   }
 
-  /// What a connection's buffers keep from a large answer they give back when it is quiet.
-  @Test(arguments: NativeFrontendTests.kinds) func quietConnectionsHoldNothing(_ kind: ReactorKind) throws {
+  /// An idle connection releases the buffer capacity that a large response left.
+  @Test(arguments: NativeFrontendTests.kinds) func idleConnectionsReleaseTheirBuffers(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind, reactors: 1)
     defer { server.stop() }
     let client = BlockingClient([try Endpoint("127.0.0.1:\(server.port)")], timeout: .seconds(20))
@@ -115,7 +118,7 @@ import Testing
     defer { server.stop() }
     let create = SeenWatch(key: [0], end: [0], start: 0).request
     let (connections, streams) = (8, 100)
-    // Windows that let nothing through: all events stay here.
+    // With a zero window, all events stay in the server.
     let greedy = try (0..<connections).map { _ in
       let client = try GRPCSocket(server, window: 0)
       for _ in 0..<streams { try client.open(GRPCPath.watch, create, isEnd: false) }
@@ -130,7 +133,7 @@ import Testing
     for i in 0..<60 {
       _ = try client.put(PutRequest(key: [1], value: [UInt8](repeating: UInt8(i), count: 2_000)))
     }
-    // Whoever reads gets them all, however crowded it is.
+    // A client that reads receives every event, although the budget is exhausted.
     var (events, messages) = (0, 1)
     while events < 60 {
       messages += 1
@@ -142,7 +145,7 @@ import Testing
     withExtendedLifetime(greedy) {}
   }
 
-  @Test func aConnectionHasItsShareOfWatches() throws {
+  @Test func watchesAreLimitedPerConnection() throws {
     let server = try RunningServer(.auto) { $0.watch.connectionWatchersMax = 3 }
     defer { server.stop() }
     let create = SeenWatch(key: [1], end: [], start: 0).request
@@ -158,8 +161,8 @@ import Testing
     #expect(try !other.messages(stream, 1)[0].withUnsafeBytes { try WatchResponse($0) }.canceled)
   }
 
-  /// Over gRPC as over the native protocol: who takes nothing gives up his place.
-  @Test func slowReadersGiveUpTheirPlaces() throws {
+  /// As in the native protocol, a gRPC client that reads nothing loses its slot.
+  @Test func stalledGRPCRangesAreEvictedForNewOnes() throws {
     let server = try RunningServer(.auto, reactors: 1) { $0.inlineResponseLimit = 10_000 }
     defer { server.stop() }
     let client = BlockingClient([try Endpoint("127.0.0.1:\(server.port)")], timeout: .seconds(20))

@@ -1,4 +1,4 @@
-// The deadline in a request's header: who waits longer is told so, and what becomes of the request is another matter.
+// The deadline in a request's header. A late call gets an error, but its request may still take effect.
 import Foundation
 import Glibc
 import NeedletailClient
@@ -31,7 +31,7 @@ import Testing
   }
 
   @Test(arguments: reactorKinds)
-  func aStuckLogIsNotWaitedFor(kind: ReactorKind) throws {
+  func putsTimeOutOnAStalledWALAndAreAppliedLater(kind: ReactorKind) throws {
     let fault = FaultSwitch()
     let server = try RunningServer(kind) { options in
       let (path, log) = (options.dataDirectory + "/member/wal", options.log)
@@ -59,11 +59,12 @@ import Testing
       #expect(Date().timeIntervalSince(begun) >= least)
       #expect(setting("NEEDLETAIL_TIMED") == nil || Date().timeIntervalSince(begun) < least + 0.15)
     }
-    // Reads go on, and a number may be used again at once.
+    // Reads continue, and a stream ID may be reused immediately.
     try socket.send(request(.range, rangeBody("a"), stream: 2, deadline_ms: 60_000))
     #expect(try socket.frame().header.status == 0)
     fault.set(.working)
-    // Those that waited are answered, once; the others' answers are dropped, their writes are not.
+    // Each call that still waits gets one response. The responses of expired calls are dropped, but their writes are
+    // applied.
     var streams: Set<UInt32> = []
     for _ in 0..<2 {
       let (header, _) = try socket.frame()
@@ -80,8 +81,8 @@ import Testing
     server.stop()
   }
 
-  /// A lock that is not to be had in time: the caller is told, and leaves the queue.
-  @Test func whoWaitsForALockLeavesInTime() throws {
+  /// A caller that cannot get the lock before its deadline receives an error and leaves the queue.
+  @Test func aLockRequestThatTimesOutLeavesTheQueue() throws {
     let server = try RunningServer(.auto)
     let socket = try connect(server)
     func grant(_ id: Int64) throws {
@@ -108,8 +109,8 @@ import Testing
     server.stop()
   }
 
-  /// Clients may choose deadlines so that one runs out at every moment: looking through all of them does not follow each.
-  @Test func looksKeepTheirDistance() {
+  /// Clients may choose deadlines so that one expires at every moment. A full scan must not follow each expiry.
+  @Test func deadlineScansAreRateLimited() {
     var deadlines = CallDeadlines()
     let count = 100_000
     for i in 0..<count {
@@ -126,13 +127,13 @@ import Testing
     #expect(looks <= 25 && now <= 110_000_000, "\(looks) looks, the last at \(now) ns")
   }
 
-  @Test(arguments: seeds(3)) func ticketsAreGivenBackOnce(seed: UInt64) {
+  @Test(arguments: seeds(3)) func eachCallEitherExpiresOnceOrEndsBeforeItsDeadline(seed: UInt64) {
     var generator = SeededGenerator(seed)
     var deadlines = CallDeadlines()
     func address(_ stream: UInt32) -> ReplyAddress {
       ReplyAddress(reactor: 0, method: 2, slot: 0, generation: 0, stream: stream, startedAt_ns: 0)
     }
-    /// By ticket: the stream and the deadline, 0 = told.
+    /// Maps a ticket to its stream and deadline. The deadline is 0 once the expiry was reported.
     var out: [UInt32: (stream: UInt32, at: UInt64)] = [:]
     var now: UInt64 = 1
     for stream in 1...UInt32(20_000) {

@@ -1,10 +1,10 @@
-// Every error that etcd's clients can be given by the calls that exist, over a real socket: code and text to the letter.
+// Checks the exact code and text of every etcd error that the implemented calls can return, over a real socket.
 import NeedletailClient
 import NeedletailMVCC
 import NeedletailTransport
 import Testing
 
-/// One refused request.
+/// A request and its expected error.
 private struct Refusal {
   let method: NeedletailTransport.Method
   let body: Bytes
@@ -50,7 +50,7 @@ private enum Text {
     return request
   }
 
-  /// A range request with a sort option that etcd has not: order 9.
+  /// A range request with sort order 9, which etcd does not define.
   private static let badSort: Bytes = [0x0a, 1, 107, 0x28, 9]
 
   private static let ranges = [
@@ -133,7 +133,7 @@ private enum Text {
       Refusal(.txn, txn([.range(range { $0.revision = 100 })]), .outOfRange, Text.future),
       Refusal(.txn, txn([.put(put()), .range(range { $0.revision = 4 })]), .outOfRange, Text.compacted),
       Refusal(.txn, txn([.range(range { $0.revision = -1 })]), .outOfRange, Text.compacted),
-      // success {request_range} with an order that is none.
+      // success {request_range} with an invalid sort order.
       Refusal(.txn, [0x12, 7, 0x0a, 5] + badSort, .invalidArgument, Text.sort),
     ]
   }
@@ -170,7 +170,7 @@ private enum Text {
     Refusal(.leaseRevoke, LeaseRequest(5).encoded(), .dataLoss, Text.corrupt),
   ]
 
-  /// Sends one request and takes its answer.
+  /// Sends one request at a time and reads its response.
   private final class Connection {
     private let socket: PlainSocket
     private var stream: UInt32 = 0
@@ -209,7 +209,7 @@ private enum Text {
     let server = try RunningServer(kind)
     defer { server.stop() }
     let connection = try Connection(server)
-    // A store that was never compacted takes revision 0, once.
+    // A store that was never compacted accepts revision 0, once.
     try connection.succeed(.compact, CompactionRequest(0).encoded())
     try connection.check([Refusal(.compact, CompactionRequest(0).encoded(), .outOfRange, Text.compacted)])
     for _ in 0..<9 { try connection.succeed(.put, ErrorTests.put().encoded()) }
@@ -225,12 +225,12 @@ private enum Text {
       try connection.succeed(.alarm, AlarmRequest(.activate, AlarmMember(memberID: id, alarm: kind)).encoded())
       try connection.check(refusals)
     }
-    // None of these changed anything.
+    // No rejected request changed the store.
     let answer = try connection.call(.range, ErrorTests.range().encoded())
     #expect(try answer.body.withUnsafeBytes { try RangeResponse($0) }.header.revision == 10)
   }
 
-  @Test func tooManyProposalsAndTooLargeAnswers() throws {
+  @Test func tooManyPendingBytesAndOversizedResponsesAreRejected() throws {
     let server = try RunningServer(.auto) {
       $0.consensus.pendingBytesLimit = 100_000
       $0.responseLimit = 200_000
@@ -253,11 +253,11 @@ private enum Text {
     let answer = try connection.call(.range, ErrorTests.range().encoded())
     let found = try answer.body.withUnsafeBytes { try RangeResponse($0) }
     #expect(found.kvs.isEmpty && found.header.revision == 4, "nothing was put")
-    // The connection and the server go on.
+    // The connection and the server still work.
     try connection.succeed(.put, ErrorTests.put().encoded())
   }
 
-  @Test func aStoppedServerSaysSo() throws {
+  @Test func aStoppedServerRejectsProposalsAsUnavailable() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path)
     running.node.stop()

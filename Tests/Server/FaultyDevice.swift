@@ -1,4 +1,4 @@
-// A log device over another one that can be told to fill up or to fail.
+// A log device that wraps another and injects faults, such as a full disk or failed writes.
 import Glibc
 import NeedletailThreads
 import NeedletailWAL
@@ -13,7 +13,7 @@ final class FaultSwitch: @unchecked Sendable {
     case broken
     /// Group writes wait.
     case stuck
-    /// Group writes begin, and nobody hears that they end.
+    /// Group writes begin, but their completion is not reported.
     case silent
   }
 

@@ -1,5 +1,5 @@
-// What no honest client sends over HTTP/2: floods, bombs, garbage. The connection that did it ends or is held up; memory is
-// bounded; others notice nothing.
+// Abuse of HTTP/2: floods, bombs and garbage. The offending connection is closed or paused, memory stays bounded, and
+// other clients are unaffected.
 import Foundation
 import NeedletailTransport
 import Testing
@@ -7,7 +7,7 @@ import Testing
 @Suite(.serialized) struct GRPCAbuseTests {
   static let kinds = reactorKinds
 
-  /// Sends as much as goes, and takes in what comes until the server closes.
+  /// Sends until a write fails, then reads until the server closes the connection.
   private func pour(_ client: GRPCSocket, _ bytes: [UInt8], times: Int) throws {
     for _ in 0..<times {
       do { try client.socket.send(bytes) } catch { break }
@@ -20,7 +20,7 @@ import Testing
     return (Int(text.split(separator: " ")[1]) ?? 0) * 4096
   }
 
-  @Test(arguments: kinds) func floodsEndTheirConnectionAlone(_ kind: ReactorKind) throws {
+  @Test(arguments: kinds) func frameFloodsCloseOnlyTheirOwnConnection(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     defer { server.stop() }
     let bystander = try GRPCSocket(server)
@@ -55,8 +55,9 @@ import Testing
     #expect(try residentBytes() - before < 200 << 20)
   }
 
-  /// Who waits for a lock ends a watch each time: that is how a watch ends, and costs no more than it did.
-  @Test(arguments: kinds) func watchesMayBeEndedWithoutEnd(_ kind: ReactorKind) throws {
+  /// A client resets a watch after each wait for a lock. A reset is the normal end of a watch, and costs no more than
+  /// the watch did.
+  @Test(arguments: kinds) func resetsOfEstablishedWatchesAreNotRateLimited(_ kind: ReactorKind) throws {
     var limits = HTTP2Limits()
     limits.resetBurst = 10
     limits.resetsPerSecond = 0
@@ -75,8 +76,8 @@ import Testing
     #expect(try client.messages(other, 2).count == 2 && client.goAway == nil)
   }
 
-  /// As many as programs end at once without having waited for anything; etcd bears as many.
-  @Test func thousandsOfStreamsMayBeGivenUp() throws {
+  /// Applications cancel this many streams at once without waiting for a response, and etcd tolerates it.
+  @Test func theDefaultLimitAllowsThousandsOfStreamResets() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     let client = try GRPCSocket(server)
@@ -91,8 +92,8 @@ import Testing
     #expect(try client.answer(30_001).status == 0 && client.goAway == nil)
   }
 
-  /// Requests that are given up before they are served, or that the server must reset for what their client did.
-  @Test(arguments: kinds) func lostRequestsAreCounted(_ kind: ReactorKind) throws {
+  /// Covers requests that are cancelled before they are served, and those that the server resets for a client's error.
+  @Test(arguments: kinds) func resetsOfUnservedRequestsAreRateLimited(_ kind: ReactorKind) throws {
     var limits = HTTP2Limits()
     limits.resetBurst = 10
     limits.resetsPerSecond = 0
@@ -108,7 +109,7 @@ import Testing
           let id = try client.open(path, nil, isEnd: false)
           try client.send(HTTP2Frame(kind: kind, stream: id, payload: bigEndian(number)))
         }
-        // Behind all of that.
+        // The ping is handled after all of those frames.
         try? client.send(HTTP2Frame(kind: HTTP2Frame.Kind.ping, payload: [UInt8](repeating: 0, count: 8)))
         while client.pongs < (count == 10 ? 1 : 2), try client.step() != nil {}
       }
@@ -117,7 +118,7 @@ import Testing
     }
   }
 
-  @Test func pingsAmidWorkAreFine() throws {
+  @Test func pingsAreAllowedBetweenCallsAndLimitedWhenIdle() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     let client = try GRPCSocket(server)
@@ -126,7 +127,7 @@ import Testing
       #expect(try client.call(GRPCPath.range, rangeBody("k")).status == 0)
     }
     #expect(client.pongs == 20 && client.goAway == nil)
-    // With nothing in between, the fourth is too much.
+    // Without a call in between, the fourth ping exceeds the limit.
     for _ in 0..<6 {
       try? client.send(HTTP2Frame(kind: HTTP2Frame.Kind.ping, payload: [UInt8](repeating: 0, count: 8)))
     }
@@ -134,7 +135,7 @@ import Testing
     #expect(client.goAway?.code == 11 && client.goAway?.text == "too_many_pings")
   }
 
-  @Test func headsAreBounded() throws {
+  @Test func largeHeadersAreAcceptedAndAnHPACKBombIsRejected() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     let client = try GRPCSocket(server)
@@ -146,7 +147,7 @@ import Testing
     let token = String(repeating: "y", count: 16_000)
     let more = [("authorization", token), ("b", token), ("c", token)]
     #expect(try client.answer(client.open(GRPCPath.range, rangeBody("k"), more)).status == 0)
-    // Fits its frames, but is more than 64 KiB when unpacked: one field in HPACK's table, named again and again.
+    // The block fits its frames but decodes to more than 64 KiB, because it repeats one field of HPACK's table.
     let stored: [UInt8] = [0x40, 1, 97] + literal("", long).dropFirst(2)
     let bomb = grpcHead(GRPCPath.range) + stored + [UInt8](repeating: 0xbe, count: 10_000)
     try client.send(HTTP2Frame(kind: HTTP2Frame.Kind.headers, flags: 5, stream: 101, payload: bomb))
@@ -156,7 +157,7 @@ import Testing
     #expect(try client.answer(103).status == 0)
   }
 
-  /// More unfinished requests than a connection may hold: those beyond are refused.
+  /// Incomplete requests beyond a connection's memory limit are rejected.
   @Test func unfinishedRequestsAreBounded() throws {
     let server = try RunningServer(.auto, heldBytesMax: 16 << 20)
     defer { server.stop() }
@@ -170,16 +171,16 @@ import Testing
     #expect(try GRPCSocket(server).call(GRPCPath.range, rangeBody("k")).status == 0)
   }
 
-  @Test func moreStreamsThanThereMayBeAreRefused() throws {
+  @Test func exceedingTheStreamLimitIsAProtocolError() throws {
     var limits = HTTP2Limits()
     limits.streams = 256
     let server = try RunningServer(.auto, http2: limits)
     defer { server.stop() }
     let client = try GRPCSocket(server)
-    // Our acknowledgement of the limit must be there first.
+    // The client must acknowledge the limit first.
     #expect(try client.call(GRPCPath.range, rangeBody("k")).status == 0)
     let ids = try (0..<300).map { _ in try client.open(GRPCPath.put, nil, isEnd: false) }
-    // It had been told, and said so: a protocol error.
+    // The client has acknowledged the limit, so exceeding it is a protocol error.
     try client.drain()
     #expect(client.goAway?.code == 1 && ids.count > 256)
     let honest = try GRPCSocket(server)
@@ -189,8 +190,10 @@ import Testing
     for id in all { #expect(try honest.answer(id).status == 0) }
   }
 
-  /// Random frames, random bytes, real requests cut and changed: seeded, so that what fails can be run again.
-  @Test(arguments: kinds, seeds(2)) func fuzz(_ kind: ReactorKind, seed: UInt64) throws {
+  /// Sends random frames, random bytes, and truncated or corrupted requests. The seed reproduces a failure.
+  @Test(arguments: kinds, seeds(2)) func randomFramesNeitherStopTheServerNorLeakReadersOrWatchers(
+    _ kind: ReactorKind, seed: UInt64
+  ) throws {
     var random = SeededGenerator(seed)
     let server = try RunningServer(kind)
     defer { server.stop() }

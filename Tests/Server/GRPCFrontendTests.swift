@@ -1,4 +1,4 @@
-// gRPC over real sockets: calls, their errors, streams, and answers larger than windows.
+// gRPC over real sockets: calls, errors, streams, and responses larger than the flow-control window.
 import Foundation
 import NeedletailMVCC
 import NeedletailTransport
@@ -23,7 +23,7 @@ import Testing
     }
   }
 
-  @Test(arguments: kinds) func aWriteIsReadBackWhicheverWayItIsCut(_ kind: ReactorKind) throws {
+  @Test(arguments: kinds) func aPutSplitAcrossTwoSendsIsReadBack(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     defer { server.stop() }
     let probe = try GRPCSocket(server)
@@ -46,7 +46,7 @@ import Testing
     }
   }
 
-  @Test(arguments: kinds) func manyStreamsAtATime(_ kind: ReactorKind) throws {
+  @Test(arguments: kinds) func concurrentStreamsEachGetTheirOwnResponse(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     defer { server.stop() }
     let client = try GRPCSocket(server)
@@ -81,7 +81,7 @@ import Testing
       let answer = try client.call(path, body)
       #expect(answer.status == code && answer.text == text && answer.messages.isEmpty, "\(path)")
     }
-    // Told apart: nothing, a part of a message, one that is packed though nobody said so.
+    // These get different errors: no message, a partial message, and a compressed one without a declared encoding.
     let empty = try client.answer(client.open(GRPCPath.range))
     #expect(empty.status == 2 && empty.text == "EOF")
     let id = try client.open(GRPCPath.range, nil, isEnd: false)
@@ -99,7 +99,7 @@ import Testing
     #expect(try client.answer(103).status == 0)
   }
 
-  @Test func healthIsAnswered() throws {
+  @Test func healthCheckReportsServingAndRejectsUnknownServices() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     let client = try GRPCSocket(server)
@@ -109,7 +109,7 @@ import Testing
     #expect(other.status == 5 && other.text == "unknown service")
   }
 
-  @Test func packedRequestsAreUnpackedAndBombsAreNot() throws {
+  @Test func gzipRequestsAreDecompressedAndBombsRejected() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     let client = try GRPCSocket(server)
@@ -140,8 +140,8 @@ import Testing
     return Array(try Data(contentsOf: URL(fileURLWithPath: path + ".gz")))
   }
 
-  /// From one frame, through windows that shut in the middle, to what is sent in chunks.
-  @Test(arguments: kinds) func answersOfAllSizesComeWhole(_ kind: ReactorKind) throws {
+  /// Covers single frames, windows that close within a response, and chunked responses.
+  @Test(arguments: kinds) func responsesOfAnySizeArriveCompleteThroughAnyWindow(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind) { $0.inlineResponseLimit = 1 << 20 }
     defer { server.stop() }
     let writer = try GRPCSocket(server)
@@ -171,8 +171,8 @@ import Testing
     #expect(server.hasReaders(0))
   }
 
-  /// A client that takes nothing: others are served, its memory is bounded, and it gets everything when it reads.
-  @Test(arguments: kinds) func aClientThatOpensNoWindowsWaitsAlone(_ kind: ReactorKind) throws {
+  /// A client that reads nothing uses bounded memory and blocks no other client. It receives everything once it reads.
+  @Test(arguments: kinds) func aClientWithAZeroWindowDoesNotBlockOthers(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     defer { server.stop() }
     let slow = try GRPCSocket(server, window: 0)
@@ -183,11 +183,11 @@ import Testing
     slow.opensWindows = false
     for id in ids { try slow.open(window: 200_000, id) }
     for id in ids { #expect(try slow.answer(id).data.count > 100_000) }
-    // A call that a stalled stream stands before goes through all the same.
+    // A call succeeds although a stalled stream precedes it.
     #expect(try quick.call(GRPCPath.range, rangeBody("k")).status == 0)
   }
 
-  @Test(arguments: kinds) func aWatchSeesEventsAndEnds(_ kind: ReactorKind) throws {
+  @Test(arguments: kinds) func aWatchSurvivesAHalfCloseAndEndsOnAReset(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     defer { server.stop() }
     let client = try GRPCSocket(server)
@@ -203,11 +203,11 @@ import Testing
       seen = messages.count
     }
     #expect(events == (0..<20).map { [UInt8($0)] })
-    // A client that has no more to say still listens.
+    // A client that has half-closed the stream still receives events.
     try client.socket.send(client.data(id, [], isEnd: true))
     #expect(try client.call(GRPCPath.put, putBody("w", [99])).status == 0)
     #expect(try watched(client.messages(id, seen + 1)[seen]).events.map(\.kv.value) == [[99]])
-    // A reset ends it, and nothing is left of it.
+    // A reset ends the watch and frees its watcher.
     try client.send(HTTP2Frame(kind: HTTP2Frame.Kind.reset, stream: id, payload: bigEndian(8)))
     let deadline = Date() + 20
     while server.node.watch.figures.watchers.load(ordering: .relaxed) != 0, Date() < deadline { usleep(1_000) }
@@ -244,8 +244,8 @@ import Testing
     }
   }
 
-  /// The file, and what etcd's clients look for behind it.
-  @Test func aSnapshotIsSealed() throws {
+  /// The stream has the file, followed by the checksum that etcd's clients expect.
+  @Test func aSnapshotEndsWithAVerifiableChecksum() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     let client = try GRPCSocket(server)
@@ -275,14 +275,14 @@ import Testing
     let path = folder.path + "/snapshot"
     try Data(file).write(to: URL(fileURLWithPath: path))
     try SnapshotReader(path).verify()
-    // A seal that is not the file's is found.
+    // A wrong checksum is detected.
     file[file.count - 1] ^= 1
     try Data(file).write(to: URL(fileURLWithPath: path))
     #expect(throws: (any Error).self) { try SnapshotReader(path).verify() }
   }
 
-  /// A stop: GOAWAY, calls are finished, streams told to go elsewhere.
-  @Test(arguments: kinds) func aStopSaysGoodbye(_ kind: ReactorKind) throws {
+  /// A stop sends GOAWAY, finishes the calls, and ends streams with an error that makes clients reconnect elsewhere.
+  @Test(arguments: kinds) func aStopSendsGoAwayAndEndsWatchesAsUnavailable(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     let client = try GRPCSocket(server)
     let create = SeenWatch(key: Bytes("w".utf8), end: Bytes(), start: 0).request

@@ -1,4 +1,4 @@
-// gRPC's own services, and what etcd's flags say of its connections.
+// gRPC's standard services, and etcd's flags for gRPC connections.
 import Foundation
 import NeedletailBytes
 import NeedletailTransport
@@ -20,10 +20,10 @@ import Testing
     #expect(answer.status == 0)
   }
 
-  @Test(arguments: kinds) func healthIsWatched(_ kind: ReactorKind) throws {
+  @Test(arguments: kinds) func aHealthWatchReportsAlarmsAndTheStop(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     let client = try GRPCSocket(server)
-    // The client has sent its last, or has not: it hears on.
+    // The client receives updates whether or not it has half-closed the stream.
     let whole = try client.open(Self.watchHealth, [])
     let open = try client.open(Self.watchHealth, [], isEnd: false)
     let unknown = try client.open(Self.watchHealth, [10, 1, 120])
@@ -45,7 +45,7 @@ import Testing
     server.stop()
     let end = try client.answer(whole)
     #expect(end.messages.last == [8, 2] && end.status == 14)
-    // Without a message, or with none that is one.
+    // A missing or malformed request message is an error.
     let again = try RunningServer(kind)
     defer { again.stop() }
     let other = try GRPCSocket(again)
@@ -81,7 +81,7 @@ import Testing
 
   private func text(_ bytes: [UInt8]?) -> String { String(decoding: bytes ?? [], as: UTF8.self) }
 
-  @Test(arguments: ["v1", "v1alpha"]) func reflectionTellsOfEveryCall(_ version: String) throws {
+  @Test(arguments: ["v1", "v1alpha"]) func reflectionDescribesEveryRPC(_ version: String) throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     let client = try GRPCSocket(server)
@@ -90,7 +90,7 @@ import Testing
     #expect(list[2] == [asking(7, "*")])
     let services = try fields(try #require(list[6]?.first))[1]?.map { text(try fields($0)[1]?.first) }
     #expect(services == Set(RPC.allCases.map(\.service)).sorted())
-    // Every call of the table, as a symbol: its file comes first, and all that it imports.
+    // Looks up every RPC as a symbol. The response has its file first, followed by all imports.
     for (i, rpc) in RPC.allCases.enumerated() {
       try client.message(stream, asking(4, "\(rpc.service).\(rpc.name)"))
       let answer = try fields(client.messages(stream, i + 2)[i + 1])
@@ -104,7 +104,7 @@ import Testing
     #expect(try client.answer(stream).status == 0)
   }
 
-  @Test func whatReflectionDoesNotKnow() throws {
+  @Test func reflectionReportsUnknownFilesAndSymbolsAsErrors() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     let client = try GRPCSocket(server)
@@ -126,8 +126,8 @@ import Testing
     #expect(try client.call(reflection("v1"), [26, 9]).status == 3)
   }
 
-  /// A client that asks and takes nothing: what waits for it is bounded, and it gets all of it in the end.
-  @Test(arguments: kinds) func answersThatNobodyTakesAreBounded(_ kind: ReactorKind) throws {
+  /// The responses buffered for a client that does not read are bounded. It receives all of them once it reads.
+  @Test(arguments: kinds) func unreadReflectionResponsesAreBounded(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     defer { server.stop() }
     let client = try GRPCSocket(server, window: 0)
@@ -137,7 +137,7 @@ import Testing
     let count = (8 << 20) / size
     let before = server.metrics.reduce(0) { $0 + $1.messageBytesSent }
     try client.socket.send(client.data(id, (0..<count).flatMap { _ in question }, isEnd: true))
-    // Answered behind all of that, on a connection of its own reactor's: it has been looked at.
+    // The same reactor acknowledges the ping after those requests, so the ack shows that it has processed them.
     try client.send(HTTP2Frame(kind: HTTP2Frame.Kind.ping, payload: [UInt8](repeating: 0, count: 8)))
     while client.pongs == 0, try client.step() != nil {}
     let held = Int(server.metrics.reduce(0) { $0 + $1.messageBytesSent } - before)
@@ -149,7 +149,7 @@ import Testing
 
   // MARK: - Limits
 
-  @Test func messagesAreAsLargeAsTheFlagSays() throws {
+  @Test func aMessageOverTheSizeLimitIsRejected() throws {
     var limits = HTTP2Limits()
     limits.messageBytes = 1_000
     let server = try RunningServer(.auto, http2: limits)
@@ -160,8 +160,8 @@ import Testing
     #expect(try client.call(GRPCPath.put, putBody("k", [UInt8](repeating: 1, count: 900))).status == 0)
   }
 
-  /// The server pings who is quiet, and lets go of who does not answer; who answers stays.
-  @Test(arguments: kinds) func quietClientsArePinged(_ kind: ReactorKind) throws {
+  /// The server pings an idle client, and disconnects it unless it responds.
+  @Test(arguments: kinds) func idleClientsArePingedAndDisconnectedWithoutAnAck(_ kind: ReactorKind) throws {
     try DelayMeter.repeatIfDelayed(by: .seconds(1)) { meter in
       var limits = HTTP2Limits()
       limits.keepAlive_ms = 100
@@ -196,7 +196,7 @@ import Testing
     }
   }
 
-  @Test func pingsAsOftenAsTheFlagAllows() throws {
+  @Test func configuredPingAndStreamLimitsAreEnforced() throws {
     var limits = HTTP2Limits()
     limits.pingInterval_ms = 0
     limits.streams = 3
@@ -204,7 +204,7 @@ import Testing
     defer { server.stop() }
     let client = try GRPCSocket(server)
     #expect(try client.call(GRPCPath.range, rangeBody("k")).status == 0)
-    // With a stream open any number of pings is fine; without, they have no reason.
+    // With an open stream any number of pings is allowed. Without one, pings are unnecessary and limited.
     let watch = try client.open(Self.watchHealth, [])
     _ = try client.messages(watch, 1)
     let ping = HTTP2Frame(kind: HTTP2Frame.Kind.ping, payload: [UInt8](repeating: 0, count: 8))
@@ -215,7 +215,7 @@ import Testing
     for _ in 0..<20 { try? client.send(ping) }
     try client.drain()
     #expect(client.goAway?.text == "too_many_pings")
-    // Streams beyond the limit that the client was told.
+    // Opens more streams than the advertised limit.
     let greedy = try GRPCSocket(server)
     #expect(try greedy.call(GRPCPath.range, rangeBody("k")).status == 0)
     for _ in 0..<4 { try greedy.open(GRPCPath.put, nil, isEnd: false) }
@@ -223,8 +223,8 @@ import Testing
     #expect(greedy.goAway?.code == 1)
   }
 
-  /// etcd's counters of bytes are of gRPC's messages: what other protocols send and receive is not among them.
-  @Test func bytesOfMessagesAreCounted() throws {
+  /// etcd's byte counters cover gRPC messages only, and exclude other protocols.
+  @Test func messageByteCountersCountOnlyGRPC() throws {
     let server = try RunningServer(.auto, reactors: 1)
     defer { server.stop() }
     func counted() -> [UInt64] { [server.metrics[0].messageBytesReceived, server.metrics[0].messageBytesSent] }
@@ -242,7 +242,7 @@ import Testing
       expected[0] += body.count
       expected[1] += answer.messages.reduce(0) { $0 + $1.count }
     }
-    // Counted at the end of the batch that the answer left with: one more turn, and it is.
+    // Bytes are counted at the end of the batch that sent the response, so one more call makes them visible.
     _ = try client.call(GRPCPath.range, [0x0a, 0x7f])
     #expect(counted() == [UInt64(expected[0] + 2), UInt64(expected[1])])
   }

@@ -1,4 +1,4 @@
-// A gRPC client that says HTTP/2 byte by byte, so that it can also say what no honest client would.
+// A gRPC client that writes raw HTTP/2, so that it can also violate the protocol.
 import CNghttp2
 import Foundation
 import NeedletailTransport
@@ -15,7 +15,7 @@ func grpcMessage(_ body: [UInt8], packed: Bool = false) -> [UInt8] {
   [packed ? 1 : 0] + bigEndian(UInt32(body.count)) + body
 }
 
-/// What came on a stream.
+/// The headers and data received on a stream.
 struct GRPCAnswer {
   var fields: [String: String] = [:]
   var data: [UInt8] = []
@@ -61,7 +61,7 @@ final class GRPCSocket {
 
   func send(_ frames: HTTP2Frame...) throws { try socket.send(frames.flatMap(\.bytes)) }
 
-  /// Opens a stream; with a message, and an end, unless told otherwise.
+  /// Opens a stream and sends `body`, if any. By default it also ends the stream.
   @discardableResult
   func open(
     _ path: String, _ body: [UInt8]? = nil, _ more: [(String, String)] = [], isEnd: Bool = true, packed: Bool = false
@@ -81,7 +81,7 @@ final class GRPCSocket {
     return head + data(id, grpcMessage(body, packed: packed), isEnd: isEnd)
   }
 
-  /// In as many frames as it needs.
+  /// Splits the header block into as many frames as it needs.
   private func head(_ id: UInt32, _ block: [UInt8], isEnd: Bool) -> [UInt8] {
     stride(from: 0, to: block.count, by: 16_384).flatMap { start in
       let end = min(start + 16_384, block.count)
@@ -109,7 +109,7 @@ final class GRPCSocket {
     try socket.send(data(id, grpcMessage(body), isEnd: isEnd))
   }
 
-  /// Takes the next frame in. Nil at the end of the connection.
+  /// Reads and handles the next frame. Returns nil at the end of the connection.
   @discardableResult
   func step() throws -> HTTP2Frame? {
     guard let first = try? socket.receive(atMost: 1), !first.isEmpty else { return nil }
@@ -119,7 +119,7 @@ final class GRPCSocket {
     let stream = head[5...].reduce(0) { $0 << 8 | UInt32($1) }
     guard let payload = try? socket.receive(exactly: count) else { return nil }
     let frame = HTTP2Frame(kind: head[3], flags: head[4], stream: stream, payload: payload)
-    // What is said back may find the server gone; what it has sent is still read.
+    // A reply may fail because the server has closed the connection. The frames that it sent are still read.
     try? take(frame)
     return frame
   }
@@ -177,7 +177,7 @@ final class GRPCSocket {
     return fields
   }
 
-  /// The whole answer on a stream.
+  /// Waits for the complete response on a stream.
   func answer(_ id: UInt32) throws -> GRPCAnswer {
     while answers[id]?.isEnded != true, answers[id]?.resetCode == nil {
       guard try step() != nil else { throw SocketError(what: "the connection ended before stream \(id)", code: 0) }
@@ -185,7 +185,7 @@ final class GRPCSocket {
     return answers[id] ?? GRPCAnswer()
   }
 
-  /// The stream's next messages, once there are so many.
+  /// Waits until the stream has `count` messages or ends, and returns its messages.
   func messages(_ id: UInt32, _ count: Int) throws -> [[UInt8]] {
     while (answers[id]?.messages.count ?? 0) < count, answers[id]?.isEnded != true {
       guard try step() != nil else { throw SocketError(what: "the connection ended before stream \(id)", code: 0) }
@@ -197,7 +197,7 @@ final class GRPCSocket {
     try answer(try open(path, body, more))
   }
 
-  /// Until the server has closed the connection.
+  /// Reads until the server closes the connection.
   func drain() throws { while try step() != nil {} }
 }
 

@@ -1,4 +1,4 @@
-// The JSON gateway byte by byte: cuts, pipelining, bad input, streams and their ends.
+// The JSON gateway over raw sockets: split requests, pipelining, invalid input, and streams.
 import Foundation
 import Glibc
 import NeedletailTransport
@@ -28,19 +28,19 @@ private func codes(_ answers: String) -> [Substring] {
   answers.components(separatedBy: "HTTP/1.1 ").dropFirst().map { $0.prefix(3) }
 }
 
-/// What is left when ids and times are taken out.
+/// The lines of the responses, without those that vary between runs.
 private func settled(_ answers: String) -> [Substring] {
   answers.split(separator: "\r\n").filter { !$0.hasPrefix("Date: ") }
 }
 
 extension PlainSocket {
-  /// Whether something has come, be it the end.
+  /// Whether data or the end of the connection has arrived.
   var hasNews: Bool {
     var entry = pollfd(fd: descriptor, events: Int16(POLLIN), revents: 0)
     return poll(&entry, 1, 0) > 0
   }
 
-  /// Everything up to the text's end, or what came before the other side ended.
+  /// Reads up to and including `end`, or until the other side closes.
   func text(upTo end: String) throws -> String {
     var bytes: [UInt8] = []
     while !String(decoding: bytes, as: UTF8.self).hasSuffix(end) {
@@ -53,11 +53,11 @@ extension PlainSocket {
 }
 
 @Suite(.serialized) struct GatewayTests {
-  @Test(arguments: reactorKinds) func callsWhateverTheCuts(_ kind: ReactorKind) throws {
+  @Test(arguments: reactorKinds) func pipelinedCallsGetTheSameResponsesHoweverTheyAreSplit(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     defer { server.stop() }
     #expect(codes(try ask(server, post("kv/put", #"{"key":"YQ==","value":"MQ=="}"#))) == ["200"])
-    // Reads around a write that changes nothing they read: the same whenever it is run.
+    // The write does not affect the reads around it, so every run gets the same responses.
     let requests =
       post("kv/range", #"{"key":"YQ=="}"#) + chunked("kv/deleterange", [#"{"key":"#, #""Yg=="}"#])
       + post("kv/range", "nonsense") + chunked("kv/range", [#"{"key":"YQ=="}"#])
@@ -77,7 +77,8 @@ extension PlainSocket {
     }
   }
 
-  /// Line by line, as etcd's messages; what is sent behind it is answered behind it, and one that is given up leaves nothing.
+  /// Each line is one of etcd's messages. A pipelined request is served after the snapshot, and an abandoned download
+  /// leaks nothing.
   @Test(arguments: reactorKinds) func aSnapshotIsStreamed(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     defer { server.stop() }
@@ -124,7 +125,7 @@ extension PlainSocket {
     #expect(answers.hasSuffix(#""version":"300","value":"MzAw"}],"count":"1"}"#))
   }
 
-  @Test func badRequestsHaveTypedAnswers() throws {
+  @Test func invalidRequestsGetTheMatchingHTTPStatus() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     let head = "POST /v3/kv/range HTTP/1.1\r\nHost: x\r\n"
@@ -144,7 +145,7 @@ extension PlainSocket {
       let answer = try ask(server, request)
       #expect(codes(answer) == [code[...]], "\(request.prefix(80)): \(answer.prefix(80))")
     }
-    // Words that wait for the server's.
+    // The client waits for 100 Continue before it sends the body.
     let socket = try PlainSocket(server.port)
     try socket.send(head + "Expect: 100-continue\r\nContent-Length: 14\r\n\r\n")
     #expect(try socket.text(upTo: "\r\n\r\n") == "HTTP/1.1 100 Continue\r\n\r\n")
@@ -152,22 +153,22 @@ extension PlainSocket {
     #expect(try socket.text(upTo: "}").contains("200 OK"))
   }
 
-  @Test func bodiesAreBounded() throws {
+  @Test func requestBodiesAreBounded() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
-    // A body in chunks that never ends is answered as soon as it is longer than any may be.
+    // An endless chunked body is rejected as soon as it exceeds the size limit.
     let socket = try PlainSocket(server.port)
     try socket.send("POST /v3/kv/put HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n")
     let chunk = "10000\r\n" + String(repeating: " ", count: 1 << 16) + "\r\n"
     for _ in 0..<64 { try socket.send(chunk) }
     #expect(codes(try socket.text()) == ["400"])
-    // Many heads whose bodies do not come cost nothing but their connections.
+    // Headers whose bodies never arrive cost only their connections.
     let idle = try (0..<200).map { _ in try PlainSocket(server.port) }
     for one in idle { try one.send("POST /v3/kv/put HTTP/1.1\r\nHost: x\r\nContent-Length: 1000000\r\n\r\n{") }
     #expect(codes(try ask(server, post("kv/range", #"{"key":"YQ=="}"#))) == ["200"])
   }
 
-  @Test func stalledBodiesAreGivenUp() throws {
+  @Test func aStalledRequestBodyTimesOut() throws {
     var limits = ReactorLimits()
     limits.stall_ms = 300
     let server = try RunningServer(.auto, limits: limits)
@@ -186,7 +187,7 @@ extension PlainSocket {
     let head = try watch.text(upTo: "\r\n\r\n")
     #expect(head.contains("200 OK") && head.contains("Transfer-Encoding: chunked\r\n"))
     #expect(try watch.text(upTo: "\n\r\n").hasSuffix(#""created":true}}"# + "\n\r\n"))
-    // Requests behind it are not its own.
+    // A pipelined request is not part of the watch stream.
     try watch.send(post("kv/range", "{}"))
     for i in 1...3 {
       _ = try ask(server, post("kv/put", #"{"key":"Yg==","value":"\#(base64("\(i)"))"}"#))
@@ -200,7 +201,7 @@ extension PlainSocket {
     #expect(server.node.watch.figures.streams.load(ordering: .relaxed) == 0)
   }
 
-  @Test func messagesOfAStreamComeInAnyCut() throws {
+  @Test func streamedRequestsAreParsedHoweverTheyAreSplit() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     #expect(codes(try ask(server, post("lease/grant", #"{"TTL":100,"ID":7}"#))) == ["200"])
@@ -217,17 +218,17 @@ extension PlainSocket {
       #expect(answer.components(separatedBy: #""ID":"7","TTL":"100"}}"#).count == 3, "cut at \(cut): \(answer)")
       #expect(answer.contains(#""ID":"9"}}"#) && answer.contains("\r\n0\r\n\r\nHTTP/1.1 400"), "cut at \(cut)")
     }
-    // More of them than may be under way at once.
+    // Sends more messages than may be in flight at once.
     let many = try ask(server, post("lease/keepalive", String(repeating: #"{"ID":7}"#, count: 1_000)))
     #expect(many.components(separatedBy: #""TTL":"100""#).count == 1_001 && many.hasSuffix("0\r\n\r\n"))
-    // HTTP/1.0 knows no chunks: the answer ends with the connection.
+    // HTTP/1.0 has no chunked encoding, so closing the connection ends the response.
     let old = #"{"ID":7}"#
     let plain = try ask(server, "POST /v3/lease/keepalive HTTP/1.0\r\nContent-Length: \(old.count)\r\n\r\n\(old)")
     #expect(plain.contains("Connection: close") && !plain.contains("chunked"))
     #expect(plain.hasSuffix(#""TTL":"100"}}"# + "\n"))
   }
 
-  @Test func largeRangesComeInPieces() throws {
+  @Test func largeRangesUseChunkedEncoding() throws {
     let server = try RunningServer(.auto) { $0.inlineResponseLimit = 64 << 10 }
     defer { server.stop() }
     let value = Data(repeating: 7, count: 10_000).base64EncodedString()
@@ -250,8 +251,8 @@ extension PlainSocket {
     #expect((object["header"] as? [String: Any])?["revision"] as? String == "61" && server.hasReaders(0))
   }
 
-  /// As etcd counts them: all clients' together. Further calls wait, whichever reactor has them.
-  @Test(arguments: reactorKinds) func onlySoManyCallsAreUnderWay(_ kind: ReactorKind) throws {
+  /// As in etcd, the limit covers all clients together. Further calls wait, on whichever reactor they arrive.
+  @Test(arguments: reactorKinds) func callsBeyondTheConcurrencyLimitWait(_ kind: ReactorKind) throws {
     var options = HTTPOptions()
     options.places = GatewayPermits(2)
     let server = try RunningServer(kind, http: options)
@@ -262,14 +263,14 @@ extension PlainSocket {
       try watcher.send(watch)
       _ = try watcher.text(upTo: #""created":true}}"# + "\n\r\n")
     }
-    // A page is no call; what is sent behind a call that waits, waits with it.
+    // /health does not count as a call. A request pipelined after a waiting call waits too.
     #expect(codes(try ask(server, "GET /health HTTP/1.1\r\nHost: x\r\n\r\n")) == ["200"])
     let put = post("kv/put", #"{"key":"Yg=="}"#)
     let waiting = try (0..<8).map { _ in try PlainSocket(server.port) }
     for socket in waiting { try socket.send(put + put) }
     let streamed = try PlainSocket(server.port)
     try streamed.send(post("lease/keepalive", #"{"ID":"5"}"#))
-    // Gone before its turn: its place is the next one's.
+    // This client disconnects while it waits, so its permit goes to the next call.
     try PlainSocket(server.port).send(put)
     usleep(100_000)
     #expect(!(waiting + [streamed]).contains { $0.hasNews })
@@ -283,7 +284,7 @@ extension PlainSocket {
     try watchers[0].send(watch)
   }
 
-  @Test func originsAndHosts() throws {
+  @Test func corsAndHostAllowlistsAreEnforced() throws {
     var options = HTTPOptions()
     options.origins = ["http://good"]
     options.hosts = ["localhost"]

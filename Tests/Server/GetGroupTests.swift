@@ -1,10 +1,11 @@
-// Gets that are told by their bytes and looked up together get the answers of those that are decoded one by one.
+// Gets that are recognized by their bytes and looked up in a batch receive the same responses as gets that are decoded
+// individually.
 import Foundation
 import NeedletailTransport
 import Testing
 
 @Suite(.serialized) struct GetGroupTests {
-  /// A field that no message has: whatever has it is left to the general decoders.
+  /// An unknown field, which sends a request to the general decoder.
   private let unknown: [UInt8] = [15 << 3, 1]
 
   private func field(_ number: UInt8, _ body: [UInt8]) -> [UInt8] {
@@ -23,7 +24,7 @@ import Testing
     return client
   }
 
-  /// Most are plain; with `odd` some only look so.
+  /// Most requests are plain gets. With `odd`, some only resemble one.
   private func gets(_ generator: inout SeededGenerator, odd: Bool) -> [[UInt8]] {
     var ends: [[UInt8]] = [[], [], [0x38, 1], [0x18, 1], [0x18, 1, 0x38, 1]]
     if odd { ends += [[0x40, 1], [0x38, 1, 0x48, 1], [0x20, 2], rangeBody(key(1))] }
@@ -49,14 +50,14 @@ import Testing
     }
   }
 
-  @Test(arguments: seeds(2)) func streamsThatCameTogether(seed: UInt64) throws {
+  @Test(arguments: seeds(2)) func batchedGetsOfOneConnectionMatchSingleGets(seed: UInt64) throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     try compareStreams(server, seed: seed)
   }
 
   /// A DeleteRange of one key has the bytes of a get, and is looked up like one.
-  @Test(arguments: NativeFrontendTests.kinds, seeds(1)) func singleGetsOfManyConnections(
+  @Test(arguments: NativeFrontendTests.kinds, seeds(1)) func batchedGetsOfManyConnectionsMatchSingleGets(
     _ kind: ReactorKind, seed: UInt64
   ) throws {
     var generator = SeededGenerator(seed)
@@ -80,12 +81,14 @@ import Testing
     }
   }
 
-  @Test(arguments: seeds(1)) func streamsThatWaitedTogether(seed: UInt64) throws {
+  @Test(arguments: seeds(1)) func batchedGetsOnAFollowerMatchSingleGets(seed: UInt64) throws {
     let cluster = try RunningCluster { $0.consensus.election_ms = 1_000 }
     try withExtendedLifetime(cluster) { try compareStreams(cluster.servers[cluster.followers()[0]], seed: seed) }
   }
 
-  @Test(arguments: seeds(2), [30_000, 4 << 20]) func transactionsOfGets(seed: UInt64, atOnce: Int) throws {
+  @Test(arguments: seeds(2), [30_000, 4 << 20]) func transactionsOfGetsMatchTheGeneralPath(seed: UInt64, atOnce: Int)
+    throws
+  {
     var generator = SeededGenerator(seed)
     let server = try RunningServer(.auto) {
       $0.inlineResponseLimit = atOnce
@@ -101,7 +104,7 @@ import Testing
     }
   }
 
-  @Test func onlySerializableOnesAreAnsweredWithoutAMajority() throws {
+  @Test func onlySerializableReadsSucceedWithoutAQuorum() throws {
     let cluster = try RunningCluster()
     _ = try filled(cluster.servers[0])
     for server in cluster.servers.dropFirst() { server.stop(within_ms: 200) }

@@ -1,4 +1,4 @@
-// Reads that take long, whose clients give them up or go: they end there, and others have their turn.
+// A long read ends when its client cancels it or disconnects, and other requests are served.
 import Foundation
 import NeedletailClient
 import NeedletailFrontend
@@ -48,7 +48,7 @@ import Testing
     eventually { server.metrics[0].handled(rpc, .cancelled) == count }
   }
 
-  @Test(arguments: NativeFrontendTests.kinds) func byACancelFrame(_ kind: ReactorKind) throws {
+  @Test(arguments: NativeFrontendTests.kinds) func aCancelFrameEndsALongRead(_ kind: ReactorKind) throws {
     let server = try server(kind)
     defer { server.stop() }
     let socket = try greeted(server)
@@ -61,8 +61,8 @@ import Testing
     #expect(server.hasReaders(0))
   }
 
-  /// A client that closes its connection says no more than that it sends nothing: it has a moment to show that it is there.
-  @Test(arguments: NativeFrontendTests.kinds) func byAClosedConnection(_ kind: ReactorKind) throws {
+  /// A closed connection only shows that the client sends no more, so the server allows it a short grace period.
+  @Test(arguments: NativeFrontendTests.kinds) func closingTheConnectionCancelsALongRead(_ kind: ReactorKind) throws {
     let server = try server(kind)
     defer { server.stop() }
     for (method, body) in [(NeedletailTransport.Method.range, sorted), (.txn, longTransaction)] {
@@ -76,8 +76,8 @@ import Testing
     #expect(server.hasReaders(0))
   }
 
-  /// Other calls of the connection are answered meanwhile, and what the client takes back is read no further.
-  @Test(arguments: NativeFrontendTests.kinds) func byAReset(_ kind: ReactorKind) throws {
+  /// Other calls on the connection are served meanwhile, and the server stops a read that the client cancels.
+  @Test(arguments: NativeFrontendTests.kinds) func aStreamResetCancelsALongRead(_ kind: ReactorKind) throws {
     let server = try server(kind)
     defer { server.stop() }
     let client = try GRPCSocket(server)
@@ -89,7 +89,7 @@ import Testing
       #expect(wasCancelled(server, rpc))
     }
     #expect(server.hasReaders(0))
-    // And with the connection.
+    // Closing the connection cancels the reads too.
     let other = try GRPCSocket(server)
     try other.open(GRPCPath.range, sorted)
     try other.open("/etcdserverpb.KV/Txn", longTransaction)

@@ -23,7 +23,7 @@ import Testing
     answer.range(of: "\r\n\r\n").map { String(answer[$0.upperBound...]) } ?? ""
   }
 
-  @Test(arguments: reactorKinds) func pagesAreServed(_ kind: ReactorKind) throws {
+  @Test(arguments: reactorKinds) func endpointsAreServedAndInvalidRequestsRejected(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     defer { server.stop() }
     let health = try ask(server, "GET /health HTTP/1.1\r\nHost: x\r\n\r\n")
@@ -47,7 +47,7 @@ import Testing
     #expect(statusLine(try ask(server, "GET /health HTTP/1.1\r\nHost")).contains("408"))
   }
 
-  @Test func oddPathsLeadToCleanOnes() throws {
+  @Test func nonCanonicalPathsAreRedirected() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     let paths = [
@@ -63,7 +63,7 @@ import Testing
     }
   }
 
-  @Test func pipelinedRequestsAreAnsweredInOrderWhicheverWayTheyAreCut() throws {
+  @Test func pipelinedResponsesKeepTheirOrderHoweverRequestsAreSplit() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     let requests =
@@ -83,7 +83,7 @@ import Testing
     }
   }
 
-  @Test func metricsCountWhatWasHandled() throws {
+  @Test func metricsCountHandledRequests() throws {
     let server = try RunningServer(.epoll)
     defer { server.stop() }
     let socket = try PlainSocket(server.port)

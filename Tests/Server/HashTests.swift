@@ -1,4 +1,4 @@
-// Hashes over a node: asked for on any thread, the same over restarts, crashes and restored snapshots.
+// A node's hashes can be requested from any thread, and are stable across restarts, crashes and restores.
 import Foundation
 import NeedletailBackend
 import NeedletailClient
@@ -36,7 +36,7 @@ extension RunningNode {
     _ = try running.delete([3], [9])
   }
 
-  @Test func answersAndRefusals() throws {
+  @Test func hashKVHashesAvailableRevisionsAndRejectsOthers() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path)
     try fill(running, 200)
@@ -66,8 +66,8 @@ extension RunningNode {
     #expect(running.sink.duplicateCount == 0)
   }
 
-  /// Stopped, killed, with removal under way or done: what a hash covers is what was acknowledged.
-  @Test func theSameOverRestartsAndCrashes() throws {
+  /// A hash covers the acknowledged writes after a stop or a kill, whether or not the removal has finished.
+  @Test func hashesAreStableAcrossRestartsAndCrashes() throws {
     let directory = try TemporaryDirectory()
     var path = directory.path + "/0"
     var wanted: [Int64: UInt32] = [:]
@@ -95,7 +95,7 @@ extension RunningNode {
     }
   }
 
-  @Test func theSameInARestoredSnapshot() throws {
+  @Test func aRestoredSnapshotHasTheSameHashes() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     let client = BlockingClient([try Endpoint("127.0.0.1:\(server.port)")], timeout: .seconds(20))

@@ -1,4 +1,5 @@
-// What a data directory says of itself: a store that was complete never begins anew, and release 0.1.0's go on.
+// The identity file of a data directory. An initialized store never restarts empty, and stores of release 0.1.0 still
+// open.
 import CNeedletail
 import Foundation
 import NeedletailBackend
@@ -13,7 +14,7 @@ import Testing
 @Suite struct IdentityTests {
   private func file(_ path: String) -> URL { URL(fileURLWithPath: path + "/member/identity") }
 
-  /// A directory whose store will have the ids of one of release 0.1.0.
+  /// Creates a directory whose store will have the IDs that release 0.1.0 derives.
   private func prepare(_ path: String) throws {
     try FileManager.default.createDirectory(atPath: path + "/member", withIntermediateDirectories: true)
     var identity = IdentityFile(StoreIdentity(clusterID: 5, memberID: 6), parts: [])
@@ -21,7 +22,7 @@ import Testing
     try identity.save(path + "/member")
   }
 
-  /// The same directory with the identity that release 0.1.0 writes.
+  /// Rewrites the identity file in the format of release 0.1.0.
   private func asFirstRelease(_ path: String) throws {
     let now = try Data(contentsOf: file(path))
     var bytes = Bytes("NTIDENT1".utf8) + now[8..<24]
@@ -36,13 +37,13 @@ import Testing
 
   private func remove(_ path: String) throws { try FileManager.default.removeItem(atPath: path) }
 
-  @Test(arguments: [false, true]) func lostFilesAreRefused(isFirstRelease: Bool) throws {
+  @Test(arguments: [false, true]) func aMissingDatabaseOrWALPreventsTheStart(isFirstRelease: Bool) throws {
     let directory = try TemporaryDirectory()
     let path = directory.path + "/store"
     if isFirstRelease { try prepare(path) }
     let running = try RunningNode(path)
     _ = try running.put([1], [1])
-    // All is in the log alone.
+    // In this copy, only the WAL has the data.
     let copy = directory.path + "/killed"
     try RunningNode.copyRunning(path, to: copy)
     running.node.stop()
@@ -54,7 +55,7 @@ import Testing
         for name in lost { try remove("\(damaged)/member/\(name)") }
         let error: RecoveryError =
           lost[0] == "db" ? .treeLost(path: damaged + "/member/db") : .logLost(path: damaged + "/member/wal")
-        // Nothing is made that would let the second start pass.
+        // The failed start creates no file that would let a second start succeed.
         for _ in 1...2 { expect(error, startingIn: damaged) }
         try remove(damaged)
       }
@@ -81,8 +82,9 @@ import Testing
     #expect(try Data(contentsOf: file(directory.path)) == written)
   }
 
-  /// Restored by release 0.1.0 and first started by this one; a start that got no further may be repeated.
-  @Test func aRestoredDirectoryBeginsItsLog() throws {
+  /// Covers a directory that release 0.1.0 restored and this release starts first. A start that fails before it creates
+  /// the WAL can be repeated.
+  @Test func aRestoredDirectoryCreatesItsWALOnlyOnce() throws {
     let directory = try TemporaryDirectory()
     let source = directory.path + "/source"
     let running = try RunningNode(source)

@@ -1,4 +1,4 @@
-// Clients choose the intervals and the order in which they come and go: neither may make the tree deep.
+// Clients choose the intervals and the order of insertions and removals. Neither may unbalance the tree.
 import Glibc
 import NeedletailMVCC
 import NeedletailTransport
@@ -19,8 +19,8 @@ import Testing
     return keys(key, key + "~")
   }
 
-  /// The order in which keys must come so that their priorities fall from the first key to the last: with these priorities
-  /// a treap is a list.
+  /// An insertion order in which the priorities fall from the first key to the last. With these priorities a treap
+  /// degenerates into a list.
   private static func unluckyOrder(_ count: Int) -> [Int] {
     var state: UInt64 = 0x9E37_79B9_7F4A_7C15
     let priorities = (0..<count).map { _ in
@@ -41,7 +41,7 @@ import Testing
     (0..<count).map { $0 % 2 == 0 ? $0 / 2 : count - 1 - $0 / 2 }
   }
 
-  @Test func noOrderMakesItDeep() {
+  @Test func theTreeStaysBalancedForAdversarialInsertionOrders() {
     let count = 20_000
     let orders = [Self.unluckyOrder(count), Array(0..<count), Array((0..<count).reversed()), Self.zigzag(count)]
     for order in orders {
@@ -52,15 +52,15 @@ import Testing
       let key = Bytes("0010000-".utf8)
       let looked = key.withUnsafeBytes { tree.forEach(covering: $0) { _ in true } }
       #expect(looked <= 4 * tree.height + 1)
-      // Those that came first go first.
+      // Removes the intervals in insertion order.
       for number in order.dropLast(1000) { tree.remove(Self.keys(number)) }
       #expect(tree.count == 1000)
       #expect(Double(tree.height) <= 1.44 * log2(1002))
     }
   }
 
-  /// Overlapping intervals, with ends and without, that come and go: the tree finds what a list finds.
-  @Test func findsWhatAListFinds() {
+  /// Inserts and removes overlapping intervals, bounded and unbounded, and compares each lookup with a linear search.
+  @Test func intervalLookupsMatchALinearSearch() {
     var generator = SeededGenerator(7)
     func name() -> String { String((0..<2).map { _ in "abcdefgh".randomElement(using: &generator) ?? "a" }) }
     var tree = IntervalTree()

@@ -1,5 +1,5 @@
-// Ranges whose answers are sent in chunks: byte for byte what they would be at once, in bounded memory, beside anything
-// else that happens to their connection.
+// Ranges with chunked responses. They have the same bytes as inline responses and use bounded memory, regardless of
+// other activity on the connection.
 import Foundation
 import NeedletailBackend
 import NeedletailClient
@@ -72,7 +72,7 @@ import Testing
         $0.maxModRevision = revision - 20
         $0.sortOrder = .descend
       },
-      // The limit cuts first: the order is none.
+      // Without a sort order, the limit applies before sorting.
       request(.all) {
         $0.sortTarget = .value
         $0.limit = 1_000
@@ -94,7 +94,8 @@ import Testing
     return socket
   }
 
-  @Test(arguments: NativeFrontendTests.kinds) func theSameBytesAsAtOnce(_ kind: ReactorKind) throws {
+  @Test(arguments: NativeFrontendTests.kinds) func chunkedAndInlineResponsesHaveTheSameBytes(_ kind: ReactorKind) throws
+  {
     let temporary = try TemporaryDirectory()
     let filled = temporary.path + "/filled"
     let first = try RunningServer(kind, directory: filled)
@@ -102,7 +103,7 @@ import Testing
     first.stop()
     var answers: [[[UInt8]]] = []
     for limit in [Int.max, 1, 60_000] {
-      // Of one store: each start begins a term, which answers name.
+      // Each server gets a copy of one store, because every start begins a new term, which responses contain.
       let copy = temporary.path + "/\(limit)"
       try FileManager.default.copyItem(atPath: filled, toPath: copy)
       let server = try RunningServer(kind, directory: copy) { $0.inlineResponseLimit = limit }
@@ -121,8 +122,10 @@ import Testing
     }
   }
 
-  /// The pieces merged are the answer of a Range; each frame is a message of its own, and only the last has the end's flag.
-  @Test(arguments: NativeFrontendTests.kinds) func streamsGiveTheSameInMessages(_ kind: ReactorKind) throws {
+  /// The merged messages equal the Range response. Each frame is a complete message, and only the last ends the stream.
+  @Test(arguments: NativeFrontendTests.kinds) func mergedRangeStreamMessagesEqualTheRangeResponse(_ kind: ReactorKind)
+    throws
+  {
     let server = try RunningServer(kind)
     defer { server.stop() }
     _ = try fill(server)
@@ -161,12 +164,14 @@ import Testing
     }
   }
 
-  /// Requests pipelined behind a large range, deferred ones before it, and half a stream closed.
-  @Test(arguments: NativeFrontendTests.kinds) func othersOnTheConnectionWaitTheirTurn(_ kind: ReactorKind) throws {
+  /// Sends deferred requests before a large range, pipelines others after it, and half-closes the connection.
+  @Test(arguments: NativeFrontendTests.kinds) func requestsPipelinedAroundALargeRangeAllComplete(_ kind: ReactorKind)
+    throws
+  {
     let server = try RunningServer(kind) { $0.inlineResponseLimit = 10_000 }
     defer { server.stop() }
     let client = try fill(server)
-    // Larger than what sockets hold: the puts' answers come while it is being sent.
+    // The range exceeds the socket buffers, so the puts complete while it is being sent.
     for i in 0..<24 {
       _ = try client.put(PutRequest(key: Array("large\(i)".utf8), value: [UInt8](repeating: 2, count: 1_000_000)))
     }
@@ -178,7 +183,7 @@ import Testing
     bytes += frame(.range, RangeRequest(.all).encoded(), stream: 2) + frame(.range, rangeBody("key2"), stream: 3)
     try socket.send(bytes)
     socket.finishSending()
-    // Nothing is taken for a while, so that all waits.
+    // The client reads nothing for a while, so that all responses queue up.
     usleep(200_000)
     var streams: Set<UInt32> = []
     for _ in 0..<83 {
@@ -191,8 +196,8 @@ import Testing
     #expect(try socket.isAtEnd())
   }
 
-  /// Events come while the answer is being sent: they stand behind it, none within, and streams go on afterwards.
-  @Test(arguments: NativeFrontendTests.kinds) func eventsWaitBehindTheAnswer(_ kind: ReactorKind) throws {
+  /// Events that occur while the response is being sent follow it, and never interrupt it. The stream then continues.
+  @Test(arguments: NativeFrontendTests.kinds) func watchEventsFollowALargeResponseInFlight(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind) { $0.inlineResponseLimit = 10_000 }
     defer { server.stop() }
     let client = try fill(server)
@@ -206,7 +211,7 @@ import Testing
     try socket.send(frame(.range, RangeRequest(.all).encoded(), stream: 1))
     // The puts go through another reactor: their events must not come before the range has begun.
     #expect(eventually { socket.hasNews })
-    // Nobody takes the answer, which is larger than what sockets hold, while these happen: 3 MB, more than a stream's budget.
+    // The response exceeds the socket buffers and stays unread during these puts. Their 3 MB exceed a stream's budget.
     for _ in 0..<30 {
       _ = try client.put(PutRequest(key: Array("watched".utf8), value: [UInt8](repeating: 3, count: 100_000)))
     }
@@ -224,12 +229,14 @@ import Testing
     #expect(revisions == revisions.sorted() && Set(revisions).count == 30)
   }
 
-  /// A stop lets an answer that is under way be whole; a client that goes leaves no reader behind.
-  @Test(arguments: NativeFrontendTests.kinds) func stopsAndLostClients(_ kind: ReactorKind) throws {
+  /// A stop lets a response in flight complete. A client that disconnects leaves no pinned reader.
+  @Test(arguments: NativeFrontendTests.kinds) func aLargeRangeCompletesDuringAStopAndReleasesItsReaderOnDisconnect(
+    _ kind: ReactorKind
+  ) throws {
     let server = try RunningServer(kind) { $0.inlineResponseLimit = 10_000 }
     defer { server.stop() }
     let client = try fill(server)
-    // Larger than what sockets hold.
+    // The range exceeds the socket buffers.
     for i in 0..<40 {
       _ = try client.put(PutRequest(key: Array("large\(i)".utf8), value: [UInt8](repeating: 2, count: 1_000_000)))
     }
@@ -246,7 +253,7 @@ import Testing
     let start = try socket.receive(exactly: FrameHeader.byteCount)
     let length = Int(start.withUnsafeBytes { FrameHeader(loading: $0.baseAddress!) }.length)
     #expect(length > 40_000_000)
-    // However slow the machine: a stop ends with its last connection.
+    // The long limit suits a slow machine. The stop returns as soon as its last connection closes.
     let stopping = Thread { server.stop(within_ms: 60_000) }
     stopping.start()
     usleep(100_000)
@@ -259,7 +266,7 @@ import Testing
     let server = try RunningServer(.auto, reactors: 1)
     defer { server.stop() }
     let client = BlockingClient([try Endpoint("127.0.0.1:\(server.port)")], timeout: .seconds(30))
-    // Larger than what sockets hold.
+    // The range exceeds the socket buffers.
     for i in 0..<40 {
       _ = try client.put(PutRequest(key: Array("large\(i)".utf8), value: [UInt8](repeating: 2, count: 1_000_000)))
     }
@@ -276,8 +283,8 @@ import Testing
     #expect(eventually { server.metrics[0].handled(.range, .cancelled) == 1 })
   }
 
-  /// A client that takes nothing, beside many that are served: each holds a piece or two.
-  @Test func slowReadersCostAPieceEach() throws {
+  /// Each client that reads nothing holds one or two chunks, and other clients are still served.
+  @Test func slowReadersOfLargeRangesUseBoundedMemory() throws {
     let server = try RunningServer(.auto, reactors: 1)
     defer { server.stop() }
     let client = try fill(server)
@@ -298,9 +305,10 @@ import Testing
     for _ in 0..<20 { _ = try client.range(RangeRequest(.key(Array("key2".utf8)))) }
     usleep(300_000)
     let grown = try anonymous() - before
-    // 1.8 GB of answers, of which sockets hold a part and the server two pieces each, a pair of 1 MB in either.
+    // The responses total 1.8 GB. The sockets hold a part, and the server holds two chunks per client, each with a 1 MB
+    // value.
     #expect(grown < 160 << 20, "\(grown >> 20) MiB")
-    // One over the limit has the place of somebody who takes nothing.
+    // A range beyond the limit evicts a client that reads nothing.
     let more = try (0..<35).map { _ in
       let socket = try greeted(server)
       try socket.send(frame(.range, RangeRequest(.all).encoded(), stream: 1))

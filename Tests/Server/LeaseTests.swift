@@ -1,4 +1,4 @@
-// Leases over a node: deadlines, expiry through the log, restarts; and the table of deadlines by itself.
+// Leases on a node: deadlines, expiry through the log and restarts. Also unit tests of the lease table.
 import Foundation
 import NeedletailBackend
 import NeedletailBytes
@@ -71,7 +71,7 @@ extension RunningNode {
     options.consensus.leases.grace_ms = 0
   }
 
-  @Test func grantsRenewalsAndRevocations() throws {
+  @Test func leasesAreGrantedRenewedListedAndRevoked() throws {
     let directory = try TemporaryDirectory()
     #expect(RunningNode.options(directory.path).consensus.leases.ttlMin == 2)
     // Leases with the default minimum could expire during the test.
@@ -117,7 +117,7 @@ extension RunningNode {
     #expect(running.sink.duplicateCount == 0)
   }
 
-  @Test func expiryGoesThroughTheLog() throws {
+  @Test func anExpiredLeaseDeletesItsKeysAndStaysExpiredAfterARestart() throws {
     try DelayMeter.repeatIfDelayed(by: .seconds(1)) { meter in
       let directory = try TemporaryDirectory()
       var running = try RunningNode(directory.path, LeaseTests.quick)
@@ -149,8 +149,9 @@ extension RunningNode {
     }
   }
 
-  /// A restart gives a lease all of its time again, unless a checkpoint has noted what was left; a renewal undoes that.
-  @Test func restartsGoOnFromCheckpoints() throws {
+  /// A restart restores a lease's full TTL, unless a checkpoint has recorded the remaining TTL. A renewal clears that
+  /// record.
+  @Test func aLeaseResumesFromItsCheckpointAfterARestart() throws {
     let directory = try TemporaryDirectory()
     var running = try RunningNode(directory.path) { $0.consensus.leases.checkpoint_ms = 1_200 }
     _ = try running.grant(1_000, id: 5)
@@ -171,7 +172,7 @@ extension RunningNode {
     running.node.stop()
   }
 
-  /// The files as a killed process leaves them: leases, keys and what was revoked are as they were acknowledged.
+  /// Copies the files as a killed process leaves them. All acknowledged grants, keys and revocations survive.
   @Test(arguments: seeds(2)) func leasesSurviveACrash(seed: UInt64) throws {
     var generator = SeededGenerator(seed)
     let directory = try TemporaryDirectory()
@@ -211,7 +212,7 @@ extension RunningNode {
     last.node.stop()
   }
 
-  @Test func theTableKeepsDeadlines() {
+  @Test func theLeaseTableExpiresEachLeaseAtItsDeadline() {
     let second: UInt64 = 1_000_000_000
     var table = LeaseTable()
     for id in Int64(1)...1_000 { table.grant(id, ttl: 1 + id % 50, now_ns: 0) }
@@ -221,13 +222,13 @@ extension RunningNode {
     #expect(table.expired(now_ns: second, most: 9_999).isEmpty, "each is proposed once")
     #expect(table.renew(50, now_ns: second) == nil, "what is being revoked can't be renewed")
     #expect(table.renew(49, now_ns: second)?.ttl == 50)
-    // A renewal moves the deadline, a revocation ends it, and what nothing came of is tried again.
+    // A renewal moves the deadline, and a revocation removes it. An expiry that had no effect is retried.
     table.revoked(48)
     let late = table.expired(now_ns: 50 * second, most: 9_999)
     #expect(late.count == 1_000 - 2 && !late.contains(49) && !late.contains(48) && late.contains(50))
     #expect(table.expired(now_ns: 51 * second, most: 9_999) == [49])
     #expect(table.timeToLive(49, now_ns: 51 * second)?.remaining == 0)
-    // What a checkpoint left counts after a start, and a grace.
+    // After a start, a lease has its checkpointed TTL plus a grace period.
     table = LeaseTable()
     table.grant(1, ttl: 100, remaining: 10, now_ns: 0)
     table.restart(from_ns: second)
@@ -269,8 +270,8 @@ extension RunningNode {
     #expect(table.count == 0 && table.expiries.ids.isEmpty)
   }
 
-  /// Times that the clock can't hold last to its end.
-  @Test func theTableTakesEveryTime() {
+  /// A deadline beyond the clock's range saturates.
+  @Test func theLeaseTableAcceptsExtremeTTLs() {
     var table = LeaseTable()
     for (id, ttl) in [
       (Int64.max, Int64.max), (Int64.min, 18_446_744_073), (-1, 9_000_000_000), (1, -5), (2, Int64.min),
@@ -285,8 +286,8 @@ extension RunningNode {
     #expect(Set(table.expired(now_ns: 1 << 61, most: 9)) == [1, 2])
   }
 
-  /// Any number may come from a client.
-  @Test func everyIDAndTimeIsAnswered() throws {
+  /// A client may send any number.
+  @Test func extremeLeaseIDsAndTTLsAreGrantedOrRejected() throws {
     let directory = try TemporaryDirectory()
     // Leases with the default minimum could expire before they are renewed.
     let running = try RunningNode(directory.path) { $0.consensus.leases.ttlMin = 50 }
@@ -303,8 +304,8 @@ extension RunningNode {
     running.node.stop()
   }
 
-  /// Granted, renewed, revoked and run out in any order: each lease that is there has one timer, and comes up when its time is.
-  @Test(arguments: seeds(3)) func timersFollowTheirLeases(seed: UInt64) {
+  /// Grants, renews, revokes and expires leases in random order. Each lease has one timer, which fires at its deadline.
+  @Test(arguments: seeds(3)) func eachLeaseHasOneTimerAndExpiresOnTime(seed: UInt64) {
     var generator = SeededGenerator(seed)
     var table = LeaseTable()
     var due: [Int64: UInt64] = [:]
@@ -334,8 +335,8 @@ extension RunningNode {
     }
   }
 
-  /// A lease of a century that is revoked at once, again and again, leaves nothing behind; nor does one id that comes back.
-  @Test func revokedLeasesTakeNoRoom() {
+  /// Repeatedly granting and revoking a lease of a century leaks nothing, even when its ID is reused.
+  @Test func revokedLeasesLeaveNoTimers() {
     let second: UInt64 = 1_000_000_000
     var table = LeaseTable()
     for id in Int64(1)...100 { table.grant(id, ttl: 10, now_ns: 0) }

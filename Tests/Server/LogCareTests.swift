@@ -1,4 +1,4 @@
-// Looking at a stopped server's log, and cutting a corrupt one: what is said to be lost is what is lost, and the server
+// Inspects a stopped server's WAL and truncates a corrupt one. The reported loss is the actual loss, and the server
 // starts again.
 import Foundation
 import NeedletailMVCC
@@ -10,7 +10,7 @@ import Testing
 @Suite struct LogCareTests {
   private static let count = 400
 
-  /// A directory as a killed server leaves it: all entries are in the log, and in the tree's file none or all.
+  /// A directory as a killed server leaves it. The WAL has all entries, and the database file has none or all.
   private func build(_ directory: TemporaryDirectory, isCheckpointed: Bool = false) throws -> String {
     let path = directory.path + "/live"
     let running = try RunningNode(path) {
@@ -25,7 +25,7 @@ import Testing
     let copy = directory.path + "/copy"
     try RunningNode.copyRunning(path, to: copy)
     if isCheckpointed {
-      // The log as it was before it could forget anything.
+      // The copied WAL predates the checkpoint, so it still has every entry.
       running.node.requestCheckpoint()
       let index = running.node.status.applied.load(ordering: .relaxed)
       while running.node.status.checkpointed.load(ordering: .relaxed) < index { usleep(1_000) }
@@ -39,7 +39,7 @@ import Testing
   private func files(_ path: String) throws -> [String: Data] {
     var files: [String: Data] = [:]
     for name in try FileManager.default.subpathsOfDirectory(atPath: path) {
-      // Of a folder Foundation gives nothing, and leaks what it tried with.
+      // Foundation returns nothing for a directory, and leaks memory in the attempt.
       guard try !URL(fileURLWithPath: path + "/" + name).resourceValues(forKeys: [.isDirectoryKey]).isDirectory! else {
         continue
       }
@@ -52,7 +52,7 @@ import Testing
     try FileManager.default.contentsOfDirectory(atPath: path + "/member/wal").filter { $0.hasSuffix(".wal") }.sorted()
   }
 
-  /// Breaks a byte in a segment's third block.
+  /// Corrupts a byte in a segment's third block.
   private func damage(_ path: String, _ segment: String) throws {
     let file = path + "/member/wal/" + segment
     var bytes = try #require(FileManager.default.contents(atPath: file))
@@ -67,30 +67,30 @@ import Testing
     return Set(try running.everything().keys.filter { $0 != [1] })
   }
 
-  @Test func aSoundLogIsReadAndLeftAlone() throws {
+  @Test func inspectingAnIntactWALChangesNothing() throws {
     let directory = try TemporaryDirectory()
     let path = try build(directory)
     let before = try files(path)
     let care = try LogCare(path)
     let findings = care.look()
     #expect(findings.failure == nil && findings.corruption == nil && findings.lost == nil)
-    // The first is its leader's.
+    // The first entry is the leader's own.
     #expect(findings.entries == UInt64(LogCareTests.count) + 1 && findings.first.index == 1)
     #expect(findings.last.index == UInt64(LogCareTests.count) + 1 && findings.applied.index == 0)
     #expect(try #require(findings.report).segments == segments(path).count)
-    // Nobody else may have the directory meanwhile.
+    // The directory is locked meanwhile.
     #expect(throws: RecoveryError.directoryInUse(path: path)) { _ = try LogCare(path) }
     care.close()
     #expect(try files(path) == before)
     #expect(try keys(path).count == LogCareTests.count)
-    // What is no data directory is not made one.
+    // Inspection does not create a missing data directory.
     #expect(throws: RecoveryError.self) { _ = try LogCare(directory.path + "/nothing") }
     #expect(!FileManager.default.fileExists(atPath: directory.path + "/nothing"))
   }
 
-  /// Damage in the middle: entries behind it are lost, whether the tree's file ends before the damage or behind it.
+  /// Corruption in the middle loses the WAL's later entries, whether the database file ends before or after it.
   @Test(arguments: [false, true])
-  func aCutLosesWhatItSays(isCheckpointed: Bool) throws {
+  func truncatingACorruptWALLosesOnlyTheReportedEntries(isCheckpointed: Bool) throws {
     let directory = try TemporaryDirectory()
     let path = try build(directory, isCheckpointed: isCheckpointed)
     let all = try segments(path)
@@ -99,7 +99,7 @@ import Testing
     let middle = try #require(all.indices.dropFirst().dropLast().first { sizes[$0] >= 4 * 4096 })
     try damage(path, all[middle])
     if isCheckpointed {
-      // The tree has it all, so a start does not read what is damaged.
+      // The database has every entry, so a start does not read the corrupt segment.
       let copy = directory.path + "/copy-to-start"
       try FileManager.default.copyItem(atPath: path, toPath: copy)
       #expect(try keys(copy).count == LogCareTests.count)
@@ -126,7 +126,7 @@ import Testing
     #expect(care.look().failure == nil)
     care.close()
     #expect(try keys(path) == Set((0..<kept).map { Bytes("k\($0)".utf8) }))
-    // And once more, after it has gone on.
+    // A second start, after new writes, finds the same keys.
     #expect(try keys(path).count == kept)
   }
 }

@@ -1,4 +1,4 @@
-// A page store in anonymous memory that can be told that there is no room to grow.
+// A page store in anonymous memory that can simulate a full disk.
 import Glibc
 import NeedletailBackend
 

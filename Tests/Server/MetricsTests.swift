@@ -1,4 +1,4 @@
-// The metrics page and its documentation have the same rows.
+// The metrics endpoint and its documentation list the same metrics.
 import Foundation
 import NeedletailServer
 import NeedletailTransport
@@ -14,7 +14,7 @@ import Testing
     #expect(rows == Metric.all.map(row))
   }
 
-  @Test func thePageHasEachMetricInOrder() throws {
+  @Test func theMetricsEndpointListsEachMetricInOrder() throws {
     let server = try RunningServer(.epoll)
     defer { server.stop() }
     let socket = try PlainSocket(server.port)
@@ -24,7 +24,7 @@ import Testing
     let heads = lines.filter { $0.hasPrefix("# ") }
     let ofMembers = Metric.all.filter { !$0.name.hasPrefix("needletail_replica_") }
     #expect(heads == ofMembers.flatMap { ["# HELP \($0.name) \($0.help)", "# TYPE \($0.name) \($0.kind)"] })
-    // No line belongs to none.
+    // Every sample belongs to a declared metric.
     var name = ""
     for line in lines {
       if line.hasPrefix("# TYPE ") { name = String(line.split(separator: " ")[2]) }

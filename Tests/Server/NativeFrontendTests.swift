@@ -1,4 +1,4 @@
-// The native protocol over real sockets, with what a client should and should not send.
+// The native protocol over real sockets, with valid and invalid input.
 import Foundation
 import NeedletailMVCC
 import NeedletailTransport
@@ -9,7 +9,7 @@ import Testing
 @Suite(.serialized) struct NativeFrontendTests {
   static let kinds = reactorKinds
 
-  /// Connected, greeted, and past the Hello.
+  /// Connects, sends the preface and reads the Hello.
   private func greeted(_ server: RunningServer) throws -> PlainSocket {
     let socket = try PlainSocket(server.port)
     try socket.send(preface)
@@ -22,7 +22,7 @@ import Testing
 
   private func text(_ body: [UInt8]) -> String { String(decoding: body, as: UTF8.self) }
 
-  @Test(arguments: kinds) func aWriteIsReadBackWhicheverWayItIsCut(_ kind: ReactorKind) throws {
+  @Test(arguments: kinds) func aPutSplitAtAnyByteIsReadBack(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     defer { server.stop() }
     let requests = preface + frame(.put, putBody("key", [1, 2, 3]), stream: 1) + frame(.health, [], stream: 2)
@@ -32,7 +32,7 @@ import Testing
       if cut % 8 == 3 { usleep(300) }
       try socket.send(Array(requests[cut...]))
       _ = try socket.frame()
-      // Streams may be answered in any order: the put waits for the disk.
+      // Responses may arrive in any order, because the put waits for the disk.
       let answers = [try socket.frame(), try socket.frame()].sorted { $0.header.stream < $1.header.stream }
       #expect(answers.map(\.header.stream) == [1, 2] && answers.allSatisfy { $0.header.status == 0 }, "cut at \(cut)")
       try socket.send(frame(.range, rangeBody("key"), stream: 3))
@@ -43,7 +43,7 @@ import Testing
     }
   }
 
-  /// The batch's snapshot holds every write whose answer came before the read was sent, on whichever connection.
+  /// The batch's snapshot contains every write that was acknowledged, on any connection, before the read was sent.
   @Test(arguments: kinds) func readsSeeAcknowledgedWritesOfOtherConnections(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     defer { server.stop() }
@@ -62,14 +62,14 @@ import Testing
     }
   }
 
-  /// Gets that come together are looked up together. Nobody may notice: each is answered as if it had come alone.
-  @Test(arguments: seeds(4)) func whatComesTogetherIsAnsweredAsAlone(seed: UInt64) throws {
+  /// Gets that arrive together are looked up in a batch. Each must receive the same response as a single get.
+  @Test(arguments: seeds(4)) func pipelinedGetsMatchSingleGets(seed: UInt64) throws {
     var generator = SeededGenerator(seed)
     let server = try RunningServer(reactorKinds[Int(seed % UInt64(reactorKinds.count))])
     defer { server.stop() }
     let socket = try greeted(server)
     for i in 0..<40 {
-      // Some are longer than what one answer may leave waiting.
+      // Some values exceed the limit of buffered response bytes.
       let value = [UInt8](repeating: UInt8(i), count: i % 8 == 7 ? 400_000 : i * 9)
       try socket.send(frame(.put, putBody("key\(i)", value), stream: 1))
       #expect(try socket.frame().header.status == 0)
@@ -99,8 +99,9 @@ import Testing
     }
   }
 
-  /// So are those of several connections. What one of them sends in halves, or beside others, is its own matter.
-  @Test(arguments: kinds) func whatConnectionsSendTogetherIsAnsweredAsAlone(_ kind: ReactorKind) throws {
+  /// Gets of several connections are batched too. A split or pipelined request on one connection does not affect the
+  /// others.
+  @Test(arguments: kinds) func concurrentGetsOfManyConnectionsMatchSingleGets(_ kind: ReactorKind) throws {
     var generator = SeededGenerator(1)
     let server = try RunningServer(kind, reactors: 1)
     defer { server.stop() }
@@ -123,7 +124,7 @@ import Testing
         return try socket.frame()
       }
       for (socket, request) in zip(sockets, requests) where request.count > 30 { _ = try socket.frame() }
-      // Meanwhile the others' bytes come in.
+      // These large reads keep the reactor busy while the other requests arrive.
       for _ in 0..<8 { try busy.send(frame(.range, rangeBody("large"), stream: 2)) }
       let cuts = requests.map { Int.random(in: 0..<4, using: &generator) == 0 ? $0.count / 2 : $0.count }
       for (i, socket) in sockets.enumerated() { try socket.send(Array(requests[i][..<cuts[i]])) }
@@ -140,8 +141,8 @@ import Testing
     }
   }
 
-  /// What follows a get may be no frame at all: the get is answered first.
-  @Test func getsBeforeABrokenFrameAreAnswered() throws {
+  /// An invalid frame may follow a get. The get's response precedes the error.
+  @Test func getsBeforeAMalformedFrameAreServed() throws {
     let server = try RunningServer(.epoll)
     defer { server.stop() }
     let socket = try greeted(server)
@@ -155,7 +156,7 @@ import Testing
     #expect(refusal.stream == 0 && refusal.status == StatusCode.invalidArgument.rawValue)
   }
 
-  @Test(arguments: kinds) func badRequestsAreAnsweredOnTheirStreamAndTheConnectionLives(_ kind: ReactorKind) throws {
+  @Test(arguments: kinds) func anInvalidRequestFailsOnlyItsOwnStream(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     defer { server.stop() }
     let socket = try greeted(server)
@@ -212,7 +213,7 @@ import Testing
     #expect(try bystander.frame().header.status == 0)
   }
 
-  @Test(arguments: kinds) func otherProtocolsAndVersionsAreRefused(_ kind: ReactorKind) throws {
+  @Test(arguments: kinds) func otherProtocolsAndVersionsAreRejected(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     defer { server.stop() }
     for (bytes, message) in [
@@ -226,8 +227,9 @@ import Testing
     }
   }
 
-  /// Random bytes after a valid preface: answered or refused, never a crash, and others are served on.
-  @Test(arguments: kinds, seeds(2)) func garbageHarmsNobody(_ kind: ReactorKind, seed: UInt64) throws {
+  /// Random bytes after a valid preface get a response or an error. The server does not crash, and serves other
+  /// clients.
+  @Test(arguments: kinds, seeds(2)) func randomBytesDoNotStopTheServer(_ kind: ReactorKind, seed: UInt64) throws {
     let server = try RunningServer(kind)
     defer { server.stop() }
     var random = SeededGenerator(seed)
@@ -235,7 +237,7 @@ import Testing
       let socket = try PlainSocket(server.port)
       let length = Int.random(in: 1...400, using: &random)
       var bytes = (0..<length).map { _ in UInt8.random(in: 0...255, using: &random) }
-      // Half of them with headers that pass, so that the garbage reaches the decoders.
+      // Half of the inputs have a valid header, so that the garbage reaches the decoders.
       if Bool.random(using: &random) {
         let method = [UInt16](arrayLiteral: 1, 2, 3, 16, 17).randomElement(using: &random) ?? 1
         bytes = frame(method, bytes, stream: 1)
@@ -251,7 +253,7 @@ import Testing
     #expect(header.status == 0 && status.version == Version.compatible && status.leader == status.header.memberID)
   }
 
-  /// A stop amid writes: what was answered was answered whole and is there after a restart.
+  /// After a stop during writes, every response is complete and every acknowledged write survives a restart.
   @Test(arguments: kinds) func aStopAmidWritesLosesNothingAcknowledged(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     let socket = try greeted(server)

@@ -1,4 +1,4 @@
-// Directories that can't be used, logs that don't fit their tree, disks that fill up or fail.
+// Unusable directories, WALs that do not match their database, and disks that fill up or fail.
 import Foundation
 import NeedletailBackend
 import NeedletailMVCC
@@ -28,7 +28,7 @@ import Testing
     running.node.stop()
   }
 
-  @Test func aSecondNodeIsRefused() throws {
+  @Test func aSecondNodeInTheSameDirectoryIsRejected() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path)
     expectStartError(directory.path) { $0 == .directoryInUse(path: directory.path) }
@@ -38,7 +38,7 @@ import Testing
   }
 
   /// A data directory that was copied may link to the log of the one that it was copied from.
-  @Test func aLogThatAnotherNodeWritesIsRefused() throws {
+  @Test func aWALInUseByAnotherNodeIsRejected() throws {
     let (first, second) = (try TemporaryDirectory(), try TemporaryDirectory())
     try filled(first.path)
     let files = FileManager.default
@@ -50,7 +50,7 @@ import Testing
     expectStartError(second.path) { $0 == .directoryInUse(path: second.path + "/member/wal") }
   }
 
-  @Test func directoriesThatCannotBeMadeAreRefused() throws {
+  @Test func aDataDirectoryThatCannotBeCreatedPreventsTheStart() throws {
     let directory = try TemporaryDirectory()
     let file = directory.path + "/file"
     try Data([1]).write(to: URL(fileURLWithPath: file))
@@ -59,7 +59,7 @@ import Testing
     try RunningNode(directory.path + "/a/b").node.stop()
   }
 
-  @Test func damagedIdentitiesAreRefused() throws {
+  @Test func aCorruptMissingOrForeignIdentityFileIsRejected() throws {
     let directory = try TemporaryDirectory()
     try filled(directory.path)
     let file = directory.path + "/member/identity"
@@ -75,7 +75,7 @@ import Testing
     expectStartError(directory.path) { if case .badIdentity = $0 { true } else { false } }
     try FileManager.default.removeItem(atPath: file)
     expectStartError(directory.path) { if case .badIdentity = $0 { true } else { false } }
-    // Another member's identity: neither the tree nor the log is its own.
+    // With another member's identity file, neither the database nor the WAL matches.
     let other = try TemporaryDirectory()
     try filled(other.path, 1)
     try FileManager.default.copyItem(atPath: other.path + "/member/identity", toPath: file)
@@ -84,7 +84,7 @@ import Testing
     try RunningNode(directory.path).node.stop()
   }
 
-  @Test func logsThatDoNotContinueTheTreeAreRefused() throws {
+  @Test func aWALThatDoesNotContinueTheDatabaseIsRejected() throws {
     let directory = try TemporaryDirectory()
     let empty = directory.path + "/empty"
     try filled(empty, 0)
@@ -92,13 +92,13 @@ import Testing
     try FileManager.default.copyItem(atPath: empty, toPath: full)
     try filled(full, 100)
     let wal = "/member/wal"
-    // The log of an earlier day: it ends before the tree.
+    // An older WAL ends before the database's applied index.
     let old = directory.path + "/old"
     try FileManager.default.copyItem(atPath: full, toPath: old)
     try FileManager.default.removeItem(atPath: old + wal)
     try FileManager.default.copyItem(atPath: empty + wal, toPath: old + wal)
     expectStartError(old) { if case .logEndsEarly(100..., 0...1) = $0 { true } else { false } }
-    // The tree of an earlier day with a log that was recycled since.
+    // An older database, with a WAL whose segments were recycled since.
     let running = try RunningNode(full) {
       $0.log.segmentSize = 64 << 10
       $0.log.groupSize = 16 << 10
@@ -113,7 +113,7 @@ import Testing
     expectStartError(gap) { if case .logGap(0...1, _) = $0 { true } else { false } }
   }
 
-  @Test func entriesOfAnotherVersionAreRefused() throws {
+  @Test func walEntriesOfAnUnknownVersionPreventTheStart() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path)
     _ = try running.put([1], [1])
@@ -130,9 +130,9 @@ import Testing
     expectStartError(directory.path) { if case .badEntry = $0 { true } else { false } }
   }
 
-  /// The log cannot get another segment: writes are refused with etcd's error, reads go on, and when there is room again
-  /// everything that was taken turns out to be there.
-  @Test func aFullDiskRefusesWritesUntilThereIsRoom() throws {
+  /// The WAL cannot get another segment. Writes are rejected with etcd's error, and reads continue. Once space is free,
+  /// every accepted write is present.
+  @Test func aFullDiskRejectsWritesUntilSpaceIsFreed() throws {
     let directory = try TemporaryDirectory()
     let disk = FaultSwitch()
     let adjust: (inout NodeOptions) -> Void = { options in
@@ -191,8 +191,8 @@ import Testing
     again.node.stop()
   }
 
-  /// Whichever thread it is that waits for the tree.
-  @Test func writesAreRefusedWhileTheTreeHangs() throws {
+  /// The limit applies regardless of which thread waits for the database.
+  @Test func writesAreRejectedWhileApplyIsBlocked() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path) { $0.consensus.applyLagLimit = 10 }
     defer { running.node.stop() }
@@ -229,7 +229,7 @@ import Testing
       _ = try running.propose(put: [101], [1])
       Issue.record("taken after the failure")
     } catch let error as StatusError { #expect(error == .stopped) }
-    // Reads of what was published go on.
+    // Reads of published data continue.
     #expect(try running.everything().count == 20)
     running.node.stop()
     #expect(running.failures.all.count == 1)
@@ -238,9 +238,9 @@ import Testing
     again.node.stop()
   }
 
-  /// The tree cannot grow: what is committed waits and is neither skipped nor refused, new proposals are refused, reads
-  /// go on; with room again, everything taken is applied and answered, in order.
-  @Test func aFullTreeMakesApplyingWait() throws {
+  /// The database cannot grow. Committed entries wait, and are neither skipped nor rejected. New proposals are
+  /// rejected, and reads continue. Once space is free, every accepted write is applied and acknowledged in order.
+  @Test func aFullDatabaseDiskStallsApplyUntilSpaceIsFreed() throws {
     let directory = try TemporaryDirectory()
     let disk = FaultSwitch()
     let running = try RunningNode(directory.path) { options in
@@ -285,9 +285,9 @@ import Testing
     #expect(running.failures.all.isEmpty && running.sink.duplicateCount == 0)
   }
 
-  /// Who waits for a tree that cannot grow hears in time that the outcome is unknown, and nothing after that; with room
-  /// again all that the log has is applied.
-  @Test func waitersOfAFullTreeAreToldInTime() throws {
+  /// A write that waits for a full database times out with an unknown outcome, and gets no second response. Once space
+  /// is free, all logged entries are applied.
+  @Test func writesStalledByAFullDiskTimeOutAndAreAppliedLater() throws {
     try DelayMeter.repeatIfDelayed(by: .seconds(2)) { meter in
       let directory = try TemporaryDirectory()
       let disk = FaultSwitch()
@@ -299,7 +299,7 @@ import Testing
       }
       _ = try meter.step { try running.put(Bytes("first".utf8), [1]) }
       disk.set(.full)
-      // More than a commit takes, so that they wait in every list there is.
+      // Proposes more than fits in one commit, so that proposals wait in every queue.
       var open: [ReplyAddress] = []
       for i in 0..<400 {
         do { open.append(try running.propose(put: Bytes("k\(i)".utf8), Bytes(repeating: 2, count: 60_000))) } catch {
@@ -319,8 +319,8 @@ import Testing
     }
   }
 
-  /// A stop while the tree cannot grow: nobody is left without an answer.
-  @Test func aStopAnswersThoseWhoWaitForAFullTree() throws {
+  /// A stop while the database cannot grow responds to every pending write.
+  @Test func aStopFailsWritesStalledByAFullDisk() throws {
     let directory = try TemporaryDirectory()
     let disk = FaultSwitch()
     let running = try RunningNode(directory.path) { options in
@@ -342,9 +342,9 @@ import Testing
     #expect(running.sink.count == open.count && running.sink.duplicateCount == 0)
   }
 
-  /// Where the log has no room for another segment, a node starts all the same: it has everything, refuses writes, and takes
-  /// them by itself when there is room.
-  @Test func aNodeStartsWithoutRoomForItsLog() throws {
+  /// A node starts even if its WAL has no space for another segment. It has all data and rejects writes, and accepts
+  /// them again once space is free.
+  @Test func aNodeStartsWithoutFreeSpaceForItsWAL() throws {
     let directory = try TemporaryDirectory()
     try filled(directory.path, 50)
     let disk = FaultSwitch()
@@ -370,8 +370,9 @@ import Testing
     again.node.stop()
   }
 
-  /// What the tree had no room for was never answered: after a start it waits again, and all that was answered is there.
-  @Test func aNodeStartsWithoutRoomForItsTree() throws {
+  /// Writes that did not fit in the database were never acknowledged. After a start they wait again, and every
+  /// acknowledged write is present.
+  @Test func aNodeStartsWithoutFreeSpaceForItsDatabase() throws {
     let directory = try TemporaryDirectory()
     let disk = FaultSwitch()
     let store = try MemoryPageStore(disk)

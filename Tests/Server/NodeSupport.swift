@@ -1,4 +1,4 @@
-// What the tests of a node share: a directory, a sink that remembers answers, and blocking calls.
+// Shared support for node tests: a directory, a sink that records responses, and blocking calls.
 import Foundation
 import Logging
 import NeedletailBackend
@@ -20,13 +20,13 @@ struct NodeAnswer: Sendable, Equatable {
   var text: String { String(decoding: body, as: UTF8.self) }
 }
 
-/// Sendable: guarded by its monitor. An answer that comes twice is recorded as a failure.
+/// Sendable: guarded by its monitor. A duplicate response is recorded as a failure.
 final class AnswerBox: ReplySink, @unchecked Sendable {
   private let monitor = Monitor()
   private var answers: [UInt32: NodeAnswer] = [:]
   private var duplicates = 0
   private var nextStream: UInt32 = 0
-  /// Who takes messages on streams.
+  /// Receives the messages of streams.
   let streams = WatchBox()
 
   func deliver(_ delivery: StreamDelivery, to reactor: UInt16) { streams.deliver(delivery) }
@@ -47,7 +47,7 @@ final class AnswerBox: ReplySink, @unchecked Sendable {
     return ReplyAddress(reactor: 0, method: 2, slot: 0, generation: 0, stream: stream, startedAt_ns: 0)
   }
 
-  /// Nil when no answer comes in time.
+  /// Returns nil if no response arrives in time.
   func wait(for address: ReplyAddress, seconds: Double = 20) -> NodeAnswer? {
     let deadline = Date().addingTimeInterval(seconds)
     return monitor.locked {
@@ -60,7 +60,7 @@ final class AnswerBox: ReplySink, @unchecked Sendable {
   var duplicateCount: Int { monitor.locked { duplicates } }
 }
 
-/// Remembers what the latch said.
+/// Records the failures that the latch reports.
 final class FailureBox: @unchecked Sendable {
   private let monitor = Monitor()
   private var reasons: [String] = []
@@ -110,14 +110,14 @@ final class RunningNode {
     try node.start()
   }
 
-  // They hold the node's server, which holds the sink.
+  // The callbacks retain the node's server, which retains the sink.
   deinit {
     sink.streams.onDrained = nil
     sink.streams.onItem = nil
   }
 
-  /// What a crash now would leave of `path`, as `copy`. Nothing checkpoints meanwhile; but a start removes the log's old
-  /// segments bit by bit beside the work, and a file that goes between being seen and being copied means once more.
+  /// Copies `path` as a crash now would leave it. No checkpoint runs meanwhile, but a started node removes old WAL
+  /// segments in the background. If a file disappears during the copy, the copy is retried.
   static func copyRunning(_ path: String, to copy: String) throws {
     for attempt in 1... {
       do { return try FileManager.default.copyLive(path, to: copy) } catch {

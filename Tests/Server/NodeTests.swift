@@ -1,4 +1,4 @@
-// A node over real files: what is acknowledged is there after a stop and after a crash.
+// A node on real files. Acknowledged writes survive a stop and a crash.
 import Foundation
 import NeedletailMVCC
 import NeedletailTransport
@@ -46,8 +46,8 @@ import Testing
     }
   }
 
-  /// Four threads propose without waiting; answers carry one revision each, all of them.
-  @Test func concurrentProposalsAreAnsweredOnce() throws {
+  /// Four threads propose without waiting. Every revision appears in exactly one response.
+  @Test func concurrentProposalsEachGetOneResponseAndRevision() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path)
     nonisolated(unsafe) let shared = running
@@ -87,15 +87,15 @@ import Testing
     again.node.stop()
   }
 
-  /// The files as they lie at a random moment of a busy run are what a killed process leaves. Everything acknowledged
-  /// by then must be there, and nothing but a prefix of what was proposed.
+  /// A copy of the files at a random moment of a busy run equals the state after a kill. It must contain every write
+  /// acknowledged by then, and only a prefix of the proposed writes.
   @Test(arguments: seeds(2)) func crashesAtRandomMomentsLoseNothingAcknowledged(seed: UInt64) throws {
     var generator = SeededGenerator(seed)
     let directory = try TemporaryDirectory()
     var path = directory.path + "/0"
     var next = 0
     for round in 1...12 {
-      // No checkpoint while the files are copied: it would change them under the copy, as no crash does.
+      // A checkpoint would change the files during the copy, which no crash does.
       let running = try RunningNode(path) {
         $0.checkpoint.interval_ms = 3_600_000
         $0.checkpoint.bytes = 1 << 40
@@ -113,7 +113,7 @@ import Testing
         open.append((next, try running.propose(put: Bytes("key-\(next)".utf8), value)))
         next += 1
         if i == moment - 1 {
-          // What has been answered at this moment must survive.
+          // Every write acknowledged by this moment must survive.
           for (number, address) in open where running.sink.wait(for: address, seconds: 0)?.status == 0 {
             acknowledged = max(acknowledged, number + 1)
           }
@@ -132,13 +132,13 @@ import Testing
       #expect(try recovered.range([0], [0]).header.revision == Int64(found.count + 1))
       recovered.node.stop()
       next = found.count
-      // Every third round goes on from the checkpointed store, the others replay once more, on top of the same tree.
+      // Every third round continues from the checkpointed store. The others replay again onto the same database file.
       path = round % 3 == 0 ? copy : untouched
     }
   }
 
-  /// Copies tree, then log: whatever is acknowledged before is in the copy. Segments are renamed meanwhile, so the log is
-  /// listed again until nothing moved under the copy.
+  /// Copies the database and then the WAL, so the copy has every write acknowledged before. Segments are renamed
+  /// meanwhile, so the WAL is copied again until its listing is stable.
   private func copyRunning(_ path: String, to copy: String) throws {
     let files = FileManager.default
     try files.createDirectory(atPath: copy + "/member", withIntermediateDirectories: true)
@@ -160,7 +160,7 @@ import Testing
     }
   }
 
-  @Test func checkpointsLetTheLogForget() throws {
+  @Test func checkpointsBoundTheNumberOfWALSegments() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path) {
       $0.log.segmentSize = 256 << 10
@@ -183,7 +183,7 @@ import Testing
     again.node.stop()
   }
 
-  @Test func requestsAreJudgedBeforeTheyAreProposed() throws {
+  @Test func requestsAreValidatedBeforeTheyAreProposed() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path) {
       $0.requestLimit = 10_000

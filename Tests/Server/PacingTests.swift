@@ -31,7 +31,7 @@ struct PacingTests {
     #expect(schedule.isFull)
   }
 
-  @Test func pausesLimitTheRateBesideWritesUnlessTheCheckpointIsBehind() {
+  @Test func pausesThrottleACheckpointDuringWritesUnlessItIsBehind() {
     var schedule = CheckpointSchedule(CheckpointOptions(), now_ns: 0)
     func pause_ms(after step_ms: UInt64, at now_s: UInt64) -> UInt64 {
       schedule.pause_ns(afterStep_ns: step_ms * 1_000_000, now_ns: now_s * second) / 1_000_000
@@ -54,7 +54,7 @@ struct PacingTests {
     return rows
   }
 
-  @Test func removalTakesShortStepsBesideFewWrites() {
+  @Test func removalTakesShortStepsUnderALightWriteLoad() {
     var pace = RemovalPace(rowsMax: 1000)
     for _ in 0..<10 {
       pace.noteCommit(addedRows: 3)
@@ -73,7 +73,7 @@ struct PacingTests {
     }
   }
 
-  @Test func aFailedStepCancelsTheDebt() {
+  @Test func aFailedRemovalStepResetsTheBacklog() {
     var pace = RemovalPace(rowsMax: 1000)
     pace.noteCommit(addedRows: 100_000)
     #expect(pace.isBehind && pace.rows == 1000)

@@ -1,4 +1,4 @@
-// Hashes of passwords against those that others have published.
+// Password hashing, checked against published hashes.
 import NeedletailMessages
 import Testing
 
@@ -13,12 +13,12 @@ private func plain(_ text: String) -> PlainPassword { PlainPassword(text.utf8) }
     ("U*U*", "$2a$05$CCCCCCCCCCCCCCCCCCCCC.VGOzA784oUp/Z0DY336zx7pLYAy0lwK"),
     ("U*U*U", "$2a$05$XXXXXXXXXXXXXXXXXXXXXOAcXxm9kjPGEMsLznoKqmqw7tc8WCx4a"),
   ])
-  func publishedHashes(_ password: String, _ hash: String) {
+  func publishedBcryptHashesMatchTheirPasswords(_ password: String, _ hash: String) {
     #expect(Password.matches(plain(password), Array(hash.utf8), cost: 4))
     #expect(!Password.matches(plain(password + "x"), Array(hash.utf8), cost: 4))
   }
 
-  @Test func whatMatches() throws {
+  @Test func aSaltedHashMatchesOnlyItsOwnPassword() throws {
     let hash = try Password.hash(plain("pässword"), cost: 4)
     #expect(hash.hasPrefix("$2a$04$") && hash.utf8.count == 60)
     #expect(try Password.hash(plain("pässword"), cost: 4) != hash)

@@ -1,5 +1,5 @@
-// Locks, elections, members and defragmentation over the native protocol: what they answer, whom they wake, and what stays
-// behind when whoever waited has gone. Codes and texts are those that etcd 3.4.23 and 3.5.1 gave to the same requests.
+// Locks, elections, members and defragmentation over the native protocol: responses, wake-ups, and cleanup after a
+// waiter leaves. The codes and texts are those that etcd 3.4.23 and 3.5.1 returned for the same requests.
 import Foundation
 import Glibc
 import NeedletailClient
@@ -21,7 +21,7 @@ private final class Caller {
     _ = try socket.frame()
   }
 
-  /// Sends a request, and gives its stream.
+  /// Sends a request and returns its stream ID.
   func send(_ method: Method, _ body: Bytes, deadline_ms: UInt32 = 0) throws -> UInt32 {
     lastStream += 1
     var header = Bytes(repeating: 0, count: FrameHeader.byteCount)
@@ -95,15 +95,15 @@ private func unknown(_ text: String) -> NodeAnswer {
 
 @Suite struct RecipeTests {
   @Test(arguments: reactorKinds)
-  func aLockGoesFromOneToTheNext(kind: ReactorKind) throws {
+  func aLockPassesToItsWaitersInOrder(kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     let callers = try (0..<4).map { _ in try Caller(server) }
     let leases = try callers.map { try $0.grant() }
     let first = try callers[0].lock("n", leases[0])
     #expect(first.key == hex("n", leases[0]) && first.header.revision == 2)
-    // Again: it is the session's, and nothing changes.
+    // The session already holds the lock, so a second request changes nothing.
     #expect(try callers[0].lock("n", leases[0]) == first)
-    // The others queue up in the order in which they come.
+    // The other callers queue in arrival order.
     var waiting: [UInt32] = []
     for at in 1..<4 {
       waiting.append(try callers[at].send(.lock, lockBody("n", leases[at])))
@@ -115,14 +115,14 @@ private func unknown(_ text: String) -> NodeAnswer {
       #expect(won.key == hex("n", leases[at]) && won.header.revision == gone.header?.revision)
       #expect(try Set(callers[0].keys("n/").map(\.lease)) == Set(leases[at...]))
     }
-    // A key that is not there, and another name, are nobody's business.
+    // Unlocking a missing key, or locking another name, affects no other caller.
     #expect(try callers[0].unlock(Bytes("nothing".utf8)).header?.revision == 8)
     #expect(try callers[0].lock("", leases[0]).key == hex("", leases[0]))
     #expect(eventually { server.node.watch.figures.watchers.load(ordering: .relaxed) == 0 })
     server.stop()
   }
 
-  @Test func aMissingLeaseIsGranted() throws {
+  @Test func aLockOrCampaignWithoutALeaseIsGrantedOne() throws {
     let server = try RunningServer(.auto)
     let caller = try Caller(server)
     let won = try caller.lock("z", 0)
@@ -140,7 +140,7 @@ private func unknown(_ text: String) -> NodeAnswer {
     server.stop()
   }
 
-  @Test func everyRefusalHasEtcdsWords() throws {
+  @Test func lockAndElectionErrorsMatchEtcds() throws {
     let server = try RunningServer(.auto)
     let caller = try Caller(server)
     let missing = unknown("etcdserver: requested lease not found")
@@ -163,7 +163,7 @@ private func unknown(_ text: String) -> NodeAnswer {
     leader.revision += 1
     #expect(
       try caller.call(.proclaim, LeaderKeyRequest(leader, value: [1]).encoded()) == unknown("election: not leader"))
-    // A resignation of what is no longer there changes nothing, and is fine.
+    // Resigning a leadership that no longer exists succeeds and changes nothing.
     #expect(try caller.call(.resign, LeaderKeyRequest(leader).encoded()).status == 0)
     #expect(try caller.keys("e/").map(\.value) == [Bytes("v".utf8)])
     for method in [Caller.Method.lock, .unlock, .campaign, .proclaim, .resign, .leader, .memberList, .memberAdd] {
@@ -173,7 +173,7 @@ private func unknown(_ text: String) -> NodeAnswer {
     server.stop()
   }
 
-  @Test func anElectionGoesThroughItsLife() throws {
+  @Test func anObserverSeesEveryCampaignProclamationAndNewLeader() throws {
     let server = try RunningServer(.auto)
     let (caller, candidate, watcher) = (try Caller(server), try Caller(server), try Caller(server))
     let leases = [try caller.grant(), try candidate.grant()]
@@ -183,7 +183,8 @@ private func unknown(_ text: String) -> NodeAnswer {
     #expect(first.header.revision == 2)
     // The observer is on another connection. If it began later, it would miss the first value.
     var seen = [try watcher.read(watcher.answer(observing)) { try LeaderResponse($0) }]
-    // The same session with another value shows that; the header is the transaction's that found the place.
+    // A second campaign of the same session publishes its new value. The header is that of the transaction that found
+    // the key.
     #expect(try caller.campaign("e", leases[0], "v2").header.revision == 2)
     #expect(try caller.campaign("e", leases[0], "v2").header.revision == 3)
     let led = try caller.read(caller.call(.leader, nameBody("e"))) { try LeaderResponse($0) }
@@ -192,7 +193,7 @@ private func unknown(_ text: String) -> NodeAnswer {
     #expect(try eventually { try caller.keys("e/").count == 2 })
     let shown = try caller.call(.proclaim, LeaderKeyRequest(first.leader, value: Bytes("v3".utf8)).encoded())
     #expect(try caller.read(shown) { try HeaderResponse($0) }.header?.revision == 5)
-    // Lease 0: the value is shown by a lease of its own, as etcd does.
+    // With lease 0, the value is published under a new lease, as in etcd.
     var anonymous = first.leader
     anonymous.lease = 0
     #expect(try caller.call(.proclaim, LeaderKeyRequest(anonymous, value: Bytes("v4".utf8)).encoded()).status == 0)
@@ -209,7 +210,7 @@ private func unknown(_ text: String) -> NodeAnswer {
     #expect(seen.map { String(decoding: $0.kv.value, as: UTF8.self) } == ["v", "v2", "v3", "v4", "w", "again"])
     #expect(seen.map(\.kv.modRevision) == [2, 3, 5, 6, 4, 9])
     #expect(seen[4].header.revision >= 7 && seen[5].header.revision >= 9)
-    // The end of the stream is the end of the observer.
+    // Ending the stream removes the observer.
     try watcher.socket.send(frame(Caller.Method.observe.rawValue, [], stream: observing, flags: FrameFlags.endOfStream))
     let (header, _) = try watcher.socket.frame()
     #expect(header.flags == FrameFlags.response | FrameFlags.endOfStream && header.status == 0)
@@ -217,9 +218,9 @@ private func unknown(_ text: String) -> NodeAnswer {
     server.stop()
   }
 
-  /// Whoever waits and goes leaves no key behind: by a frame, with its connection, at its half of the connection's end.
+  /// A waiter's key is deleted after a cancel frame, a lost connection or a half-close.
   @Test(arguments: reactorKinds)
-  func whoGoesLeavesTheQueue(kind: ReactorKind) throws {
+  func aCancelledOrDisconnectedWaiterLeavesTheLockQueue(kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     let owner = try Caller(server)
     let lease = try owner.grant()
@@ -237,7 +238,7 @@ private func unknown(_ text: String) -> NodeAnswer {
     let cancelled = try patient.answer(stream)
     #expect(cancelled.status == StatusCode.cancelled.rawValue && cancelled.text == "context canceled")
     #expect(try isAlone())
-    // A call that is not there can be cancelled, too; the connection lives on.
+    // Cancelling an unknown call is harmless, and the connection stays open.
     try patient.cancel(99)
     #expect(try patient.keys("n/").count == 1)
 
@@ -252,7 +253,7 @@ private func unknown(_ text: String) -> NodeAnswer {
     #expect(try isAlone())
     #expect(try half.socket.isAtEnd())
 
-    // The owner's key is not a waiter's: asking again and going leaves it.
+    // The owner is not a waiter, so cancelling its repeated request keeps its key.
     let again = try owner.send(.lock, lockBody("n", lease))
     #expect(try owner.answer(again).status == 0)
     try owner.cancel(again)
@@ -261,8 +262,8 @@ private func unknown(_ text: String) -> NodeAnswer {
     server.stop()
   }
 
-  /// Two calls of one session stand in one place: it stays until the last of them has gone.
-  @Test func aPlaceStaysForTheOtherCall() throws {
+  /// Two calls of one session share a key, which stays until the last of them leaves.
+  @Test func aLockKeySharedByTwoCallsSurvivesOneCancellation() throws {
     let server = try RunningServer(.auto)
     let (owner, first, second) = (try Caller(server), try Caller(server), try Caller(server))
     let (lease, shared) = (try owner.grant(), try owner.grant())
@@ -270,7 +271,7 @@ private func unknown(_ text: String) -> NodeAnswer {
     let one = try first.send(.lock, lockBody("n", shared))
     #expect(try eventually { try owner.keys("n/").count == 2 })
     let two = try second.send(.lock, lockBody("n", shared))
-    // It has entered once its two watches are there beside the first one's.
+    // The second call is queued once its two watches exist in addition to the first call's.
     #expect(eventually { server.node.watch.figures.watchers.load(ordering: .relaxed) == 4 })
     try first.cancel(one)
     #expect(try first.answer(one).status == StatusCode.cancelled.rawValue)
@@ -280,8 +281,8 @@ private func unknown(_ text: String) -> NodeAnswer {
     server.stop()
   }
 
-  /// A session that ends while it waits is told so at once, and those behind it move up.
-  @Test func aLeaseEndsWhileItsOwnerWaits() throws {
+  /// A waiter whose session ends fails immediately, and the later waiters move up.
+  @Test func aWaiterFailsWhenItsLeaseExpiresOrIsRevoked() throws {
     let server = try RunningServer(.auto) {
       $0.consensus.leases.ttlMin = 1
       $0.consensus.leases.tick_ms = 50
@@ -308,7 +309,7 @@ private func unknown(_ text: String) -> NodeAnswer {
     #expect(try owner.keys("n/").count == 2)
     _ = try owner.unlock(held.key)
     #expect(try third.answer(behind).status == 0)
-    // A candidate, by hand.
+    // The same for a candidate whose lease is revoked.
     let leader = try owner.campaign("e", lease, "v")
     let brief = try owner.grant()
     let campaign = try second.send(.campaign, campaignBody("e", brief, "w"))
@@ -319,8 +320,8 @@ private func unknown(_ text: String) -> NodeAnswer {
     server.stop()
   }
 
-  /// Many waiters on one name: each is served once, in order, whoever of them goes in between.
-  @Test(arguments: seeds(2)) func aLongQueueKeepsItsOrder(seed: UInt64) throws {
+  /// Each of many waiters gets the lock once and in order, regardless of which others cancel.
+  @Test(arguments: seeds(2)) func aLongLockQueueKeepsItsOrderDespiteCancellations(seed: UInt64) throws {
     let server = try RunningServer(.auto)
     let owner = try Caller(server)
     let held = try owner.lock("n", try owner.grant())
@@ -347,12 +348,13 @@ private func unknown(_ text: String) -> NodeAnswer {
     }
     #expect(try owner.keys("n/").isEmpty)
     server.stop()
-    // Once for the first caller, and for each who came to the front; not for all who came, or lost the one before them.
+    // The queue is read once for the first caller and once for each waiter that reaches the front. An arrival or a
+    // cancelled predecessor causes no read.
     #expect(server.node.server.recipes.queueReads <= queue.count + 4)
   }
 
-  /// An observer that reads nothing is sent its budget, and later the rest: the last value is never missed.
-  @Test func anObserverThatDoesNotReadWaits() throws {
+  /// An observer that does not read is sent only its budget, and the rest later. It never misses the last value.
+  @Test func aSlowObserverIsThrottledAndMissesNoValue() throws {
     let server = try RunningServer(.auto)
     let (caller, slow) = (try Caller(server), try Caller(server))
     let leader = try caller.campaign("e", try caller.grant(), "v").leader
@@ -374,19 +376,20 @@ private func unknown(_ text: String) -> NodeAnswer {
     server.stop()
   }
 
-  /// An election over a large part of the store would hold up all others.
-  @Test func anElectionHasABoundOfCandidates() throws {
+  /// An election over a large part of the store would block all others.
+  @Test func anElectionWithTooManyCandidatesIsRejected() throws {
     let server = try RunningServer(.auto) { $0.reads.inlineRecords = 50 }
     let caller = try Caller(server)
     for i in 0..<101 { #expect(try caller.call(.put, putBody("e/\(i)", [1])).status == 0) }
     let refused = try caller.answer(caller.send(.observe, nameBody("e")))
     #expect(refused == unknown("needletail: the lock or election has too many candidates"))
-    // Its neighbours go on.
+    // Other locks still work.
     #expect(try caller.lock("n", caller.grant()).key.starts(with: "n/".utf8))
     server.stop()
   }
 
-  /// A connection may have so many calls that wait, and other requests beside them; a stop does not wait for them.
+  /// A connection's waiting calls are limited, and its other requests are still served. A stop does not wait for those
+  /// calls.
   @Test func waitingCallsAreBounded() throws {
     let server = try RunningServer(.auto)
     let (owner, many) = (try Caller(server), try Caller(server))
@@ -401,7 +404,7 @@ private func unknown(_ text: String) -> NodeAnswer {
     #expect(Date().timeIntervalSince(begun) < 60, "the stop waited for locks")
   }
 
-  @Test func oneMemberAnswersAsEtcd() throws {
+  @Test func membershipCallsOnASingleMemberMatchEtcd() throws {
     let server = try RunningServer(.auto) {
       $0.member.name = "solo"
       $0.cluster.name = "solo"
@@ -464,8 +467,8 @@ private func unknown(_ text: String) -> NodeAnswer {
     server.stop()
   }
 
-  /// What was deleted and compacted goes back to the file system when a client asks for it, beside reads and writes.
-  @Test func defragmentationGivesSpaceBack() throws {
+  /// Defragmentation returns deleted and compacted space to the file system, concurrently with reads and writes.
+  @Test func defragmentationShrinksTheDatabaseFile() throws {
     let server = try RunningServer(.auto)
     let caller = try Caller(server)
     for at in 0..<300 {
@@ -486,7 +489,7 @@ private func unknown(_ text: String) -> NodeAnswer {
     #expect(server.node.database.statistics.fileBytes < full / 2)
     #expect(try caller.keys("").map(\.key) == [Bytes("x".utf8), Bytes("y".utf8)])
     server.stop()
-    // Nobody is there any more who could.
+    // A stopped server cannot defragment.
     #expect(throws: StatusError.stopped) { try server.node.server.defragment(reply: AnswerBox().address()) }
   }
 }

@@ -1,5 +1,5 @@
-// Memory refused to requests and answers: the call that wanted it fails with a typed error, or its connection ends where
-// nothing can be said any more; the server and everybody else go on.
+// Allocation failures for requests and responses. The affected call fails with a typed error, or its connection closes
+// if no error can be sent. The server and other clients continue.
 import Foundation
 import NeedletailBytes
 import NeedletailMVCC
@@ -43,7 +43,7 @@ import Testing
     }
   }
 
-  /// 3 MB of pairs and a small one.
+  /// Stores 3 MB of values and one small value.
   private func fill(_ server: RunningServer) throws {
     let client = try GRPCSocket(server)
     for i in 0..<30 {
@@ -53,10 +53,10 @@ import Testing
     #expect(try client.call(GRPCPath.put, putBody("a", [1])).status == 0)
   }
 
-  /// The next answer's frame on the stream; nil at the connection's end, even in the middle of a frame.
+  /// The next response frame, or nil if the connection ends, even within a frame.
   private func frame(_ socket: PlainSocket) -> (header: FrameHeader, body: [UInt8])? { try? socket.frame() }
 
-  @Test(arguments: kinds) func answersOfTheNativeProtocol(_ kind: ReactorKind) throws {
+  @Test(arguments: kinds) func outOfMemoryFailsOnlyTheLargeNativeResponse(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     defer { server.stop() }
     try fill(server)
@@ -64,7 +64,7 @@ import Testing
     try socket.send(preface)
     _ = frame(socket)
     try refusing(beyond: 1 << 20) {
-      // Before it and behind it in one batch.
+      // Small gets precede and follow the large range in one batch.
       try socket.send(
         NativeCalls.range("a", 1) + NativeCalls.call(.range, rangeAll(), 2)
           + NativeCalls.range("a", 3))
@@ -72,7 +72,7 @@ import Testing
       #expect(answers.map(\.header.status) == [0, Self.refusal.code.rawValue, 0])
       #expect(answers.map(\.header.stream) == [1, 2, 3] && answers[0].body == answers[2].body)
       #expect(String(decoding: answers[1].body, as: UTF8.self) == Self.refusal.message)
-      // It has happened, and its answer is too large.
+      // The deletion takes effect, but its response is too large.
       try socket.send(NativeCalls.call(.deleteRange, deleteAll(), 4))
       let late = try socket.frame()
       #expect(late.header.status == Self.refusal.code.rawValue && late.header.stream == 4)
@@ -81,11 +81,11 @@ import Testing
     #expect(try socket.frame().header.status == 0)
   }
 
-  @Test(arguments: kinds) func answersOfGRPC(_ kind: ReactorKind) throws {
+  @Test(arguments: kinds) func outOfMemoryFailsOnlyTheLargeGRPCResponse(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     defer { server.stop() }
     try fill(server)
-    // With windows that take all of it, and with hardly any.
+    // Uses a window that fits the whole response, and a tiny one.
     for window in [UInt32(8 << 20), 1] {
       let client = try GRPCSocket(server, window: window)
       #expect(try client.call(GRPCPath.put, []).status == 3)
@@ -106,7 +106,7 @@ import Testing
     #expect(try client.call(GRPCPath.range, rangeBody("a")).status == 0)
   }
 
-  @Test(arguments: kinds) func answersInPieces(_ kind: ReactorKind) throws {
+  @Test(arguments: kinds) func outOfMemoryEndsAChunkedResponseAndReleasesItsReader(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind) { $0.inlineResponseLimit = 1 << 20 }
     defer { server.stop() }
     try fill(server)
@@ -115,12 +115,12 @@ import Testing
     try socket.send(preface)
     _ = frame(socket)
     try refusing(beyond: 128 << 10) {
-      // Messages of their own: an error is an answer. Within one message only its stream can end.
+      // Between messages the server can send an error. Within a message it can only reset the stream.
       #expect(try client.call(GRPCPath.rangeStream, rangeAll()).status == 8)
       #expect(try client.answer(client.open(GRPCPath.range, rangeAll())).resetCode == 2)
       try socket.send(NativeCalls.call(.rangeStream, rangeAll(), 1))
       #expect(try socket.frame().header.status == Self.refusal.code.rawValue)
-      // The frame's head is out: all that is left is to end the connection within it.
+      // The frame header was already sent, so the server can only close the connection within the frame.
       try socket.send(NativeCalls.call(.range, rangeAll(), 2))
       let rest = try socket.receiveToEnd()
       #expect(rest.count < 3_000_000)
@@ -129,7 +129,7 @@ import Testing
     #expect(try GRPCSocket(server, window: 8 << 20).call(GRPCPath.range, rangeAll()).messages.count == 1)
   }
 
-  @Test(arguments: kinds) func requests(_ kind: ReactorKind) throws {
+  @Test(arguments: kinds) func outOfMemoryRejectsALargeRequestWithoutApplyingIt(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     defer { server.stop() }
     try fill(server)
@@ -138,7 +138,7 @@ import Testing
       let client = try GRPCSocket(server)
       #expect(try client.call(GRPCPath.put, put).status == 8)
       #expect(try client.call(GRPCPath.range, rangeBody("a")).status == 0)
-      // What is not whole can't be gone on with.
+      // The connection cannot continue after an incomplete frame.
       let socket = try PlainSocket(server.port)
       try socket.send(preface)
       _ = frame(socket)
@@ -161,8 +161,8 @@ import Testing
     return try socket.text()
   }
 
-  /// A watcher whose events found no memory is not left with a gap: it hears that it is over, or its connection ends.
-  @Test(arguments: kinds) func watchesEndWithoutAGap(_ kind: ReactorKind) throws {
+  /// If memory for its events is denied, a watcher gets no gap. It receives an error, or its connection closes.
+  @Test(arguments: kinds) func outOfMemoryEndsAWatchInsteadOfSkippingEvents(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     defer { server.stop() }
     let create = SeenWatch(key: Bytes("w".utf8), end: Bytes(), start: 0).request
@@ -184,7 +184,7 @@ import Testing
     let large = putBody("w", [UInt8](repeating: 1, count: 600_000))
     let writer = try GRPCSocket(server)
     let stream = try writer.open(GRPCPath.put, nil, isEnd: false)
-    // The request is there, but for its last byte, when memory ends.
+    // All but the last byte of the request arrive before allocations start to fail.
     let message = grpcMessage(large)
     try writer.socket.send(writer.data(stream, Array(message.dropLast()), isEnd: false))
     try writer.send(HTTP2Frame(kind: HTTP2Frame.Kind.ping, payload: [UInt8](repeating: 0, count: 8)))
@@ -199,10 +199,10 @@ import Testing
   }
 }
 
-/// Frames of the native protocol, by a name that no helper of this file hides.
+/// Builds native protocol frames. This file's own `frame` helper hides the global one inside the suite.
 private enum NativeCalls {
   static func call(_ method: NeedletailTransport.Method, _ body: [UInt8], _ stream: UInt32) -> [UInt8] {
-    // The only frame of a stream's client is not its last.
+    // The frame has no end-of-stream flag, so that a watch stays open.
     frame(method.rawValue, body, stream: stream)
   }
 

@@ -1,4 +1,4 @@
-// A whole server in this process, and a plain socket to speak to it byte by byte.
+// A complete server in this process, and helpers for raw sockets.
 import Foundation
 import Glibc
 import Logging
@@ -22,7 +22,7 @@ final class RunningServer: @unchecked Sendable {
   private let lock = NSLock()
   private var isStopped = false
 
-  /// On a directory of its own unless one is given.
+  /// Uses a temporary directory unless one is given.
   init(
     _ kind: ReactorKind, reactors count: Int = 2, limits: ReactorLimits = ReactorLimits(), directory: String? = nil,
     port wanted: UInt16 = 0, heldBytesMax: Int = 256 << 20, http: HTTPOptions = HTTPOptions(),
@@ -118,6 +118,7 @@ func rangeBody(_ key: String) -> [UInt8] {
 }
 
 extension RunningServer {
-  /// Whether exactly so many readers are pinned: soon, because threads of the server's own pin for a moment now and then.
+  /// Whether exactly `count` readers are pinned. It polls, because the server's own threads pin briefly from time to
+  /// time.
   func hasReaders(_ count: Int) -> Bool { eventually { node.database.statistics.readers == count } }
 }

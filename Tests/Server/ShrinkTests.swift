@@ -1,4 +1,4 @@
-// Defragmentation as clients ask for it: what it waits for, and what it says when the file stays as long as it was.
+// Defragmentation requests: what they wait for, and the error when the file cannot shrink.
 import Foundation
 import NeedletailBackend
 import NeedletailTransport
@@ -18,7 +18,7 @@ extension RunningNode {
 @Suite struct ShrinkTests {
   private static let done = NodeAnswer(status: 0, body: [])
 
-  /// A store whose file is full of what was just deleted.
+  /// A store whose file is full of data that was just deleted.
   private func deleted(
     _ path: String, count: Int = 200, bytes: Int = 60_000, _ adjust: (inout NodeOptions) -> Void
   ) throws -> (RunningNode, revision: Int64) {
@@ -30,8 +30,8 @@ extension RunningNode {
     return (running, try running.delete([0], [0]).header.revision)
   }
 
-  /// The compaction is answered before anything is removed; who defragments then gets the space all the same.
-  @Test func whatACompactionIsRemovingIsWaitedFor() throws {
+  /// The compaction responds before anything is removed. A defragmentation that follows still reclaims the space.
+  @Test func defragmentationWaitsForACompactionInProgress() throws {
     let directory = try TemporaryDirectory()
     let (running, revision) = try deleted(directory.path, count: 4_000, bytes: 3_000) { $0.apply.removalRows = 16 }
     let full = running.fileBytes
@@ -42,7 +42,7 @@ extension RunningNode {
     running.node.stop()
   }
 
-  @Test func aReaderOfTheEndIsWaitedFor() throws {
+  @Test func defragmentationWaitsForAPinnedReader() throws {
     let directory = try TemporaryDirectory()
     let (running, revision) = try deleted(directory.path) { $0.shrink.readers_ms = 3_600_000 }
     let reader = try running.node.server.makeReader()
@@ -50,7 +50,7 @@ extension RunningNode {
     #expect(try running.compact(revision, physical: true).status == 0)
     let asked = try running.defragment()
     #expect(running.sink.wait(for: asked, seconds: 0.2) == nil)
-    // Nobody else waits: neither writes nor checkpoints.
+    // Writes and checkpoints are not blocked.
     #expect(try running.tryPut([1], [1]).status == 0 && running.compact(revision + 1, physical: true).status == 0)
     reader.unpin()
     reader.free()
@@ -59,8 +59,8 @@ extension RunningNode {
     running.node.stop()
   }
 
-  /// Not for ever: then the client hears who was in the way.
-  @Test func aLongReaderIsNamed() throws {
+  /// The wait is bounded. The error then reports the blocking reader.
+  @Test func defragmentationFailsWhenAReaderStaysPinnedTooLong() throws {
     let directory = try TemporaryDirectory()
     let (running, revision) = try deleted(directory.path) { $0.shrink.readers_ms = 20 }
     let reader = try running.node.server.makeReader()

@@ -1,5 +1,5 @@
-// Snapshots over real sockets: whole, resumed, pulled slowly beside writes, let go when nobody asks; and directories
-// restored from them.
+// Snapshot downloads over real sockets: complete, resumed, slow during writes, and released when idle. Also restores
+// from them.
 import Foundation
 import NeedletailBackend
 import NeedletailClient
@@ -18,7 +18,7 @@ import Testing
     var random = SeededGenerator(UInt64(first))
     var revision: Int64 = 0
     for i in first..<(first + count) {
-      // Values that do not compress, so that there are several pieces.
+      // Incompressible values make the snapshot span several chunks.
       let value = random.bytes(20_000)
       revision = try client.put(PutRequest(key: Array("key\(i)".utf8), value: value)).header.revision
     }
@@ -36,7 +36,9 @@ import Testing
     return Dictionary(uniqueKeysWithValues: answer.kvs.map { ($0.key, $0) })
   }
 
-  @Test(arguments: NativeFrontendTests.kinds) func readVerifiedRestored(_ kind: ReactorKind) throws {
+  @Test(arguments: NativeFrontendTests.kinds) func aDownloadedSnapshotVerifiesAndRestoresTheSameKeys(
+    _ kind: ReactorKind
+  ) throws {
     let server = try RunningServer(kind)
     defer { server.stop() }
     let revision = try fill(server, 120)
@@ -58,7 +60,7 @@ import Testing
     let reader = try SnapshotReader(file)
     try reader.verify()
     #expect(reader.header.snapshotID == id && reader.header.store.revision == UInt64(revision))
-    // It said that it has all: the server keeps nothing of it.
+    // The client has confirmed the complete download, so the server has released the snapshot.
     #expect(throws: ClientError.self) { try client(server).readSnapshot(id, from: 0) { _ in true } }
     #expect(server.hasReaders(0))
 
@@ -68,13 +70,13 @@ import Testing
     defer { again.stop() }
     #expect(try pairs(again) == expected)
     #expect(try client(again).range(RangeRequest(.all)).header.revision == revision)
-    // Its ids follow from how it was founded, as etcd's; its log's and its disk's are its own.
+    // As in etcd, the cluster and member IDs derive from the bootstrap settings. The WAL and disk IDs are new.
     #expect(again.node.directory.identityFile.logID != server.node.directory.identityFile.logID)
     #expect(try fill(again, 1) == revision + 1)
   }
 
-  /// From any byte, over a new connection, as often as one likes.
-  @Test func resumed() throws {
+  /// A download can resume at any offset, on a new connection, any number of times.
+  @Test func aSnapshotDownloadResumesFromAnyOffset() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     _ = try fill(server, 150)
@@ -86,7 +88,7 @@ import Testing
       var isComplete = false
       try client(server).readSnapshot(id, from: UInt64(whole.count)) { piece in
         id = piece.snapshotID
-        // A part of what came was not kept.
+        // The client discards a part of the received bytes.
         whole += piece.isLast ? piece.bytes : Array(piece.bytes.dropLast(cuts * 1000 % 50_000))
         left -= 1
         isComplete = piece.isLast
@@ -103,8 +105,8 @@ import Testing
     try SnapshotReader(directory.path + "/snapshot").verify()
   }
 
-  /// A snapshot that nobody asks for is let go, and with it its reader.
-  @Test func letGo() throws {
+  /// An idle snapshot is released together with its reader.
+  @Test func anIdleSnapshotIsReleasedWithItsReader() throws {
     let server = try RunningServer(.auto) { $0.snapshots.idle_ms = 200 }
     defer { server.stop() }
     _ = try fill(server, 60)
@@ -125,7 +127,7 @@ import Testing
     }
   }
 
-  @Test func limits() throws {
+  @Test func snapshotSessionsAreLimitedAndIdleOnesEvicted() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     _ = try fill(server, 5)
@@ -142,8 +144,8 @@ import Testing
     #expect(crowded.hasReaders(4))
   }
 
-  /// Requests whose answers nobody takes are held back; nobody else notices.
-  @Test func slowClient() throws {
+  /// The server throttles requests whose responses are unread. Other clients are unaffected.
+  @Test func unreadSnapshotResponsesDoNotBlockOtherClients() throws {
     let server = try RunningServer(.epoll)
     defer { server.stop() }
     _ = try fill(server, 200)
@@ -162,7 +164,7 @@ import Testing
     try socket.send(requests)
     for i in 0..<50 { #expect(try client(server).range(RangeRequest(.key(Array("key\(i)".utf8)))).count == 1) }
     _ = try fill(server, 5)
-    // Each is answered, with bytes or with a refusal: 198 answers of 256 KiB would be 50 MB.
+    // Each request gets data or a rejection. 198 responses of 256 KiB would be 50 MB.
     var refused = 0
     for _ in 2..<200 {
       let (header, body) = try socket.frame()
@@ -173,7 +175,7 @@ import Testing
     #expect(try socket.frame().header.status == 0)
   }
 
-  @Test func restoringRefuses() throws {
+  @Test func restoreRejectsANonEmptyTargetOrAnInvalidSnapshot() throws {
     let directory = try TemporaryDirectory()
     let file = directory.path + "/snapshot"
     let server = try RunningServer(.auto)
@@ -189,20 +191,20 @@ import Testing
       do throws(RecoveryError) { _ = try SnapshotRestore.run(file, to: path) } catch { return error }
       return nil
     }
-    // The server's own directory has data in it; a file is no directory.
+    // The server's own directory is not empty, and a file is not a directory.
     #expect(refusal(server.path) == .directoryNotEmpty(path: server.path))
     #expect(refusal(file) == .directoryNotEmpty(path: file))
     let empty = directory.path + "/empty"
     try FileManager.default.createDirectory(atPath: empty, withIntermediateDirectories: false)
     #expect(refusal(empty + "/") == nil)
     #expect(refusal(empty) == .directoryNotEmpty(path: empty))
-    // A damaged snapshot leaves nothing.
+    // Restoring a corrupt snapshot leaves no files.
     try write(Array(whole.dropLast()), file)
     guard case .snapshot(.damaged) = refusal(directory.path + "/new") else {
       Issue.record("a damaged snapshot was restored")
       return
     }
-    // An embedded database's snapshot is no server's.
+    // The snapshot of an embedded database has no server store.
     let other = try Database.open(directory.path + "/db")
     try other.backup(to: file)
     other.close()

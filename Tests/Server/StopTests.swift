@@ -1,11 +1,11 @@
-// A stop that can't wait any longer: whoever has no answer yet hears why there will be none.
+// When a stop reaches its deadline, every pending call gets an error that gives the reason.
 import Foundation
 import NeedletailTransport
 import NeedletailWAL
 import Testing
 
 @Suite struct StopTests {
-  @Test(arguments: reactorKinds) func unansweredCallsHearOfTheStop(_ kind: ReactorKind) throws {
+  @Test(arguments: reactorKinds) func callsPendingAtTheStopDeadlineFailAsUnavailable(_ kind: ReactorKind) throws {
     let fault = FaultSwitch()
     let server = try RunningServer(kind, reactors: 1) { options in
       let (path, log) = (options.dataDirectory + "/member/wal", options.log)
@@ -19,7 +19,7 @@ import Testing
     try web.send("POST /v3/kv/put HTTP/1.1\r\nHost: x\r\nContent-Length: \(body.utf8.count)\r\n\r\n\(body)")
     let grpc = try GRPCSocket(server)
     let put = try grpc.open("/etcdserverpb.KV/Put", putBody("b", [1]))
-    // Its answer says that the one reactor has taken in what came before.
+    // The get's response shows that the only reactor has received the earlier requests.
     let get = try grpc.open("/etcdserverpb.KV/Range", rangeBody("b"))
     while grpc.answers[get]?.isEnded != true { _ = try #require(try grpc.step()) }
 

@@ -1,4 +1,4 @@
-// Stores whose pages are sound and whose values no server writes: refused wherever one is opened, checked or restored.
+// Stores with intact pages but values that no server writes. Opening, checking and restoring all reject them.
 import Foundation
 import NeedletailBackend
 import NeedletailMVCC
@@ -42,7 +42,7 @@ import Testing
     ]
   }
 
-  @Test func theyAreRefusedEverywhere() throws {
+  @Test func anInvalidStoreIsRejectedByStartCheckAndRestore() throws {
     for (text, change) in damages() {
       let directory = try changedDirectory(change)
       let refusal = #expect(throws: RecoveryError.self) { _ = try RunningNode(directory.path) }
@@ -62,7 +62,7 @@ import Testing
     }
   }
 
-  @Test func soundStoresPass() throws {
+  @Test func anIntactStorePassesCheckAndRestore() throws {
     let directory = try changedDirectory { _ in }
     let database = try Database.open(directory.path + "/member/db")
     #expect(StoreValidator.problem(of: database) == nil)
@@ -76,7 +76,8 @@ import Testing
     running.node.stop()
   }
 
-  /// Long keys lie under names whose length the page size decides: a copy with larger pages has those of the smaller ones.
+  /// The stored name of a long key has a length that depends on the page size. A copy with larger pages keeps the names
+  /// of the smaller ones.
   @Test func leasesKeepTheirLongKeysWhenPagesGrow() throws {
     let directory = try TemporaryDirectory()
     var running = try RunningNode(directory.path)
@@ -96,7 +97,7 @@ import Testing
 
     running = try RunningNode(directory.path)
     #expect(try Set(running.timeToLive(1, keys: true).keys) == Set(keys))
-    // One moves to another lease, the rest go with theirs.
+    // One key moves to another lease. The others are deleted with their lease.
     let address = try running.propose(put: keys[0], [2], lease: 2)
     #expect(running.sink.wait(for: address)?.status == 0)
     #expect(try running.revoke(1).status == 0)

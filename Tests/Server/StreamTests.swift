@@ -1,4 +1,5 @@
-// Streams of the native protocol, byte by byte: how they open, end and fail, and what a client that does not read costs.
+// Streams of the native protocol over raw sockets: how they open, end and fail, and the cost of a client that does not
+// read.
 import Foundation
 import Glibc
 import NeedletailMVCC
@@ -29,14 +30,15 @@ import Testing
   }
 
   @Test(arguments: reactorKinds)
-  func aWatchOpensGoesOnAndEnds(kind: ReactorKind) throws {
+  func aWatchStreamDeliversEventsUntilItsClientEndsIt(kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     let socket = try connect(server)
     try socket.send(open(create("k"), 9))
     var (header, body) = try socket.frame()
     #expect(header.rawMethod == 6 && header.stream == 9 && header.flags == Self.answer && header.status == 0)
     #expect(try response(body).created && response(body).watchID == 0)
-    // A second watch on the same stream, and a put on the same connection: its answer and the events come as they come.
+    // Adds a watch to the same stream and sends a put on the same connection. The response and the events may arrive in
+    // any order.
     try socket.send(open(create("", end: "\0"), 9))
     #expect(try response(socket.frame().body).watchID == 1)
     try put(socket, "k", [1], stream: 10)
@@ -53,19 +55,19 @@ import Testing
     (header, body) = try socket.frame()
     #expect(header.stream == 9 && header.flags == Self.last && header.status == 0 && body.isEmpty)
     #expect(eventually { server.node.watch.figures.watchers.load(ordering: .relaxed) == 0 })
-    // The number may be used again.
+    // The stream ID may be reused.
     try socket.send(open(create("k", start: 1), 9))
     #expect(try response(socket.frame().body).created)
     #expect(try response(socket.frame().body).events.count == 1)
     server.stop()
   }
 
-  @Test func aMalformedMessageEndsItsStreamAlone() throws {
+  @Test func aMalformedMessageEndsOnlyItsOwnStream() throws {
     let server = try RunningServer(.auto)
     let socket = try connect(server)
     try socket.send(open(create("k"), 1) + open(create("k"), 2))
     for _ in 0..<2 { #expect(try response(socket.frame().body).created) }
-    // What follows the broken message on its stream is thrown away, up to its end.
+    // The server discards the rest of the stream after the malformed message.
     try socket.send(open([0x0a, 0x7f], 1) + open(create("k"), 1) + open(create("k"), 1))
     let (header, body) = try socket.frame()
     #expect(header.stream == 1 && header.flags == Self.last && header.status == StatusCode.invalidArgument.rawValue)
@@ -78,13 +80,13 @@ import Testing
     let again = try socket.frame()
     #expect(again.header.stream == 1 && again.header.status == 0)
     #expect(try response(again.body).created)
-    // A frame of another method does not belong there.
+    // A frame of another method is invalid on this stream.
     try socket.send(frame(10, [8, 1], stream: 2))
     #expect(try socket.frame().header.status == StatusCode.invalidArgument.rawValue)
     server.stop()
   }
 
-  @Test func oneStreamManyPings() throws {
+  @Test func keepAlivesOnOneStreamGetResponsesInOrder() throws {
     let server = try RunningServer(.auto)
     let socket = try connect(server)
     let grants: [Int64] = [11, 12]
@@ -105,16 +107,16 @@ import Testing
     }
     let end = try socket.frame()
     #expect(end.header.flags == Self.last && end.body.isEmpty && end.header.stream == 5)
-    // As a call of its own it is one frame and one answer.
+    // A unary keep-alive has one request frame and one response.
     try socket.send(frame(10, LeaseRequest(11).encoded(), stream: 6, flags: FrameFlags.endOfStream))
     #expect(try socket.frame().header.flags == Self.last)
     server.stop()
   }
 
-  /// A client that reads nothing is sent its budget and no more; its neighbours and the writers notice nothing; when it
-  /// reads, everything is there, once.
+  /// A client that does not read is sent only its budget. Other watchers and the writers are unaffected. Once it reads,
+  /// it receives every event exactly once.
   @Test(arguments: reactorKinds)
-  func aClientThatDoesNotReadWaitsAlone(kind: ReactorKind) throws {
+  func aSlowWatcherBlocksNoOtherClientAndMissesNoEvent(kind: ReactorKind) throws {
     let server = try RunningServer(kind) { options in
       options.watch.streamBytes = 256 << 10
       options.watch.responseBytes = 64 << 10
@@ -126,7 +128,7 @@ import Testing
     let (slowWatch, quickWatch) = (SeenWatch(key: [0], end: [0]), SeenWatch(key: [0], end: [0]))
     slowWatch.created(try response(slow.frame().body))
     quickWatch.created(try response(quick.frame().body))
-    // Far more than what sockets and budget hold.
+    // The events far exceed the socket buffers and the budget.
     let value = Bytes(repeating: 3, count: 20_000)
     let count = 1500
     for i in 0..<count {

@@ -1,4 +1,5 @@
-// Transactions over a node: what only reads never touches the log, the rest survives like any write; bad bytes are refused.
+// Transactions on a node. Read-only ones bypass the log, the others are durable like any write, and malformed ones are
+// rejected.
 import Foundation
 import NeedletailBackend
 import NeedletailBytes
@@ -9,7 +10,7 @@ import NeedletailTransport
 import Testing
 
 extension RunningNode {
-  /// The answer, however it comes, and whether it came without the log.
+  /// Returns the response, and whether it bypassed the log.
   func txn(_ body: Bytes) throws -> (answer: NodeAnswer, isDirect: Bool) {
     let address = sink.address()
     let reader = try node.server.makeReader()
@@ -60,7 +61,7 @@ extension RunningNode {
     #expect(try running.txn(nested).header.revision == 3)
     let applied = running.node.status.applied.load(ordering: .relaxed)
     #expect(applied == 4, "three, behind the leader's own")
-    // Without the log.
+    // A read-only transaction bypasses the log.
     let reads = TxnRequest(then: [get("a"), .txn(TxnRequest(then: [get("b")]))])
     let (answer, isDirect) = try running.txn(reads.encoded())
     #expect(isDirect && answer.status == 0)
@@ -74,7 +75,7 @@ extension RunningNode {
     again.node.stop()
   }
 
-  @Test func refusalsHaveEtcdsCodesAndTexts() throws {
+  @Test func transactionErrorsHaveEtcdsCodesAndTexts() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path) { $0.txnOperationsMax = 4 }
     defer { running.node.stop() }
@@ -102,15 +103,15 @@ extension RunningNode {
     leased.ignoreValue = true
     try expect(TxnRequest(then: [.put(leased)]), 3, "etcdserver: key not found")
     #expect(try running.range([97]).header.revision == 1)
-    // Sort options that don't exist; an operation that is none; both in a branch that would not run.
+    // An invalid sort option and an empty operation are rejected, even in a branch that would not run.
     let badSort: Bytes = [0x1a, 7, 0x0a, 5, 0x0a, 1, 97, 0x28, 9]
     #expect(try running.txn(badSort).answer.text == "etcdserver: invalid sort option")
     #expect(try running.txn([0x1a, 0]).answer.text == "etcdserver: key not found")
   }
 
-  /// An empty operation is four bytes in a request and some hundred in memory: they are counted before there is any for them, the
-  /// nested ones too, of which each list by itself is short enough.
-  @Test func allPartsAreCountedWhileTheyAreRead() throws {
+  /// An empty operation takes four bytes in a request and hundreds in memory, so operations are counted before they are
+  /// allocated. The count includes nested lists, each of which is within the limit by itself.
+  @Test func nestedOperationsAreCountedDuringParsing() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path) { $0.txnOperationsMax = 64 }
     defer { running.node.stop() }
@@ -130,8 +131,9 @@ extension RunningNode {
     }
   }
 
-  /// What looks at much is answered as anything else, from a thread that nobody else waits for; beyond that it is refused.
-  @Test func longReadsAreDoneApart() throws {
+  /// A transaction that scans many records gets its normal response from a thread that blocks no other request. Beyond
+  /// the scan limit it is rejected.
+  @Test func longReadOnlyTransactionsRunOffTheReactorUpToAScanLimit() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path) { ($0.reads.inlineRecords, $0.reads.transactionRecords) = (50, 500) }
     defer { running.node.stop() }
@@ -152,8 +154,8 @@ extension RunningNode {
     #expect(try running.txn(reading(6).encoded()).answer == NodeAnswer(status: 8, body: Bytes(refusal.message.utf8)))
   }
 
-  /// However deep a request nests, the stack does not follow it.
-  @Test func nestingIsBounded() throws {
+  /// The stack depth stays bounded, however deeply a request nests.
+  @Test func transactionNestingIsBounded() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path)
     defer { running.node.stop() }
@@ -179,8 +181,8 @@ extension RunningNode {
     }
   }
 
-  /// Random bytes, and valid transactions with a bit changed, are answered or refused, and the node lives.
-  @Test(arguments: seeds(3)) func damagedRequestsAreRefused(seed: UInt64) throws {
+  /// Random bytes, and valid transactions with a flipped bit, succeed or are rejected. The node keeps running.
+  @Test(arguments: seeds(3)) func corruptTransactionsNeverStopTheNode(seed: UInt64) throws {
     var generator = SeededGenerator(seed)
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path)
@@ -204,7 +206,7 @@ extension RunningNode {
     #expect(answered > 100 && refused > 100)
     #expect(running.failures.all.isEmpty)
     running.node.stop()
-    // What was applied can be applied again.
+    // The node restarts with the entries that it applied.
     let again = try RunningNode(directory.path)
     again.node.stop()
   }

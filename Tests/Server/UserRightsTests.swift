@@ -1,4 +1,4 @@
-// What users may do from moment to moment: tokens that end, rights that change while somebody watches, and the log's own judgement.
+// Authorization over time: token expiry, permission changes during a watch, and authorization at apply.
 import Foundation
 import NeedletailBackend
 import NeedletailMVCC
@@ -11,7 +11,7 @@ import Testing
 @testable import NeedletailMember
 @testable import NeedletailServices
 
-/// With the user root, whose password is "root", and one who may read and write [m, n).
+/// A server with the user root, whose password is "root", and a user that may read and write [m, n).
 private func guardedServer(_ adjust: @escaping (inout NodeOptions) -> Void = { _ in }) throws -> (
   RunningServer, UserSession
 ) {
@@ -34,7 +34,7 @@ private func guardedServer(_ adjust: @escaping (inout NodeOptions) -> Void = { _
 }
 
 @Suite struct UserRightsTests {
-  @Test func tokens() throws {
+  @Test func aTokenIsValidUntilItsPasswordChangesOrItsUserIsDeleted() throws {
     let (server, root) = try guardedServer()
     defer { server.stop() }
     let anna = try UserSession(server)
@@ -48,7 +48,7 @@ private func guardedServer(_ adjust: @escaping (inout NodeOptions) -> Void = { _
     #expect(token.utf8.count == 24)
     #expect(try anna.ask(.range, rangeBody("m")).status == 0)
     #expect(try anna.ask(.range, rangeBody("l")) == refusal(.permissionDenied))
-    // Other changes leave it good; another password ends it, and so does the end of the user.
+    // Unrelated changes keep the token valid. A new password or the user's deletion invalidates it.
     #expect(try root.ask(.roleAdd, AuthNameRequest("other")).status == 0)
     #expect(try anna.ask(.range, rangeBody("m")).status == 0)
     var change = UserChangePasswordRequest()
@@ -58,7 +58,7 @@ private func guardedServer(_ adjust: @escaping (inout NodeOptions) -> Void = { _
     _ = try anna.become("anna", "new")
     #expect(try root.ask(.userDelete, AuthNameRequest("anna")).status == 0)
     #expect(try anna.ask(.range, rangeBody("m")) == refusal(.invalidAuthToken))
-    // A later user of the same name is another.
+    // A new user with the same name does not inherit the token.
     #expect(try root.addUser("anna", "new").status == 0)
     #expect(try anna.ask(.range, rangeBody("m")) == refusal(.invalidAuthToken))
     #expect(try root.ask(.userDelete, AuthNameRequest("root")) == refusal(.invalidAuthManagement))
@@ -66,7 +66,7 @@ private func guardedServer(_ adjust: @escaping (inout NodeOptions) -> Void = { _
       try root.ask(.userRevokeRole, UserRoleRequest(user: "root", role: "root")) == refusal(.invalidAuthManagement))
   }
 
-  @Test func whatEndsAllTokens() throws {
+  @Test func reenablingAuthenticationInvalidatesEarlierTokens() throws {
     let (server, root) = try guardedServer()
     defer { server.stop() }
     #expect(try root.ask(.authDisable).status == 0)
@@ -75,7 +75,7 @@ private func guardedServer(_ adjust: @escaping (inout NodeOptions) -> Void = { _
     #expect(try root.ask(.range, rangeBody("x")) == refusal(.invalidAuthToken))
   }
 
-  @Test func unusedTokensEnd() throws {
+  @Test func aTokenExpiresOnlyWhenUnused() throws {
     try DelayMeter.repeatIfDelayed(by: .seconds(1)) { meter in
       let (server, root) = try meter.step { try guardedServer { $0.users.tokenTTL = 3 } }
       defer { server.stop() }
@@ -90,7 +90,7 @@ private func guardedServer(_ adjust: @escaping (inout NodeOptions) -> Void = { _
     }
   }
 
-  @Test func aRestartAsksForUsersAtOnce() throws {
+  @Test func authenticationIsEnforcedImmediatelyAfterARestart() throws {
     let folder = try TemporaryDirectory()
     let first = try RunningServer(.auto, directory: folder.path) { $0.users.bcryptCost = 4 }
     let root = try UserSession(first)
@@ -106,8 +106,8 @@ private func guardedServer(_ adjust: @escaping (inout NodeOptions) -> Void = { _
     #expect(try session.ask(.put, putBody("x", [1])).status == 0)
   }
 
-  /// Watches end with the right to them, and hear nothing that came later.
-  @Test func watchesAreJudgedAgain() throws {
+  /// A watch is cancelled when its permission is revoked, and receives no later event.
+  @Test func revokingARoleCancelsTheWatchesThatItPermitted() throws {
     let (server, root) = try guardedServer()
     defer { server.stop() }
     let anna = try UserSession(server)
@@ -140,7 +140,7 @@ private func guardedServer(_ adjust: @escaping (inout NodeOptions) -> Void = { _
     #expect(!anna.socket.hasNews)
   }
 
-  @Test func theOldKeysAPIHasNoUsers() throws {
+  @Test func theV2APIIsDeniedWhenAuthenticationIsEnabled() throws {
     let (server, _) = try guardedServer { $0.servesV2 = true }
     defer { server.stop() }
     let socket = try PlainSocket(server.port)
@@ -150,8 +150,8 @@ private func guardedServer(_ adjust: @escaping (inout NodeOptions) -> Void = { _
 
   // MARK: The log
 
-  /// What came past the frontends, or was allowed when it was asked for, is judged when the log has it.
-  @Test func theLogJudgesAgain() throws {
+  /// A request is authorized again at apply, because it may have bypassed the frontends or lost its permission since.
+  @Test func writesAreAuthorizedAgainWhenApplied() throws {
     let folder = try TemporaryDirectory()
     let running = try RunningNode(folder.path)
     defer { running.node.stop() }
@@ -198,10 +198,10 @@ private func guardedServer(_ adjust: @escaping (inout NodeOptions) -> Void = { _
     #expect(try put("m", Caller(.certificate, [1], revision: revision)) == refusal(.permissionDenied))
     #expect(try change(.roleAdd, AuthNameRequest("x"), by: anna) == refusal(.permissionDenied))
     #expect(try change(.roleAdd, AuthNameRequest("x"), by: root).status == 0)
-    // A JWT of before is to be renewed; so is a token of a user that was made anew.
+    // An older JWT must be renewed, and so must the token of a user that was recreated.
     #expect(try put("m", Caller(.jwt, anna.name, revision: revision)) == refusal(.oldAuthRevision))
     #expect(try put("m", Caller(.token, anna.name, revision: 1)) == refusal(.invalidAuthToken))
-    // The server's own work goes on.
+    // The server's own requests, such as a lease expiry, need no user.
     let lease = LeaseGrantRequest(ttl: 2, id: 5).encoded()
     #expect(
       try done { reply in
@@ -215,8 +215,8 @@ private func guardedServer(_ adjust: @escaping (inout NodeOptions) -> Void = { _
 
   // MARK: Intervals
 
-  /// Merged intervals against every permission by itself.
-  @Test(arguments: seeds(3)) func intervalsAreTheUnion(seed: UInt64) throws {
+  /// Compares the merged intervals with a check of each permission.
+  @Test(arguments: seeds(3)) func mergedIntervalsEqualTheUnionOfThePermissions(seed: UInt64) throws {
     var random = SeededGenerator(seed)
     func key(_ longest: Int) -> [UInt8] { (0...random.below(longest)).map { _ in random.pick([0, 1, 2, 255]) } }
     func end(after key: [UInt8]) -> [UInt8]? {
@@ -245,7 +245,7 @@ private func guardedServer(_ adjust: @escaping (inout NodeOptions) -> Void = { _
         #expect(
           asked.withUnsafeBytes { intervals.contains($0, UnsafeRawBufferPointer(start: nil, count: 0)) } == isIn(asked))
       }
-      // A range is within where no bound lies in it, and its first key is.
+      // A range is contained if its first key is, and no interval bound falls inside it.
       let (begin, behind) = (key(3), key(3))
       guard begin.lexicographicallyPrecedes(behind) else { continue }
       let isCut = intervals.bounds.contains {
@@ -267,7 +267,9 @@ extension RunningNode {
 }
 
 @Suite struct JWTTests {
-  @Test(arguments: ["HS256", "HS384", "HS512"]) func whatIsSignedIsRead(_ method: String) throws {
+  @Test(arguments: ["HS256", "HS384", "HS512"]) func onlyAnUnmodifiedUnexpiredJWTWithTheRightKeyIsAccepted(
+    _ method: String
+  ) throws {
     let keys = try JWTKeys(method: method, publicKey: nil, privateKey: Array("secret".utf8), ttl_s: 60)
     let token = try keys.token("an \"odd\" näme", revision: 7)
     func caller(_ token: String) -> Caller? { Array(token.utf8).withUnsafeBytes { keys.session($0) }?.caller }
@@ -295,11 +297,11 @@ extension RunningNode {
       (#"{"exp":1,"a":{"b":0,"exp":1300}}"#, nil), (#"{"exp":1,"a":"\",\"exp\":1300,"}"#, nil),
       (#"{"a":"\\","b":[{"exp":1},"}"],"exp":1300}"#, 300),
     ] as [(String, UInt64?)])
-  func dates(_ claims: String, _ secondsLeft: UInt64?) {
+  func topLevelExpAndNbfClaimsDetermineTheRemainingTTL(_ claims: String, _ secondsLeft: UInt64?) {
     #expect(JWTDates(Array(claims.utf8))?.secondsLeft(at: 1_000) == secondsLeft)
   }
 
-  @Test func keysThatAreNone() {
+  @Test func invalidJWTKeysAndMethodsAreRejected() {
     for (method, key) in [("HS256", ""), ("RS256", "nonsense"), ("none", "x"), ("ES999", "x")] {
       #expect(throws: JWTKeys.Failure.self) {
         try JWTKeys(method: method, publicKey: nil, privateKey: Array(key.utf8), ttl_s: 60)

@@ -1,4 +1,4 @@
-// Users and roles over the native protocol: etcd's rules, what stays over a restart, and passwords.
+// Users and roles over the native protocol: etcd's rules, persistence across restarts, and passwords.
 import NeedletailBackend
 import NeedletailMVCC
 import NeedletailMember
@@ -70,7 +70,7 @@ func refusal(_ error: StatusError) -> NodeAnswer {
 }
 
 @Suite struct UserTests {
-  @Test func changesFollowRules() throws {
+  @Test func userAndRoleChangesAreValidatedAsInEtcd() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     let caller = try UserSession(server)
@@ -94,7 +94,7 @@ func refusal(_ error: StatusError) -> NodeAnswer {
     #expect(try caller.names(.roleList) == ["readers", "writers"])
     #expect(try caller.ask(.userGrantRole, UserRoleRequest(user: "anna", role: "none")) == refusal(.roleNotFound))
     #expect(try caller.ask(.userGrantRole, UserRoleRequest(user: "none", role: "readers")) == refusal(.userNotFound))
-    // Twice is once; root need not be there.
+    // Granting a role twice has no further effect. The root role need not exist.
     for role in ["writers", "readers", "readers", "root"] {
       #expect(try caller.ask(.userGrantRole, UserRoleRequest(user: "anna", role: role)).status == 0)
     }
@@ -144,7 +144,7 @@ func refusal(_ error: StatusError) -> NodeAnswer {
     #expect(try permissions("root") == [Permission(.readwrite, rangeEnd: [0])])
   }
 
-  @Test func theyStayOverARestart() throws {
+  @Test func usersAndTheAuthRevisionSurviveARestart() throws {
     let folder = try TemporaryDirectory()
     for round in 0..<3 {
       let server = try RunningServer(.auto, directory: folder.path)
@@ -155,7 +155,7 @@ func refusal(_ error: StatusError) -> NodeAnswer {
       let answer = try caller.ask(.authStatus)
       let status = try answer.body.withUnsafeBytes { try AuthStatusResponse($0) }
       #expect(status.authRevision == UInt64(round) + 2 && !status.enabled)
-      // The store's revision is that of its keys.
+      // Auth changes do not advance the store's revision.
       #expect(status.header.revision == 1)
     }
   }

@@ -1,4 +1,4 @@
-// The v2 API's keys, applied from the log without a node: what etcd's store of release 3.4 answers.
+// Applies v2 commands without a node. The expected responses are those of etcd 3.4's store.
 import Foundation
 import NeedletailBackend
 import NeedletailMVCC
@@ -45,7 +45,7 @@ private final class V2Store {
     return "\(head.status) " + String(decoding: body[V2ResponseHeader.size...], as: UTF8.self).dropLast()
   }
 
-  /// The HTTP status and the answer.
+  /// Returns the HTTP status and the response body.
   @discardableResult
   func apply(
     _ action: V2Command.Action, _ path: String = "", _ value: String = "",
@@ -75,7 +75,7 @@ private final class V2Store {
     }
   }
 
-  /// Indexes of the events that a watch from `index` on is told.
+  /// The indexes of the events that a watch from `index` receives.
   func events(_ path: String, from index: UInt64, isRecursive: Bool = false) throws -> [UInt64] {
     try read { view in
       var found: [UInt64] = []
@@ -119,7 +119,7 @@ private final class V2Store {
       try store.get("/hello") == #"404 {"errorCode":100,"message":"Key not found","cause":"/hello","index":2}"#)
   }
 
-  @Test func whatEtcdRefusesIsRefused() throws {
+  @Test func invalidV2OperationsFailWithEtcdsErrorCodes() throws {
     let store = try V2Store()
     try store.apply(.set, "/file", "1")
     try store.apply(.set, "/dir/key", "2")
@@ -162,7 +162,7 @@ private final class V2Store {
     #expect(try store.get("/d/a/deep").hasPrefix("404"))
   }
 
-  @Test func timeIsWhatTheLogSays() throws {
+  @Test func keysExpireByTheTimeRecordedInTheLog() throws {
     let store = try V2Store()
     let now = store.now_ns
     func expiring(after seconds: Int64) -> (inout V2Command) -> Void {
@@ -183,7 +183,7 @@ private final class V2Store {
     #expect(try store.get("/kept").hasPrefix("200") && !store.get("/kept").contains("ttl"))
     #expect(try store.get("/refreshed").contains(#""value":"v""#))
     #expect(try store.read { try store.store.nextV2Expiry($0) } == now + 9_000_000_000)
-    // Another member, and a later start, come to the same whatever their clocks say.
+    // Another member, or a later replay, reaches the same state regardless of its clock.
     let other = try V2Store()
     for entry in store.entries { _ = try other.apply(entry) }
     other.now_ns = store.now_ns
@@ -218,7 +218,7 @@ private final class V2Store {
     return try socket.text()
   }
 
-  @Test func keysSurviveARestartAndAreThereOnlyWhenAskedFor() throws {
+  @Test func v2KeysSurviveARestartAndAreServedOnlyWhenEnabled() throws {
     let directory = try TemporaryDirectory()
     var server = try RunningServer(.auto, directory: directory.path) { $0.servesV2 = true }
     let set = try ask(server, "PUT", "/v2/keys/hello", "value=w%C3%B6rld+%26")
@@ -238,13 +238,13 @@ private final class V2Store {
     #expect(try ask(server, "GET", "/v2/keys/hello").contains(#""value":"x","modifiedIndex":2,"#))
   }
 
-  @Test func watchersHearOfChanges() throws {
+  @Test func v2WatchersReceiveCurrentAndPastEvents() throws {
     let server = try RunningServer(.auto) { $0.servesV2 = true }
     defer { server.stop() }
     func watch(_ target: String) throws -> PlainSocket {
       let socket = try PlainSocket(server.port)
       try socket.send("GET /v2/keys\(target) HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
-      // Its head comes when it watches.
+      // The response header arrives once the watch is registered.
       _ = try socket.receive(exactly: 15)
       return socket
     }
@@ -252,7 +252,7 @@ private final class V2Store {
     _ = try ask(server, "PUT", "/v2/keys/b?ttl=0", "value=1")
     _ = try ask(server, "PUT", "/v2/keys/a", "value=2")
     #expect(try one.text().contains(#"{"action":"set","node":{"key":"/a","value":"2","#))
-    // Whoever asks for the past has it at once.
+    // A watch from a past index responds immediately.
     #expect(try watch("/b?wait=true&waitIndex=1").text().contains(#""key":"/b""#))
     #expect(try watch("/b?wait=true&waitIndex=2").text().contains(#""action":"expire""#))
     // The history has an event before a stream does, and a stop would end the stream without it.

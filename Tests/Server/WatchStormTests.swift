@@ -1,6 +1,6 @@
-// Watchers under random load: slow consumers, streams that come and go, compaction, restarts, starts in the past and in the
-// future. Every watch must have seen each change that it asked for exactly once and in order, but for what it was told that
-// compaction took.
+// Watchers under random load: slow consumers, streams that open and close, compaction, restarts, and past and future
+// start revisions. Every watch must receive each matching change exactly once and in order, except for revisions that
+// were reported as compacted.
 import Foundation
 import Glibc
 import NeedletailMVCC
@@ -36,7 +36,7 @@ private final class Story: @unchecked Sendable {
 
   func compacted(_ revision: Int64) { lock.withLock { _ = compactions.insert(revision) } }
 
-  /// By revision; within one in the order in which it was told.
+  /// Sorted by revision, and within a revision in the order of the response.
   var events: [WatchEvent] {
     lock.withLock {
       all.enumerated().sorted { ($0.1.kv.modRevision, $0.0) < ($1.1.kv.modRevision, $1.0) }.map(\.element)
@@ -73,7 +73,7 @@ private final class Story: @unchecked Sendable {
       case 1...4: story.delete(try running.delete(key, prevKV: true))
       case 5:
         let revision = Int64(running.revision) - Int64.random(in: 0...300, using: &generator)
-        // Told before it can have an effect.
+        // Records the compaction before it can take effect.
         if revision > 0 {
           story.compacted(revision)
           _ = try running.compact(revision)
@@ -104,7 +104,7 @@ private final class Story: @unchecked Sendable {
       skipsDeletes: Int.random(in: 0..<6, using: &generator) == 0, fragment: Bool.random(using: &generator))
   }
 
-  /// Clients that read, dawdle, cancel, leave and come back until `isOver`.
+  /// Clients read, stall, cancel, disconnect and reconnect until `isOver`.
   private static func disturb(
     _ running: RunningNode, _ streams: inout [SeenStream], _ watches: [SeenWatch], _ generator: inout SeededGenerator,
     until isOver: () -> Bool
@@ -115,7 +115,7 @@ private final class Story: @unchecked Sendable {
       let stream = streams[at]
       switch Int.random(in: 0..<12, using: &generator) {
       case 0:
-        // A client is gone; it comes back on another stream, and goes on where it was.
+        // A client disconnects, and resumes its watches on a new stream.
         box.close(stream)
         running.node.server.endWatch(stream.answers)
         let mine = Array(stream.watches.values) + stream.creating
@@ -126,7 +126,7 @@ private final class Story: @unchecked Sendable {
         try running.send(WatchRequestView.cancel(watchID: id).encoded(), on: stream)
         if !stream.isSlow { _ = box.wait { watch.isCancelled } }
       case 2:
-        // Those that were cancelled, by themselves or by compaction, go on.
+        // Resumes watches that the client or a compaction cancelled.
         let idle = box.locked { watches.filter { $0.isCancelled } }
         for watch in idle.prefix(20) { try running.watch(watch, on: stream) }
       case 3...8: box.read(stream, messages: Int.random(in: 1...6, using: &generator))
@@ -135,7 +135,7 @@ private final class Story: @unchecked Sendable {
     }
   }
 
-  /// Everybody reads everything, and hears that there is nothing more.
+  /// Every client reads all its events and receives a progress response.
   private static func settle(_ running: RunningNode, _ streams: [SeenStream], _ watches: [SeenWatch]) throws {
     let box = running.sink.streams
     let revision = Int64(running.revision)
@@ -152,7 +152,7 @@ private final class Story: @unchecked Sendable {
       }
     }
     try #require(isDone, "some watcher never caught up")
-    // Nobody is behind: what is asked for now must be answered.
+    // No watcher lags, so a progress request must now get a response.
     for stream in streams {
       try running.send(WatchRequestView.progress.encoded(), on: stream)
       let isAhead = box.locked { stream.watches.values.contains { $0.first > revision } }
@@ -188,7 +188,7 @@ private final class Story: @unchecked Sendable {
       }
       try disturb(running, &streams, watches, &generator) { group.wait(timeout: .now()) == .success }
       #expect(failures.all.isEmpty, "\(failures.all)")
-      // At times the server goes away while much is on its way.
+      // In some rounds the server stops with many events in flight.
       if round == rounds - 1 || Bool.random(using: &generator) { try settle(running, streams, watches) }
       for stream in streams {
         let most = running.sink.streams.locked { stream.waitingMost }
@@ -213,8 +213,8 @@ private final class Story: @unchecked Sendable {
     try Self.storm(seed: seed, rounds: 4, watches: 160, operations: 500)
   }
 
-  /// Thousands of watchers, on one key and spread, and none of them misses anything.
-  @Test func thousandsOfWatchers() throws {
+  /// Half of the watchers share one key, and the others have their own. None misses an event.
+  @Test func thousandsOfWatchersEachReceiveAllTheirEvents() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path)
     running.openStreams()
@@ -240,14 +240,14 @@ private final class Story: @unchecked Sendable {
   }
 }
 
-/// Carries what is safe to share for a reason that the compiler can't see: a node's calls are.
+/// Shares a value whose thread safety the compiler cannot see. A node's calls are thread-safe.
 private struct UncheckedBox<T>: @unchecked Sendable {
   let value: T
   init(_ value: T) { self.value = value }
 }
 
 extension WatchBox {
-  /// Under the lock: reads what waits, too.
+  /// Call it with the lock held. It also reads the pending messages.
   fileprivate func isTold(_ stream: SeenStream, _ revision: Int64) -> Bool {
     if stream.isSlow { readLocked(stream) }
     return stream.progress >= revision

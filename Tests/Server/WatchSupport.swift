@@ -1,5 +1,5 @@
-// Clients of the watch hub without sockets: streams whose consumers are as slow as the test wants, watches that go on where
-// they were, and the list of everything that happened, to hold what they saw against.
+// Clients of the watch hub without sockets. The test sets the pace of each stream, watches resume where they stopped,
+// and their events are compared with the list of all changes.
 import Foundation
 import Glibc
 import NeedletailBytes
@@ -21,14 +21,14 @@ final class SeenWatch: @unchecked Sendable {
   let fragment: Bool
   /// The first revision not seen; 0 = not known yet.
   var next: Int64
-  /// The revision that its story begins with.
+  /// The first revision that the watch covers.
   var first: Int64
   var events: [WatchEvent] = []
-  /// Stretches that compaction has taken: [from, to).
+  /// The revision ranges lost to compaction: [from, to).
   var lost: [Range<Int64>] = []
   var id: Int64?
   var isCancelled = false
-  /// What went wrong, first of all.
+  /// The first error that was detected.
   var wrong: String?
   private var pieces: [WatchEvent] = []
 
@@ -77,7 +77,7 @@ final class SeenWatch: @unchecked Sendable {
     first = next
   }
 
-  /// Events must go on behind those seen; a response must not end before its last event.
+  /// Events must follow those already seen. A response's revision must not precede its last event.
   func take(_ response: WatchResponse) {
     if response.compactRevision != 0 {
       if response.compactRevision <= next { note("compacted at \(response.compactRevision), was at \(next)") }
@@ -86,7 +86,7 @@ final class SeenWatch: @unchecked Sendable {
       id = nil
       return
     }
-    // The answer to a cancellation says where the store is, not where the watch was.
+    // The response to a cancellation has the store's revision, not the watch's position.
     if response.canceled { return }
     for event in response.events where event.kv.modRevision < next { note("\(event.kv.modRevision) came again") }
     pieces += response.events
@@ -104,8 +104,8 @@ final class SeenWatch: @unchecked Sendable {
 
   private func note(_ text: String) { if wrong == nil { wrong = text } }
 
-  /// What is wrong with what was seen up to `revision`, if all that happened is `story`. `compacted`: where previous pairs
-  /// may be missing.
+  /// Compares the events up to `revision` with `story`, the list of all changes, and returns the first mismatch.
+  /// Previous key-value pairs may be missing at the revisions in `compacted`.
   func mistake(_ story: [WatchEvent], through revision: Int64, compacted: Set<Int64>) -> String? {
     if let wrong { return wrong }
     let wanted = story.filter { event in
@@ -130,7 +130,7 @@ final class SeenWatch: @unchecked Sendable {
 /// A stream and its client.
 final class SeenStream: @unchecked Sendable {
   let answers: ResponseStream
-  /// Bytes taken only when the test says so.
+  /// A slow stream is read only when the test calls `read`.
   let isSlow: Bool
   var watches: [Int64: SeenWatch] = [:]
   var creating: [SeenWatch] = []
@@ -138,7 +138,7 @@ final class SeenStream: @unchecked Sendable {
   var progress: Int64 = 0
   var requestsConsumed = 0
   var isClosed = false
-  /// Most bytes that ever waited.
+  /// The peak number of unread bytes.
   var waitingMost = 0
 
   init(_ answers: ResponseStream, isSlow: Bool) {
@@ -147,7 +147,7 @@ final class SeenStream: @unchecked Sendable {
   }
 }
 
-/// All streams of a test. Plays the reactor: takes deliveries, and tells when clients have taken bytes.
+/// All streams of a test. It acts as the reactor: it receives deliveries, and reports when clients have read bytes.
 final class WatchBox: @unchecked Sendable {
   private let monitor = Monitor()
   private var streams: [UInt32: SeenStream] = [:]
@@ -193,7 +193,7 @@ final class WatchBox: @unchecked Sendable {
     for answers in drained { onDrained?(answers) }
   }
 
-  /// The client reads: so many messages.
+  /// Reads up to `messages` messages as the client.
   func read(_ stream: SeenStream, messages: Int) {
     let isAwaited = monitor.locked {
       defer { monitor.signal() }
@@ -202,7 +202,7 @@ final class WatchBox: @unchecked Sendable {
     if isAwaited { onDrained?(stream.answers) }
   }
 
-  /// The same for one who holds the lock.
+  /// Reads all messages. The caller holds the lock.
   func readLocked(_ stream: SeenStream) {
     if consume(stream, messages: .max) { onDrained?(stream.answers) }
   }
@@ -280,7 +280,7 @@ extension RunningNode {
     try send(watch.request, on: stream)
   }
 
-  /// Asks for progress and waits until the stream's client hears that it has everything up to `revision`.
+  /// Requests progress, and waits until the stream's client has a progress response for `revision`.
   func waitForProgress(_ stream: SeenStream, to revision: Int64) throws -> Bool {
     try send(WatchRequestView.progress.encoded(), on: stream)
     return sink.streams.wait { stream.progress >= revision }

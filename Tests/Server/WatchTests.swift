@@ -1,4 +1,4 @@
-// The watch hub's rules one by one: what is answered to which request, and when.
+// The watch hub's rules, one per test: the response to each request, and its timing.
 import Foundation
 import NeedletailBytes
 import NeedletailMVCC
@@ -18,14 +18,15 @@ import Testing
     return (running, directory)
   }
 
-  /// Begins watches, and waits until the server has them: what happens from here on is theirs.
+  /// Creates watches and waits until the server has registered them, so that they see every later change.
   private func begin(_ watches: [SeenWatch], on stream: SeenStream, _ running: RunningNode) throws {
     for watch in watches { try running.watch(watch, on: stream) }
     try #require(running.sink.streams.wait { watches.allSatisfy { $0.id != nil || $0.isCancelled } })
   }
 
-  /// A stream with very many watches goes little by little: between two events no more of them are forgotten than a turn may.
-  @Test func aClosedStreamHoldsNobodyUp() throws {
+  /// The watches of a closed stream are removed gradually. Between two events, the hub removes at most one turn's
+  /// limit.
+  @Test func closingAStreamWithManyWatchesDoesNotBlockOthers() throws {
     let (running, directory) = try start { $0.watch.removalsPerTurn = 0 }
     defer { withExtendedLifetime(directory) { running.node.stop() } }
     let (many, other) = (running.sink.streams.open(), running.sink.streams.open())
@@ -39,13 +40,14 @@ import Testing
       _ = try running.put(bytes("one"), [UInt8(i)])
       #expect(running.sink.streams.wait { one.events.count == i })
     }
-    // Each message pays for a few removals: here there were a dozen.
+    // Each message triggers a few removals, and there were about a dozen messages.
     #expect(running.node.watch.figures.watchers.load(ordering: .relaxed) > 19_000)
     #expect(running.node.watch.figures.streams.load(ordering: .relaxed) == 1)
   }
 
-  /// Thousands of ranges that all want one large change don't get a copy each at once; all get it when they can take it.
-  @Test func aLargeChangeForManyIsGatheredInParts() throws {
+  /// Many range watches that match one large event do not all get a copy at once. Each receives it when it has
+  /// capacity.
+  @Test func aLargeEventReachesManyWatchersDespiteTheCollectionLimit() throws {
     let (running, directory) = try start { $0.watch.collectedBytes = 4 << 20 }
     defer { withExtendedLifetime(directory) { running.node.stop() } }
     let stream = running.sink.streams.open()
@@ -57,8 +59,8 @@ import Testing
     #expect(watches.allSatisfy { $0.wrong == nil && $0.events.map(\.kv.modRevision) == [2, 3] })
   }
 
-  /// Every reading of the past makes an index: what was gathered in it must not outlive it.
-  @Test func anIndexTakesItsGroupsAlong() {
+  /// Every read of past revisions creates an index, so its groups must be freed with it.
+  @Test func releasingAWatchIndexFreesItsGroups() {
     let member = bytes("a").withUnsafeBytes { key in
       WatchMember(
         WatchInterest(
@@ -75,7 +77,7 @@ import Testing
     #expect(group == nil)
   }
 
-  @Test func whatHappensIsSeen() throws {
+  @Test func watchesReceiveTheEventsThatMatchTheirRangeAndFilters() throws {
     let (running, directory) = try start()
     defer { withExtendedLifetime(directory) { running.node.stop() } }
     let stream = running.sink.streams.open()
@@ -101,8 +103,8 @@ import Testing
     #expect(stream.requestsConsumed == 5, "each request is told as taken")
   }
 
-  /// Starts: 0, the past, the compacted revision, below it, the next, and ahead.
-  @Test func startsInPastAndFuture() throws {
+  /// The start revisions are 0, a past one, the compacted one, one below it, the next one and a future one.
+  @Test func aWatchStartsAtAnyRevisionThatIsNotCompacted() throws {
     let (running, directory) = try start()
     defer { withExtendedLifetime(directory) { running.node.stop() } }
     for i in 2...10 { _ = try running.put(bytes("k"), [UInt8(i)]) }
@@ -117,7 +119,7 @@ import Testing
     let ahead = SeenWatch(key: bytes("k"), start: 14)
     try begin([now, past, oldest, gone, next, ahead], on: stream, running)
     let box = running.sink.streams
-    // Progress is told to all of a stream: not while one of them begins later.
+    // A progress response covers the whole stream, so it waits while a watch has a future start revision.
     try running.send(WatchRequestView.progress.encoded(), on: stream)
     for i in 11...12 { _ = try running.put(bytes("k"), [UInt8(i)]) }
     #expect(box.wait { now.events.count == 2 && past.events.count == 5 } && box.locked { stream.progress } == 0)
@@ -129,21 +131,21 @@ import Testing
     #expect(past.events.map(\.kv.modRevision) == Array(8...15))
     #expect(past.events.map { $0.prevKV?.modRevision } == (7...14).map { $0 })
     #expect(oldest.events.map(\.kv.modRevision) == Array(5...15))
-    // What was before the compacted revision can't be read any more.
+    // The value before the compacted revision is no longer readable.
     #expect(oldest.events.map { $0.prevKV?.modRevision } == [nil] + (5...14).map { $0 })
     #expect(gone.events.isEmpty && gone.lost == [4..<5])
     #expect(next.events.map(\.kv.modRevision) == [11, 12, 13, 14, 15])
     #expect(ahead.events.map(\.kv.modRevision) == [14, 15])
-    // What is compacted is not to be had, though it is still in memory.
+    // A compacted revision is unavailable, although it is still in memory.
     #expect(try running.compact(13).status == 0)
     try running.watch(laterGone, on: stream)
     #expect(box.wait { laterGone.isCancelled } && laterGone.lost == [12..<13] && laterGone.events.isEmpty)
-    // Told as gone, and its id is free.
+    // A watch that was reported as compacted is removed, and its ID is free.
     #expect(running.node.watch.figures.watchers.load(ordering: .relaxed) == 5)
   }
 
-  /// What a pair was before the compacted revision is not told, although the hub remembers it.
-  @Test func previousPairsAreCompactedToo() throws {
+  /// The value before the compacted revision is omitted, although the hub still has it.
+  @Test func prevKVIsOmittedAtTheCompactedRevision() throws {
     let (running, directory) = try start()
     defer { withExtendedLifetime(directory) { running.node.stop() } }
     let stream = running.sink.streams.open()
@@ -159,7 +161,7 @@ import Testing
     #expect(here.events.map { $0.prevKV?.value } == [nil, [2], [3], [4], [5]])
   }
 
-  @Test func refusals() throws {
+  @Test func invalidWatchRequestsAreRejected() throws {
     let (running, directory) = try start()
     defer { withExtendedLifetime(directory) { running.node.stop() } }
     let stream = running.sink.streams.open()
@@ -186,7 +188,7 @@ import Testing
     #expect(chosen.id == 77 && chosen.wrong == nil)
     #expect(twice.wrong == "mvcc: duplicate watch ID provided on the WatchStream")
     #expect(throws: StatusError.self) { try running.send([0x0a, 0xff], on: stream) }
-    // A request that asks for nothing is stepped over.
+    // An empty request is ignored.
     try running.send([], on: stream)
     #expect(running.sink.streams.wait { stream.requestsConsumed == 5 })
   }
@@ -206,7 +208,7 @@ import Testing
     _ = try running.put(bytes("k"), [2])
     #expect(running.sink.streams.wait { kept.events.count == 2 })
     #expect(ended.events.count == 1)
-    // The next id goes on; the freed one is not given again.
+    // IDs keep increasing, and the freed one is not reused.
     let late = SeenWatch(key: bytes("k"))
     try running.watch(late, on: stream)
     #expect(running.sink.streams.wait { late.id == 2 })
@@ -216,7 +218,7 @@ import Testing
     #expect(figures.streams.load(ordering: .relaxed) == 0)
   }
 
-  /// One transaction's changes come together, in order, with the pairs that were there before it.
+  /// A transaction's events arrive together and in order, with the previous key-value pairs.
   @Test func aTransactionIsOneResponse() throws {
     let (running, directory) = try start()
     defer { withExtendedLifetime(directory) { running.node.stop() } }
@@ -232,7 +234,7 @@ import Testing
     #expect(watch.events.count == 1 && watch.events[0].prevKV?.value == bytes("old"))
   }
 
-  @Test func progressWhenNothingHappens() throws {
+  @Test func anIdleWatchReceivesPeriodicProgressNotifications() throws {
     let (running, directory) = try start { $0.watch.progress_ms = 50 }
     defer { withExtendedLifetime(directory) { running.node.stop() } }
     let stream = running.sink.streams.open(isSlow: true)
@@ -251,7 +253,7 @@ import Testing
     }
     #expect(heard[0].created)
     #expect(heard[1...].allSatisfy { $0.isProgress && $0.watchID == 0 && $0.header.revision == 1 })
-    // A change of another key moves what is told.
+    // A write to another key advances the reported revision.
     _ = try running.put(bytes("other"), [1])
     let count = box.locked { stream.waiting.count }
     #expect(box.wait { stream.waiting.count >= count + 2 })
@@ -259,8 +261,8 @@ import Testing
     #expect(try last.withUnsafeBytes { try WatchResponse($0) }.header.revision == 2)
   }
 
-  /// A response that is too large is cut within its revision for those who take pieces, and for nobody else.
-  @Test func largeResponsesComeInPieces() throws {
+  /// An oversized response is split within its revision only for watches that allow fragments.
+  @Test func aFragmentedResponseCarriesTheSameEventsAsAWholeOne() throws {
     let (running, directory) = try start { $0.watch.fragmentBytes = 1000 }
     defer { withExtendedLifetime(directory) { running.node.stop() } }
     for i in 0..<50 { _ = try running.put([1, UInt8(i)], Bytes(repeating: 7, count: 100)) }
@@ -280,9 +282,10 @@ import Testing
     #expect(whole.events.count == 51 && whole.events == pieces.events && pieces.wrong == nil)
   }
 
-  /// A deletion of more than is read at once, for a client that takes a message at a time: it costs no more than a stream may
-  /// have on its way, and is whole although it is compacted meanwhile. Nothing of other watches comes between its parts.
-  @Test func aLargeRevisionComesAsItIsTaken() throws {
+  /// A deletion exceeds the size of one read, and the client reads one message at a time. The stream stays within its
+  /// budget, and receives the whole revision although it is compacted meanwhile. No response of another watch comes
+  /// between the fragments.
+  @Test func fragmentsOfALargeRevisionAreSentAtTheClientsPace() throws {
     let (running, directory) = try start {
       $0.watch.ringBytes = 4 << 10
       $0.watch.revisionBytes = 4 << 10
@@ -325,8 +328,9 @@ import Testing
     #expect(stream.waitingMost < 16 << 10, "\(stream.waitingMost) bytes waited")
   }
 
-  /// Without fragments a revision is one response. Where none can hold it, that watch ends, and says why.
-  @Test func whatNoResponseHoldsEndsItsWatch() throws {
+  /// Without fragments a revision is one response. If it exceeds the size limit, the watch is cancelled with the
+  /// reason.
+  @Test func aRevisionTooLargeForOneResponseCancelsItsWatch() throws {
     let (running, directory) = try start {
       $0.watch.ringBytes = 4 << 10
       $0.watch.revisionBytes = 4 << 10
@@ -354,8 +358,8 @@ import Testing
     #expect(keys.events.count == 601)
   }
 
-  /// What is more than memory is given for is not kept there: watchers get it from the log.
-  @Test func changesThatAreNotKeptAreRead() throws {
+  /// Events that exceed the ring's capacity are not kept in memory. Watchers read them from the store's log.
+  @Test func eventsTooLargeForTheRingAreReadFromTheStore() throws {
     let (running, directory) = try start { $0.watch.ringBytes = 4 << 10 }
     defer { withExtendedLifetime(directory) { running.node.stop() } }
     let stream = running.sink.streams.open()
@@ -369,8 +373,8 @@ import Testing
     #expect(figures.gaps.load(ordering: .relaxed) > 0 && figures.logReads.load(ordering: .relaxed) > 0)
   }
 
-  /// Progress is not told before everything up to it has been sent.
-  @Test func progressWaitsForThoseWhoLag() throws {
+  /// A progress response is not sent before all events up to its revision.
+  @Test func aProgressResponseWaitsForLaggingWatchers() throws {
     let (running, directory) = try start {
       $0.watch.streamBytes = 20 << 10
       $0.watch.responseBytes = 4 << 10
@@ -414,8 +418,9 @@ import Testing
     #expect(box.locked { watch.events.count } == 1)
   }
 
-  /// The first watcher comes while a commit is under way: it must hear of it, though nothing happens afterwards.
-  @Test func noCommitFallsBetweenWhenWatchingBegins() throws {
+  /// The first watcher arrives while a commit is in flight. It must receive that event, although no later write
+  /// follows.
+  @Test func theFirstWatcherReceivesACommitInFlight() throws {
     let (running, directory) = try start()
     defer { withExtendedLifetime(directory) { running.node.stop() } }
     let box = running.sink.streams
@@ -430,7 +435,7 @@ import Testing
       try running.watch(watch, on: stream)
       try #require(box.wait { watch.events.count == 1 }, "try \(i): a change was not told")
       try #require(running.sink.wait(for: address)?.status == 0)
-      // With the last watcher the hub falls asleep.
+      // The hub goes idle when its last watcher ends.
       running.node.server.endWatch(stream.answers)
       box.close(stream)
       try #require(box.wait { figures.streams.load(ordering: .relaxed) == 0 })

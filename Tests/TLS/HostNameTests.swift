@@ -11,7 +11,7 @@ import Testing
     ("m.svc.test", "m.*.test", false), ("a b.db", "*.db", false), (".", ".", false), ("", "*.", false),
     ("\u{212A}.db", "k.db", false), ("10.0.0.1", "10.0.0.1", false), ("10.0.0.1", "*.0.0.1", false),
   ])
-  func names(_ host: String, _ pattern: String, _ isMatch: Bool) {
+  func aWildcardMatchesExactlyTheLeftmostLabel(_ host: String, _ pattern: String, _ isMatch: Bool) {
     #expect(HostName.matches(host, anyOf: [CertificateHost(pattern)]) == isMatch)
   }
 
@@ -19,11 +19,11 @@ import Testing
     ("10.0.0.1", "10.0.0.1", true), ("::ffff:10.0.0.1", "10.0.0.1", true), ("0:0::1", "::1", true),
     ("[::1]", "::1", true), ("10.0.0.2", "10.0.0.1", false), ("10.0.0.1.", "10.0.0.1", false),
   ])
-  func addresses(_ host: String, _ address: String, _ isMatch: Bool) {
+  func ipAddressesAreComparedByValue(_ host: String, _ address: String, _ isMatch: Bool) {
     #expect(HostName.matches(host, anyOf: [CertificateHost(address, isAddress: true)]) == isMatch)
   }
 
-  @Test func serverNameIndication() {
+  @Test func serverNameIndicationOmitsAddressesAndTheTrailingDot() {
     #expect(["m.test", "m.test."].map(HostName.indication) == ["m.test", "m.test"])
     #expect(["10.0.0.1", "10.0.0.1.", "::1", ".", ""].compactMap(HostName.indication).isEmpty)
   }

@@ -30,7 +30,7 @@ private func makeClient(_ name: String? = nil, _ adjust: (inout TLSOptions) thro
   return try TLSPolicy(options)
 }
 
-/// One side, and what it is to be given.
+/// One side of a connection, with its pending input.
 private struct Side {
   let stream: TLSStream
   var incoming = OutBuffer()
@@ -40,7 +40,7 @@ private struct Side {
 
   var isOpen: Bool { if case .open = state { true } else { false } }
 
-  /// Takes some of what came for it; what it says goes to the other.
+  /// Consumes up to `bytes` of the input, and appends the output to the other side's input.
   mutating func turn(_ bytes: Int, _ other: inout Side) {
     let count = min(bytes, incoming.count)
     let part = Array(incoming.bytes[..<count])
@@ -78,7 +78,7 @@ private struct Pair {
     self.server = Side(stream: try #require(TLSStream(server, protocols: ["needletail/1", "h2"])))
   }
 
-  /// Until neither has anything to say; `cut` is how much one takes at a time.
+  /// Runs until neither side has input. `cut` returns the number of bytes that a side consumes at a time.
   mutating func run(cut: () -> Int = { .max }) {
     client.turn(0, &server)
     while !client.incoming.isEmpty || !server.incoming.isEmpty {
@@ -92,7 +92,7 @@ private func isStill(_ endpoint: TLSEndpoint) -> Bool { if case nil = endpoint.l
 
 @Suite struct TLSStreamTests {
   @Test("What goes in comes out, however it is cut")
-  func anyCuts() throws {
+  func dataRoundTripsHoweverRecordsAreSplit() throws {
     var random = SeededGenerator(23)
     let (client, server) = (try makeClient(), try makeServer())
     for round in 0..<20 {
@@ -123,10 +123,11 @@ private func isStill(_ endpoint: TLSEndpoint) -> Bool { if case nil = endpoint.l
       ("expired", "ca.pem", "x509: certificate has expired or is not yet valid"),
       ("early", "ca.pem", "x509: certificate has expired or is not yet valid"),
       ("second-server", "ca.pem", "x509: certificate specifies an incompatible key usage"),
-      // Trusted by itself, although it signs nothing.
+      // The certificate is trusted directly, although it is not a CA.
       ("alice", "alice.pem", nil),
     ] as [(String?, String, String?)])
-  func clients(_ name: String?, _ trusted: String, _ refusal: String?) throws {
+  func theServerAcceptsOnlyValidTrustedClientCertificates(_ name: String?, _ trusted: String, _ refusal: String?) throws
+  {
     let server = try makeServer {
       $0.trusted = try file(trusted)
       $0.verifies = true
@@ -142,7 +143,7 @@ private func isStill(_ endpoint: TLSEndpoint) -> Bool { if case nil = endpoint.l
   }
 
   @Test("Revoked certificates, also those above, and names that are not allowed")
-  func rules() throws {
+  func revokedCertificatesAndDisallowedNamesAreRejected() throws {
     func refusal(_ name: String, _ adjust: (inout TLSOptions) throws -> Void) throws -> (String?, String?) {
       let server = try makeServer {
         $0.trusted = try file("ca.pem")
@@ -167,7 +168,7 @@ private func isStill(_ endpoint: TLSEndpoint) -> Bool { if case nil = endpoint.l
   }
 
   @Test("A client that is told whom to reach takes nobody else")
-  func servers() throws {
+  func theClientVerifiesTheServersNameAndCA() throws {
     func refusal(_ server: String, _ name: String = "localhost", _ trusted: String = "ca.pem") throws -> String? {
       var pair = try Pair(try makeClient { $0.trusted = try file(trusted) }, try makeServer(server), name: name)
       pair.run()
@@ -185,7 +186,7 @@ private func isStill(_ endpoint: TLSEndpoint) -> Bool { if case nil = endpoint.l
   }
 
   @Test("No common version, cipher suite or protocol")
-  func nothingInCommon() throws {
+  func aHandshakeFailsWithoutACommonVersionCipherOrProtocol() throws {
     func refusal(
       _ client: TLSPolicy, _ server: TLSPolicy, offers: [String] = ["h2"]
     ) throws -> (String?, String?) {
@@ -207,7 +208,7 @@ private func isStill(_ endpoint: TLSEndpoint) -> Bool { if case nil = endpoint.l
   }
 
   @Test("Garbage in place of anything is a failure, and nothing else")
-  func garbage() throws {
+  func corruptHandshakeBytesFailWithoutATrap() throws {
     var random = SeededGenerator(5)
     let (client, server) = (
       try makeClient("alice"),
@@ -235,7 +236,7 @@ private func isStill(_ endpoint: TLSEndpoint) -> Bool { if case nil = endpoint.l
   }
 
   @Test("Files that can't be used are named, with the reason")
-  func badFiles() throws {
+  func unusableFilesAreReportedWithTheReason() throws {
     let folder = try TemporaryDirectory()
     func refusal(_ adjust: (inout TLSOptions) throws -> Void) -> String? {
       do { _ = try makeServer("server", adjust) } catch let error as TLSFileError { return error.description } catch {
@@ -263,7 +264,7 @@ private func isStill(_ endpoint: TLSEndpoint) -> Bool { if case nil = endpoint.l
   }
 
   @Test("Changed files make a new policy when they fit; until then the old one stays")
-  func reload() throws {
+  func certificatesReloadOnlyOnceTheKeyMatches() throws {
     let folder = try TemporaryDirectory()
     func put(_ name: String, _ ending: String) throws {
       let text = try String(contentsOfFile: try Certificates.path("\(name).\(ending)"), encoding: .utf8)
@@ -280,7 +281,7 @@ private func isStill(_ endpoint: TLSEndpoint) -> Bool { if case nil = endpoint.l
     let first = try #require(endpoint.policy)
     #expect(isStill(endpoint))
     try put("second-server", "pem")
-    // Not still yet, then without its key.
+    // The first check sees a file that has just changed. The second finds that the key does not match.
     #expect(isStill(endpoint))
     guard case .failed(let error) = endpoint.look() else { return #expect(Bool(false), "taken without its key") }
     #expect(error.reason.contains("does not match") && endpoint.policy === first && isStill(endpoint))
@@ -291,7 +292,7 @@ private func isStill(_ endpoint: TLSEndpoint) -> Bool { if case nil = endpoint.l
   }
 
   @Test("Certificates that a server makes are used again, and are for its hosts")
-  func selfSigned() throws {
+  func selfSignedCertificatesAreReusedAndCoverTheirHosts() throws {
     let folder = try TemporaryDirectory()
     func files(years: Int = 1) throws -> TLSPolicy {
       let made = try SelfSigned.files(

@@ -1,4 +1,4 @@
-// The server's command line, variables and configuration file, read as etcd reads them.
+// The server's flags, environment variables and configuration file are parsed as in etcd.
 import Foundation
 import NeedletailMember
 import NeedletailServer
@@ -33,7 +33,7 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
 }
 
 @Suite struct ServerFlagTests {
-  @Test func spellings() throws {
+  @Test func goFlagSyntaxAndAliasesAreAccepted() throws {
     for words in [
       ["--name", "x", "--pre-vote"], ["-name=x", "-pre-vote=true"], ["--name=x", "--pre-vote=1"],
       ["--name", "y", "--name", "x", "--pre-vote", "--"],
@@ -44,11 +44,11 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
       #expect(values["name"] == "x" && values.isOn("pre-vote"), "\(words)")
     }
     #expect(try given("--data-dir=")["data-dir"] == nil && given("--wal-dir=")["wal-dir"] == "")
-    // Names of other releases are the same flag.
+    // A flag's name in another etcd release is an alias.
     #expect(try given("--experimental-warning-apply-duration", "3ms")["warning-apply-duration"] == "3ms")
   }
 
-  @Test func misuseIsRefusedInGoWords() {
+  @Test func invalidFlagsAreRejectedWithGosMessages() {
     for (error, text) in [
       (refusal("--bogus-thing-nobody-has"), "flag provided but not defined: -bogus-thing-nobody-has"),
       (refusal("--data-dri", "x"), "flag provided but not defined: -data-dri; did you mean --data-dir?"),
@@ -69,7 +69,7 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
     #expect(variable?.description.contains("\"abc\" for ETCD_MAX_TXN_OPS") == true && variable?.status == 1)
   }
 
-  @Test func gRPCsLimits() throws {
+  @Test func grpcFlagsSetTheHTTP2Limits() throws {
     func limits(_ words: String...) throws -> HTTP2Limits {
       try Configuration(
         FlagValues(words, environment: [:], table: .server) { (_) throws(FlagError) in try ConfigFile([]) }
@@ -87,7 +87,7 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
     #expect(try limits("--grpc-keepalive-interval=0").keepAlive_ms > 1 << 39)
   }
 
-  @Test func whatCannotBeKeptIsRefused() {
+  @Test func unsupportedOrInvalidSettingsAreRejected() {
     for (words, part) in [
       (["--initial-cluster", "a=http://x:2380,b=http://x:2380"], "duplicate url"),
       (["--listen-peer-urls", "name"], "neither http"),
@@ -105,7 +105,7 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
     }
   }
 
-  @Test func certificatesAreAskedForWhereTheyCount() throws {
+  @Test func clientTLSFlagsAreValidatedAgainstTheListenURLs() throws {
     let https = ["--listen-client-urls", "https://127.0.0.1:1"]
     let pair = ["--cert-file", "c", "--key-file", "k"]
     for (words, part) in [
@@ -130,11 +130,11 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
         FlagValues(words, environment: [:], table: .server) { (_) throws(FlagError) in try ConfigFile([]) }
       ).security
     }
-    // Without a URL for it, TLS promises nothing.
+    // Without an https URL, the TLS flags have no effect.
     let plain = try security(pair + ["--client-cert-auth", "--auto-tls"])
     #expect(plain.options == nil && plain.warnings.count == 4)
     #expect(try security(https + pair).options?.verifies == false)
-    // The file alone asks for certificates, as etcd's does.
+    // As in etcd, a trusted CA file by itself requires client certificates.
     #expect(try security(https + pair + ["--trusted-ca-file", "a"]).options?.verifies == true)
     let both = try security(
       [
@@ -146,7 +146,7 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
     #expect(try security(https + ["--auto-tls"]).isAutomatic)
   }
 
-  @Test func membersHaveCertificatesWhereTheirURLsSaySo() throws {
+  @Test func peerTLSFlagsAreValidatedAgainstThePeerURLs() throws {
     let https = ["--listen-peer-urls", "https://127.0.0.1:1"]
     let pair = ["--peer-cert-file", "c", "--peer-key-file", "k"]
     let trusted = pair + ["--peer-trusted-ca-file", "a"]
@@ -183,8 +183,8 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
     #expect(automatic.isAutomatic && automatic.sides?.dialling.verifies == false && automatic.warnings.count == 1)
   }
 
-  /// `ask` answers as a name server does.
-  @Test func aDomainNamesTheFounders() throws {
+  /// `ask` responds as a DNS server does.
+  @Test func srvRecordsSupplyTheInitialMembers() throws {
     @Sendable func number(_ value: Int) -> [UInt8] { [UInt8(value >> 8), UInt8(value & 255)] }
     @Sendable func name(_ text: String) -> [UInt8] {
       text.split(separator: ".").flatMap { [UInt8($0.utf8.count)] + Array($0.utf8) } + [0]
@@ -213,7 +213,7 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
     #expect(throws: JoinError.self) { try discovery.initialMembers(plan) }
   }
 
-  @Test func variablesGiveWayToFlags() throws {
+  @Test func flagsOverrideEnvironmentVariables() throws {
     let values = try given(
       "--name", "flag",
       environment: [
@@ -226,7 +226,7 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
     #expect(values.warnings.last?.message.contains("shadowed by corresponding flag") == true)
   }
 
-  @Test func onlyWhatDiffersFromTheStandardIsWarnedOf() throws {
+  @Test func ignoredFlagsWarnOnlyForNonDefaultValues() throws {
     let silent = try given(
       "--initial-cluster-state", "new", "--strict-reconfig-check=true", "--max-wals=0x5", "--auth-token=simple")
     #expect(silent.warnings.isEmpty)
@@ -234,7 +234,7 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
     #expect(Set(loud.warnings.map(\.name)) == ["--unsafe-no-fsync", "--max-wals"])
   }
 
-  @Test func theFileStandsForAll() throws {
+  @Test func theConfigFileReplacesFlagsAndEnvironmentVariables() throws {
     let file = """
       # etcd's sample, in part
       name: 'from-file'
@@ -264,7 +264,7 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
     #expect(variable["name"] == "from-file" && variable.configFile == "f")
   }
 
-  @Test func switchesOfTheFileAreYAMLs() throws {
+  @Test func onlyTheConfigFileAcceptsYAMLBooleans() throws {
     let spellings = [true: ["true", "yes", "Yes", "on", "ON", "y"], false: ["false", "no", "NO", "off", "n"]]
     for (isOn, words) in spellings {
       for word in words {
@@ -284,7 +284,7 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
     #expect(aliased == plain)
   }
 
-  @Test func brokenFilesAreRefused() {
+  @Test func malformedConfigFilesAreRejected() {
     for (text, part) in [
       ("a: [1", "yaml: line"), ("- a", "no mapping"),
       ("a: 1\nb: *x", "line 2: alias *x has no anchor"), ("? [a]\n: 1", "a name is expected"), ("\u{1}", "yaml"),
@@ -301,7 +301,7 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
     #expect((try? ConfigFile(Array("---\n".utf8)))?.settings.isEmpty == true)
   }
 
-  @Test func durationsAsGoWritesThem() {
+  @Test func durationsAreParsedAsInGo() {
     for (text, nanoseconds) in [
       ("0", 0), ("300ms", 300_000_000), ("1h30m", 5_400_000_000_000), ("1.5s", 1_500_000_000), ("-2us", -2_000),
       ("10µs", 10_000), ("1ns", 1), (".5s", 500_000_000),
@@ -312,7 +312,7 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
     #expect(GoDuration("1ns")?.milliseconds == 1)
   }
 
-  @Test func integersAsGoReadsThem() {
+  @Test func integersAreParsedAsInGo() {
     for (text, number) in [
       ("0x10", 16), ("0x0b1", 177), ("0b101", 5), ("-0o17", -15), ("1_000", 1_000), ("+7", 7),
       ("9223372036854775807", .max), ("-9223372036854775808", .min), ("-0x8000000000000000", .min),
@@ -322,7 +322,7 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
     }
   }
 
-  @Test func standardsAreWhatTheFlagsTake() {
+  @Test func everyFlagHasAValidDefaultAUniqueNameAndHelp() {
     for flag in FlagTable.server.flags where flag.kind != .text && !flag.standard.contains(" ") {
       #expect(flag.takes(flag.standard) && flag.isDefaultValue(flag.standard), "\(flag.name)")
     }
@@ -331,7 +331,7 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
     for flag in FlagTable.server.flags { #expect(FlagTable.server.help.contains("--\(flag.name) '")) }
   }
 
-  @Test func versionsForScripts() {
+  @Test func theFirstVersionLineDependsOnTheBinaryName() {
     let own = Versions.text(startedAs: "/usr/bin/needletail").split(separator: "\n")
     let etcd = Versions.text(startedAs: "/usr/bin/etcd").split(separator: "\n")
     #expect(own.first == "Needletail Version: \(Version.program)")

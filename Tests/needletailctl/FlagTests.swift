@@ -1,4 +1,4 @@
-// Command lines as etcdctl takes them.
+// Command lines are parsed as in etcdctl.
 
 import NeedletailClient
 import Testing
@@ -25,7 +25,7 @@ private func message(_ body: () throws(Failure) -> Void) -> String? {
 }
 
 @Suite struct FlagTests {
-  @Test func placesAndSpellings() throws {
+  @Test func flagsAreAcceptedInAnyPositionAndSyntax() throws {
     for words in [
       ["get", "k", "-w", "json", "--limit", "5", "--prefix"], ["-w", "json", "get", "--limit=5", "k", "--prefix=true"],
       ["--write-out=json", "get", "--prefix", "k", "--limit", "5"], ["get", "-wjson", "--limit=5", "--prefix=1", "k"],
@@ -41,7 +41,7 @@ private func message(_ body: () throws(Failure) -> Void) -> String? {
     }
   }
 
-  @Test func dashesAndBytes() throws {
+  @Test func argumentsMayBeDashesOrArbitraryBytes() throws {
     let line = try parse("put", "k", "--", "-v", "--prev-kv").1
     #expect(line.arguments == ["k", "-v", "--prev-kv"].map { Array($0.utf8) })
     #expect(try parse("put", "-", "").1.arguments == [[0x2D], []])
@@ -50,7 +50,7 @@ private func message(_ body: () throws(Failure) -> Void) -> String? {
     #expect(try command.parse(rest).arguments == [bytes])
   }
 
-  @Test func twoWordCommands() throws {
+  @Test func twoWordCommandsAreFoundAmongFlags() throws {
     #expect(try parse("endpoint", "status").0.name == "endpoint status")
     #expect(try parse("--endpoints", "a:1", "endpoint", "-w", "json", "health").1.text("endpoints") == "a:1")
     #expect(try Command.find([Array("endpoint".utf8)]) == nil)
@@ -59,7 +59,7 @@ private func message(_ body: () throws(Failure) -> Void) -> String? {
       message { () throws(Failure) in _ = try parse("bogus") } == "unknown command \"bogus\" for \"needletailctl\"")
   }
 
-  @Test func abbreviations() throws {
+  @Test func onlyUnambiguousCommandPrefixesAreAccepted() throws {
     for (words, name) in [
       (["ver"], "version"), (["compact"], "compaction"), (["le", "li"], "lease list"), (["lo"], "lock"),
       (["loa"], "load"),
@@ -75,7 +75,7 @@ private func message(_ body: () throws(Failure) -> Void) -> String? {
     #expect(help.0.name == "get" && help.1.isOn("help"))
   }
 
-  @Test func refusals() {
+  @Test func invalidFlagsAreRejectedWithTheReason() {
     func why(_ body: () throws(Failure) -> Void) -> String { message(body) ?? "taken" }
     #expect(why { () throws(Failure) in _ = try parse("get", "--bogus") } == "unknown flag: --bogus")
     #expect(why { () throws(Failure) in _ = try parse("get", "-x") } == "unknown shorthand flag: 'x' in -x")
@@ -112,7 +112,7 @@ private func message(_ body: () throws(Failure) -> Void) -> String? {
     }
   }
 
-  @Test func getRequests() throws {
+  @Test func getFlagsBuildTheRangeRequestOrAreRejected() throws {
     func request(_ words: String...) throws(Failure) -> RangeRequest {
       guard let (command, rest) = try Command.find((["get"] + words).map { Array($0.utf8) }) else {
         throw .message("help")

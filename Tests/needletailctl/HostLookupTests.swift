@@ -4,14 +4,14 @@ import Testing
 @testable import NeedletailNames
 
 @Suite struct HostLookupTests {
-  @Test func hostsFileHasSeveralNames() {
+  @Test func aHostsFileYieldsEveryNameOfAnAddress() {
     let file = Array("10.0.0.1 a b # c\n#10.0.0.1 d\n10.0.0.10 e\n\n 10.0.0.1\tf\r\n0:0::1 g\nnonsense h".utf8)
     #expect(HostLookup.names(of: "10.0.0.1", inHostsFile: file) == ["a", "b", "f"])
     #expect(HostLookup.names(of: "::1", inHostsFile: file) == ["g"])
     #expect(HostLookup.names(of: "nonsense", inHostsFile: file).isEmpty)
   }
 
-  @Test func reverseNames() {
+  @Test func reverseLookupNamesUseTheArpaDomains() {
     #expect(HostLookup.reverseName("192.0.2.10") == "10.2.0.192.in-addr.arpa.")
     let zeros = String(repeating: "0.", count: 22)
     #expect(HostLookup.reverseName("2001:db8::1f%eth0") == "f.1.\(zeros)8.b.d.0.1.0.0.2.ip6.arpa.")

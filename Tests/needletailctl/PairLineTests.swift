@@ -1,4 +1,4 @@
-// Lines of pairs: what is taken, what is refused, and that what is written is read back.
+// JSON lines of key-value pairs: valid input, invalid input and round trips.
 
 import NeedletailTransport
 import TestSupport
@@ -29,7 +29,7 @@ private func write(_ key: [UInt8], _ value: [UInt8]) -> [UInt8] {
 }
 
 @Suite struct PairLineTests {
-  @Test func taken() throws {
+  @Test func validJSONLinesAreParsed() throws {
     let lines: [(String, String, String)] = [
       (#"{"key": "a", "value": "b"}"#, "a", "b"),
       (#"{"key":"a","value":"b"}"#, "a", "b"),
@@ -57,7 +57,7 @@ private func write(_ key: [UInt8], _ value: [UInt8]) -> [UInt8] {
     #"{"key64": "YQ=", "value": "b"}"#, "{\"key\": \"a\u{1}\", \"value\": \"b\"}", "{'key': 'a'}",
     "\u{FEFF}{\"key\": \"a\", \"value\": \"b\"}",
   ])
-  func refused(_ line: String) {
+  func invalidJSONLinesAreRejectedWithAColumn(_ line: String) {
     do {
       let pair = try read(line)
       Issue.record("\(line) was read as \(pair)")
@@ -66,7 +66,7 @@ private func write(_ key: [UInt8], _ value: [UInt8]) -> [UInt8] {
     }
   }
 
-  @Test func errorsNameTheirPlace() {
+  @Test func errorsNameTheirColumn() {
     #expect(throws: PairLineError(why: "expected a string", column: 21)) { try read(#"{"key":"a","value": 1}"#) }
     #expect(throws: PairLineError(why: "unknown member \"x\"", column: 2)) { try read(#"{"x":"a"}"#) }
     #expect(throws: PairLineError(why: "line is not UTF-8", column: 1)) {
@@ -74,18 +74,18 @@ private func write(_ key: [UInt8], _ value: [UInt8]) -> [UInt8] {
     }
   }
 
-  @Test func everyCutIsRefused() {
+  @Test func everyTruncatedLineIsRejected() {
     let line = Array(#"{"key": "a\u00fcb\n", "value64": "Yg=="}"#.utf8)
     #expect(throws: Never.self) { try read(line) }
     for size in 0..<line.count { #expect(throws: PairLineError.self) { try read(Array(line[..<size])) } }
   }
 
-  @Test func writtenForms() {
+  @Test func textIsWrittenAsStringsAndBinaryAsBase64() {
     #expect(write(Array("a".utf8), Array("x\ny".utf8)) == Array((#"{"key": "a", "value": "x\ny"}"# + "\n").utf8))
     #expect(write(Array("a".utf8), [0xFF]) == Array((#"{"key64": "YQ==", "value64": "/w=="}"# + "\n").utf8))
   }
 
-  @Test(arguments: seeds(3)) func roundTrips(seed: UInt64) throws {
+  @Test(arguments: seeds(3)) func randomKeyValuePairsRoundTrip(seed: UInt64) throws {
     var state = seed
     func next(_ bound: Int) -> Int {
       state = state &* 6_364_136_223_846_793_005 &+ 1_442_695_040_888_963_407

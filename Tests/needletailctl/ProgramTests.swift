@@ -1,5 +1,5 @@
-// The program as a user runs it, against a small server: standard output, standard error, exit status. Expected texts are
-// etcdctl 3.4.23's for the same calls.
+// Runs the binary against a fake server, and checks standard output, standard error and the exit status. The expected
+// texts are those of etcdctl 3.4.23 for the same calls.
 
 import FakeServer
 import Foundation
@@ -14,7 +14,7 @@ struct Outcome {
   let errors: String
 }
 
-/// The program beside the tests' own.
+/// The path of the binary, which is in the test binary's directory.
 var programPath: String {
   let folder = URL(fileURLWithPath: CommandLine.arguments[0]).deletingLastPathComponent().path
   let candidates = [folder, Bundle.main.bundlePath]
@@ -54,7 +54,7 @@ func run(_ server: FakeServer?, _ arguments: String..., input: String = "") thro
 
 let headerJSON = #""header":{"cluster_id":193,"member_id":17,"revision":"#
 
-/// Counts on the server's thread alone.
+/// Only the server's thread uses it.
 private final class Counter: @unchecked Sendable {
   private var count = 0
 
@@ -65,7 +65,7 @@ private final class Counter: @unchecked Sendable {
 }
 
 @Suite(.serialized) struct ProgramTests {
-  @Test func putGetDelete() throws {
+  @Test func putGetAndDelPrintEtcdctlsOutput() throws {
     let server = try FakeServer()
     defer { server.stop() }
     #expect(try run(server, "put", "foo", "bar").output == "OK\n")
@@ -84,7 +84,7 @@ private final class Counter: @unchecked Sendable {
     #expect(try run(server, "del", "", "--prefix").output == "1\n")
   }
 
-  @Test func json() throws {
+  @Test func jsonOutputMatchesEtcdctls() throws {
     let server = try FakeServer()
     defer { server.stop() }
     #expect(
@@ -114,7 +114,7 @@ private final class Counter: @unchecked Sendable {
         + #""prev_kvs":[{"key":"Zm9v","create_revision":2,"mod_revision":3,"version":2,"value":"YmF6"}]}"# + "\n")
   }
 
-  @Test func fields() throws {
+  @Test func fieldsOutputMatchesEtcdctls() throws {
     let server = try FakeServer()
     defer { server.stop() }
     let header = "\"ClusterID\" : 193\n\"MemberID\" : 17\n\"Revision\" : 2\n\"RaftTerm\" : 2\n"
@@ -130,7 +130,7 @@ private final class Counter: @unchecked Sendable {
         + "\"PrevVersion\" : 1\n\"PrevValue\" : \"a\\nb\"\n\"PrevLease\" : 0\n")
   }
 
-  @Test func table() throws {
+  @Test func tableOutputIsSupportedForGetAndRejectedForPut() throws {
     let server = try FakeServer()
     defer { server.stop() }
     _ = try run(server, "put", "foo", "a\nb")
@@ -148,7 +148,7 @@ private final class Counter: @unchecked Sendable {
     #expect(server.contents[Array("foo".utf8)]?.value == Array("a\nb".utf8))
   }
 
-  @Test func endpoints() throws {
+  @Test func endpointStatusPrintsEachFormatAndHealthReportsAlarms() throws {
     let server = try FakeServer()
     defer { server.stop() }
     let name = server.endpoint.text
@@ -168,7 +168,7 @@ private final class Counter: @unchecked Sendable {
     #expect(ill.errors.contains("\(name) is unhealthy: failed to commit proposal: Active Alarm(s): NOSPACE"))
   }
 
-  @Test func healthOfEndpoints() throws {
+  @Test func endpointHealthReportsAHealthyEndpoint() throws {
     let server = try FakeServer(alarms: [])
     defer { server.stop() }
     let name = server.endpoint.text
@@ -180,7 +180,7 @@ private final class Counter: @unchecked Sendable {
     #expect(json.hasPrefix("[{\"endpoint\":\"\(name)\",\"health\":true,\"took\":\"") && json.hasSuffix("s\"}]\n"))
   }
 
-  @Test func hashesOfEndpoints() throws {
+  @Test func endpointHashKVPrintsEachFormatAndReportsErrors() throws {
     let server = try FakeServer()
     defer { server.stop() }
     let name = server.endpoint.text
@@ -210,7 +210,7 @@ private final class Counter: @unchecked Sendable {
     #expect(refused.errors == "Failed to get the hash of endpoint \(name) (\(future))\nError: \(future)\n")
   }
 
-  @Test func checks() throws {
+  @Test func checkFailsOnAnUnknownLoadAUsedPrefixOrMissingMetrics() throws {
     let server = try FakeServer()
     defer { server.stop() }
     for word in ["perf", "datascale"] {
@@ -221,14 +221,14 @@ private final class Counter: @unchecked Sendable {
       let words = "prefix \"/used/\" has keys. Delete with `needletailctl del --prefix /used/` first"
       #expect(used.status == 1 && used.errors == "Error: \(words)\n")
     }
-    // It has no metrics.
+    // The fake server has no metrics.
     let blind = try run(server, "check", "datascale")
     #expect(blind.status == 1)
     #expect(
       blind.output == "FAIL: Could not read process_resident_memory_bytes before the put operations.\n")
   }
 
-  @Test func alarms() throws {
+  @Test func alarmListAndDisarmPrintEtcdctlsOutput() throws {
     let server = try FakeServer()
     defer { server.stop() }
     let lines = "memberID:17 alarm:NOSPACE \nmemberID:5 alarm:CORRUPT \n"
@@ -249,7 +249,7 @@ private final class Counter: @unchecked Sendable {
     }
   }
 
-  @Test func deadEndpoints() throws {
+  @Test func anUnreachableEndpointIsReportedAndOthersAreUsed() throws {
     let (alive, dead) = (try FakeServer(alarms: []), try FakeServer())
     defer { alive.stop() }
     dead.stop()
@@ -262,13 +262,13 @@ private final class Counter: @unchecked Sendable {
     let status = try run(nil, ["endpoint", "status"] + both)
     #expect(status.status == 1 && status.output.hasPrefix("\(alive.endpoint), 11,"))
     #expect(status.errors.hasPrefix("Failed to get the status of endpoint \(dead.endpoint) ("))
-    // One that lives is enough for the others.
+    // Other commands need only one live endpoint.
     #expect(try run(nil, ["put", "a", "b"] + both).output == "OK\n")
     let lost = try run(nil, ["get", "a", "--endpoints", dead.endpoint.text, "--dial-timeout", "100ms"])
     #expect(lost.status == 2 && lost.errors.contains("connection refused") && lost.output.isEmpty)
   }
 
-  @Test func errorsAndEnvironment() throws {
+  @Test func errorsExitWithOneAndFlagsOverrideTheEnvironment() throws {
     let server = try FakeServer()
     defer { server.stop() }
     let empty = try run(server, "get", "")
@@ -283,11 +283,11 @@ private final class Counter: @unchecked Sendable {
     let environment = ["ETCDCTL_ENDPOINTS": "http://\(server.endpoint)", "ETCDCTL_WRITE_OUT": "json"]
     let seen = try run(nil, ["get", "a"], environment: environment)
     #expect(seen.output == "{\(headerJSON)1,\"raft_term\":2}}\n")
-    // A flag counts more than the environment.
+    // A flag overrides an environment variable.
     #expect(try run(nil, ["get", "a", "-w", "simple"], environment: environment).output == "")
   }
 
-  @Test func loadAndDump() throws {
+  @Test func dumpReproducesTheInputOfLoad() throws {
     let server = try FakeServer()
     defer { server.stop() }
     server.onRequest { $0.method == .put ? .reverse(count: 50) : .serve }
@@ -300,7 +300,7 @@ private final class Counter: @unchecked Sendable {
     #expect(try run(server, "load", "-", input: binary).output == "loaded 1\n")
     let dump = try run(server, "dump")
     #expect(dump.output == input + binary + "\n")
-    // One question for the revision, and one for everything.
+    // The dump sends one request for the revision and one for all keys.
     #expect(
       server.received.filter { $0.method == .range || $0.method == .rangeStream }.map(\.method) == [
         .range, .rangeStream,
@@ -308,8 +308,8 @@ private final class Counter: @unchecked Sendable {
     #expect(try run(server, "dump", "--prefix", "k/19").output == lines[900...].joined(separator: "\n") + "\n")
   }
 
-  /// A large get and a dump go on over a lost connection, where they were.
-  @Test func readingGoesOnWhereItWas() throws {
+  /// A large get, like a dump, resumes after a lost connection.
+  @Test func aRangeGetIsRetriedAfterALostConnection() throws {
     let server = try FakeServer()
     defer { server.stop() }
     for i in 0..<9 { _ = try run(server, "put", "k\(i)", "v\(i)") }
@@ -324,12 +324,12 @@ private final class Counter: @unchecked Sendable {
     let refused = try run(server, "get", "k", "--prefix", "--rev", "99")
     #expect(
       refused.status == 1 && refused.errors == "Error: etcdserver: mvcc: required revision is a future revision\n")
-    // Down from the end, and one that ends before it begins.
+    // A descending range, and a range whose end precedes its start.
     #expect(try run(server, "get", "k7", "k9", "--order", "DESCEND").output == "k8\nv8\nk7\nv7\n")
     #expect(try run(server, "get", "k9", "k7").output == "")
   }
 
-  @Test func members() throws {
+  @Test func memberCommandsPrintEtcdctlsOutputAndErrors() throws {
     let server = try FakeServer()
     defer { server.stop() }
     let header = #""header":{"cluster_id":193,"member_id":17,"raft_term":2}"#
@@ -382,37 +382,37 @@ private final class Counter: @unchecked Sendable {
       (["move-leader", "zz"], bad), (["move-leader", "5"], "etcdserver: bad leader transferee"),
     ] {
       let refused = try run(server, line)
-      // What the server refuses is a failure like others.
+      // A server's rejection exits with the general failure status.
       let status: Int32 = why.hasPrefix("etcdserver") ? 1 : 128
       #expect(refused.status == status && refused.errors == "Error: \(why)\n", "\(line)")
     }
     #expect(try run(server, "defrag").output == "Finished defragmenting etcd member[\(server.endpoint.text)]\n")
-    // A socket of the test's own: anybody may serve on a port.
+    // Uses a private socket path, because any process could be listening on a port.
     let socket = "unix:\(try TemporaryDirectory().path)/gone"
     server.advertise(socket)
     let gone = try run(server, "defrag", "--cluster", "--dial-timeout=2s", "--command-timeout=4s")
     #expect(gone.status == 1 && gone.errors.hasPrefix("Failed to defragment etcd member[\(socket)] ("))
   }
 
-  @Test func loadThatFails() throws {
+  @Test func aFailedLoadReportsWhereToResume() throws {
     let server = try FakeServer()
     defer { server.stop() }
     let lines = (0..<100).map { #"{"key": "k\#($0)", "value": "v"}"# }
-    // A broken line: everything before it is stored.
+    // All lines before a malformed line are stored.
     let broken = try run(server, "load", "-", input: (lines[..<40] + ["{oops"] + lines[40...]).joined(separator: "\n"))
     #expect(broken.status == 1 && broken.output == "loaded 40\n" && server.contents.count == 40)
     #expect(broken.errors.contains("standard input, line 41: expected a string at byte 2"))
     #expect(broken.errors.contains("resume with --skip 40"))
-    // Going on where it ended.
+    // Resumes where the load stopped.
     let rest = try run(server, "load", "-", "--skip", "40", input: lines.joined(separator: "\n"))
     #expect(rest.status == 0 && rest.output == "loaded 100\n" && server.contents.count == 100)
     #expect(server.received.filter { $0.method == .put }.count == 100)
-    // The server goes away in the middle.
+    // The server disconnects during the load.
     server.onRequest { $0.key == Array("k70".utf8) ? .hangUp : .serve }
     let cut = try run(server, "load", "-", input: lines.joined(separator: "\n"))
     #expect(cut.status == 1 && cut.output == "loaded 70\n")
     #expect(cut.errors.contains("resume with --skip 70"))
-    // The server refuses one line.
+    // The server rejects one line.
     server.onRequest { $0.key == Array("k7".utf8) ? .fail(.resourceExhausted, "no room") : .serve }
     let refused = try run(server, "load", "-", input: lines.joined(separator: "\n"))
     #expect(refused.status == 1 && refused.output == "loaded 7\n")
@@ -423,7 +423,7 @@ private final class Counter: @unchecked Sendable {
     #expect(short.status == 1 && short.errors.contains("has only 1 lines, but --skip is 5"))
   }
 
-  @Test func filesAsPeopleSaveThem() throws {
+  @Test func loadAcceptsABOMBlankLinesAndCRLF() throws {
     let server = try FakeServer()
     defer { server.stop() }
     let lines = [#"{"key": "a", "value": "1"}"#, #"{"key": "b", "value": "2"}"#, #"{"key": "c", "value": "3"}"#]
@@ -447,8 +447,8 @@ private final class Counter: @unchecked Sendable {
     #expect(wide.status == 3 && wide.errors.contains("is UTF-16: save it as UTF-8"))
   }
 
-  /// A command in front of the pipe that failed must not wipe out the value.
-  @Test func emptyInputIsNoValue() throws {
+  /// A failed command earlier in the pipeline must not erase the value.
+  @Test func putRejectsEmptyStandardInput() throws {
     let server = try FakeServer()
     defer { server.stop() }
     _ = try run(server, "put", "a", "1")
@@ -458,7 +458,7 @@ private final class Counter: @unchecked Sendable {
     #expect(try run(server, "put", "a", "").output == "OK\n")
   }
 
-  @Test func timesThatAreOver() throws {
+  @Test func anExpiredCommandTimeoutReportsDeadlineExceeded() throws {
     let server = try FakeServer()
     defer { server.stop() }
     for time in ["0s", "1ns", "1us"] {
@@ -467,7 +467,7 @@ private final class Counter: @unchecked Sendable {
     }
   }
 
-  @Test func snapshotsReplaceOnlyFiles() throws {
+  @Test func snapshotSaveReplacesOnlyRegularFiles() throws {
     let server = try FakeServer()
     defer { server.stop() }
     let folder = try TemporaryDirectory()
@@ -481,7 +481,7 @@ private final class Counter: @unchecked Sendable {
     #expect(server.received.isEmpty)
   }
 
-  @Test func messagesAsTheyCame() throws {
+  @Test func protobufOutputPrintsTheEncodedResponse() throws {
     let server = try FakeServer()
     defer { server.stop() }
     _ = try run(server, "put", "foo", "bar")
@@ -490,7 +490,7 @@ private final class Counter: @unchecked Sendable {
     #expect(try run(server, "endpoint", "health", "-w", "protobuf").status == 4)
   }
 
-  @Test func whichWatchToCancel() throws {
+  @Test func cancellingAnUnknownWatchIsAnError() throws {
     let server = try FakeServer()
     defer { server.stop() }
     for number in ["-9223372036854775808", "0", "1", "9223372036854775807", "x"] {

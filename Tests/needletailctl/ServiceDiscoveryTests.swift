@@ -1,4 +1,4 @@
-// Servers that a domain names: what a name server says, whole, cut and changed.
+// DNS SRV discovery, with intact, truncated and corrupted responses.
 
 import Glibc
 import NeedletailNames
@@ -14,7 +14,7 @@ private func name(_ text: String) -> [UInt8] {
   text.split(separator: ".").flatMap { [UInt8($0.utf8.count)] + Array($0.utf8) } + [0]
 }
 
-/// An answer with the servers; their names end with what the question has.
+/// A DNS response to `question` that lists the servers.
 private func answer(to question: [UInt8], _ servers: [(priority: Int, port: Int, host: String)]) -> [UInt8] {
   var message = number(7) + number(0x8180) + number(1) + number(servers.count) + number(0) + number(0)
   message += question + number(33) + number(1)
@@ -29,7 +29,7 @@ private func answer(to question: [UInt8], _ servers: [(priority: Int, port: Int,
 @Suite struct ServiceDiscoveryTests {
   private let question = name("_etcd-client._tcp.example.test")
 
-  @Test func answers() {
+  @Test func srvResponsesAreSortedByPriorityAndMalformedOnesRejected() {
     let message = answer(to: question, [(20, 2380, "b.example.test"), (10, 2379, "a.example.test")])
     let servers = ServiceRecords.servers(in: message)
     #expect(servers?.map(\.host) == ["a.example.test", "b.example.test"] && servers?.map(\.port) == [2379, 2380])
@@ -37,7 +37,7 @@ private func answer(to question: [UInt8], _ servers: [(priority: Int, port: Int,
     for count in 1..<message.count {
       #expect(ServiceRecords.servers(in: Array(message[..<count])) == nil, "cut at \(count)")
     }
-    // A name that stands in itself.
+    // A compression pointer that points to itself.
     var loop = answer(to: question, [])
     loop[12...13] = [0xc0, 12]
     #expect(ServiceRecords.servers(in: loop) == nil)
@@ -49,7 +49,7 @@ private func answer(to question: [UInt8], _ servers: [(priority: Int, port: Int,
     }
   }
 
-  @Test func endpoints() throws {
+  @Test func discoveryQueriesTheTLSAndPlaintextServices() throws {
     var asked: [String] = []
     let found = try ServiceDiscovery.endpoints(of: "example.test", suffix: "blue") { name in
       asked.append(name)
@@ -65,8 +65,8 @@ private func answer(to question: [UInt8], _ servers: [(priority: Int, port: Int,
     }
   }
 
-  /// A name server of this test's own.
-  @Test func questions() throws {
+  /// The test runs its own DNS server.
+  @Test func anSRVQueryOverUDPReturnsTheServersRecords() throws {
     let server = socket(AF_INET, Int32(SOCK_DGRAM.rawValue), 0)
     defer { close(server) }
     var address = sockaddr_in()

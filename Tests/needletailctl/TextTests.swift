@@ -1,4 +1,4 @@
-// Forms of bytes, sizes, durations and tables: what Go and etcdctl 3.4.23 print for the same.
+// Formatting of bytes, sizes, durations and tables. The expected texts are those of Go and etcdctl 3.4.23.
 
 import NeedletailTransport
 import NeedletailSnapshot
@@ -15,7 +15,7 @@ private func text(_ body: (inout OutBuffer) -> Void) -> String {
 }
 
 @Suite struct TextTests {
-  @Test func durations() {
+  @Test func durationsAreFormattedAsInGo() {
     #expect(DurationText.format(.nanoseconds(2_916_810)) == "2.91681ms")
     #expect(DurationText.format(.nanoseconds(1_001_346_894)) == "1.001346894s")
     #expect(DurationText.format(.nanoseconds(873_845)) == "873.845µs")
@@ -29,7 +29,7 @@ private func text(_ body: (inout OutBuffer) -> Void) -> String {
     #expect(DurationText.format(.milliseconds(61_500)) == "1m1.5s")
   }
 
-  @Test func durationsRead() {
+  @Test func goDurationsAreParsedAndInvalidOnesRejected() {
     func parse(_ text: String) -> Duration? { DurationText.parse(Array(text.utf8)) }
     #expect(parse("5s") == .seconds(5))
     #expect(parse("500ms") == .milliseconds(500))
@@ -43,7 +43,7 @@ private func text(_ body: (inout OutBuffer) -> Void) -> String {
     }
   }
 
-  @Test func sizes() {
+  @Test func sizesAreFormattedInDecimalUnits() {
     #expect(SizeText.format(20_480) == "20 kB")
     #expect(SizeText.format(0) == "0 B")
     #expect(SizeText.format(9) == "9 B")
@@ -54,7 +54,7 @@ private func text(_ body: (inout OutBuffer) -> Void) -> String {
     #expect(SizeText.format(-5) == "0 B")
   }
 
-  @Test func quoted() {
+  @Test func bytesAreQuotedAsInGo() {
     func quote(_ bytes: [UInt8]) -> String { text { $0.appendQuoted(bytes) } }
     func quote(_ string: String) -> String { quote(Array(string.utf8)) }
     #expect(quote("plain") == #""plain""#)
@@ -72,11 +72,11 @@ private func text(_ body: (inout OutBuffer) -> Void) -> String {
     #expect(quote([0xC3, 0xA9, 0x80]) == #""é\x80""#)
   }
 
-  @Test func hexadecimal() {
+  @Test func hexOutputEscapesEveryByte() {
     #expect(text { $0.appendHex(Array("foo\n".utf8)) } == #"\x66\x6f\x6f\x0a"#)
   }
 
-  @Test func base64() {
+  @Test func base64FollowsRFC4648Strictly() {
     func encode(_ string: String) -> String { text { Base64.encode(Array(string.utf8), into: &$0) } }
     func decode(_ string: String) -> [UInt8]? {
       var out = OutBuffer()
@@ -98,7 +98,7 @@ private func text(_ body: (inout OutBuffer) -> Void) -> String {
     }
   }
 
-  @Test func jsonStrings() {
+  @Test func jsonStringsEscapeHTMLOnlyOnRequest() {
     func json(_ string: String, _ likeGo: Bool) -> String {
       text { $0.appendJSONString(Array(string.utf8), escapingHTML: likeGo) }
     }
@@ -107,8 +107,8 @@ private func text(_ body: (inout OutBuffer) -> Void) -> String {
     #expect(json("\"\\\n\r\t\u{1}\u{1F}\u{7F}", false) == "\"\\\"\\\\\\n\\r\\t\\u0001\\u001f\u{7F}\"")
   }
 
-  /// The numbers are a server's.
-  @Test func howFarASnapshotIs() {
+  /// The counts come from a server, so they may have any value.
+  @Test func snapshotProgressHandlesExtremeCounts() {
     let cases: [(UInt64, UInt64, Int)] = [
       (0, 0, 100), (.max, 1, 100), (.max, .max, 100), (1 << 63, .max, 50), (1, .max, 0),
     ]
@@ -117,7 +117,7 @@ private func text(_ body: (inout OutBuffer) -> Void) -> String {
     }
   }
 
-  @Test func tables() {
+  @Test func tablesCenterHeadingsAndRightAlignCells() {
     let table = Table(
       headings: ["ENDPOINT", "HEALTH", "TOOK", "ERROR"],
       rows: [

@@ -1,4 +1,4 @@
-// Users, roles and permissions as etcdctl 3.4.23 shows them (`auth status`: 3.5.1), and who calls.
+// Users, roles and permissions as etcdctl 3.4.23 prints them (`auth status`: 3.5.1), and client credentials.
 
 import FakeServer
 import Foundation
@@ -15,7 +15,7 @@ private let fields = "\"ClusterID\" : 193\n\"MemberID\" : 17\n\"Revision\" : 1\n
     try body(server)
   }
 
-  @Test func roles() throws {
+  @Test func roleCommandsPrintEtcdctlsOutput() throws {
     try withServer { server in
       #expect(try run(server, "role", "add", "r").output == "Role r created\n")
       for keys in [
@@ -62,7 +62,7 @@ private let fields = "\"ClusterID\" : 193\n\"MemberID\" : 17\n\"Revision\" : 1\n
     }
   }
 
-  @Test func users() throws {
+  @Test func userCommandsPrintEtcdctlsOutput() throws {
     try withServer { server in
       for name in ["r", "s"] { _ = try run(server, "role", "add", name) }
       #expect(try run(server, "user", "add", "u:pw").output == "User u created\n")
@@ -85,8 +85,8 @@ private let fields = "\"ClusterID\" : 193\n\"MemberID\" : 17\n\"Revision\" : 1\n
     }
   }
 
-  /// What is wrong is said before anything changes.
-  @Test func refusals() throws {
+  /// An invalid command is reported before anything changes.
+  @Test func invalidAuthCommandsFailBeforeSendingARequest() throws {
     try withServer { server in
       for (words, why) in [
         ("role add", "role add command requires role name as its argument"),
@@ -126,7 +126,7 @@ private let fields = "\"ClusterID\" : 193\n\"MemberID\" : 17\n\"Revision\" : 1\n
     }
   }
 
-  @Test func typedPasswords() throws {
+  @Test func anInteractivePasswordMustBeConfirmedAndNonEmpty() throws {
     try withServer { server in
       let questions = "Password of u: \nType password of u again for confirmation: \n"
       let other = try run(server, "user", "add", "u", input: "one\ntwo\n")
@@ -137,18 +137,18 @@ private let fields = "\"ClusterID\" : 193\n\"MemberID\" : 17\n\"Revision\" : 1\n
       #expect(
         try run(server, "user", "add", "u", input: "two words\ntwo words\n").output == questions + "User u created\n")
       server.withUsers { $0.ask(for: [:]) }
-      // The input goes on behind the password.
+      // The input after the password is the value.
       #expect(try run(server, "put", "a", "--user", "u", input: "two words\nvalue").output == "Password: \nOK\n")
       #expect(server.contents[Array("a".utf8)]?.value == Array("value".utf8))
     }
   }
 
-  @Test func whoCalls() throws {
+  @Test func credentialsFromFlagsOrTheEnvironmentAuthenticateCommands() throws {
     try withServer { server in
       #expect(try run(server, "auth", "status").output == "Authentication Status: false\nAuthRevision: 1\n")
       #expect(try run(server, "auth", "enable").errors == "Error: etcdserver: root user does not exist\n")
       _ = try run(server, "user", "add", "root:pw")
-      // It gets its role on the way.
+      // `auth enable` also grants the root role.
       #expect(try run(server, "auth", "enable").output == "Authentication Enabled\n")
       let nobody = try run(server, "get", "a")
       #expect(nobody.status == 1 && nobody.errors == "Error: etcdserver: user name is empty\n")
@@ -173,7 +173,7 @@ private let fields = "\"ClusterID\" : 193\n\"MemberID\" : 17\n\"Revision\" : 1\n
     }
   }
 
-  /// `ps` shows every command line to everybody.
+  /// `ps` shows every command line to all users.
   @Test(arguments: [
     ["get", "a", "--user", "root:hush"], ["get", "a", "--user=root:hush"],
     ["get", "a", "--user", "u", "--password", "hush"],
@@ -183,7 +183,7 @@ private let fields = "\"ClusterID\" : 193\n\"MemberID\" : 17\n\"Revision\" : 1\n
   func commandLinesHideSecrets(_ words: [String]) throws {
     try withServer { server in
       let seen = CommandLines(of: server.endpoint.text)
-      // The program waits for its answer meanwhile.
+      // The process is still running, because it waits for this response.
       server.onRequest { _ in
         seen.look()
         return .fail(.invalidArgument, "enough")
@@ -196,7 +196,8 @@ private let fields = "\"ClusterID\" : 193\n\"MemberID\" : 17\n\"Revision\" : 1\n
   }
 }
 
-/// What `ps` shows of the programs that were started with a word. Looked for on the server's thread, read when it is idle.
+/// The command lines that contain a word, as `ps` shows them. The server's thread collects them, and the test reads
+/// them when that thread is idle.
 private final class CommandLines: @unchecked Sendable {
   private let word: String
   private(set) var found: [String] = []

@@ -11,7 +11,7 @@ import Testing
     return log
   }
 
-  @Test func aTailWithoutAuthChangesDelaysNothing() {
+  @Test func aLogTailWithoutAuthChangesNeedsNoAuthRecovery() {
     #expect(AuthRecovery(log([.put, .authenticate]), handed: 10, discarded: nil, hasState: true) == nil)
     #expect(AuthRecovery(log([.authEnable, .put]), handed: 11, discarded: nil, hasState: true) == nil)
   }
@@ -31,7 +31,7 @@ import Testing
     #expect(recovery.isComplete(applied: EntryID(term: 3, index: 12)))
   }
 
-  @Test func aNewMemberReachesTheFirstCommitIndexThatItHears() throws {
+  @Test func aNewMemberMustApplyTheFirstCommitIndexThatItReceives() throws {
     var recovery = try #require(AuthRecovery(EntryLog(), handed: 0, discarded: nil, hasState: false))
     #expect(!recovery.isComplete(applied: EntryID(term: 2, index: 50)))
     recovery.leaderHasCommitted(50)

@@ -1,4 +1,4 @@
-// Several members in this process, each with its threads and sockets, and clients of them.
+// A cluster in this process. Each member has its own threads and sockets.
 import CNeedletail
 import Glibc
 import NeedletailClient
@@ -33,12 +33,12 @@ final class RunningCluster {
 
   deinit { for server in servers { server.stop(within_ms: 200) } }
 
-  /// Of one member.
+  /// A client of one member.
   func client(_ number: Int) throws -> BlockingClient {
     BlockingClient([try Endpoint("127.0.0.1:\(servers[number].port)")], timeout: .seconds(20))
   }
 
-  /// The one whom all take for the leader.
+  /// Waits until all members agree on the leader, and returns its index.
   func leader() -> Int {
     while true {
       let leaders = Set(servers.map { $0.node.status.leader.load(ordering: .relaxed) })

@@ -50,13 +50,13 @@ import Testing
   }
 
   /// A ping that does not fit closes the connection, and the proposals before it are lost.
-  @Test func aPingFitsBehindAllProposalsThatDo() throws {
+  @Test func aPingFitsInASendQueueThatIsFullOfProposals() throws {
     let proposal = PeerMessage.raft(Message(.propose))
     let full = try #require(stride(from: 0, to: 1 << 30, by: 1 << 20).first { !proposal.fits(behind: $0) })
     #expect(PeerMessage.ping(1).fits(behind: full + PeerFrame.bodyMax))
   }
 
-  @Test func fewMembershipChangesWaitForALeader() {
+  @Test func atMostSixteenMembershipChangesWaitForALeader() {
     var (forwarding, effects) = (Forwarding(1), Effects())
     func add(_ rpc: RPC, count: Int) {
       let request = MemberRequest(
@@ -81,7 +81,7 @@ import Testing
       received_ns: 0, deadline_ns: 100)
   }
 
-  @Test func smallRequestsDoNotQueueBehindEntries() {
+  @Test func smallLeaseRequestsUseTheControlChannel() {
     #expect(request(.leaseKeepAlive, LeaseRequest(7)).channel == .control)
     #expect(request(.leaseTimeToLive, LeaseRequest(7)).channel == .control)
     #expect(request(.leaseTimeToLive, LeaseRequest(7, keys: true)).channel == .data)
@@ -90,7 +90,7 @@ import Testing
   }
 
   @Test(arguments: [RPC.memberAdd, .memberPromote, .memberUpdate, .memberRemove])
-  func aForwardedChangeIsAcknowledgedWhenThisMemberHasIt(rpc: RPC) {
+  func aForwardedMembershipChangeIsAcknowledgedOnceAppliedLocally(rpc: RPC) {
     var third = Member()
     (third.id, third.isLearner) = (3, true)
     let before = MemberTable(listed: rpc == .memberAdd ? [] : [MemberRecord(third)])
@@ -107,7 +107,7 @@ import Testing
     effects = Effects()
     forwarding.receive(
       PeerResponse(number: 1, status: 0, body: response.encoded()), on: ConnectionID(9), before, &effects)
-    // The change is made, whoever leads next.
+    // The change is committed, regardless of the next leader.
     forwarding.follow(leader: 4, &effects)
     forwarding.confirmChanges(in: before, &effects)
     #expect(effects.list.isEmpty)

@@ -1,4 +1,4 @@
-// A leader that can't do its work, or may no longer be one.
+// A leader whose disk stalls, or that may have lost its leadership.
 import Foundation
 import NeedletailClient
 import NeedletailMessages
@@ -9,8 +9,8 @@ import Testing
 @Suite(.serialized) struct DiskAndLeaseTests {
   private let get = RangeRequest(.key([1]))
 
-  /// Also etcd's 14370: a write was answered before it was on disk.
-  @Test func aLeaderWhoseDiskStallsHandsOver() throws {
+  /// Also covers etcd issue 14370, in which a write was acknowledged before it was durable.
+  @Test func aLeaderWhoseDiskStallsTransfersLeadership() throws {
     var disks: [FaultSwitch] = []
     let cluster = try RunningCluster { options in
       let (disk, path, log) = (FaultSwitch(), options.dataDirectory + "/member/wal", options.log)
@@ -32,7 +32,7 @@ import Testing
     #expect(try cluster.client(old).range(get).kvs.first?.value == [2])
   }
 
-  @Test func aLeaseSavesRoundsAndEndsWithoutAMajority() throws {
+  @Test func aLeaderLeaseSavesReadIndexRoundsAndExpiresWithoutAQuorum() throws {
     let cluster = try RunningCluster {
       $0.consensus.readsByLease = true
       $0.consensus.election_ms = 1_000

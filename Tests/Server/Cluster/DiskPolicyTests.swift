@@ -6,14 +6,14 @@ import Testing
 struct DiskPolicyTests {
   private let window_ns: UInt64 = 50_000_000
 
-  @Test func aWindowBeginsAtTheLastUpdate() {
+  @Test func aSamplingWindowBeginsAtTheLastUpdate() {
     var policy = DiskPolicy()
     policy.update(now_ns: 3 * window_ns, pages: 0, connections: 1)
     #expect(!policy.isDue(4 * window_ns - 1))
     #expect(policy.isDue(4 * window_ns))
   }
 
-  @Test func getsWaitOnlyIfOthersWouldBeBlocked() {
+  @Test func getsWaitForTheDiskOnlyIfOtherConnectionsWouldBeBlocked() {
     var policy = DiskPolicy()
     #expect(policy.mode == .cached)
     policy.update(now_ns: window_ns, pages: 10, connections: 1)

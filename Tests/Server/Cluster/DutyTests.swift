@@ -1,4 +1,4 @@
-// What clients count on, whichever member they have come to.
+// Guarantees that hold on every member that a client connects to.
 import Foundation
 import NeedletailClient
 import NeedletailMessages
@@ -10,8 +10,8 @@ import Testing
 @testable import NeedletailServices
 
 @Suite(.serialized) struct DutyTests {
-  /// The leader alone keeps the time: to all others a lease that is renewed there would seem to have run out.
-  @Test func renewedLeasesLiveOn() throws {
+  /// Only the leader tracks expiry. The other members do not see renewals, so they would consider the lease expired.
+  @Test func aLeaseRenewedThroughAnyMemberExpiresOnlyAfterRenewalsStop() throws {
     try DelayMeter.repeatIfDelayed(by: .seconds(1)) { meter in
       let cluster = try RunningCluster { options in
         options.consensus.leases.ttlMin = 1
@@ -35,8 +35,8 @@ import Testing
     }
   }
 
-  /// Its answer comes from one member; the next question may go to another.
-  @Test func aLeaseIsKnownToAllAtOnce() throws {
+  /// One member responds to the grant, and the next request may go to another.
+  @Test func aGrantedLeaseIsImmediatelyVisibleOnEveryMember() throws {
     let cluster = try RunningCluster()
     let clients = try cluster.servers.indices.map { try cluster.client($0) }
     for turn in 0..<200 {
@@ -46,8 +46,8 @@ import Testing
     }
   }
 
-  /// Before a member stops another leads, and nobody waits for an election.
-  @Test func leadershipIsHandedOver() throws {
+  /// A member transfers leadership before it stops, so that no client waits for an election.
+  @Test func leadershipTransferMovesTheLeaderWithoutFailingWrites() throws {
     let cluster = try RunningCluster()
     let client = try cluster.client(cluster.followers()[0])
     for _ in 0..<10 {

@@ -1,4 +1,4 @@
-// Faults that etcd's members have had together, each with the number of its issue: here they must not be.
+// Regression tests for bugs of etcd clusters. Each comment gives etcd's issue number.
 import Foundation
 import NeedletailClient
 import NeedletailMessages
@@ -10,7 +10,7 @@ import Testing
     PutRequest(key: Array(key.utf8), value: Array("\(value)".utf8))
   }
 
-  /// The hash of everything at one revision, by each member.
+  /// Each member's hash of the store at one revision.
   private func hashes(_ clients: [BlockingClient], at revision: Int64) throws -> Set<[UInt32]> {
     var found: Set<[UInt32]> = []
     for client in clients {
@@ -22,8 +22,8 @@ import Testing
     return found
   }
 
-  /// 18667: a transaction that reads what is compacted, and writes, stopped members, or left them different.
-  @Test func aTransactionMayReadWhatIsCompacted() throws {
+  /// 18667: a transaction that wrote and read a compacted revision crashed members or made them diverge.
+  @Test func aTransactionThatReadsACompactedRevisionFailsOnEveryMember() throws {
     let cluster = try RunningCluster()
     let clients = try cluster.servers.indices.map { try cluster.client($0) }
     var last: Int64 = 0
@@ -40,8 +40,8 @@ import Testing
     #expect(try hashes(clients, at: last).count == 1)
   }
 
-  /// 15220, 20221: a follower told watchers that they had everything up to a revision whose events came later.
-  @Test func progressIsNoPromiseOfEventsToCome() throws {
+  /// 15220, 20221: a follower sent a progress notification for a revision before that revision's events.
+  @Test func aFollowersProgressNotificationNeverPrecedesItsEvents() throws {
     let cluster = try RunningCluster()
     let writer = try cluster.client(cluster.leader())
     let reader = try cluster.client(cluster.followers()[0])
@@ -70,8 +70,8 @@ import Testing
     session.cancel(watch)
   }
 
-  /// 17780, 18089: a compaction on its way when a member stopped left it with another history.
-  @Test func compactionsAreTheSameAfterAStop() throws {
+  /// 17780, 18089: a member that stopped during a compaction restarted with a different history.
+  @Test func aStopDuringACompactionPreservesTheRevision() throws {
     let directory = try TemporaryDirectory()
     let node = try RunningNode(directory.path)
     for value in 0..<300 { _ = try node.put(Array("k\(value % 10)".utf8), [UInt8(value % 256)]) }

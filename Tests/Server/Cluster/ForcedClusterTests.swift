@@ -1,4 +1,4 @@
-// --force-new-cluster: whoever is left goes on alone, whatever its log was about to do to the membership.
+// With --force-new-cluster the survivor continues as a single member, regardless of membership changes in its log.
 import Glibc
 import NeedletailMember
 import NeedletailMessages
@@ -10,7 +10,7 @@ import Testing
 @testable import NeedletailServer
 
 @Suite struct ForcedClusterTests {
-  /// Addresses that nobody listens on, and nobody else can take.
+  /// Reserves addresses without listening on them, so that no other process can bind them.
   private struct Addresses: ~Copyable {
     let sockets: [Int32]
     var urls: [String] = []
@@ -29,7 +29,7 @@ import Testing
     deinit { for socket in sockets { close(socket) } }
   }
 
-  /// Has the log of a stopped member end with the change, which nobody has agreed on.
+  /// Appends an uncommitted membership change to the log of a stopped member.
   private func append(_ change: ConfigChange, to path: String) throws {
     let directory = try DataDirectory(path)
     defer { directory.close() }
@@ -44,7 +44,7 @@ import Testing
     try log.reap(wait: true)
   }
 
-  @Test func whoWasAboutToJoinDoesNotComeBack() throws {
+  @Test func forceNewClusterRemovesAMemberWhoseAdditionWasUncommitted() throws {
     let directory = try TemporaryDirectory()
     let addresses = try Addresses(4)
     var plan = ClusterPlan()

@@ -1,4 +1,4 @@
-// Who is said to have other data than the rest.
+// Which members a hash comparison reports as corrupt.
 import NeedletailMessages
 import Testing
 
@@ -17,7 +17,7 @@ import Testing
       own: (1, hash(own)), others: others.enumerated().map { (UInt64($0.offset + 2), $0.element) }, memberCount: count)
   }
 
-  @Test func theMinorityIsAccused() {
+  @Test func membersWithAMinorityHashAreReportedCorrupt() {
     #expect(comparison(7, [hash(7), hash(7)]).accused.isEmpty)
     #expect(comparison(7, [hash(7), hash(8)]).accused == [3])
     #expect(comparison(8, [hash(7), hash(7)]).accused == [1], "the leader's own can be the wrong one")
@@ -25,18 +25,18 @@ import Testing
     #expect(comparison(8, [hash(7), hash(7)]).different == [2, 3])
   }
 
-  @Test func whereNoHalfAgreesNobodyIsNamed() {
+  @Test func withoutAQuorumOfEqualHashesNoSingleMemberIsBlamed() {
     #expect(comparison(7, [hash(8), hash(9)]).accused == [0])
     #expect(comparison(7, [hash(8)]).accused == [0], "one of three is away")
     #expect(comparison(7, [hash(8)], of: 2).accused == [0])
   }
 
-  @Test func otherCompactionsSayNothing() {
+  @Test func hashesOfOtherRevisionsOrCompactionsAreNotCompared() {
     let found = comparison(7, [hash(8, compacted: 6), hash(9, at: 11), hash(7)])
     #expect(found.accused.isEmpty && found.different.isEmpty && found.checkedCount == 1)
   }
 
-  @Test func nobodyIsAheadOfTheLeader() {
+  @Test func aMemberAheadOfTheLeadersRevisionOrCompactionIsDetected() {
     let found = comparison(7, [hash(7, now: 20), hash(7, compacted: 9)])
     #expect(found.ahead(of: hash(7, compacted: 9, now: 20)).isEmpty)
     #expect(found.ahead(of: hash(7, compacted: 9, now: 19)) == [2])

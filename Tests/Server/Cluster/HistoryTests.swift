@@ -1,4 +1,4 @@
-// How a member tells its own history from others. The simulator tests the agreement on its ID.
+// How a member distinguishes its own history from others. The simulator tests the agreement on its ID.
 import NeedletailMVCC
 import NeedletailMessages
 import Testing
@@ -66,7 +66,7 @@ import Testing
     #expect(!handshake(history: 5).isSuperseded(by: hello, alone))
   }
 
-  @Test func aRejectionIsSignedOnlyForAPeerThatReadsIt() throws {
+  @Test func aRejectionNamesItsSenderOnlyToAPeerThatSupportsHistories() throws {
     let plain = PeerRejection(.removed, "gone")
     #expect(handshake(history: 5).signed(plain, for: hello(version: .envelopes)) == plain)
     let signed = PeerMessage.rejection(handshake(history: 5).signed(plain, for: hello()))
@@ -76,7 +76,7 @@ import Testing
     #expect(read.sender?.history.id == 5 && read.sender?.diskID == 10)
   }
 
-  @Test func aCorruptRecordIsUnknown() {
+  @Test func aCorruptOrTruncatedHistoryRecordIsRejected() {
     var record = HistoryRecord()
     (record.id, record.isSuperseded, record.members) = (5, true, table(disks: [1: 10, 2: 20]).listed)
     record.isRestored = true
@@ -89,7 +89,7 @@ import Testing
     }
   }
 
-  @Test func aRecordIsOutdatedWhenAllItsPeersAreRemoved() {
+  @Test func aHistoryRecordIsOutdatedWhenAllItsPeersAreRemoved() {
     var (record, now) = (HistoryRecord(), table(disks: [1: 10, 4: 40]))
     now.removed = [2]
     #expect(!record.isOutdated(by: now, of: 1))

@@ -1,4 +1,4 @@
-// Who is a member: ids, what people write, and which changes are taken.
+// Membership: IDs, parsing of the flags, and validation of changes.
 import NeedletailMessages
 import NeedletailRaft
 import Testing
@@ -6,8 +6,8 @@ import Testing
 @testable import NeedletailMember
 
 @Suite struct MemberTests {
-  /// As etcd 3.4 and 3.5 name them.
-  @Test func idsAreEtcds() {
+  /// The expected IDs are those of etcd 3.4 and 3.5.
+  @Test func memberAndClusterIDsMatchEtcds() {
     let lone = ClusterPlan()
     #expect(lone.identity.memberID == 0x8e9e_05c5_2164_694d && lone.identity.clusterID == 0xcdf8_1819_4e3a_8c32)
     var three = ClusterPlan()
@@ -23,7 +23,7 @@ import Testing
     #expect(three.identity.clusterID == 0xef37_ad9d_c622_a7c4)
   }
 
-  @Test func clustersAreReadAsPeopleWriteThem() throws {
+  @Test func theInitialClusterIsParsedAndValidated() throws {
     let initialMembers = try ClusterPlan.initialMembers(["a=http://h:1", "b=http://h:2", "a=http://i:1"])
     #expect(initialMembers.map(\.name) == ["a", "b"] && initialMembers[0].peerURLs == ["http://h:1", "http://i:1"])
     for wrong in [["a"], ["a=h:1"], ["a=http://h"], ["a=http://h:1", "b=http://h:1"]] {
@@ -100,8 +100,8 @@ import Testing
     #expect(refusal { () throws(StatusError) in try rules.checkRemoving(3) } == nil)
   }
 
-  /// What would cost the majority is refused, in etcd's words.
-  @Test func changesMustLeaveAMajority() {
+  /// A change that would lose the quorum is rejected with etcd's error text.
+  @Test func membershipChangesThatEndangerTheQuorumAreRejected() {
     let three = [member(1), member(2), member(3)]
     let all = rules(three, connected: [1, 2, 3])
     #expect(refusal { () throws(StatusError) in try all.checkAdding(member(4, started: false).member) } == nil)

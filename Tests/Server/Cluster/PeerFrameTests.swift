@@ -1,4 +1,4 @@
-// What members say to each other: whole, and cut or changed at every byte.
+// Peer messages: intact, truncated at every byte, and corrupted at every byte.
 import NeedletailMessages
 import NeedletailRaft
 import Testing
@@ -19,13 +19,13 @@ import Testing
     return out
   }
 
-  @Test func messagesArriveAsTheyWere() throws {
+  @Test func raftMessagesRoundTrip() throws {
     #expect(try PeerFrame.readMessage(body(message)[...]) == message)
     let snapshot = Message(.snapshot, to: 2, from: 1, term: 7, snapshot: Snapshot(index: 5, term: 3))
     #expect(try PeerFrame.readMessage(body(snapshot)[...]) == snapshot)
   }
 
-  @Test func noCutOrLongerMessageIsRead() {
+  @Test func aTruncatedOrExtendedRaftMessageIsRejected() {
     let whole = body(message)
     for count in 0..<whole.count {
       #expect(throws: PeerError.self) { try PeerFrame.readMessage(whole[..<count]) }
@@ -33,7 +33,7 @@ import Testing
     #expect(throws: PeerError.self) { try PeerFrame.readMessage((whole + [0])[...]) }
   }
 
-  @Test func everyChangedByteIsNoticed() throws {
+  @Test func aFlippedBitInAPeerFrameIsDetected() throws {
     var frame: [UInt8] = []
     PeerFrame.append(.message, 3, to: &frame) { PeerFrame.write(message, to: &$0) }
     func next(_ bytes: [UInt8]) throws(PeerError) -> (kind: PeerFrame.Kind, body: Range<Int>)? {
@@ -42,7 +42,7 @@ import Testing
     let found = try #require(try next(frame))
     #expect(found.kind == .message && found.body == 16..<frame.count)
     for count in 0..<frame.count { #expect(try next(Array(frame[..<count])) == nil) }
-    // The zeros in the head are a later release's.
+    // The zero bytes in the header are reserved for later releases.
     for place in frame.indices where !(5..<8).contains(place) {
       var bytes = frame
       bytes[place] ^= 1
@@ -57,8 +57,8 @@ import Testing
     return out
   }
 
-  /// Release 0.2.0 ignores what follows the members, and sends nothing there.
-  @Test func aHelloEndsWithItsVersions() throws {
+  /// Release 0.2.0 ignores the bytes after the members, and sends none.
+  @Test func aHelloAppendsItsVersionsCompatiblyWithOlderPeers() throws {
     var old = PeerHello(clusterID: 1, from: 2, to: 3)
     (old.channel, old.incarnation, old.diskID, old.members) = (.data, 4, 5, [6, 7])
     var new = old
@@ -73,7 +73,7 @@ import Testing
     #expect(throws: PeerError.self) { try PeerMessage(.hello, (oldBytes + [2, 1] + newBytes.suffix(8))[...]) }
   }
 
-  @Test func aRequestCarriesItsCaller() throws {
+  @Test func aForwardedRequestCarriesItsCaller() throws {
     var request = PeerRequest(number: 7, .memberRemove, [8, 1])
     #expect(bytes(.request(request)).count == 18, "the form of release 0.2.0")
     for caller in [Proposer.nobody, .server, .user(Caller(.jwt, Array("ann".utf8), revision: 12))] {

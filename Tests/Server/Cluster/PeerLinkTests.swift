@@ -6,8 +6,8 @@ import Testing
 struct PeerLinkTests {
   private let second_ns: UInt64 = 1_000_000_000
 
-  /// It had reached this member, so it was dialed without a pause; then it went away.
-  @Test func aPeerThatIsGoneIsDialedLessAndLessOften() throws {
+  /// The peer had connected to this member, so the first dial has no delay. Then the peer became unreachable.
+  @Test func redialsOfAnUnreachablePeerBackOffToOneSecond() throws {
     var link = PeerLink(1, ["http://127.0.0.1:1"], now_ns: 0)
     link.dialSoon()
     var (now_ns, pauses) = (1_000 * second_ns, [UInt64]())
@@ -22,7 +22,7 @@ struct PeerLinkTests {
     #expect(pauses[1...] == pauses[1...].sorted()[...] && pauses.last == second_ns)
   }
 
-  /// The first second at which it is closed. Bytes arrive, but no pong, until `heardUntil`.
+  /// The second in which the connection closes. Bytes arrive until `heardUntil`, but no pong does.
   private func closingSecond(heardUntil: UInt64, from first: UInt64 = 1) -> UInt64? {
     var session = PeerSession(ConnectionID(1), line: PeerLine(peer: 2, channel: .data), now_ns: 0)
     session.phase = .open
@@ -33,7 +33,7 @@ struct PeerLinkTests {
     }
   }
 
-  @Test func aConnectionIsJudgedByProgress() {
+  @Test func aPeerConnectionClosesFiveSecondsAfterItsLastBytes() {
     #expect(closingSecond(heardUntil: 0) == 6)
     #expect(closingSecond(heardUntil: 60) == 65)
     #expect(closingSecond(heardUntil: 0, from: 30) == 35, "a process that was paused blames no connection")

@@ -1,4 +1,4 @@
-// Members over TLS: who is let in, by the one and the same rules on both sides.
+// Peer TLS. Both sides of a connection apply the same rules.
 import CNeedletail
 import Foundation
 import NeedletailTLS
@@ -13,7 +13,7 @@ import Testing
 
 private func file(_ name: String) throws -> TLSFile { TLSFile(flag: "--\(name)", path: try Certificates.path(name)) }
 
-/// A member's files and rules.
+/// A member's certificate files and TLS options.
 private func security(
   _ name: String?, _ trusted: String = "ca.pem", checksOrigins: Bool = true,
   _ adjust: (inout TLSOptions) throws -> Void = { _ in }
@@ -44,7 +44,7 @@ private func connect() throws -> (dialled: PeerConnection, accepted: PeerConnect
   return (dialled, accepted)
 }
 
-/// What both say of a connection between them.
+/// Performs a handshake and returns each side's error.
 private func meet(_ dialler: PeerSecurity, _ listener: PeerSecurity) throws -> (dialler: String?, listener: String?) {
   let (dialled, accepted) = try connect()
   let refusal = Guarded<String?>(nil)
@@ -61,7 +61,7 @@ private func meet(_ dialler: PeerSecurity, _ listener: PeerSecurity) throws -> (
   if why != nil { shutdown(dialled.descriptor, Int32(SHUT_WR)) }
   thread.join()
   let theirs = refusal.withLock { $0 }
-  // With TLS 1.3 the dialler learns behind its handshake what the other side thinks of it.
+  // With TLS 1.3 the dialer learns of a rejection only after its own handshake has finished.
   if why == nil, theirs != nil {
     let socket = PeerSocket(id: 1, dialled, isDialed: true)
     let room = UnsafeMutableRawBufferPointer.allocate(byteCount: 256 << 10, alignment: 16)
@@ -93,14 +93,16 @@ private func meet(_ dialler: PeerSecurity, _ listener: PeerSecurity) throws -> (
         "remote error: tls: unknown certificate authority"
       ),
     ] as [(String?, String, String?, String?)])
-  func strangers(_ dialler: String?, _ listener: String, _ whyNot: String?, _ whyRefused: String?) throws {
+  func bothPeersRejectAnInvalidCertificate(
+    _ dialler: String?, _ listener: String, _ whyNot: String?, _ whyRefused: String?
+  ) throws {
     let found = try meet(try security(dialler), try security(listener))
     #expect((found.listener == nil) == (whyRefused == nil), "\(found)")
     if let whyRefused { #expect(found.listener?.contains(whyRefused) == true, "\(found)") }
     if let whyNot { #expect(found.dialler?.contains(whyNot) == true, "\(found)") }
   }
 
-  @Test func namesAndRevocationsCountOnBothSides() throws {
+  @Test func allowedNamesAndRevocationListsApplyToPeerHandshakes() throws {
     let member = try security("member")
     let others = try security("member") { $0.commonNames = ["other"] }
     let refusal = "client certificate authentication failed"
@@ -115,7 +117,7 @@ private func meet(_ dialler: PeerSecurity, _ listener: PeerSecurity) throws -> (
     #expect(try meet(try security("revoked"), strict).listener?.hasPrefix("transport: certificate serial ") == true)
   }
 
-  @Test func originsAreHeldAgainstCertificates() throws {
+  @Test func aPeersSourceAddressMustMatchItsCertificate() throws {
     let here = PeerOrigin(address: "127.0.0.1")
     let (address, other) = (
       CertificateHost("127.0.0.1", isAddress: true), CertificateHost("192.0.2.1", isAddress: true)
@@ -137,7 +139,7 @@ private func meet(_ dialler: PeerSecurity, _ listener: PeerSecurity) throws -> (
     #expect(asked == 3, "only an acceptance is remembered")
   }
 
-  @Test func everyReverseNameIsChecked() {
+  @Test func everyReverseDNSNameIsCheckedAgainstTheCertificate() {
     func objection(_ names: [String]) -> String? {
       PeerOrigin(address: "192.0.2.1", namesOfAddress: { _ in names }, addressesOfName: { _ in [] })
         .objection(to: [CertificateHost("*.svc.test")])
@@ -146,7 +148,7 @@ private func meet(_ dialler: PeerSecurity, _ listener: PeerSecurity) throws -> (
     #expect(objection(["m.other.test", "m.notsvc.test"]) != nil)
   }
 
-  @Test func unixSocketsHaveNoOriginToCheck() throws {
+  @Test func peersOnUnixSocketsSkipTheSourceAddressCheck() throws {
     let folder = try TemporaryDirectory()
     let path = folder.file("peer")
     let listener = try #require(try ListenAddress.unix(path: path).listen().first)
@@ -166,8 +168,9 @@ private func meet(_ dialler: PeerSecurity, _ listener: PeerSecurity) throws -> (
     #expect(PeerDialer.serverName(.unix(path: "m.test:2380")) == "m.test")
   }
 
-  /// What goes in comes out, more than fits the kernel's buffers; a list of revoked certificates ends what it concerns.
-  @Test func framesGoThroughAndRevocationEndsThem() throws {
+  /// A frame larger than the kernel's buffers arrives intact. A reloaded revocation list applies to the open
+  /// connection.
+  @Test func aTLSPeerConnectionCarriesLargeFramesAndDetectsALaterRevocation() throws {
     let folder = try TemporaryDirectory()
     let list = folder.file("list")
     func put(_ name: String) throws {
@@ -202,8 +205,8 @@ private func meet(_ dialler: PeerSecurity, _ listener: PeerSecurity) throws -> (
     #expect(other.cipher?.revocation()?.description.contains("revoked") == true)
   }
 
-  /// Silent ones can't keep a member out for long, and who speaks without TLS is told so.
-  @Test func silentGuestsMakeRoom() throws {
+  /// Stalled handshakes cannot block a member for long. The next test covers the error for a peer without TLS.
+  @Test func stalledHandshakesAreEvictedForANewPeer() throws {
     let listener = try security("member")
     let tlsAcceptor = PeerTLSAcceptor(listener)
     let welcomed = Atomic(0)
@@ -220,7 +223,7 @@ private func meet(_ dialler: PeerSecurity, _ listener: PeerSecurity) throws -> (
     #expect(eventually { welcomed.load(ordering: .relaxed) == 1 })
   }
 
-  @Test func whoSpeaksWithoutTLSIsToldSo() throws {
+  @Test func aPlaintextPeerIsRejectedWithAHintToUseHTTPS() throws {
     let listener = try security("member")
     let (dialled, accepted) = try connect()
     let socket = PeerSocket(id: 1, dialled, isDialed: true)

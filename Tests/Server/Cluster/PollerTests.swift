@@ -1,4 +1,4 @@
-// What wakes the consensus thread, and what lets it sleep.
+// The events that wake the consensus thread.
 import CNeedletail
 import Glibc
 import Testing
@@ -6,7 +6,7 @@ import Testing
 @testable import NeedletailServer
 
 struct PollerTests {
-  /// A write of the log may be reaped before its signal is seen: that must not keep the thread from sleeping.
+  /// A WAL write may be reaped before its signal is seen. That signal must not keep the thread awake.
   @Test func aSignalEndsOneWait() throws {
     let signal = nt_eventfd()
     defer { close(signal) }
@@ -18,7 +18,7 @@ struct PollerTests {
     }
   }
 
-  @Test func aSocketIsToldOfUntilItIsRead() throws {
+  @Test func aSocketIsReportedWhileItIsReadyAndRegistered() throws {
     var pair: [Int32] = [0, 0]
     try #require(socketpair(AF_UNIX, Int32(SOCK_STREAM.rawValue), 0, &pair) == 0)
     defer { for end in pair { close(end) } }

@@ -17,7 +17,7 @@ import Testing
     reads.grant(applied: applied) ? reads.granted.ticket : nil
   }
 
-  @Test func ticketsAreGrantedWhenTheirEntryIsApplied() throws {
+  @Test func aReadIndexBatchIsGrantedWhenItsIndexIsApplied() throws {
     var reads = ReadIndex(incarnation: 1, ConsensusOptions())
     let (first, second) = (try begin(&reads, ticket: 1), try begin(&reads, ticket: 2))
     reads.confirm(ReadState(index: 10, context: first))
@@ -27,7 +27,7 @@ import Testing
     #expect(granted(&reads, applied: 20) == 2 && reads.isIdle)
   }
 
-  @Test func aLateResponseConfirmsOnlyItsOwnTicket() throws {
+  @Test func aLateReadIndexResponseConfirmsOnlyItsOwnBatch() throws {
     var (reads, earlier) = (
       ReadIndex(incarnation: 1, ConsensusOptions()), ReadIndex(incarnation: 2, ConsensusOptions())
     )
@@ -41,7 +41,7 @@ import Testing
     #expect(granted(&reads, applied: 100) == 3)
   }
 
-  @Test func aClosedTicketIsForThoseBeforeTheQuestion() {
+  @Test func readsAfterABatchClosesJoinTheNextBatch() {
     let gate = ReadGate()
     let (first, same) = (gate.join(0), gate.join(3))
     #expect(!gate.isWanted)
@@ -53,8 +53,8 @@ import Testing
     #expect(gate.grant(closed, reactors: 4) == [0, 1, 3] && gate.grantedTicket == first)
   }
 
-  /// A reactor whose older calls were served hears of the later ones' ticket as well.
-  @Test func whoWaitsForTwoTicketsHearsOfBoth() {
+  /// A reactor whose older calls were served is also woken for the batch of its later calls.
+  @Test func aReactorWaitingForTwoBatchesIsWokenForBoth() {
     let gate = ReadGate()
     _ = gate.join(2)
     let first = gate.close()
@@ -66,7 +66,7 @@ import Testing
     #expect(gate.waitOn(2, seen: first), "what came between the look and the mark is told at once")
   }
 
-  @Test func othersAreToldOnTheirTicket() {
+  @Test func aCallbackRunsWhenItsBatchIsGrantedOrExpires() {
     let gate = ReadGate()
     let told = Guarded<[Bool]>([])
     #expect(gate.join(now_ns: 10) { isNewest in told.withLock { $0.append(isNewest) } })

@@ -1,10 +1,10 @@
-// When a reactor has the leader asked.
+// When a reactor sends a ReadIndex request to the leader.
 import Testing
 
 @testable import NeedletailFrontend
 
 struct ReadPacingTests {
-  /// 500 reads have been asked for at the time 0, and one has come since.
+  /// A ReadIndex request for 500 reads was sent at time 0, and one more read has arrived since.
   private func crowded() -> ReadPacing {
     var pacing = ReadPacing()
     pacing.joined(1, reads: 500)
@@ -14,7 +14,7 @@ struct ReadPacingTests {
     return pacing
   }
 
-  @Test func fewAreAskedForAtOnce() {
+  @Test func aSmallBatchRequestsItsReadIndexImmediately() {
     var pacing = ReadPacing()
     for ticket in 1...3 as ClosedRange<UInt64> {
       pacing.joined(ticket, reads: 8)
@@ -23,7 +23,7 @@ struct ReadPacingTests {
     }
   }
 
-  @Test func whoComesBehindManySharesTheirNextQuestion() {
+  @Test func aReadAfterALargeBatchWaitsToShareTheNextReadIndex() {
     var pacing = crowded()
     pacing.served(through: 1)
     #expect(pacing.endBatch(now_ns: 2) == nil)
@@ -33,7 +33,7 @@ struct ReadPacingTests {
     #expect(pacing.endBatch(now_ns: 4) == 2)
   }
 
-  @Test(arguments: [false, true]) func nobodyIsPutOffForLong(areServed: Bool) {
+  @Test(arguments: [false, true]) func aReadIndexRequestIsDelayedAtMostOneMillisecond(areServed: Bool) {
     var pacing = crowded()
     #expect(pacing.wakeBy_ns == 1_000_000)
     if areServed { pacing.served(through: 1) }
@@ -41,7 +41,7 @@ struct ReadPacingTests {
     #expect(pacing.endBatch(now_ns: 1_000_000) == 2)
   }
 
-  @Test func whatAnotherHasAskedForIsNotAskedFor() {
+  @Test func aBatchThatIsAlreadyGrantedNeedsNoReadIndexRequest() {
     var pacing = crowded()
     pacing.served(through: 2)
     #expect(pacing.endBatch(now_ns: 2) == nil)
